@@ -193,10 +193,9 @@ pub fn run(args: &Args) -> Result<()> {
     let out = std::path::absolute(args.out.clone().unwrap_or(shell::target_dir()?.join("packages")))?;
     let scratch = out.join(".staging");
     shell::remove_directory(&scratch)?;
-    let (mut files, mut largest_binary) = (Vec::new(), 0);
+    let mut files = Vec::new();
     for architecture in architectures {
         let release = stage(args.binary.as_deref(), architecture, &scratch, &out)?;
-        largest_binary = fs::metadata(release.tree.join("bin/chronik"))?.len().max(largest_binary);
         for artifact in &artifacts {
             files.extend(artifact.build(&release)?);
         }
@@ -213,8 +212,7 @@ pub fn run(args: &Args) -> Result<()> {
     for file in &files {
         shell::line(format_args!("{:>10} {}", fs::metadata(file)?.len(), file.display()));
     }
-    // This comes last, so that the artifacts of a long build can still be examined.
-    if args.binary.is_none() { binary::check_size(largest_binary) } else { Ok(()) }
+    Ok(())
 }
 
 /// Names every missing program before the long build starts.

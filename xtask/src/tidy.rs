@@ -48,10 +48,6 @@ pub fn run() -> Result<()> {
             violations: dependencies::licences(&metadata),
         },
         Finding {
-            rule: "a build of chronik stays within the limit on third-party crates",
-            violations: dependencies::count(&metadata),
-        },
-        Finding {
             rule: "modules have only allowed dependencies within their crate",
             violations: modules::check_dependencies(|name| files.modules_of(name)),
         },

@@ -6,7 +6,6 @@
 mod capacity;
 mod chunk;
 mod clock;
-mod compact;
 mod error_code;
 mod format;
 mod ids;
@@ -21,7 +20,6 @@ pub mod units;
 pub use capacity::Capacity;
 pub use chunk::{Chunk, FileRange};
 pub use clock::{Clock, ManualClock, Timestamp};
-pub use compact::{CompactCollect, CompactFuture, CompactSort};
 pub use error_code::ErrorCode;
 pub use format::DATA_FORMAT_VERSION;
 pub use ids::{NodeId, TopicId, TopicPartition, Uuid, UuidParseError};

@@ -57,7 +57,7 @@ impl AuditWriter {
     /// Starts the writer if `audit.topic` is set.
     pub(crate) fn start(topic: AuditTopic) -> Self {
         let Some(name) = topic.settings.fixed.audit_topic.clone() else { return Self::default() };
-        Self(tokio::sync::Mutex::new(Some(chronik_tasks::spawn(async move { topic.run(&name).await }))))
+        Self(tokio::sync::Mutex::new(Some(tokio::spawn(async move { topic.run(&name).await }))))
     }
 
     /// Writes the remaining records for up to a second, then stops.

@@ -221,9 +221,9 @@ impl Broker {
         parts.groups.start();
         parts.transactions.start();
         parts.metadata.quorum().set_ready(true);
-        chronik_tasks::spawn(parts.replicas.clone().remove_strays());
-        chronik_tasks::spawn(parts.balancer.clone().run());
-        chronik_tasks::spawn(parts.remote_storage.clone().run());
+        tokio::spawn(parts.replicas.clone().remove_strays());
+        tokio::spawn(parts.balancer.clone().run());
+        tokio::spawn(parts.remote_storage.clone().run());
         let audit_writer = AuditWriter::start(AuditTopic {
             node: parts.node.clone(),
             settings: parts.settings.clone(),

@@ -2,7 +2,6 @@
 
 use std::cell::Cell;
 use std::future::Future;
-use std::pin::Pin;
 use std::time::Instant;
 
 use chronik_protocol::{ApiKey, Encode, Str, response_frame};
@@ -96,11 +95,6 @@ impl Call<'_> {
 
     /// Like `spawn`, for a response that may close the connection.
     pub(crate) fn spawn_response(&self, work: impl Future<Output = Response> + Send + 'static) -> Outcome {
-        self.spawn_boxed(Box::pin(work))
-    }
-
-    /// Not generic, so that the binary has one copy of the task's code instead of one for each API.
-    fn spawn_boxed(&self, work: Pin<Box<dyn Future<Output = Response> + Send>>) -> Outcome {
         let responder = self.responder;
         let task = tokio::spawn(work);
         Outcome::Pending(Box::pin(async move {

@@ -65,7 +65,7 @@ impl PeerHandler for BrokerPeerHandler {
             GET_PRODUCERS => Box::pin(parts.replicas.clone().export_producers(payload)),
             SHARE_STATE => Box::pin(parts.shares.clone().handle_peer_call(payload)),
             BALANCE => Box::pin(parts.balancer.clone().respond_to_node(payload)),
-            REMOTE_STORAGE => parts.remote_storage.clone().handle_peer_call(payload),
+            REMOTE_STORAGE => Box::pin(parts.remote_storage.clone().handle_peer_call(payload)),
             BESIDE_BROKER => match self.beside.get() {
                 Some(responses) => responses(payload),
                 None => at_once(Err("the node is starting".to_owned())),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 
-use chronik_base::{CompactCollect, CompactSort, ErrorCode, topic_name};
+use chronik_base::{ErrorCode, topic_name};
 use chronik_client::{Client, ClientError, ConfigOwner, GroupListing, GroupType, To};
 use chronik_config::nearest;
 use chronik_protocol::Str;
@@ -129,7 +129,7 @@ async fn list(
     let mut rejections = RejectionCounter::default();
     refused.iter().for_each(|error| rejections.note(error));
     groups.retain(|group| types.is_empty() || types.contains(&group.group_type()));
-    groups.compact_sort_by(|a, b| a.group.cmp(&b.group));
+    groups.sort_by(|a, b| a.group.cmp(&b.group));
     if args.cluster.json {
         output::json(&groups);
     } else {
@@ -240,7 +240,7 @@ async fn delete_offsets(
 async fn configs(args: &GroupArgs, client: &Client, group: &str) -> anyhow::Result<ExitCode> {
     let configs = client.configs(ConfigOwner::Group(group), None).await?;
     let by_name: BTreeMap<&str, Option<&str>> =
-        configs.iter().map(|config| (&*config.name, config.value.as_deref())).compact_collect();
+        configs.iter().map(|config| (&*config.name, config.value.as_deref())).collect();
     if args.cluster.json {
         output::json(&by_name);
     } else {

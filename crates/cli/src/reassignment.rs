@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use chronik_base::{CompactCollect, NodeId};
+use chronik_base::NodeId;
 use chronik_client::{Client, ClientError};
 use chronik_placement::{ClusterLayout, Move, listed, ongoing, summary};
 use chronik_status::count;
@@ -92,7 +92,7 @@ pub async fn execute_plan(
         }
         return Ok(ExitCode::SUCCESS);
     }
-    let moving = moves.iter().map(|one| (one.topic.clone(), one.partition)).compact_collect();
+    let moving = moves.iter().map(|one| (one.topic.clone(), one.partition)).collect();
     watch(connect, client, Some(moving)).await
 }
 
@@ -138,7 +138,7 @@ pub async fn watch(
 ) -> anyhow::Result<ExitCode> {
     let partitions = match partitions {
         Some(partitions) => partitions,
-        None => ongoing(client, None).await?.into_keys().compact_collect(),
+        None => ongoing(client, None).await?.into_keys().collect(),
     };
     if partitions.is_empty() {
         if !connect.json {

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use chronik_base::{CompactSort, ErrorCode, topic_name};
+use chronik_base::{ErrorCode, topic_name};
 use chronik_client::{Client, ClientError, NewTopic};
 use clap::{Args, Subcommand};
 use serde::Serialize;
@@ -196,7 +196,7 @@ async fn list(args: &TopicArgs, client: &Client, internal: bool) -> anyhow::Resu
             internal: topic.is_internal,
         })
         .collect();
-    topics.compact_sort_by(|a, b| a.name.cmp(&b.name));
+    topics.sort_by(|a, b| a.name.cmp(&b.name));
     if args.cluster.json {
         output::json(&topics);
     } else {

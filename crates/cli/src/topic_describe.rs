@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 
-use chronik_base::{CompactSort, NodeId};
+use chronik_base::NodeId;
 use chronik_client::{Client, ClientError, To};
 use chronik_placement::{Ongoing, listed};
 use chronik_protocol::Str;
@@ -69,7 +69,7 @@ pub async fn run(connect: &ConnectArgs, client: &Client, topics: &[String]) -> a
         }
         topics.push(described(client, topic, name, &ongoing).await?);
     }
-    topics.compact_sort_by(|a, b| a.name.cmp(&b.name));
+    topics.sort_by(|a, b| a.name.cmp(&b.name));
     if connect.json {
         output::json(&topics);
     } else {
@@ -107,7 +107,7 @@ async fn described(
             error: (partition.error_code != 0).then(|| error_name(partition.error_code)),
         });
     }
-    partitions.compact_sort_by_key(|partition| partition.partition);
+    partitions.sort_by_key(|partition| partition.partition);
     let configs = configs_of(client, name).await?;
     Ok(TopicDetails { name: name.to_owned(), id: topic.topic_id.to_string(), configs, partitions })
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use chronik_base::{CompactCollect, NodeId, topic_name};
+use chronik_base::{NodeId, topic_name};
 use chronik_client::Client;
 use chronik_placement::{ClusterLayout, Move, listed, ongoing};
 use clap::Args;
@@ -146,7 +146,7 @@ fn chosen(targets: &[TargetAssignment], cluster: &ClusterLayout) -> anyhow::Resu
 async fn of_topic(client: &Client, topic: Option<&str>) -> anyhow::Result<Option<BTreeSet<(String, i32)>>> {
     let Some(topic) = topic else { return Ok(None) };
     let moving = ongoing(client, None).await?;
-    let found: BTreeSet<_> = moving.into_keys().filter(|(name, _)| name == topic).compact_collect();
+    let found: BTreeSet<_> = moving.into_keys().filter(|(name, _)| name == topic).collect();
     if found.is_empty() {
         // A missing topic has no reassignments either, but its name is probably a typo.
         names::topic(client, topic, false).await?;
@@ -157,7 +157,7 @@ async fn of_topic(client: &Client, topic: Option<&str>) -> anyhow::Result<Option
 async fn cancel(connect: &ConnectArgs, client: &Client, args: &ReassignArgs) -> anyhow::Result<ExitCode> {
     let targets = match of_topic(client, args.topic.as_deref()).await? {
         Some(targets) => targets,
-        None => ongoing(client, None).await?.into_keys().compact_collect(),
+        None => ongoing(client, None).await?.into_keys().collect(),
     };
     if !targets.is_empty() {
         let stop = targets.iter().map(|(name, partition)| (name.as_str(), *partition, None));

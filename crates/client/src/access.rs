@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use chronik_access::{Operation, Pattern, Permission, Principal, ResourceKind, ScramMechanism};
 use chronik_auth::{DEFAULT_ITERATIONS, Secret, random_salt, salted_password};
-use chronik_base::CompactCollect;
 use chronik_protocol::Str;
 use chronik_protocol::messages::alter_user_scram_credentials::{
     AlterUserScramCredentialsRequest, ScramCredentialDeletion, ScramCredentialUpsertion,
@@ -213,9 +212,9 @@ impl Client {
                 .credential_infos
                 .iter()
                 .filter_map(|info| Some((ScramMechanism::from_code(info.mechanism)?, info.iterations)));
-            (user.user.to_string(), known.compact_collect())
+            (user.user.to_string(), known.collect())
         });
-        Ok(users.compact_collect())
+        Ok(users.collect())
     }
 
     /// Creates a user, or changes a user's password. The password itself is not sent.

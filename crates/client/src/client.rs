@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_base::{CompactCollect, CompactFuture, ErrorCode, KafkaApi, NodeId, TopicId};
+use chronik_base::{ErrorCode, KafkaApi, NodeId, TopicId};
 use chronik_protocol::messages::find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
 use chronik_protocol::messages::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
 use chronik_protocol::{Request, Str};
@@ -278,46 +278,38 @@ impl Client {
     }
 
     /// Returns the in-process connection to a node, or `None` if the client is external.
-    fn open_within<'a>(
-        &'a self,
+    async fn open_within(
+        &self,
         node: Option<NodeId>,
-    ) -> CompactFuture<'a, Option<Result<Arc<AsyncMutex<BrokerConnection>>, String>>> {
-        Box::pin(async move {
-            let api = self.shared.within.as_ref()?;
-            let mut connections = self.shared.connections.lock().await;
-            let key = node.map_or_else(String::new, |node| node.to_string());
-            if let Some(connection) = connections.get(&key) {
-                return Some(Ok(Arc::clone(connection)));
-            }
-            let connection = match BrokerConnection::within(Arc::clone(api), node, &self.shared.options).await
-            {
-                Ok(connection) => Arc::new(AsyncMutex::new(connection)),
-                Err(reason) => return Some(Err(reason)),
-            };
-            connections.insert(key, Arc::clone(&connection));
-            Some(Ok(connection))
-        })
+    ) -> Option<Result<Arc<AsyncMutex<BrokerConnection>>, String>> {
+        let api = self.shared.within.as_ref()?;
+        let mut connections = self.shared.connections.lock().await;
+        let key = node.map_or_else(String::new, |node| node.to_string());
+        if let Some(connection) = connections.get(&key) {
+            return Some(Ok(Arc::clone(connection)));
+        }
+        let connection = match BrokerConnection::within(Arc::clone(api), node, &self.shared.options).await {
+            Ok(connection) => Arc::new(AsyncMutex::new(connection)),
+            Err(reason) => return Some(Err(reason)),
+        };
+        connections.insert(key, Arc::clone(&connection));
+        Some(Ok(connection))
     }
 
     /// Returns the connection to `address`, and opens one if none is usable.
-    fn open<'a>(
-        &'a self,
-        address: &'a str,
-    ) -> CompactFuture<'a, Result<Arc<AsyncMutex<BrokerConnection>>, OpenError>> {
-        Box::pin(async move {
-            let mut connections = self.shared.connections.lock().await;
-            if let Some(connection) = connections.get(address) {
-                // A locked connection is in use, so it works.
-                if connection.try_lock().map_or(true, |mut connection| connection.is_usable()) {
-                    return Ok(Arc::clone(connection));
-                }
-                connections.remove(address);
+    async fn open(&self, address: &str) -> Result<Arc<AsyncMutex<BrokerConnection>>, OpenError> {
+        let mut connections = self.shared.connections.lock().await;
+        if let Some(connection) = connections.get(address) {
+            // A locked connection is in use, so it works.
+            if connection.try_lock().map_or(true, |mut connection| connection.is_usable()) {
+                return Ok(Arc::clone(connection));
             }
-            let connection =
-                Arc::new(AsyncMutex::new(BrokerConnection::open(address, &self.shared.options).await?));
-            connections.insert(address.to_owned(), Arc::clone(&connection));
-            Ok(connection)
-        })
+            connections.remove(address);
+        }
+        let connection =
+            Arc::new(AsyncMutex::new(BrokerConnection::open(address, &self.shared.options).await?));
+        connections.insert(address.to_owned(), Arc::clone(&connection));
+        Ok(connection)
     }
 
     async fn any(&self) -> Result<Arc<AsyncMutex<BrokerConnection>>, ClientError> {
@@ -397,39 +389,33 @@ impl Client {
         self.coordinator_of(GROUP, group).await
     }
 
-    fn coordinator_of<'a>(
-        &'a self,
-        key_type: i8,
-        name: &'a str,
-    ) -> CompactFuture<'a, Result<NodeId, ClientError>> {
-        Box::pin(async move {
-            let mut backoff = RetryBackoff::new(self.shared.options.request_timeout);
-            loop {
-                let found: FindCoordinatorResponse = {
-                    let make = |version| FindCoordinatorRequest {
-                        key: if version < 4 { Str::from(name) } else { Str::EMPTY },
-                        coordinator_keys: if version < 4 { Vec::new() } else { vec![Str::from(name)] },
-                        key_type,
-                    };
-                    // Version 6 only adds share groups.
-                    self.send_to_any(5, make).await?
+    async fn coordinator_of(&self, key_type: i8, name: &str) -> Result<NodeId, ClientError> {
+        let mut backoff = RetryBackoff::new(self.shared.options.request_timeout);
+        loop {
+            let found: FindCoordinatorResponse = {
+                let make = |version| FindCoordinatorRequest {
+                    key: if version < 4 { Str::from(name) } else { Str::EMPTY },
+                    coordinator_keys: if version < 4 { Vec::new() } else { vec![Str::from(name)] },
+                    key_type,
                 };
-                let (code, message, id, host, port) = match found.coordinators.into_iter().next() {
-                    Some(one) => (one.error_code, one.error_message, one.node_id, one.host, one.port),
-                    None => (found.error_code, found.error_message, found.node_id, found.host, found.port),
-                };
-                if code == 0 {
-                    self.know(|known| known.brokers.insert(id, join(&host, port)));
-                    return Ok(id);
-                }
-                if !is_retriable(code) || !backoff.pause().await {
-                    ClientError::check(code, message.as_deref(), || {
-                        let what = if key_type == GROUP { "group" } else { "transactional id" };
-                        format!("coordinator of {what} {name}")
-                    })?;
-                }
+                // Version 6 only adds share groups.
+                self.send_to_any(5, make).await?
+            };
+            let (code, message, id, host, port) = match found.coordinators.into_iter().next() {
+                Some(one) => (one.error_code, one.error_message, one.node_id, one.host, one.port),
+                None => (found.error_code, found.error_message, found.node_id, found.host, found.port),
+            };
+            if code == 0 {
+                self.know(|known| known.brokers.insert(id, join(&host, port)));
+                return Ok(id);
             }
-        })
+            if !is_retriable(code) || !backoff.pause().await {
+                ClientError::check(code, message.as_deref(), || {
+                    let what = if key_type == GROUP { "group" } else { "transactional id" };
+                    format!("coordinator of {what} {name}")
+                })?;
+            }
+        }
     }
 
     /// Fetches metadata for the named topics, or for all topics if `None`. With `create`, the broker may auto-create
@@ -538,11 +524,8 @@ fn join(host: &str, port: i32) -> String {
 
 impl MetadataCache {
     fn learn(&mut self, response: &MetadataResponse) {
-        self.brokers = response
-            .brokers
-            .iter()
-            .map(|broker| (broker.node_id, join(&broker.host, broker.port)))
-            .compact_collect();
+        self.brokers =
+            response.brokers.iter().map(|broker| (broker.node_id, join(&broker.host, broker.port))).collect();
         self.controller = (response.controller_id >= 0).then_some(response.controller_id);
         for topic in &response.topics {
             let Some(name) = topic.name.as_ref().map(|name| name.to_string()) else { continue };
@@ -560,11 +543,8 @@ impl MetadataCache {
                 };
                 (partition.partition_index, known)
             });
-            let known = TopicMetadata {
-                name: name.clone(),
-                id: topic.topic_id,
-                partitions: partitions.compact_collect(),
-            };
+            let known =
+                TopicMetadata { name: name.clone(), id: topic.topic_id, partitions: partitions.collect() };
             self.topics.insert(name, known);
         }
     }

@@ -7,7 +7,6 @@ use std::str::Chars;
 
 use chronik_access::ScramMechanism;
 use chronik_auth::{ClientTls, Mechanism, Protocols, Secret, TlsIdentity, TlsSource, TrustStore};
-use chronik_base::CompactCollect;
 
 use crate::{Login, SecuritySettings};
 
@@ -83,7 +82,7 @@ impl ClientProperties {
 
     fn from_pairs(pairs: impl IntoIterator<Item = (String, String)>) -> Self {
         let property = |(name, value)| (name, Property { value, is_used: Cell::new(false) });
-        Self(pairs.into_iter().map(property).compact_collect())
+        Self(pairs.into_iter().map(property).collect())
     }
 
     /// Returns the value of a property unless it is missing or empty, and marks the property as used.

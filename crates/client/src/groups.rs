@@ -7,7 +7,7 @@ mod share_warnings;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_base::{CompactCollect, CompactSort, ErrorCode, NodeId};
+use chronik_base::{ErrorCode, NodeId};
 use chronik_protocol::Str;
 use chronik_protocol::messages::list_groups::ListGroupsRequest;
 use chronik_protocol::messages::offset_commit::{
@@ -224,7 +224,7 @@ impl GroupDescription {
     /// Sets the offsets, and adds the assigned partitions that have none.
     fn set_offsets(&mut self, offsets: Vec<GroupOffset>) {
         let keyed = offsets.into_iter().map(|offset| ((offset.topic.clone(), offset.partition), (offset, 0)));
-        let mut all: BTreeMap<TopicPartition, (GroupOffset, usize)> = keyed.compact_collect();
+        let mut all: BTreeMap<TopicPartition, (GroupOffset, usize)> = keyed.collect();
         for member in &self.members {
             for (topic, partition) in member.partitions.iter().filter_map(|name| partition_of(name)) {
                 let entry = all.entry((topic.to_owned(), partition));
@@ -311,7 +311,7 @@ impl Client {
         group: &str,
     ) -> Result<GroupDescription, ClientError> {
         let mut description = self.members_and_offsets(group).await?;
-        let listed: BTreeSet<TopicPartition> = description.partitions().compact_collect();
+        let listed: BTreeSet<TopicPartition> = description.partitions().collect();
         let mut names: Vec<&str> = listed.iter().map(|(topic, _)| topic.as_str()).collect();
         names.dedup();
         for topic in self.metadata(Some(&names), false).await?.topics {
@@ -321,7 +321,7 @@ impl Client {
         }
         description
             .offsets
-            .compact_sort_by(|one, other| (&one.topic, one.partition).cmp(&(&other.topic, other.partition)));
+            .sort_by(|one, other| (&one.topic, one.partition).cmp(&(&other.topic, other.partition)));
         self.with_lag(description).await
     }
 

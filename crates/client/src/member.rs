@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::{CompactCollect, CompactSort, ErrorCode, Timestamp};
+use chronik_base::{ErrorCode, Timestamp};
 use chronik_protocol::messages::consumer_protocol::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription, TopicPartition as TopicPartitions,
 };
@@ -387,10 +387,10 @@ impl Consumer {
             .topics
             .iter()
             .map(|topic| (topic.name.as_deref().unwrap_or_default().to_owned(), topic.partitions.len()))
-            .compact_collect();
+            .collect();
         let mut shares: BTreeMap<&Str, Vec<TopicPartitions>> = BTreeMap::new();
         for (topic, members) in &mut subscribers {
-            members.compact_sort();
+            members.sort();
             let count = counts.get(topic).copied().unwrap_or_default();
             for (member, partitions) in members.iter().zip(ranges(count, members.len())) {
                 if !partitions.is_empty() {

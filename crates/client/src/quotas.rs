@@ -1,7 +1,6 @@
 //! Administration of client quotas.
 
 use chronik_access::{EntityKind, Limit, QuotaEntity, QuotaKey, Quotas};
-use chronik_base::CompactCollect;
 use chronik_protocol::Str;
 use chronik_protocol::messages::alter_client_quotas::{
     self as wire, AlterClientQuotasRequest, QuotaChange, QuotaChanges,
@@ -30,7 +29,7 @@ impl Client {
             let values = entry.values.iter();
             let quotas =
                 values.filter_map(|one| Some((QuotaKey::from_name(&one.key)?, Limit::from(one.value))));
-            Some((parts.collect::<Option<QuotaEntity>>()?, quotas.compact_collect()))
+            Some((parts.collect::<Option<QuotaEntity>>()?, quotas.collect()))
         });
         Ok(entries.collect())
     }

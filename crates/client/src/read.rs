@@ -5,7 +5,7 @@ mod partitions;
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-use chronik_base::{CompactSort, ErrorCode, NodeId, Timestamp};
+use chronik_base::{ErrorCode, NodeId, Timestamp};
 use chronik_protocol::Str;
 use chronik_protocol::messages::fetch::{
     FetchPartition, FetchRequest, FetchResponse, FetchTopic, PartitionData,
@@ -154,7 +154,7 @@ impl Client {
         read_committed: bool,
     ) -> Result<BTreeMap<TopicPartition, i64>, ClientError> {
         let mut names: Vec<&str> = partitions.iter().map(|(topic, _)| topic.as_str()).collect();
-        names.compact_sort();
+        names.sort();
         names.dedup();
         if names.is_empty() {
             return Ok(BTreeMap::new());
@@ -346,7 +346,7 @@ impl TopicReader {
             ClientError::check(response.error_code, None, || format!("fetch of {}", self.topic))?;
             partitions.extend(response.responses.into_iter().flat_map(|topic| topic.partitions));
         }
-        partitions.compact_sort_by_key(|partition| partition.partition_index);
+        partitions.sort_by_key(|partition| partition.partition_index);
         Ok(partitions)
     }
 }

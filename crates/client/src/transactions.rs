@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use chronik_base::{CompactFuture, CompactSort, ErrorCode};
+use chronik_base::ErrorCode;
 use chronik_protocol::Str;
 use chronik_protocol::messages::describe_transactions::{DescribeTransactionsRequest, DescribedTransaction};
 use chronik_protocol::messages::init_producer_id::InitProducerIdRequest;
@@ -89,7 +89,7 @@ impl Client {
                 }
             }));
         }
-        found.transactions.compact_sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
+        found.transactions.sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
         Ok(found)
     }
 
@@ -120,17 +120,15 @@ impl Client {
         Ok(state.transaction_state.to_string())
     }
 
-    fn state_of<'a>(&'a self, id: &'a str) -> CompactFuture<'a, Result<DescribedTransaction, ClientError>> {
-        Box::pin(async move {
-            let request = DescribeTransactionsRequest { transactional_ids: vec![Str::from(id)] };
-            let response = self.send(To::Transaction(id), &request).await?;
-            let unknown = ErrorCode::UnknownServerError.code();
-            let Some(state) = response.transaction_states.into_iter().next() else {
-                return Err(ClientError::Refused { what: named(id), code: unknown, message: None });
-            };
-            ClientError::check(state.error_code, None, || named(id))?;
-            Ok(state)
-        })
+    async fn state_of(&self, id: &str) -> Result<DescribedTransaction, ClientError> {
+        let request = DescribeTransactionsRequest { transactional_ids: vec![Str::from(id)] };
+        let response = self.send(To::Transaction(id), &request).await?;
+        let unknown = ErrorCode::UnknownServerError.code();
+        let Some(state) = response.transaction_states.into_iter().next() else {
+            return Err(ClientError::Refused { what: named(id), code: unknown, message: None });
+        };
+        ClientError::check(state.error_code, None, || named(id))?;
+        Ok(state)
     }
 }
 

@@ -2,8 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_base::CompactCollect;
-
 use crate::client_metrics::subscription_setting;
 use crate::error::ConfigError;
 use crate::group::group_setting;
@@ -99,10 +97,10 @@ pub fn alter(
     let mut parts = split(current.get(name).unwrap_or(&default));
     let given = split(value);
     if op == AlterOp::Append {
-        let mut seen: BTreeSet<String> = parts.iter().cloned().compact_collect();
+        let mut seen: BTreeSet<String> = parts.iter().cloned().collect();
         parts.extend(given.into_iter().filter(|part| seen.insert(part.clone())));
     } else {
-        let given: BTreeSet<String> = given.into_iter().compact_collect();
+        let given: BTreeSet<String> = given.into_iter().collect();
         parts.retain(|part| !given.contains(part));
     }
     Ok((name.to_owned(), Some(parts.join(","))))

@@ -1,7 +1,6 @@
 //! The configuration file: either TOML, where a setting's name may be dotted, quoted or written as nested tables, or a
 //! Java properties file such as Kafka's `server.properties`.
 
-use chronik_base::CompactSort;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
@@ -43,7 +42,7 @@ fn read_toml(path: &str, text: &str) -> Result<Vec<FileEntry>, Vec<ConfigError>>
     })?;
     let mut entries = Vec::new();
     flatten(&text, "", table.get_ref(), &mut entries);
-    entries.compact_sort_by_key(|entry| entry.line);
+    entries.sort_by_key(|entry| entry.line);
     Ok(entries)
 }
 

@@ -1,7 +1,5 @@
 //! Per-listener settings: `listener.name.NAME.SETTING`, as in Kafka.
 
-use chronik_base::CompactSort;
-
 use crate::kafka_names;
 use crate::listeners::ListenerConfig;
 use crate::node::{NodeConfig, setting};
@@ -123,7 +121,7 @@ impl Settings {
         }
         // The effective one comes last.
         let mut by_precedence: Vec<&ListenerOverride> = own().collect();
-        by_precedence.compact_sort_by(|a, b| b.layer.source.cmp(&a.layer.source));
+        by_precedence.sort_by(|a, b| b.layer.source.cmp(&a.layer.source));
         for own in by_precedence {
             settings.put_first(own.setting.name, own.layer.clone());
         }

@@ -1,8 +1,6 @@
 //! A node's listeners: the single address in `listen`, or several in `listeners`, as in Kafka. Each has its own bind
 //! address and advertised address, and may have its own security protocol.
 
-use chronik_base::CompactSort;
-
 use crate::error::ConfigError;
 use crate::listener_text::split_name;
 use crate::settings::{Layer, SettingSource, Settings};
@@ -241,9 +239,7 @@ fn several(settings: &Settings) -> Result<Vec<ListenerConfig>, String> {
         return Err(format!("{listeners}: with multiple listeners, each needs a name, as in INNER://:9092"));
     }
     // A controller listener is not meant for clients, so it is the main one only if there is no other.
-    found.compact_sort_by_key(|listener| {
-        listener.name.as_deref().is_some_and(|name| is_controllers(settings, name))
-    });
+    found.sort_by_key(|listener| listener.name.as_deref().is_some_and(|name| is_controllers(settings, name)));
     advertise(settings, &mut found)?;
     choose_for_nodes(settings, &mut found)?;
     Ok(found)

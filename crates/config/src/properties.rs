@@ -1,6 +1,5 @@
 //! Java properties files, such as Kafka's `server.properties`.
 
-use chronik_base::CompactSort;
 use toml::de::DeTable;
 
 use crate::error::ConfigError;
@@ -62,7 +61,7 @@ pub(crate) fn read(text: &str) -> Vec<FileEntry> {
         overridden.extend(entries.insert(name.to_owned(), FileEntry { name: name.to_owned(), text, line }));
     }
     let mut entries: Vec<FileEntry> = entries.into_values().collect();
-    entries.compact_sort_by_key(|entry| entry.line);
+    entries.sort_by_key(|entry| entry.line);
     entries.append(&mut overridden);
     entries
 }

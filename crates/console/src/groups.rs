@@ -8,7 +8,6 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use chronik_access::{Operation as Right, ResourceKind};
-use chronik_base::CompactSort;
 use chronik_http::axum::extract::State;
 use chronik_http::{Query, Requester, Routes};
 use chronik_status::{count, names};
@@ -122,7 +121,7 @@ fn cells(group: &GroupLag, lag: LagSum) -> Markup {
 
 /// Renders the `most` groups with the largest lag.
 fn largest(mut groups: Vec<(&GroupLag, LagSum)>, most: usize) -> Markup {
-    groups.compact_sort_by_key(|(_, lag)| Reverse(lag.records));
+    groups.sort_by_key(|(_, lag)| Reverse(lag.records));
     html! {
         div.scroll {
             table.sortable {

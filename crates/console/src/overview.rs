@@ -1,7 +1,6 @@
 //! The overview page: problems and their remedies, cluster-wide throughput, and the topics and groups to look at first.
 
 use chronik_access::{CLUSTER_NAME, Operation as Right, ResourceKind};
-use chronik_base::CompactSort;
 use chronik_http::axum::extract::State;
 use chronik_http::{Requester, Routes};
 use chronik_status::{Advice, ClusterStatus, Problem, ProblemKind, Severity, TopicSummary, bytes, duration};
@@ -93,7 +92,7 @@ fn ranked(topics: &[TopicSummary], report: &ClusterReport) -> Vec<(TopicSummary,
     let activities = report.topics();
     let activity = |topic: &TopicSummary| activities.get(topic.name.as_str()).copied().unwrap_or_default();
     let mut rows: Vec<_> = topics.iter().map(|topic| (topic, activity(topic))).collect();
-    rows.compact_sort_by(|one, other| busiest_first(&one.1, &other.1));
+    rows.sort_by(|one, other| busiest_first(&one.1, &other.1));
     rows.into_iter().take(ROWS).map(|(topic, activity)| (topic.clone(), activity)).collect()
 }
 
@@ -153,7 +152,7 @@ pub(crate) fn cluster_problems(status: &ClusterStatus, report: &ClusterReport) -
             all.push(problem);
         }
     }
-    all.compact_sort_by_key(|problem| problem.severity);
+    all.sort_by_key(|problem| problem.severity);
     problems(&all, "The cluster is healthy.")
 }
 

@@ -1,6 +1,5 @@
 //! Pagination and sorting of long lists.
 
-use chronik_base::CompactSort;
 use maud::{Markup, html};
 use serde::Deserialize;
 
@@ -54,9 +53,9 @@ impl Sort {
     /// Sorts rows by their value in the column. Equal rows keep their order.
     pub(crate) fn apply<T, K: Ord>(&self, rows: &mut [T], key: impl Fn(&T) -> K) {
         if self.0.starts_with('-') {
-            rows.compact_sort_by_cached_key(|row| std::cmp::Reverse(key(row)));
+            rows.sort_by_cached_key(|row| std::cmp::Reverse(key(row)));
         } else {
-            rows.compact_sort_by_cached_key(key);
+            rows.sort_by_cached_key(key);
         }
     }
 

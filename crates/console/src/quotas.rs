@@ -1,7 +1,6 @@
 //! The quotas section of the access page.
 
 use chronik_access::{EntityKind, QuotaEntity, QuotaKey, Quotas};
-use chronik_base::CompactCollect;
 use chronik_http::axum::response::Response;
 use chronik_http::{ApiError, Requester, Routes};
 use chronik_rest::client_of;
@@ -128,7 +127,7 @@ fn entity_of(form: &Form) -> Result<QuotaEntity, ApiError> {
         let name = form.text(field_of(*kind).0)?;
         Some((*kind, (name != ALL).then(|| name.to_owned())))
     };
-    let entity: QuotaEntity = EntityKind::ALL.iter().filter_map(part).compact_collect();
+    let entity: QuotaEntity = EntityKind::ALL.iter().filter_map(part).collect();
     match entity.is_empty() {
         true => Err(bad("the entity is missing: enter a user, a client id or an IP address".to_owned())),
         false => Ok(entity),

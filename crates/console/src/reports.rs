@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use chronik_base::{CallError, CompactSort, NodeId};
+use chronik_base::{CallError, NodeId};
 use chronik_status::ClusterStatus;
 use maud::{Markup, Render, html};
 use serde::{Deserialize, Serialize};
@@ -63,7 +63,7 @@ impl NodeReport {
                 (node.led_topics(&|name| request.busiest || named.contains(name)), Instant::now());
             report.topics =
                 led.iter().map(|topic| (topic.name.clone(), history.activity(topic, now))).collect();
-            report.topics.compact_sort_by(|one, other| busiest_first(&one.1, &other.1));
+            report.topics.sort_by(|one, other| busiest_first(&one.1, &other.1));
             report.topics.truncate(TOPICS_MAX);
         }
         report

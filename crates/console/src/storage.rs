@@ -1,7 +1,6 @@
 //! The tiered storage page: sizes in both tiers, upload lag, requests and the latest recovery point.
 
 use chronik_access::Operation as Right;
-use chronik_base::CompactSort;
 use chronik_http::axum::extract::State;
 use chronik_http::axum::http::StatusCode;
 use chronik_http::{ApiError, Requester, Routes};
@@ -24,7 +23,7 @@ async fn show(State(console): State<SharedConsole>, requester: Requester) -> Res
     let mut status =
         status.map_err(|error| ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", error))?;
     status.logs.retain(|log| may_with_topic(&requester, Right::Describe, &log.topic));
-    status.logs.compact_sort_by_key(|log| std::cmp::Reverse(log.remote_bytes));
+    status.logs.sort_by_key(|log| std::cmp::Reverse(log.remote_bytes));
     let body = html! {
         h1 { "Tiered storage" }
         div #storage data-refresh="5" {

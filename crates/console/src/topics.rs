@@ -4,7 +4,6 @@ use std::cmp::Reverse;
 use std::collections::HashMap;
 
 use chronik_access::{Operation as Right, ResourceKind};
-use chronik_base::CompactSort;
 use chronik_client::NewTopic;
 use chronik_http::axum::extract::State;
 use chronik_http::axum::response::Response;
@@ -54,7 +53,7 @@ async fn list(
     topics.retain(|topic| topic.name.to_lowercase().contains(&find));
     let (sort, part) = (&filter.sort, ListWindow { from: filter.from });
     // The topics are already sorted by name.
-    topics.compact_sort_by_key(|topic| topic.is_internal);
+    topics.sort_by_key(|topic| topic.is_internal);
     match sort.column() {
         "name" => sort.apply(&mut topics, |topic| topic.name.clone()),
         "partitions" => sort.apply(&mut topics, |topic| topic.partitions),

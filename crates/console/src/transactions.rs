@@ -1,7 +1,6 @@
 //! The transactions page: transactional ids, open transactions, and aborting them.
 
 use chronik_access::{Operation as Right, ResourceKind};
-use chronik_base::CompactSort;
 use chronik_client::{TransactionDescription, TransactionSummary};
 use chronik_http::axum::response::Response;
 use chronik_http::{Requester, Routes};
@@ -34,7 +33,7 @@ async fn list(requester: Requester) -> Result<ConsolePage, PageError> {
         open.extend(client.describe_transaction(&one.transactional_id).await.ok());
     }
     let open_count = found.transactions.iter().filter(is_open).count();
-    open.compact_sort_by_key(|one| std::cmp::Reverse(one.open_for_ms));
+    open.sort_by_key(|one| std::cmp::Reverse(one.open_for_ms));
     let may_abort = |id: &str| {
         requester.may_write && requester.rights.sees(Right::Write, ResourceKind::TransactionalId, id)
     };

@@ -14,7 +14,7 @@
 
 use std::collections::BTreeMap;
 
-use chronik_base::{CompactCollect, NodeId, Uuid};
+use chronik_base::{NodeId, Uuid};
 
 use crate::NodeRegistration;
 use crate::address_record::{AddressRecord, Relocation};
@@ -62,7 +62,7 @@ impl AddressBook {
         let before = self.record.clone();
         let me = self.configured.node_id;
         let with_address = |one: &NodeRegistration| Some((one.node_id, (one.address.clone()?, one.epoch)));
-        self.registered = registrations.iter().filter_map(with_address).compact_collect();
+        self.registered = registrations.iter().filter_map(with_address).collect();
         let is_own =
             |one: &&NodeRegistration| one.node_id == me && one.incarnation == self.configured.incarnation;
         let own_epoch = registrations.iter().find(is_own).map(|own| own.epoch);
@@ -109,8 +109,7 @@ impl AddressBook {
         let Some(relocation) = &mut self.record.relocation else { return };
         let others = self.registered.iter().filter(|(node, _)| **node != me);
         if relocation.former.is_empty() && relocation.epoch.is_none() {
-            relocation.former =
-                others.clone().map(|(node, (address, _))| (*node, address.clone())).compact_collect();
+            relocation.former = others.clone().map(|(node, (address, _))| (*node, address.clone())).collect();
         }
         relocation.epoch = relocation.epoch.or(own_epoch);
         for (node, (address, epoch)) in others.filter(|(node, _)| connected.contains(node)) {
@@ -173,7 +172,7 @@ impl AddressBook {
                 if self.is_former(*node, address) { self.configured.peers.get(node) } else { Some(address) };
             (*node, address.cloned())
         };
-        let mut routes: BTreeMap<_, _> = stored.map(route).compact_collect();
+        let mut routes: BTreeMap<_, _> = stored.map(route).collect();
         routes.remove(&self.configured.node_id);
         routes
     }

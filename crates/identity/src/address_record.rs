@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use chronik_base::{CompactCollect, NodeId};
+use chronik_base::NodeId;
 
 /// The state that an [`AddressBook`](crate::AddressBook) persists across restarts. `to_string` and
 /// [`AddressRecord::parse`] convert it to and from text, with one fact per line.
@@ -29,7 +29,7 @@ impl AddressRecord {
     /// The record of a node that has none yet. `peers` are the addresses in its `peers.txt`. A standalone node
     /// passes its own stored address, because it registers the new one before the book sees an image.
     pub fn initial(peers: impl IntoIterator<Item = (NodeId, String)>) -> Self {
-        Self { configured: peers.into_iter().compact_collect(), relocation: None }
+        Self { configured: peers.into_iter().collect(), relocation: None }
     }
 
     /// Marks every stored address as former.

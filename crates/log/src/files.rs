@@ -5,7 +5,6 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use chronik_base::CompactSort;
 use parking_lot::Mutex;
 
 use crate::disk::{Disk, DiskFile, OpenMode, are_too_many_open};
@@ -133,7 +132,7 @@ impl OpenFiles {
     /// Closes the least recently used eighth.
     fn evict(&mut self, limit: usize) {
         let mut used: Vec<u64> = self.files.values().map(|c| c.used).collect();
-        used.compact_sort();
+        used.sort();
         let threshold = used.get((limit / 8).max(1)).copied().unwrap_or(u64::MAX);
         self.files.retain(|_, c| c.used >= threshold);
     }

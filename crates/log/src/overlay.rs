@@ -7,7 +7,6 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use chronik_base::CompactCollect;
 use parking_lot::Mutex;
 
 use crate::disk::{Disk, DiskFile, NoFile, OpenMode, OsDisk};
@@ -107,7 +106,7 @@ impl Disk for OverlayDisk {
         let below = OsDisk.list(path)?;
         let tree = self.tree.lock();
         let mut names: BTreeSet<String> =
-            below.into_iter().filter(|name| !tree.is_removed(&path.join(name))).compact_collect();
+            below.into_iter().filter(|name| !tree.is_removed(&path.join(name))).collect();
         let ours = tree.files.keys().filter(|p| p.parent() == Some(path));
         names.extend(ours.filter_map(|p| Some(p.file_name()?.to_str()?.to_owned())));
         Ok(names.into_iter().collect())

@@ -1,7 +1,7 @@
 //! The command encoding: kind, version, fields. A new field requires a new version. Unknown kinds and versions are
 //! rejected.
 
-use chronik_base::{CompactCollect, Uuid};
+use chronik_base::Uuid;
 
 use crate::codec::{CodecError, MetaDecoder, MetaEncoder};
 use crate::command::{AlterPartition, Assignments, Command, ConfigChanges, PartitionChange, ReplicaFault};
@@ -453,7 +453,7 @@ pub(crate) fn get_configs(input: &mut MetaDecoder<'_>) -> Result<Configs, CodecE
     let pairs = input.list("settings", |input| {
         Ok((input.text("a setting's name")?.to_owned(), input.text("a setting's value")?.to_owned()))
     })?;
-    Ok(pairs.into_iter().compact_collect())
+    Ok(pairs.into_iter().collect())
 }
 
 fn put_changes(out: &mut MetaEncoder, changes: &ConfigChanges) {

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use chronik_base::{CompactCollect, Uuid};
+use chronik_base::Uuid;
 
 use crate::codec::{CodecError, MetaDecoder, MetaEncoder};
 use crate::command_codec::{
@@ -120,7 +120,7 @@ impl Image {
             image.security = Arc::new(get_security(&mut input)?);
         }
         if version > 2 {
-            image.features = Arc::new(get_levels(&mut input)?.into_iter().compact_collect());
+            image.features = Arc::new(get_levels(&mut input)?.into_iter().collect());
             for _ in 0..input.count("tokens")? {
                 let token = get_token(&mut input)?;
                 image.tokens.insert(token.id, Arc::new(token));

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use chronik_base::{CompactCollect, NodeId, TopicId};
+use chronik_base::{NodeId, TopicId};
 
 use crate::command::AlterPartition;
 use crate::elections::lead;
@@ -42,7 +42,7 @@ impl Image {
             let (expected, actual) = (proposal.partition_epoch, current.partition_epoch);
             return Err(MetaError::PartitionEpoch { topic, partition, expected, actual });
         }
-        let members: BTreeSet<_> = proposal.isr.iter().map(|(id, _)| *id).compact_collect();
+        let members: BTreeSet<_> = proposal.isr.iter().map(|(id, _)| *id).collect();
         let bad = |problem| {
             let replicas = proposal.isr.iter().map(|(id, _)| *id).collect();
             Err(MetaError::Assignment { partition, replicas, problem })

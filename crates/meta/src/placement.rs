@@ -1,6 +1,6 @@
 //! Replica placement for new partitions.
 
-use chronik_base::{CompactSort, NodeId};
+use chronik_base::NodeId;
 
 /// A broker that may hold partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,7 +56,7 @@ pub fn place(
 /// Orders the brokers so that adjacent ones are in different racks, as far as the rack sizes allow.
 fn interleave_racks(candidates: &[PlacementCandidate]) -> Vec<PlacementCandidate> {
     let mut sorted = candidates.to_vec();
-    sorted.compact_sort_by(|a, b| (&a.rack, a.id).cmp(&(&b.rack, b.id)));
+    sorted.sort_by(|a, b| (&a.rack, a.id).cmp(&(&b.rack, b.id)));
     sorted.dedup_by_key(|candidate| candidate.id);
     let mut racks: Vec<Vec<PlacementCandidate>> = Vec::new();
     for candidate in sorted {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use chronik_base::{CompactCollect, NodeId, TopicId};
+use chronik_base::{NodeId, TopicId};
 
 use crate::elections::{ElectionRules, lead};
 use crate::error::MetaError;
@@ -39,7 +39,7 @@ impl Image {
         if replicas.is_empty() {
             return Err(bad("at least one replica is required"));
         }
-        if replicas.iter().compact_collect::<BTreeSet<_>>().len() != replicas.len() {
+        if replicas.iter().collect::<BTreeSet<_>>().len() != replicas.len() {
             return Err(bad("a broker is listed twice"));
         }
         match replicas.iter().find(|id| !self.brokers.contains_key(id)) {

@@ -4,7 +4,6 @@ use chronik_access::{
     Acl, EntityKind, Limit, Operation, Pattern, Permission, QuotaEntity, QuotaKey, ResourceKind,
     ScramCredential, ScramMechanism,
 };
-use chronik_base::CompactCollect;
 
 use crate::codec::{CodecError, MetaDecoder, MetaEncoder};
 use crate::security::SecurityMetadata;
@@ -106,7 +105,7 @@ pub(crate) fn get_entity(input: &mut MetaDecoder<'_>) -> Result<QuotaEntity, Cod
     let parts = input.list("an entity", |input| {
         Ok((at_index(input, EntityKind::ALL, "an entity type")?, input.optional_text("an entity's name")?))
     })?;
-    Ok(parts.into_iter().compact_collect())
+    Ok(parts.into_iter().collect())
 }
 
 pub(crate) fn put_limit(out: &mut MetaEncoder, key: QuotaKey, limit: Option<Limit>) {
@@ -145,7 +144,7 @@ pub(crate) fn get_security(input: &mut MetaDecoder<'_>) -> Result<SecurityMetada
     security.create_acls(&get_acls(input)?);
     let credentials =
         input.list("passwords", |input| Ok((get_credential_key(input)?, get_credential(input)?)))?;
-    security.credentials = credentials.into_iter().compact_collect();
+    security.credentials = credentials.into_iter().collect();
     for (entity, changes) in
         input.list("quotas", |input| Ok((get_entity(input)?, input.list("limits", get_limit)?)))?
     {

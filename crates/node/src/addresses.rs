@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use chronik_base::{CompactCollect, NodeId};
+use chronik_base::NodeId;
 use chronik_broker::INTERNAL_LISTENER;
 use chronik_config::NodeConfig;
 use chronik_identity::{AddressBook, AddressConfig, AddressRecord};
@@ -92,7 +92,7 @@ pub(crate) fn install(
         node_id: node_membership.identity.node_id,
         incarnation: peers.hello().incarnation,
         address: internal_address(endpoints).unwrap_or_default(),
-        peers: config.peers.iter().map(|peer| (peer.id, peer.address.to_string())).compact_collect(),
+        peers: config.peers.iter().map(|peer| (peer.id, peer.address.to_string())).collect(),
         seeds: config.join.iter().chain(&config.replication_followers).map(ToString::to_string).collect(),
         is_standalone: node_membership.mode == QuorumMode::Single,
     };

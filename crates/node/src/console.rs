@@ -120,7 +120,7 @@ pub(crate) fn routes(
 
 /// Samples statistics until the task is aborted.
 pub(crate) fn spawn_history(broker: Arc<Broker>, history: Arc<MetricsHistory>) -> JoinHandle<()> {
-    chronik_tasks::spawn(async move {
+    tokio::spawn(async move {
         let mut ticks = tokio::time::interval(SAMPLE_INTERVAL);
         loop {
             ticks.tick().await;
@@ -131,7 +131,7 @@ pub(crate) fn spawn_history(broker: Arc<Broker>, history: Arc<MetricsHistory>) -
 
 /// Samples end offsets and consumer group lag until the task is aborted.
 pub(crate) fn spawn_lags(broker: Arc<Broker>, history: Arc<MetricsHistory>) -> JoinHandle<()> {
-    chronik_tasks::spawn(async move {
+    tokio::spawn(async move {
         let mut ticks = tokio::time::interval(LAG_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {

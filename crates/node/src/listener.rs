@@ -134,13 +134,8 @@ pub(crate) fn admit(stream: TcpStream, origin: Origin, listener_context: &Arc<Li
         shared
             .warn("no connection slot", || format!("connection limit reached: no slot for {peer}: {limit}"));
     }
-    let task = chronik_tasks::spawn(serve::serve(
-        stream,
-        control.clone(),
-        registered,
-        listener_context.clone(),
-        origin,
-    ));
+    let task =
+        tokio::spawn(serve::serve(stream, control.clone(), registered, listener_context.clone(), origin));
     control.set_task(task.abort_handle());
     limit.is_none()
 }
@@ -167,7 +162,7 @@ pub(crate) fn spawn_sweep(shared: Arc<SharedListenerState>) -> JoinHandle<()> {
     let ConnectionTimeouts { idle_ms, authentication_ms } = shared.timeouts;
     let period = Duration::from_millis((idle_ms.min(authentication_ms) / 4).clamp(50, 1_000));
     let started_at = Instant::now();
-    chronik_tasks::spawn(async move {
+    tokio::spawn(async move {
         let mut ticks = tokio::time::interval(period);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {

@@ -263,13 +263,13 @@ impl Node {
             listener_contexts(&listeners, &settings, &shown, &shared, &search, &schemas, &history);
         let export = Export::start(&config, &broker, &shared.status)?;
         let mut tasks = vec![listener::spawn_sweep(shared.clone())];
-        tasks.push(chronik_tasks::spawn(async move { match changes_of_secret.await {} }));
+        tasks.push(tokio::spawn(async move { match changes_of_secret.await {} }));
         tasks.push(crate::console::spawn_history(broker.clone(), history.clone()));
         tasks.push(crate::console::spawn_lags(broker.clone(), history));
         tasks.extend(shown.all.into_iter().map(Tls::spawn_refresh));
         tasks.extend(bearer_keys.map(BearerKeys::spawn));
         for follower in followers {
-            tasks.push(chronik_tasks::spawn(join::keep_follower(
+            tasks.push(tokio::spawn(join::keep_follower(
                 broker.clone(),
                 peers.clone(),
                 follower,
@@ -277,14 +277,12 @@ impl Node {
             )));
         }
         let identity = Arc::new(IdentityFile::new(node_membership.identity, path, durable));
-        tasks.push(chronik_tasks::spawn(remember_cluster(broker.clone(), identity.clone())));
+        tasks.push(tokio::spawn(remember_cluster(broker.clone(), identity.clone())));
         let sockets = listeners.iter().zip(&listener_contexts).flat_map(|(listener, listener_context)| {
             listener.sockets.iter().map(|socket| (socket.clone(), listener_context.clone()))
         });
         let accept = sockets
-            .map(|(socket, listener_context)| {
-                chronik_tasks::spawn(listener::accept(socket, listener_context))
-            })
+            .map(|(socket, listener_context)| tokio::spawn(listener::accept(socket, listener_context)))
             .collect();
         startup.hand_over(listener_contexts);
         Ok(RunningNode {

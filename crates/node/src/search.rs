@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::{BoxFuture, CompactSort, NodeId, SchemaName, TopicId, Transport};
+use chronik_base::{BoxFuture, NodeId, SchemaName, TopicId, Transport};
 use chronik_broker::{BESIDE_BROKER, Broker, CommittedError};
 use chronik_config::NodeConfig;
 use chronik_log::ReadError;
@@ -119,7 +119,7 @@ impl BrokerHost {
             let is_in_sync =
                 |node: &NodeId| partition.isr.contains(node) || partition.eligible_leaders.contains(node);
             let mut nodes: Vec<NodeId> = partition.replicas.iter().copied().filter(usable).collect();
-            nodes.compact_sort_by_key(|node| (!is_in_sync(node), *node != partition.leader));
+            nodes.sort_by_key(|node| (!is_in_sync(node), *node != partition.leader));
             let in_sync = nodes.iter().filter(|node| is_in_sync(node)).count();
             (nodes, in_sync)
         });

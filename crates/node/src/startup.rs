@@ -115,7 +115,7 @@ impl StartupListener {
                 oldest.abort();
                 tokio::task::yield_now().await;
             }
-            connections.push_back(chronik_tasks::spawn(async move { listener.serve(stream, peer).await }));
+            connections.push_back(tokio::spawn(async move { listener.serve(stream, peer).await }));
         }
     }
 

@@ -143,7 +143,7 @@ impl Tls {
 
     /// Reloads the files whenever they change, until the task is aborted.
     pub(crate) fn spawn_refresh(self: Arc<Self>) -> JoinHandle<()> {
-        chronik_tasks::spawn(async move {
+        tokio::spawn(async move {
             let mut ticks = tokio::time::interval(REFRESH_INTERVAL);
             loop {
                 ticks.tick().await;

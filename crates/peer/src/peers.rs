@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use chronik_base::{BoxFuture, CallError, Chunk, CompactSort, NodeId, Transport, Uuid};
+use chronik_base::{BoxFuture, CallError, Chunk, NodeId, Transport, Uuid};
 use chronik_identity::{AddressBook, NodeRegistration};
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
@@ -392,7 +392,7 @@ impl Peers {
                 status
             })
             .collect();
-        list.compact_sort_by_key(|status| status.node);
+        list.sort_by_key(|status| status.node);
         list
     }
 

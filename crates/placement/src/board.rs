@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use chronik_base::{CompactSort, NodeId};
+use chronik_base::NodeId;
 
 use super::{Placement, PlacementNode};
 
@@ -81,7 +81,7 @@ impl<'a> Board<'a> {
                 None => (None, id),
             })
             .collect();
-        racks.compact_sort();
+        racks.sort();
         racks.dedup();
         racks.len()
     }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_base::{CompactSort, ErrorCode, NodeId};
+use chronik_base::{ErrorCode, NodeId};
 use chronik_client::{Client, ClientError, ConfigOwner, To};
 use chronik_protocol::Str;
 use chronik_protocol::messages::alter_partition_reassignments::{
@@ -54,7 +54,7 @@ impl ClusterLayout {
                 takes_replicas: !broker.is_fenced,
             })
             .collect();
-        nodes.compact_sort_by_key(|node| node.id);
+        nodes.sort_by_key(|node| node.id);
         let down = nodes.iter().filter(|node| !node.takes_replicas).map(|node| node.id).collect();
         for node in nodes.iter_mut().filter(|node| node.takes_replicas) {
             node.takes_replicas = !is_cordoned(client, node.id).await;
@@ -80,7 +80,7 @@ impl ClusterLayout {
                 });
             }
         }
-        placements.compact_sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+        placements.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
         Ok(Self { nodes, placements, down, offline })
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use chronik_base::{CompactCollect, CompactSort, NodeId};
+use chronik_base::NodeId;
 
 use super::board::Board;
 use super::{Move, Placement, PlacementNode, PlanError, listed, moves};
@@ -25,7 +25,7 @@ pub fn evacuate(
     for (at, placement) in placements.iter().enumerate() {
         let wanted = replication_factor.unwrap_or(placement.replicas.len());
         let staying = placement.replicas.iter().copied().filter(|id| !leaving(*id));
-        let possible: BTreeSet<NodeId> = staying.chain(board.nodes()).compact_collect();
+        let possible: BTreeSet<NodeId> = staying.chain(board.nodes()).collect();
         if wanted > possible.len() {
             return Err(PlanError::TooFewNodes {
                 topic: placement.topic.clone(),
@@ -87,7 +87,7 @@ fn even_out(board: &mut Board<'_>, placed: &mut BTreeSet<(usize, NodeId)>) {
     // Each path brings two loads closer together. The limit ends the loop if steps undo each other.
     for _ in 0..placed.len() {
         let mut by_load: Vec<NodeId> = board.nodes().collect();
-        by_load.compact_sort_by_key(|id| usize::MAX - board.load(*id));
+        by_load.sort_by_key(|id| usize::MAX - board.load(*id));
         let found = by_load.iter().find_map(|start| {
             let goal_load = board.load(*start).checked_sub(2)?;
             board.path(
@@ -116,11 +116,8 @@ fn even_out(board: &mut Board<'_>, placed: &mut BTreeSet<(usize, NodeId)>) {
 /// Summarizes a plan in one line: the number of partitions, and the target nodes.
 pub fn summary(moves: &[Move]) -> String {
     let copies: usize = moves.iter().map(Move::copies).sum();
-    let targets: BTreeSet<NodeId> = moves
-        .iter()
-        .flat_map(|one| one.to.iter().filter(|id| !one.from.contains(id)))
-        .copied()
-        .compact_collect();
+    let targets: BTreeSet<NodeId> =
+        moves.iter().flat_map(|one| one.to.iter().filter(|id| !one.from.contains(id))).copied().collect();
     format!(
         "{} to reassign, {} to copy{}",
         chronik_status::count(moves.len() as u64, "partition", "partitions"),

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use chronik_base::{CompactSort, NodeId};
+use chronik_base::NodeId;
 
 use super::board::Board;
 use super::{Move, Placement, PlacementNode, moves};
@@ -55,7 +55,7 @@ fn next_move(
     seen: &mut HashMap<(NodeId, NodeId), usize>,
 ) -> Option<(usize, NodeId, NodeId)> {
     let mut by_load: Vec<NodeId> = board.nodes().collect();
-    by_load.compact_sort_by_key(|id| (board.load(*id), *id));
+    by_load.sort_by_key(|id| (board.load(*id), *id));
     for from in by_load.iter().rev() {
         for to in &by_load {
             if board.load(*to) + 2 > board.load(*from) {
@@ -97,7 +97,7 @@ fn spread_leaders(board: &mut Board<'_>) {
     // Each path takes one leadership from a node that has too many.
     for _ in 0..board.replicas.len() {
         let mut by_leads: Vec<NodeId> = board.nodes().collect();
-        by_leads.compact_sort_by_key(|id| usize::MAX - board.leads(*id));
+        by_leads.sort_by_key(|id| usize::MAX - board.leads(*id));
         let found = by_leads.iter().find_map(|start| {
             let goal = board.leads(*start).checked_sub(2)?;
             board.path(

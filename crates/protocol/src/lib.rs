@@ -9,7 +9,6 @@ mod first_bytes;
 mod frame;
 mod header;
 pub mod messages;
-mod outlined;
 mod payload;
 mod reader;
 mod str;

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use chronik_base::{CompactSort, NodeId};
+use chronik_base::NodeId;
 use chronik_meta::{Command, ImageChange, MetaOffset};
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
@@ -182,7 +182,7 @@ impl MetadataPush {
         let silent = view.leader.or(self.authority.leaders.lock().last[0]);
         let mut others: Vec<NodeId> =
             view.voters.iter().map(|(node, _)| *node).filter(|node| *node != self.context.me()).collect();
-        others.compact_sort_by_key(|node| Some(*node) == silent);
+        others.sort_by_key(|node| Some(*node) == silent);
         others.get(turn.checked_rem(others.len())?).copied()
     }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chronik_base::{CompactSort, NodeId, Uuid};
+use chronik_base::{NodeId, Uuid};
 use chronik_meta::{Command, Image};
 use chronik_raft::{era_of, first_term_of};
 
@@ -79,7 +79,7 @@ pub fn recover(data_dir: &QuorumDataDir, recovery: RecoveryOptions) -> Result<()
     // one to be fenced stays in an ISR, so the former voters go first.
     let others = image.brokers().filter(|broker| broker.id != recovery.node && !broker.fenced);
     let mut others: Vec<_> = others.map(|broker| (broker.id, broker.epoch)).collect();
-    others.compact_sort_by_key(|(id, _)| !voters.contains(id));
+    others.sort_by_key(|(id, _)| !voters.contains(id));
     for (id, epoch) in others {
         image.apply(&Command::FenceBroker { id, epoch });
     }

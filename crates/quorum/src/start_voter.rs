@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use chronik_base::{CompactCollect, NodeId};
+use chronik_base::NodeId;
 use chronik_raft::RaftNode;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -76,7 +76,7 @@ impl VoterStartup {
             });
         };
         let others: BTreeSet<NodeId> =
-            voters.into_keys().chain(self.listed()).filter(|node| *node != context.me()).compact_collect();
+            voters.into_keys().chain(self.listed()).filter(|node| *node != context.me()).collect();
         for node in others {
             probe(&mut probes, node, Duration::ZERO);
         }
@@ -106,7 +106,7 @@ impl VoterStartup {
             self.take_part();
         }
         let known: BTreeSet<NodeId> =
-            self.listed().chain(self.authority.former_nodes.iter().map(|(node, _)| *node)).compact_collect();
+            self.listed().chain(self.authority.former_nodes.iter().map(|(node, _)| *node)).collect();
         for round in 0.. {
             let mut turns = context.turns.subscribe();
             let responses = self.probe_all(known.iter().copied()).await;
@@ -116,8 +116,7 @@ impl VoterStartup {
             match formation.on_probes(context.now(), &responses) {
                 FormationStep::Begin => {
                     self.take_part();
-                    match self.raft.initialize(self.authority.listed.iter().cloned().compact_collect()).await
-                    {
+                    match self.raft.initialize(self.authority.listed.iter().cloned().collect()).await {
                         Ok(()) => return,
                         Err(error) => {
                             problems.set_blocked(&format!("failed to bootstrap the quorum: {error}"))

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_base::{CompactCollect, NodeId};
+use chronik_base::NodeId;
 use openraft::errors::{ClientWriteError, InitializeError, RaftError};
 use openraft::{BasicNode, ChangeMembers};
 
@@ -12,7 +12,7 @@ use crate::types::{node_id, raft_id};
 use crate::writer;
 
 fn nodes(addresses: &BTreeMap<NodeId, String>) -> BTreeMap<u64, BasicNode> {
-    addresses.iter().map(|(id, address)| (raft_id(*id), BasicNode::new(address))).compact_collect()
+    addresses.iter().map(|(id, address)| (raft_id(*id), BasicNode::new(address))).collect()
 }
 
 impl RaftNode {
@@ -51,7 +51,7 @@ impl RaftNode {
     /// See [`ChangeError`].
     pub async fn promote(&self, learners: &BTreeMap<NodeId, String>) -> Result<(), ChangeError> {
         let nodes = nodes(learners);
-        let voters = ChangeMembers::AddVoterIds(nodes.keys().copied().compact_collect());
+        let voters = ChangeMembers::AddVoterIds(nodes.keys().copied().collect());
         self.change(ChangeMembers::Batch(vec![ChangeMembers::SetNodes(nodes), voters])).await?;
         tracing::info!(added = ?learners.keys(), voters = ?self.voters().keys(), "added voters");
         Ok(())

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::{BoxFuture, Capacity, CompactCollect, NodeId};
+use chronik_base::{BoxFuture, Capacity, NodeId};
 use chronik_files::Host;
 use chronik_meta::{Command, Image, MetaOffset, Results};
 use openraft::{Config, ReadPolicy, SnapshotPolicy};
@@ -187,7 +187,7 @@ impl RaftNode {
         self.core().with_metrics(|metrics| {
             let membership = metrics.membership_config.membership();
             let address = |id| membership.get_node(&id).map(|node| node.addr.clone()).unwrap_or_default();
-            membership.voter_ids().map(|id| (node_id(id), address(id))).compact_collect()
+            membership.voter_ids().map(|id| (node_id(id), address(id))).collect()
         })
     }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
-use chronik_base::{CompactCollect, NodeId};
+use chronik_base::NodeId;
 use chronik_files::Host;
 use chronik_meta::Image;
 use openraft::{BasicNode, EntryPayload};
@@ -44,7 +44,7 @@ pub fn read_stored(host: &Host, directory: &Path) -> Result<StoredVoter, RaftSta
     let (meta, latest) = replay(&opened, directory, u64::MAX)?;
     let membership = meta.last_membership.membership();
     let address = |id| membership.get_node(&id).map(|node| node.addr.clone()).unwrap_or_default();
-    let voters = membership.voter_ids().map(|id| (node_id(id), address(id))).compact_collect();
+    let voters = membership.voter_ids().map(|id| (node_id(id), address(id))).collect();
     Ok(StoredVoter { committed, latest, voters, term: log.vote().map_or(0, |vote| vote.leader_id.term) })
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use chronik_base::{CompactCollect, NodeId};
+use chronik_base::NodeId;
 use openraft::{Instant, ServerState};
 
 use crate::core::Core;
@@ -110,7 +110,7 @@ impl Core {
         let voter_ids = membership.voter_ids().collect::<Vec<_>>();
         let nodes = |of_voters: bool| -> BTreeMap<NodeId, String> {
             let selected = membership.nodes().filter(|(id, _)| voter_ids.contains(id) == of_voters);
-            selected.map(|(id, node)| (node_id(*id), node.addr.clone())).compact_collect()
+            selected.map(|(id, node)| (node_id(*id), node.addr.clone())).collect()
         };
         let problem = Self::stopped(&metrics);
         let leads = metrics.state == ServerState::Leader;

@@ -266,7 +266,7 @@ impl RemoteReader {
             return;
         }
         let (reader, prefix, manifest, offset) = (self.clone(), *prefix, manifest.clone(), segment.end);
-        chronik_tasks::spawn(async move {
+        tokio::spawn(async move {
             // The read that needs them reports any error.
             if let Ok(Some(next)) = reader.segment_at(&prefix, &manifest, offset).await
                 && let Ok(index) = reader.index(&prefix, &next).await

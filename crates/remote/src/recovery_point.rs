@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use chronik_base::{CompactCollect, Timestamp, TopicId, Uuid};
+use chronik_base::{Timestamp, TopicId, Uuid};
 use chronik_meta::{HistoryPosition, Image};
 use chronik_store::{ObjectStore, StoreError};
 use serde::{Deserialize, Serialize};
@@ -127,7 +127,7 @@ impl RecoveryPoint {
                 format!("it belongs to cluster {}", image.cluster_id()),
             ));
         }
-        let cuts: BTreeMap<_, _> = stored.topics.into_iter().map(|(id, cuts)| (id.0, cuts)).compact_collect();
+        let cuts: BTreeMap<_, _> = stored.topics.into_iter().map(|(id, cuts)| (id.0, cuts)).collect();
         let count = |id| cuts.get(&id).map(Vec::len);
         if let Some(topic) = image.topics().find(|topic| count(topic.id) != Some(topic.partitions.len())) {
             return Err(RemoteError::unreadable(key, format!("it lacks partitions of topic {}", topic.name)));

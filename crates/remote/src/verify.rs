@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chronik_base::{CompactSort, Uuid};
+use chronik_base::Uuid;
 use chronik_meta::RemoteLog;
 use chronik_store::{ObjectStore, StoreError};
 use tokio::task::JoinSet;
@@ -93,7 +93,7 @@ pub async fn verify_segments(
         result.bytes = result.bytes.saturating_add(segment.bytes);
         result.note(segment.base, segment.end, checked)?;
     }
-    result.damaged.compact_sort_by_key(|(from, ..)| *from);
+    result.damaged.sort_by_key(|(from, ..)| *from);
     Ok(result)
 }
 

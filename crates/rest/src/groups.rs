@@ -1,6 +1,5 @@
 //! `/v1/groups`: groups of every type with their lag, offset resets, and deletion.
 
-use chronik_base::CompactSort;
 use chronik_client::protocol::Str;
 use chronik_client::protocol::messages::delete_groups::DeleteGroupsRequest;
 use chronik_client::{ClientError, GroupDescription, GroupSummary, MoveTo, OffsetMove, To, TopicPartition};
@@ -128,7 +127,7 @@ pub(crate) fn add(routes: Routes<SharedRestState>) -> Routes<SharedRestState> {
 
 async fn list(requester: Requester) -> Result<Json<GroupList>, ApiError> {
     let mut found = client_of(&requester).groups(&[]).await.map_err(refusal)?;
-    found.groups.compact_sort_by(|one, other| one.group.cmp(&other.group));
+    found.groups.sort_by(|one, other| one.group.cmp(&other.group));
     let problems = found.rejections.iter().map(ToString::to_string).collect();
     Ok(Json(GroupList { groups: found.groups, problems }))
 }

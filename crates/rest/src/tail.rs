@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use chronik_access::Operation as Right;
-use chronik_base::{CompactCollect, SchemaName};
+use chronik_base::SchemaName;
 use chronik_client::{ClientError, EARLIEST, LATEST, ReadOptions, TopicPartition, TopicReader};
 use chronik_http::axum::extract::State;
 use chronik_http::axum::http::{HeaderMap, StatusCode};
@@ -186,7 +186,7 @@ pub(crate) async fn follow(
     let place = if begin.from_start { EARLIEST } else { LATEST };
     let offsets = client.stable_offsets_at(&keys, place).await.map_err(refusal)?;
     let mut positions: BTreeMap<i32, i64> =
-        offsets.into_iter().map(|((_, partition), offset)| (partition, offset)).compact_collect();
+        offsets.into_iter().map(|((_, partition), offset)| (partition, offset)).collect();
     if let Some(id) = headers.get("last-event-id") {
         let resume_positions = id.to_str().ok().and_then(positions_of);
         positions.extend(resume_positions.ok_or_else(|| {
@@ -206,7 +206,7 @@ pub(crate) async fn follow(
         ..ReadOptions::default()
     };
     let reader = client.read(&topic, positions, options);
-    chronik_tasks::spawn(send(shared.registry.clone(), requester, topic, reader, sender));
+    tokio::spawn(send(shared.registry.clone(), requester, topic, reader, sender));
     Ok(Sse::new(events))
 }
 
@@ -308,11 +308,7 @@ fn line_of(partition: i32, record: &Record<'_>) -> TailRecord {
         timestamp: record.timestamp,
         key: record.key.map(text),
         value: record.value.map_or(Value::Null, value),
-        headers: record
-            .headers
-            .to_copy()
-            .map(|header| (text(header.key), header.value.map(text)))
-            .compact_collect(),
+        headers: record.headers.to_copy().map(|header| (text(header.key), header.value.map(text))).collect(),
     }
 }
 

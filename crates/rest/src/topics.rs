@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use chronik_base::{CompactCollect, CompactSort};
 use chronik_client::protocol::messages::metadata::MetadataResponseTopic;
 use chronik_client::{ClientError, EARLIEST, LATEST, NewTopic, TopicPartition};
 use chronik_http::axum::http::{Method, StatusCode};
@@ -145,7 +144,7 @@ pub(crate) fn add(routes: Routes<crate::SharedRestState>) -> Routes<crate::Share
 async fn list(requester: Requester) -> Result<Json<TopicList>, ApiError> {
     let metadata = client_of(&requester).metadata(None, false).await.map_err(refusal)?;
     let mut topics: Vec<TopicListEntry> = metadata.topics.iter().map(TopicListEntry::from).collect();
-    topics.compact_sort_by(|one, other| one.name.cmp(&other.name));
+    topics.sort_by(|one, other| one.name.cmp(&other.name));
     Ok(Json(TopicList { topics }))
 }
 
@@ -168,7 +167,7 @@ async fn create(
         outcome.map_err(refusal)?;
     }
     if query.validate_only {
-        let settings = configs.into_iter().map(|(name, value)| (name, Some(value))).compact_collect();
+        let settings = configs.into_iter().map(|(name, value)| (name, Some(value))).collect();
         let count = |number: Option<i32>| usize::try_from(number.unwrap_or_default()).unwrap_or_default();
         let (partitions, replicas) = (count(partitions), count(replicas.map(i32::from)));
         let topic = TopicListEntry { name, id: String::new(), internal: false, partitions, replicas };
@@ -225,9 +224,8 @@ async fn details(client: &chronik_client::Client, name: &str) -> Result<TopicRes
     // Permission to describe a topic does not imply permission to describe its configs.
     let configs = client.topic_configs(name, None).await.unwrap_or_default();
     let own = configs.iter().filter(|config| config.config_source == SET_FOR_THE_TOPIC);
-    let settings = own
-        .map(|config| (config.name.to_string(), config.value.as_ref().map(ToString::to_string)))
-        .compact_collect();
+    let settings =
+        own.map(|config| (config.name.to_string(), config.value.as_ref().map(ToString::to_string))).collect();
     let partition = |(partition, key): (&_, &TopicPartition)| {
         let partition: &chronik_client::protocol::messages::metadata::MetadataResponsePartition = partition;
         PartitionResource {
@@ -242,7 +240,7 @@ async fn details(client: &chronik_client::Client, name: &str) -> Result<TopicRes
     };
     let mut partition_details: Vec<PartitionResource> =
         found.partitions.iter().zip(&keys).map(partition).collect();
-    partition_details.compact_sort_by_key(|partition| partition.partition);
+    partition_details.sort_by_key(|partition| partition.partition);
     Ok(TopicResource { topic: TopicListEntry::from(&found), settings, partition_details })
 }
 

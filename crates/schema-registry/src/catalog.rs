@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_base::{CompactCollect, SchemaName};
+use chronik_base::SchemaName;
 use chronik_http::Requester;
 use chronik_records::{RecordPart, written_by};
 use chronik_schemas::{ParsedSchema, SchemaType};
@@ -149,7 +149,7 @@ impl Registry {
         let count = parts.len();
         let named =
             |(bytes, header): &(Bytes, Option<Bytes>)| Some(written_by(bytes, header.as_deref())?.schema);
-        let names: BTreeSet<SchemaName> = parts.iter().filter_map(named).compact_collect();
+        let names: BTreeSet<SchemaName> = parts.iter().filter_map(named).collect();
         if names.is_empty() {
             return vec![None; count];
         }

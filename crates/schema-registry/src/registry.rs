@@ -186,7 +186,7 @@ impl Registry {
         {
             let registry = self.clone();
             // The result is ignored: the next request retries.
-            chronik_tasks::spawn(async move { drop(registry.catch_up().await) });
+            tokio::spawn(async move { drop(registry.catch_up().await) });
         }
     }
 

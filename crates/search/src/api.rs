@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use chronik_base::{CompactSort, TopicId};
+use chronik_base::TopicId;
 use chronik_http::ApiError;
 use chronik_http::axum::http::StatusCode;
 use serde_json::{Value, json};
@@ -308,7 +308,7 @@ pub(crate) fn partitions(topic: &TopicInfo, named: &[u32]) -> Result<Vec<i32>, A
         .into_iter()
         .filter_map(|partition| i32::try_from(partition).ok())
         .collect();
-    wanted.compact_sort();
+    wanted.sort();
     wanted.dedup();
     Ok(wanted)
 }

@@ -17,7 +17,6 @@
 
 use std::borrow::Cow;
 
-use chronik_base::CompactSort;
 use tantivy::schema::{
     DateOptions, DateTimePrecision, Field, IndexRecordOption, JsonObjectOptions, NumericOptions, Schema,
     TextFieldIndexing, TextOptions,
@@ -222,7 +221,7 @@ pub(crate) fn words(text: &str) -> Vec<(String, std::ops::Range<usize>)> {
 pub(crate) fn lower_cases(text: &str) -> Vec<String> {
     let as_indexed = lowercase(text).into_owned();
     let mut forms = vec![as_indexed.replace('ς', "σ"), text.to_lowercase(), as_indexed];
-    forms.compact_sort();
+    forms.sort();
     forms.dedup();
     forms
 }

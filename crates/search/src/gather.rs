@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use chronik_base::{BoxFuture, CompactCollect, CompactSort, NodeId, TopicId};
+use chronik_base::{BoxFuture, NodeId, TopicId};
 use tantivy::aggregation::intermediate_agg_result::IntermediateAggregationResults;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -141,7 +141,7 @@ impl Search {
         request: &ShardRequest,
     ) -> Result<Gathered, ShardError> {
         let mut gathered = Gathered::default();
-        let mut left: BTreeSet<i32> = request.partitions.iter().copied().compact_collect();
+        let mut left: BTreeSet<i32> = request.partitions.iter().copied().collect();
         let mut failed: BTreeMap<(i32, NodeId), String> = BTreeMap::new();
         let began = Instant::now();
         while !left.is_empty() {
@@ -201,7 +201,7 @@ impl Search {
                 }
             }
         }
-        gathered.index.compact_sort_by_key(|index| index.partition);
+        gathered.index.sort_by_key(|index| index.partition);
         gathered.hold(request.limit, usize::MAX);
         Ok(gathered)
     }
@@ -415,7 +415,7 @@ impl Gathered {
 
     /// Keeps only the first hits, within both limits but at least one. Sets `upto` to where the next ones resume.
     pub(crate) fn hold(&mut self, limit: usize, bytes_max: usize) {
-        self.hits.compact_sort_by_key(|hit| hit.rank);
+        self.hits.sort_by_key(|hit| hit.rank);
         if let Some(upto) = self.upto {
             self.hits.retain(|hit| hit.rank <= upto);
         }

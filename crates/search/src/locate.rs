@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use chronik_base::CompactCollect;
 use chronik_http::{ApiError, InProgress, Requester};
 
 use crate::api::{LIMIT_MAX, api_error, bad, parse_query, partitions};
@@ -144,7 +143,7 @@ impl Search {
                 .collect(),
             has_more: found.hits.len() > limit,
             total: found.count,
-            coverage: indexed.chain(unavailable).compact_collect(),
+            coverage: indexed.chain(unavailable).collect(),
             warnings: warnings.map(|problem| problem.message).collect(),
         })
     }

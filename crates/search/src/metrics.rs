@@ -2,7 +2,6 @@
 
 use std::sync::atomic::Ordering;
 
-use chronik_base::CompactSort;
 use chronik_metrics::{Family, MetricsPage};
 
 use crate::gather::Search;
@@ -68,7 +67,7 @@ impl Search {
                 .sum();
             lines.push((known.name, lag, known.bytes));
         }
-        lines.compact_sort_by(|a, b| b.1.cmp(&a.1).then_with(|| a.0.cmp(&b.0)));
+        lines.sort_by(|a, b| b.1.cmp(&a.1).then_with(|| a.0.cmp(&b.0)));
         let others = lines.split_off(lines.len().min(TOPICS_MAX));
         if !others.is_empty() {
             let lag = others.iter().map(|other| other.1).sum();

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use chronik_base::{CompactCollect, SchemaGuid, SchemaName, TopicId};
+use chronik_base::{SchemaGuid, SchemaName, TopicId};
 use chronik_records::{Record, RecordPart};
 use chronik_schemas::{ParsedSchema, SchemaType};
 use serde::{Deserialize, Serialize};
@@ -172,7 +172,7 @@ impl From<DeferredRecords> for StoredNotes {
             SchemaName::Id(id) => id.to_string(),
             SchemaName::Guid(guid) => guid.to_string(),
         };
-        noted.0.into_iter().map(|(name, offsets)| (key(name), offsets)).compact_collect()
+        noted.0.into_iter().map(|(name, offsets)| (key(name), offsets)).collect()
     }
 }
 

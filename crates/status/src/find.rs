@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_base::{CompactCollect, CompactSort, NodeId};
+use chronik_base::NodeId;
 
 use crate::problem::{Advice, Problem, ProblemKind, Severity};
 use crate::text::{advice, bytes, count, duration, names, nodes};
@@ -40,7 +40,7 @@ impl ClusterStatus {
         problems.extend(self.lagging_followers());
         problems.extend(self.lagging_voters());
         problems.extend(self.notices());
-        problems.compact_sort_by_key(|problem| problem.severity);
+        problems.sort_by_key(|problem| problem.severity);
         problems
     }
 
@@ -137,7 +137,7 @@ impl ClusterStatus {
             return None;
         }
         let holders: BTreeSet<NodeId> =
-            offline.iter().flat_map(|p| p.isr.iter().chain(&p.eligible_leaders)).copied().compact_collect();
+            offline.iter().flat_map(|p| p.isr.iter().chain(&p.eligible_leaders)).copied().collect();
         let down: Vec<NodeId> = holders.iter().copied().filter(|id| self.is_down(*id)).collect();
         // An unclean election needs a live replica, and the command covers all partitions of a topic.
         let mut topics: BTreeMap<&str, bool> = BTreeMap::new();
@@ -152,7 +152,7 @@ impl ClusterStatus {
             electable.join(" ")
         );
         let start = |ids: &[NodeId]| format!("start {}: the acknowledged records are there.", nodes(ids));
-        let replicas: BTreeSet<NodeId> = offline.iter().flat_map(|p| &p.replicas).copied().compact_collect();
+        let replicas: BTreeSet<NodeId> = offline.iter().flat_map(|p| &p.replicas).copied().collect();
         let (advice, action) = match (down.is_empty(), electable.is_empty()) {
             (false, false) => {
                 (Advice::StartOrElectUnclean, format!("{} If that disk is lost, {elect}", start(&down)))
@@ -188,11 +188,8 @@ impl ClusterStatus {
         if under.is_empty() {
             return None;
         }
-        let missing: BTreeSet<NodeId> = under
-            .iter()
-            .flat_map(|p| p.replicas.iter().filter(|id| !p.isr.contains(id)))
-            .copied()
-            .compact_collect();
+        let missing: BTreeSet<NodeId> =
+            under.iter().flat_map(|p| p.replicas.iter().filter(|id| !p.isr.contains(id))).copied().collect();
         let (down, behind): (Vec<NodeId>, Vec<NodeId>) = missing.iter().partition(|id| self.is_down(**id));
         let (advice, action) = if down.is_empty() {
             (Advice::WaitForReplicas, wait_for_replicas(&behind))
@@ -345,7 +342,7 @@ impl ClusterStatus {
             by_peer.entry((peer.id, &peer.address, problem)).or_default().push(peer.from);
         }
         let problem = |((id, address, problem), mut from): ((Option<NodeId>, &str, &str), Vec<NodeId>)| {
-            from.compact_sort();
+            from.sort();
             from.dedup();
             let is_foreign = problem.contains("belongs to cluster");
             if let Some(id) = id.filter(|id| self.is_outside(*id) && !is_foreign) {

@@ -7,39 +7,6 @@ use super::schema::{Block, Field, Role, Schema, Struct, Type, Versions};
 
 type Result<T> = std::result::Result<T, String>;
 
-/// The schemas whose codec is optimised for speed. The others are optimised for size.
-const HOT_SCHEMAS: &[&str] = &[
-    "add_partitions_to_txn",
-    "consumer_group_heartbeat",
-    "end_txn",
-    "fetch",
-    "group_records",
-    "heartbeat",
-    "list_offsets",
-    "metadata",
-    "offset_commit",
-    "produce",
-    "share_acknowledge",
-    "share_fetch",
-];
-
-/// The methods of the reader (`r`) and the writer (`w`) that have a copy in the codec's `outlined.rs`.
-const OUTLINED_METHODS: &[&str] = &[
-    "r.string",
-    "r.nullable_string",
-    "r.skip_tags",
-    "w.bool",
-    "w.i8",
-    "w.i16",
-    "w.i32",
-    "w.i64",
-    "w.uuid",
-    "w.length",
-    "w.string",
-    "w.nullable_string",
-    "w.no_tags",
-];
-
 /// The struct that is being generated, and its schema.
 struct Scope<'a> {
     schema: &'a Schema,
@@ -112,11 +79,6 @@ pub fn module(schema: &Schema, names: &BTreeMap<String, String>) -> Result<Strin
         scope.default(&mut body)?;
         scope.decode(&mut body)?;
         scope.encode(&mut body)?;
-    }
-    if !HOT_SCHEMAS.contains(&schema.module.as_str()) {
-        for method in OUTLINED_METHODS {
-            body = body.replace(&format!("{method}("), &format!("{}(", method.replace('.', ".cold_")));
-        }
     }
     if let Some((_, name)) = &schema.api {
         let _ = write!(

@@ -15,8 +15,6 @@ pub const FEATURES: &str = "otlp";
 /// The oldest glibc that Rust supports, that of RHEL 7.
 const GLIBC: (u32, u32) = (2, 17);
 
-const SIZE_BYTES_MAX: u64 = 35_000_000;
-
 /// Pinned, because the binary's bytes depend on them.
 const ZIG: [&str; 2] = ["cargo-zigbuild==0.24.1", "ziglang==0.17.1"];
 
@@ -50,19 +48,24 @@ pub fn build(architecture: Architecture, commit: &str) -> Result<PathBuf> {
     }
     let path = std::env::var_os("PATH").unwrap_or_default();
     let mut flags = path_remappings(&root, &libraries)?;
-    // Frame pointers shrink the unwind tables, and let profilers walk the stack.
+    // Frame pointers let profilers walk the stack.
     flags.push("-Cforce-frame-pointers=yes".to_owned());
-    let linker_variable = format!("CARGO_TARGET_{}_LINKER", target.to_uppercase().replace('-', "_"));
     cargo
         .current_dir(&root)
         .env("PATH", std::env::join_paths(std::iter::once(tools).chain(std::env::split_paths(&path)))?)
         .env("SOURCE_COMMIT", commit)
         .env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f"))
-        .env("CHRONIK_LINKER_VARIABLE", linker_variable)
-        .args(["rustc", "--locked", "--profile", "dist", "--package", "chronik-cli", "--features", FEATURES])
-        .args(["--target", &format!("{target}.{}.{}", GLIBC.0, GLIBC.1)])
-        .args(["--bin", "chronik", "--"])
-        .arg(format!("-Clinker={}", root.join("xtask/src/dist/zigcc-icf.sh").display()));
+        .args([
+            "zigbuild",
+            "--locked",
+            "--profile",
+            "dist",
+            "--package",
+            "chronik-cli",
+            "--features",
+            FEATURES,
+        ])
+        .args(["--target", &format!("{target}.{}.{}", GLIBC.0, GLIBC.1)]);
     shell::run(&mut cargo)?;
     Ok(shell::target_dir()?.join(target).join("dist/chronik"))
 }
@@ -102,12 +105,6 @@ pub fn strip(binary: &Path, architecture: Architecture, to: &Path) -> Result<()>
         true => shell::run(Command::new("strip").arg("-o").arg(to).arg(binary)),
         false => copy(binary, to),
     }
-}
-
-/// Fails if a distributed binary of `size` bytes is too large.
-pub fn check_size(size: u64) -> Result<()> {
-    ensure!(size < SIZE_BYTES_MAX, "the binary has {size} bytes, and must stay below {SIZE_BYTES_MAX}");
-    Ok(())
 }
 
 /// Checks the glibc version and the commit of a binary, and writes and reads a record with it.

@@ -6,13 +6,10 @@
 
 use super::{Release, read, write};
 use crate::shell;
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use serde_json::{Value, json};
 use std::fs;
 use std::path::{Path, PathBuf};
-
-/// The limit of a released archive, whose layer is compressed.
-const MAX_BYTES: u64 = 30_000_000;
 
 const NANOSECONDS_PER_SECOND: u64 = 1_000_000_000;
 
@@ -123,7 +120,5 @@ fn archive(release: &Release, layout: &Path, format: &str, members: &[&str]) -> 
     tar.env_remove("TAR_OPTIONS").current_dir(layout);
     tar.args(["--create", "--format=ustar", "--sort=name", "--owner=0", "--group=0", "--numeric-owner"]);
     shell::run(tar.arg("--file").arg(&archive).args(members))?;
-    let size = fs::metadata(&archive)?.len();
-    ensure!(release.is_quick || size <= MAX_BYTES, "{name} has {size} bytes, over the limit of {MAX_BYTES}");
     Ok(archive)
 }

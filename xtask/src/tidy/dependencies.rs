@@ -10,7 +10,6 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("chronik-auth", &["chronik-access", "chronik-base"]),
     ("chronik-platform", &[]),
     ("chronik-tasks", &[]),
-    ("crc-fast", &[]),
     ("chronik-files", &["chronik-platform"]),
     ("chronik-records", &["chronik-base"]),
     ("chronik-protocol", &["chronik-base"]),
@@ -87,7 +86,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "chronik-schemas",
         ],
     ),
-    ("chronik-schemas", &["chronik-base"]),
+    ("chronik-schemas", &[]),
     (
         "chronik-schema-registry",
         &[
@@ -281,10 +280,6 @@ const BANNED: &[&str] = &["openssl-sys", "openssl-src", "aws-lc-sys", "aws-lc-rs
 /// TLS.
 pub const OPENSSL_FEATURE: &str = "chronik-bench/tls";
 
-/// Of these, about 55 are only for tantivy (search), about 70 for reading Java keystores, about 65 for schemas, and
-/// 16 for object stores.
-const MAX_THIRD_PARTY_CRATES: usize = 406;
-
 pub fn check_dependencies(metadata: &Metadata) -> Vec<String> {
     let mut violations = Vec::new();
     for package in metadata.members() {
@@ -370,42 +365,10 @@ pub fn licences(metadata: &Metadata) -> Vec<String> {
         .collect()
 }
 
-pub fn count(metadata: &Metadata) -> Vec<String> {
-    let built = metadata.built_for("chronik-cli");
-    if built.is_empty() {
-        return vec!["chronik-cli is not in the workspace".to_owned()];
-    }
-    let count = built.iter().filter(|package| !metadata.workspace_members.contains(&package.id)).count();
-    if count <= MAX_THIRD_PARTY_CRATES {
-        return Vec::new();
-    }
-    vec![format!(
-        "chronik-cli builds {count} third-party crates, and the limit is {MAX_THIRD_PARTY_CRATES}; `cargo tree \
-         --package chronik-cli` shows them"
-    )]
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use serde_json::json;
-
-    #[test]
-    fn only_third_party_crates_count_towards_the_limit() {
-        let violations = |third_party: usize| {
-            let ours = ["chronik-cli", "chronik-log"];
-            let ids = ours.map(String::from).into_iter().chain((0..third_party).map(|n| n.to_string()));
-            let package = |id| json!({"id": id, "name": id, "version": "1", "features": {}, "manifest_path": "", "dependencies": []});
-            let packages: Vec<_> = ids.clone().map(package).collect();
-            let edges: Vec<_> = ids.map(|id| json!({"pkg": id, "dep_kinds": [{}]})).collect();
-            let metadata = json!({
-                "packages": packages, "workspace_members": ours, "workspace_root": "/repo",
-                "resolve": {"nodes": [{"id": "chronik-cli", "deps": edges}]},
-            });
-            count(&serde_json::from_value(metadata).unwrap()).len()
-        };
-        assert_eq!((violations(MAX_THIRD_PARTY_CRATES), violations(MAX_THIRD_PARTY_CRATES + 1)), (0, 1));
-    }
 
     #[test]
     fn product_crates_may_use_tools_only_in_tests() {

@@ -14,7 +14,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use chronik_access::{AuthorizerRules, CLUSTER_NAME, Operation, Principal, ResourceKind};
-use chronik_base::{CompactCollect, LogLimiter};
+use chronik_base::LogLimiter;
 use chronik_config::{Protocol, SecurityMode};
 use chronik_metrics::MetricsPage;
 use chronik_protocol::ApiKey;
@@ -91,7 +91,7 @@ impl Access {
             has_users: config.security != SecurityMode::Open || any_requires_sasl,
             is_for_all: config.authorizer_class_name.is_some() || config.security == SecurityMode::Required,
             rules: AuthorizerRules {
-                super_users: super_users.compact_collect(),
+                super_users: super_users.collect(),
                 allow_without_acl: config.allow_everyone_if_no_acl_found,
             },
             authenticator,

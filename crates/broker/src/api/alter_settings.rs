@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use chronik_access::{CLUSTER_NAME, Operation, ResourceKind};
-use chronik_base::{CompactCollect, ErrorCode, TopicId};
+use chronik_base::{ErrorCode, TopicId};
 use chronik_config::{HIDDEN, ValueType, group_setting, subscription_setting, topic_setting};
 use chronik_meta::{Command, Image, MetaError};
 use chronik_protocol::{Encode, Str};
@@ -103,11 +103,8 @@ fn plan_all(
 ) -> Vec<Result<Option<Command>, RequestError>> {
     let image = administration.image();
     let mut seen = BTreeSet::new();
-    let repeated: BTreeSet<_> = requested
-        .iter()
-        .map(ConfigAlteration::resource)
-        .filter(|resource| !seen.insert(*resource))
-        .compact_collect();
+    let repeated: BTreeSet<_> =
+        requested.iter().map(ConfigAlteration::resource).filter(|resource| !seen.insert(*resource)).collect();
     let plans = requested.iter().map(|one| {
         let (kind, name) = one.resource();
         if repeated.contains(&(kind, name)) {

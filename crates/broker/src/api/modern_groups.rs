@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
-use chronik_base::{CompactCollect, ErrorCode};
+use chronik_base::ErrorCode;
 use chronik_coordinator::{GroupError, GroupType, HeartbeatSender, ModernOperation};
 use chronik_protocol::{Encode, Str};
 
@@ -66,7 +66,7 @@ pub(super) fn may_see<'a>(
     topics: impl Iterator<Item = &'a Str>,
 ) -> Result<(), GroupError> {
     if topics
-        .compact_collect::<BTreeSet<_>>()
+        .collect::<BTreeSet<_>>()
         .iter()
         .all(|topic| requester.sees(Operation::Describe, ResourceKind::Topic, topic))
     {

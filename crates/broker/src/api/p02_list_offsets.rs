@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_access::{Operation, ResourceKind};
-use chronik_base::{CompactCollect, ErrorCode};
+use chronik_base::ErrorCode;
 use chronik_log::TimestampAndOffset;
 use chronik_protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse,
@@ -148,10 +148,7 @@ pub(crate) fn handle_peer_call(replicas: &Replicas, payload: Bytes) -> Result<By
 /// Returns the topics that the client is not authorized to describe.
 fn hidden(requester: RequestContext<'_>, request: &ListOffsetsRequest) -> BTreeSet<Str> {
     let names = request.topics.iter().map(|topic| &topic.name);
-    names
-        .filter(|name| !requester.may(Operation::Describe, ResourceKind::Topic, name))
-        .cloned()
-        .compact_collect()
+    names.filter(|name| !requester.may(Operation::Describe, ResourceKind::Topic, name)).cloned().collect()
 }
 
 fn build_response(

@@ -30,7 +30,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_access::{CLUSTER_NAME, Operation, ResourceKind};
-use chronik_base::{CompactCollect, ErrorCode, NodeId, Uuid};
+use chronik_base::{ErrorCode, NodeId, Uuid};
 use chronik_meta::{Image, Partition, Topic};
 use chronik_protocol::Str;
 use chronik_protocol::messages::metadata::{
@@ -177,7 +177,7 @@ impl Creation {
             |name: &Str| may_create_all || requester.may(Operation::Create, ResourceKind::Topic, name);
         let (allowed, denied): (Vec<Str>, Vec<Str>) =
             missing.into_iter().filter(may_see).partition(may_create);
-        Self { allowed, denied: denied.into_iter().compact_collect() }
+        Self { allowed, denied: denied.into_iter().collect() }
     }
 }
 

@@ -18,7 +18,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
-use chronik_base::{CompactCollect, ErrorCode, TopicId};
+use chronik_base::{ErrorCode, TopicId};
 use chronik_coordinator as coordinator;
 use chronik_protocol::Str;
 use chronik_protocol::messages::offset_fetch::{
@@ -59,7 +59,7 @@ pub(crate) fn handle(
     let refused: BTreeMap<Str, ErrorCode> = requested_groups
         .iter()
         .filter_map(|group| Some((group.group_id.clone(), refusal(&group.group_id)?)))
-        .compact_collect();
+        .collect();
     let seen = requested_groups.iter().filter(|group| !refused.contains_key(&group.group_id));
     let requests = seen.map(|group| {
         let group_id: Arc<str> = arc(&group.group_id);
@@ -243,7 +243,7 @@ fn one_of_all(
         None if by_id => return None,
         None => TopicId::ZERO,
     };
-    let unstable: BTreeSet<i32> = topic.unstable.into_iter().compact_collect();
+    let unstable: BTreeSet<i32> = topic.unstable.into_iter().collect();
     let partitions: Vec<_> = (topic.partitions.into_iter())
         .filter(|(_, offset)| offset.as_ref().is_some_and(|offset| offset.is_for(topic_id)))
         .map(|(index, offset)| stable(&unstable, index, offset, ErrorCode::None))
@@ -263,7 +263,7 @@ fn named(
 ) -> OffsetFetchResponseTopics {
     let partitions = match found {
         Some(found) => {
-            let unstable: BTreeSet<i32> = found.unstable.into_iter().compact_collect();
+            let unstable: BTreeSet<i32> = found.unstable.into_iter().collect();
             let partitions = found.partitions.into_iter();
             partitions.map(|(index, offset)| stable(&unstable, index, offset, error)).collect()
         }

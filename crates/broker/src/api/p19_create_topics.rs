@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_access::{CLUSTER_NAME, Operation, ResourceKind};
-use chronik_base::{CompactCollect, ErrorCode, NodeId, Timestamp, TopicId, Uuid};
+use chronik_base::{ErrorCode, NodeId, Timestamp, TopicId, Uuid};
 use chronik_config::{describe_topic, kept, validate_topic};
 use chronik_meta::{Assignments, Command, Configs, Image, topic_name_problem};
 use chronik_protocol::Str;
@@ -51,7 +51,7 @@ pub(crate) fn changes(request: &CreateTopicsRequest) -> Option<AuditExtractor<Cr
     let (topics, is_checked_only) = (request.topics.clone(), request.validate_only);
     Some(Box::new(move |response| {
         let requested: BTreeMap<&str, &CreatableTopic> =
-            topics.iter().map(|topic| (&*topic.name, topic)).compact_collect();
+            topics.iter().map(|topic| (&*topic.name, topic)).collect();
         let changes = response.topics.iter().map(|made| {
             let what =
                 requested.get(&*made.name).map(|topic| describe_for_audit(topic, made)).unwrap_or_default();
@@ -227,9 +227,9 @@ fn settings(
     }
     let configs = topic.configs.iter();
     let written: BTreeMap<Str, Str> =
-        configs.filter_map(|config| Some((config.name.clone(), config.value.clone()?))).compact_collect();
+        configs.filter_map(|config| Some((config.name.clone(), config.value.clone()?))).collect();
     let mut configs: Configs =
-        written.iter().map(|(name, value)| (name.to_string(), kept(name, value))).compact_collect();
+        written.iter().map(|(name, value)| (name.to_string(), kept(name, value))).collect();
     if is_internal(&topic.name) {
         // Created manually to choose its replicas or partitions, but it must still retain the latest offsets.
         configs.entry("cleanup.policy".to_owned()).or_insert_with(|| "compact".to_owned());

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chronik_access::{CLUSTER_NAME, Operation, ResourceKind};
-use chronik_base::{CompactCollect, ErrorCode, TopicId, Uuid};
+use chronik_base::{ErrorCode, TopicId, Uuid};
 use chronik_meta::{Command, Image, Topic};
 use chronik_protocol::messages::delete_topics::{
     DeletableTopicResult, DeleteTopicState, DeleteTopicsRequest, DeleteTopicsResponse,
@@ -119,7 +119,7 @@ fn find_all(
         .filter(|(_, id)| id.is_zero())
         .filter_map(|(name, _)| Some(image.topic((*name)?)?.id))
         .filter(|id| times.contains_key(&(None::<&str>, *id)))
-        .compact_collect();
+        .collect();
     let may_delete_all = requester.sees(Operation::Delete, ResourceKind::Cluster, CLUSTER_NAME);
     let find = |requested: &DeleteTopicState| {
         let topic = find(image, requested);

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_access::{Operation, ResourceKind};
-use chronik_base::{CompactCollect, ErrorCode};
+use chronik_base::ErrorCode;
 use chronik_log::{AppendError, LogDirs};
 use chronik_protocol::Str;
 use chronik_protocol::messages::delete_records::{
@@ -68,7 +68,7 @@ pub(crate) fn handle(
     request.topics = each_once(request.topics);
     let names = request.topics.iter().map(|topic| &topic.name);
     let denied = names.filter(|name| !call.requester.may(Operation::Delete, ResourceKind::Topic, name));
-    let denied: BTreeSet<Str> = denied.cloned().compact_collect();
+    let denied: BTreeSet<Str> = denied.cloned().collect();
     let waiting = unflushed(replicas, &request);
     if waiting.is_empty() {
         let (response, deleted) = build_response(replicas, &request, &denied);

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use chronik_access::{CLUSTER_NAME, Operation, ResourceKind};
-use chronik_base::{CompactCollect, ErrorCode};
+use chronik_base::ErrorCode;
 use chronik_log::PartitionKey;
 use chronik_protocol::messages::offset_for_leader_epoch::{
     EpochEndOffset, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse, OffsetForLeaderPartition,
@@ -41,7 +41,7 @@ pub(crate) fn handle(
         let epochs = RemoteEpochs::load(&replicas, remote).await;
         let led = cluster.still_led(&not_reached).await;
         let replaced = not_reached.iter().filter(|about| !led.contains(about)).map(|(key, _)| *key);
-        let replaced: BTreeSet<PartitionKey> = replaced.compact_collect();
+        let replaced: BTreeSet<PartitionKey> = replaced.collect();
         build_response(requester.now(), request, &replicas, &replaced, &epochs)
     })
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_access::{Operation, ResourceKind};
-use chronik_base::{BoxFuture, CompactCollect, ErrorCode, TopicPartition};
+use chronik_base::{BoxFuture, ErrorCode, TopicPartition};
 use chronik_coordinator::transactions::{AddPartitionsRequest, TransactionRequest, TransactionResponse};
 use chronik_protocol::messages::add_partitions_to_txn::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse,
@@ -189,7 +189,7 @@ fn results(
         let error = response.error().unwrap_or(ErrorCode::None);
         let each: BTreeMap<(Arc<str>, i32), ErrorCode> = match response {
             TransactionResponse::Verify(Ok(verified)) => {
-                verified.into_iter().map(|(p, error)| ((p.topic, p.partition), error)).compact_collect()
+                verified.into_iter().map(|(p, error)| ((p.topic, p.partition), error)).collect()
             }
             _ => BTreeMap::new(),
         };

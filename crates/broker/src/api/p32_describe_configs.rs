@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use chronik_access::Operation;
-use chronik_base::{CompactCollect, ErrorCode};
+use chronik_base::ErrorCode;
 use chronik_config::{
     DescribedSetting, describe_cluster_defaults, describe_group, describe_node, describe_subscription,
     describe_topic,
@@ -53,7 +53,7 @@ pub(crate) fn handle(
         let (error_code, error_message) = outcome_of(&described);
         let requested = resource.configuration_keys.as_ref().filter(|names| !names.is_empty());
         let requested: Option<BTreeSet<&str>> =
-            requested.map(|names| names.iter().map(|name| &**name).compact_collect());
+            requested.map(|names| names.iter().map(|name| &**name).collect());
         let configs = described
             .unwrap_or_default()
             .into_iter()

@@ -10,7 +10,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use chronik_base::CompactCollect;
 use chronik_config::ConfigChange;
 use chronik_meta::{Command, Image};
 use chronik_protocol::Str;
@@ -71,7 +70,7 @@ impl ConfigAlteration for AlterConfigsResource {
         resource: ConfigTarget<'_>,
     ) -> Result<Option<Command>, RequestError> {
         let mut changes: BTreeMap<String, Option<String>> =
-            resource.current(image).keys().map(|name| (name.clone(), None)).compact_collect();
+            resource.current(image).keys().map(|name| (name.clone(), None)).collect();
         let requested = self.configs.iter();
         changes.extend(requested.map(|one| (one.name.to_string(), one.value.as_ref().map(Str::to_string))));
         let changes: Vec<ConfigChange> = changes.into_iter().collect();

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use chronik_base::{CompactCollect, CompactSort, ErrorCode};
+use chronik_base::ErrorCode;
 use chronik_log::StorageState;
 use chronik_protocol::Str;
 use chronik_protocol::messages::describe_log_dirs::{
@@ -87,12 +87,12 @@ pub(crate) fn handle(
 fn requested(replicas: &Replicas, request: &DescribeLogDirsRequest) -> Vec<(Str, Vec<Arc<Partition>>)> {
     let Some(requested) = &request.topics else {
         let mut all = replicas.topics.all();
-        all.compact_sort_by(|a, b| a.name.cmp(&b.name));
+        all.sort_by(|a, b| a.name.cmp(&b.name));
         return all.iter().map(|topic| (topic.name.clone(), topic.partitions().cloned().collect())).collect();
     };
     let found = requested.iter().filter_map(|requested| {
         let topic = replicas.topics.by_name(&requested.topic)?;
-        let indexes: BTreeSet<i32> = requested.partitions.iter().copied().compact_collect();
+        let indexes: BTreeSet<i32> = requested.partitions.iter().copied().collect();
         let partitions: Vec<_> =
             indexes.into_iter().filter_map(|index| topic.hosted(index)).cloned().collect();
         (!partitions.is_empty()).then(|| (requested.topic.clone(), partitions))

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
-use chronik_base::{CompactCollect, ErrorCode};
+use chronik_base::ErrorCode;
 use chronik_meta::{Command, Image};
 use chronik_protocol::Str;
 use chronik_protocol::messages::create_partitions::{
@@ -35,8 +35,7 @@ use crate::topic_names::is_internal;
 pub(crate) fn changes(request: &CreatePartitionsRequest) -> Option<AuditExtractor<CreatePartitionsResponse>> {
     let (topics, is_checked_only) = (request.topics.clone(), request.validate_only);
     Some(Box::new(move |response| {
-        let counts: BTreeMap<&str, i32> =
-            topics.iter().map(|topic| (&*topic.name, topic.count)).compact_collect();
+        let counts: BTreeMap<&str, i32> = topics.iter().map(|topic| (&*topic.name, topic.count)).collect();
         let changes = response.results.iter().map(|result| {
             let what = counts.get(&*result.name).map(|count| format!("partitions={count}"));
             let (name, error) = (&result.name, result.error_code);

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
-use chronik_base::{CompactCollect, ErrorCode};
+use chronik_base::ErrorCode;
 use chronik_meta::DelegationToken;
 use chronik_protocol::Str;
 use chronik_protocol::messages::describe_delegation_token::{
@@ -33,7 +33,7 @@ pub(crate) fn handle(
     let caller = requester.connection().principal();
     let owners = request.owners.as_ref().map(|owners| {
         let names = owners.iter().map(|one| (&*one.principal_type, &*one.principal_name));
-        names.compact_collect::<BTreeSet<(&str, &str)>>()
+        names.collect::<BTreeSet<(&str, &str)>>()
     });
     let is_wanted = |token: &DelegationToken| {
         owners.as_ref().is_none_or(|owners| principals(token).any(|one| owners.contains(&one)))

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use chronik_base::{CompactCollect, ErrorCode};
+use chronik_base::ErrorCode;
 use chronik_meta::{Partition, Topic};
 use chronik_protocol::Str;
 use chronik_protocol::messages::list_partition_reassignments::{
@@ -41,7 +41,7 @@ pub(crate) fn handle(
             .iter()
             .filter_map(|requested| {
                 let topic = image.topic(&requested.name)?;
-                let indexes: BTreeSet<i32> = requested.partition_indexes.iter().copied().compact_collect();
+                let indexes: BTreeSet<i32> = requested.partition_indexes.iter().copied().collect();
                 let found = |index| Some((index, topic.partitions.get(index)?));
                 ongoing(topic, indexes.into_iter().filter_map(found))
             })

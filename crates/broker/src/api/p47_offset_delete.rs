@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
-use chronik_base::{CompactCollect, ErrorCode};
+use chronik_base::ErrorCode;
 use chronik_coordinator as coordinator;
 use chronik_protocol::Str;
 use chronik_protocol::messages::offset_delete::{
@@ -54,12 +54,8 @@ pub(crate) fn handle(
     let may_read = |topic: &OffsetDeleteRequestTopic| {
         call.requester.may(Operation::Read, ResourceKind::Topic, &topic.name)
     };
-    let denied: BTreeSet<Str> = request
-        .topics
-        .iter()
-        .filter(|topic| !may_read(topic))
-        .map(|topic| topic.name.clone())
-        .compact_collect();
+    let denied: BTreeSet<Str> =
+        request.topics.iter().filter(|topic| !may_read(topic)).map(|topic| topic.name.clone()).collect();
     let replicas = replicas.clone();
     let topics = request.topics.iter().map(|topic| {
         let known = topic.partitions.iter().map(|partition| partition.partition_index);

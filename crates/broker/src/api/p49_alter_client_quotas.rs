@@ -10,7 +10,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use chronik_access::{EntityKind, Limit, Operation, QuotaEntity, QuotaKey};
-use chronik_base::{CompactCollect, ErrorCode};
+use chronik_base::ErrorCode;
 use chronik_meta::Command;
 use chronik_protocol::Str;
 use chronik_protocol::messages::alter_client_quotas::{
@@ -45,7 +45,7 @@ pub(crate) fn changes(
     let (entries, is_checked_only) = (request.entries.clone(), request.validate_only);
     Some(Box::new(move |response| {
         let requested: BTreeMap<EntityComponents, &QuotaChanges> =
-            entries.iter().map(|entry| (named(&entry.entity), entry)).compact_collect();
+            entries.iter().map(|entry| (named(&entry.entity), entry)).collect();
         let changes = response.entries.iter().map(|changed| {
             let entity = named(&changed.entity);
             let limit = |change: &QuotaChange| match change.remove {
@@ -91,7 +91,7 @@ pub(crate) fn handle(
 }
 
 fn named(entity: &[wire::QuotaEntity]) -> EntityComponents {
-    entity.iter().map(|part| (part.entity_type.clone(), part.entity_name.clone())).compact_collect()
+    entity.iter().map(|part| (part.entity_type.clone(), part.entity_name.clone())).collect()
 }
 
 fn has_duplicates(changes: &[QuotaChange]) -> bool {

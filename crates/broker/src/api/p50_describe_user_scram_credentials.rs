@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use chronik_base::{CompactCollect, ErrorCode};
+use chronik_base::ErrorCode;
 use chronik_protocol::Str;
 use chronik_protocol::messages::describe_user_scram_credentials::{
     DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse, ScramCredential, ScramUser,
@@ -44,7 +44,7 @@ pub(crate) fn handle(
         *requested.entry(&user.name).or_default() += 1;
     }
     if requested.is_empty() {
-        requested = known.keys().map(|user| (*user, 1)).compact_collect();
+        requested = known.keys().map(|user| (*user, 1)).collect();
     }
     let results = requested.into_iter().map(|(user, times)| {
         let (error, message) = match (times, known.remove(user)) {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use chronik_access::{Operation, ScramMechanism};
 use chronik_auth::{PasswordProblem, credential_of_salted};
-use chronik_base::{CompactCollect, ErrorCode};
+use chronik_base::ErrorCode;
 use chronik_meta::{Command, Image};
 use chronik_protocol::Str;
 use chronik_protocol::messages::alter_user_scram_credentials::{
@@ -33,7 +33,7 @@ pub(crate) fn refused(
     let deleted = request.deletions.iter().map(|deletion| &deletion.name);
     let users = deleted.chain(request.upsertions.iter().map(|upsertion| &upsertion.name));
     let refusal = || Err(RequestError::new(error, error.name()));
-    let outcomes: BTreeMap<Str, _> = users.map(|user| (user.clone(), refusal())).compact_collect();
+    let outcomes: BTreeMap<Str, _> = users.map(|user| (user.clone(), refusal())).collect();
     build_response(outcomes.into_iter())
 }
 
@@ -47,7 +47,7 @@ pub(crate) fn changes(
     };
     let deleted = request.deletions.iter().map(|one| in_words(&one.name, one.mechanism, "deleted"));
     let set = request.upsertions.iter().map(|one| in_words(&one.name, one.mechanism, "set"));
-    let users: BTreeMap<Str, String> = deleted.chain(set).compact_collect();
+    let users: BTreeMap<Str, String> = deleted.chain(set).collect();
     Some(Box::new(move |response| {
         let change = |result: &ScramAlteration| {
             let what = users.get(&result.user).cloned().unwrap_or_default();

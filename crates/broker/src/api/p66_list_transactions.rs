@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
-use chronik_base::{CompactCollect, ErrorCode};
+use chronik_base::ErrorCode;
 use chronik_coordinator::transactions::{
     ListFilter, TransactionRequest, TransactionResponse, TransactionState,
 };
@@ -54,8 +54,8 @@ pub(crate) fn handle(
     let unknown = |name: &&Str| state(name).is_none() && !NEVER_SEEN.contains(&&***name);
     let unknown_state_filters: Vec<Str> = request.state_filters.iter().filter(unknown).cloned().collect();
     let filter = ListFilter {
-        states: request.state_filters.iter().filter_map(state).compact_collect(),
-        producer_ids: Arc::new(request.producer_id_filters.into_iter().compact_collect()),
+        states: request.state_filters.iter().filter_map(state).collect(),
+        producer_ids: Arc::new(request.producer_id_filters.into_iter().collect()),
         longer_than_ms: (request.duration_filter >= 0).then_some(request.duration_filter),
     };
     if !request.state_filters.is_empty() && filter.states.is_empty() {

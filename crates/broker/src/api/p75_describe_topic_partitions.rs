@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
-use chronik_base::{CompactCollect, ErrorCode};
+use chronik_base::ErrorCode;
 use chronik_meta::{Image, Partition, Topic, topic_name_problem};
 use chronik_protocol::Str;
 use chronik_protocol::messages::describe_topic_partitions::{
@@ -70,7 +70,7 @@ fn build_response(
     let next_cursor = if request.topics.is_empty() {
         image.topics_from(from).find_map(|topic| piece.add(&topic.name, Some(topic)))
     } else {
-        let mut names: BTreeSet<&str> = request.topics.iter().map(|topic| &*topic.name).compact_collect();
+        let mut names: BTreeSet<&str> = request.topics.iter().map(|topic| &*topic.name).collect();
         // Continue the cursor's topic even if the client omitted it from the list.
         names.extend(request.cursor.as_ref().map(|cursor| &*cursor.topic_name));
         names.range(from..).find_map(|name| piece.add(name, image.topic(name).map(|topic| &**topic)))

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_base::{CompactCollect, ErrorCode};
+use chronik_base::ErrorCode;
 use chronik_coordinator::GroupError;
 use chronik_log::PartitionKey;
 use chronik_protocol::Str;
@@ -74,7 +74,7 @@ pub(crate) fn handle(
     }
 
     let mut results: BTreeMap<PartitionKey, PartitionData> =
-        keys.into_iter().map(|key| (key, blank(key))).compact_collect();
+        keys.into_iter().map(|key| (key, blank(key))).collect();
     partitions.retain(|(key, _)| match may_read(call, shares, key.topic_id) {
         Ok(()) => request.max_records > 0 && request.max_bytes > 0,
         Err(error) => {
@@ -180,7 +180,7 @@ fn open(
         return Err(invalid(format!("ShareAcquireMode {} is neither 0 nor 1.", request.share_acquire_mode)));
     }
     if is_sessionless(call) {
-        let partitions: BTreeMap<PartitionKey, bool> = named.iter().map(|key| (*key, true)).compact_collect();
+        let partitions: BTreeMap<PartitionKey, bool> = named.iter().map(|key| (*key, true)).collect();
         return Ok((session, partitions.into_iter().collect()));
     }
     if request.share_session_epoch == INITIAL_EPOCH {

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
-use chronik_base::{CompactCollect, ErrorCode};
+use chronik_base::ErrorCode;
 use chronik_coordinator::{GroupError, GroupType, ModernOperation, ModernResponse, ShareProgress};
 use chronik_protocol::Str;
 use chronik_protocol::messages::describe_share_group_offsets::{
@@ -75,7 +75,7 @@ pub(crate) fn handle(
 async fn progress(groups: &Arc<Groups>, group: &str) -> Result<GroupProgress, GroupError> {
     match groups.execute(arc(group), ModernOperation::DescribeShareOffsets).await {
         Ok(ModernResponse::ShareOffsets(all)) => {
-            Ok(all.into_iter().map(|one| ((one.topic.name.clone(), one.partition), one)).compact_collect())
+            Ok(all.into_iter().map(|one| ((one.topic.name.clone(), one.partition), one)).collect())
         }
         Err(error) if error.code == ErrorCode::GroupIdNotFound => Ok(GroupProgress::new()),
         result => Err(failure(result)),

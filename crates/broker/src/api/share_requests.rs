@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
-use chronik_base::{CompactCollect, ErrorCode, NodeId, TopicId};
+use chronik_base::{ErrorCode, NodeId, TopicId};
 use chronik_coordinator::share_partition::{AcknowledgeType, RangeAcknowledgement};
 use chronik_coordinator::{GroupError, GroupType};
 use chronik_log::PartitionKey;
@@ -80,7 +80,7 @@ pub(super) fn acknowledge<'a>(
         may_read(call, shares, key.topic_id)?;
         shares.acknowledge(session, key, &parse(batches, may_renew)?)
     };
-    batches.into_iter().map(|(key, batches)| (key, apply(key, &batches))).compact_collect()
+    batches.into_iter().map(|(key, batches)| (key, apply(key, &batches))).collect()
 }
 
 /// Waits until the acknowledgements are durable.
@@ -155,7 +155,7 @@ pub(super) fn current_leaders(
         let topic = image.topic_by_id(&key.topic_id).filter(|_| is_informed).map(|topic| &**topic);
         (*key, hints.leader(&image, topic, key.partition).unwrap_or((-1, -1)))
     });
-    (leaders.compact_collect(), hints.addresses(cluster, &image, connection))
+    (leaders.collect(), hints.addresses(cluster, &image, connection))
 }
 
 /// Groups sorted partitions by topic.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_access::Operation;
-use chronik_base::{CallError, CompactCollect, CompactSort, NodeId, Transport};
+use chronik_base::{CallError, NodeId, Transport};
 use chronik_config::BalancerMode;
 use chronik_meta::{Command, Image, MetaError};
 use chronik_placement::balance::{self, BalancePlan, NodeState, PlannedMove};
@@ -69,12 +69,8 @@ impl Balancer {
         let now_ms = node.now_ms();
         let until_ms = now_ms.saturating_add(config.balancer_interval_ms.saturating_mul(WINDOW_INTERVALS));
         observed.own_moves = own_moves.iter().map(OwnMove::key).collect();
-        observed.down_ms = self
-            .down_since
-            .lock()
-            .iter()
-            .map(|(id, since)| (*id, now_ms.saturating_sub(*since)))
-            .compact_collect();
+        observed.down_ms =
+            self.down_since.lock().iter().map(|(id, since)| (*id, now_ms.saturating_sub(*since))).collect();
         observed.cooling_down = {
             let mut cooldowns = self.cooldowns.lock();
             cooldowns.retain(|_, until| (now_ms..=until_ms).contains(until));
@@ -147,7 +143,7 @@ impl Balancer {
                 Err(error) => reasons.push(error.to_string()),
             }
         }
-        reasons.compact_sort_by(Ord::cmp);
+        reasons.sort_by(Ord::cmp);
         if reasons.is_empty() { Ok(responses) } else { Err(reasons) }
     }
 

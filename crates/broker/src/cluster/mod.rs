@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use chronik_base::{CompactCollect, NodeId};
+use chronik_base::NodeId;
 use chronik_log::PartitionKey;
 use chronik_meta::{Broker as RegisteredBroker, Endpoint, Image, TopicChange};
 use chronik_peer::{NodeRegistration, Peers};
@@ -185,7 +185,7 @@ impl Cluster {
         };
         let still =
             |one: &&(PartitionKey, i32)| leads(one) == Some(true) && (is_sure || !has_others(&image, one.0));
-        led.iter().filter(still).copied().compact_collect()
+        led.iter().filter(still).copied().collect()
     }
 
     /// Returns the monotonic time in milliseconds.

@@ -41,7 +41,7 @@ pub(super) fn start<K: CoordinatorKind>(shard: &Arc<Shard<K>>, coordinators: &Ar
         return shard.finish_loading(coordinators);
     }
     let weak = Arc::downgrade(coordinators);
-    chronik_tasks::spawn_on(&coordinators.runtime, load(shard.clone(), weak));
+    coordinators.runtime.spawn(load(shard.clone(), weak));
 }
 
 async fn load<K: CoordinatorKind>(shard: Arc<Shard<K>>, coordinators: Weak<Coordinators<K>>) {

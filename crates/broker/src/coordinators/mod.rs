@@ -23,7 +23,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
-use chronik_base::{CompactCollect, ErrorCode, TopicId};
+use chronik_base::{ErrorCode, TopicId};
 use chronik_meta::Command;
 use chronik_protocol::Str;
 use parking_lot::RwLock;
@@ -97,7 +97,7 @@ impl<K: CoordinatorKind> Coordinators<K> {
         let watcher: Arc<dyn TopicWatcher> = self.clone();
         self.replicas.add_watcher(Arc::downgrade(&watcher));
         self.refresh();
-        chronik_tasks::spawn_on(&self.runtime, timers::run(Arc::downgrade(self)));
+        self.runtime.spawn(timers::run(Arc::downgrade(self)));
     }
 
     /// Completes all waiting requests, so that connections can be closed. Requests with a write in flight complete when
@@ -156,9 +156,7 @@ impl<K: CoordinatorKind> Coordinators<K> {
             id: random::uuid(),
             created: self.node.wall_ms(),
             assignments,
-            configs: configs
-                .map(|(name, value)| (name.to_owned(), value))
-                .compact_collect::<BTreeMap<_, _>>(),
+            configs: configs.map(|(name, value)| (name.to_owned(), value)).collect::<BTreeMap<_, _>>(),
         };
         let results = self.metadata.commit(vec![command]).await;
         if results.iter().all(Result::is_ok) {

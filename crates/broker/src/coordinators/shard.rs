@@ -127,7 +127,7 @@ impl<K: CoordinatorKind> Shard<K> {
         state.early.push_back((id, request));
         drop(state);
         let (shard, weak) = (Arc::downgrade(self), Arc::downgrade(coordinators));
-        chronik_tasks::spawn_on(&coordinators.runtime, async move {
+        coordinators.runtime.spawn(async move {
             tokio::time::sleep(LOAD_WAIT).await;
             if let (Some(shard), Some(coordinators)) = (shard.upgrade(), weak.upgrade()) {
                 shard.end_wait(&coordinators, id);
@@ -320,7 +320,7 @@ impl<K: CoordinatorKind> Shard<K> {
             return WriteStart::Ended(outcome(&wait, count));
         }
         let (shard, weak) = (self.clone(), Arc::downgrade(coordinators));
-        chronik_tasks::spawn_on(&coordinators.runtime, async move {
+        coordinators.runtime.spawn(async move {
             ProduceCompletion(wait.clone()).await;
             let result = outcome(&wait, count);
             if let Some(coordinators) = weak.upgrade() {

@@ -87,7 +87,7 @@ impl Groups {
         let (responses, receiver) = mpsc::channel();
         for (leader, keys) in elsewhere {
             let (peers, responses) = (self.kind.peers.clone(), responses.clone());
-            chronik_tasks::spawn_on(&self.runtime, async move {
+            self.runtime.spawn(async move {
                 match peers.call(leader, GET_END_OFFSETS, list_offsets_request(&keys), LEADER_WAIT).await {
                     // The caller may have timed out.
                     Ok(payload) => drop(responses.send((leader, payload))),

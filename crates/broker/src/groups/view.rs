@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
-use chronik_base::{CompactCollect, TopicId};
+use chronik_base::TopicId;
 use chronik_config::GroupConfig;
 use chronik_coordinator::{GroupSettings, GroupType, MetadataView, TopicView};
 use chronik_meta::{ConfigResourceKind, Image, Topic, TopicChange};
@@ -89,7 +89,7 @@ impl MetadataView for GroupsView {
         let partition = self.image.topic_by_id(&topic).and_then(|topic| topic.partitions.get(partition));
         let replicas = partition.into_iter().flat_map(|partition| &partition.replicas);
         let racks: BTreeSet<&String> =
-            replicas.filter_map(|id| self.image.broker(*id)?.rack.as_ref()).compact_collect();
+            replicas.filter_map(|id| self.image.broker(*id)?.rack.as_ref()).collect();
         racks.into_iter().cloned().collect()
     }
 

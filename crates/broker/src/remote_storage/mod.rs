@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::{BoxFuture, CompactSort, NodeId, Transport};
+use chronik_base::{NodeId, Transport};
 use chronik_metrics::MetricsPage;
 use chronik_peer::Peers;
 use chronik_remote::RecoveryPoint;
@@ -158,11 +158,7 @@ impl RemoteStorage {
         );
     }
 
-    pub(crate) fn handle_peer_call(self: Arc<Self>, payload: Bytes) -> BoxFuture<Result<Bytes, String>> {
-        Box::pin(self.respond(payload))
-    }
-
-    async fn respond(self: Arc<Self>, payload: Bytes) -> Result<Bytes, String> {
+    pub(crate) async fn handle_peer_call(self: Arc<Self>, payload: Bytes) -> Result<Bytes, String> {
         match serde_json::from_slice(&payload).map_err(|error| error.to_string())? {
             RemoteStorageCall::Cut { attempt, phase } => json(&self.take_part(attempt, phase).await),
             RemoteStorageCall::Published { attempt } => {
@@ -179,7 +175,7 @@ impl RemoteStorage {
         node: NodeId,
         call: &RemoteStorageCall,
         timeout: Duration,
-    ) -> BoxFuture<Result<T, String>> {
+    ) -> chronik_base::BoxFuture<Result<T, String>> {
         let (this, payload) = (self.clone(), json(call));
         Box::pin(async move {
             let response = match node == this.node.id {
@@ -207,7 +203,7 @@ impl RemoteStorage {
             calls.spawn(async move { (node, response.await) });
         }
         let mut results = calls.join_all().await;
-        results.compact_sort_by_key(|(node, _)| *node);
+        results.sort_by_key(|(node, _)| *node);
         results
     }
 }

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_base::CompactCollect;
 use chronik_meta::Image;
 use chronik_remote::RecoveryPoint;
 use chronik_status::RecoveryPointStatus;
@@ -142,7 +141,7 @@ impl RemoteStorage {
             let cuts = cut.topics.into_iter().filter(|(id, _)| image.topic_by_id(id).is_some());
             let cuts = cuts
                 .map(|(id, reports)| (id, reports.into_iter().map(|report| report.cut).collect()))
-                .compact_collect();
+                .collect();
             let number = latest.as_ref().map_or(0, |point| point.number).saturating_add(1);
             let point = RecoveryPoint { number, time_ms, position: uploaded.position(), image, cuts };
             // After a restart or an election, the new position is what distinguishes this cluster from earlier copies.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use chronik_base::{CompactSort, NodeId};
+use chronik_base::NodeId;
 use chronik_log::PartitionKey;
 use chronik_meta::{Image, Topic};
 use chronik_remote::verify_segments;
@@ -69,7 +69,7 @@ impl RemoteStorage {
             all.nodes.extend(status.nodes);
             all.logs.extend(status.logs);
         }
-        all.nodes.compact_sort_by_key(|node| node.node_id);
+        all.nodes.sort_by_key(|node| node.node_id);
         all.logs = merged(all.logs.into_iter());
         Ok(all)
     }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use chronik_base::{CompactCollect, CompactSort, NodeId, Uuid};
+use chronik_base::{NodeId, Uuid};
 use chronik_log::PartitionKey;
 use chronik_meta::{Assignments, Command, Image, ImportedPartition, ImportedTopic, RemoteLog, Topic};
 use chronik_remote::{InheritedLog, PartitionCut, RecoveryPoint, RemoteError};
@@ -121,8 +121,7 @@ impl RemoteStorage {
             done: !request.dry_run,
             cluster_id: image.cluster_id().to_string(),
             recovery_point: self.describe(&point, point.time_ms),
-            users: security.credentials().map(|(user, ..)| user).compact_collect::<BTreeSet<_>>().len()
-                as u64,
+            users: security.credentials().map(|(user, ..)| user).collect::<BTreeSet<_>>().len() as u64,
             acls: security.acls().len() as u64,
             quotas: security.quotas().len() as u64,
             ..RestoreResponse::default()
@@ -161,7 +160,7 @@ impl RemoteStorage {
     async fn check_nodes(self: &Arc<Self>, url: &str) -> Result<(), String> {
         let image = self.metadata.image();
         let voters = self.settings.fixed.peers.iter().map(|peer| peer.id);
-        let all: BTreeSet<NodeId> = image.brokers().map(|broker| broker.id).chain(voters).compact_collect();
+        let all: BTreeSet<NodeId> = image.brokers().map(|broker| broker.id).chain(voters).collect();
         if let Some(id) = all.iter().find(|id| image.broker(**id).is_none_or(|broker| !broker.may_lead())) {
             return Err(format!(
                 "node {id} is not ready: start all nodes, and wait with `chronik cluster status --wait`"
@@ -225,7 +224,7 @@ impl RemoteStorage {
             (0..blocks).map(|_| Command::AllocateProducerIds { count: 1 << 30 }).collect();
         // ACLs precede the topics that they protect, and a client could create the internal topics.
         commands.extend(point.image.settings_as_commands());
-        imports.compact_sort_by_key(|topic| topic.name != OFFSETS_TOPIC && topic.name != SCHEMAS_TOPIC);
+        imports.sort_by_key(|topic| topic.name != OFFSETS_TOPIC && topic.name != SCHEMAS_TOPIC);
         commands.extend(imports.into_iter().map(Command::ImportTopic));
         for some in commands.chunks(COMMANDS_MAX) {
             if let Some(error) = self.metadata.commit(some.to_vec()).await.into_iter().find_map(Result::err) {

@@ -260,7 +260,7 @@ impl Replicas {
     /// Retries until it succeeds or another node leads.
     fn truncate_before_leading(self: &Arc<Self>, partition: &Arc<Partition>) {
         let (replicas, partition) = (self.clone(), partition.clone());
-        chronik_tasks::spawn_on(&self.runtime, async move {
+        self.runtime.spawn(async move {
             let snapshot = partition.missing_snapshot();
             let _turn = match snapshot {
                 Some(_) => replicas.downloads.clone().acquire_owned().await.ok(),

@@ -254,18 +254,18 @@ impl Replicas {
 
     /// Starts the background tasks, which run as long as the replicas exist.
     pub(crate) fn start(self: &Arc<Self>) {
-        chronik_tasks::spawn_on(&self.runtime, Subscriptions::run(Arc::downgrade(self)));
-        chronik_tasks::spawn_on(&self.runtime, IsrChanges::run(Arc::downgrade(self)));
-        chronik_tasks::spawn_on(&self.runtime, OffsetPropagator::run(Arc::downgrade(self)));
-        chronik_tasks::spawn_on(&self.runtime, Waits::run(Arc::downgrade(self)));
-        chronik_tasks::spawn_on(&self.runtime, Repairs::run(Arc::downgrade(self)));
-        chronik_tasks::spawn_on(&self.runtime, AbsentReplicas::run(Arc::downgrade(self)));
-        chronik_tasks::spawn_on(&self.runtime, Moves::run(Arc::downgrade(self)));
-        chronik_tasks::spawn_on(&self.runtime, Tiering::run(Arc::downgrade(self)));
-        chronik_tasks::spawn_on(&self.runtime, TieredStore::maintain(Arc::downgrade(self)));
-        chronik_tasks::spawn_on(&self.runtime, Self::keep_checkpointing(Arc::downgrade(self)));
+        self.runtime.spawn(Subscriptions::run(Arc::downgrade(self)));
+        self.runtime.spawn(IsrChanges::run(Arc::downgrade(self)));
+        self.runtime.spawn(OffsetPropagator::run(Arc::downgrade(self)));
+        self.runtime.spawn(Waits::run(Arc::downgrade(self)));
+        self.runtime.spawn(Repairs::run(Arc::downgrade(self)));
+        self.runtime.spawn(AbsentReplicas::run(Arc::downgrade(self)));
+        self.runtime.spawn(Moves::run(Arc::downgrade(self)));
+        self.runtime.spawn(Tiering::run(Arc::downgrade(self)));
+        self.runtime.spawn(TieredStore::maintain(Arc::downgrade(self)));
+        self.runtime.spawn(Self::keep_checkpointing(Arc::downgrade(self)));
         if self.metadata.quorum().is_repairing() {
-            chronik_tasks::spawn_on(&self.runtime, self.clone().distrust_diverged());
+            self.runtime.spawn(self.clone().distrust_diverged());
         }
         // The log reported this before there was a listener.
         if self.storage.has_trouble() {
@@ -466,7 +466,7 @@ impl Replicas {
 
     /// Runs a closure after a delay.
     fn later(&self, wait: Duration, what: impl FnOnce() + Send + 'static) {
-        chronik_tasks::spawn_on(&self.runtime, async move {
+        self.runtime.spawn(async move {
             tokio::time::sleep(wait).await;
             what();
         });

@@ -148,7 +148,7 @@ impl LogReader {
             pending.offsets.push(request.offset);
             drop(loads);
             self.started.inc();
-            chronik_tasks::spawn(self.clone().load(partition.clone(), *request));
+            tokio::spawn(self.clone().load(partition.clone(), *request));
         }
         None
     }

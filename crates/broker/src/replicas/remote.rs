@@ -242,7 +242,7 @@ impl RemoteReads {
         if !is_pending && offsets.len() < PARTITION_READS_MAX {
             offsets.push(offset);
             let (reads, request) = (self.clone(), *request);
-            chronik_tasks::spawn(async move {
+            tokio::spawn(async move {
                 let outcome = load.await;
                 reads.finish(KeptRead { key, request, outcome, loaded_at: Instant::now() });
             });

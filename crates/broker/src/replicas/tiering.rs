@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use chronik_base::{CompactSort, ErrorCode, LogLimiter};
+use chronik_base::{ErrorCode, LogLimiter};
 use chronik_config::NodeConfig;
 use chronik_log::PartitionKey;
 use chronik_meta::{Command, RemoteLog, RemoteLogKind};
@@ -111,7 +111,7 @@ impl Tiering {
             if partition.log.first_unstable_offset() < end { partition.log.producers() } else { Vec::new() };
         let open = producers.iter().map(|producer| (producer.producer_id, producer.current_txn_start_offset));
         let mut open: Vec<_> = open.filter(|(_, first)| (0..end).contains(first)).collect();
-        open.compact_sort();
+        open.sort();
         (PartitionCut { start: partition.log_start().min(end), end, open }, is_awaited)
     }
 
@@ -183,7 +183,7 @@ impl Tiering {
                         led.is_running = true;
                         let led =
                             Leadership { replicas: replicas.clone(), partition: partition.clone(), epoch };
-                        chronik_tasks::spawn(led.run());
+                        tokio::spawn(led.run());
                     }
                 }
             }

@@ -61,16 +61,13 @@ impl Replicas {
     pub(super) fn yield_while_unwritable(self: &Arc<Self>) {
         // The log's threads may hold the lock of a directory's state.
         let replicas = self.clone();
-        chronik_tasks::spawn_on(&self.runtime, async move {
+        self.runtime.spawn(async move {
             if matches!(replicas.storage_state(), StorageState::Poisoned(_)) {
                 return replicas.hand_over().await;
             }
             for (at, dir) in replicas.log.all().iter().enumerate() {
                 if dir.manager().is_some() && !dir.is_writable() && replicas.yielding_dirs.lock().insert(at) {
-                    chronik_tasks::spawn_on(
-                        &replicas.runtime,
-                        Self::yield_dir(Arc::downgrade(&replicas), at, dir.state()),
-                    );
+                    replicas.runtime.spawn(Self::yield_dir(Arc::downgrade(&replicas), at, dir.state()));
                 }
             }
         });
@@ -131,7 +128,7 @@ impl Replicas {
         if has_ended(is_in_maintenance) || has_ended(is_cordoned) {
             // The metadata leader then checks preferred leaders and missing replicas.
             let metadata = self.metadata.clone();
-            chronik_tasks::spawn_on(&self.runtime, async move { metadata.quorum().offer_to_lead().await });
+            self.runtime.spawn(async move { metadata.quorum().offer_to_lead().await });
         }
     }
 
@@ -139,7 +136,7 @@ impl Replicas {
     /// available as the leader of last resort.
     fn yield_while_in_maintenance(self: &Arc<Self>, since_offset: u64) {
         let weak = Arc::downgrade(self);
-        chronik_tasks::spawn_on(&self.runtime, async move {
+        self.runtime.spawn(async move {
             let mut checked_offset = None;
             while let Some(replicas) = weak.upgrade() {
                 let (id, image) = (replicas.node.id, replicas.metadata.image());
@@ -166,7 +163,7 @@ impl Replicas {
     /// copies it.
     pub(super) fn yield_damaged(self: &Arc<Self>, key: PartitionKey) {
         let weak = Arc::downgrade(self);
-        chronik_tasks::spawn_on(&self.runtime, async move {
+        self.runtime.spawn(async move {
             while let Some(replicas) = weak.upgrade() {
                 let Some(can_leave) = replicas.can_leave_damaged(key) else { return };
                 if can_leave {

@@ -6,9 +6,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::{Arc, OnceLock};
 
-use chronik_base::{
-    BoxFuture, CompactCollect, CompactSort, ErrorCode, SchemaLookup, SchemaName, SchemaSubjects,
-};
+use chronik_base::{BoxFuture, ErrorCode, SchemaLookup, SchemaName, SchemaSubjects};
 use chronik_config::{SubjectNameStrategy, TopicConfig};
 use chronik_records::{Batch, RECORD_ISSUES_MAX, Record, RecordError, RecordIssue, RecordPart};
 
@@ -136,7 +134,7 @@ impl SchemaReferences {
                 );
             }
         }
-        issues.compact_sort_by_key(|issue| issue.batch_index);
+        issues.sort_by_key(|issue| issue.batch_index);
         issues.truncate(RECORD_ISSUES_MAX);
         let Some(first) = issues.first() else { return Ok(()) };
         let message = format!("record {}: {}", first.batch_index, first.message);
@@ -198,7 +196,7 @@ fn refusals(
     batches: &[(usize, SchemaReferences)],
     is_there: impl Fn(SchemaName, &SchemaSubjects) -> bool,
 ) -> SchemaRejections {
-    batches.iter().filter_map(|(at, named)| Some((*at, named.check(&is_there).err()?))).compact_collect()
+    batches.iter().filter_map(|(at, named)| Some((*at, named.check(&is_there).err()?))).collect()
 }
 
 /// Rejects all batches with a retriable error, because they cannot be validated now.
@@ -212,7 +210,7 @@ fn refuse_all(batches: &[(usize, SchemaReferences)], problem: &str) -> SchemaRej
         message: message.clone(),
         records: Vec::new(),
     };
-    batches.iter().map(|(at, named)| (*at, error(named))).compact_collect()
+    batches.iter().map(|(at, named)| (*at, error(named))).collect()
 }
 
 #[cfg(test)]

@@ -81,10 +81,7 @@ async fn drive(shares: &Arc<ShareGroups>, led: &Arc<LedSharePartition>) -> Resul
         let ((snapshot, deadline, has_dead_letters), revision) =
             step.ok_or(ErrorCode::NotLeaderOrFollower)?;
         if has_dead_letters && dead_letters.as_ref().is_none_or(JoinHandle::is_finished) {
-            dead_letters = Some(chronik_tasks::spawn_on(
-                &groups.runtime,
-                shares.clone().write_dead_letters(led.clone()),
-            ));
+            dead_letters = Some(groups.runtime.spawn(shares.clone().write_dead_letters(led.clone())));
         }
         if let Some((end_offset, pending)) = snapshot {
             state = ShareStateValue { sequence: state.sequence + 1, end_offset, pending, ..state };

@@ -100,7 +100,7 @@ impl ShareGroups {
         }
         let led = LedSharePartition::new(group.clone(), partition.clone(), epoch);
         partitions.insert(key, led.clone());
-        chronik_tasks::spawn_on(&self.groups.runtime, driver::run(self.clone(), led.clone()));
+        self.groups.runtime.spawn(driver::run(self.clone(), led.clone()));
         Ok(led)
     }
 

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use chronik_base::{CompactCollect, ErrorCode};
+use chronik_base::ErrorCode;
 use chronik_coordinator::GroupError;
 use chronik_log::PartitionKey;
 
@@ -98,7 +98,7 @@ impl ShareGroups {
         };
         sessions.by_member.insert(session.key(), state);
         if !std::mem::replace(&mut sessions.has_sweeper, true) {
-            chronik_tasks::spawn_on(&self.groups.runtime, self.clone().sweep());
+            self.groups.runtime.spawn(self.clone().sweep());
         }
         drop(sessions);
         if let Some(old) = old.filter(|old| !old.connection.ptr_eq(&connection)) {
@@ -128,7 +128,7 @@ impl ShareGroups {
             return Err(GroupError::new(ErrorCode::InvalidShareSessionEpoch, message));
         }
         let new: BTreeSet<PartitionKey> =
-            added.iter().copied().filter(|key| !state.partitions.contains(key)).compact_collect();
+            added.iter().copied().filter(|key| !state.partitions.contains(key)).collect();
         if sessions.partition_count + new.len() > PARTITIONS_MAX {
             let message = format!(
                 "The broker's share sessions have reached their maximum of {PARTITIONS_MAX} partitions."

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_base::{CompactSort, NodeId};
+use chronik_base::NodeId;
 use chronik_log::PartitionLog;
 use chronik_meta::{Image, Partition as Decided, Topic};
 use chronik_peer::DialState as Link;
@@ -61,7 +61,7 @@ fn survey(image: &Image) -> Survey {
         }
     }
     // The sort is stable, so topics and partitions keep their order within each rank.
-    bad.compact_sort_by_key(rank);
+    bad.sort_by_key(rank);
     survey.omitted = bad.len().saturating_sub(PARTITIONS_MAX) as u64;
     bad.truncate(PARTITIONS_MAX);
     survey.bad = bad;
@@ -269,7 +269,7 @@ impl StatusReporter {
             let most = lag.followers.iter().map(|follower| (follower.lag_ms, follower.lag_records)).max();
             std::cmp::Reverse(most.unwrap_or_default())
         };
-        listed.compact_sort_by(|a, b| {
+        listed.sort_by(|a, b| {
             worst(a).cmp(&worst(b)).then_with(|| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)))
         });
         report.partitions_left_out = listed.len().saturating_sub(limit) as u64;
@@ -392,7 +392,7 @@ pub(super) fn followers(partition: &Partition, now_ms: u64) -> Vec<FollowerLag> 
             }
         })
         .collect();
-    followers.compact_sort_by_key(|follower| follower.id);
+    followers.sort_by_key(|follower| follower.id);
     followers
 }
 

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use chronik_base::{CompactSort, NodeId};
+use chronik_base::NodeId;
 use chronik_meta::Image;
 use chronik_metrics::{Family, MetricsPage};
 use chronik_peer::DialState;
@@ -23,7 +23,7 @@ pub(crate) fn write(status: &StatusReporter, page: &mut MetricsPage) {
     write_partitions(status.node.id, &image, page);
     let most = status.settings.now().config.metrics_partitions_max;
     let mut topics = status.replicas.topics.all();
-    topics.compact_sort_by(|a, b| a.name.cmp(&b.name));
+    topics.sort_by(|a, b| a.name.cmp(&b.name));
     let led: Vec<&Arc<Partition>> = topics
         .iter()
         .flat_map(|topic| topic.partitions())
@@ -112,7 +112,7 @@ fn write_followers(status: &StatusReporter, led: &[&Arc<Partition>], most: usize
     }
     let omitted = all.len().saturating_sub(most);
     if omitted > 0 {
-        all.compact_sort_by_key(|(_, lag)| std::cmp::Reverse((lag.lag_ms, lag.lag_records)));
+        all.sort_by_key(|(_, lag)| std::cmp::Reverse((lag.lag_ms, lag.lag_records)));
         all.truncate(most);
     }
     let of_each = |value: fn(&FollowerLag) -> f64| {

@@ -7,7 +7,6 @@ mod rolling;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use chronik_base::CompactSort;
 use chronik_log::{LogDir, StorageState};
 use chronik_metrics::MetricsPage;
 use chronik_peer::Peers;
@@ -73,7 +72,7 @@ impl StatusReporter {
             ..StorageStatus::default()
         };
         let mut topics = self.replicas.topics.all();
-        topics.compact_sort_by(|a, b| a.name.cmp(&b.name));
+        topics.sort_by(|a, b| a.name.cmp(&b.name));
         for partition in topics.iter().flat_map(|topic| topic.partitions()) {
             let Some(repair) = self.replicas.repair_of(partition) else { continue };
             let log = DamagedLog {

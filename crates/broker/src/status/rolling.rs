@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use chronik_base::{CompactCollect, NodeId};
+use chronik_base::NodeId;
 use chronik_meta::Image;
 use chronik_quorum::QuorumRole;
 use chronik_status::{StopCheck, count, names};
@@ -54,7 +54,7 @@ impl StatusReporter {
                     if id == self.node.id { self.not_ready().is_none() } else { self.peers.is_connected(id) }
                 };
                 let live = image.brokers().filter(|broker| broker.may_lead() && is_reachable(broker.id));
-                let live = live.map(|broker| broker.id).compact_collect();
+                let live = live.map(|broker| broker.id).collect();
                 let voters: Vec<NodeId> = quorum.voters.iter().map(|voter| voter.node).collect();
                 let mut reasons = reasons_not_to_stop(&image, &voters, &live, node);
                 if quorum.raft.is_some_and(|raft| raft.is_changing) {

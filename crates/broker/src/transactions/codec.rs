@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_base::{CompactCollect, TopicPartition};
+use chronik_base::TopicPartition;
 use chronik_coordinator::transactions::{TransactionRecord, TransactionState, TransactionValue};
 use chronik_protocol::messages::transaction_records::{
     TransactionLogKey, TransactionLogValue, TransactionPartitions,
@@ -68,7 +68,7 @@ pub(super) fn decode(key: Bytes, value: Option<Bytes>) -> Result<Option<Transact
         producer_epoch: value.producer_epoch,
         timeout_ms: value.transaction_timeout_ms,
         state,
-        partitions: partitions.compact_collect(),
+        partitions: partitions.collect(),
         updated_ms: value.last_update_timestamp,
         started_ms: value.start_timestamp,
         client_version: value.client_transaction_version,

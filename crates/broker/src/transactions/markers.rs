@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::{CompactCollect, ErrorCode, NodeId, TopicPartition, Transport};
+use chronik_base::{ErrorCode, NodeId, TopicPartition, Transport};
 use chronik_coordinator::Event;
 use chronik_coordinator::transactions::{EndingId, Marker, TransactionEvent};
 use chronik_meta::Image;
@@ -200,7 +200,7 @@ fn codes_of(reply: Bytes) -> BTreeMap<TopicPartition, ErrorCode> {
             (TopicPartition::new(name.clone(), partition.partition_index), code)
         })
     });
-    partitions.compact_collect()
+    partitions.collect()
 }
 
 /// Writes a marker to partitions that this node leads. Completes once it is durable on every in-sync replica, with an

@@ -222,10 +222,7 @@ impl CoordinatorKind for TransactionalIds {
         match other {
             TransactionAction::WriteMarkers { ending, marker, partitions } => {
                 let ending = markers::TransactionCompletion { shard: shard.clone(), id: ending, marker };
-                chronik_tasks::spawn_on(
-                    &transactions.runtime,
-                    ending.write(Arc::downgrade(transactions), partitions),
-                );
+                transactions.runtime.spawn(ending.write(Arc::downgrade(transactions), partitions));
             }
             TransactionAction::NeedProducerId => {
                 let (transactions, shard) = (transactions.clone(), shard.clone());

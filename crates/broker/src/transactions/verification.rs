@@ -128,7 +128,7 @@ impl Transactions {
             verification
         };
         let transactions = self.clone();
-        chronik_tasks::spawn_on(&self.runtime, async move {
+        self.runtime.spawn(async move {
             let partition = TopicPartition::new(arc(&partition.topic), partition.index);
             let partitions = vec![partition];
             let request = AddPartitionsRequest { transactional_id: id, producer, partitions };

@@ -12,15 +12,15 @@ pub(crate) fn join_chunks(chunks: &[Chunk]) -> io::Result<Bytes> {
     if let [Chunk::Bytes(bytes)] = chunks {
         return Ok(bytes.clone());
     }
-    // `resize` would write each byte separately where the code is optimised for size.
-    let mut bytes = vec![0; chunks.iter().map(Chunk::len).sum()];
-    let mut rest = bytes.as_mut_slice();
+    let mut bytes = Vec::with_capacity(chunks.iter().map(Chunk::len).sum());
     for chunk in chunks {
-        let target = rest.split_off_mut(..chunk.len()).ok_or(io::ErrorKind::UnexpectedEof)?;
         match chunk {
-            Chunk::Bytes(more) => target.copy_from_slice(more),
+            Chunk::Bytes(more) => bytes.extend_from_slice(more),
             Chunk::File(range) => {
-                File::from(range.file.as_fd().try_clone_to_owned()?).read_exact_at(target, range.position)?
+                let file = File::from(range.file.as_fd().try_clone_to_owned()?);
+                let start = bytes.len();
+                bytes.resize(start + chunk.len(), 0);
+                file.read_exact_at(bytes.get_mut(start..).unwrap_or_default(), range.position)?;
             }
         }
     }

@@ -5,7 +5,7 @@ use std::io::IsTerminal;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use chronik_base::{CompactSort, NodeId, topic_name};
+use chronik_base::{NodeId, topic_name};
 use chronik_placement::Ongoing;
 use chronik_status::{FollowerLag, LagReport, PartitionLag};
 use clap::Args;
@@ -135,11 +135,11 @@ pub fn merge(
             Err(reason) => silent.push(NodeView { id, address, silent: Some(reason), ..NodeView::default() }),
         }
     }
-    whole.followers.compact_sort_by_key(|follower| (follower.id, follower.leader));
+    whole.followers.sort_by_key(|follower| (follower.id, follower.leader));
     let furthest = |partition: &PartitionLag| {
         partition.followers.iter().map(|follower| follower.lag_ms).max().unwrap_or(0)
     };
-    whole.partitions.compact_sort_by(|a, b| {
+    whole.partitions.sort_by(|a, b| {
         furthest(b).cmp(&furthest(a)).then_with(|| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)))
     });
     whole.partitions_left_out += whole.partitions.len().saturating_sub(limit) as u64;

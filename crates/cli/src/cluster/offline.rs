@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use chronik_base::{CompactSort, NodeId, Uuid};
+use chronik_base::{NodeId, Uuid};
 use chronik_log::PartitionKey;
 use chronik_log::offline::OfflineLogs;
 use chronik_meta::{IdentityRole, Image};
@@ -109,7 +109,7 @@ fn damaged_logs(directory: &Path) -> anyhow::Result<Vec<PartitionKey>> {
     let mut keys = logs.partitions();
     keys.retain(|key| logs.log(key).is_ok_and(|log| log.offline().is_some()));
     keys.extend(&logs.absent);
-    keys.compact_sort();
+    keys.sort();
     Ok(keys)
 }
 

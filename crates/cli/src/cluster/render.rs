@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use chronik_base::{CompactSort, NodeId};
+use chronik_base::NodeId;
 use chronik_placement::listed;
 use chronik_status::{
     BrokerStatus, ClusterStatus, FollowerTotal, LagReport, MetadataRole, Mode, PartitionLag, PeerState,
@@ -129,7 +129,7 @@ fn nodes(view: &ClusterView) -> String {
     ids.extend(status.metadata.voters.iter().map(|voter| voter.id));
     // A node that does not respond and is neither a broker nor a voter has left the cluster.
     ids.extend(view.nodes.iter().filter(|node| node.silent.is_none()).map(|node| node.id));
-    ids.compact_sort();
+    ids.sort();
     ids.dedup();
     let row = |id: NodeId| {
         let broker = status.broker(id);

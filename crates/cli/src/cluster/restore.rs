@@ -3,7 +3,6 @@
 use std::process::ExitCode;
 
 use anyhow::Context;
-use chronik_base::CompactSort;
 use chronik_status::{RestoreRequest, RestoreResponse, RestoredPartition, RestoredRecords, count};
 use clap::Args;
 
@@ -60,7 +59,7 @@ fn print(response: &RestoreResponse) {
     // Most partitions of the committed offsets are empty.
     let is_listed = |one: &&RestoredPartition| one.topic != "__consumer_offsets" || one.next_offset > 0;
     let mut listed: Vec<_> = response.partitions.iter().filter(is_listed).collect();
-    listed.compact_sort_by_key(|one| one.records != RestoredRecords::Missing);
+    listed.sort_by_key(|one| one.records != RestoredRecords::Missing);
     let rows = listed.iter().take(LISTED_MAX).map(|one| {
         let mut note = match one.records {
             RestoredRecords::Complete => "complete",

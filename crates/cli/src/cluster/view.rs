@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use chronik_base::{CompactSort, NodeId};
+use chronik_base::NodeId;
 use chronik_client::{HttpError, Security, get_json};
 use chronik_placement::listed;
 use chronik_status::{Advice, ClusterStatus, MetadataRole, Problem, ProblemKind, Severity, count};
@@ -67,7 +67,7 @@ pub async fn gather(security: &Security, servers: &[String], limit: Duration) ->
     let split = keep_one_cluster(bootstrap_cluster, &mut responses);
     let mut view = merge(responses);
     view.status.problems.splice(..0, split);
-    view.status.problems.compact_sort_by_key(|problem| problem.severity);
+    view.status.problems.sort_by_key(|problem| problem.severity);
     Ok(view)
 }
 
@@ -248,7 +248,7 @@ pub fn merge(responses: BTreeMap<NodeId, (String, NodeResult<ClusterStatus>)>) -
     let unreachable_member: Vec<Problem> =
         nodes.iter().filter_map(|node| unreachable_member(node, &best)).collect();
     best.problems.extend(unreachable_member);
-    best.problems.compact_sort_by_key(|problem| problem.severity);
+    best.problems.sort_by_key(|problem| problem.severity);
     ClusterView { status: best, nodes }
 }
 

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use chronik_base::{CompactSort, NodeId, Uuid};
+use chronik_base::{NodeId, Uuid};
 use chronik_client::{Client, ClientError, To};
 use chronik_config::Peer;
 use chronik_placement::listed;
@@ -113,7 +113,7 @@ pub async fn down_nodes(client: &Client) -> anyhow::Result<Vec<NodeId>> {
 
 fn ids(replicas: &[ReplicaState]) -> Vec<NodeId> {
     let mut ids: Vec<NodeId> = replicas.iter().map(|replica| replica.replica_id).collect();
-    ids.compact_sort();
+    ids.sort();
     ids
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::{Context, anyhow, bail};
-use chronik_base::{CompactCollect, CompactSort, Uuid};
+use chronik_base::Uuid;
 use chronik_log::PartitionKey;
 use chronik_log::offline::OfflineLogs;
 use chronik_meta::{IdentityRole, MetaStore, NodeIdentity, StoreOptions};
@@ -55,7 +55,7 @@ impl StoredTopics {
             let options = StoreOptions { flush: false, ..StoreOptions::default() };
             MetaStore::open(copy.path(), options)?.0.image().clone()
         };
-        Ok(Self(image.topics().map(|topic| (topic.name.to_string(), topic.id)).compact_collect()))
+        Ok(Self(image.topics().map(|topic| (topic.name.to_string(), topic.id)).collect()))
     }
 
     /// Selects the partitions of `topic` (a name or an id), or of every topic. With `partition`, selects only that
@@ -67,7 +67,7 @@ impl StoredTopics {
         partition: Option<i32>,
     ) -> anyhow::Result<Vec<StoredPartition>> {
         let wanted = topic.map(|topic| self.id(topic)).transpose()?;
-        let names: BTreeMap<Uuid, &String> = self.0.iter().map(|(name, id)| (*id, name)).compact_collect();
+        let names: BTreeMap<Uuid, &String> = self.0.iter().map(|(name, id)| (*id, name)).collect();
         let mut found: Vec<StoredPartition> = logs
             .partitions()
             .into_iter()
@@ -81,7 +81,7 @@ impl StoredTopics {
                 }
             })
             .collect();
-        found.compact_sort_by(|a, b| (&a.topic, a.key.partition).cmp(&(&b.topic, b.key.partition)));
+        found.sort_by(|a, b| (&a.topic, a.key.partition).cmp(&(&b.topic, b.key.partition)));
         if let (Some(topic), true) = (topic, found.is_empty()) {
             match partition {
                 Some(partition) => bail!("no log for {topic}-{partition} in this data directory"),

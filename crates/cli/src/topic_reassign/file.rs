@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use anyhow::{Context, bail, ensure};
-use chronik_base::{CompactCollect, NodeId};
+use chronik_base::NodeId;
 use serde::Deserialize;
 
 use crate::input;
@@ -93,7 +93,7 @@ fn parse(text: &str) -> anyhow::Result<Vec<TargetAssignment>> {
 
 /// Returns true if this is a valid replica list: non-empty and without duplicates.
 pub fn are_replicas(nodes: &[NodeId]) -> bool {
-    let unique: BTreeSet<NodeId> = nodes.iter().copied().compact_collect();
+    let unique: BTreeSet<NodeId> = nodes.iter().copied().collect();
     !nodes.is_empty() && unique.len() == nodes.len() && unique.first().is_some_and(|id| *id >= 0)
 }
 

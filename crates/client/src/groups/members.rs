@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_base::{CompactCollect, CompactFuture, CompactSort, ErrorCode};
+use chronik_base::ErrorCode;
 use chronik_protocol::Str;
 use chronik_protocol::messages::consumer_group_describe::{self as consumer, ConsumerGroupDescribeRequest};
 use chronik_protocol::messages::describe_groups::{self as classic, DescribeGroupsRequest};
@@ -57,35 +57,32 @@ impl Client {
     }
 
     /// Describes the members of groups that have one type and one coordinator.
-    pub(super) fn members_of_all<'a>(
-        &'a self,
+    pub(super) async fn members_of_all(
+        &self,
         group_type: GroupType,
-        to: To<'a>,
+        to: To<'_>,
         group_ids: Vec<Str>,
-    ) -> CompactFuture<'a, Result<Vec<Described>, ClientError>> {
-        Box::pin(async move {
-            Ok(match group_type {
-                GroupType::Classic => {
-                    let request = DescribeGroupsRequest { groups: group_ids, ..Default::default() };
-                    self.send(to, &request).await?.groups.iter().map(of_classic).collect()
-                }
-                GroupType::Consumer => {
-                    let request = ConsumerGroupDescribeRequest { group_ids, ..Default::default() };
-                    self.send(to, &request).await?.groups.iter().map(of_consumer).collect()
-                }
-                GroupType::Share => {
-                    let request = ShareGroupDescribeRequest { group_ids, ..Default::default() };
-                    self.send(to, &request).await?.groups.iter().map(of_share).collect()
-                }
-                GroupType::Streams => {
-                    let request = StreamsGroupDescribeRequest { group_ids, ..Default::default() };
-                    let groups = self.send(to, &request).await?.groups;
-                    let topics =
-                        groups.iter().flat_map(subtopologies).flat_map(input_topics).compact_collect();
-                    let counts = self.partition_counts(topics).await?;
-                    groups.iter().map(|group| of_streams(group, &counts)).collect()
-                }
-            })
+    ) -> Result<Vec<Described>, ClientError> {
+        Ok(match group_type {
+            GroupType::Classic => {
+                let request = DescribeGroupsRequest { groups: group_ids, ..Default::default() };
+                self.send(to, &request).await?.groups.iter().map(of_classic).collect()
+            }
+            GroupType::Consumer => {
+                let request = ConsumerGroupDescribeRequest { group_ids, ..Default::default() };
+                self.send(to, &request).await?.groups.iter().map(of_consumer).collect()
+            }
+            GroupType::Share => {
+                let request = ShareGroupDescribeRequest { group_ids, ..Default::default() };
+                self.send(to, &request).await?.groups.iter().map(of_share).collect()
+            }
+            GroupType::Streams => {
+                let request = StreamsGroupDescribeRequest { group_ids, ..Default::default() };
+                let groups = self.send(to, &request).await?.groups;
+                let topics = groups.iter().flat_map(subtopologies).flat_map(input_topics).collect();
+                let counts = self.partition_counts(topics).await?;
+                groups.iter().map(|group| of_streams(group, &counts)).collect()
+            }
         })
     }
 }
@@ -119,7 +116,7 @@ fn texts(names: &[Str]) -> Vec<String> {
 fn add_numbered(names: &mut Vec<String>, prefix: &str, separator: char, numbers: &[i32]) {
     let mut numbers = numbers.to_vec();
     numbers.retain(|number| *number >= 0);
-    numbers.compact_sort();
+    numbers.sort();
     names.extend(numbers.iter().map(|number| format!("{prefix}{separator}{number}")));
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chronik_base::{CompactFuture, ErrorCode};
+use chronik_base::ErrorCode;
 use chronik_protocol::Str;
 use chronik_protocol::messages::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
@@ -56,19 +56,13 @@ impl Client {
         Ok(self.send(to, &request).await?.groups)
     }
 
-    pub(super) fn share_offsets<'a>(
-        &'a self,
-        group: &'a str,
-    ) -> CompactFuture<'a, Result<Vec<GroupOffset>, ClientError>> {
-        Box::pin(async move {
-            let described =
-                self.describe_share_offsets(To::Group(group), vec![Str::from(group)]).await?.pop();
-            let described = described.unwrap_or_default();
-            ClientError::check(described.error_code, described.error_message.as_deref(), || {
-                format!("group {group}")
-            })?;
-            Ok(share_offsets_in(&described))
-        })
+    pub(super) async fn share_offsets(&self, group: &str) -> Result<Vec<GroupOffset>, ClientError> {
+        let described = self.describe_share_offsets(To::Group(group), vec![Str::from(group)]).await?.pop();
+        let described = described.unwrap_or_default();
+        ClientError::check(described.error_code, described.error_message.as_deref(), || {
+            format!("group {group}")
+        })?;
+        Ok(share_offsets_in(&described))
     }
 
     /// Fetches the offsets of a group of any type. With `is_share`, a group that does not exist is a new share group.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_base::{CompactCollect, ErrorCode};
+use chronik_base::ErrorCode;
 
 use super::{GroupDescription, GroupMember, GroupType};
 use crate::{Client, ClientError};
@@ -71,7 +71,7 @@ fn problems(group: &GroupDescription, counts: &PartitionCounts) -> Vec<Option<St
         not_ready: not_ready(group, counts),
         revoking: listed(&behind),
         has_assignments: busy().next().is_some(),
-        matching: busy().filter_map(|member| member.regex.as_deref()).compact_collect(),
+        matching: busy().filter_map(|member| member.regex.as_deref()).collect(),
     };
     group.members.iter().map(|member| diagnosis.of(member)).collect()
 }
@@ -103,7 +103,7 @@ impl GroupDiagnosis<'_> {
         if self.not_ready.is_some() {
             return self.not_ready.clone();
         }
-        let assigned: BTreeSet<&str> = member.partitions.iter().map(String::as_str).compact_collect();
+        let assigned: BTreeSet<&str> = member.partitions.iter().map(String::as_str).collect();
         let awaited = target(member).iter().map(String::as_str).filter(|name| !assigned.contains(name));
         let awaited: Vec<&str> = awaited.collect();
         if let Some((name, owner)) = awaited.iter().find_map(|name| self.owners.get_key_value(name)) {

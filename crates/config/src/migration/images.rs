@@ -1,7 +1,5 @@
 //! How the images of Apache Kafka, Confluent and Bitnami receive their configuration.
 
-use chronik_base::CompactSort;
-
 use super::KafkaEntry;
 use crate::error::ConfigError;
 use crate::properties;
@@ -44,7 +42,7 @@ pub(crate) fn variables(environment: &[(String, String)]) -> Vec<KafkaEntry> {
         Some(KafkaEntry { name, value, source: SettingSource::KafkaVariable(variable.clone()) })
     };
     let mut entries: Vec<KafkaEntry> = environment.iter().filter_map(entry).collect();
-    entries.compact_sort_by_cached_key(|entry| (!is_bitnami(entry), entry.source.clone()));
+    entries.sort_by_cached_key(|entry| (!is_bitnami(entry), entry.source.clone()));
     entries
 }
 

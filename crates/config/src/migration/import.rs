@@ -2,8 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use chronik_base::{CompactCollect, CompactSort};
-
 use super::{ReportEntry, ReportOutcome};
 use crate::listener_text::split_name;
 use crate::listeners;
@@ -58,7 +56,7 @@ impl KafkaImport {
             report.push(general(ReportOutcome::Review, note.to_owned()));
         }
         report.extend(errors.iter().map(|error| general(ReportOutcome::Rejected, error.to_string())));
-        report.compact_sort_by_key(|entry| entry.outcome);
+        report.sort_by_key(|entry| entry.outcome);
         let is_complete = report.iter().all(|entry| entry.outcome != ReportOutcome::Rejected);
         let of_node = settings
             .effective()
@@ -98,7 +96,7 @@ fn render(settings: &Settings, report: &[ReportEntry]) -> String {
             let mut overrides: Vec<_> = settings.of_listeners().collect();
             // Of two overrides from the same source, the later one is effective.
             overrides.reverse();
-            overrides.compact_sort_by(|a, b| (&a.0, &a.1.source).cmp(&(&b.0, &b.1.source)));
+            overrides.sort_by(|a, b| (&a.0, &a.1.source).cmp(&(&b.0, &b.1.source)));
             overrides.dedup_by(|a, b| a.0 == b.0);
             lines.extend(overrides.iter().map(|(name, layer)| line(&key(name), layer)));
         }
@@ -106,7 +104,7 @@ fn render(settings: &Settings, report: &[ReportEntry]) -> String {
             text += &format!("\n{}{lines}", comment(chapter.title()));
         }
     }
-    let reasons: BTreeSet<&str> = with(ReportOutcome::NoEffect).map(|entry| &*entry.note).compact_collect();
+    let reasons: BTreeSet<&str> = with(ReportOutcome::NoEffect).map(|entry| &*entry.note).collect();
     for reason in reasons {
         text += &format!("\n{}", comment(&format!("No effect. {reason}")));
         let entries = with(ReportOutcome::NoEffect).filter(|entry| entry.note == reason);

@@ -1,7 +1,5 @@
 //! The report of a translation: what became of each of Kafka's settings.
 
-use chronik_base::CompactSort;
-
 use super::{KafkaEntry, Translation};
 use crate::error::ConfigError;
 use crate::node::setting;
@@ -102,7 +100,7 @@ impl Translation<'_> {
             };
             (entry.outcome, entry.setting, entry.note) = (ReportOutcome::NoEffect, None, why);
         }
-        report.compact_sort_by(|a, b| (a.outcome, &a.source).cmp(&(b.outcome, &b.source)));
+        report.sort_by(|a, b| (a.outcome, &a.source).cmp(&(b.outcome, &b.source)));
         self.settings.report = report;
     }
 }

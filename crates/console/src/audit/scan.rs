@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashSet};
 use std::time::{Duration, Instant};
 
-use chronik_base::{CompactCollect, Timestamp};
+use chronik_base::Timestamp;
 use chronik_client::{Client, ClientError, EARLIEST, LATEST, ReadOptions, TopicPartition};
 use serde::Deserialize;
 
@@ -184,7 +184,7 @@ pub(super) async fn scan(
         }
     }
     if cursors.iter().any(|cursor| cursor.position() > cursor.start) {
-        scan.next = Some(cursors.iter().map(|cursor| (cursor.index, cursor.position())).compact_collect());
+        scan.next = Some(cursors.iter().map(|cursor| (cursor.index, cursor.position())).collect());
     }
     Ok(scan)
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use chronik_access::{Operation as Right, ResourceKind};
-use chronik_base::{CompactSort, Timestamp};
+use chronik_base::Timestamp;
 use chronik_charts::Series;
 use chronik_client::protocol::Str;
 use chronik_client::protocol::messages::delete_groups::DeleteGroupsRequest;
@@ -97,7 +97,7 @@ async fn oldest_unread<'a>(
 ) -> OldestUnread<'a> {
     let mut behind: Vec<&GroupOffset> =
         group.offsets.iter().filter(|offset| offset.unread() > Some(0)).collect();
-    behind.compact_sort_by_key(|offset| Reverse(offset.unread()));
+    behind.sort_by_key(|offset| Reverse(offset.unread()));
     let readable = behind.into_iter().filter(|offset| may_read(requester, offset)).take(OLDEST_MAX);
     let readable: Vec<&GroupOffset> = readable.collect();
     let mut oldest = OldestUnread::new();
@@ -265,7 +265,7 @@ fn partitions(
         "member" => sort.apply(&mut rows, |offset| offset.client_id.clone()),
         "lag" => sort.apply(&mut rows, |offset| offset.unread()),
         "time" => sort.apply(&mut rows, |offset| record(offset).map(|(_, timestamp)| Reverse(timestamp))),
-        _ => rows.compact_sort_by_key(|offset| Reverse(offset.unread())),
+        _ => rows.sort_by_key(|offset| Reverse(offset.unread())),
     }
     let window = ListWindow { from: query.from };
     let is_share = group.r#type == GroupType::Share;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use chronik_access::{Operation as Right, ResourceKind};
-use chronik_base::{CompactSort, NodeId};
+use chronik_base::NodeId;
 use chronik_client::{
     ClientError, EARLIEST, GroupDescription, GroupOffset, GroupSummary, LATEST, TopicPartition,
 };
@@ -231,7 +231,7 @@ impl GroupSurvey {
         if console.node.topics(&|name| name == OFFSETS_TOPIC).iter().any(|topic| topic.offline > 0) {
             gaps.push(format!("Groups may be missing, because partitions of {OFFSETS_TOPIC} are offline."));
         }
-        gaps.compact_sort_by(Ord::cmp);
+        gaps.sort_by(Ord::cmp);
         let logs = log_offsets(requester, &described).await;
         let size = listed.len() + described.iter().map(|group| group.offsets.len()).sum::<usize>();
         let groups = chronik_tasks::spawn_blocking(move || lags(listed, described, &logs));
@@ -343,7 +343,7 @@ fn lags(
         .collect();
     let mut described: HashMap<String, GroupDescription> =
         described.into_iter().map(|group| (group.group.clone(), group)).collect();
-    listed.compact_sort_by(|one, other| one.group.cmp(&other.group));
+    listed.sort_by(|one, other| one.group.cmp(&other.group));
     // Two nodes may list a group while its coordinator moves.
     listed.dedup_by(|one, other| one.group == other.group);
     let lag = |summary: GroupSummary| {

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use chronik_access::{CLUSTER_NAME, Operation as Right, ResourceKind};
-use chronik_base::{CompactSort, NodeId};
+use chronik_base::NodeId;
 use chronik_client::protocol::messages::describe_configs::DescribeConfigsResourceResult as Setting;
 use chronik_client::protocol::messages::describe_log_dirs::{DescribeLogDirsRequest, DescribeLogDirsResult};
 use chronik_client::{ClientError, ConfigOwner, To};
@@ -142,7 +142,7 @@ fn disk(requester: &Requester, directory: &DescribeLogDirsResult) -> Markup {
     let mut topics: Vec<(&str, usize, u64)> = sizes.filter(|(_, replicas, _)| *replicas > 0).collect();
     let logs = topics.iter().map(|(.., size)| *size).fold(0, u64::saturating_add);
     topics.retain(|(name, ..)| requester.rights.sees(Right::Describe, ResourceKind::Topic, name));
-    topics.compact_sort_by_key(|(.., size)| Reverse(*size));
+    topics.sort_by_key(|(.., size)| Reverse(*size));
     let (total, free) = (unsigned(directory.total_bytes), unsigned(directory.usable_bytes));
     html! {
         p {
@@ -236,7 +236,7 @@ fn wrappable(text: &str) -> Markup {
 }
 
 fn settings_table(mut settings: Vec<Setting>) -> Markup {
-    settings.compact_sort_by(|one, other| {
+    settings.sort_by(|one, other| {
         (one.config_source == DEFAULT, &*one.name).cmp(&(other.config_source == DEFAULT, &*other.name))
     });
     html! {

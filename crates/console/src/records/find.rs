@@ -5,7 +5,6 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use chronik_base::{CompactCollect, CompactSort};
 use chronik_client::{Client, EARLIEST, LATEST};
 use chronik_http::{ApiError, InProgress, Requester};
 use chronik_rest::refusal;
@@ -104,7 +103,7 @@ impl TopicAccess<'_> {
             let start = *starts.get(partition)?;
             Some((*partition, start..start.max(*end)))
         });
-        Ok((logs.compact_collect(), sum(unstable)))
+        Ok((logs.collect(), sum(unstable)))
     }
 
     /// Returns where the step begins in each readable partition: at the cursor, or else at the query's start.
@@ -116,7 +115,7 @@ impl TopicAccess<'_> {
     ) -> Result<BTreeMap<i32, i64>, ApiError> {
         let cursor = query.partitions.clone().zip(&query.cursor.0);
         let mut known: BTreeMap<i32, i64> =
-            cursor.filter_map(|(partition, at)| Some((partition, (*at)?))).compact_collect();
+            cursor.filter_map(|(partition, at)| Some((partition, (*at)?))).collect();
         if let StartPosition::Time(time) = query.start {
             let unknown = logs.keys().copied().filter(|partition| !known.contains_key(partition));
             let at_time = self.offsets(unknown, (time, true), problems).await?;
@@ -131,7 +130,7 @@ impl TopicAccess<'_> {
             };
             (*partition, known.get(partition).map_or(start, |offset| *offset).clamp(log.start, log.end))
         };
-        Ok(logs.iter().map(position).compact_collect())
+        Ok(logs.iter().map(position).collect())
     }
 
     /// Runs one step.
@@ -183,7 +182,7 @@ impl TopicAccess<'_> {
         step.problems.extend(problems);
         step.rows = builder.rows;
         let is_merged = query.partitions.len() > 1;
-        step.rows.compact_sort_by_key(|row| (is_merged.then_some(row.timestamp), row.partition, row.offset));
+        step.rows.sort_by_key(|row| (is_merged.then_some(row.timestamp), row.partition, row.offset));
         if query.start.direction() == Direction::Older {
             step.rows.reverse();
         }

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use chronik_base::{CompactCollect, CompactSort};
 use chronik_http::axum::http::StatusCode;
 use chronik_http::{ApiError, InProgress, Requester};
 use chronik_search::{Coverage, LocateRequest, Located, Search};
@@ -62,7 +61,7 @@ fn matches_in(located: &Located, partition: i32, offsets: Range<i64>) -> Searche
     let within =
         located.positions.iter().filter(|it| it.partition == partition && offsets.contains(&it.offset));
     let mut hits: Vec<Hit> = within.map(|it| Hit { offset: it.offset, timestamp: it.timestamp }).collect();
-    hits.compact_sort_by_key(|hit| hit.offset);
+    hits.sort_by_key(|hit| hit.offset);
     SearchedRange { offsets, hits, ..SearchedRange::default() }
 }
 
@@ -99,7 +98,7 @@ impl IndexReader<'_> {
             return Ok(());
         }
         let ends = logs.keys().filter_map(|partition| Some((*partition, indexed_to(&located, *partition)?)));
-        self.state.ends = ends.compact_collect();
+        self.state.ends = ends.collect();
         let unindexed = logs.iter().map(|(partition, log)| {
             let end = self.state.ends.get(partition).copied().unwrap_or(log.start);
             log.end.abs_diff(end.clamp(log.start, log.end))

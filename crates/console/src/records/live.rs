@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use chronik_base::{CompactCollect, CompactSort, ErrorCode};
+use chronik_base::ErrorCode;
 use chronik_client::{Client, FetchedPartition, LATEST, PartitionFailure, PartitionFetch, ReadOptions};
 use chronik_http::axum::extract::{RawQuery, State};
 use chronik_http::axum::http::StatusCode;
@@ -80,13 +80,13 @@ pub(super) async fn follow(
 ) -> Result<Sse<Events>, PageError> {
     let (client, form) = (client_of(&requester), Form::of_query(&query.unwrap_or_default()));
     let count = super::partition_count(&client, &requester, &topic).await?;
-    let positions = query::partitions(&form, count)?.map(|partition| (partition, None)).compact_collect();
+    let positions = query::partitions(&form, count)?.map(|partition| (partition, None)).collect();
     let (filter, columns) = (Arc::new(RecordFilter::of(&console, &topic, &form)?), query::columns(&form)?);
     let mut tail = LiveTail { console, requester, client, topic, filter, columns, positions };
     // Every record that is produced after the response begins is followed.
     tail.find_ends().await?;
     let (sender, events) = Events::new(1, request);
-    chronik_tasks::spawn(tail.send(sender));
+    tokio::spawn(tail.send(sender));
     Ok(Sse::new(events))
 }
 
@@ -146,7 +146,7 @@ impl LiveTail {
         let fetches = self.positions.iter().filter_map(|(partition, offset)| {
             Some((*partition, PartitionFetch { offset: (*offset)?, max_bytes: PARTITION_BYTES_MAX }))
         });
-        let fetches: BTreeMap<_, _> = fetches.compact_collect();
+        let fetches: BTreeMap<_, _> = fetches.collect();
         let results = self.client.fetch_by_partition(&self.topic, &fetches, &ReadOptions::default()).await;
         let mut arrived = Vec::new();
         for (partition, result) in results.map_err(refusal)? {
@@ -221,14 +221,14 @@ impl LiveScan {
         let mut builder = RowBuilder::new(self.decoder, self.columns.clone());
         for (partition, _, fetched) in arrived {
             let offsets: BTreeSet<i64> =
-                newest.iter().filter(|it| it.1 == *partition).map(|it| it.2).compact_collect();
+                newest.iter().filter(|it| it.1 == *partition).map(|it| it.2).collect();
             let (Some(&(mut next)), Some(&last)) = (offsets.first(), offsets.last()) else { continue };
             // These records were read above, so this cannot fail.
             let _ = fetched.visit(&mut next, |record| {
                 (!offsets.contains(&record.offset) || builder.add(*partition, record)) && record.offset < last
             });
         }
-        builder.rows.compact_sort_by_key(|row| (row.timestamp, row.partition, row.offset));
+        builder.rows.sort_by_key(|row| (row.timestamp, row.partition, row.offset));
         let records = builder.rows.into_iter().map(|row| LiveRecord {
             row: row.render(&self.topic, &self.columns).into_string(),
             partition: row.partition,

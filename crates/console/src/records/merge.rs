@@ -10,8 +10,6 @@ mod tests;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
-use chronik_base::{CompactCollect, CompactSort};
-
 /// A read covers about this many records at most, unless they are unexpectedly dense.
 const READ_RECORDS_MAX: u64 = 8_192;
 
@@ -170,7 +168,7 @@ impl Merge {
                 Lane { unread, queue, edge: None, span, is_limited: false, has_result: false, failure: None };
             (partition, lane)
         };
-        Self { direction, limit, lanes: partitions.map(lane).compact_collect(), taken: Vec::new() }
+        Self { direction, limit, lanes: partitions.map(lane).collect(), taken: Vec::new() }
     }
 
     /// Takes every match whose turn has come. Returns the reads that the next one depends on, most urgent first, or
@@ -195,7 +193,7 @@ impl Merge {
                 }
             }
             let Some((_, partition)) = next.filter(|_| behind.is_empty()) else {
-                behind.compact_sort_by_key(|(edge, request)| {
+                behind.sort_by_key(|(edge, request)| {
                     (self.lanes.get(&request.partition).map(|lane| lane.has_result), *edge)
                 });
                 return behind.into_iter().map(|(_, request)| request).collect();

@@ -2,7 +2,6 @@
 
 use std::collections::HashMap;
 
-use chronik_base::CompactSort;
 use chronik_records::{Record, RecordPart};
 use maud::{Markup, html};
 use serde_json::Value;
@@ -159,9 +158,9 @@ pub(super) fn suggestions(rows: &[RecordRow]) -> Vec<&str> {
         counts.entry(field).or_insert((0, at)).0 += 1;
     }
     let mut fields: Vec<_> = counts.into_iter().collect();
-    fields.compact_sort_by_key(|(_, (count, at))| (std::cmp::Reverse(*count), *at));
+    fields.sort_by_key(|(_, (count, at))| (std::cmp::Reverse(*count), *at));
     fields.truncate(SUGGESTIONS_MAX);
-    fields.compact_sort_by_key(|(_, (_, at))| *at);
+    fields.sort_by_key(|(_, (_, at))| *at);
     fields.into_iter().map(|(field, _)| field).collect()
 }
 

@@ -6,7 +6,6 @@ use std::fmt;
 use std::str::FromStr;
 
 use bytes::Bytes;
-use chronik_base::CompactSort;
 use chronik_client::Client;
 use chronik_http::{ApiError, Requester};
 use chronik_records::{Record, RecordPart};
@@ -174,7 +173,7 @@ pub(super) async fn read(
             "the selected records exceed {limit}: select fewer, or use `chronik consume`"
         )));
     }
-    records.compact_sort_by_key(|record| (record.timestamp, record.partition, record.offset));
+    records.sort_by_key(|record| (record.timestamp, record.partition, record.offset));
     Ok((records, problems))
 }
 

@@ -1,6 +1,5 @@
 //! A topic's configs, and changes to them.
 
-use chronik_base::CompactSort;
 use chronik_client::protocol::Str;
 use chronik_client::protocol::messages::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult as Config,
@@ -47,7 +46,7 @@ impl TopicConfigs {
             })?;
             configs.extend(result.configs);
         }
-        configs.compact_sort_by_cached_key(|config| {
+        configs.sort_by_cached_key(|config| {
             (
                 COMMON.iter().position(|name| **name == *config.name).unwrap_or(COMMON.len()),
                 config.name.to_string(),

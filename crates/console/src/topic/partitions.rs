@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use chronik_base::{CompactCollect, CompactSort};
 use chronik_client::protocol::messages::metadata::MetadataResponsePartition;
 use chronik_client::{Client, EARLIEST, LATEST, TopicPartition};
 use maud::{Markup, html};
@@ -35,7 +34,7 @@ pub(super) async fn offsets(
             keys.iter().filter_map(range).collect::<Vec<_>>()
         }));
     }
-    responses.join_all().await.into_iter().flatten().flatten().compact_collect()
+    responses.join_all().await.into_iter().flatten().flatten().collect()
 }
 
 /// A row of the table.
@@ -117,7 +116,7 @@ impl PartitionTable<'_> {
             let size = self.size.and_then(|size| size.partitions.get(&index)).copied();
             rows.push(PartitionRow { metadata, range: self.offsets.get(&index).copied(), size });
         }
-        rows.compact_sort_by_key(|row| row.metadata.partition_index);
+        rows.sort_by_key(|row| row.metadata.partition_index);
         sort.apply(&mut rows, |row| row.sort_key(sort.column()));
         let heading = |column, label, is_number| sort.heading("", column, label, is_number);
         html! {

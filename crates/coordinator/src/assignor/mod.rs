@@ -10,7 +10,6 @@ mod standby;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use chronik_base::CompactCollect;
 use placement::{Candidate, place};
 pub(crate) use standby::{StandbyMember, assign_standbys};
 
@@ -160,7 +159,7 @@ pub(crate) fn assign_shared(members: &[AssignorMember], pools: &[TopicPool]) -> 
             continue;
         }
         let partitions = pool.partitions().into_iter().map(|(index, topic)| ((topic.number, index), 0));
-        let mut sharers: BTreeMap<NumberedPartition, usize> = partitions.compact_collect();
+        let mut sharers: BTreeMap<NumberedPartition, usize> = partitions.collect();
         let most = idle.len().div_ceil(sharers.len().max(1));
         for member in &idle {
             let has_room =
@@ -171,7 +170,7 @@ pub(crate) fn assign_shared(members: &[AssignorMember], pools: &[TopicPool]) -> 
             }
         }
         let mut least_shared: BTreeSet<_> =
-            sharers.into_iter().map(|(partition, n)| (n, partition)).compact_collect();
+            sharers.into_iter().map(|(partition, n)| (n, partition)).collect();
         for member in idle {
             if assignment[member].is_empty()
                 && let Some((count, partition)) = least_shared.pop_first()

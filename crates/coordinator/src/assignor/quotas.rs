@@ -6,8 +6,6 @@
 
 use std::collections::BTreeSet;
 
-use chronik_base::{CompactCollect, CompactSort};
-
 use super::TopicPool;
 use super::placement::Candidate;
 
@@ -32,7 +30,7 @@ pub(super) fn balance(members: usize, pools: &[TopicPool], candidates: &[Vec<Can
     let mut quotas = previous.clone();
     // The pools with the fewest subscribers have the fewest choices.
     let mut order: Vec<usize> = (0..pools.len()).collect();
-    order.compact_sort_by_key(|at| (pools[*at].members.len(), *at));
+    order.sort_by_key(|at| (pools[*at].members.len(), *at));
     for round in 0..ROUNDS_MAX {
         let mut has_moved = false;
         for &at in &order {
@@ -51,9 +49,8 @@ pub(super) fn balance(members: usize, pools: &[TopicPool], candidates: &[Vec<Can
 /// Gives `free` partitions to the least loaded members of a pool, and then moves partitions from the most loaded ones
 /// while that helps. Returns whether anything changed.
 fn level(members: &[usize], quotas: &mut [usize], loads: &mut [usize], mut free: usize) -> bool {
-    let mut all: BTreeSet<_> =
-        members.iter().enumerate().map(|(seat, at)| (loads[*at], seat)).compact_collect();
-    let mut donors: BTreeSet<_> = all.iter().copied().filter(|(_, seat)| quotas[*seat] > 0).compact_collect();
+    let mut all: BTreeSet<_> = members.iter().enumerate().map(|(seat, at)| (loads[*at], seat)).collect();
+    let mut donors: BTreeSet<_> = all.iter().copied().filter(|(_, seat)| quotas[*seat] > 0).collect();
     let mut has_changed = false;
     while let Some(&(least, receiver)) = all.first() {
         let donor = match donors.last() {

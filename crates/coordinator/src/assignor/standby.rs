@@ -2,8 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_base::CompactCollect;
-
 use super::NumberedPartition;
 
 /// How many of the least loaded members are considered in the search for one with different tags.
@@ -27,7 +25,7 @@ pub(crate) fn assign_standbys(
     is_stateful: impl Fn(usize) -> bool,
     replicas: usize,
 ) -> Vec<Vec<NumberedPartition>> {
-    let processes: BTreeSet<&str> = members.iter().map(|member| member.process).compact_collect();
+    let processes: BTreeSet<&str> = members.iter().map(|member| member.process).collect();
     let replicas = replicas.min(processes.len().saturating_sub(1));
     let mut loads: Vec<usize> = members.iter().map(|member| member.active.len()).collect();
     // The first holder of a task runs it.
@@ -58,7 +56,7 @@ pub(crate) fn assign_standbys(
             }
         }
     }
-    let mut by_load: BTreeSet<(usize, usize)> = loads.into_iter().zip(0..).compact_collect();
+    let mut by_load: BTreeSet<(usize, usize)> = loads.into_iter().zip(0..).collect();
     let mut assignment = vec![Vec::new(); members.len()];
     for (task, mut holders) in holders {
         while holders.len() <= replicas {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_base::{CompactCollect, ErrorCode, Timestamp};
+use chronik_base::{ErrorCode, Timestamp};
 
 use super::member::Member;
 use super::subscription::subscribed_topics;
@@ -348,14 +348,14 @@ impl ClassicGroup {
             .iter()
             .filter(|(_, count)| **count == self.members.len())
             .map(|(name, _)| name.clone())
-            .compact_collect();
+            .collect();
         let mut votes: BTreeMap<Arc<str>, usize> = BTreeMap::new();
         for vote in self.members.values().filter_map(|member| member.vote(&candidates)) {
             *votes.entry(vote).or_default() += 1;
         }
         let most = votes.values().copied().max()?;
         votes.retain(|_, count| *count == most);
-        let tied: BTreeSet<Arc<str>> = votes.into_keys().compact_collect();
+        let tied: BTreeSet<Arc<str>> = votes.into_keys().collect();
         self.leader
             .as_deref()
             .and_then(|leader| self.member(leader))

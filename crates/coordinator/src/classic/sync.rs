@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_base::{CompactCollect, ErrorCode};
+use chronik_base::ErrorCode;
 
 use super::group::{ClassicGroup, ClassicState};
 use super::member::owned;
@@ -100,7 +100,7 @@ fn write_assignment(group: &mut ClassicGroup, ctx: &mut GroupContext, request: &
         .iter()
         .filter(|(member, _)| group.has_member(member))
         .map(|(member, assignment)| (member.clone(), owned(assignment)))
-        .compact_collect();
+        .collect();
     let held: usize = group.members().map(|member| member.assignment.len()).sum();
     let growth = assignment.values().map(Bytes::len).sum::<usize>().saturating_sub(held);
     if let Err(error) = ctx.admit(&group.id, &[(CoordinatorResource::GroupBytes, growth)]) {

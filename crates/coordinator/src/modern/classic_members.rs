@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_base::{CompactCollect, ErrorCode};
+use chronik_base::ErrorCode;
 use chronik_protocol::messages::consumer_group_records::{ClassicMemberMetadata, ClassicProtocol};
 use chronik_protocol::messages::consumer_protocol::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription, TopicPartition,
@@ -167,11 +167,11 @@ impl ModernGroup {
     /// Returns true if one of the request's protocols is supported by all other classic members, which a downgrade
     /// requires.
     fn shares_protocol(&self, request: &JoinGroupRequest) -> bool {
-        let mut common: BTreeSet<&str> = request.protocols.iter().map(|(name, _)| &**name).compact_collect();
+        let mut common: BTreeSet<&str> = request.protocols.iter().map(|(name, _)| &**name).collect();
         let others = self.members.values().filter(|member| member.id != request.member_id);
         for classic in others.filter_map(|member| member.profile().classic.as_ref()) {
             let supported = classic.supported_protocols.iter().map(|protocol| protocol.name.as_str());
-            common = supported.filter(|name| common.contains(name)).compact_collect();
+            common = supported.filter(|name| common.contains(name)).collect();
         }
         !common.is_empty()
     }
@@ -289,7 +289,7 @@ pub(super) fn classic_profile(
 /// Converts partitions in the classic form. Those of deleted topics are dropped.
 pub(super) fn owned_units(topics: &[TopicPartition], metadata: &dyn MetadataView) -> BTreeSet<WorkUnit> {
     let known = topics.iter().filter_map(|topic| Some((metadata.topic(&topic.topic)?.id, &topic.partitions)));
-    known.flat_map(|(id, partitions)| units_of(WorkSource::Topic(id), partitions)).compact_collect()
+    known.flat_map(|(id, partitions)| units_of(WorkSource::Topic(id), partitions)).collect()
 }
 
 /// Encodes a classic member's assignment, in the version of its subscription.

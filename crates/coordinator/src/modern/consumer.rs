@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use chronik_base::{CompactCollect, ErrorCode};
+use chronik_base::ErrorCode;
 use chronik_protocol::Str;
 use chronik_protocol::messages::consumer_group_heartbeat::{
     Assignment, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, TopicPartitions,
@@ -59,7 +59,7 @@ impl GroupCoordinator {
             topics
                 .iter()
                 .flat_map(|topic| units_of(WorkSource::Topic(topic.topic_id), &topic.partitions))
-                .compact_collect()
+                .collect()
         });
         let old = group.check_claim(claim, owned.as_ref())?;
         let mut profile = old.map(|old| old.profile().clone()).unwrap_or_default();

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use chronik_base::{CompactCollect, TopicId};
+use chronik_base::TopicId;
 use chronik_protocol::messages::streams_group_heartbeat::{TaskOffset, TopicInfo};
 use chronik_protocol::messages::{
     consumer_group_describe as consumer, share_group_describe as share, streams_group_describe as streams,
@@ -39,7 +39,7 @@ impl ModernGroup {
             |topic_id, topic_name, partitions| consumer::TopicPartitions { topic_id, topic_name, partitions };
         let members = self.members.values().map(|member| {
             let profile = member.profile();
-            let held: BTreeSet<_> = member.assigned.keys().chain(member.revoking.keys()).compact_collect();
+            let held: BTreeSet<_> = member.assigned.keys().chain(member.revoking.keys()).collect();
             consumer::Member {
                 member_id: text(&member.id),
                 instance_id: profile.instance_id.as_ref().map(text),

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use chronik_base::{CompactCollect, TopicId};
+use chronik_base::TopicId;
 use chronik_protocol::Str;
 use chronik_protocol::messages::consumer_group_records::ClassicMemberMetadata;
 use chronik_protocol::messages::streams_group_heartbeat::TaskOffset;
@@ -80,7 +80,7 @@ impl MemberProfile {
     }
 
     pub(super) fn subscribe(&mut self, topics: &[Str]) {
-        let topics: BTreeSet<&str> = topics.iter().map(Str::as_str).compact_collect();
+        let topics: BTreeSet<&str> = topics.iter().map(Str::as_str).collect();
         self.topics = topics.into_iter().map(Arc::from).collect();
     }
 

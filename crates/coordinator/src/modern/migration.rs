@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use chronik_base::{CompactCollect, ErrorCode};
+use chronik_base::ErrorCode;
 use chronik_protocol::decode_member_payload;
 use chronik_protocol::messages::consumer_protocol::ConsumerProtocolAssignment;
 
@@ -142,21 +142,20 @@ fn consumer_group_of(classic: &ClassicGroup, ctx: &GroupContext) -> Result<Box<M
         });
         (member.epoch, member.previous_epoch) = (classic.generation, classic.generation);
         let assigned = owned_units(&assignment.assigned_partitions, &*ctx.metadata);
-        member.target = assigned.into_iter().filter(|unit| taken.insert(unit.clone())).compact_collect();
-        member.assigned =
-            member.target.iter().map(|unit| (unit.clone(), classic.generation)).compact_collect();
+        member.target = assigned.into_iter().filter(|unit| taken.insert(unit.clone())).collect();
+        member.assigned = member.target.iter().map(|unit| (unit.clone(), classic.generation)).collect();
         members.push((member, owned_units(&subscription.owned_partitions, &*ctx.metadata)));
     }
     for (mut member, owned) in members {
         // In the middle of a cooperative rebalance, a member still owns partitions that are in no assignment.
         let unassigned = owned.into_iter().filter(|unit| taken.insert(unit.clone()));
-        member.revoking = unassigned.map(|unit| (unit, classic.generation)).compact_collect();
+        member.revoking = unassigned.map(|unit| (unit, classic.generation)).collect();
         modern.index_member(member);
     }
     modern.unit_count = taken.len();
     modern.recharge();
     modern.raise_epoch();
-    modern.changed = modern.parts().into_iter().compact_collect();
+    modern.changed = modern.parts().into_iter().collect();
     Ok(modern)
 }
 

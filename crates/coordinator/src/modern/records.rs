@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_base::{CompactCollect, TopicId};
+use chronik_base::TopicId;
 use chronik_protocol::messages::group_records::{ModernGroupEntryKey, ModernGroupKey, ShareStateKey};
 use chronik_protocol::messages::{
     consumer_group_records as consumer, share_group_records as share, streams_group_records as streams,
@@ -194,7 +194,7 @@ impl ModernGroup {
             RecordPart::Target(id) => {
                 let target = decode_target(value, kind)?;
                 let mut member = member(id);
-                member.target = target.into_keys().compact_collect();
+                member.target = target.into_keys().collect();
                 member
             }
             RecordPart::Current(id) => {
@@ -397,7 +397,7 @@ fn decode_profile(value: Bytes, group_type: GroupType) -> Option<MemberProfile> 
                     .client_tags
                     .iter()
                     .map(|tag| (Arc::from(&*tag.key), Arc::from(&*tag.value)))
-                    .compact_collect(),
+                    .collect(),
             }));
             consumer::ConsumerGroupMemberMetadataValue {
                 instance_id: value.instance_id,

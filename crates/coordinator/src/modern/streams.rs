@@ -5,7 +5,7 @@ use std::hash::Hasher;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_base::{CompactCollect, CompactSort, ErrorCode};
+use chronik_base::ErrorCode;
 use chronik_protocol::messages::streams_group_heartbeat::{
     Endpoint, EndpointToPartitions, Status, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
     Subtopology, TaskIds, TaskOffset, TopicPartition, Topology,
@@ -358,7 +358,7 @@ impl ModernGroup {
             *rank += 1;
             ((*rank, &member.id), &**member)
         });
-        let members: Vec<&ModernMember> = ranked.compact_collect::<BTreeMap<_, _>>().into_values().collect();
+        let members: Vec<&ModernMember> = ranked.collect::<BTreeMap<_, _>>().into_values().collect();
         let numbered = |member: &ModernMember, is_active: bool| {
             let tasks = by_subtopology(&member.target, is_active).filter_map(|(id, indexes)| {
                 let (number, _) = streams.subtopology(&id)?;
@@ -418,9 +418,9 @@ impl ModernGroup {
         let targets = members.iter().zip(active.iter().zip(&standby)).map(|(member, (active, standby))| {
             let target =
                 units(active, WorkSource::Active).into_iter().chain(units(standby, WorkSource::Standby));
-            (member.id.clone(), target.compact_collect())
+            (member.id.clone(), target.collect())
         });
-        targets.compact_collect()
+        targets.collect()
     }
 }
 
@@ -447,7 +447,7 @@ fn validate(
 /// Validates a topology, and returns its record value.
 fn encode_topology(topology: &Topology) -> Result<Bytes, GroupError> {
     let mut sorted = topology.clone();
-    sorted.subtopologies.compact_sort_by(|one, other| one.subtopology_id.cmp(&other.subtopology_id));
+    sorted.subtopologies.sort_by(|one, other| one.subtopology_id.cmp(&other.subtopology_id));
     topology::validate(&sorted)?;
     let encoded = encode_payload(&sorted, 0);
     check_size("topology", encoded.len())?;
@@ -489,8 +489,7 @@ fn updated_profile(
             request.user_endpoint.as_ref().map(|endpoint| (Arc::from(&*endpoint.host), endpoint.port));
     }
     if let Some(tags) = &request.client_tags {
-        streams.tags =
-            tags.iter().map(|tag| (Arc::from(&*tag.key), Arc::from(&*tag.value))).compact_collect();
+        streams.tags = tags.iter().map(|tag| (Arc::from(&*tag.key), Arc::from(&*tag.value))).collect();
     }
     profile.streams = Some(Arc::new(streams));
     profile

@@ -4,8 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hasher;
 use std::sync::Arc;
 
-use chronik_base::{CompactCollect, CompactSort};
-
 use super::group::{ModernGroup, UNIT_BYTES};
 use super::member::{ModernMember, WorkSource, WorkUnit};
 use super::records::RecordPart;
@@ -69,20 +67,18 @@ impl ModernGroup {
         let subscriptions = alike.into_iter().map(|((names, regex), members)| {
             let matched =
                 regex.iter().filter_map(|regex| self.regexes.get(regex)).flat_map(|found| &found.topics);
-            (names.iter().chain(matched).cloned().compact_collect(), members)
+            (names.iter().chain(matched).cloned().collect(), members)
         });
-        subscriptions.compact_collect()
+        subscriptions.collect()
     }
 
     /// Returns the topics that any member reads.
     pub(crate) fn subscribed_topics(&self) -> BTreeSet<Arc<str>> {
         match &self.streams {
-            Some(streams) if !self.members.is_empty() => {
-                streams.input_topics().map(Arc::from).compact_collect()
-            }
+            Some(streams) if !self.members.is_empty() => streams.input_topics().map(Arc::from).collect(),
             _ => {
                 let members: Vec<_> = self.members.values().map(Box::as_ref).collect();
-                self.subscriptions(&members).into_iter().flat_map(|(topics, _)| topics).compact_collect()
+                self.subscriptions(&members).into_iter().flat_map(|(topics, _)| topics).collect()
             }
         }
     }
@@ -140,7 +136,7 @@ impl ModernGroup {
             }
         }
         let used: BTreeSet<_> =
-            self.members.values().filter_map(|member| member.profile().regex.as_ref()).compact_collect();
+            self.members.values().filter_map(|member| member.profile().regex.as_ref()).collect();
         let unused = self.regexes.extract_if(.., |regex, _| !used.contains(regex));
         self.changed.extend(unused.map(|(regex, _)| RecordPart::Regex(regex)));
         self.metadata_hash = self.hash(&*ctx.metadata);
@@ -167,9 +163,7 @@ impl ModernGroup {
         }
         // Static members come first, so that `range` gives a restarted member the same partitions.
         let mut members: Vec<&ModernMember> = self.members.values().map(Box::as_ref).collect();
-        members.compact_sort_by_key(|member| {
-            (member.profile().instance_id.is_none(), &member.profile().instance_id)
-        });
+        members.sort_by_key(|member| (member.profile().instance_id.is_none(), &member.profile().instance_id));
 
         let subscriptions = self.subscriptions(&members);
         let mut subscribed_by: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
@@ -189,14 +183,14 @@ impl ModernGroup {
                 let members =
                     subscribers.iter().filter_map(|at| subscriptions.get(*at)).flat_map(|(_, of)| of);
                 let mut members: Vec<usize> = members.copied().collect();
-                members.compact_sort();
+                members.sort();
                 TopicPool { members, topics }
             })
             .filter(|pool| !pool.members.is_empty())
             .collect();
 
         let sources: Vec<WorkSource> = topics.iter().map(|topic| WorkSource::Topic(topic.id)).collect();
-        let numbers: BTreeMap<&WorkSource, usize> = sources.iter().zip(0..).compact_collect();
+        let numbers: BTreeMap<&WorkSource, usize> = sources.iter().zip(0..).collect();
         let inputs: Vec<AssignorMember> = (members.iter())
             .map(|member| {
                 let previous =
@@ -212,8 +206,8 @@ impl ModernGroup {
             let units = partitions
                 .into_iter()
                 .filter_map(|(number, index)| Some((sources.get(number)?.clone(), index)));
-            (member.id.clone(), units.compact_collect())
+            (member.id.clone(), units.collect())
         });
-        Ok(targets.compact_collect())
+        Ok(targets.collect())
     }
 }

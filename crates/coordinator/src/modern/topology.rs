@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_base::{CompactCollect, ErrorCode};
+use chronik_base::ErrorCode;
 use chronik_protocol::Str;
 use chronik_protocol::messages::streams_group_heartbeat::{Subtopology, TopicInfo, Topology};
 
@@ -101,8 +101,7 @@ pub(super) fn validate(topology: &Topology) -> Result<(), GroupError> {
             ));
         }
     }
-    let mut counts =
-        all.iter().flat_map(|one| &one.source_topics).map(|name| (name.clone(), 1)).compact_collect();
+    let mut counts = all.iter().flat_map(|one| &one.source_topics).map(|name| (name.clone(), 1)).collect();
     count_repartition_topics(topology, &mut counts);
     match all.iter().flat_map(inputs).find(|name| !counts.contains_key(*name)) {
         Some(name) => {
@@ -151,7 +150,7 @@ fn copartition(topology: &Topology, counts: &mut PartitionCounts) -> Result<(), 
             let sources = group.source_topics.iter().filter_map(|index| one.source_topics.get(at(index)));
             let given = sources.chain(fixed.iter().map(|topic| &topic.name));
             let given: BTreeMap<&Str, i32> =
-                given.filter_map(|name| Some((name, *counts.get(name)?))).compact_collect();
+                given.filter_map(|name| Some((name, *counts.get(name)?))).collect();
             let first = given.first_key_value().map(|(name, count)| (*name, *count));
             if let Some((name, count)) = first
                 && let Some((other, other_count)) = given.iter().find(|(_, other)| **other != count)

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use chronik_base::{CompactCollect, ErrorCode};
+use chronik_base::ErrorCode;
 
 use super::coordinator::{RequestOutcome, TransactionChange, TransactionCoordinator};
 use super::event::{AddPartitionsRequest, TransactionAction, TransactionResponse};
@@ -56,7 +56,7 @@ impl TransactionCoordinator {
             return Ok(());
         }
         let new = request.partitions.iter().filter(|partition| !value.partitions.contains(partition));
-        let count = new.compact_collect::<BTreeSet<_>>().len();
+        let count = new.collect::<BTreeSet<_>>().len();
         self.admit(&request.transactional_id, CoordinatorResource::TransactionPartitions, count)
     }
 

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use chronik_base::{CompactCollect, CompactSort, Uuid};
+use chronik_base::Uuid;
 use chronik_files::FileError;
 use parking_lot::Mutex;
 
@@ -235,7 +235,7 @@ impl LogDirs {
         };
         // The logs first: after a crash, a listed log that does not exist counts as lost.
         let homes: BTreeSet<Uuid> =
-            placement.unpersisted.iter().map(|key| placement.table.home(key)).compact_collect();
+            placement.unpersisted.iter().map(|key| placement.table.home(key)).collect();
         for manager in homes.into_iter().filter_map(|home| self.manager(home)) {
             manager.flush_and_wait();
         }
@@ -280,7 +280,7 @@ impl LogDirs {
 
     /// Like [`PartitionLog::flush_log_starts`], for logs in any directories.
     pub fn flush_log_starts(mut logs: Vec<Arc<PartitionLog>>) -> Vec<PartitionKey> {
-        logs.compact_sort_by_key(|log| Arc::as_ptr(log.shared()));
+        logs.sort_by_key(|log| Arc::as_ptr(log.shared()));
         let by_dir = logs.chunk_by(|a, b| Arc::ptr_eq(a.shared(), b.shared()));
         by_dir.flat_map(PartitionLog::flush_log_starts).collect()
     }

@@ -13,7 +13,7 @@ use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
-use chronik_base::{Chunk, CompactCollect, Uuid};
+use chronik_base::{Chunk, Uuid};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::table::DirTable;
@@ -58,7 +58,7 @@ impl LogDirs {
     pub(super) fn publish_targets(&self, table: &DirTable) {
         let index = |id: &Uuid| self.dirs.iter().position(|dir| dir.id == Some(*id));
         *self.targets.lock() =
-            table.futures.iter().filter_map(|(key, id)| Some((*key, index(id)?))).compact_collect();
+            table.futures.iter().filter_map(|(key, id)| Some((*key, index(id)?))).collect();
     }
 
     /// Returns the unfinished moves, each with the index of its target.

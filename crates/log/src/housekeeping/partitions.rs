@@ -3,7 +3,6 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use chronik_base::CompactSort;
 use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
 
 use crate::error::LogError;
@@ -30,7 +29,7 @@ impl PartitionLogs {
     pub(crate) fn all(&self) -> Vec<Arc<PartitionLog>> {
         let logs = self.logs.read();
         let mut all: Vec<_> = logs.values().cloned().collect();
-        all.compact_sort_by_key(|p| p.key());
+        all.sort_by_key(|p| p.key());
         all
     }
 

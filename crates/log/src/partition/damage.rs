@@ -2,8 +2,6 @@
 
 use std::path::PathBuf;
 
-use chronik_base::CompactSort;
-
 use super::{LogState, PartitionLog, StoredSegment};
 use crate::error::LogError;
 
@@ -135,7 +133,7 @@ impl PartitionLog {
         let ranges = &mut state.damage.ranges;
         ranges.retain(|range| range.segment != segment);
         ranges.extend(found.iter().take(RANGES_MAX.saturating_sub(ranges.len())).cloned());
-        ranges.compact_sort_by_key(|range| range.first_offset);
+        ranges.sort_by_key(|range| range.first_offset);
         true
     }
 }

@@ -4,8 +4,6 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use chronik_base::CompactSort;
-
 use super::cached::ReadMode;
 use super::read::ATTEMPTS;
 use super::{LogState, PartitionLog};
@@ -147,7 +145,7 @@ impl PartitionLog {
                 found.push(Sealed { base, size, max_timestamp: None });
             }
         }
-        found.compact_sort_by_key(|s| s.base);
+        found.sort_by_key(|s| s.base);
         let mut state = self.lock();
         let newer: u64 = state.sealed.iter().map(|s| s.size).sum();
         let older: u64 = found.iter().map(|s| s.size).sum();

@@ -10,7 +10,7 @@ pub(crate) mod transactions;
 
 use std::collections::BTreeMap;
 
-use chronik_base::{CompactSort, ErrorCode};
+use chronik_base::ErrorCode;
 use chronik_records::BatchHeader;
 
 use table::ProducerTable;
@@ -551,7 +551,7 @@ impl PartitionProducers {
                 coordinator_epoch: p.coordinator_epoch,
             })
             .collect();
-        all.compact_sort_by_key(|p| p.producer_id);
+        all.sort_by_key(|p| p.producer_id);
         all
     }
 }

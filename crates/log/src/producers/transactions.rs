@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
-use chronik_base::{Capacity, CompactCollect, ErrorCode};
+use chronik_base::{Capacity, ErrorCode};
 use chronik_records::{Batch, BatchHeader, EndTransaction, NO_PRODUCER_ID};
 
 use super::aborted::{Aborted, AbortedIndex};
@@ -475,7 +475,7 @@ impl PartitionProducers {
     /// Recomputes the derived state after a restore.
     pub(super) fn open_again(&mut self) {
         let open = self.by_id.iter().filter_map(|(id, producer)| Some((producer.transaction?.first, id)));
-        self.transactions.open = open.compact_collect();
+        self.transactions.open = open.collect();
         self.transactions.await_ended();
     }
 }

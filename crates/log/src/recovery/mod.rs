@@ -11,7 +11,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use chronik_base::{Clock, CompactSort, Uuid};
+use chronik_base::{Clock, Uuid};
 
 use crate::checkpoint::{CheckpointFile, LoadedCheckpoint};
 use crate::decision::{LogCoverage, RecoveryAction, RecoveryFinding, decide};
@@ -90,7 +90,7 @@ fn recover(
     }
     let names = disk.list(&journal_dir).map_err(LogError::io("list", &journal_dir))?;
     let mut files: Vec<u64> = names.iter().filter_map(|n| parse_journal_name(n)).collect();
-    files.compact_sort();
+    files.sort();
     let (checkpoint, loaded) = CheckpointFile::load(&*disk, &root)?;
     let mut summary = RecoverySummary::default();
     let lost = is_lost(&loaded, &files);
@@ -153,7 +153,7 @@ fn recover(
             summary.offline.push((partition.key(), why));
         }
     }
-    summary.offline.compact_sort_by_key(|o| o.0);
+    summary.offline.sort_by_key(|o| o.0);
     house.partitions.found(partitions);
     // A checkpoint is needed now in three cases:
     //
@@ -207,7 +207,7 @@ impl MismatchedSegment {
             Some(Self { log: log.clone(), flaw, segment, end: log.log_end_offset() })
         };
         let mut odd: Vec<Self> = partitions.values().filter_map(look_at).collect();
-        odd.compact_sort_by_key(|segment| segment.log.key());
+        odd.sort_by_key(|segment| segment.log.key());
         odd
     }
 

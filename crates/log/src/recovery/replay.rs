@@ -5,7 +5,6 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_base::CompactSort;
 use chronik_records::{Batch, BatchHeader};
 
 use super::reader::JournalReader;
@@ -542,7 +541,7 @@ impl<'a> Replay<'a> {
     fn judge(&mut self) -> Vec<u64> {
         let mut damaged = Vec::new();
         let mut faults = std::mem::take(&mut self.faults);
-        faults.compact_sort_by_key(|f| f.at);
+        faults.sort_by_key(|f| f.at);
         // Fsynced positions that cannot be attributed to a partition.
         let unclaimed: Vec<JournalPosition> =
             faults.iter().filter(|f| f.partition.is_none() && f.at < self.flushed).map(|f| f.at).collect();

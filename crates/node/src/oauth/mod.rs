@@ -104,7 +104,7 @@ impl BearerKeys {
 
     /// Refreshes the keys when they are due, until the task is aborted.
     pub(crate) fn spawn(self) -> JoinHandle<()> {
-        chronik_tasks::spawn(async move {
+        tokio::spawn(async move {
             let mut ticks = tokio::time::interval(LOOK_INTERVAL);
             loop {
                 ticks.tick().await;

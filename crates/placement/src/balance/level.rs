@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use chronik_base::{CompactSort, NodeId};
+use chronik_base::NodeId;
 
 use super::STEPS_MAX;
 
@@ -28,7 +28,7 @@ impl NodeWeights {
         items: impl Iterator<Item = (u64, usize)>,
     ) -> Self {
         let mut items: Vec<_> = items.filter(|(weight, _)| *weight > 0).collect();
-        items.compact_sort_by(|a, b| b.cmp(a));
+        items.sort_by(|a, b| b.cmp(a));
         Self { node, amount, capacity: capacity.max(1) as f64, items }
     }
 
@@ -62,7 +62,7 @@ pub(super) fn level(
     let tolerance = average * tolerance_percent as f64 / 100.0;
     let mut offered: HashMap<(NodeId, NodeId), usize> = HashMap::new();
     for step in 0..STEPS_MAX {
-        scales.compact_sort_by(|a, b| a.share().total_cmp(&b.share()).then(a.node.cmp(&b.node)));
+        scales.sort_by(|a, b| a.share().total_cmp(&b.share()).then(a.node.cmp(&b.node)));
         let (mut widest, mut moved) = (None, None);
         'pairs: for from in scales.iter().rev() {
             for to in scales.iter().take_while(|to| from.share() - to.share() > tolerance) {

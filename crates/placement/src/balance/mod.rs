@@ -10,7 +10,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_base::{CompactCollect, NodeId};
+use chronik_base::NodeId;
 use chronik_status::{BalanceKind, bytes, count};
 
 use crate::board::Board;
@@ -224,10 +224,9 @@ impl<'a> Planner<'a> {
             let room = u64::try_from(limit).unwrap_or(u64::MAX).saturating_sub(node.disk_used_bytes);
             if node.is_eligible() { room } else { 0 }
         };
-        let mut room: BTreeMap<_, _> =
-            snapshot.nodes.iter().map(|node| (node.id, room(node))).compact_collect();
+        let mut room: BTreeMap<_, _> = snapshot.nodes.iter().map(|node| (node.id, room(node))).collect();
         let mut usage: BTreeMap<_, _> =
-            snapshot.nodes.iter().map(|node| (node.id, ProjectedUsage::default())).compact_collect();
+            snapshot.nodes.iter().map(|node| (node.id, ProjectedUsage::default())).collect();
         for partition in partitions {
             for id in &partition.replicas {
                 let usage = usage.entry(*id).or_default();
@@ -243,9 +242,9 @@ impl<'a> Planner<'a> {
         Self {
             policy,
             partitions,
-            nodes: snapshot.nodes.iter().map(|node| (node.id, node)).compact_collect(),
+            nodes: snapshot.nodes.iter().map(|node| (node.id, node)).collect(),
             board: Board::of_replicas(partitions.iter().map(|one| one.replicas.clone()).collect(), nodes),
-            replica_bytes: usage.iter().map(|(id, usage)| (*id, usage.replica_bytes)).compact_collect(),
+            replica_bytes: usage.iter().map(|(id, usage)| (*id, usage.replica_bytes)).collect(),
             room,
             changed: BTreeSet::new(),
             free_slots: policy.max_moves.saturating_sub(busy),

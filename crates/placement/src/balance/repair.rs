@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use chronik_base::{CompactSort, NodeId};
+use chronik_base::NodeId;
 use chronik_status::{BalanceKind, count, duration};
 
 use super::{PartitionSnapshot, Planner, STEPS_MAX};
@@ -22,7 +22,7 @@ impl Planner<'_> {
         let mut affected: Vec<_> =
             partitions.iter().enumerate().filter(|(_, one)| is_affected(one)).collect();
         // Moves in progress first, because they hold the slots. Then the partitions closest to data loss.
-        affected.compact_sort_by_key(|(_, partition)| (!partition.holds_slot(), partition.isr.len()));
+        affected.sort_by_key(|(_, partition)| (!partition.holds_slot(), partition.isr.len()));
         let (mut foreign, mut offline, mut homeless) = (0, 0, 0);
         for (at, partition) in affected {
             if self.plan.steps.len() >= STEPS_MAX {

@@ -24,12 +24,12 @@ impl Decode for AddOffsetsToTxnRequest {
         Reader::check_version("AddOffsetsToTxnRequest", version, 0, 4)?;
         let flexible = version >= 3;
         let out = Self {
-            transactional_id: r.cold_string(flexible, "AddOffsetsToTxnRequest.transactional_id")?,
+            transactional_id: r.string(flexible, "AddOffsetsToTxnRequest.transactional_id")?,
             producer_id: r.i64("AddOffsetsToTxnRequest.producer_id")?,
             producer_epoch: r.i16("AddOffsetsToTxnRequest.producer_epoch")?,
-            group_id: r.cold_string(flexible, "AddOffsetsToTxnRequest.group_id")?,
+            group_id: r.string(flexible, "AddOffsetsToTxnRequest.group_id")?,
         };
-        r.cold_skip_tags(flexible, "AddOffsetsToTxnRequest")?;
+        r.skip_tags(flexible, "AddOffsetsToTxnRequest")?;
         Ok(out)
     }
 }
@@ -41,11 +41,11 @@ impl Versioned for AddOffsetsToTxnRequest {
 impl Encode for AddOffsetsToTxnRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 3;
-        w.cold_string(flexible, &self.transactional_id);
-        w.cold_i64(self.producer_id);
-        w.cold_i16(self.producer_epoch);
-        w.cold_string(flexible, &self.group_id);
-        w.cold_no_tags(flexible);
+        w.string(flexible, &self.transactional_id);
+        w.i64(self.producer_id);
+        w.i16(self.producer_epoch);
+        w.string(flexible, &self.group_id);
+        w.no_tags(flexible);
     }
 }
 
@@ -66,7 +66,7 @@ impl Decode for AddOffsetsToTxnResponse {
             throttle_time_ms: r.i32("AddOffsetsToTxnResponse.throttle_time_ms")?,
             error_code: r.i16("AddOffsetsToTxnResponse.error_code")?,
         };
-        r.cold_skip_tags(flexible, "AddOffsetsToTxnResponse")?;
+        r.skip_tags(flexible, "AddOffsetsToTxnResponse")?;
         Ok(out)
     }
 }
@@ -78,9 +78,9 @@ impl Versioned for AddOffsetsToTxnResponse {
 impl Encode for AddOffsetsToTxnResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 3;
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_i16(self.error_code);
-        w.cold_no_tags(flexible);
+        w.i32(self.throttle_time_ms);
+        w.i16(self.error_code);
+        w.no_tags(flexible);
     }
 }
 

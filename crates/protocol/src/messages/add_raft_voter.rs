@@ -43,7 +43,7 @@ impl Decode for AddRaftVoterRequest {
         Reader::check_version("AddRaftVoterRequest", version, 0, 1)?;
         let flexible = true;
         let out = Self {
-            cluster_id: r.cold_nullable_string(flexible, "AddRaftVoterRequest.cluster_id")?,
+            cluster_id: r.nullable_string(flexible, "AddRaftVoterRequest.cluster_id")?,
             timeout_ms: r.i32("AddRaftVoterRequest.timeout_ms")?,
             voter_id: r.i32("AddRaftVoterRequest.voter_id")?,
             voter_directory_id: r.uuid("AddRaftVoterRequest.voter_directory_id")?,
@@ -55,7 +55,7 @@ impl Decode for AddRaftVoterRequest {
                 true
             },
         };
-        r.cold_skip_tags(flexible, "AddRaftVoterRequest")?;
+        r.skip_tags(flexible, "AddRaftVoterRequest")?;
         Ok(out)
     }
 }
@@ -67,18 +67,18 @@ impl Versioned for AddRaftVoterRequest {
 impl Encode for AddRaftVoterRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_nullable_string(flexible, self.cluster_id.as_ref());
-        w.cold_i32(self.timeout_ms);
-        w.cold_i32(self.voter_id);
-        w.cold_uuid(self.voter_directory_id);
-        w.cold_length(flexible, Some(self.listeners.len()));
+        w.nullable_string(flexible, self.cluster_id.as_ref());
+        w.i32(self.timeout_ms);
+        w.i32(self.voter_id);
+        w.uuid(self.voter_directory_id);
+        w.length(flexible, Some(self.listeners.len()));
         for item in &self.listeners {
             item.encode(w, version);
         }
         if version >= 1 {
-            w.cold_bool(self.ack_when_committed);
+            w.bool(self.ack_when_committed);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -97,11 +97,11 @@ impl Decode for Listener {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            name: r.cold_string(flexible, "Listener.name")?,
-            host: r.cold_string(flexible, "Listener.host")?,
+            name: r.string(flexible, "Listener.name")?,
+            host: r.string(flexible, "Listener.host")?,
             port: r.u16("Listener.port")?,
         };
-        r.cold_skip_tags(flexible, "Listener")?;
+        r.skip_tags(flexible, "Listener")?;
         Ok(out)
     }
 }
@@ -109,10 +109,10 @@ impl Decode for Listener {
 impl Encode for Listener {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.name);
-        w.cold_string(flexible, &self.host);
+        w.string(flexible, &self.name);
+        w.string(flexible, &self.host);
         w.u16(self.port);
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -140,9 +140,9 @@ impl Decode for AddRaftVoterResponse {
         let out = Self {
             throttle_time_ms: r.i32("AddRaftVoterResponse.throttle_time_ms")?,
             error_code: r.i16("AddRaftVoterResponse.error_code")?,
-            error_message: r.cold_nullable_string(flexible, "AddRaftVoterResponse.error_message")?,
+            error_message: r.nullable_string(flexible, "AddRaftVoterResponse.error_message")?,
         };
-        r.cold_skip_tags(flexible, "AddRaftVoterResponse")?;
+        r.skip_tags(flexible, "AddRaftVoterResponse")?;
         Ok(out)
     }
 }
@@ -154,10 +154,10 @@ impl Versioned for AddRaftVoterResponse {
 impl Encode for AddRaftVoterResponse {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_i16(self.error_code);
-        w.cold_nullable_string(flexible, self.error_message.as_ref());
-        w.cold_no_tags(flexible);
+        w.i32(self.throttle_time_ms);
+        w.i16(self.error_code);
+        w.nullable_string(flexible, self.error_message.as_ref());
+        w.no_tags(flexible);
     }
 }
 

@@ -25,7 +25,7 @@ impl Decode for AlterClientQuotasRequest {
             })?,
             validate_only: r.bool("AlterClientQuotasRequest.validate_only")?,
         };
-        r.cold_skip_tags(flexible, "AlterClientQuotasRequest")?;
+        r.skip_tags(flexible, "AlterClientQuotasRequest")?;
         Ok(out)
     }
 }
@@ -37,12 +37,12 @@ impl Versioned for AlterClientQuotasRequest {
 impl Encode for AlterClientQuotasRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 1;
-        w.cold_length(flexible, Some(self.entries.len()));
+        w.length(flexible, Some(self.entries.len()));
         for item in &self.entries {
             item.encode(w, version);
         }
-        w.cold_bool(self.validate_only);
-        w.cold_no_tags(flexible);
+        w.bool(self.validate_only);
+        w.no_tags(flexible);
     }
 }
 
@@ -62,7 +62,7 @@ impl Decode for QuotaChanges {
             entity: r.array(flexible, 2, "QuotaChanges.entity", |r| QuotaEntity::decode(r, version))?,
             ops: r.array(flexible, 10, "QuotaChanges.ops", |r| QuotaChange::decode(r, version))?,
         };
-        r.cold_skip_tags(flexible, "QuotaChanges")?;
+        r.skip_tags(flexible, "QuotaChanges")?;
         Ok(out)
     }
 }
@@ -70,15 +70,15 @@ impl Decode for QuotaChanges {
 impl Encode for QuotaChanges {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 1;
-        w.cold_length(flexible, Some(self.entity.len()));
+        w.length(flexible, Some(self.entity.len()));
         for item in &self.entity {
             item.encode(w, version);
         }
-        w.cold_length(flexible, Some(self.ops.len()));
+        w.length(flexible, Some(self.ops.len()));
         for item in &self.ops {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -97,11 +97,11 @@ impl Decode for QuotaChange {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 1;
         let out = Self {
-            key: r.cold_string(flexible, "QuotaChange.key")?,
+            key: r.string(flexible, "QuotaChange.key")?,
             value: r.f64("QuotaChange.value")?,
             remove: r.bool("QuotaChange.remove")?,
         };
-        r.cold_skip_tags(flexible, "QuotaChange")?;
+        r.skip_tags(flexible, "QuotaChange")?;
         Ok(out)
     }
 }
@@ -109,10 +109,10 @@ impl Decode for QuotaChange {
 impl Encode for QuotaChange {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 1;
-        w.cold_string(flexible, &self.key);
+        w.string(flexible, &self.key);
         w.f64(self.value);
-        w.cold_bool(self.remove);
-        w.cold_no_tags(flexible);
+        w.bool(self.remove);
+        w.no_tags(flexible);
     }
 }
 
@@ -135,7 +135,7 @@ impl Decode for AlterClientQuotasResponse {
                 QuotasChanged::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "AlterClientQuotasResponse")?;
+        r.skip_tags(flexible, "AlterClientQuotasResponse")?;
         Ok(out)
     }
 }
@@ -147,12 +147,12 @@ impl Versioned for AlterClientQuotasResponse {
 impl Encode for AlterClientQuotasResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 1;
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_length(flexible, Some(self.entries.len()));
+        w.i32(self.throttle_time_ms);
+        w.length(flexible, Some(self.entries.len()));
         for item in &self.entries {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -178,10 +178,10 @@ impl Decode for QuotasChanged {
         let flexible = version >= 1;
         let out = Self {
             error_code: r.i16("QuotasChanged.error_code")?,
-            error_message: r.cold_nullable_string(flexible, "QuotasChanged.error_message")?,
+            error_message: r.nullable_string(flexible, "QuotasChanged.error_message")?,
             entity: r.array(flexible, 2, "QuotasChanged.entity", |r| QuotaEntity::decode(r, version))?,
         };
-        r.cold_skip_tags(flexible, "QuotasChanged")?;
+        r.skip_tags(flexible, "QuotasChanged")?;
         Ok(out)
     }
 }
@@ -189,13 +189,13 @@ impl Decode for QuotasChanged {
 impl Encode for QuotasChanged {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 1;
-        w.cold_i16(self.error_code);
-        w.cold_nullable_string(flexible, self.error_message.as_ref());
-        w.cold_length(flexible, Some(self.entity.len()));
+        w.i16(self.error_code);
+        w.nullable_string(flexible, self.error_message.as_ref());
+        w.length(flexible, Some(self.entity.len()));
         for item in &self.entity {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -218,10 +218,10 @@ impl Decode for QuotaEntity {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 1;
         let out = Self {
-            entity_type: r.cold_string(flexible, "QuotaEntity.entity_type")?,
-            entity_name: r.cold_nullable_string(flexible, "QuotaEntity.entity_name")?,
+            entity_type: r.string(flexible, "QuotaEntity.entity_type")?,
+            entity_name: r.nullable_string(flexible, "QuotaEntity.entity_name")?,
         };
-        r.cold_skip_tags(flexible, "QuotaEntity")?;
+        r.skip_tags(flexible, "QuotaEntity")?;
         Ok(out)
     }
 }
@@ -229,9 +229,9 @@ impl Decode for QuotaEntity {
 impl Encode for QuotaEntity {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 1;
-        w.cold_string(flexible, &self.entity_type);
-        w.cold_nullable_string(flexible, self.entity_name.as_ref());
-        w.cold_no_tags(flexible);
+        w.string(flexible, &self.entity_type);
+        w.nullable_string(flexible, self.entity_name.as_ref());
+        w.no_tags(flexible);
     }
 }
 

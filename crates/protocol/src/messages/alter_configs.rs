@@ -25,7 +25,7 @@ impl Decode for AlterConfigsRequest {
             })?,
             validate_only: r.bool("AlterConfigsRequest.validate_only")?,
         };
-        r.cold_skip_tags(flexible, "AlterConfigsRequest")?;
+        r.skip_tags(flexible, "AlterConfigsRequest")?;
         Ok(out)
     }
 }
@@ -37,12 +37,12 @@ impl Versioned for AlterConfigsRequest {
 impl Encode for AlterConfigsRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_length(flexible, Some(self.resources.len()));
+        w.length(flexible, Some(self.resources.len()));
         for item in &self.resources {
             item.encode(w, version);
         }
-        w.cold_bool(self.validate_only);
-        w.cold_no_tags(flexible);
+        w.bool(self.validate_only);
+        w.no_tags(flexible);
     }
 }
 
@@ -62,12 +62,12 @@ impl Decode for AlterConfigsResource {
         let flexible = version >= 2;
         let out = Self {
             resource_type: r.i8("AlterConfigsResource.resource_type")?,
-            resource_name: r.cold_string(flexible, "AlterConfigsResource.resource_name")?,
+            resource_name: r.string(flexible, "AlterConfigsResource.resource_name")?,
             configs: r.array(flexible, 2, "AlterConfigsResource.configs", |r| {
                 AlterableConfig::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "AlterConfigsResource")?;
+        r.skip_tags(flexible, "AlterConfigsResource")?;
         Ok(out)
     }
 }
@@ -75,13 +75,13 @@ impl Decode for AlterConfigsResource {
 impl Encode for AlterConfigsResource {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_i8(self.resource_type);
-        w.cold_string(flexible, &self.resource_name);
-        w.cold_length(flexible, Some(self.configs.len()));
+        w.i8(self.resource_type);
+        w.string(flexible, &self.resource_name);
+        w.length(flexible, Some(self.configs.len()));
         for item in &self.configs {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -104,10 +104,10 @@ impl Decode for AlterableConfig {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 2;
         let out = Self {
-            name: r.cold_string(flexible, "AlterableConfig.name")?,
-            value: r.cold_nullable_string(flexible, "AlterableConfig.value")?,
+            name: r.string(flexible, "AlterableConfig.name")?,
+            value: r.nullable_string(flexible, "AlterableConfig.value")?,
         };
-        r.cold_skip_tags(flexible, "AlterableConfig")?;
+        r.skip_tags(flexible, "AlterableConfig")?;
         Ok(out)
     }
 }
@@ -115,9 +115,9 @@ impl Decode for AlterableConfig {
 impl Encode for AlterableConfig {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_string(flexible, &self.name);
-        w.cold_nullable_string(flexible, self.value.as_ref());
-        w.cold_no_tags(flexible);
+        w.string(flexible, &self.name);
+        w.nullable_string(flexible, self.value.as_ref());
+        w.no_tags(flexible);
     }
 }
 
@@ -140,7 +140,7 @@ impl Decode for AlterConfigsResponse {
                 AlterConfigsResourceResponse::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "AlterConfigsResponse")?;
+        r.skip_tags(flexible, "AlterConfigsResponse")?;
         Ok(out)
     }
 }
@@ -152,12 +152,12 @@ impl Versioned for AlterConfigsResponse {
 impl Encode for AlterConfigsResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_length(flexible, Some(self.responses.len()));
+        w.i32(self.throttle_time_ms);
+        w.length(flexible, Some(self.responses.len()));
         for item in &self.responses {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -185,11 +185,11 @@ impl Decode for AlterConfigsResourceResponse {
         let flexible = version >= 2;
         let out = Self {
             error_code: r.i16("AlterConfigsResourceResponse.error_code")?,
-            error_message: r.cold_nullable_string(flexible, "AlterConfigsResourceResponse.error_message")?,
+            error_message: r.nullable_string(flexible, "AlterConfigsResourceResponse.error_message")?,
             resource_type: r.i8("AlterConfigsResourceResponse.resource_type")?,
-            resource_name: r.cold_string(flexible, "AlterConfigsResourceResponse.resource_name")?,
+            resource_name: r.string(flexible, "AlterConfigsResourceResponse.resource_name")?,
         };
-        r.cold_skip_tags(flexible, "AlterConfigsResourceResponse")?;
+        r.skip_tags(flexible, "AlterConfigsResourceResponse")?;
         Ok(out)
     }
 }
@@ -197,11 +197,11 @@ impl Decode for AlterConfigsResourceResponse {
 impl Encode for AlterConfigsResourceResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_i16(self.error_code);
-        w.cold_nullable_string(flexible, self.error_message.as_ref());
-        w.cold_i8(self.resource_type);
-        w.cold_string(flexible, &self.resource_name);
-        w.cold_no_tags(flexible);
+        w.i16(self.error_code);
+        w.nullable_string(flexible, self.error_message.as_ref());
+        w.i8(self.resource_type);
+        w.string(flexible, &self.resource_name);
+        w.no_tags(flexible);
     }
 }
 

@@ -38,7 +38,7 @@ impl Decode for AlterPartitionReassignmentsRequest {
                 ReassignableTopic::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "AlterPartitionReassignmentsRequest")?;
+        r.skip_tags(flexible, "AlterPartitionReassignmentsRequest")?;
         Ok(out)
     }
 }
@@ -50,15 +50,15 @@ impl Versioned for AlterPartitionReassignmentsRequest {
 impl Encode for AlterPartitionReassignmentsRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_i32(self.timeout_ms);
+        w.i32(self.timeout_ms);
         if version >= 1 {
-            w.cold_bool(self.allow_replication_factor_change);
+            w.bool(self.allow_replication_factor_change);
         }
-        w.cold_length(flexible, Some(self.topics.len()));
+        w.length(flexible, Some(self.topics.len()));
         for item in &self.topics {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -75,12 +75,12 @@ impl Decode for ReassignableTopic {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            name: r.cold_string(flexible, "ReassignableTopic.name")?,
+            name: r.string(flexible, "ReassignableTopic.name")?,
             partitions: r.array(flexible, 5, "ReassignableTopic.partitions", |r| {
                 ReassignablePartition::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "ReassignableTopic")?;
+        r.skip_tags(flexible, "ReassignableTopic")?;
         Ok(out)
     }
 }
@@ -88,12 +88,12 @@ impl Decode for ReassignableTopic {
 impl Encode for ReassignableTopic {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.name);
-        w.cold_length(flexible, Some(self.partitions.len()));
+        w.string(flexible, &self.name);
+        w.length(flexible, Some(self.partitions.len()));
         for item in &self.partitions {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -115,7 +115,7 @@ impl Decode for ReassignablePartition {
                 r.i32("ReassignablePartition.replicas")
             })?,
         };
-        r.cold_skip_tags(flexible, "ReassignablePartition")?;
+        r.skip_tags(flexible, "ReassignablePartition")?;
         Ok(out)
     }
 }
@@ -123,12 +123,12 @@ impl Decode for ReassignablePartition {
 impl Encode for ReassignablePartition {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_i32(self.partition_index);
-        w.cold_length(flexible, self.replicas.as_ref().map(Vec::len));
+        w.i32(self.partition_index);
+        w.length(flexible, self.replicas.as_ref().map(Vec::len));
         for item in self.replicas.iter().flatten() {
-            w.cold_i32(*item);
+            w.i32(*item);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -172,12 +172,12 @@ impl Decode for AlterPartitionReassignmentsResponse {
             },
             error_code: r.i16("AlterPartitionReassignmentsResponse.error_code")?,
             error_message: r
-                .cold_nullable_string(flexible, "AlterPartitionReassignmentsResponse.error_message")?,
+                .nullable_string(flexible, "AlterPartitionReassignmentsResponse.error_message")?,
             responses: r.array(flexible, 2, "AlterPartitionReassignmentsResponse.responses", |r| {
                 ReassignableTopicResponse::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "AlterPartitionReassignmentsResponse")?;
+        r.skip_tags(flexible, "AlterPartitionReassignmentsResponse")?;
         Ok(out)
     }
 }
@@ -189,17 +189,17 @@ impl Versioned for AlterPartitionReassignmentsResponse {
 impl Encode for AlterPartitionReassignmentsResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_i32(self.throttle_time_ms);
+        w.i32(self.throttle_time_ms);
         if version >= 1 {
-            w.cold_bool(self.allow_replication_factor_change);
+            w.bool(self.allow_replication_factor_change);
         }
-        w.cold_i16(self.error_code);
-        w.cold_nullable_string(flexible, self.error_message.as_ref());
-        w.cold_length(flexible, Some(self.responses.len()));
+        w.i16(self.error_code);
+        w.nullable_string(flexible, self.error_message.as_ref());
+        w.length(flexible, Some(self.responses.len()));
         for item in &self.responses {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -216,12 +216,12 @@ impl Decode for ReassignableTopicResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            name: r.cold_string(flexible, "ReassignableTopicResponse.name")?,
+            name: r.string(flexible, "ReassignableTopicResponse.name")?,
             partitions: r.array(flexible, 7, "ReassignableTopicResponse.partitions", |r| {
                 ReassignablePartitionResponse::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "ReassignableTopicResponse")?;
+        r.skip_tags(flexible, "ReassignableTopicResponse")?;
         Ok(out)
     }
 }
@@ -229,12 +229,12 @@ impl Decode for ReassignableTopicResponse {
 impl Encode for ReassignableTopicResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.name);
-        w.cold_length(flexible, Some(self.partitions.len()));
+        w.string(flexible, &self.name);
+        w.length(flexible, Some(self.partitions.len()));
         for item in &self.partitions {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -261,9 +261,9 @@ impl Decode for ReassignablePartitionResponse {
         let out = Self {
             partition_index: r.i32("ReassignablePartitionResponse.partition_index")?,
             error_code: r.i16("ReassignablePartitionResponse.error_code")?,
-            error_message: r.cold_nullable_string(flexible, "ReassignablePartitionResponse.error_message")?,
+            error_message: r.nullable_string(flexible, "ReassignablePartitionResponse.error_message")?,
         };
-        r.cold_skip_tags(flexible, "ReassignablePartitionResponse")?;
+        r.skip_tags(flexible, "ReassignablePartitionResponse")?;
         Ok(out)
     }
 }
@@ -271,10 +271,10 @@ impl Decode for ReassignablePartitionResponse {
 impl Encode for ReassignablePartitionResponse {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_i32(self.partition_index);
-        w.cold_i16(self.error_code);
-        w.cold_nullable_string(flexible, self.error_message.as_ref());
-        w.cold_no_tags(flexible);
+        w.i32(self.partition_index);
+        w.i16(self.error_code);
+        w.nullable_string(flexible, self.error_message.as_ref());
+        w.no_tags(flexible);
     }
 }
 

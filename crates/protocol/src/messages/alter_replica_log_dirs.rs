@@ -22,7 +22,7 @@ impl Decode for AlterReplicaLogDirsRequest {
                 AlterReplicaLogDir::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "AlterReplicaLogDirsRequest")?;
+        r.skip_tags(flexible, "AlterReplicaLogDirsRequest")?;
         Ok(out)
     }
 }
@@ -34,11 +34,11 @@ impl Versioned for AlterReplicaLogDirsRequest {
 impl Encode for AlterReplicaLogDirsRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_length(flexible, Some(self.dirs.len()));
+        w.length(flexible, Some(self.dirs.len()));
         for item in &self.dirs {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -55,12 +55,12 @@ impl Decode for AlterReplicaLogDir {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 2;
         let out = Self {
-            path: r.cold_string(flexible, "AlterReplicaLogDir.path")?,
+            path: r.string(flexible, "AlterReplicaLogDir.path")?,
             topics: r.array(flexible, 2, "AlterReplicaLogDir.topics", |r| {
                 AlterReplicaLogDirTopic::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "AlterReplicaLogDir")?;
+        r.skip_tags(flexible, "AlterReplicaLogDir")?;
         Ok(out)
     }
 }
@@ -68,12 +68,12 @@ impl Decode for AlterReplicaLogDir {
 impl Encode for AlterReplicaLogDir {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_string(flexible, &self.path);
-        w.cold_length(flexible, Some(self.topics.len()));
+        w.string(flexible, &self.path);
+        w.length(flexible, Some(self.topics.len()));
         for item in &self.topics {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -90,12 +90,12 @@ impl Decode for AlterReplicaLogDirTopic {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 2;
         let out = Self {
-            name: r.cold_string(flexible, "AlterReplicaLogDirTopic.name")?,
+            name: r.string(flexible, "AlterReplicaLogDirTopic.name")?,
             partitions: r.array(flexible, 4, "AlterReplicaLogDirTopic.partitions", |r| {
                 r.i32("AlterReplicaLogDirTopic.partitions")
             })?,
         };
-        r.cold_skip_tags(flexible, "AlterReplicaLogDirTopic")?;
+        r.skip_tags(flexible, "AlterReplicaLogDirTopic")?;
         Ok(out)
     }
 }
@@ -103,12 +103,12 @@ impl Decode for AlterReplicaLogDirTopic {
 impl Encode for AlterReplicaLogDirTopic {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_string(flexible, &self.name);
-        w.cold_length(flexible, Some(self.partitions.len()));
+        w.string(flexible, &self.name);
+        w.length(flexible, Some(self.partitions.len()));
         for item in &self.partitions {
-            w.cold_i32(*item);
+            w.i32(*item);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -131,7 +131,7 @@ impl Decode for AlterReplicaLogDirsResponse {
                 AlterReplicaLogDirTopicResult::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "AlterReplicaLogDirsResponse")?;
+        r.skip_tags(flexible, "AlterReplicaLogDirsResponse")?;
         Ok(out)
     }
 }
@@ -143,12 +143,12 @@ impl Versioned for AlterReplicaLogDirsResponse {
 impl Encode for AlterReplicaLogDirsResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_length(flexible, Some(self.results.len()));
+        w.i32(self.throttle_time_ms);
+        w.length(flexible, Some(self.results.len()));
         for item in &self.results {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -165,12 +165,12 @@ impl Decode for AlterReplicaLogDirTopicResult {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 2;
         let out = Self {
-            topic_name: r.cold_string(flexible, "AlterReplicaLogDirTopicResult.topic_name")?,
+            topic_name: r.string(flexible, "AlterReplicaLogDirTopicResult.topic_name")?,
             partitions: r.array(flexible, 6, "AlterReplicaLogDirTopicResult.partitions", |r| {
                 AlterReplicaLogDirPartitionResult::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "AlterReplicaLogDirTopicResult")?;
+        r.skip_tags(flexible, "AlterReplicaLogDirTopicResult")?;
         Ok(out)
     }
 }
@@ -178,12 +178,12 @@ impl Decode for AlterReplicaLogDirTopicResult {
 impl Encode for AlterReplicaLogDirTopicResult {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_string(flexible, &self.topic_name);
-        w.cold_length(flexible, Some(self.partitions.len()));
+        w.string(flexible, &self.topic_name);
+        w.length(flexible, Some(self.partitions.len()));
         for item in &self.partitions {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -203,7 +203,7 @@ impl Decode for AlterReplicaLogDirPartitionResult {
             partition_index: r.i32("AlterReplicaLogDirPartitionResult.partition_index")?,
             error_code: r.i16("AlterReplicaLogDirPartitionResult.error_code")?,
         };
-        r.cold_skip_tags(flexible, "AlterReplicaLogDirPartitionResult")?;
+        r.skip_tags(flexible, "AlterReplicaLogDirPartitionResult")?;
         Ok(out)
     }
 }
@@ -211,9 +211,9 @@ impl Decode for AlterReplicaLogDirPartitionResult {
 impl Encode for AlterReplicaLogDirPartitionResult {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_i32(self.partition_index);
-        w.cold_i16(self.error_code);
-        w.cold_no_tags(flexible);
+        w.i32(self.partition_index);
+        w.i16(self.error_code);
+        w.no_tags(flexible);
     }
 }
 

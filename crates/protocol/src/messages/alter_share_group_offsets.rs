@@ -22,12 +22,12 @@ impl Decode for AlterShareGroupOffsetsRequest {
         Reader::check_version("AlterShareGroupOffsetsRequest", version, 0, 0)?;
         let flexible = true;
         let out = Self {
-            group_id: r.cold_string(flexible, "AlterShareGroupOffsetsRequest.group_id")?,
+            group_id: r.string(flexible, "AlterShareGroupOffsetsRequest.group_id")?,
             topics: r.array(flexible, 2, "AlterShareGroupOffsetsRequest.topics", |r| {
                 AlterShareGroupOffsetsRequestTopic::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "AlterShareGroupOffsetsRequest")?;
+        r.skip_tags(flexible, "AlterShareGroupOffsetsRequest")?;
         Ok(out)
     }
 }
@@ -39,12 +39,12 @@ impl Versioned for AlterShareGroupOffsetsRequest {
 impl Encode for AlterShareGroupOffsetsRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.group_id);
-        w.cold_length(flexible, Some(self.topics.len()));
+        w.string(flexible, &self.group_id);
+        w.length(flexible, Some(self.topics.len()));
         for item in &self.topics {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -61,12 +61,12 @@ impl Decode for AlterShareGroupOffsetsRequestTopic {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            topic_name: r.cold_string(flexible, "AlterShareGroupOffsetsRequestTopic.topic_name")?,
+            topic_name: r.string(flexible, "AlterShareGroupOffsetsRequestTopic.topic_name")?,
             partitions: r.array(flexible, 12, "AlterShareGroupOffsetsRequestTopic.partitions", |r| {
                 AlterShareGroupOffsetsRequestPartition::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "AlterShareGroupOffsetsRequestTopic")?;
+        r.skip_tags(flexible, "AlterShareGroupOffsetsRequestTopic")?;
         Ok(out)
     }
 }
@@ -74,12 +74,12 @@ impl Decode for AlterShareGroupOffsetsRequestTopic {
 impl Encode for AlterShareGroupOffsetsRequestTopic {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.topic_name);
-        w.cold_length(flexible, Some(self.partitions.len()));
+        w.string(flexible, &self.topic_name);
+        w.length(flexible, Some(self.partitions.len()));
         for item in &self.partitions {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -99,7 +99,7 @@ impl Decode for AlterShareGroupOffsetsRequestPartition {
             partition_index: r.i32("AlterShareGroupOffsetsRequestPartition.partition_index")?,
             start_offset: r.i64("AlterShareGroupOffsetsRequestPartition.start_offset")?,
         };
-        r.cold_skip_tags(flexible, "AlterShareGroupOffsetsRequestPartition")?;
+        r.skip_tags(flexible, "AlterShareGroupOffsetsRequestPartition")?;
         Ok(out)
     }
 }
@@ -107,9 +107,9 @@ impl Decode for AlterShareGroupOffsetsRequestPartition {
 impl Encode for AlterShareGroupOffsetsRequestPartition {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_i32(self.partition_index);
-        w.cold_i64(self.start_offset);
-        w.cold_no_tags(flexible);
+        w.i32(self.partition_index);
+        w.i64(self.start_offset);
+        w.no_tags(flexible);
     }
 }
 
@@ -133,13 +133,12 @@ impl Decode for AlterShareGroupOffsetsResponse {
         let out = Self {
             throttle_time_ms: r.i32("AlterShareGroupOffsetsResponse.throttle_time_ms")?,
             error_code: r.i16("AlterShareGroupOffsetsResponse.error_code")?,
-            error_message: r
-                .cold_nullable_string(flexible, "AlterShareGroupOffsetsResponse.error_message")?,
+            error_message: r.nullable_string(flexible, "AlterShareGroupOffsetsResponse.error_message")?,
             responses: r.array(flexible, 18, "AlterShareGroupOffsetsResponse.responses", |r| {
                 AlterShareGroupOffsetsResponseTopic::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "AlterShareGroupOffsetsResponse")?;
+        r.skip_tags(flexible, "AlterShareGroupOffsetsResponse")?;
         Ok(out)
     }
 }
@@ -151,14 +150,14 @@ impl Versioned for AlterShareGroupOffsetsResponse {
 impl Encode for AlterShareGroupOffsetsResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_i16(self.error_code);
-        w.cold_nullable_string(flexible, self.error_message.as_ref());
-        w.cold_length(flexible, Some(self.responses.len()));
+        w.i32(self.throttle_time_ms);
+        w.i16(self.error_code);
+        w.nullable_string(flexible, self.error_message.as_ref());
+        w.length(flexible, Some(self.responses.len()));
         for item in &self.responses {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -177,13 +176,13 @@ impl Decode for AlterShareGroupOffsetsResponseTopic {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            topic_name: r.cold_string(flexible, "AlterShareGroupOffsetsResponseTopic.topic_name")?,
+            topic_name: r.string(flexible, "AlterShareGroupOffsetsResponseTopic.topic_name")?,
             topic_id: r.uuid("AlterShareGroupOffsetsResponseTopic.topic_id")?,
             partitions: r.array(flexible, 7, "AlterShareGroupOffsetsResponseTopic.partitions", |r| {
                 AlterShareGroupOffsetsResponsePartition::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "AlterShareGroupOffsetsResponseTopic")?;
+        r.skip_tags(flexible, "AlterShareGroupOffsetsResponseTopic")?;
         Ok(out)
     }
 }
@@ -191,13 +190,13 @@ impl Decode for AlterShareGroupOffsetsResponseTopic {
 impl Encode for AlterShareGroupOffsetsResponseTopic {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.topic_name);
-        w.cold_uuid(self.topic_id);
-        w.cold_length(flexible, Some(self.partitions.len()));
+        w.string(flexible, &self.topic_name);
+        w.uuid(self.topic_id);
+        w.length(flexible, Some(self.partitions.len()));
         for item in &self.partitions {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -219,9 +218,9 @@ impl Decode for AlterShareGroupOffsetsResponsePartition {
             partition_index: r.i32("AlterShareGroupOffsetsResponsePartition.partition_index")?,
             error_code: r.i16("AlterShareGroupOffsetsResponsePartition.error_code")?,
             error_message: r
-                .cold_nullable_string(flexible, "AlterShareGroupOffsetsResponsePartition.error_message")?,
+                .nullable_string(flexible, "AlterShareGroupOffsetsResponsePartition.error_message")?,
         };
-        r.cold_skip_tags(flexible, "AlterShareGroupOffsetsResponsePartition")?;
+        r.skip_tags(flexible, "AlterShareGroupOffsetsResponsePartition")?;
         Ok(out)
     }
 }
@@ -229,10 +228,10 @@ impl Decode for AlterShareGroupOffsetsResponsePartition {
 impl Encode for AlterShareGroupOffsetsResponsePartition {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_i32(self.partition_index);
-        w.cold_i16(self.error_code);
-        w.cold_nullable_string(flexible, self.error_message.as_ref());
-        w.cold_no_tags(flexible);
+        w.i32(self.partition_index);
+        w.i16(self.error_code);
+        w.nullable_string(flexible, self.error_message.as_ref());
+        w.no_tags(flexible);
     }
 }
 

@@ -29,7 +29,7 @@ impl Decode for AlterUserScramCredentialsRequest {
                 ScramCredentialUpsertion::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "AlterUserScramCredentialsRequest")?;
+        r.skip_tags(flexible, "AlterUserScramCredentialsRequest")?;
         Ok(out)
     }
 }
@@ -41,15 +41,15 @@ impl Versioned for AlterUserScramCredentialsRequest {
 impl Encode for AlterUserScramCredentialsRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_length(flexible, Some(self.deletions.len()));
+        w.length(flexible, Some(self.deletions.len()));
         for item in &self.deletions {
             item.encode(w, version);
         }
-        w.cold_length(flexible, Some(self.upsertions.len()));
+        w.length(flexible, Some(self.upsertions.len()));
         for item in &self.upsertions {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -66,10 +66,10 @@ impl Decode for ScramCredentialDeletion {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            name: r.cold_string(flexible, "ScramCredentialDeletion.name")?,
+            name: r.string(flexible, "ScramCredentialDeletion.name")?,
             mechanism: r.i8("ScramCredentialDeletion.mechanism")?,
         };
-        r.cold_skip_tags(flexible, "ScramCredentialDeletion")?;
+        r.skip_tags(flexible, "ScramCredentialDeletion")?;
         Ok(out)
     }
 }
@@ -77,9 +77,9 @@ impl Decode for ScramCredentialDeletion {
 impl Encode for ScramCredentialDeletion {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.name);
-        w.cold_i8(self.mechanism);
-        w.cold_no_tags(flexible);
+        w.string(flexible, &self.name);
+        w.i8(self.mechanism);
+        w.no_tags(flexible);
     }
 }
 
@@ -102,13 +102,13 @@ impl Decode for ScramCredentialUpsertion {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            name: r.cold_string(flexible, "ScramCredentialUpsertion.name")?,
+            name: r.string(flexible, "ScramCredentialUpsertion.name")?,
             mechanism: r.i8("ScramCredentialUpsertion.mechanism")?,
             iterations: r.i32("ScramCredentialUpsertion.iterations")?,
             salt: r.bytes(flexible, "ScramCredentialUpsertion.salt")?,
             salted_password: r.bytes(flexible, "ScramCredentialUpsertion.salted_password")?,
         };
-        r.cold_skip_tags(flexible, "ScramCredentialUpsertion")?;
+        r.skip_tags(flexible, "ScramCredentialUpsertion")?;
         Ok(out)
     }
 }
@@ -116,12 +116,12 @@ impl Decode for ScramCredentialUpsertion {
 impl Encode for ScramCredentialUpsertion {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.name);
-        w.cold_i8(self.mechanism);
-        w.cold_i32(self.iterations);
+        w.string(flexible, &self.name);
+        w.i8(self.mechanism);
+        w.i32(self.iterations);
         w.bytes(flexible, &self.salt);
         w.bytes(flexible, &self.salted_password);
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -144,7 +144,7 @@ impl Decode for AlterUserScramCredentialsResponse {
                 ScramAlteration::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "AlterUserScramCredentialsResponse")?;
+        r.skip_tags(flexible, "AlterUserScramCredentialsResponse")?;
         Ok(out)
     }
 }
@@ -156,12 +156,12 @@ impl Versioned for AlterUserScramCredentialsResponse {
 impl Encode for AlterUserScramCredentialsResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_length(flexible, Some(self.results.len()));
+        w.i32(self.throttle_time_ms);
+        w.length(flexible, Some(self.results.len()));
         for item in &self.results {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -186,11 +186,11 @@ impl Decode for ScramAlteration {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            user: r.cold_string(flexible, "ScramAlteration.user")?,
+            user: r.string(flexible, "ScramAlteration.user")?,
             error_code: r.i16("ScramAlteration.error_code")?,
-            error_message: r.cold_nullable_string(flexible, "ScramAlteration.error_message")?,
+            error_message: r.nullable_string(flexible, "ScramAlteration.error_message")?,
         };
-        r.cold_skip_tags(flexible, "ScramAlteration")?;
+        r.skip_tags(flexible, "ScramAlteration")?;
         Ok(out)
     }
 }
@@ -198,10 +198,10 @@ impl Decode for ScramAlteration {
 impl Encode for ScramAlteration {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.user);
-        w.cold_i16(self.error_code);
-        w.cold_nullable_string(flexible, self.error_message.as_ref());
-        w.cold_no_tags(flexible);
+        w.string(flexible, &self.user);
+        w.i16(self.error_code);
+        w.nullable_string(flexible, self.error_message.as_ref());
+        w.no_tags(flexible);
     }
 }
 

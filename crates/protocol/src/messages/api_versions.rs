@@ -36,23 +36,23 @@ impl Decode for ApiVersionsRequest {
         let flexible = version >= 3;
         let out = Self {
             client_software_name: if version >= 3 {
-                r.cold_string(flexible, "ApiVersionsRequest.client_software_name")?
+                r.string(flexible, "ApiVersionsRequest.client_software_name")?
             } else {
                 Str::EMPTY
             },
             client_software_version: if version >= 3 {
-                r.cold_string(flexible, "ApiVersionsRequest.client_software_version")?
+                r.string(flexible, "ApiVersionsRequest.client_software_version")?
             } else {
                 Str::EMPTY
             },
             cluster_id: if version >= 5 {
-                r.cold_nullable_string(flexible, "ApiVersionsRequest.cluster_id")?
+                r.nullable_string(flexible, "ApiVersionsRequest.cluster_id")?
             } else {
                 None
             },
             node_id: if version >= 5 { r.i32("ApiVersionsRequest.node_id")? } else { -1 },
         };
-        r.cold_skip_tags(flexible, "ApiVersionsRequest")?;
+        r.skip_tags(flexible, "ApiVersionsRequest")?;
         Ok(out)
     }
 }
@@ -65,14 +65,14 @@ impl Encode for ApiVersionsRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 3;
         if version >= 3 {
-            w.cold_string(flexible, &self.client_software_name);
-            w.cold_string(flexible, &self.client_software_version);
+            w.string(flexible, &self.client_software_name);
+            w.string(flexible, &self.client_software_version);
         }
         if version >= 5 {
-            w.cold_nullable_string(flexible, self.cluster_id.as_ref());
-            w.cold_i32(self.node_id);
+            w.nullable_string(flexible, self.cluster_id.as_ref());
+            w.i32(self.node_id);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -154,13 +154,13 @@ impl Versioned for ApiVersionsResponse {
 impl Encode for ApiVersionsResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 3;
-        w.cold_i16(self.error_code);
-        w.cold_length(flexible, Some(self.api_keys.len()));
+        w.i16(self.error_code);
+        w.length(flexible, Some(self.api_keys.len()));
         for item in &self.api_keys {
             item.encode(w, version);
         }
         if version >= 1 {
-            w.cold_i32(self.throttle_time_ms);
+            w.i32(self.throttle_time_ms);
         }
         if flexible {
             let has_supported_features = !self.supported_features.is_empty();
@@ -175,7 +175,7 @@ impl Encode for ApiVersionsResponse {
             );
             if has_supported_features {
                 w.tagged(0, |w| {
-                    w.cold_length(flexible, Some(self.supported_features.len()));
+                    w.length(flexible, Some(self.supported_features.len()));
                     for item in &self.supported_features {
                         item.encode(w, version);
                     }
@@ -183,12 +183,12 @@ impl Encode for ApiVersionsResponse {
             }
             if has_finalized_features_epoch {
                 w.tagged(1, |w| {
-                    w.cold_i64(self.finalized_features_epoch);
+                    w.i64(self.finalized_features_epoch);
                 });
             }
             if has_finalized_features {
                 w.tagged(2, |w| {
-                    w.cold_length(flexible, Some(self.finalized_features.len()));
+                    w.length(flexible, Some(self.finalized_features.len()));
                     for item in &self.finalized_features {
                         item.encode(w, version);
                     }
@@ -196,7 +196,7 @@ impl Encode for ApiVersionsResponse {
             }
             if has_zk_migration_ready {
                 w.tagged(3, |w| {
-                    w.cold_bool(self.zk_migration_ready);
+                    w.bool(self.zk_migration_ready);
                 });
             }
         }
@@ -222,7 +222,7 @@ impl Decode for ApiVersion {
             min_version: r.i16("ApiVersion.min_version")?,
             max_version: r.i16("ApiVersion.max_version")?,
         };
-        r.cold_skip_tags(flexible, "ApiVersion")?;
+        r.skip_tags(flexible, "ApiVersion")?;
         Ok(out)
     }
 }
@@ -230,10 +230,10 @@ impl Decode for ApiVersion {
 impl Encode for ApiVersion {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 3;
-        w.cold_i16(self.api_key);
-        w.cold_i16(self.min_version);
-        w.cold_i16(self.max_version);
-        w.cold_no_tags(flexible);
+        w.i16(self.api_key);
+        w.i16(self.min_version);
+        w.i16(self.max_version);
+        w.no_tags(flexible);
     }
 }
 
@@ -252,11 +252,11 @@ impl Decode for SupportedFeatureKey {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 3;
         let out = Self {
-            name: r.cold_string(flexible, "SupportedFeatureKey.name")?,
+            name: r.string(flexible, "SupportedFeatureKey.name")?,
             min_version: r.i16("SupportedFeatureKey.min_version")?,
             max_version: r.i16("SupportedFeatureKey.max_version")?,
         };
-        r.cold_skip_tags(flexible, "SupportedFeatureKey")?;
+        r.skip_tags(flexible, "SupportedFeatureKey")?;
         Ok(out)
     }
 }
@@ -264,10 +264,10 @@ impl Decode for SupportedFeatureKey {
 impl Encode for SupportedFeatureKey {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 3;
-        w.cold_string(flexible, &self.name);
-        w.cold_i16(self.min_version);
-        w.cold_i16(self.max_version);
-        w.cold_no_tags(flexible);
+        w.string(flexible, &self.name);
+        w.i16(self.min_version);
+        w.i16(self.max_version);
+        w.no_tags(flexible);
     }
 }
 
@@ -286,11 +286,11 @@ impl Decode for FinalizedFeatureKey {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 3;
         let out = Self {
-            name: r.cold_string(flexible, "FinalizedFeatureKey.name")?,
+            name: r.string(flexible, "FinalizedFeatureKey.name")?,
             max_version_level: r.i16("FinalizedFeatureKey.max_version_level")?,
             min_version_level: r.i16("FinalizedFeatureKey.min_version_level")?,
         };
-        r.cold_skip_tags(flexible, "FinalizedFeatureKey")?;
+        r.skip_tags(flexible, "FinalizedFeatureKey")?;
         Ok(out)
     }
 }
@@ -298,10 +298,10 @@ impl Decode for FinalizedFeatureKey {
 impl Encode for FinalizedFeatureKey {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 3;
-        w.cold_string(flexible, &self.name);
-        w.cold_i16(self.max_version_level);
-        w.cold_i16(self.min_version_level);
-        w.cold_no_tags(flexible);
+        w.string(flexible, &self.name);
+        w.i16(self.max_version_level);
+        w.i16(self.min_version_level);
+        w.no_tags(flexible);
     }
 }
 

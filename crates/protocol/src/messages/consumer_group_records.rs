@@ -40,12 +40,12 @@ impl Versioned for ConsumerGroupMetadataValue {
 
 impl Encode for ConsumerGroupMetadataValue {
     fn encode(&self, w: &mut Writer, _version: i16) {
-        w.cold_i32(self.epoch);
+        w.i32(self.epoch);
         let has_metadata_hash = self.metadata_hash != 0;
         w.uvarint(u32::from(has_metadata_hash));
         if has_metadata_hash {
             w.tagged(0, |w| {
-                w.cold_i64(self.metadata_hash);
+                w.i64(self.metadata_hash);
             });
         }
     }
@@ -95,21 +95,21 @@ impl Decode for ConsumerGroupMemberMetadataValue {
         Reader::check_version("ConsumerGroupMemberMetadataValue", version, 0, 0)?;
         let flexible = true;
         let mut out = Self {
-            instance_id: r.cold_nullable_string(flexible, "ConsumerGroupMemberMetadataValue.instance_id")?,
-            rack_id: r.cold_nullable_string(flexible, "ConsumerGroupMemberMetadataValue.rack_id")?,
-            client_id: r.cold_string(flexible, "ConsumerGroupMemberMetadataValue.client_id")?,
-            client_host: r.cold_string(flexible, "ConsumerGroupMemberMetadataValue.client_host")?,
+            instance_id: r.nullable_string(flexible, "ConsumerGroupMemberMetadataValue.instance_id")?,
+            rack_id: r.nullable_string(flexible, "ConsumerGroupMemberMetadataValue.rack_id")?,
+            client_id: r.string(flexible, "ConsumerGroupMemberMetadataValue.client_id")?,
+            client_host: r.string(flexible, "ConsumerGroupMemberMetadataValue.client_host")?,
             subscribed_topic_names: r.array(
                 flexible,
                 1,
                 "ConsumerGroupMemberMetadataValue.subscribed_topic_names",
-                |r| r.cold_string(flexible, "ConsumerGroupMemberMetadataValue.subscribed_topic_names"),
+                |r| r.string(flexible, "ConsumerGroupMemberMetadataValue.subscribed_topic_names"),
             )?,
             subscribed_topic_regex: r
-                .cold_nullable_string(flexible, "ConsumerGroupMemberMetadataValue.subscribed_topic_regex")?,
+                .nullable_string(flexible, "ConsumerGroupMemberMetadataValue.subscribed_topic_regex")?,
             rebalance_timeout_ms: r.i32("ConsumerGroupMemberMetadataValue.rebalance_timeout_ms")?,
             server_assignor: r
-                .cold_nullable_string(flexible, "ConsumerGroupMemberMetadataValue.server_assignor")?,
+                .nullable_string(flexible, "ConsumerGroupMemberMetadataValue.server_assignor")?,
             classic_member_metadata: None,
         };
         r.tagged(flexible, "ConsumerGroupMemberMetadataValue", |r, tag| {
@@ -137,26 +137,26 @@ impl Versioned for ConsumerGroupMemberMetadataValue {
 impl Encode for ConsumerGroupMemberMetadataValue {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_nullable_string(flexible, self.instance_id.as_ref());
-        w.cold_nullable_string(flexible, self.rack_id.as_ref());
-        w.cold_string(flexible, &self.client_id);
-        w.cold_string(flexible, &self.client_host);
-        w.cold_length(flexible, Some(self.subscribed_topic_names.len()));
+        w.nullable_string(flexible, self.instance_id.as_ref());
+        w.nullable_string(flexible, self.rack_id.as_ref());
+        w.string(flexible, &self.client_id);
+        w.string(flexible, &self.client_host);
+        w.length(flexible, Some(self.subscribed_topic_names.len()));
         for item in &self.subscribed_topic_names {
-            w.cold_string(flexible, item);
+            w.string(flexible, item);
         }
-        w.cold_nullable_string(flexible, self.subscribed_topic_regex.as_ref());
-        w.cold_i32(self.rebalance_timeout_ms);
-        w.cold_nullable_string(flexible, self.server_assignor.as_ref());
+        w.nullable_string(flexible, self.subscribed_topic_regex.as_ref());
+        w.i32(self.rebalance_timeout_ms);
+        w.nullable_string(flexible, self.server_assignor.as_ref());
         let has_classic_member_metadata = self.classic_member_metadata.is_some();
         w.uvarint(u32::from(has_classic_member_metadata));
         if has_classic_member_metadata {
             w.tagged(0, |w| match &self.classic_member_metadata {
                 Some(value) => {
-                    w.cold_i8(1);
+                    w.i8(1);
                     value.encode(w, version);
                 }
-                None => w.cold_i8(-1),
+                None => w.i8(-1),
             });
         }
     }
@@ -180,7 +180,7 @@ impl Decode for ClassicMemberMetadata {
                 ClassicProtocol::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "ClassicMemberMetadata")?;
+        r.skip_tags(flexible, "ClassicMemberMetadata")?;
         Ok(out)
     }
 }
@@ -188,12 +188,12 @@ impl Decode for ClassicMemberMetadata {
 impl Encode for ClassicMemberMetadata {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_i32(self.session_timeout_ms);
-        w.cold_length(flexible, Some(self.supported_protocols.len()));
+        w.i32(self.session_timeout_ms);
+        w.length(flexible, Some(self.supported_protocols.len()));
         for item in &self.supported_protocols {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -210,10 +210,10 @@ impl Decode for ClassicProtocol {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            name: r.cold_string(flexible, "ClassicProtocol.name")?,
+            name: r.string(flexible, "ClassicProtocol.name")?,
             metadata: r.bytes(flexible, "ClassicProtocol.metadata")?,
         };
-        r.cold_skip_tags(flexible, "ClassicProtocol")?;
+        r.skip_tags(flexible, "ClassicProtocol")?;
         Ok(out)
     }
 }
@@ -221,9 +221,9 @@ impl Decode for ClassicProtocol {
 impl Encode for ClassicProtocol {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.name);
+        w.string(flexible, &self.name);
         w.bytes(flexible, &self.metadata);
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -264,12 +264,12 @@ impl Versioned for ConsumerGroupTargetAssignmentMetadataValue {
 
 impl Encode for ConsumerGroupTargetAssignmentMetadataValue {
     fn encode(&self, w: &mut Writer, _version: i16) {
-        w.cold_i32(self.assignment_epoch);
+        w.i32(self.assignment_epoch);
         let has_assignment_timestamp = self.assignment_timestamp != 0;
         w.uvarint(u32::from(has_assignment_timestamp));
         if has_assignment_timestamp {
             w.tagged(0, |w| {
-                w.cold_i64(self.assignment_timestamp);
+                w.i64(self.assignment_timestamp);
             });
         }
     }
@@ -294,7 +294,7 @@ impl Decode for ConsumerGroupTargetAssignmentMemberValue {
                 |r| TargetPartitions::decode(r, version),
             )?,
         };
-        r.cold_skip_tags(flexible, "ConsumerGroupTargetAssignmentMemberValue")?;
+        r.skip_tags(flexible, "ConsumerGroupTargetAssignmentMemberValue")?;
         Ok(out)
     }
 }
@@ -306,11 +306,11 @@ impl Versioned for ConsumerGroupTargetAssignmentMemberValue {
 impl Encode for ConsumerGroupTargetAssignmentMemberValue {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_length(flexible, Some(self.topic_partitions.len()));
+        w.length(flexible, Some(self.topic_partitions.len()));
         for item in &self.topic_partitions {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -332,7 +332,7 @@ impl Decode for TargetPartitions {
                 r.i32("TargetPartitions.partitions")
             })?,
         };
-        r.cold_skip_tags(flexible, "TargetPartitions")?;
+        r.skip_tags(flexible, "TargetPartitions")?;
         Ok(out)
     }
 }
@@ -340,12 +340,12 @@ impl Decode for TargetPartitions {
 impl Encode for TargetPartitions {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_uuid(self.topic_id);
-        w.cold_length(flexible, Some(self.partitions.len()));
+        w.uuid(self.topic_id);
+        w.length(flexible, Some(self.partitions.len()));
         for item in &self.partitions {
-            w.cold_i32(*item);
+            w.i32(*item);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -386,7 +386,7 @@ impl Decode for ConsumerGroupCurrentMemberAssignmentValue {
                 |r| TopicPartitions::decode(r, version),
             )?,
         };
-        r.cold_skip_tags(flexible, "ConsumerGroupCurrentMemberAssignmentValue")?;
+        r.skip_tags(flexible, "ConsumerGroupCurrentMemberAssignmentValue")?;
         Ok(out)
     }
 }
@@ -398,18 +398,18 @@ impl Versioned for ConsumerGroupCurrentMemberAssignmentValue {
 impl Encode for ConsumerGroupCurrentMemberAssignmentValue {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_i32(self.member_epoch);
-        w.cold_i32(self.previous_member_epoch);
-        w.cold_i8(self.state);
-        w.cold_length(flexible, Some(self.assigned_partitions.len()));
+        w.i32(self.member_epoch);
+        w.i32(self.previous_member_epoch);
+        w.i8(self.state);
+        w.length(flexible, Some(self.assigned_partitions.len()));
         for item in &self.assigned_partitions {
             item.encode(w, version);
         }
-        w.cold_length(flexible, Some(self.partitions_pending_revocation.len()));
+        w.length(flexible, Some(self.partitions_pending_revocation.len()));
         for item in &self.partitions_pending_revocation {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -430,12 +430,12 @@ impl Decode for ConsumerGroupRegularExpressionValue {
         let flexible = true;
         let out = Self {
             topics: r.array(flexible, 1, "ConsumerGroupRegularExpressionValue.topics", |r| {
-                r.cold_string(flexible, "ConsumerGroupRegularExpressionValue.topics")
+                r.string(flexible, "ConsumerGroupRegularExpressionValue.topics")
             })?,
             metadata_version: r.i64("ConsumerGroupRegularExpressionValue.metadata_version")?,
             timestamp: r.i64("ConsumerGroupRegularExpressionValue.timestamp")?,
         };
-        r.cold_skip_tags(flexible, "ConsumerGroupRegularExpressionValue")?;
+        r.skip_tags(flexible, "ConsumerGroupRegularExpressionValue")?;
         Ok(out)
     }
 }
@@ -447,13 +447,13 @@ impl Versioned for ConsumerGroupRegularExpressionValue {
 impl Encode for ConsumerGroupRegularExpressionValue {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_length(flexible, Some(self.topics.len()));
+        w.length(flexible, Some(self.topics.len()));
         for item in &self.topics {
-            w.cold_string(flexible, item);
+            w.string(flexible, item);
         }
-        w.cold_i64(self.metadata_version);
-        w.cold_i64(self.timestamp);
-        w.cold_no_tags(flexible);
+        w.i64(self.metadata_version);
+        w.i64(self.timestamp);
+        w.no_tags(flexible);
     }
 }
 
@@ -496,18 +496,18 @@ impl Decode for TopicPartitions {
 impl Encode for TopicPartitions {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_uuid(self.topic_id);
-        w.cold_length(flexible, Some(self.partitions.len()));
+        w.uuid(self.topic_id);
+        w.length(flexible, Some(self.partitions.len()));
         for item in &self.partitions {
-            w.cold_i32(*item);
+            w.i32(*item);
         }
         let has_assignment_epochs = self.assignment_epochs.is_some();
         w.uvarint(u32::from(has_assignment_epochs));
         if has_assignment_epochs {
             w.tagged(0, |w| {
-                w.cold_length(flexible, self.assignment_epochs.as_ref().map(Vec::len));
+                w.length(flexible, self.assignment_epochs.as_ref().map(Vec::len));
                 for item in self.assignment_epochs.iter().flatten() {
-                    w.cold_i32(*item);
+                    w.i32(*item);
                 }
             });
         }

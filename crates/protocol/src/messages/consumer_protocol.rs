@@ -41,7 +41,7 @@ impl Decode for ConsumerProtocolSubscription {
         let flexible = false;
         let out = Self {
             topics: r.array(flexible, 2, "ConsumerProtocolSubscription.topics", |r| {
-                r.cold_string(flexible, "ConsumerProtocolSubscription.topics")
+                r.string(flexible, "ConsumerProtocolSubscription.topics")
             })?,
             user_data: r.nullable_bytes(flexible, "ConsumerProtocolSubscription.user_data")?,
             owned_partitions: if version >= 1 {
@@ -57,7 +57,7 @@ impl Decode for ConsumerProtocolSubscription {
                 -1
             },
             rack_id: if version >= 3 {
-                r.cold_nullable_string(flexible, "ConsumerProtocolSubscription.rack_id")?
+                r.nullable_string(flexible, "ConsumerProtocolSubscription.rack_id")?
             } else {
                 None
             },
@@ -73,22 +73,22 @@ impl Versioned for ConsumerProtocolSubscription {
 impl Encode for ConsumerProtocolSubscription {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = false;
-        w.cold_length(flexible, Some(self.topics.len()));
+        w.length(flexible, Some(self.topics.len()));
         for item in &self.topics {
-            w.cold_string(flexible, item);
+            w.string(flexible, item);
         }
         w.nullable_bytes(flexible, self.user_data.as_ref());
         if version >= 1 {
-            w.cold_length(flexible, Some(self.owned_partitions.len()));
+            w.length(flexible, Some(self.owned_partitions.len()));
             for item in &self.owned_partitions {
                 item.encode(w, version);
             }
         }
         if version >= 2 {
-            w.cold_i32(self.generation_id);
+            w.i32(self.generation_id);
         }
         if version >= 3 {
-            w.cold_nullable_string(flexible, self.rack_id.as_ref());
+            w.nullable_string(flexible, self.rack_id.as_ref());
         }
     }
 }
@@ -106,7 +106,7 @@ impl Decode for TopicPartition {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
         let flexible = false;
         let out = Self {
-            topic: r.cold_string(flexible, "TopicPartition.topic")?,
+            topic: r.string(flexible, "TopicPartition.topic")?,
             partitions: r
                 .array(flexible, 4, "TopicPartition.partitions", |r| r.i32("TopicPartition.partitions"))?,
         };
@@ -117,10 +117,10 @@ impl Decode for TopicPartition {
 impl Encode for TopicPartition {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = false;
-        w.cold_string(flexible, &self.topic);
-        w.cold_length(flexible, Some(self.partitions.len()));
+        w.string(flexible, &self.topic);
+        w.length(flexible, Some(self.partitions.len()));
         for item in &self.partitions {
-            w.cold_i32(*item);
+            w.i32(*item);
         }
     }
 }
@@ -158,7 +158,7 @@ impl Versioned for ConsumerProtocolAssignment {
 impl Encode for ConsumerProtocolAssignment {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = false;
-        w.cold_length(flexible, Some(self.assigned_partitions.len()));
+        w.length(flexible, Some(self.assigned_partitions.len()));
         for item in &self.assigned_partitions {
             item.encode(w, version);
         }

@@ -21,7 +21,7 @@ impl Decode for CreateAclsRequest {
             creations: r
                 .array(flexible, 7, "CreateAclsRequest.creations", |r| AclCreation::decode(r, version))?,
         };
-        r.cold_skip_tags(flexible, "CreateAclsRequest")?;
+        r.skip_tags(flexible, "CreateAclsRequest")?;
         Ok(out)
     }
 }
@@ -33,11 +33,11 @@ impl Versioned for CreateAclsRequest {
 impl Encode for CreateAclsRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_length(flexible, Some(self.creations.len()));
+        w.length(flexible, Some(self.creations.len()));
         for item in &self.creations {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -79,14 +79,14 @@ impl Decode for AclCreation {
         let flexible = version >= 2;
         let out = Self {
             resource_type: r.i8("AclCreation.resource_type")?,
-            resource_name: r.cold_string(flexible, "AclCreation.resource_name")?,
+            resource_name: r.string(flexible, "AclCreation.resource_name")?,
             resource_pattern_type: r.i8("AclCreation.resource_pattern_type")?,
-            principal: r.cold_string(flexible, "AclCreation.principal")?,
-            host: r.cold_string(flexible, "AclCreation.host")?,
+            principal: r.string(flexible, "AclCreation.principal")?,
+            host: r.string(flexible, "AclCreation.host")?,
             operation: r.i8("AclCreation.operation")?,
             permission_type: r.i8("AclCreation.permission_type")?,
         };
-        r.cold_skip_tags(flexible, "AclCreation")?;
+        r.skip_tags(flexible, "AclCreation")?;
         Ok(out)
     }
 }
@@ -94,14 +94,14 @@ impl Decode for AclCreation {
 impl Encode for AclCreation {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_i8(self.resource_type);
-        w.cold_string(flexible, &self.resource_name);
-        w.cold_i8(self.resource_pattern_type);
-        w.cold_string(flexible, &self.principal);
-        w.cold_string(flexible, &self.host);
-        w.cold_i8(self.operation);
-        w.cold_i8(self.permission_type);
-        w.cold_no_tags(flexible);
+        w.i8(self.resource_type);
+        w.string(flexible, &self.resource_name);
+        w.i8(self.resource_pattern_type);
+        w.string(flexible, &self.principal);
+        w.string(flexible, &self.host);
+        w.i8(self.operation);
+        w.i8(self.permission_type);
+        w.no_tags(flexible);
     }
 }
 
@@ -124,7 +124,7 @@ impl Decode for CreateAclsResponse {
                 AclCreationResult::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "CreateAclsResponse")?;
+        r.skip_tags(flexible, "CreateAclsResponse")?;
         Ok(out)
     }
 }
@@ -136,12 +136,12 @@ impl Versioned for CreateAclsResponse {
 impl Encode for CreateAclsResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_length(flexible, Some(self.results.len()));
+        w.i32(self.throttle_time_ms);
+        w.length(flexible, Some(self.results.len()));
         for item in &self.results {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -165,9 +165,9 @@ impl Decode for AclCreationResult {
         let flexible = version >= 2;
         let out = Self {
             error_code: r.i16("AclCreationResult.error_code")?,
-            error_message: r.cold_nullable_string(flexible, "AclCreationResult.error_message")?,
+            error_message: r.nullable_string(flexible, "AclCreationResult.error_message")?,
         };
-        r.cold_skip_tags(flexible, "AclCreationResult")?;
+        r.skip_tags(flexible, "AclCreationResult")?;
         Ok(out)
     }
 }
@@ -175,9 +175,9 @@ impl Decode for AclCreationResult {
 impl Encode for AclCreationResult {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_i16(self.error_code);
-        w.cold_nullable_string(flexible, self.error_message.as_ref());
-        w.cold_no_tags(flexible);
+        w.i16(self.error_code);
+        w.nullable_string(flexible, self.error_message.as_ref());
+        w.no_tags(flexible);
     }
 }
 

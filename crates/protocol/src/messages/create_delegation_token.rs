@@ -38,12 +38,12 @@ impl Decode for CreateDelegationTokenRequest {
         let flexible = version >= 2;
         let out = Self {
             owner_principal_type: if version >= 3 {
-                r.cold_nullable_string(flexible, "CreateDelegationTokenRequest.owner_principal_type")?
+                r.nullable_string(flexible, "CreateDelegationTokenRequest.owner_principal_type")?
             } else {
                 Some(Str::EMPTY)
             },
             owner_principal_name: if version >= 3 {
-                r.cold_nullable_string(flexible, "CreateDelegationTokenRequest.owner_principal_name")?
+                r.nullable_string(flexible, "CreateDelegationTokenRequest.owner_principal_name")?
             } else {
                 Some(Str::EMPTY)
             },
@@ -52,7 +52,7 @@ impl Decode for CreateDelegationTokenRequest {
             })?,
             max_lifetime_ms: r.i64("CreateDelegationTokenRequest.max_lifetime_ms")?,
         };
-        r.cold_skip_tags(flexible, "CreateDelegationTokenRequest")?;
+        r.skip_tags(flexible, "CreateDelegationTokenRequest")?;
         Ok(out)
     }
 }
@@ -65,15 +65,15 @@ impl Encode for CreateDelegationTokenRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
         if version >= 3 {
-            w.cold_nullable_string(flexible, self.owner_principal_type.as_ref());
-            w.cold_nullable_string(flexible, self.owner_principal_name.as_ref());
+            w.nullable_string(flexible, self.owner_principal_type.as_ref());
+            w.nullable_string(flexible, self.owner_principal_name.as_ref());
         }
-        w.cold_length(flexible, Some(self.renewers.len()));
+        w.length(flexible, Some(self.renewers.len()));
         for item in &self.renewers {
             item.encode(w, version);
         }
-        w.cold_i64(self.max_lifetime_ms);
-        w.cold_no_tags(flexible);
+        w.i64(self.max_lifetime_ms);
+        w.no_tags(flexible);
     }
 }
 
@@ -90,10 +90,10 @@ impl Decode for CreatableRenewer {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 2;
         let out = Self {
-            principal_type: r.cold_string(flexible, "CreatableRenewer.principal_type")?,
-            principal_name: r.cold_string(flexible, "CreatableRenewer.principal_name")?,
+            principal_type: r.string(flexible, "CreatableRenewer.principal_type")?,
+            principal_name: r.string(flexible, "CreatableRenewer.principal_name")?,
         };
-        r.cold_skip_tags(flexible, "CreatableRenewer")?;
+        r.skip_tags(flexible, "CreatableRenewer")?;
         Ok(out)
     }
 }
@@ -101,9 +101,9 @@ impl Decode for CreatableRenewer {
 impl Encode for CreatableRenewer {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_string(flexible, &self.principal_type);
-        w.cold_string(flexible, &self.principal_name);
-        w.cold_no_tags(flexible);
+        w.string(flexible, &self.principal_type);
+        w.string(flexible, &self.principal_name);
+        w.no_tags(flexible);
     }
 }
 
@@ -140,26 +140,26 @@ impl Decode for CreateDelegationTokenResponse {
         let flexible = version >= 2;
         let out = Self {
             error_code: r.i16("CreateDelegationTokenResponse.error_code")?,
-            principal_type: r.cold_string(flexible, "CreateDelegationTokenResponse.principal_type")?,
-            principal_name: r.cold_string(flexible, "CreateDelegationTokenResponse.principal_name")?,
+            principal_type: r.string(flexible, "CreateDelegationTokenResponse.principal_type")?,
+            principal_name: r.string(flexible, "CreateDelegationTokenResponse.principal_name")?,
             token_requester_principal_type: if version >= 3 {
-                r.cold_string(flexible, "CreateDelegationTokenResponse.token_requester_principal_type")?
+                r.string(flexible, "CreateDelegationTokenResponse.token_requester_principal_type")?
             } else {
                 Str::EMPTY
             },
             token_requester_principal_name: if version >= 3 {
-                r.cold_string(flexible, "CreateDelegationTokenResponse.token_requester_principal_name")?
+                r.string(flexible, "CreateDelegationTokenResponse.token_requester_principal_name")?
             } else {
                 Str::EMPTY
             },
             issue_timestamp_ms: r.i64("CreateDelegationTokenResponse.issue_timestamp_ms")?,
             expiry_timestamp_ms: r.i64("CreateDelegationTokenResponse.expiry_timestamp_ms")?,
             max_timestamp_ms: r.i64("CreateDelegationTokenResponse.max_timestamp_ms")?,
-            token_id: r.cold_string(flexible, "CreateDelegationTokenResponse.token_id")?,
+            token_id: r.string(flexible, "CreateDelegationTokenResponse.token_id")?,
             hmac: r.bytes(flexible, "CreateDelegationTokenResponse.hmac")?,
             throttle_time_ms: r.i32("CreateDelegationTokenResponse.throttle_time_ms")?,
         };
-        r.cold_skip_tags(flexible, "CreateDelegationTokenResponse")?;
+        r.skip_tags(flexible, "CreateDelegationTokenResponse")?;
         Ok(out)
     }
 }
@@ -171,20 +171,20 @@ impl Versioned for CreateDelegationTokenResponse {
 impl Encode for CreateDelegationTokenResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_i16(self.error_code);
-        w.cold_string(flexible, &self.principal_type);
-        w.cold_string(flexible, &self.principal_name);
+        w.i16(self.error_code);
+        w.string(flexible, &self.principal_type);
+        w.string(flexible, &self.principal_name);
         if version >= 3 {
-            w.cold_string(flexible, &self.token_requester_principal_type);
-            w.cold_string(flexible, &self.token_requester_principal_name);
+            w.string(flexible, &self.token_requester_principal_type);
+            w.string(flexible, &self.token_requester_principal_name);
         }
-        w.cold_i64(self.issue_timestamp_ms);
-        w.cold_i64(self.expiry_timestamp_ms);
-        w.cold_i64(self.max_timestamp_ms);
-        w.cold_string(flexible, &self.token_id);
+        w.i64(self.issue_timestamp_ms);
+        w.i64(self.expiry_timestamp_ms);
+        w.i64(self.max_timestamp_ms);
+        w.string(flexible, &self.token_id);
         w.bytes(flexible, &self.hmac);
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_no_tags(flexible);
+        w.i32(self.throttle_time_ms);
+        w.no_tags(flexible);
     }
 }
 

@@ -28,7 +28,7 @@ impl Decode for CreatePartitionsRequest {
             timeout_ms: r.i32("CreatePartitionsRequest.timeout_ms")?,
             validate_only: r.bool("CreatePartitionsRequest.validate_only")?,
         };
-        r.cold_skip_tags(flexible, "CreatePartitionsRequest")?;
+        r.skip_tags(flexible, "CreatePartitionsRequest")?;
         Ok(out)
     }
 }
@@ -40,13 +40,13 @@ impl Versioned for CreatePartitionsRequest {
 impl Encode for CreatePartitionsRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_length(flexible, Some(self.topics.len()));
+        w.length(flexible, Some(self.topics.len()));
         for item in &self.topics {
             item.encode(w, version);
         }
-        w.cold_i32(self.timeout_ms);
-        w.cold_bool(self.validate_only);
-        w.cold_no_tags(flexible);
+        w.i32(self.timeout_ms);
+        w.bool(self.validate_only);
+        w.no_tags(flexible);
     }
 }
 
@@ -71,13 +71,13 @@ impl Decode for CreatePartitionsTopic {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 2;
         let out = Self {
-            name: r.cold_string(flexible, "CreatePartitionsTopic.name")?,
+            name: r.string(flexible, "CreatePartitionsTopic.name")?,
             count: r.i32("CreatePartitionsTopic.count")?,
             assignments: r.nullable_array(flexible, 1, "CreatePartitionsTopic.assignments", |r| {
                 CreatePartitionsAssignment::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "CreatePartitionsTopic")?;
+        r.skip_tags(flexible, "CreatePartitionsTopic")?;
         Ok(out)
     }
 }
@@ -85,13 +85,13 @@ impl Decode for CreatePartitionsTopic {
 impl Encode for CreatePartitionsTopic {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_string(flexible, &self.name);
-        w.cold_i32(self.count);
-        w.cold_length(flexible, self.assignments.as_ref().map(Vec::len));
+        w.string(flexible, &self.name);
+        w.i32(self.count);
+        w.length(flexible, self.assignments.as_ref().map(Vec::len));
         for item in self.assignments.iter().flatten() {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -110,7 +110,7 @@ impl Decode for CreatePartitionsAssignment {
                 r.i32("CreatePartitionsAssignment.broker_ids")
             })?,
         };
-        r.cold_skip_tags(flexible, "CreatePartitionsAssignment")?;
+        r.skip_tags(flexible, "CreatePartitionsAssignment")?;
         Ok(out)
     }
 }
@@ -118,11 +118,11 @@ impl Decode for CreatePartitionsAssignment {
 impl Encode for CreatePartitionsAssignment {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_length(flexible, Some(self.broker_ids.len()));
+        w.length(flexible, Some(self.broker_ids.len()));
         for item in &self.broker_ids {
-            w.cold_i32(*item);
+            w.i32(*item);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -145,7 +145,7 @@ impl Decode for CreatePartitionsResponse {
                 CreatePartitionsTopicResult::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "CreatePartitionsResponse")?;
+        r.skip_tags(flexible, "CreatePartitionsResponse")?;
         Ok(out)
     }
 }
@@ -157,12 +157,12 @@ impl Versioned for CreatePartitionsResponse {
 impl Encode for CreatePartitionsResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_length(flexible, Some(self.results.len()));
+        w.i32(self.throttle_time_ms);
+        w.length(flexible, Some(self.results.len()));
         for item in &self.results {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -181,11 +181,11 @@ impl Decode for CreatePartitionsTopicResult {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 2;
         let out = Self {
-            name: r.cold_string(flexible, "CreatePartitionsTopicResult.name")?,
+            name: r.string(flexible, "CreatePartitionsTopicResult.name")?,
             error_code: r.i16("CreatePartitionsTopicResult.error_code")?,
-            error_message: r.cold_nullable_string(flexible, "CreatePartitionsTopicResult.error_message")?,
+            error_message: r.nullable_string(flexible, "CreatePartitionsTopicResult.error_message")?,
         };
-        r.cold_skip_tags(flexible, "CreatePartitionsTopicResult")?;
+        r.skip_tags(flexible, "CreatePartitionsTopicResult")?;
         Ok(out)
     }
 }
@@ -193,10 +193,10 @@ impl Decode for CreatePartitionsTopicResult {
 impl Encode for CreatePartitionsTopicResult {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_string(flexible, &self.name);
-        w.cold_i16(self.error_code);
-        w.cold_nullable_string(flexible, self.error_message.as_ref());
-        w.cold_no_tags(flexible);
+        w.string(flexible, &self.name);
+        w.i16(self.error_code);
+        w.nullable_string(flexible, self.error_message.as_ref());
+        w.no_tags(flexible);
     }
 }
 

@@ -35,7 +35,7 @@ impl Decode for CreateTopicsRequest {
             timeout_ms: r.i32("CreateTopicsRequest.timeout_ms")?,
             validate_only: r.bool("CreateTopicsRequest.validate_only")?,
         };
-        r.cold_skip_tags(flexible, "CreateTopicsRequest")?;
+        r.skip_tags(flexible, "CreateTopicsRequest")?;
         Ok(out)
     }
 }
@@ -47,13 +47,13 @@ impl Versioned for CreateTopicsRequest {
 impl Encode for CreateTopicsRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 5;
-        w.cold_length(flexible, Some(self.topics.len()));
+        w.length(flexible, Some(self.topics.len()));
         for item in &self.topics {
             item.encode(w, version);
         }
-        w.cold_i32(self.timeout_ms);
-        w.cold_bool(self.validate_only);
-        w.cold_no_tags(flexible);
+        w.i32(self.timeout_ms);
+        w.bool(self.validate_only);
+        w.no_tags(flexible);
     }
 }
 
@@ -76,7 +76,7 @@ impl Decode for CreatableTopic {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 5;
         let out = Self {
-            name: r.cold_string(flexible, "CreatableTopic.name")?,
+            name: r.string(flexible, "CreatableTopic.name")?,
             num_partitions: r.i32("CreatableTopic.num_partitions")?,
             replication_factor: r.i16("CreatableTopic.replication_factor")?,
             assignments: r.array(flexible, 5, "CreatableTopic.assignments", |r| {
@@ -85,7 +85,7 @@ impl Decode for CreatableTopic {
             configs: r
                 .array(flexible, 2, "CreatableTopic.configs", |r| CreatableTopicConfig::decode(r, version))?,
         };
-        r.cold_skip_tags(flexible, "CreatableTopic")?;
+        r.skip_tags(flexible, "CreatableTopic")?;
         Ok(out)
     }
 }
@@ -93,18 +93,18 @@ impl Decode for CreatableTopic {
 impl Encode for CreatableTopic {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 5;
-        w.cold_string(flexible, &self.name);
-        w.cold_i32(self.num_partitions);
-        w.cold_i16(self.replication_factor);
-        w.cold_length(flexible, Some(self.assignments.len()));
+        w.string(flexible, &self.name);
+        w.i32(self.num_partitions);
+        w.i16(self.replication_factor);
+        w.length(flexible, Some(self.assignments.len()));
         for item in &self.assignments {
             item.encode(w, version);
         }
-        w.cold_length(flexible, Some(self.configs.len()));
+        w.length(flexible, Some(self.configs.len()));
         for item in &self.configs {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -126,7 +126,7 @@ impl Decode for CreatableReplicaAssignment {
                 r.i32("CreatableReplicaAssignment.broker_ids")
             })?,
         };
-        r.cold_skip_tags(flexible, "CreatableReplicaAssignment")?;
+        r.skip_tags(flexible, "CreatableReplicaAssignment")?;
         Ok(out)
     }
 }
@@ -134,12 +134,12 @@ impl Decode for CreatableReplicaAssignment {
 impl Encode for CreatableReplicaAssignment {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 5;
-        w.cold_i32(self.partition_index);
-        w.cold_length(flexible, Some(self.broker_ids.len()));
+        w.i32(self.partition_index);
+        w.length(flexible, Some(self.broker_ids.len()));
         for item in &self.broker_ids {
-            w.cold_i32(*item);
+            w.i32(*item);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -162,10 +162,10 @@ impl Decode for CreatableTopicConfig {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 5;
         let out = Self {
-            name: r.cold_string(flexible, "CreatableTopicConfig.name")?,
-            value: r.cold_nullable_string(flexible, "CreatableTopicConfig.value")?,
+            name: r.string(flexible, "CreatableTopicConfig.name")?,
+            value: r.nullable_string(flexible, "CreatableTopicConfig.value")?,
         };
-        r.cold_skip_tags(flexible, "CreatableTopicConfig")?;
+        r.skip_tags(flexible, "CreatableTopicConfig")?;
         Ok(out)
     }
 }
@@ -173,9 +173,9 @@ impl Decode for CreatableTopicConfig {
 impl Encode for CreatableTopicConfig {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 5;
-        w.cold_string(flexible, &self.name);
-        w.cold_nullable_string(flexible, self.value.as_ref());
-        w.cold_no_tags(flexible);
+        w.string(flexible, &self.name);
+        w.nullable_string(flexible, self.value.as_ref());
+        w.no_tags(flexible);
     }
 }
 
@@ -198,7 +198,7 @@ impl Decode for CreateTopicsResponse {
                 CreatableTopicResult::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "CreateTopicsResponse")?;
+        r.skip_tags(flexible, "CreateTopicsResponse")?;
         Ok(out)
     }
 }
@@ -210,12 +210,12 @@ impl Versioned for CreateTopicsResponse {
 impl Encode for CreateTopicsResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 5;
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_length(flexible, Some(self.topics.len()));
+        w.i32(self.throttle_time_ms);
+        w.length(flexible, Some(self.topics.len()));
         for item in &self.topics {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -259,10 +259,10 @@ impl Decode for CreatableTopicResult {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 5;
         let mut out = Self {
-            name: r.cold_string(flexible, "CreatableTopicResult.name")?,
+            name: r.string(flexible, "CreatableTopicResult.name")?,
             topic_id: if version >= 7 { r.uuid("CreatableTopicResult.topic_id")? } else { Uuid::ZERO },
             error_code: r.i16("CreatableTopicResult.error_code")?,
-            error_message: r.cold_nullable_string(flexible, "CreatableTopicResult.error_message")?,
+            error_message: r.nullable_string(flexible, "CreatableTopicResult.error_message")?,
             topic_config_error_code: 0,
             num_partitions: if version >= 5 { r.i32("CreatableTopicResult.num_partitions")? } else { -1 },
             replication_factor: if version >= 5 {
@@ -292,16 +292,16 @@ impl Decode for CreatableTopicResult {
 impl Encode for CreatableTopicResult {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 5;
-        w.cold_string(flexible, &self.name);
+        w.string(flexible, &self.name);
         if version >= 7 {
-            w.cold_uuid(self.topic_id);
+            w.uuid(self.topic_id);
         }
-        w.cold_i16(self.error_code);
-        w.cold_nullable_string(flexible, self.error_message.as_ref());
+        w.i16(self.error_code);
+        w.nullable_string(flexible, self.error_message.as_ref());
         if version >= 5 {
-            w.cold_i32(self.num_partitions);
-            w.cold_i16(self.replication_factor);
-            w.cold_length(flexible, self.configs.as_ref().map(Vec::len));
+            w.i32(self.num_partitions);
+            w.i16(self.replication_factor);
+            w.length(flexible, self.configs.as_ref().map(Vec::len));
             for item in self.configs.iter().flatten() {
                 item.encode(w, version);
             }
@@ -311,7 +311,7 @@ impl Encode for CreatableTopicResult {
             w.uvarint(u32::from(has_topic_config_error_code));
             if has_topic_config_error_code {
                 w.tagged(0, |w| {
-                    w.cold_i16(self.topic_config_error_code);
+                    w.i16(self.topic_config_error_code);
                 });
             }
         }
@@ -349,13 +349,13 @@ impl Decode for CreatableTopicConfigs {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 5;
         let out = Self {
-            name: r.cold_string(flexible, "CreatableTopicConfigs.name")?,
-            value: r.cold_nullable_string(flexible, "CreatableTopicConfigs.value")?,
+            name: r.string(flexible, "CreatableTopicConfigs.name")?,
+            value: r.nullable_string(flexible, "CreatableTopicConfigs.value")?,
             read_only: r.bool("CreatableTopicConfigs.read_only")?,
             config_source: r.i8("CreatableTopicConfigs.config_source")?,
             is_sensitive: r.bool("CreatableTopicConfigs.is_sensitive")?,
         };
-        r.cold_skip_tags(flexible, "CreatableTopicConfigs")?;
+        r.skip_tags(flexible, "CreatableTopicConfigs")?;
         Ok(out)
     }
 }
@@ -363,12 +363,12 @@ impl Decode for CreatableTopicConfigs {
 impl Encode for CreatableTopicConfigs {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 5;
-        w.cold_string(flexible, &self.name);
-        w.cold_nullable_string(flexible, self.value.as_ref());
-        w.cold_bool(self.read_only);
-        w.cold_i8(self.config_source);
-        w.cold_bool(self.is_sensitive);
-        w.cold_no_tags(flexible);
+        w.string(flexible, &self.name);
+        w.nullable_string(flexible, self.value.as_ref());
+        w.bool(self.read_only);
+        w.i8(self.config_source);
+        w.bool(self.is_sensitive);
+        w.no_tags(flexible);
     }
 }
 

@@ -21,7 +21,7 @@ impl Decode for DeleteAclsRequest {
             filters: r
                 .array(flexible, 7, "DeleteAclsRequest.filters", |r| DeleteAclsFilter::decode(r, version))?,
         };
-        r.cold_skip_tags(flexible, "DeleteAclsRequest")?;
+        r.skip_tags(flexible, "DeleteAclsRequest")?;
         Ok(out)
     }
 }
@@ -33,11 +33,11 @@ impl Versioned for DeleteAclsRequest {
 impl Encode for DeleteAclsRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_length(flexible, Some(self.filters.len()));
+        w.length(flexible, Some(self.filters.len()));
         for item in &self.filters {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -79,15 +79,14 @@ impl Decode for DeleteAclsFilter {
         let flexible = version >= 2;
         let out = Self {
             resource_type_filter: r.i8("DeleteAclsFilter.resource_type_filter")?,
-            resource_name_filter: r
-                .cold_nullable_string(flexible, "DeleteAclsFilter.resource_name_filter")?,
+            resource_name_filter: r.nullable_string(flexible, "DeleteAclsFilter.resource_name_filter")?,
             pattern_type_filter: r.i8("DeleteAclsFilter.pattern_type_filter")?,
-            principal_filter: r.cold_nullable_string(flexible, "DeleteAclsFilter.principal_filter")?,
-            host_filter: r.cold_nullable_string(flexible, "DeleteAclsFilter.host_filter")?,
+            principal_filter: r.nullable_string(flexible, "DeleteAclsFilter.principal_filter")?,
+            host_filter: r.nullable_string(flexible, "DeleteAclsFilter.host_filter")?,
             operation: r.i8("DeleteAclsFilter.operation")?,
             permission_type: r.i8("DeleteAclsFilter.permission_type")?,
         };
-        r.cold_skip_tags(flexible, "DeleteAclsFilter")?;
+        r.skip_tags(flexible, "DeleteAclsFilter")?;
         Ok(out)
     }
 }
@@ -95,14 +94,14 @@ impl Decode for DeleteAclsFilter {
 impl Encode for DeleteAclsFilter {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_i8(self.resource_type_filter);
-        w.cold_nullable_string(flexible, self.resource_name_filter.as_ref());
-        w.cold_i8(self.pattern_type_filter);
-        w.cold_nullable_string(flexible, self.principal_filter.as_ref());
-        w.cold_nullable_string(flexible, self.host_filter.as_ref());
-        w.cold_i8(self.operation);
-        w.cold_i8(self.permission_type);
-        w.cold_no_tags(flexible);
+        w.i8(self.resource_type_filter);
+        w.nullable_string(flexible, self.resource_name_filter.as_ref());
+        w.i8(self.pattern_type_filter);
+        w.nullable_string(flexible, self.principal_filter.as_ref());
+        w.nullable_string(flexible, self.host_filter.as_ref());
+        w.i8(self.operation);
+        w.i8(self.permission_type);
+        w.no_tags(flexible);
     }
 }
 
@@ -125,7 +124,7 @@ impl Decode for DeleteAclsResponse {
                 DeleteAclsFilterResult::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "DeleteAclsResponse")?;
+        r.skip_tags(flexible, "DeleteAclsResponse")?;
         Ok(out)
     }
 }
@@ -137,12 +136,12 @@ impl Versioned for DeleteAclsResponse {
 impl Encode for DeleteAclsResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_length(flexible, Some(self.filter_results.len()));
+        w.i32(self.throttle_time_ms);
+        w.length(flexible, Some(self.filter_results.len()));
         for item in &self.filter_results {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -168,12 +167,12 @@ impl Decode for DeleteAclsFilterResult {
         let flexible = version >= 2;
         let out = Self {
             error_code: r.i16("DeleteAclsFilterResult.error_code")?,
-            error_message: r.cold_nullable_string(flexible, "DeleteAclsFilterResult.error_message")?,
+            error_message: r.nullable_string(flexible, "DeleteAclsFilterResult.error_message")?,
             matching_acls: r.array(flexible, 10, "DeleteAclsFilterResult.matching_acls", |r| {
                 DeleteAclsMatchingAcl::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "DeleteAclsFilterResult")?;
+        r.skip_tags(flexible, "DeleteAclsFilterResult")?;
         Ok(out)
     }
 }
@@ -181,13 +180,13 @@ impl Decode for DeleteAclsFilterResult {
 impl Encode for DeleteAclsFilterResult {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_i16(self.error_code);
-        w.cold_nullable_string(flexible, self.error_message.as_ref());
-        w.cold_length(flexible, Some(self.matching_acls.len()));
+        w.i16(self.error_code);
+        w.nullable_string(flexible, self.error_message.as_ref());
+        w.length(flexible, Some(self.matching_acls.len()));
         for item in &self.matching_acls {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -235,16 +234,16 @@ impl Decode for DeleteAclsMatchingAcl {
         let flexible = version >= 2;
         let out = Self {
             error_code: r.i16("DeleteAclsMatchingAcl.error_code")?,
-            error_message: r.cold_nullable_string(flexible, "DeleteAclsMatchingAcl.error_message")?,
+            error_message: r.nullable_string(flexible, "DeleteAclsMatchingAcl.error_message")?,
             resource_type: r.i8("DeleteAclsMatchingAcl.resource_type")?,
-            resource_name: r.cold_string(flexible, "DeleteAclsMatchingAcl.resource_name")?,
+            resource_name: r.string(flexible, "DeleteAclsMatchingAcl.resource_name")?,
             pattern_type: r.i8("DeleteAclsMatchingAcl.pattern_type")?,
-            principal: r.cold_string(flexible, "DeleteAclsMatchingAcl.principal")?,
-            host: r.cold_string(flexible, "DeleteAclsMatchingAcl.host")?,
+            principal: r.string(flexible, "DeleteAclsMatchingAcl.principal")?,
+            host: r.string(flexible, "DeleteAclsMatchingAcl.host")?,
             operation: r.i8("DeleteAclsMatchingAcl.operation")?,
             permission_type: r.i8("DeleteAclsMatchingAcl.permission_type")?,
         };
-        r.cold_skip_tags(flexible, "DeleteAclsMatchingAcl")?;
+        r.skip_tags(flexible, "DeleteAclsMatchingAcl")?;
         Ok(out)
     }
 }
@@ -252,16 +251,16 @@ impl Decode for DeleteAclsMatchingAcl {
 impl Encode for DeleteAclsMatchingAcl {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_i16(self.error_code);
-        w.cold_nullable_string(flexible, self.error_message.as_ref());
-        w.cold_i8(self.resource_type);
-        w.cold_string(flexible, &self.resource_name);
-        w.cold_i8(self.pattern_type);
-        w.cold_string(flexible, &self.principal);
-        w.cold_string(flexible, &self.host);
-        w.cold_i8(self.operation);
-        w.cold_i8(self.permission_type);
-        w.cold_no_tags(flexible);
+        w.i16(self.error_code);
+        w.nullable_string(flexible, self.error_message.as_ref());
+        w.i8(self.resource_type);
+        w.string(flexible, &self.resource_name);
+        w.i8(self.pattern_type);
+        w.string(flexible, &self.principal);
+        w.string(flexible, &self.host);
+        w.i8(self.operation);
+        w.i8(self.permission_type);
+        w.no_tags(flexible);
     }
 }
 

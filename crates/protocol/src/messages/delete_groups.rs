@@ -19,10 +19,10 @@ impl Decode for DeleteGroupsRequest {
         let flexible = version >= 2;
         let out = Self {
             groups_names: r.array(flexible, 1, "DeleteGroupsRequest.groups_names", |r| {
-                r.cold_string(flexible, "DeleteGroupsRequest.groups_names")
+                r.string(flexible, "DeleteGroupsRequest.groups_names")
             })?,
         };
-        r.cold_skip_tags(flexible, "DeleteGroupsRequest")?;
+        r.skip_tags(flexible, "DeleteGroupsRequest")?;
         Ok(out)
     }
 }
@@ -34,11 +34,11 @@ impl Versioned for DeleteGroupsRequest {
 impl Encode for DeleteGroupsRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_length(flexible, Some(self.groups_names.len()));
+        w.length(flexible, Some(self.groups_names.len()));
         for item in &self.groups_names {
-            w.cold_string(flexible, item);
+            w.string(flexible, item);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -61,7 +61,7 @@ impl Decode for DeleteGroupsResponse {
                 DeletableGroupResult::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "DeleteGroupsResponse")?;
+        r.skip_tags(flexible, "DeleteGroupsResponse")?;
         Ok(out)
     }
 }
@@ -73,12 +73,12 @@ impl Versioned for DeleteGroupsResponse {
 impl Encode for DeleteGroupsResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_length(flexible, Some(self.results.len()));
+        w.i32(self.throttle_time_ms);
+        w.length(flexible, Some(self.results.len()));
         for item in &self.results {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -97,15 +97,15 @@ impl Decode for DeletableGroupResult {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 2;
         let out = Self {
-            group_id: r.cold_string(flexible, "DeletableGroupResult.group_id")?,
+            group_id: r.string(flexible, "DeletableGroupResult.group_id")?,
             error_code: r.i16("DeletableGroupResult.error_code")?,
             error_message: if version >= 3 {
-                r.cold_nullable_string(flexible, "DeletableGroupResult.error_message")?
+                r.nullable_string(flexible, "DeletableGroupResult.error_message")?
             } else {
                 None
             },
         };
-        r.cold_skip_tags(flexible, "DeletableGroupResult")?;
+        r.skip_tags(flexible, "DeletableGroupResult")?;
         Ok(out)
     }
 }
@@ -113,12 +113,12 @@ impl Decode for DeletableGroupResult {
 impl Encode for DeletableGroupResult {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_string(flexible, &self.group_id);
-        w.cold_i16(self.error_code);
+        w.string(flexible, &self.group_id);
+        w.i16(self.error_code);
         if version >= 3 {
-            w.cold_nullable_string(flexible, self.error_message.as_ref());
+            w.nullable_string(flexible, self.error_message.as_ref());
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 

@@ -25,7 +25,7 @@ impl Decode for DeleteRecordsRequest {
             })?,
             timeout_ms: r.i32("DeleteRecordsRequest.timeout_ms")?,
         };
-        r.cold_skip_tags(flexible, "DeleteRecordsRequest")?;
+        r.skip_tags(flexible, "DeleteRecordsRequest")?;
         Ok(out)
     }
 }
@@ -37,12 +37,12 @@ impl Versioned for DeleteRecordsRequest {
 impl Encode for DeleteRecordsRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_length(flexible, Some(self.topics.len()));
+        w.length(flexible, Some(self.topics.len()));
         for item in &self.topics {
             item.encode(w, version);
         }
-        w.cold_i32(self.timeout_ms);
-        w.cold_no_tags(flexible);
+        w.i32(self.timeout_ms);
+        w.no_tags(flexible);
     }
 }
 
@@ -59,12 +59,12 @@ impl Decode for DeleteRecordsTopic {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 2;
         let out = Self {
-            name: r.cold_string(flexible, "DeleteRecordsTopic.name")?,
+            name: r.string(flexible, "DeleteRecordsTopic.name")?,
             partitions: r.array(flexible, 12, "DeleteRecordsTopic.partitions", |r| {
                 DeleteRecordsPartition::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "DeleteRecordsTopic")?;
+        r.skip_tags(flexible, "DeleteRecordsTopic")?;
         Ok(out)
     }
 }
@@ -72,12 +72,12 @@ impl Decode for DeleteRecordsTopic {
 impl Encode for DeleteRecordsTopic {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_string(flexible, &self.name);
-        w.cold_length(flexible, Some(self.partitions.len()));
+        w.string(flexible, &self.name);
+        w.length(flexible, Some(self.partitions.len()));
         for item in &self.partitions {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -97,7 +97,7 @@ impl Decode for DeleteRecordsPartition {
             partition_index: r.i32("DeleteRecordsPartition.partition_index")?,
             offset: r.i64("DeleteRecordsPartition.offset")?,
         };
-        r.cold_skip_tags(flexible, "DeleteRecordsPartition")?;
+        r.skip_tags(flexible, "DeleteRecordsPartition")?;
         Ok(out)
     }
 }
@@ -105,9 +105,9 @@ impl Decode for DeleteRecordsPartition {
 impl Encode for DeleteRecordsPartition {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_i32(self.partition_index);
-        w.cold_i64(self.offset);
-        w.cold_no_tags(flexible);
+        w.i32(self.partition_index);
+        w.i64(self.offset);
+        w.no_tags(flexible);
     }
 }
 
@@ -130,7 +130,7 @@ impl Decode for DeleteRecordsResponse {
                 DeleteRecordsTopicResult::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "DeleteRecordsResponse")?;
+        r.skip_tags(flexible, "DeleteRecordsResponse")?;
         Ok(out)
     }
 }
@@ -142,12 +142,12 @@ impl Versioned for DeleteRecordsResponse {
 impl Encode for DeleteRecordsResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_length(flexible, Some(self.topics.len()));
+        w.i32(self.throttle_time_ms);
+        w.length(flexible, Some(self.topics.len()));
         for item in &self.topics {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -164,12 +164,12 @@ impl Decode for DeleteRecordsTopicResult {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 2;
         let out = Self {
-            name: r.cold_string(flexible, "DeleteRecordsTopicResult.name")?,
+            name: r.string(flexible, "DeleteRecordsTopicResult.name")?,
             partitions: r.array(flexible, 14, "DeleteRecordsTopicResult.partitions", |r| {
                 DeleteRecordsPartitionResult::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "DeleteRecordsTopicResult")?;
+        r.skip_tags(flexible, "DeleteRecordsTopicResult")?;
         Ok(out)
     }
 }
@@ -177,12 +177,12 @@ impl Decode for DeleteRecordsTopicResult {
 impl Encode for DeleteRecordsTopicResult {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_string(flexible, &self.name);
-        w.cold_length(flexible, Some(self.partitions.len()));
+        w.string(flexible, &self.name);
+        w.length(flexible, Some(self.partitions.len()));
         for item in &self.partitions {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -205,7 +205,7 @@ impl Decode for DeleteRecordsPartitionResult {
             low_watermark: r.i64("DeleteRecordsPartitionResult.low_watermark")?,
             error_code: r.i16("DeleteRecordsPartitionResult.error_code")?,
         };
-        r.cold_skip_tags(flexible, "DeleteRecordsPartitionResult")?;
+        r.skip_tags(flexible, "DeleteRecordsPartitionResult")?;
         Ok(out)
     }
 }
@@ -213,10 +213,10 @@ impl Decode for DeleteRecordsPartitionResult {
 impl Encode for DeleteRecordsPartitionResult {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_i32(self.partition_index);
-        w.cold_i64(self.low_watermark);
-        w.cold_i16(self.error_code);
-        w.cold_no_tags(flexible);
+        w.i32(self.partition_index);
+        w.i64(self.low_watermark);
+        w.i16(self.error_code);
+        w.no_tags(flexible);
     }
 }
 

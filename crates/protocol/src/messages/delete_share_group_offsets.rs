@@ -22,12 +22,12 @@ impl Decode for DeleteShareGroupOffsetsRequest {
         Reader::check_version("DeleteShareGroupOffsetsRequest", version, 0, 0)?;
         let flexible = true;
         let out = Self {
-            group_id: r.cold_string(flexible, "DeleteShareGroupOffsetsRequest.group_id")?,
+            group_id: r.string(flexible, "DeleteShareGroupOffsetsRequest.group_id")?,
             topics: r.array(flexible, 1, "DeleteShareGroupOffsetsRequest.topics", |r| {
                 DeleteShareGroupOffsetsRequestTopic::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "DeleteShareGroupOffsetsRequest")?;
+        r.skip_tags(flexible, "DeleteShareGroupOffsetsRequest")?;
         Ok(out)
     }
 }
@@ -39,12 +39,12 @@ impl Versioned for DeleteShareGroupOffsetsRequest {
 impl Encode for DeleteShareGroupOffsetsRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.group_id);
-        w.cold_length(flexible, Some(self.topics.len()));
+        w.string(flexible, &self.group_id);
+        w.length(flexible, Some(self.topics.len()));
         for item in &self.topics {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -58,9 +58,8 @@ pub struct DeleteShareGroupOffsetsRequestTopic {
 impl Decode for DeleteShareGroupOffsetsRequestTopic {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
-        let out =
-            Self { topic_name: r.cold_string(flexible, "DeleteShareGroupOffsetsRequestTopic.topic_name")? };
-        r.cold_skip_tags(flexible, "DeleteShareGroupOffsetsRequestTopic")?;
+        let out = Self { topic_name: r.string(flexible, "DeleteShareGroupOffsetsRequestTopic.topic_name")? };
+        r.skip_tags(flexible, "DeleteShareGroupOffsetsRequestTopic")?;
         Ok(out)
     }
 }
@@ -68,8 +67,8 @@ impl Decode for DeleteShareGroupOffsetsRequestTopic {
 impl Encode for DeleteShareGroupOffsetsRequestTopic {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.topic_name);
-        w.cold_no_tags(flexible);
+        w.string(flexible, &self.topic_name);
+        w.no_tags(flexible);
     }
 }
 
@@ -93,13 +92,12 @@ impl Decode for DeleteShareGroupOffsetsResponse {
         let out = Self {
             throttle_time_ms: r.i32("DeleteShareGroupOffsetsResponse.throttle_time_ms")?,
             error_code: r.i16("DeleteShareGroupOffsetsResponse.error_code")?,
-            error_message: r
-                .cold_nullable_string(flexible, "DeleteShareGroupOffsetsResponse.error_message")?,
+            error_message: r.nullable_string(flexible, "DeleteShareGroupOffsetsResponse.error_message")?,
             responses: r.array(flexible, 20, "DeleteShareGroupOffsetsResponse.responses", |r| {
                 DeleteShareGroupOffsetsResponseTopic::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "DeleteShareGroupOffsetsResponse")?;
+        r.skip_tags(flexible, "DeleteShareGroupOffsetsResponse")?;
         Ok(out)
     }
 }
@@ -111,14 +109,14 @@ impl Versioned for DeleteShareGroupOffsetsResponse {
 impl Encode for DeleteShareGroupOffsetsResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_i16(self.error_code);
-        w.cold_nullable_string(flexible, self.error_message.as_ref());
-        w.cold_length(flexible, Some(self.responses.len()));
+        w.i32(self.throttle_time_ms);
+        w.i16(self.error_code);
+        w.nullable_string(flexible, self.error_message.as_ref());
+        w.length(flexible, Some(self.responses.len()));
         for item in &self.responses {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -139,13 +137,13 @@ impl Decode for DeleteShareGroupOffsetsResponseTopic {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            topic_name: r.cold_string(flexible, "DeleteShareGroupOffsetsResponseTopic.topic_name")?,
+            topic_name: r.string(flexible, "DeleteShareGroupOffsetsResponseTopic.topic_name")?,
             topic_id: r.uuid("DeleteShareGroupOffsetsResponseTopic.topic_id")?,
             error_code: r.i16("DeleteShareGroupOffsetsResponseTopic.error_code")?,
             error_message: r
-                .cold_nullable_string(flexible, "DeleteShareGroupOffsetsResponseTopic.error_message")?,
+                .nullable_string(flexible, "DeleteShareGroupOffsetsResponseTopic.error_message")?,
         };
-        r.cold_skip_tags(flexible, "DeleteShareGroupOffsetsResponseTopic")?;
+        r.skip_tags(flexible, "DeleteShareGroupOffsetsResponseTopic")?;
         Ok(out)
     }
 }
@@ -153,11 +151,11 @@ impl Decode for DeleteShareGroupOffsetsResponseTopic {
 impl Encode for DeleteShareGroupOffsetsResponseTopic {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.topic_name);
-        w.cold_uuid(self.topic_id);
-        w.cold_i16(self.error_code);
-        w.cold_nullable_string(flexible, self.error_message.as_ref());
-        w.cold_no_tags(flexible);
+        w.string(flexible, &self.topic_name);
+        w.uuid(self.topic_id);
+        w.i16(self.error_code);
+        w.nullable_string(flexible, self.error_message.as_ref());
+        w.no_tags(flexible);
     }
 }
 

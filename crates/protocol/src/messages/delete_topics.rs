@@ -31,14 +31,14 @@ impl Decode for DeleteTopicsRequest {
             },
             topic_names: if version <= 5 {
                 r.array(flexible, 1, "DeleteTopicsRequest.topic_names", |r| {
-                    r.cold_string(flexible, "DeleteTopicsRequest.topic_names")
+                    r.string(flexible, "DeleteTopicsRequest.topic_names")
                 })?
             } else {
                 Vec::new()
             },
             timeout_ms: r.i32("DeleteTopicsRequest.timeout_ms")?,
         };
-        r.cold_skip_tags(flexible, "DeleteTopicsRequest")?;
+        r.skip_tags(flexible, "DeleteTopicsRequest")?;
         Ok(out)
     }
 }
@@ -51,19 +51,19 @@ impl Encode for DeleteTopicsRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 4;
         if version >= 6 {
-            w.cold_length(flexible, Some(self.topics.len()));
+            w.length(flexible, Some(self.topics.len()));
             for item in &self.topics {
                 item.encode(w, version);
             }
         }
         if version <= 5 {
-            w.cold_length(flexible, Some(self.topic_names.len()));
+            w.length(flexible, Some(self.topic_names.len()));
             for item in &self.topic_names {
-                w.cold_string(flexible, item);
+                w.string(flexible, item);
             }
         }
-        w.cold_i32(self.timeout_ms);
-        w.cold_no_tags(flexible);
+        w.i32(self.timeout_ms);
+        w.no_tags(flexible);
     }
 }
 
@@ -80,10 +80,10 @@ impl Decode for DeleteTopicState {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 4;
         let out = Self {
-            name: r.cold_nullable_string(flexible, "DeleteTopicState.name")?,
+            name: r.nullable_string(flexible, "DeleteTopicState.name")?,
             topic_id: r.uuid("DeleteTopicState.topic_id")?,
         };
-        r.cold_skip_tags(flexible, "DeleteTopicState")?;
+        r.skip_tags(flexible, "DeleteTopicState")?;
         Ok(out)
     }
 }
@@ -91,9 +91,9 @@ impl Decode for DeleteTopicState {
 impl Encode for DeleteTopicState {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 4;
-        w.cold_nullable_string(flexible, self.name.as_ref());
-        w.cold_uuid(self.topic_id);
-        w.cold_no_tags(flexible);
+        w.nullable_string(flexible, self.name.as_ref());
+        w.uuid(self.topic_id);
+        w.no_tags(flexible);
     }
 }
 
@@ -116,7 +116,7 @@ impl Decode for DeleteTopicsResponse {
                 DeletableTopicResult::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "DeleteTopicsResponse")?;
+        r.skip_tags(flexible, "DeleteTopicsResponse")?;
         Ok(out)
     }
 }
@@ -128,12 +128,12 @@ impl Versioned for DeleteTopicsResponse {
 impl Encode for DeleteTopicsResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 4;
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_length(flexible, Some(self.responses.len()));
+        w.i32(self.throttle_time_ms);
+        w.length(flexible, Some(self.responses.len()));
         for item in &self.responses {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -161,19 +161,19 @@ impl Decode for DeletableTopicResult {
         let flexible = version >= 4;
         let out = Self {
             name: if version >= 6 {
-                r.cold_nullable_string(flexible, "DeletableTopicResult.name")?
+                r.nullable_string(flexible, "DeletableTopicResult.name")?
             } else {
-                Some(r.cold_string(flexible, "DeletableTopicResult.name")?)
+                Some(r.string(flexible, "DeletableTopicResult.name")?)
             },
             topic_id: if version >= 6 { r.uuid("DeletableTopicResult.topic_id")? } else { Uuid::ZERO },
             error_code: r.i16("DeletableTopicResult.error_code")?,
             error_message: if version >= 5 {
-                r.cold_nullable_string(flexible, "DeletableTopicResult.error_message")?
+                r.nullable_string(flexible, "DeletableTopicResult.error_message")?
             } else {
                 None
             },
         };
-        r.cold_skip_tags(flexible, "DeletableTopicResult")?;
+        r.skip_tags(flexible, "DeletableTopicResult")?;
         Ok(out)
     }
 }
@@ -182,18 +182,18 @@ impl Encode for DeletableTopicResult {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 4;
         if version >= 6 {
-            w.cold_nullable_string(flexible, self.name.as_ref());
+            w.nullable_string(flexible, self.name.as_ref());
         } else {
-            w.cold_string(flexible, self.name.as_ref().unwrap_or(&Str::EMPTY));
+            w.string(flexible, self.name.as_ref().unwrap_or(&Str::EMPTY));
         }
         if version >= 6 {
-            w.cold_uuid(self.topic_id);
+            w.uuid(self.topic_id);
         }
-        w.cold_i16(self.error_code);
+        w.i16(self.error_code);
         if version >= 5 {
-            w.cold_nullable_string(flexible, self.error_message.as_ref());
+            w.nullable_string(flexible, self.error_message.as_ref());
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 

@@ -45,15 +45,14 @@ impl Decode for DescribeAclsRequest {
         let flexible = version >= 2;
         let out = Self {
             resource_type_filter: r.i8("DescribeAclsRequest.resource_type_filter")?,
-            resource_name_filter: r
-                .cold_nullable_string(flexible, "DescribeAclsRequest.resource_name_filter")?,
+            resource_name_filter: r.nullable_string(flexible, "DescribeAclsRequest.resource_name_filter")?,
             pattern_type_filter: r.i8("DescribeAclsRequest.pattern_type_filter")?,
-            principal_filter: r.cold_nullable_string(flexible, "DescribeAclsRequest.principal_filter")?,
-            host_filter: r.cold_nullable_string(flexible, "DescribeAclsRequest.host_filter")?,
+            principal_filter: r.nullable_string(flexible, "DescribeAclsRequest.principal_filter")?,
+            host_filter: r.nullable_string(flexible, "DescribeAclsRequest.host_filter")?,
             operation: r.i8("DescribeAclsRequest.operation")?,
             permission_type: r.i8("DescribeAclsRequest.permission_type")?,
         };
-        r.cold_skip_tags(flexible, "DescribeAclsRequest")?;
+        r.skip_tags(flexible, "DescribeAclsRequest")?;
         Ok(out)
     }
 }
@@ -65,14 +64,14 @@ impl Versioned for DescribeAclsRequest {
 impl Encode for DescribeAclsRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_i8(self.resource_type_filter);
-        w.cold_nullable_string(flexible, self.resource_name_filter.as_ref());
-        w.cold_i8(self.pattern_type_filter);
-        w.cold_nullable_string(flexible, self.principal_filter.as_ref());
-        w.cold_nullable_string(flexible, self.host_filter.as_ref());
-        w.cold_i8(self.operation);
-        w.cold_i8(self.permission_type);
-        w.cold_no_tags(flexible);
+        w.i8(self.resource_type_filter);
+        w.nullable_string(flexible, self.resource_name_filter.as_ref());
+        w.i8(self.pattern_type_filter);
+        w.nullable_string(flexible, self.principal_filter.as_ref());
+        w.nullable_string(flexible, self.host_filter.as_ref());
+        w.i8(self.operation);
+        w.i8(self.permission_type);
+        w.no_tags(flexible);
     }
 }
 
@@ -102,12 +101,12 @@ impl Decode for DescribeAclsResponse {
         let out = Self {
             throttle_time_ms: r.i32("DescribeAclsResponse.throttle_time_ms")?,
             error_code: r.i16("DescribeAclsResponse.error_code")?,
-            error_message: r.cold_nullable_string(flexible, "DescribeAclsResponse.error_message")?,
+            error_message: r.nullable_string(flexible, "DescribeAclsResponse.error_message")?,
             resources: r.array(flexible, 4, "DescribeAclsResponse.resources", |r| {
                 DescribeAclsResource::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "DescribeAclsResponse")?;
+        r.skip_tags(flexible, "DescribeAclsResponse")?;
         Ok(out)
     }
 }
@@ -119,14 +118,14 @@ impl Versioned for DescribeAclsResponse {
 impl Encode for DescribeAclsResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_i16(self.error_code);
-        w.cold_nullable_string(flexible, self.error_message.as_ref());
-        w.cold_length(flexible, Some(self.resources.len()));
+        w.i32(self.throttle_time_ms);
+        w.i16(self.error_code);
+        w.nullable_string(flexible, self.error_message.as_ref());
+        w.length(flexible, Some(self.resources.len()));
         for item in &self.resources {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -154,12 +153,12 @@ impl Decode for DescribeAclsResource {
         let flexible = version >= 2;
         let out = Self {
             resource_type: r.i8("DescribeAclsResource.resource_type")?,
-            resource_name: r.cold_string(flexible, "DescribeAclsResource.resource_name")?,
+            resource_name: r.string(flexible, "DescribeAclsResource.resource_name")?,
             pattern_type: r.i8("DescribeAclsResource.pattern_type")?,
             acls: r
                 .array(flexible, 4, "DescribeAclsResource.acls", |r| AclDescription::decode(r, version))?,
         };
-        r.cold_skip_tags(flexible, "DescribeAclsResource")?;
+        r.skip_tags(flexible, "DescribeAclsResource")?;
         Ok(out)
     }
 }
@@ -167,14 +166,14 @@ impl Decode for DescribeAclsResource {
 impl Encode for DescribeAclsResource {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_i8(self.resource_type);
-        w.cold_string(flexible, &self.resource_name);
-        w.cold_i8(self.pattern_type);
-        w.cold_length(flexible, Some(self.acls.len()));
+        w.i8(self.resource_type);
+        w.string(flexible, &self.resource_name);
+        w.i8(self.pattern_type);
+        w.length(flexible, Some(self.acls.len()));
         for item in &self.acls {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -195,12 +194,12 @@ impl Decode for AclDescription {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 2;
         let out = Self {
-            principal: r.cold_string(flexible, "AclDescription.principal")?,
-            host: r.cold_string(flexible, "AclDescription.host")?,
+            principal: r.string(flexible, "AclDescription.principal")?,
+            host: r.string(flexible, "AclDescription.host")?,
             operation: r.i8("AclDescription.operation")?,
             permission_type: r.i8("AclDescription.permission_type")?,
         };
-        r.cold_skip_tags(flexible, "AclDescription")?;
+        r.skip_tags(flexible, "AclDescription")?;
         Ok(out)
     }
 }
@@ -208,11 +207,11 @@ impl Decode for AclDescription {
 impl Encode for AclDescription {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_string(flexible, &self.principal);
-        w.cold_string(flexible, &self.host);
-        w.cold_i8(self.operation);
-        w.cold_i8(self.permission_type);
-        w.cold_no_tags(flexible);
+        w.string(flexible, &self.principal);
+        w.string(flexible, &self.host);
+        w.i8(self.operation);
+        w.i8(self.permission_type);
+        w.no_tags(flexible);
     }
 }
 

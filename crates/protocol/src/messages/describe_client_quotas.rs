@@ -25,7 +25,7 @@ impl Decode for DescribeClientQuotasRequest {
             })?,
             strict: r.bool("DescribeClientQuotasRequest.strict")?,
         };
-        r.cold_skip_tags(flexible, "DescribeClientQuotasRequest")?;
+        r.skip_tags(flexible, "DescribeClientQuotasRequest")?;
         Ok(out)
     }
 }
@@ -37,12 +37,12 @@ impl Versioned for DescribeClientQuotasRequest {
 impl Encode for DescribeClientQuotasRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 1;
-        w.cold_length(flexible, Some(self.components.len()));
+        w.length(flexible, Some(self.components.len()));
         for item in &self.components {
             item.encode(w, version);
         }
-        w.cold_bool(self.strict);
-        w.cold_no_tags(flexible);
+        w.bool(self.strict);
+        w.no_tags(flexible);
     }
 }
 
@@ -67,11 +67,11 @@ impl Decode for QuotaComponent {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 1;
         let out = Self {
-            entity_type: r.cold_string(flexible, "QuotaComponent.entity_type")?,
+            entity_type: r.string(flexible, "QuotaComponent.entity_type")?,
             match_type: r.i8("QuotaComponent.match_type")?,
-            match_name: r.cold_nullable_string(flexible, "QuotaComponent.match_name")?,
+            match_name: r.nullable_string(flexible, "QuotaComponent.match_name")?,
         };
-        r.cold_skip_tags(flexible, "QuotaComponent")?;
+        r.skip_tags(flexible, "QuotaComponent")?;
         Ok(out)
     }
 }
@@ -79,10 +79,10 @@ impl Decode for QuotaComponent {
 impl Encode for QuotaComponent {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 1;
-        w.cold_string(flexible, &self.entity_type);
-        w.cold_i8(self.match_type);
-        w.cold_nullable_string(flexible, self.match_name.as_ref());
-        w.cold_no_tags(flexible);
+        w.string(flexible, &self.entity_type);
+        w.i8(self.match_type);
+        w.nullable_string(flexible, self.match_name.as_ref());
+        w.no_tags(flexible);
     }
 }
 
@@ -117,12 +117,12 @@ impl Decode for DescribeClientQuotasResponse {
         let out = Self {
             throttle_time_ms: r.i32("DescribeClientQuotasResponse.throttle_time_ms")?,
             error_code: r.i16("DescribeClientQuotasResponse.error_code")?,
-            error_message: r.cold_nullable_string(flexible, "DescribeClientQuotasResponse.error_message")?,
+            error_message: r.nullable_string(flexible, "DescribeClientQuotasResponse.error_message")?,
             entries: r.nullable_array(flexible, 2, "DescribeClientQuotasResponse.entries", |r| {
                 QuotaEntry::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "DescribeClientQuotasResponse")?;
+        r.skip_tags(flexible, "DescribeClientQuotasResponse")?;
         Ok(out)
     }
 }
@@ -134,14 +134,14 @@ impl Versioned for DescribeClientQuotasResponse {
 impl Encode for DescribeClientQuotasResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 1;
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_i16(self.error_code);
-        w.cold_nullable_string(flexible, self.error_message.as_ref());
-        w.cold_length(flexible, self.entries.as_ref().map(Vec::len));
+        w.i32(self.throttle_time_ms);
+        w.i16(self.error_code);
+        w.nullable_string(flexible, self.error_message.as_ref());
+        w.length(flexible, self.entries.as_ref().map(Vec::len));
         for item in self.entries.iter().flatten() {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -161,7 +161,7 @@ impl Decode for QuotaEntry {
             entity: r.array(flexible, 2, "QuotaEntry.entity", |r| QuotaEntity::decode(r, version))?,
             values: r.array(flexible, 9, "QuotaEntry.values", |r| QuotaValue::decode(r, version))?,
         };
-        r.cold_skip_tags(flexible, "QuotaEntry")?;
+        r.skip_tags(flexible, "QuotaEntry")?;
         Ok(out)
     }
 }
@@ -169,15 +169,15 @@ impl Decode for QuotaEntry {
 impl Encode for QuotaEntry {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 1;
-        w.cold_length(flexible, Some(self.entity.len()));
+        w.length(flexible, Some(self.entity.len()));
         for item in &self.entity {
             item.encode(w, version);
         }
-        w.cold_length(flexible, Some(self.values.len()));
+        w.length(flexible, Some(self.values.len()));
         for item in &self.values {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -200,10 +200,10 @@ impl Decode for QuotaEntity {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 1;
         let out = Self {
-            entity_type: r.cold_string(flexible, "QuotaEntity.entity_type")?,
-            entity_name: r.cold_nullable_string(flexible, "QuotaEntity.entity_name")?,
+            entity_type: r.string(flexible, "QuotaEntity.entity_type")?,
+            entity_name: r.nullable_string(flexible, "QuotaEntity.entity_name")?,
         };
-        r.cold_skip_tags(flexible, "QuotaEntity")?;
+        r.skip_tags(flexible, "QuotaEntity")?;
         Ok(out)
     }
 }
@@ -211,9 +211,9 @@ impl Decode for QuotaEntity {
 impl Encode for QuotaEntity {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 1;
-        w.cold_string(flexible, &self.entity_type);
-        w.cold_nullable_string(flexible, self.entity_name.as_ref());
-        w.cold_no_tags(flexible);
+        w.string(flexible, &self.entity_type);
+        w.nullable_string(flexible, self.entity_name.as_ref());
+        w.no_tags(flexible);
     }
 }
 
@@ -229,8 +229,8 @@ pub struct QuotaValue {
 impl Decode for QuotaValue {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 1;
-        let out = Self { key: r.cold_string(flexible, "QuotaValue.key")?, value: r.f64("QuotaValue.value")? };
-        r.cold_skip_tags(flexible, "QuotaValue")?;
+        let out = Self { key: r.string(flexible, "QuotaValue.key")?, value: r.f64("QuotaValue.value")? };
+        r.skip_tags(flexible, "QuotaValue")?;
         Ok(out)
     }
 }
@@ -238,9 +238,9 @@ impl Decode for QuotaValue {
 impl Encode for QuotaValue {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 1;
-        w.cold_string(flexible, &self.key);
+        w.string(flexible, &self.key);
         w.f64(self.value);
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 

@@ -37,7 +37,7 @@ impl Decode for DescribeClusterRequest {
                 false
             },
         };
-        r.cold_skip_tags(flexible, "DescribeClusterRequest")?;
+        r.skip_tags(flexible, "DescribeClusterRequest")?;
         Ok(out)
     }
 }
@@ -49,14 +49,14 @@ impl Versioned for DescribeClusterRequest {
 impl Encode for DescribeClusterRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_bool(self.include_cluster_authorized_operations);
+        w.bool(self.include_cluster_authorized_operations);
         if version >= 1 {
-            w.cold_i8(self.endpoint_type);
+            w.i8(self.endpoint_type);
         }
         if version >= 2 {
-            w.cold_bool(self.include_fenced_brokers);
+            w.bool(self.include_fenced_brokers);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -103,16 +103,16 @@ impl Decode for DescribeClusterResponse {
         let out = Self {
             throttle_time_ms: r.i32("DescribeClusterResponse.throttle_time_ms")?,
             error_code: r.i16("DescribeClusterResponse.error_code")?,
-            error_message: r.cold_nullable_string(flexible, "DescribeClusterResponse.error_message")?,
+            error_message: r.nullable_string(flexible, "DescribeClusterResponse.error_message")?,
             endpoint_type: if version >= 1 { r.i8("DescribeClusterResponse.endpoint_type")? } else { 1 },
-            cluster_id: r.cold_string(flexible, "DescribeClusterResponse.cluster_id")?,
+            cluster_id: r.string(flexible, "DescribeClusterResponse.cluster_id")?,
             controller_id: r.i32("DescribeClusterResponse.controller_id")?,
             brokers: r.array(flexible, 10, "DescribeClusterResponse.brokers", |r| {
                 DescribeClusterBroker::decode(r, version)
             })?,
             cluster_authorized_operations: r.i32("DescribeClusterResponse.cluster_authorized_operations")?,
         };
-        r.cold_skip_tags(flexible, "DescribeClusterResponse")?;
+        r.skip_tags(flexible, "DescribeClusterResponse")?;
         Ok(out)
     }
 }
@@ -124,20 +124,20 @@ impl Versioned for DescribeClusterResponse {
 impl Encode for DescribeClusterResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_i16(self.error_code);
-        w.cold_nullable_string(flexible, self.error_message.as_ref());
+        w.i32(self.throttle_time_ms);
+        w.i16(self.error_code);
+        w.nullable_string(flexible, self.error_message.as_ref());
         if version >= 1 {
-            w.cold_i8(self.endpoint_type);
+            w.i8(self.endpoint_type);
         }
-        w.cold_string(flexible, &self.cluster_id);
-        w.cold_i32(self.controller_id);
-        w.cold_length(flexible, Some(self.brokers.len()));
+        w.string(flexible, &self.cluster_id);
+        w.i32(self.controller_id);
+        w.length(flexible, Some(self.brokers.len()));
         for item in &self.brokers {
             item.encode(w, version);
         }
-        w.cold_i32(self.cluster_authorized_operations);
-        w.cold_no_tags(flexible);
+        w.i32(self.cluster_authorized_operations);
+        w.no_tags(flexible);
     }
 }
 
@@ -161,12 +161,12 @@ impl Decode for DescribeClusterBroker {
         let flexible = true;
         let out = Self {
             broker_id: r.i32("DescribeClusterBroker.broker_id")?,
-            host: r.cold_string(flexible, "DescribeClusterBroker.host")?,
+            host: r.string(flexible, "DescribeClusterBroker.host")?,
             port: r.i32("DescribeClusterBroker.port")?,
-            rack: r.cold_nullable_string(flexible, "DescribeClusterBroker.rack")?,
+            rack: r.nullable_string(flexible, "DescribeClusterBroker.rack")?,
             is_fenced: if version >= 2 { r.bool("DescribeClusterBroker.is_fenced")? } else { false },
         };
-        r.cold_skip_tags(flexible, "DescribeClusterBroker")?;
+        r.skip_tags(flexible, "DescribeClusterBroker")?;
         Ok(out)
     }
 }
@@ -174,14 +174,14 @@ impl Decode for DescribeClusterBroker {
 impl Encode for DescribeClusterBroker {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_i32(self.broker_id);
-        w.cold_string(flexible, &self.host);
-        w.cold_i32(self.port);
-        w.cold_nullable_string(flexible, self.rack.as_ref());
+        w.i32(self.broker_id);
+        w.string(flexible, &self.host);
+        w.i32(self.port);
+        w.nullable_string(flexible, self.rack.as_ref());
         if version >= 2 {
-            w.cold_bool(self.is_fenced);
+            w.bool(self.is_fenced);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 

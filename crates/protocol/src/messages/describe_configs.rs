@@ -32,7 +32,7 @@ impl Decode for DescribeConfigsRequest {
                 false
             },
         };
-        r.cold_skip_tags(flexible, "DescribeConfigsRequest")?;
+        r.skip_tags(flexible, "DescribeConfigsRequest")?;
         Ok(out)
     }
 }
@@ -44,15 +44,15 @@ impl Versioned for DescribeConfigsRequest {
 impl Encode for DescribeConfigsRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 4;
-        w.cold_length(flexible, Some(self.resources.len()));
+        w.length(flexible, Some(self.resources.len()));
         for item in &self.resources {
             item.encode(w, version);
         }
-        w.cold_bool(self.include_synonyms);
+        w.bool(self.include_synonyms);
         if version >= 3 {
-            w.cold_bool(self.include_documentation);
+            w.bool(self.include_documentation);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -78,15 +78,15 @@ impl Decode for DescribeConfigsResource {
         let flexible = version >= 4;
         let out = Self {
             resource_type: r.i8("DescribeConfigsResource.resource_type")?,
-            resource_name: r.cold_string(flexible, "DescribeConfigsResource.resource_name")?,
+            resource_name: r.string(flexible, "DescribeConfigsResource.resource_name")?,
             configuration_keys: r.nullable_array(
                 flexible,
                 1,
                 "DescribeConfigsResource.configuration_keys",
-                |r| r.cold_string(flexible, "DescribeConfigsResource.configuration_keys"),
+                |r| r.string(flexible, "DescribeConfigsResource.configuration_keys"),
             )?,
         };
-        r.cold_skip_tags(flexible, "DescribeConfigsResource")?;
+        r.skip_tags(flexible, "DescribeConfigsResource")?;
         Ok(out)
     }
 }
@@ -94,13 +94,13 @@ impl Decode for DescribeConfigsResource {
 impl Encode for DescribeConfigsResource {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 4;
-        w.cold_i8(self.resource_type);
-        w.cold_string(flexible, &self.resource_name);
-        w.cold_length(flexible, self.configuration_keys.as_ref().map(Vec::len));
+        w.i8(self.resource_type);
+        w.string(flexible, &self.resource_name);
+        w.length(flexible, self.configuration_keys.as_ref().map(Vec::len));
         for item in self.configuration_keys.iter().flatten() {
-            w.cold_string(flexible, item);
+            w.string(flexible, item);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -123,7 +123,7 @@ impl Decode for DescribeConfigsResponse {
                 DescribeConfigsResult::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "DescribeConfigsResponse")?;
+        r.skip_tags(flexible, "DescribeConfigsResponse")?;
         Ok(out)
     }
 }
@@ -135,12 +135,12 @@ impl Versioned for DescribeConfigsResponse {
 impl Encode for DescribeConfigsResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 4;
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_length(flexible, Some(self.results.len()));
+        w.i32(self.throttle_time_ms);
+        w.length(flexible, Some(self.results.len()));
         for item in &self.results {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -176,14 +176,14 @@ impl Decode for DescribeConfigsResult {
         let flexible = version >= 4;
         let out = Self {
             error_code: r.i16("DescribeConfigsResult.error_code")?,
-            error_message: r.cold_nullable_string(flexible, "DescribeConfigsResult.error_message")?,
+            error_message: r.nullable_string(flexible, "DescribeConfigsResult.error_message")?,
             resource_type: r.i8("DescribeConfigsResult.resource_type")?,
-            resource_name: r.cold_string(flexible, "DescribeConfigsResult.resource_name")?,
+            resource_name: r.string(flexible, "DescribeConfigsResult.resource_name")?,
             configs: r.array(flexible, 6, "DescribeConfigsResult.configs", |r| {
                 DescribeConfigsResourceResult::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "DescribeConfigsResult")?;
+        r.skip_tags(flexible, "DescribeConfigsResult")?;
         Ok(out)
     }
 }
@@ -191,15 +191,15 @@ impl Decode for DescribeConfigsResult {
 impl Encode for DescribeConfigsResult {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 4;
-        w.cold_i16(self.error_code);
-        w.cold_nullable_string(flexible, self.error_message.as_ref());
-        w.cold_i8(self.resource_type);
-        w.cold_string(flexible, &self.resource_name);
-        w.cold_length(flexible, Some(self.configs.len()));
+        w.i16(self.error_code);
+        w.nullable_string(flexible, self.error_message.as_ref());
+        w.i8(self.resource_type);
+        w.string(flexible, &self.resource_name);
+        w.length(flexible, Some(self.configs.len()));
         for item in &self.configs {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -243,8 +243,8 @@ impl Decode for DescribeConfigsResourceResult {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 4;
         let out = Self {
-            name: r.cold_string(flexible, "DescribeConfigsResourceResult.name")?,
-            value: r.cold_nullable_string(flexible, "DescribeConfigsResourceResult.value")?,
+            name: r.string(flexible, "DescribeConfigsResourceResult.name")?,
+            value: r.nullable_string(flexible, "DescribeConfigsResourceResult.value")?,
             read_only: r.bool("DescribeConfigsResourceResult.read_only")?,
             config_source: r.i8("DescribeConfigsResourceResult.config_source")?,
             is_sensitive: r.bool("DescribeConfigsResourceResult.is_sensitive")?,
@@ -253,12 +253,12 @@ impl Decode for DescribeConfigsResourceResult {
             })?,
             config_type: if version >= 3 { r.i8("DescribeConfigsResourceResult.config_type")? } else { 0 },
             documentation: if version >= 3 {
-                r.cold_nullable_string(flexible, "DescribeConfigsResourceResult.documentation")?
+                r.nullable_string(flexible, "DescribeConfigsResourceResult.documentation")?
             } else {
                 Some(Str::EMPTY)
             },
         };
-        r.cold_skip_tags(flexible, "DescribeConfigsResourceResult")?;
+        r.skip_tags(flexible, "DescribeConfigsResourceResult")?;
         Ok(out)
     }
 }
@@ -266,20 +266,20 @@ impl Decode for DescribeConfigsResourceResult {
 impl Encode for DescribeConfigsResourceResult {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 4;
-        w.cold_string(flexible, &self.name);
-        w.cold_nullable_string(flexible, self.value.as_ref());
-        w.cold_bool(self.read_only);
-        w.cold_i8(self.config_source);
-        w.cold_bool(self.is_sensitive);
-        w.cold_length(flexible, Some(self.synonyms.len()));
+        w.string(flexible, &self.name);
+        w.nullable_string(flexible, self.value.as_ref());
+        w.bool(self.read_only);
+        w.i8(self.config_source);
+        w.bool(self.is_sensitive);
+        w.length(flexible, Some(self.synonyms.len()));
         for item in &self.synonyms {
             item.encode(w, version);
         }
         if version >= 3 {
-            w.cold_i8(self.config_type);
-            w.cold_nullable_string(flexible, self.documentation.as_ref());
+            w.i8(self.config_type);
+            w.nullable_string(flexible, self.documentation.as_ref());
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -304,11 +304,11 @@ impl Decode for DescribeConfigsSynonym {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 4;
         let out = Self {
-            name: r.cold_string(flexible, "DescribeConfigsSynonym.name")?,
-            value: r.cold_nullable_string(flexible, "DescribeConfigsSynonym.value")?,
+            name: r.string(flexible, "DescribeConfigsSynonym.name")?,
+            value: r.nullable_string(flexible, "DescribeConfigsSynonym.value")?,
             source: r.i8("DescribeConfigsSynonym.source")?,
         };
-        r.cold_skip_tags(flexible, "DescribeConfigsSynonym")?;
+        r.skip_tags(flexible, "DescribeConfigsSynonym")?;
         Ok(out)
     }
 }
@@ -316,10 +316,10 @@ impl Decode for DescribeConfigsSynonym {
 impl Encode for DescribeConfigsSynonym {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 4;
-        w.cold_string(flexible, &self.name);
-        w.cold_nullable_string(flexible, self.value.as_ref());
-        w.cold_i8(self.source);
-        w.cold_no_tags(flexible);
+        w.string(flexible, &self.name);
+        w.nullable_string(flexible, self.value.as_ref());
+        w.i8(self.source);
+        w.no_tags(flexible);
     }
 }
 

@@ -30,7 +30,7 @@ impl Decode for DescribeDelegationTokenRequest {
                 DelegationTokenOwner::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "DescribeDelegationTokenRequest")?;
+        r.skip_tags(flexible, "DescribeDelegationTokenRequest")?;
         Ok(out)
     }
 }
@@ -42,11 +42,11 @@ impl Versioned for DescribeDelegationTokenRequest {
 impl Encode for DescribeDelegationTokenRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_length(flexible, self.owners.as_ref().map(Vec::len));
+        w.length(flexible, self.owners.as_ref().map(Vec::len));
         for item in self.owners.iter().flatten() {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -63,10 +63,10 @@ impl Decode for DelegationTokenOwner {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 2;
         let out = Self {
-            principal_type: r.cold_string(flexible, "DelegationTokenOwner.principal_type")?,
-            principal_name: r.cold_string(flexible, "DelegationTokenOwner.principal_name")?,
+            principal_type: r.string(flexible, "DelegationTokenOwner.principal_type")?,
+            principal_name: r.string(flexible, "DelegationTokenOwner.principal_name")?,
         };
-        r.cold_skip_tags(flexible, "DelegationTokenOwner")?;
+        r.skip_tags(flexible, "DelegationTokenOwner")?;
         Ok(out)
     }
 }
@@ -74,9 +74,9 @@ impl Decode for DelegationTokenOwner {
 impl Encode for DelegationTokenOwner {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_string(flexible, &self.principal_type);
-        w.cold_string(flexible, &self.principal_name);
-        w.cold_no_tags(flexible);
+        w.string(flexible, &self.principal_type);
+        w.string(flexible, &self.principal_name);
+        w.no_tags(flexible);
     }
 }
 
@@ -102,7 +102,7 @@ impl Decode for DescribeDelegationTokenResponse {
             })?,
             throttle_time_ms: r.i32("DescribeDelegationTokenResponse.throttle_time_ms")?,
         };
-        r.cold_skip_tags(flexible, "DescribeDelegationTokenResponse")?;
+        r.skip_tags(flexible, "DescribeDelegationTokenResponse")?;
         Ok(out)
     }
 }
@@ -114,13 +114,13 @@ impl Versioned for DescribeDelegationTokenResponse {
 impl Encode for DescribeDelegationTokenResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_i16(self.error_code);
-        w.cold_length(flexible, Some(self.tokens.len()));
+        w.i16(self.error_code);
+        w.length(flexible, Some(self.tokens.len()));
         for item in &self.tokens {
             item.encode(w, version);
         }
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_no_tags(flexible);
+        w.i32(self.throttle_time_ms);
+        w.no_tags(flexible);
     }
 }
 
@@ -153,28 +153,28 @@ impl Decode for DescribedDelegationToken {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 2;
         let out = Self {
-            principal_type: r.cold_string(flexible, "DescribedDelegationToken.principal_type")?,
-            principal_name: r.cold_string(flexible, "DescribedDelegationToken.principal_name")?,
+            principal_type: r.string(flexible, "DescribedDelegationToken.principal_type")?,
+            principal_name: r.string(flexible, "DescribedDelegationToken.principal_name")?,
             token_requester_principal_type: if version >= 3 {
-                r.cold_string(flexible, "DescribedDelegationToken.token_requester_principal_type")?
+                r.string(flexible, "DescribedDelegationToken.token_requester_principal_type")?
             } else {
                 Str::EMPTY
             },
             token_requester_principal_name: if version >= 3 {
-                r.cold_string(flexible, "DescribedDelegationToken.token_requester_principal_name")?
+                r.string(flexible, "DescribedDelegationToken.token_requester_principal_name")?
             } else {
                 Str::EMPTY
             },
             issue_timestamp: r.i64("DescribedDelegationToken.issue_timestamp")?,
             expiry_timestamp: r.i64("DescribedDelegationToken.expiry_timestamp")?,
             max_timestamp: r.i64("DescribedDelegationToken.max_timestamp")?,
-            token_id: r.cold_string(flexible, "DescribedDelegationToken.token_id")?,
+            token_id: r.string(flexible, "DescribedDelegationToken.token_id")?,
             hmac: r.bytes(flexible, "DescribedDelegationToken.hmac")?,
             renewers: r.array(flexible, 2, "DescribedDelegationToken.renewers", |r| {
                 DescribedRenewer::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "DescribedDelegationToken")?;
+        r.skip_tags(flexible, "DescribedDelegationToken")?;
         Ok(out)
     }
 }
@@ -182,22 +182,22 @@ impl Decode for DescribedDelegationToken {
 impl Encode for DescribedDelegationToken {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_string(flexible, &self.principal_type);
-        w.cold_string(flexible, &self.principal_name);
+        w.string(flexible, &self.principal_type);
+        w.string(flexible, &self.principal_name);
         if version >= 3 {
-            w.cold_string(flexible, &self.token_requester_principal_type);
-            w.cold_string(flexible, &self.token_requester_principal_name);
+            w.string(flexible, &self.token_requester_principal_type);
+            w.string(flexible, &self.token_requester_principal_name);
         }
-        w.cold_i64(self.issue_timestamp);
-        w.cold_i64(self.expiry_timestamp);
-        w.cold_i64(self.max_timestamp);
-        w.cold_string(flexible, &self.token_id);
+        w.i64(self.issue_timestamp);
+        w.i64(self.expiry_timestamp);
+        w.i64(self.max_timestamp);
+        w.string(flexible, &self.token_id);
         w.bytes(flexible, &self.hmac);
-        w.cold_length(flexible, Some(self.renewers.len()));
+        w.length(flexible, Some(self.renewers.len()));
         for item in &self.renewers {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -214,10 +214,10 @@ impl Decode for DescribedRenewer {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 2;
         let out = Self {
-            principal_type: r.cold_string(flexible, "DescribedRenewer.principal_type")?,
-            principal_name: r.cold_string(flexible, "DescribedRenewer.principal_name")?,
+            principal_type: r.string(flexible, "DescribedRenewer.principal_type")?,
+            principal_name: r.string(flexible, "DescribedRenewer.principal_name")?,
         };
-        r.cold_skip_tags(flexible, "DescribedRenewer")?;
+        r.skip_tags(flexible, "DescribedRenewer")?;
         Ok(out)
     }
 }
@@ -225,9 +225,9 @@ impl Decode for DescribedRenewer {
 impl Encode for DescribedRenewer {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_string(flexible, &self.principal_type);
-        w.cold_string(flexible, &self.principal_name);
-        w.cold_no_tags(flexible);
+        w.string(flexible, &self.principal_type);
+        w.string(flexible, &self.principal_name);
+        w.no_tags(flexible);
     }
 }
 

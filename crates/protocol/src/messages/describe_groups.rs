@@ -23,7 +23,7 @@ impl Decode for DescribeGroupsRequest {
         let flexible = version >= 5;
         let out = Self {
             groups: r.array(flexible, 1, "DescribeGroupsRequest.groups", |r| {
-                r.cold_string(flexible, "DescribeGroupsRequest.groups")
+                r.string(flexible, "DescribeGroupsRequest.groups")
             })?,
             include_authorized_operations: if version >= 3 {
                 r.bool("DescribeGroupsRequest.include_authorized_operations")?
@@ -31,7 +31,7 @@ impl Decode for DescribeGroupsRequest {
                 false
             },
         };
-        r.cold_skip_tags(flexible, "DescribeGroupsRequest")?;
+        r.skip_tags(flexible, "DescribeGroupsRequest")?;
         Ok(out)
     }
 }
@@ -43,14 +43,14 @@ impl Versioned for DescribeGroupsRequest {
 impl Encode for DescribeGroupsRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 5;
-        w.cold_length(flexible, Some(self.groups.len()));
+        w.length(flexible, Some(self.groups.len()));
         for item in &self.groups {
-            w.cold_string(flexible, item);
+            w.string(flexible, item);
         }
         if version >= 3 {
-            w.cold_bool(self.include_authorized_operations);
+            w.bool(self.include_authorized_operations);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -77,7 +77,7 @@ impl Decode for DescribeGroupsResponse {
                 DescribedGroup::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "DescribeGroupsResponse")?;
+        r.skip_tags(flexible, "DescribeGroupsResponse")?;
         Ok(out)
     }
 }
@@ -90,13 +90,13 @@ impl Encode for DescribeGroupsResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 5;
         if version >= 1 {
-            w.cold_i32(self.throttle_time_ms);
+            w.i32(self.throttle_time_ms);
         }
-        w.cold_length(flexible, Some(self.groups.len()));
+        w.length(flexible, Some(self.groups.len()));
         for item in &self.groups {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -142,14 +142,14 @@ impl Decode for DescribedGroup {
         let out = Self {
             error_code: r.i16("DescribedGroup.error_code")?,
             error_message: if version >= 6 {
-                r.cold_nullable_string(flexible, "DescribedGroup.error_message")?
+                r.nullable_string(flexible, "DescribedGroup.error_message")?
             } else {
                 None
             },
-            group_id: r.cold_string(flexible, "DescribedGroup.group_id")?,
-            group_state: r.cold_string(flexible, "DescribedGroup.group_state")?,
-            protocol_type: r.cold_string(flexible, "DescribedGroup.protocol_type")?,
-            protocol_data: r.cold_string(flexible, "DescribedGroup.protocol_data")?,
+            group_id: r.string(flexible, "DescribedGroup.group_id")?,
+            group_state: r.string(flexible, "DescribedGroup.group_state")?,
+            protocol_type: r.string(flexible, "DescribedGroup.protocol_type")?,
+            protocol_data: r.string(flexible, "DescribedGroup.protocol_data")?,
             members: r
                 .array(flexible, 5, "DescribedGroup.members", |r| DescribedGroupMember::decode(r, version))?,
             authorized_operations: if version >= 3 {
@@ -158,7 +158,7 @@ impl Decode for DescribedGroup {
                 -2147483648
             },
         };
-        r.cold_skip_tags(flexible, "DescribedGroup")?;
+        r.skip_tags(flexible, "DescribedGroup")?;
         Ok(out)
     }
 }
@@ -166,22 +166,22 @@ impl Decode for DescribedGroup {
 impl Encode for DescribedGroup {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 5;
-        w.cold_i16(self.error_code);
+        w.i16(self.error_code);
         if version >= 6 {
-            w.cold_nullable_string(flexible, self.error_message.as_ref());
+            w.nullable_string(flexible, self.error_message.as_ref());
         }
-        w.cold_string(flexible, &self.group_id);
-        w.cold_string(flexible, &self.group_state);
-        w.cold_string(flexible, &self.protocol_type);
-        w.cold_string(flexible, &self.protocol_data);
-        w.cold_length(flexible, Some(self.members.len()));
+        w.string(flexible, &self.group_id);
+        w.string(flexible, &self.group_state);
+        w.string(flexible, &self.protocol_type);
+        w.string(flexible, &self.protocol_data);
+        w.length(flexible, Some(self.members.len()));
         for item in &self.members {
             item.encode(w, version);
         }
         if version >= 3 {
-            w.cold_i32(self.authorized_operations);
+            w.i32(self.authorized_operations);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -206,18 +206,18 @@ impl Decode for DescribedGroupMember {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 5;
         let out = Self {
-            member_id: r.cold_string(flexible, "DescribedGroupMember.member_id")?,
+            member_id: r.string(flexible, "DescribedGroupMember.member_id")?,
             group_instance_id: if version >= 4 {
-                r.cold_nullable_string(flexible, "DescribedGroupMember.group_instance_id")?
+                r.nullable_string(flexible, "DescribedGroupMember.group_instance_id")?
             } else {
                 None
             },
-            client_id: r.cold_string(flexible, "DescribedGroupMember.client_id")?,
-            client_host: r.cold_string(flexible, "DescribedGroupMember.client_host")?,
+            client_id: r.string(flexible, "DescribedGroupMember.client_id")?,
+            client_host: r.string(flexible, "DescribedGroupMember.client_host")?,
             member_metadata: r.bytes(flexible, "DescribedGroupMember.member_metadata")?,
             member_assignment: r.bytes(flexible, "DescribedGroupMember.member_assignment")?,
         };
-        r.cold_skip_tags(flexible, "DescribedGroupMember")?;
+        r.skip_tags(flexible, "DescribedGroupMember")?;
         Ok(out)
     }
 }
@@ -225,15 +225,15 @@ impl Decode for DescribedGroupMember {
 impl Encode for DescribedGroupMember {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 5;
-        w.cold_string(flexible, &self.member_id);
+        w.string(flexible, &self.member_id);
         if version >= 4 {
-            w.cold_nullable_string(flexible, self.group_instance_id.as_ref());
+            w.nullable_string(flexible, self.group_instance_id.as_ref());
         }
-        w.cold_string(flexible, &self.client_id);
-        w.cold_string(flexible, &self.client_host);
+        w.string(flexible, &self.client_id);
+        w.string(flexible, &self.client_host);
         w.bytes(flexible, &self.member_metadata);
         w.bytes(flexible, &self.member_assignment);
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 

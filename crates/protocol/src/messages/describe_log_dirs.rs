@@ -28,7 +28,7 @@ impl Decode for DescribeLogDirsRequest {
                 DescribableLogDirTopic::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "DescribeLogDirsRequest")?;
+        r.skip_tags(flexible, "DescribeLogDirsRequest")?;
         Ok(out)
     }
 }
@@ -40,11 +40,11 @@ impl Versioned for DescribeLogDirsRequest {
 impl Encode for DescribeLogDirsRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_length(flexible, self.topics.as_ref().map(Vec::len));
+        w.length(flexible, self.topics.as_ref().map(Vec::len));
         for item in self.topics.iter().flatten() {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -61,12 +61,12 @@ impl Decode for DescribableLogDirTopic {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 2;
         let out = Self {
-            topic: r.cold_string(flexible, "DescribableLogDirTopic.topic")?,
+            topic: r.string(flexible, "DescribableLogDirTopic.topic")?,
             partitions: r.array(flexible, 4, "DescribableLogDirTopic.partitions", |r| {
                 r.i32("DescribableLogDirTopic.partitions")
             })?,
         };
-        r.cold_skip_tags(flexible, "DescribableLogDirTopic")?;
+        r.skip_tags(flexible, "DescribableLogDirTopic")?;
         Ok(out)
     }
 }
@@ -74,12 +74,12 @@ impl Decode for DescribableLogDirTopic {
 impl Encode for DescribableLogDirTopic {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_string(flexible, &self.topic);
-        w.cold_length(flexible, Some(self.partitions.len()));
+        w.string(flexible, &self.topic);
+        w.length(flexible, Some(self.partitions.len()));
         for item in &self.partitions {
-            w.cold_i32(*item);
+            w.i32(*item);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -105,7 +105,7 @@ impl Decode for DescribeLogDirsResponse {
                 DescribeLogDirsResult::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "DescribeLogDirsResponse")?;
+        r.skip_tags(flexible, "DescribeLogDirsResponse")?;
         Ok(out)
     }
 }
@@ -117,15 +117,15 @@ impl Versioned for DescribeLogDirsResponse {
 impl Encode for DescribeLogDirsResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_i32(self.throttle_time_ms);
+        w.i32(self.throttle_time_ms);
         if version >= 3 {
-            w.cold_i16(self.error_code);
+            w.i16(self.error_code);
         }
-        w.cold_length(flexible, Some(self.results.len()));
+        w.length(flexible, Some(self.results.len()));
         for item in &self.results {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -164,7 +164,7 @@ impl Decode for DescribeLogDirsResult {
         let flexible = version >= 2;
         let out = Self {
             error_code: r.i16("DescribeLogDirsResult.error_code")?,
-            log_dir: r.cold_string(flexible, "DescribeLogDirsResult.log_dir")?,
+            log_dir: r.string(flexible, "DescribeLogDirsResult.log_dir")?,
             topics: r.array(flexible, 2, "DescribeLogDirsResult.topics", |r| {
                 DescribeLogDirsTopic::decode(r, version)
             })?,
@@ -172,7 +172,7 @@ impl Decode for DescribeLogDirsResult {
             usable_bytes: if version >= 4 { r.i64("DescribeLogDirsResult.usable_bytes")? } else { -1 },
             is_cordoned: if version >= 5 { r.bool("DescribeLogDirsResult.is_cordoned")? } else { false },
         };
-        r.cold_skip_tags(flexible, "DescribeLogDirsResult")?;
+        r.skip_tags(flexible, "DescribeLogDirsResult")?;
         Ok(out)
     }
 }
@@ -180,20 +180,20 @@ impl Decode for DescribeLogDirsResult {
 impl Encode for DescribeLogDirsResult {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_i16(self.error_code);
-        w.cold_string(flexible, &self.log_dir);
-        w.cold_length(flexible, Some(self.topics.len()));
+        w.i16(self.error_code);
+        w.string(flexible, &self.log_dir);
+        w.length(flexible, Some(self.topics.len()));
         for item in &self.topics {
             item.encode(w, version);
         }
         if version >= 4 {
-            w.cold_i64(self.total_bytes);
-            w.cold_i64(self.usable_bytes);
+            w.i64(self.total_bytes);
+            w.i64(self.usable_bytes);
         }
         if version >= 5 {
-            w.cold_bool(self.is_cordoned);
+            w.bool(self.is_cordoned);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -210,12 +210,12 @@ impl Decode for DescribeLogDirsTopic {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 2;
         let out = Self {
-            name: r.cold_string(flexible, "DescribeLogDirsTopic.name")?,
+            name: r.string(flexible, "DescribeLogDirsTopic.name")?,
             partitions: r.array(flexible, 21, "DescribeLogDirsTopic.partitions", |r| {
                 DescribeLogDirsPartition::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "DescribeLogDirsTopic")?;
+        r.skip_tags(flexible, "DescribeLogDirsTopic")?;
         Ok(out)
     }
 }
@@ -223,12 +223,12 @@ impl Decode for DescribeLogDirsTopic {
 impl Encode for DescribeLogDirsTopic {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_string(flexible, &self.name);
-        w.cold_length(flexible, Some(self.partitions.len()));
+        w.string(flexible, &self.name);
+        w.length(flexible, Some(self.partitions.len()));
         for item in &self.partitions {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -254,7 +254,7 @@ impl Decode for DescribeLogDirsPartition {
             offset_lag: r.i64("DescribeLogDirsPartition.offset_lag")?,
             is_future_key: r.bool("DescribeLogDirsPartition.is_future_key")?,
         };
-        r.cold_skip_tags(flexible, "DescribeLogDirsPartition")?;
+        r.skip_tags(flexible, "DescribeLogDirsPartition")?;
         Ok(out)
     }
 }
@@ -262,11 +262,11 @@ impl Decode for DescribeLogDirsPartition {
 impl Encode for DescribeLogDirsPartition {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_i32(self.partition_index);
-        w.cold_i64(self.partition_size);
-        w.cold_i64(self.offset_lag);
-        w.cold_bool(self.is_future_key);
-        w.cold_no_tags(flexible);
+        w.i32(self.partition_index);
+        w.i64(self.partition_size);
+        w.i64(self.offset_lag);
+        w.bool(self.is_future_key);
+        w.no_tags(flexible);
     }
 }
 

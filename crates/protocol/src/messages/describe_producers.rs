@@ -22,7 +22,7 @@ impl Decode for DescribeProducersRequest {
                 TopicRequest::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "DescribeProducersRequest")?;
+        r.skip_tags(flexible, "DescribeProducersRequest")?;
         Ok(out)
     }
 }
@@ -34,11 +34,11 @@ impl Versioned for DescribeProducersRequest {
 impl Encode for DescribeProducersRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_length(flexible, Some(self.topics.len()));
+        w.length(flexible, Some(self.topics.len()));
         for item in &self.topics {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -55,12 +55,12 @@ impl Decode for TopicRequest {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            name: r.cold_string(flexible, "TopicRequest.name")?,
+            name: r.string(flexible, "TopicRequest.name")?,
             partition_indexes: r.array(flexible, 4, "TopicRequest.partition_indexes", |r| {
                 r.i32("TopicRequest.partition_indexes")
             })?,
         };
-        r.cold_skip_tags(flexible, "TopicRequest")?;
+        r.skip_tags(flexible, "TopicRequest")?;
         Ok(out)
     }
 }
@@ -68,12 +68,12 @@ impl Decode for TopicRequest {
 impl Encode for TopicRequest {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.name);
-        w.cold_length(flexible, Some(self.partition_indexes.len()));
+        w.string(flexible, &self.name);
+        w.length(flexible, Some(self.partition_indexes.len()));
         for item in &self.partition_indexes {
-            w.cold_i32(*item);
+            w.i32(*item);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -96,7 +96,7 @@ impl Decode for DescribeProducersResponse {
                 TopicResponse::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "DescribeProducersResponse")?;
+        r.skip_tags(flexible, "DescribeProducersResponse")?;
         Ok(out)
     }
 }
@@ -108,12 +108,12 @@ impl Versioned for DescribeProducersResponse {
 impl Encode for DescribeProducersResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_length(flexible, Some(self.topics.len()));
+        w.i32(self.throttle_time_ms);
+        w.length(flexible, Some(self.topics.len()));
         for item in &self.topics {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -130,11 +130,11 @@ impl Decode for TopicResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            name: r.cold_string(flexible, "TopicResponse.name")?,
+            name: r.string(flexible, "TopicResponse.name")?,
             partitions: r
                 .array(flexible, 8, "TopicResponse.partitions", |r| PartitionResponse::decode(r, version))?,
         };
-        r.cold_skip_tags(flexible, "TopicResponse")?;
+        r.skip_tags(flexible, "TopicResponse")?;
         Ok(out)
     }
 }
@@ -142,12 +142,12 @@ impl Decode for TopicResponse {
 impl Encode for TopicResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.name);
-        w.cold_length(flexible, Some(self.partitions.len()));
+        w.string(flexible, &self.name);
+        w.length(flexible, Some(self.partitions.len()));
         for item in &self.partitions {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -170,12 +170,12 @@ impl Decode for PartitionResponse {
         let out = Self {
             partition_index: r.i32("PartitionResponse.partition_index")?,
             error_code: r.i16("PartitionResponse.error_code")?,
-            error_message: r.cold_nullable_string(flexible, "PartitionResponse.error_message")?,
+            error_message: r.nullable_string(flexible, "PartitionResponse.error_message")?,
             active_producers: r.array(flexible, 36, "PartitionResponse.active_producers", |r| {
                 ProducerState::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "PartitionResponse")?;
+        r.skip_tags(flexible, "PartitionResponse")?;
         Ok(out)
     }
 }
@@ -183,14 +183,14 @@ impl Decode for PartitionResponse {
 impl Encode for PartitionResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_i32(self.partition_index);
-        w.cold_i16(self.error_code);
-        w.cold_nullable_string(flexible, self.error_message.as_ref());
-        w.cold_length(flexible, Some(self.active_producers.len()));
+        w.i32(self.partition_index);
+        w.i16(self.error_code);
+        w.nullable_string(flexible, self.error_message.as_ref());
+        w.length(flexible, Some(self.active_producers.len()));
         for item in &self.active_producers {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -235,7 +235,7 @@ impl Decode for ProducerState {
             coordinator_epoch: r.i32("ProducerState.coordinator_epoch")?,
             current_txn_start_offset: r.i64("ProducerState.current_txn_start_offset")?,
         };
-        r.cold_skip_tags(flexible, "ProducerState")?;
+        r.skip_tags(flexible, "ProducerState")?;
         Ok(out)
     }
 }
@@ -243,13 +243,13 @@ impl Decode for ProducerState {
 impl Encode for ProducerState {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_i64(self.producer_id);
-        w.cold_i32(self.producer_epoch);
-        w.cold_i32(self.last_sequence);
-        w.cold_i64(self.last_timestamp);
-        w.cold_i32(self.coordinator_epoch);
-        w.cold_i64(self.current_txn_start_offset);
-        w.cold_no_tags(flexible);
+        w.i64(self.producer_id);
+        w.i32(self.producer_epoch);
+        w.i32(self.last_sequence);
+        w.i64(self.last_timestamp);
+        w.i32(self.coordinator_epoch);
+        w.i64(self.current_txn_start_offset);
+        w.no_tags(flexible);
     }
 }
 

@@ -23,7 +23,7 @@ impl Decode for DescribeQuorumRequest {
             topics: r
                 .array(flexible, 2, "DescribeQuorumRequest.topics", |r| TopicData::decode(r, version))?,
         };
-        r.cold_skip_tags(flexible, "DescribeQuorumRequest")?;
+        r.skip_tags(flexible, "DescribeQuorumRequest")?;
         Ok(out)
     }
 }
@@ -35,11 +35,11 @@ impl Versioned for DescribeQuorumRequest {
 impl Encode for DescribeQuorumRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_length(flexible, Some(self.topics.len()));
+        w.length(flexible, Some(self.topics.len()));
         for item in &self.topics {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -56,11 +56,11 @@ impl Decode for TopicData {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            topic_name: r.cold_string(flexible, "TopicData.topic_name")?,
+            topic_name: r.string(flexible, "TopicData.topic_name")?,
             partitions: r
                 .array(flexible, 4, "TopicData.partitions", |r| PartitionData::decode(r, version))?,
         };
-        r.cold_skip_tags(flexible, "TopicData")?;
+        r.skip_tags(flexible, "TopicData")?;
         Ok(out)
     }
 }
@@ -68,12 +68,12 @@ impl Decode for TopicData {
 impl Encode for TopicData {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.topic_name);
-        w.cold_length(flexible, Some(self.partitions.len()));
+        w.string(flexible, &self.topic_name);
+        w.length(flexible, Some(self.partitions.len()));
         for item in &self.partitions {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -88,7 +88,7 @@ impl Decode for PartitionData {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self { partition_index: r.i32("PartitionData.partition_index")? };
-        r.cold_skip_tags(flexible, "PartitionData")?;
+        r.skip_tags(flexible, "PartitionData")?;
         Ok(out)
     }
 }
@@ -96,8 +96,8 @@ impl Decode for PartitionData {
 impl Encode for PartitionData {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_i32(self.partition_index);
-        w.cold_no_tags(flexible);
+        w.i32(self.partition_index);
+        w.no_tags(flexible);
     }
 }
 
@@ -127,7 +127,7 @@ impl Decode for DescribeQuorumResponse {
         let out = Self {
             error_code: r.i16("DescribeQuorumResponse.error_code")?,
             error_message: if version >= 2 {
-                r.cold_nullable_string(flexible, "DescribeQuorumResponse.error_message")?
+                r.nullable_string(flexible, "DescribeQuorumResponse.error_message")?
             } else {
                 Some(Str::EMPTY)
             },
@@ -140,7 +140,7 @@ impl Decode for DescribeQuorumResponse {
                 Vec::new()
             },
         };
-        r.cold_skip_tags(flexible, "DescribeQuorumResponse")?;
+        r.skip_tags(flexible, "DescribeQuorumResponse")?;
         Ok(out)
     }
 }
@@ -152,21 +152,21 @@ impl Versioned for DescribeQuorumResponse {
 impl Encode for DescribeQuorumResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_i16(self.error_code);
+        w.i16(self.error_code);
         if version >= 2 {
-            w.cold_nullable_string(flexible, self.error_message.as_ref());
+            w.nullable_string(flexible, self.error_message.as_ref());
         }
-        w.cold_length(flexible, Some(self.topics.len()));
+        w.length(flexible, Some(self.topics.len()));
         for item in &self.topics {
             item.encode(w, version);
         }
         if version >= 2 {
-            w.cold_length(flexible, Some(self.nodes.len()));
+            w.length(flexible, Some(self.nodes.len()));
             for item in &self.nodes {
                 item.encode(w, version);
             }
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -183,12 +183,12 @@ impl Decode for TopicDataResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            topic_name: r.cold_string(flexible, "TopicDataResponse.topic_name")?,
+            topic_name: r.string(flexible, "TopicDataResponse.topic_name")?,
             partitions: r.array(flexible, 24, "TopicDataResponse.partitions", |r| {
                 PartitionDataResponse::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "TopicDataResponse")?;
+        r.skip_tags(flexible, "TopicDataResponse")?;
         Ok(out)
     }
 }
@@ -196,12 +196,12 @@ impl Decode for TopicDataResponse {
 impl Encode for TopicDataResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.topic_name);
-        w.cold_length(flexible, Some(self.partitions.len()));
+        w.string(flexible, &self.topic_name);
+        w.length(flexible, Some(self.partitions.len()));
         for item in &self.partitions {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -248,7 +248,7 @@ impl Decode for PartitionDataResponse {
             partition_index: r.i32("PartitionDataResponse.partition_index")?,
             error_code: r.i16("PartitionDataResponse.error_code")?,
             error_message: if version >= 2 {
-                r.cold_nullable_string(flexible, "PartitionDataResponse.error_message")?
+                r.nullable_string(flexible, "PartitionDataResponse.error_message")?
             } else {
                 Some(Str::EMPTY)
             },
@@ -262,7 +262,7 @@ impl Decode for PartitionDataResponse {
                 ReplicaState::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "PartitionDataResponse")?;
+        r.skip_tags(flexible, "PartitionDataResponse")?;
         Ok(out)
     }
 }
@@ -270,23 +270,23 @@ impl Decode for PartitionDataResponse {
 impl Encode for PartitionDataResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_i32(self.partition_index);
-        w.cold_i16(self.error_code);
+        w.i32(self.partition_index);
+        w.i16(self.error_code);
         if version >= 2 {
-            w.cold_nullable_string(flexible, self.error_message.as_ref());
+            w.nullable_string(flexible, self.error_message.as_ref());
         }
-        w.cold_i32(self.leader_id);
-        w.cold_i32(self.leader_epoch);
-        w.cold_i64(self.high_watermark);
-        w.cold_length(flexible, Some(self.current_voters.len()));
+        w.i32(self.leader_id);
+        w.i32(self.leader_epoch);
+        w.i64(self.high_watermark);
+        w.length(flexible, Some(self.current_voters.len()));
         for item in &self.current_voters {
             item.encode(w, version);
         }
-        w.cold_length(flexible, Some(self.observers.len()));
+        w.length(flexible, Some(self.observers.len()));
         for item in &self.observers {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -306,7 +306,7 @@ impl Decode for Node {
             node_id: r.i32("Node.node_id")?,
             listeners: r.array(flexible, 4, "Node.listeners", |r| Listener::decode(r, version))?,
         };
-        r.cold_skip_tags(flexible, "Node")?;
+        r.skip_tags(flexible, "Node")?;
         Ok(out)
     }
 }
@@ -314,12 +314,12 @@ impl Decode for Node {
 impl Encode for Node {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_i32(self.node_id);
-        w.cold_length(flexible, Some(self.listeners.len()));
+        w.i32(self.node_id);
+        w.length(flexible, Some(self.listeners.len()));
         for item in &self.listeners {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -338,11 +338,11 @@ impl Decode for Listener {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            name: r.cold_string(flexible, "Listener.name")?,
-            host: r.cold_string(flexible, "Listener.host")?,
+            name: r.string(flexible, "Listener.name")?,
+            host: r.string(flexible, "Listener.host")?,
             port: r.u16("Listener.port")?,
         };
-        r.cold_skip_tags(flexible, "Listener")?;
+        r.skip_tags(flexible, "Listener")?;
         Ok(out)
     }
 }
@@ -350,10 +350,10 @@ impl Decode for Listener {
 impl Encode for Listener {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.name);
-        w.cold_string(flexible, &self.host);
+        w.string(flexible, &self.name);
+        w.string(flexible, &self.host);
         w.u16(self.port);
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -402,7 +402,7 @@ impl Decode for ReplicaState {
                 -1
             },
         };
-        r.cold_skip_tags(flexible, "ReplicaState")?;
+        r.skip_tags(flexible, "ReplicaState")?;
         Ok(out)
     }
 }
@@ -410,16 +410,16 @@ impl Decode for ReplicaState {
 impl Encode for ReplicaState {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_i32(self.replica_id);
+        w.i32(self.replica_id);
         if version >= 2 {
-            w.cold_uuid(self.replica_directory_id);
+            w.uuid(self.replica_directory_id);
         }
-        w.cold_i64(self.log_end_offset);
+        w.i64(self.log_end_offset);
         if version >= 1 {
-            w.cold_i64(self.last_fetch_timestamp);
-            w.cold_i64(self.last_caught_up_timestamp);
+            w.i64(self.last_fetch_timestamp);
+            w.i64(self.last_caught_up_timestamp);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 

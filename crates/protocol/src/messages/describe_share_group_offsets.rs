@@ -24,7 +24,7 @@ impl Decode for DescribeShareGroupOffsetsRequest {
                 DescribeShareGroupOffsetsRequestGroup::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "DescribeShareGroupOffsetsRequest")?;
+        r.skip_tags(flexible, "DescribeShareGroupOffsetsRequest")?;
         Ok(out)
     }
 }
@@ -36,11 +36,11 @@ impl Versioned for DescribeShareGroupOffsetsRequest {
 impl Encode for DescribeShareGroupOffsetsRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_length(flexible, Some(self.groups.len()));
+        w.length(flexible, Some(self.groups.len()));
         for item in &self.groups {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -63,12 +63,12 @@ impl Decode for DescribeShareGroupOffsetsRequestGroup {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            group_id: r.cold_string(flexible, "DescribeShareGroupOffsetsRequestGroup.group_id")?,
+            group_id: r.string(flexible, "DescribeShareGroupOffsetsRequestGroup.group_id")?,
             topics: r.nullable_array(flexible, 2, "DescribeShareGroupOffsetsRequestGroup.topics", |r| {
                 DescribeShareGroupOffsetsRequestTopic::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "DescribeShareGroupOffsetsRequestGroup")?;
+        r.skip_tags(flexible, "DescribeShareGroupOffsetsRequestGroup")?;
         Ok(out)
     }
 }
@@ -76,12 +76,12 @@ impl Decode for DescribeShareGroupOffsetsRequestGroup {
 impl Encode for DescribeShareGroupOffsetsRequestGroup {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.group_id);
-        w.cold_length(flexible, self.topics.as_ref().map(Vec::len));
+        w.string(flexible, &self.group_id);
+        w.length(flexible, self.topics.as_ref().map(Vec::len));
         for item in self.topics.iter().flatten() {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -98,12 +98,12 @@ impl Decode for DescribeShareGroupOffsetsRequestTopic {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            topic_name: r.cold_string(flexible, "DescribeShareGroupOffsetsRequestTopic.topic_name")?,
+            topic_name: r.string(flexible, "DescribeShareGroupOffsetsRequestTopic.topic_name")?,
             partitions: r.array(flexible, 4, "DescribeShareGroupOffsetsRequestTopic.partitions", |r| {
                 r.i32("DescribeShareGroupOffsetsRequestTopic.partitions")
             })?,
         };
-        r.cold_skip_tags(flexible, "DescribeShareGroupOffsetsRequestTopic")?;
+        r.skip_tags(flexible, "DescribeShareGroupOffsetsRequestTopic")?;
         Ok(out)
     }
 }
@@ -111,12 +111,12 @@ impl Decode for DescribeShareGroupOffsetsRequestTopic {
 impl Encode for DescribeShareGroupOffsetsRequestTopic {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.topic_name);
-        w.cold_length(flexible, Some(self.partitions.len()));
+        w.string(flexible, &self.topic_name);
+        w.length(flexible, Some(self.partitions.len()));
         for item in &self.partitions {
-            w.cold_i32(*item);
+            w.i32(*item);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -139,7 +139,7 @@ impl Decode for DescribeShareGroupOffsetsResponse {
                 DescribeShareGroupOffsetsResponseGroup::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "DescribeShareGroupOffsetsResponse")?;
+        r.skip_tags(flexible, "DescribeShareGroupOffsetsResponse")?;
         Ok(out)
     }
 }
@@ -151,12 +151,12 @@ impl Versioned for DescribeShareGroupOffsetsResponse {
 impl Encode for DescribeShareGroupOffsetsResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_length(flexible, Some(self.groups.len()));
+        w.i32(self.throttle_time_ms);
+        w.length(flexible, Some(self.groups.len()));
         for item in &self.groups {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -177,15 +177,15 @@ impl Decode for DescribeShareGroupOffsetsResponseGroup {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            group_id: r.cold_string(flexible, "DescribeShareGroupOffsetsResponseGroup.group_id")?,
+            group_id: r.string(flexible, "DescribeShareGroupOffsetsResponseGroup.group_id")?,
             topics: r.array(flexible, 18, "DescribeShareGroupOffsetsResponseGroup.topics", |r| {
                 DescribeShareGroupOffsetsResponseTopic::decode(r, version)
             })?,
             error_code: r.i16("DescribeShareGroupOffsetsResponseGroup.error_code")?,
             error_message: r
-                .cold_nullable_string(flexible, "DescribeShareGroupOffsetsResponseGroup.error_message")?,
+                .nullable_string(flexible, "DescribeShareGroupOffsetsResponseGroup.error_message")?,
         };
-        r.cold_skip_tags(flexible, "DescribeShareGroupOffsetsResponseGroup")?;
+        r.skip_tags(flexible, "DescribeShareGroupOffsetsResponseGroup")?;
         Ok(out)
     }
 }
@@ -193,14 +193,14 @@ impl Decode for DescribeShareGroupOffsetsResponseGroup {
 impl Encode for DescribeShareGroupOffsetsResponseGroup {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.group_id);
-        w.cold_length(flexible, Some(self.topics.len()));
+        w.string(flexible, &self.group_id);
+        w.length(flexible, Some(self.topics.len()));
         for item in &self.topics {
             item.encode(w, version);
         }
-        w.cold_i16(self.error_code);
-        w.cold_nullable_string(flexible, self.error_message.as_ref());
-        w.cold_no_tags(flexible);
+        w.i16(self.error_code);
+        w.nullable_string(flexible, self.error_message.as_ref());
+        w.no_tags(flexible);
     }
 }
 
@@ -219,13 +219,13 @@ impl Decode for DescribeShareGroupOffsetsResponseTopic {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            topic_name: r.cold_string(flexible, "DescribeShareGroupOffsetsResponseTopic.topic_name")?,
+            topic_name: r.string(flexible, "DescribeShareGroupOffsetsResponseTopic.topic_name")?,
             topic_id: r.uuid("DescribeShareGroupOffsetsResponseTopic.topic_id")?,
             partitions: r.array(flexible, 19, "DescribeShareGroupOffsetsResponseTopic.partitions", |r| {
                 DescribeShareGroupOffsetsResponsePartition::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "DescribeShareGroupOffsetsResponseTopic")?;
+        r.skip_tags(flexible, "DescribeShareGroupOffsetsResponseTopic")?;
         Ok(out)
     }
 }
@@ -233,13 +233,13 @@ impl Decode for DescribeShareGroupOffsetsResponseTopic {
 impl Encode for DescribeShareGroupOffsetsResponseTopic {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.topic_name);
-        w.cold_uuid(self.topic_id);
-        w.cold_length(flexible, Some(self.partitions.len()));
+        w.string(flexible, &self.topic_name);
+        w.uuid(self.topic_id);
+        w.length(flexible, Some(self.partitions.len()));
         for item in &self.partitions {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -283,9 +283,9 @@ impl Decode for DescribeShareGroupOffsetsResponsePartition {
             lag: if version >= 1 { r.i64("DescribeShareGroupOffsetsResponsePartition.lag")? } else { -1 },
             error_code: r.i16("DescribeShareGroupOffsetsResponsePartition.error_code")?,
             error_message: r
-                .cold_nullable_string(flexible, "DescribeShareGroupOffsetsResponsePartition.error_message")?,
+                .nullable_string(flexible, "DescribeShareGroupOffsetsResponsePartition.error_message")?,
         };
-        r.cold_skip_tags(flexible, "DescribeShareGroupOffsetsResponsePartition")?;
+        r.skip_tags(flexible, "DescribeShareGroupOffsetsResponsePartition")?;
         Ok(out)
     }
 }
@@ -293,15 +293,15 @@ impl Decode for DescribeShareGroupOffsetsResponsePartition {
 impl Encode for DescribeShareGroupOffsetsResponsePartition {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_i32(self.partition_index);
-        w.cold_i64(self.start_offset);
-        w.cold_i32(self.leader_epoch);
+        w.i32(self.partition_index);
+        w.i64(self.start_offset);
+        w.i32(self.leader_epoch);
         if version >= 1 {
-            w.cold_i64(self.lag);
+            w.i64(self.lag);
         }
-        w.cold_i16(self.error_code);
-        w.cold_nullable_string(flexible, self.error_message.as_ref());
-        w.cold_no_tags(flexible);
+        w.i16(self.error_code);
+        w.nullable_string(flexible, self.error_message.as_ref());
+        w.no_tags(flexible);
     }
 }
 

@@ -40,7 +40,7 @@ impl Decode for DescribeTopicPartitionsRequest {
                 None
             },
         };
-        r.cold_skip_tags(flexible, "DescribeTopicPartitionsRequest")?;
+        r.skip_tags(flexible, "DescribeTopicPartitionsRequest")?;
         Ok(out)
     }
 }
@@ -52,19 +52,19 @@ impl Versioned for DescribeTopicPartitionsRequest {
 impl Encode for DescribeTopicPartitionsRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_length(flexible, Some(self.topics.len()));
+        w.length(flexible, Some(self.topics.len()));
         for item in &self.topics {
             item.encode(w, version);
         }
-        w.cold_i32(self.response_partition_limit);
+        w.i32(self.response_partition_limit);
         match &self.cursor {
             Some(value) => {
-                w.cold_i8(1);
+                w.i8(1);
                 value.encode(w, version);
             }
-            None => w.cold_i8(-1),
+            None => w.i8(-1),
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -78,8 +78,8 @@ pub struct TopicRequest {
 impl Decode for TopicRequest {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
-        let out = Self { name: r.cold_string(flexible, "TopicRequest.name")? };
-        r.cold_skip_tags(flexible, "TopicRequest")?;
+        let out = Self { name: r.string(flexible, "TopicRequest.name")? };
+        r.skip_tags(flexible, "TopicRequest")?;
         Ok(out)
     }
 }
@@ -87,8 +87,8 @@ impl Decode for TopicRequest {
 impl Encode for TopicRequest {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.name);
-        w.cold_no_tags(flexible);
+        w.string(flexible, &self.name);
+        w.no_tags(flexible);
     }
 }
 
@@ -105,10 +105,10 @@ impl Decode for Cursor {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            topic_name: r.cold_string(flexible, "Cursor.topic_name")?,
+            topic_name: r.string(flexible, "Cursor.topic_name")?,
             partition_index: r.i32("Cursor.partition_index")?,
         };
-        r.cold_skip_tags(flexible, "Cursor")?;
+        r.skip_tags(flexible, "Cursor")?;
         Ok(out)
     }
 }
@@ -116,9 +116,9 @@ impl Decode for Cursor {
 impl Encode for Cursor {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.topic_name);
-        w.cold_i32(self.partition_index);
-        w.cold_no_tags(flexible);
+        w.string(flexible, &self.topic_name);
+        w.i32(self.partition_index);
+        w.no_tags(flexible);
     }
 }
 
@@ -148,7 +148,7 @@ impl Decode for DescribeTopicPartitionsResponse {
                 None
             },
         };
-        r.cold_skip_tags(flexible, "DescribeTopicPartitionsResponse")?;
+        r.skip_tags(flexible, "DescribeTopicPartitionsResponse")?;
         Ok(out)
     }
 }
@@ -160,19 +160,19 @@ impl Versioned for DescribeTopicPartitionsResponse {
 impl Encode for DescribeTopicPartitionsResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_length(flexible, Some(self.topics.len()));
+        w.i32(self.throttle_time_ms);
+        w.length(flexible, Some(self.topics.len()));
         for item in &self.topics {
             item.encode(w, version);
         }
         match &self.next_cursor {
             Some(value) => {
-                w.cold_i8(1);
+                w.i8(1);
                 value.encode(w, version);
             }
-            None => w.cold_i8(-1),
+            None => w.i8(-1),
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -211,7 +211,7 @@ impl Decode for DescribeTopicPartitionsResponseTopic {
         let flexible = true;
         let out = Self {
             error_code: r.i16("DescribeTopicPartitionsResponseTopic.error_code")?,
-            name: r.cold_nullable_string(flexible, "DescribeTopicPartitionsResponseTopic.name")?,
+            name: r.nullable_string(flexible, "DescribeTopicPartitionsResponseTopic.name")?,
             topic_id: r.uuid("DescribeTopicPartitionsResponseTopic.topic_id")?,
             is_internal: r.bool("DescribeTopicPartitionsResponseTopic.is_internal")?,
             partitions: r.array(flexible, 19, "DescribeTopicPartitionsResponseTopic.partitions", |r| {
@@ -220,7 +220,7 @@ impl Decode for DescribeTopicPartitionsResponseTopic {
             topic_authorized_operations: r
                 .i32("DescribeTopicPartitionsResponseTopic.topic_authorized_operations")?,
         };
-        r.cold_skip_tags(flexible, "DescribeTopicPartitionsResponseTopic")?;
+        r.skip_tags(flexible, "DescribeTopicPartitionsResponseTopic")?;
         Ok(out)
     }
 }
@@ -228,16 +228,16 @@ impl Decode for DescribeTopicPartitionsResponseTopic {
 impl Encode for DescribeTopicPartitionsResponseTopic {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_i16(self.error_code);
-        w.cold_nullable_string(flexible, self.name.as_ref());
-        w.cold_uuid(self.topic_id);
-        w.cold_bool(self.is_internal);
-        w.cold_length(flexible, Some(self.partitions.len()));
+        w.i16(self.error_code);
+        w.nullable_string(flexible, self.name.as_ref());
+        w.uuid(self.topic_id);
+        w.bool(self.is_internal);
+        w.length(flexible, Some(self.partitions.len()));
         for item in &self.partitions {
             item.encode(w, version);
         }
-        w.cold_i32(self.topic_authorized_operations);
-        w.cold_no_tags(flexible);
+        w.i32(self.topic_authorized_operations);
+        w.no_tags(flexible);
     }
 }
 
@@ -316,7 +316,7 @@ impl Decode for DescribeTopicPartitionsResponsePartition {
                 |r| r.i32("DescribeTopicPartitionsResponsePartition.offline_replicas"),
             )?,
         };
-        r.cold_skip_tags(flexible, "DescribeTopicPartitionsResponsePartition")?;
+        r.skip_tags(flexible, "DescribeTopicPartitionsResponsePartition")?;
         Ok(out)
     }
 }
@@ -324,31 +324,31 @@ impl Decode for DescribeTopicPartitionsResponsePartition {
 impl Encode for DescribeTopicPartitionsResponsePartition {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_i16(self.error_code);
-        w.cold_i32(self.partition_index);
-        w.cold_i32(self.leader_id);
-        w.cold_i32(self.leader_epoch);
-        w.cold_length(flexible, Some(self.replica_nodes.len()));
+        w.i16(self.error_code);
+        w.i32(self.partition_index);
+        w.i32(self.leader_id);
+        w.i32(self.leader_epoch);
+        w.length(flexible, Some(self.replica_nodes.len()));
         for item in &self.replica_nodes {
-            w.cold_i32(*item);
+            w.i32(*item);
         }
-        w.cold_length(flexible, Some(self.isr_nodes.len()));
+        w.length(flexible, Some(self.isr_nodes.len()));
         for item in &self.isr_nodes {
-            w.cold_i32(*item);
+            w.i32(*item);
         }
-        w.cold_length(flexible, self.eligible_leader_replicas.as_ref().map(Vec::len));
+        w.length(flexible, self.eligible_leader_replicas.as_ref().map(Vec::len));
         for item in self.eligible_leader_replicas.iter().flatten() {
-            w.cold_i32(*item);
+            w.i32(*item);
         }
-        w.cold_length(flexible, self.last_known_elr.as_ref().map(Vec::len));
+        w.length(flexible, self.last_known_elr.as_ref().map(Vec::len));
         for item in self.last_known_elr.iter().flatten() {
-            w.cold_i32(*item);
+            w.i32(*item);
         }
-        w.cold_length(flexible, Some(self.offline_replicas.len()));
+        w.length(flexible, Some(self.offline_replicas.len()));
         for item in &self.offline_replicas {
-            w.cold_i32(*item);
+            w.i32(*item);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 

@@ -22,10 +22,10 @@ impl Decode for DescribeTransactionsRequest {
                 flexible,
                 1,
                 "DescribeTransactionsRequest.transactional_ids",
-                |r| r.cold_string(flexible, "DescribeTransactionsRequest.transactional_ids"),
+                |r| r.string(flexible, "DescribeTransactionsRequest.transactional_ids"),
             )?,
         };
-        r.cold_skip_tags(flexible, "DescribeTransactionsRequest")?;
+        r.skip_tags(flexible, "DescribeTransactionsRequest")?;
         Ok(out)
     }
 }
@@ -37,11 +37,11 @@ impl Versioned for DescribeTransactionsRequest {
 impl Encode for DescribeTransactionsRequest {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_length(flexible, Some(self.transactional_ids.len()));
+        w.length(flexible, Some(self.transactional_ids.len()));
         for item in &self.transactional_ids {
-            w.cold_string(flexible, item);
+            w.string(flexible, item);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -67,7 +67,7 @@ impl Decode for DescribeTransactionsResponse {
                 |r| DescribedTransaction::decode(r, version),
             )?,
         };
-        r.cold_skip_tags(flexible, "DescribeTransactionsResponse")?;
+        r.skip_tags(flexible, "DescribeTransactionsResponse")?;
         Ok(out)
     }
 }
@@ -79,12 +79,12 @@ impl Versioned for DescribeTransactionsResponse {
 impl Encode for DescribeTransactionsResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_length(flexible, Some(self.transaction_states.len()));
+        w.i32(self.throttle_time_ms);
+        w.length(flexible, Some(self.transaction_states.len()));
         for item in &self.transaction_states {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -114,8 +114,8 @@ impl Decode for DescribedTransaction {
         let flexible = true;
         let out = Self {
             error_code: r.i16("DescribedTransaction.error_code")?,
-            transactional_id: r.cold_string(flexible, "DescribedTransaction.transactional_id")?,
-            transaction_state: r.cold_string(flexible, "DescribedTransaction.transaction_state")?,
+            transactional_id: r.string(flexible, "DescribedTransaction.transactional_id")?,
+            transaction_state: r.string(flexible, "DescribedTransaction.transaction_state")?,
             transaction_timeout_ms: r.i32("DescribedTransaction.transaction_timeout_ms")?,
             transaction_start_time_ms: r.i64("DescribedTransaction.transaction_start_time_ms")?,
             producer_id: r.i64("DescribedTransaction.producer_id")?,
@@ -124,7 +124,7 @@ impl Decode for DescribedTransaction {
                 DescribedTransactionTopic::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "DescribedTransaction")?;
+        r.skip_tags(flexible, "DescribedTransaction")?;
         Ok(out)
     }
 }
@@ -132,18 +132,18 @@ impl Decode for DescribedTransaction {
 impl Encode for DescribedTransaction {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_i16(self.error_code);
-        w.cold_string(flexible, &self.transactional_id);
-        w.cold_string(flexible, &self.transaction_state);
-        w.cold_i32(self.transaction_timeout_ms);
-        w.cold_i64(self.transaction_start_time_ms);
-        w.cold_i64(self.producer_id);
-        w.cold_i16(self.producer_epoch);
-        w.cold_length(flexible, Some(self.topics.len()));
+        w.i16(self.error_code);
+        w.string(flexible, &self.transactional_id);
+        w.string(flexible, &self.transaction_state);
+        w.i32(self.transaction_timeout_ms);
+        w.i64(self.transaction_start_time_ms);
+        w.i64(self.producer_id);
+        w.i16(self.producer_epoch);
+        w.length(flexible, Some(self.topics.len()));
         for item in &self.topics {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -160,12 +160,12 @@ impl Decode for DescribedTransactionTopic {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            topic: r.cold_string(flexible, "DescribedTransactionTopic.topic")?,
+            topic: r.string(flexible, "DescribedTransactionTopic.topic")?,
             partitions: r.array(flexible, 4, "DescribedTransactionTopic.partitions", |r| {
                 r.i32("DescribedTransactionTopic.partitions")
             })?,
         };
-        r.cold_skip_tags(flexible, "DescribedTransactionTopic")?;
+        r.skip_tags(flexible, "DescribedTransactionTopic")?;
         Ok(out)
     }
 }
@@ -173,12 +173,12 @@ impl Decode for DescribedTransactionTopic {
 impl Encode for DescribedTransactionTopic {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.topic);
-        w.cold_length(flexible, Some(self.partitions.len()));
+        w.string(flexible, &self.topic);
+        w.length(flexible, Some(self.partitions.len()));
         for item in &self.partitions {
-            w.cold_i32(*item);
+            w.i32(*item);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 

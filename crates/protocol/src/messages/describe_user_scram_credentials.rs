@@ -28,7 +28,7 @@ impl Decode for DescribeUserScramCredentialsRequest {
                 ScramUserName::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "DescribeUserScramCredentialsRequest")?;
+        r.skip_tags(flexible, "DescribeUserScramCredentialsRequest")?;
         Ok(out)
     }
 }
@@ -40,11 +40,11 @@ impl Versioned for DescribeUserScramCredentialsRequest {
 impl Encode for DescribeUserScramCredentialsRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_length(flexible, self.users.as_ref().map(Vec::len));
+        w.length(flexible, self.users.as_ref().map(Vec::len));
         for item in self.users.iter().flatten() {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -58,8 +58,8 @@ pub struct ScramUserName {
 impl Decode for ScramUserName {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
-        let out = Self { name: r.cold_string(flexible, "ScramUserName.name")? };
-        r.cold_skip_tags(flexible, "ScramUserName")?;
+        let out = Self { name: r.string(flexible, "ScramUserName.name")? };
+        r.skip_tags(flexible, "ScramUserName")?;
         Ok(out)
     }
 }
@@ -67,8 +67,8 @@ impl Decode for ScramUserName {
 impl Encode for ScramUserName {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.name);
-        w.cold_no_tags(flexible);
+        w.string(flexible, &self.name);
+        w.no_tags(flexible);
     }
 }
 
@@ -99,12 +99,12 @@ impl Decode for DescribeUserScramCredentialsResponse {
             throttle_time_ms: r.i32("DescribeUserScramCredentialsResponse.throttle_time_ms")?,
             error_code: r.i16("DescribeUserScramCredentialsResponse.error_code")?,
             error_message: r
-                .cold_nullable_string(flexible, "DescribeUserScramCredentialsResponse.error_message")?,
+                .nullable_string(flexible, "DescribeUserScramCredentialsResponse.error_message")?,
             results: r.array(flexible, 5, "DescribeUserScramCredentialsResponse.results", |r| {
                 ScramUser::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "DescribeUserScramCredentialsResponse")?;
+        r.skip_tags(flexible, "DescribeUserScramCredentialsResponse")?;
         Ok(out)
     }
 }
@@ -116,14 +116,14 @@ impl Versioned for DescribeUserScramCredentialsResponse {
 impl Encode for DescribeUserScramCredentialsResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_i16(self.error_code);
-        w.cold_nullable_string(flexible, self.error_message.as_ref());
-        w.cold_length(flexible, Some(self.results.len()));
+        w.i32(self.throttle_time_ms);
+        w.i16(self.error_code);
+        w.nullable_string(flexible, self.error_message.as_ref());
+        w.length(flexible, Some(self.results.len()));
         for item in &self.results {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -155,13 +155,13 @@ impl Decode for ScramUser {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            user: r.cold_string(flexible, "ScramUser.user")?,
+            user: r.string(flexible, "ScramUser.user")?,
             error_code: r.i16("ScramUser.error_code")?,
-            error_message: r.cold_nullable_string(flexible, "ScramUser.error_message")?,
+            error_message: r.nullable_string(flexible, "ScramUser.error_message")?,
             credential_infos: r
                 .array(flexible, 5, "ScramUser.credential_infos", |r| ScramCredential::decode(r, version))?,
         };
-        r.cold_skip_tags(flexible, "ScramUser")?;
+        r.skip_tags(flexible, "ScramUser")?;
         Ok(out)
     }
 }
@@ -169,14 +169,14 @@ impl Decode for ScramUser {
 impl Encode for ScramUser {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.user);
-        w.cold_i16(self.error_code);
-        w.cold_nullable_string(flexible, self.error_message.as_ref());
-        w.cold_length(flexible, Some(self.credential_infos.len()));
+        w.string(flexible, &self.user);
+        w.i16(self.error_code);
+        w.nullable_string(flexible, self.error_message.as_ref());
+        w.length(flexible, Some(self.credential_infos.len()));
         for item in &self.credential_infos {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -196,7 +196,7 @@ impl Decode for ScramCredential {
             mechanism: r.i8("ScramCredential.mechanism")?,
             iterations: r.i32("ScramCredential.iterations")?,
         };
-        r.cold_skip_tags(flexible, "ScramCredential")?;
+        r.skip_tags(flexible, "ScramCredential")?;
         Ok(out)
     }
 }
@@ -204,9 +204,9 @@ impl Decode for ScramCredential {
 impl Encode for ScramCredential {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_i8(self.mechanism);
-        w.cold_i32(self.iterations);
-        w.cold_no_tags(flexible);
+        w.i8(self.mechanism);
+        w.i32(self.iterations);
+        w.no_tags(flexible);
     }
 }
 

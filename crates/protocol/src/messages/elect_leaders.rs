@@ -34,7 +34,7 @@ impl Decode for ElectLeadersRequest {
             })?,
             timeout_ms: r.i32("ElectLeadersRequest.timeout_ms")?,
         };
-        r.cold_skip_tags(flexible, "ElectLeadersRequest")?;
+        r.skip_tags(flexible, "ElectLeadersRequest")?;
         Ok(out)
     }
 }
@@ -47,14 +47,14 @@ impl Encode for ElectLeadersRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
         if version >= 1 {
-            w.cold_i8(self.election_type);
+            w.i8(self.election_type);
         }
-        w.cold_length(flexible, self.topic_partitions.as_ref().map(Vec::len));
+        w.length(flexible, self.topic_partitions.as_ref().map(Vec::len));
         for item in self.topic_partitions.iter().flatten() {
             item.encode(w, version);
         }
-        w.cold_i32(self.timeout_ms);
-        w.cold_no_tags(flexible);
+        w.i32(self.timeout_ms);
+        w.no_tags(flexible);
     }
 }
 
@@ -71,11 +71,11 @@ impl Decode for TopicPartitions {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 2;
         let out = Self {
-            topic: r.cold_string(flexible, "TopicPartitions.topic")?,
+            topic: r.string(flexible, "TopicPartitions.topic")?,
             partitions: r
                 .array(flexible, 4, "TopicPartitions.partitions", |r| r.i32("TopicPartitions.partitions"))?,
         };
-        r.cold_skip_tags(flexible, "TopicPartitions")?;
+        r.skip_tags(flexible, "TopicPartitions")?;
         Ok(out)
     }
 }
@@ -83,12 +83,12 @@ impl Decode for TopicPartitions {
 impl Encode for TopicPartitions {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_string(flexible, &self.topic);
-        w.cold_length(flexible, Some(self.partitions.len()));
+        w.string(flexible, &self.topic);
+        w.length(flexible, Some(self.partitions.len()));
         for item in &self.partitions {
-            w.cold_i32(*item);
+            w.i32(*item);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -117,7 +117,7 @@ impl Decode for ElectLeadersResponse {
                 |r| ReplicaElectionResult::decode(r, version),
             )?,
         };
-        r.cold_skip_tags(flexible, "ElectLeadersResponse")?;
+        r.skip_tags(flexible, "ElectLeadersResponse")?;
         Ok(out)
     }
 }
@@ -129,15 +129,15 @@ impl Versioned for ElectLeadersResponse {
 impl Encode for ElectLeadersResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_i32(self.throttle_time_ms);
+        w.i32(self.throttle_time_ms);
         if version >= 1 {
-            w.cold_i16(self.error_code);
+            w.i16(self.error_code);
         }
-        w.cold_length(flexible, Some(self.replica_election_results.len()));
+        w.length(flexible, Some(self.replica_election_results.len()));
         for item in &self.replica_election_results {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -154,12 +154,12 @@ impl Decode for ReplicaElectionResult {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 2;
         let out = Self {
-            topic: r.cold_string(flexible, "ReplicaElectionResult.topic")?,
+            topic: r.string(flexible, "ReplicaElectionResult.topic")?,
             partition_result: r.array(flexible, 7, "ReplicaElectionResult.partition_result", |r| {
                 PartitionResult::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "ReplicaElectionResult")?;
+        r.skip_tags(flexible, "ReplicaElectionResult")?;
         Ok(out)
     }
 }
@@ -167,12 +167,12 @@ impl Decode for ReplicaElectionResult {
 impl Encode for ReplicaElectionResult {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_string(flexible, &self.topic);
-        w.cold_length(flexible, Some(self.partition_result.len()));
+        w.string(flexible, &self.topic);
+        w.length(flexible, Some(self.partition_result.len()));
         for item in &self.partition_result {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -199,9 +199,9 @@ impl Decode for PartitionResult {
         let out = Self {
             partition_id: r.i32("PartitionResult.partition_id")?,
             error_code: r.i16("PartitionResult.error_code")?,
-            error_message: r.cold_nullable_string(flexible, "PartitionResult.error_message")?,
+            error_message: r.nullable_string(flexible, "PartitionResult.error_message")?,
         };
-        r.cold_skip_tags(flexible, "PartitionResult")?;
+        r.skip_tags(flexible, "PartitionResult")?;
         Ok(out)
     }
 }
@@ -209,10 +209,10 @@ impl Decode for PartitionResult {
 impl Encode for PartitionResult {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_i32(self.partition_id);
-        w.cold_i16(self.error_code);
-        w.cold_nullable_string(flexible, self.error_message.as_ref());
-        w.cold_no_tags(flexible);
+        w.i32(self.partition_id);
+        w.i16(self.error_code);
+        w.nullable_string(flexible, self.error_message.as_ref());
+        w.no_tags(flexible);
     }
 }
 

@@ -25,7 +25,7 @@ impl Decode for ExpireDelegationTokenRequest {
             hmac: r.bytes(flexible, "ExpireDelegationTokenRequest.hmac")?,
             expiry_time_period_ms: r.i64("ExpireDelegationTokenRequest.expiry_time_period_ms")?,
         };
-        r.cold_skip_tags(flexible, "ExpireDelegationTokenRequest")?;
+        r.skip_tags(flexible, "ExpireDelegationTokenRequest")?;
         Ok(out)
     }
 }
@@ -38,8 +38,8 @@ impl Encode for ExpireDelegationTokenRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
         w.bytes(flexible, &self.hmac);
-        w.cold_i64(self.expiry_time_period_ms);
-        w.cold_no_tags(flexible);
+        w.i64(self.expiry_time_period_ms);
+        w.no_tags(flexible);
     }
 }
 
@@ -63,7 +63,7 @@ impl Decode for ExpireDelegationTokenResponse {
             expiry_timestamp_ms: r.i64("ExpireDelegationTokenResponse.expiry_timestamp_ms")?,
             throttle_time_ms: r.i32("ExpireDelegationTokenResponse.throttle_time_ms")?,
         };
-        r.cold_skip_tags(flexible, "ExpireDelegationTokenResponse")?;
+        r.skip_tags(flexible, "ExpireDelegationTokenResponse")?;
         Ok(out)
     }
 }
@@ -75,10 +75,10 @@ impl Versioned for ExpireDelegationTokenResponse {
 impl Encode for ExpireDelegationTokenResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_i16(self.error_code);
-        w.cold_i64(self.expiry_timestamp_ms);
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_no_tags(flexible);
+        w.i16(self.error_code);
+        w.i64(self.expiry_timestamp_ms);
+        w.i32(self.throttle_time_ms);
+        w.no_tags(flexible);
     }
 }
 

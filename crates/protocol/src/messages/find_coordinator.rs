@@ -22,21 +22,17 @@ impl Decode for FindCoordinatorRequest {
         Reader::check_version("FindCoordinatorRequest", version, 0, 6)?;
         let flexible = version >= 3;
         let out = Self {
-            key: if version <= 3 {
-                r.cold_string(flexible, "FindCoordinatorRequest.key")?
-            } else {
-                Str::EMPTY
-            },
+            key: if version <= 3 { r.string(flexible, "FindCoordinatorRequest.key")? } else { Str::EMPTY },
             key_type: if version >= 1 { r.i8("FindCoordinatorRequest.key_type")? } else { 0 },
             coordinator_keys: if version >= 4 {
                 r.array(flexible, 1, "FindCoordinatorRequest.coordinator_keys", |r| {
-                    r.cold_string(flexible, "FindCoordinatorRequest.coordinator_keys")
+                    r.string(flexible, "FindCoordinatorRequest.coordinator_keys")
                 })?
             } else {
                 Vec::new()
             },
         };
-        r.cold_skip_tags(flexible, "FindCoordinatorRequest")?;
+        r.skip_tags(flexible, "FindCoordinatorRequest")?;
         Ok(out)
     }
 }
@@ -49,18 +45,18 @@ impl Encode for FindCoordinatorRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 3;
         if version <= 3 {
-            w.cold_string(flexible, &self.key);
+            w.string(flexible, &self.key);
         }
         if version >= 1 {
-            w.cold_i8(self.key_type);
+            w.i8(self.key_type);
         }
         if version >= 4 {
-            w.cold_length(flexible, Some(self.coordinator_keys.len()));
+            w.length(flexible, Some(self.coordinator_keys.len()));
             for item in &self.coordinator_keys {
-                w.cold_string(flexible, item);
+                w.string(flexible, item);
             }
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -109,16 +105,12 @@ impl Decode for FindCoordinatorResponse {
             },
             error_code: if version <= 3 { r.i16("FindCoordinatorResponse.error_code")? } else { 0 },
             error_message: if (1..=3).contains(&version) {
-                r.cold_nullable_string(flexible, "FindCoordinatorResponse.error_message")?
+                r.nullable_string(flexible, "FindCoordinatorResponse.error_message")?
             } else {
                 Some(Str::EMPTY)
             },
             node_id: if version <= 3 { r.i32("FindCoordinatorResponse.node_id")? } else { 0 },
-            host: if version <= 3 {
-                r.cold_string(flexible, "FindCoordinatorResponse.host")?
-            } else {
-                Str::EMPTY
-            },
+            host: if version <= 3 { r.string(flexible, "FindCoordinatorResponse.host")? } else { Str::EMPTY },
             port: if version <= 3 { r.i32("FindCoordinatorResponse.port")? } else { 0 },
             coordinators: if version >= 4 {
                 r.array(flexible, 13, "FindCoordinatorResponse.coordinators", |r| {
@@ -128,7 +120,7 @@ impl Decode for FindCoordinatorResponse {
                 Vec::new()
             },
         };
-        r.cold_skip_tags(flexible, "FindCoordinatorResponse")?;
+        r.skip_tags(flexible, "FindCoordinatorResponse")?;
         Ok(out)
     }
 }
@@ -141,26 +133,26 @@ impl Encode for FindCoordinatorResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 3;
         if version >= 1 {
-            w.cold_i32(self.throttle_time_ms);
+            w.i32(self.throttle_time_ms);
         }
         if version <= 3 {
-            w.cold_i16(self.error_code);
+            w.i16(self.error_code);
         }
         if (1..=3).contains(&version) {
-            w.cold_nullable_string(flexible, self.error_message.as_ref());
+            w.nullable_string(flexible, self.error_message.as_ref());
         }
         if version <= 3 {
-            w.cold_i32(self.node_id);
-            w.cold_string(flexible, &self.host);
-            w.cold_i32(self.port);
+            w.i32(self.node_id);
+            w.string(flexible, &self.host);
+            w.i32(self.port);
         }
         if version >= 4 {
-            w.cold_length(flexible, Some(self.coordinators.len()));
+            w.length(flexible, Some(self.coordinators.len()));
             for item in &self.coordinators {
                 item.encode(w, version);
             }
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -198,14 +190,14 @@ impl Decode for Coordinator {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 3;
         let out = Self {
-            key: r.cold_string(flexible, "Coordinator.key")?,
+            key: r.string(flexible, "Coordinator.key")?,
             node_id: r.i32("Coordinator.node_id")?,
-            host: r.cold_string(flexible, "Coordinator.host")?,
+            host: r.string(flexible, "Coordinator.host")?,
             port: r.i32("Coordinator.port")?,
             error_code: r.i16("Coordinator.error_code")?,
-            error_message: r.cold_nullable_string(flexible, "Coordinator.error_message")?,
+            error_message: r.nullable_string(flexible, "Coordinator.error_message")?,
         };
-        r.cold_skip_tags(flexible, "Coordinator")?;
+        r.skip_tags(flexible, "Coordinator")?;
         Ok(out)
     }
 }
@@ -213,13 +205,13 @@ impl Decode for Coordinator {
 impl Encode for Coordinator {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 3;
-        w.cold_string(flexible, &self.key);
-        w.cold_i32(self.node_id);
-        w.cold_string(flexible, &self.host);
-        w.cold_i32(self.port);
-        w.cold_i16(self.error_code);
-        w.cold_nullable_string(flexible, self.error_message.as_ref());
-        w.cold_no_tags(flexible);
+        w.string(flexible, &self.key);
+        w.i32(self.node_id);
+        w.string(flexible, &self.host);
+        w.i32(self.port);
+        w.i16(self.error_code);
+        w.nullable_string(flexible, self.error_message.as_ref());
+        w.no_tags(flexible);
     }
 }
 

@@ -20,7 +20,7 @@ impl Decode for GetTelemetrySubscriptionsRequest {
         Reader::check_version("GetTelemetrySubscriptionsRequest", version, 0, 0)?;
         let flexible = true;
         let out = Self { client_instance_id: r.uuid("GetTelemetrySubscriptionsRequest.client_instance_id")? };
-        r.cold_skip_tags(flexible, "GetTelemetrySubscriptionsRequest")?;
+        r.skip_tags(flexible, "GetTelemetrySubscriptionsRequest")?;
         Ok(out)
     }
 }
@@ -32,8 +32,8 @@ impl Versioned for GetTelemetrySubscriptionsRequest {
 impl Encode for GetTelemetrySubscriptionsRequest {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_uuid(self.client_instance_id);
-        w.cold_no_tags(flexible);
+        w.uuid(self.client_instance_id);
+        w.no_tags(flexible);
     }
 }
 
@@ -82,10 +82,10 @@ impl Decode for GetTelemetrySubscriptionsResponse {
                 flexible,
                 1,
                 "GetTelemetrySubscriptionsResponse.requested_metrics",
-                |r| r.cold_string(flexible, "GetTelemetrySubscriptionsResponse.requested_metrics"),
+                |r| r.string(flexible, "GetTelemetrySubscriptionsResponse.requested_metrics"),
             )?,
         };
-        r.cold_skip_tags(flexible, "GetTelemetrySubscriptionsResponse")?;
+        r.skip_tags(flexible, "GetTelemetrySubscriptionsResponse")?;
         Ok(out)
     }
 }
@@ -97,22 +97,22 @@ impl Versioned for GetTelemetrySubscriptionsResponse {
 impl Encode for GetTelemetrySubscriptionsResponse {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_i16(self.error_code);
-        w.cold_uuid(self.client_instance_id);
-        w.cold_i32(self.subscription_id);
-        w.cold_length(flexible, Some(self.accepted_compression_types.len()));
+        w.i32(self.throttle_time_ms);
+        w.i16(self.error_code);
+        w.uuid(self.client_instance_id);
+        w.i32(self.subscription_id);
+        w.length(flexible, Some(self.accepted_compression_types.len()));
         for item in &self.accepted_compression_types {
-            w.cold_i8(*item);
+            w.i8(*item);
         }
-        w.cold_i32(self.push_interval_ms);
-        w.cold_i32(self.telemetry_max_bytes);
-        w.cold_bool(self.delta_temporality);
-        w.cold_length(flexible, Some(self.requested_metrics.len()));
+        w.i32(self.push_interval_ms);
+        w.i32(self.telemetry_max_bytes);
+        w.bool(self.delta_temporality);
+        w.length(flexible, Some(self.requested_metrics.len()));
         for item in &self.requested_metrics {
-            w.cold_string(flexible, item);
+            w.string(flexible, item);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 

@@ -25,7 +25,7 @@ impl Decode for IncrementalAlterConfigsRequest {
             })?,
             validate_only: r.bool("IncrementalAlterConfigsRequest.validate_only")?,
         };
-        r.cold_skip_tags(flexible, "IncrementalAlterConfigsRequest")?;
+        r.skip_tags(flexible, "IncrementalAlterConfigsRequest")?;
         Ok(out)
     }
 }
@@ -37,12 +37,12 @@ impl Versioned for IncrementalAlterConfigsRequest {
 impl Encode for IncrementalAlterConfigsRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 1;
-        w.cold_length(flexible, Some(self.resources.len()));
+        w.length(flexible, Some(self.resources.len()));
         for item in &self.resources {
             item.encode(w, version);
         }
-        w.cold_bool(self.validate_only);
-        w.cold_no_tags(flexible);
+        w.bool(self.validate_only);
+        w.no_tags(flexible);
     }
 }
 
@@ -62,12 +62,12 @@ impl Decode for AlterConfigsResource {
         let flexible = version >= 1;
         let out = Self {
             resource_type: r.i8("AlterConfigsResource.resource_type")?,
-            resource_name: r.cold_string(flexible, "AlterConfigsResource.resource_name")?,
+            resource_name: r.string(flexible, "AlterConfigsResource.resource_name")?,
             configs: r.array(flexible, 3, "AlterConfigsResource.configs", |r| {
                 AlterableConfig::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "AlterConfigsResource")?;
+        r.skip_tags(flexible, "AlterConfigsResource")?;
         Ok(out)
     }
 }
@@ -75,13 +75,13 @@ impl Decode for AlterConfigsResource {
 impl Encode for AlterConfigsResource {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 1;
-        w.cold_i8(self.resource_type);
-        w.cold_string(flexible, &self.resource_name);
-        w.cold_length(flexible, Some(self.configs.len()));
+        w.i8(self.resource_type);
+        w.string(flexible, &self.resource_name);
+        w.length(flexible, Some(self.configs.len()));
         for item in &self.configs {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -106,11 +106,11 @@ impl Decode for AlterableConfig {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 1;
         let out = Self {
-            name: r.cold_string(flexible, "AlterableConfig.name")?,
+            name: r.string(flexible, "AlterableConfig.name")?,
             config_operation: r.i8("AlterableConfig.config_operation")?,
-            value: r.cold_nullable_string(flexible, "AlterableConfig.value")?,
+            value: r.nullable_string(flexible, "AlterableConfig.value")?,
         };
-        r.cold_skip_tags(flexible, "AlterableConfig")?;
+        r.skip_tags(flexible, "AlterableConfig")?;
         Ok(out)
     }
 }
@@ -118,10 +118,10 @@ impl Decode for AlterableConfig {
 impl Encode for AlterableConfig {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 1;
-        w.cold_string(flexible, &self.name);
-        w.cold_i8(self.config_operation);
-        w.cold_nullable_string(flexible, self.value.as_ref());
-        w.cold_no_tags(flexible);
+        w.string(flexible, &self.name);
+        w.i8(self.config_operation);
+        w.nullable_string(flexible, self.value.as_ref());
+        w.no_tags(flexible);
     }
 }
 
@@ -144,7 +144,7 @@ impl Decode for IncrementalAlterConfigsResponse {
                 AlterConfigsResourceResponse::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "IncrementalAlterConfigsResponse")?;
+        r.skip_tags(flexible, "IncrementalAlterConfigsResponse")?;
         Ok(out)
     }
 }
@@ -156,12 +156,12 @@ impl Versioned for IncrementalAlterConfigsResponse {
 impl Encode for IncrementalAlterConfigsResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 1;
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_length(flexible, Some(self.responses.len()));
+        w.i32(self.throttle_time_ms);
+        w.length(flexible, Some(self.responses.len()));
         for item in &self.responses {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -189,11 +189,11 @@ impl Decode for AlterConfigsResourceResponse {
         let flexible = version >= 1;
         let out = Self {
             error_code: r.i16("AlterConfigsResourceResponse.error_code")?,
-            error_message: r.cold_nullable_string(flexible, "AlterConfigsResourceResponse.error_message")?,
+            error_message: r.nullable_string(flexible, "AlterConfigsResourceResponse.error_message")?,
             resource_type: r.i8("AlterConfigsResourceResponse.resource_type")?,
-            resource_name: r.cold_string(flexible, "AlterConfigsResourceResponse.resource_name")?,
+            resource_name: r.string(flexible, "AlterConfigsResourceResponse.resource_name")?,
         };
-        r.cold_skip_tags(flexible, "AlterConfigsResourceResponse")?;
+        r.skip_tags(flexible, "AlterConfigsResourceResponse")?;
         Ok(out)
     }
 }
@@ -201,11 +201,11 @@ impl Decode for AlterConfigsResourceResponse {
 impl Encode for AlterConfigsResourceResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 1;
-        w.cold_i16(self.error_code);
-        w.cold_nullable_string(flexible, self.error_message.as_ref());
-        w.cold_i8(self.resource_type);
-        w.cold_string(flexible, &self.resource_name);
-        w.cold_no_tags(flexible);
+        w.i16(self.error_code);
+        w.nullable_string(flexible, self.error_message.as_ref());
+        w.i8(self.resource_type);
+        w.string(flexible, &self.resource_name);
+        w.no_tags(flexible);
     }
 }
 

@@ -41,7 +41,7 @@ impl Decode for InitProducerIdRequest {
         Reader::check_version("InitProducerIdRequest", version, 0, 6)?;
         let flexible = version >= 2;
         let out = Self {
-            transactional_id: r.cold_nullable_string(flexible, "InitProducerIdRequest.transactional_id")?,
+            transactional_id: r.nullable_string(flexible, "InitProducerIdRequest.transactional_id")?,
             transaction_timeout_ms: r.i32("InitProducerIdRequest.transaction_timeout_ms")?,
             producer_id: if version >= 3 { r.i64("InitProducerIdRequest.producer_id")? } else { -1 },
             producer_epoch: if version >= 3 { r.i16("InitProducerIdRequest.producer_epoch")? } else { -1 },
@@ -52,7 +52,7 @@ impl Decode for InitProducerIdRequest {
                 false
             },
         };
-        r.cold_skip_tags(flexible, "InitProducerIdRequest")?;
+        r.skip_tags(flexible, "InitProducerIdRequest")?;
         Ok(out)
     }
 }
@@ -64,17 +64,17 @@ impl Versioned for InitProducerIdRequest {
 impl Encode for InitProducerIdRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_nullable_string(flexible, self.transactional_id.as_ref());
-        w.cold_i32(self.transaction_timeout_ms);
+        w.nullable_string(flexible, self.transactional_id.as_ref());
+        w.i32(self.transaction_timeout_ms);
         if version >= 3 {
-            w.cold_i64(self.producer_id);
-            w.cold_i16(self.producer_epoch);
+            w.i64(self.producer_id);
+            w.i16(self.producer_epoch);
         }
         if version >= 6 {
-            w.cold_bool(self.enable_2pc);
-            w.cold_bool(self.keep_prepared_txn);
+            w.bool(self.enable_2pc);
+            w.bool(self.keep_prepared_txn);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -128,7 +128,7 @@ impl Decode for InitProducerIdResponse {
                 -1
             },
         };
-        r.cold_skip_tags(flexible, "InitProducerIdResponse")?;
+        r.skip_tags(flexible, "InitProducerIdResponse")?;
         Ok(out)
     }
 }
@@ -140,15 +140,15 @@ impl Versioned for InitProducerIdResponse {
 impl Encode for InitProducerIdResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_i16(self.error_code);
-        w.cold_i64(self.producer_id);
-        w.cold_i16(self.producer_epoch);
+        w.i32(self.throttle_time_ms);
+        w.i16(self.error_code);
+        w.i64(self.producer_id);
+        w.i16(self.producer_epoch);
         if version >= 6 {
-            w.cold_i64(self.ongoing_txn_producer_id);
-            w.cold_i16(self.ongoing_txn_producer_epoch);
+            w.i64(self.ongoing_txn_producer_id);
+            w.i16(self.ongoing_txn_producer_epoch);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 

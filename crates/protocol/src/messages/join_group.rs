@@ -49,30 +49,26 @@ impl Decode for JoinGroupRequest {
         Reader::check_version("JoinGroupRequest", version, 0, 9)?;
         let flexible = version >= 6;
         let out = Self {
-            group_id: r.cold_string(flexible, "JoinGroupRequest.group_id")?,
+            group_id: r.string(flexible, "JoinGroupRequest.group_id")?,
             session_timeout_ms: r.i32("JoinGroupRequest.session_timeout_ms")?,
             rebalance_timeout_ms: if version >= 1 {
                 r.i32("JoinGroupRequest.rebalance_timeout_ms")?
             } else {
                 -1
             },
-            member_id: r.cold_string(flexible, "JoinGroupRequest.member_id")?,
+            member_id: r.string(flexible, "JoinGroupRequest.member_id")?,
             group_instance_id: if version >= 5 {
-                r.cold_nullable_string(flexible, "JoinGroupRequest.group_instance_id")?
+                r.nullable_string(flexible, "JoinGroupRequest.group_instance_id")?
             } else {
                 None
             },
-            protocol_type: r.cold_string(flexible, "JoinGroupRequest.protocol_type")?,
+            protocol_type: r.string(flexible, "JoinGroupRequest.protocol_type")?,
             protocols: r.array(flexible, 2, "JoinGroupRequest.protocols", |r| {
                 JoinGroupRequestProtocol::decode(r, version)
             })?,
-            reason: if version >= 8 {
-                r.cold_nullable_string(flexible, "JoinGroupRequest.reason")?
-            } else {
-                None
-            },
+            reason: if version >= 8 { r.nullable_string(flexible, "JoinGroupRequest.reason")? } else { None },
         };
-        r.cold_skip_tags(flexible, "JoinGroupRequest")?;
+        r.skip_tags(flexible, "JoinGroupRequest")?;
         Ok(out)
     }
 }
@@ -84,24 +80,24 @@ impl Versioned for JoinGroupRequest {
 impl Encode for JoinGroupRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 6;
-        w.cold_string(flexible, &self.group_id);
-        w.cold_i32(self.session_timeout_ms);
+        w.string(flexible, &self.group_id);
+        w.i32(self.session_timeout_ms);
         if version >= 1 {
-            w.cold_i32(self.rebalance_timeout_ms);
+            w.i32(self.rebalance_timeout_ms);
         }
-        w.cold_string(flexible, &self.member_id);
+        w.string(flexible, &self.member_id);
         if version >= 5 {
-            w.cold_nullable_string(flexible, self.group_instance_id.as_ref());
+            w.nullable_string(flexible, self.group_instance_id.as_ref());
         }
-        w.cold_string(flexible, &self.protocol_type);
-        w.cold_length(flexible, Some(self.protocols.len()));
+        w.string(flexible, &self.protocol_type);
+        w.length(flexible, Some(self.protocols.len()));
         for item in &self.protocols {
             item.encode(w, version);
         }
         if version >= 8 {
-            w.cold_nullable_string(flexible, self.reason.as_ref());
+            w.nullable_string(flexible, self.reason.as_ref());
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -118,10 +114,10 @@ impl Decode for JoinGroupRequestProtocol {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 6;
         let out = Self {
-            name: r.cold_string(flexible, "JoinGroupRequestProtocol.name")?,
+            name: r.string(flexible, "JoinGroupRequestProtocol.name")?,
             metadata: r.bytes(flexible, "JoinGroupRequestProtocol.metadata")?,
         };
-        r.cold_skip_tags(flexible, "JoinGroupRequestProtocol")?;
+        r.skip_tags(flexible, "JoinGroupRequestProtocol")?;
         Ok(out)
     }
 }
@@ -129,9 +125,9 @@ impl Decode for JoinGroupRequestProtocol {
 impl Encode for JoinGroupRequestProtocol {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 6;
-        w.cold_string(flexible, &self.name);
+        w.string(flexible, &self.name);
         w.bytes(flexible, &self.metadata);
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -183,23 +179,23 @@ impl Decode for JoinGroupResponse {
             error_code: r.i16("JoinGroupResponse.error_code")?,
             generation_id: r.i32("JoinGroupResponse.generation_id")?,
             protocol_type: if version >= 7 {
-                r.cold_nullable_string(flexible, "JoinGroupResponse.protocol_type")?
+                r.nullable_string(flexible, "JoinGroupResponse.protocol_type")?
             } else {
                 None
             },
             protocol_name: if version >= 7 {
-                r.cold_nullable_string(flexible, "JoinGroupResponse.protocol_name")?
+                r.nullable_string(flexible, "JoinGroupResponse.protocol_name")?
             } else {
-                Some(r.cold_string(flexible, "JoinGroupResponse.protocol_name")?)
+                Some(r.string(flexible, "JoinGroupResponse.protocol_name")?)
             },
-            leader: r.cold_string(flexible, "JoinGroupResponse.leader")?,
+            leader: r.string(flexible, "JoinGroupResponse.leader")?,
             skip_assignment: if version >= 9 { r.bool("JoinGroupResponse.skip_assignment")? } else { false },
-            member_id: r.cold_string(flexible, "JoinGroupResponse.member_id")?,
+            member_id: r.string(flexible, "JoinGroupResponse.member_id")?,
             members: r.array(flexible, 2, "JoinGroupResponse.members", |r| {
                 JoinGroupResponseMember::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "JoinGroupResponse")?;
+        r.skip_tags(flexible, "JoinGroupResponse")?;
         Ok(out)
     }
 }
@@ -212,28 +208,28 @@ impl Encode for JoinGroupResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 6;
         if version >= 2 {
-            w.cold_i32(self.throttle_time_ms);
+            w.i32(self.throttle_time_ms);
         }
-        w.cold_i16(self.error_code);
-        w.cold_i32(self.generation_id);
+        w.i16(self.error_code);
+        w.i32(self.generation_id);
         if version >= 7 {
-            w.cold_nullable_string(flexible, self.protocol_type.as_ref());
+            w.nullable_string(flexible, self.protocol_type.as_ref());
         }
         if version >= 7 {
-            w.cold_nullable_string(flexible, self.protocol_name.as_ref());
+            w.nullable_string(flexible, self.protocol_name.as_ref());
         } else {
-            w.cold_string(flexible, self.protocol_name.as_ref().unwrap_or(&Str::EMPTY));
+            w.string(flexible, self.protocol_name.as_ref().unwrap_or(&Str::EMPTY));
         }
-        w.cold_string(flexible, &self.leader);
+        w.string(flexible, &self.leader);
         if version >= 9 {
-            w.cold_bool(self.skip_assignment);
+            w.bool(self.skip_assignment);
         }
-        w.cold_string(flexible, &self.member_id);
-        w.cold_length(flexible, Some(self.members.len()));
+        w.string(flexible, &self.member_id);
+        w.length(flexible, Some(self.members.len()));
         for item in &self.members {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -252,15 +248,15 @@ impl Decode for JoinGroupResponseMember {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 6;
         let out = Self {
-            member_id: r.cold_string(flexible, "JoinGroupResponseMember.member_id")?,
+            member_id: r.string(flexible, "JoinGroupResponseMember.member_id")?,
             group_instance_id: if version >= 5 {
-                r.cold_nullable_string(flexible, "JoinGroupResponseMember.group_instance_id")?
+                r.nullable_string(flexible, "JoinGroupResponseMember.group_instance_id")?
             } else {
                 None
             },
             metadata: r.bytes(flexible, "JoinGroupResponseMember.metadata")?,
         };
-        r.cold_skip_tags(flexible, "JoinGroupResponseMember")?;
+        r.skip_tags(flexible, "JoinGroupResponseMember")?;
         Ok(out)
     }
 }
@@ -268,12 +264,12 @@ impl Decode for JoinGroupResponseMember {
 impl Encode for JoinGroupResponseMember {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 6;
-        w.cold_string(flexible, &self.member_id);
+        w.string(flexible, &self.member_id);
         if version >= 5 {
-            w.cold_nullable_string(flexible, self.group_instance_id.as_ref());
+            w.nullable_string(flexible, self.group_instance_id.as_ref());
         }
         w.bytes(flexible, &self.metadata);
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 

@@ -22,9 +22,9 @@ impl Decode for LeaveGroupRequest {
         Reader::check_version("LeaveGroupRequest", version, 0, 5)?;
         let flexible = version >= 4;
         let out = Self {
-            group_id: r.cold_string(flexible, "LeaveGroupRequest.group_id")?,
+            group_id: r.string(flexible, "LeaveGroupRequest.group_id")?,
             member_id: if version <= 2 {
-                r.cold_string(flexible, "LeaveGroupRequest.member_id")?
+                r.string(flexible, "LeaveGroupRequest.member_id")?
             } else {
                 Str::EMPTY
             },
@@ -34,7 +34,7 @@ impl Decode for LeaveGroupRequest {
                 Vec::new()
             },
         };
-        r.cold_skip_tags(flexible, "LeaveGroupRequest")?;
+        r.skip_tags(flexible, "LeaveGroupRequest")?;
         Ok(out)
     }
 }
@@ -46,17 +46,17 @@ impl Versioned for LeaveGroupRequest {
 impl Encode for LeaveGroupRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 4;
-        w.cold_string(flexible, &self.group_id);
+        w.string(flexible, &self.group_id);
         if version <= 2 {
-            w.cold_string(flexible, &self.member_id);
+            w.string(flexible, &self.member_id);
         }
         if version >= 3 {
-            w.cold_length(flexible, Some(self.members.len()));
+            w.length(flexible, Some(self.members.len()));
             for item in &self.members {
                 item.encode(w, version);
             }
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -75,15 +75,11 @@ impl Decode for MemberIdentity {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 4;
         let out = Self {
-            member_id: r.cold_string(flexible, "MemberIdentity.member_id")?,
-            group_instance_id: r.cold_nullable_string(flexible, "MemberIdentity.group_instance_id")?,
-            reason: if version >= 5 {
-                r.cold_nullable_string(flexible, "MemberIdentity.reason")?
-            } else {
-                None
-            },
+            member_id: r.string(flexible, "MemberIdentity.member_id")?,
+            group_instance_id: r.nullable_string(flexible, "MemberIdentity.group_instance_id")?,
+            reason: if version >= 5 { r.nullable_string(flexible, "MemberIdentity.reason")? } else { None },
         };
-        r.cold_skip_tags(flexible, "MemberIdentity")?;
+        r.skip_tags(flexible, "MemberIdentity")?;
         Ok(out)
     }
 }
@@ -91,12 +87,12 @@ impl Decode for MemberIdentity {
 impl Encode for MemberIdentity {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 4;
-        w.cold_string(flexible, &self.member_id);
-        w.cold_nullable_string(flexible, self.group_instance_id.as_ref());
+        w.string(flexible, &self.member_id);
+        w.nullable_string(flexible, self.group_instance_id.as_ref());
         if version >= 5 {
-            w.cold_nullable_string(flexible, self.reason.as_ref());
+            w.nullable_string(flexible, self.reason.as_ref());
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -124,7 +120,7 @@ impl Decode for LeaveGroupResponse {
                 Vec::new()
             },
         };
-        r.cold_skip_tags(flexible, "LeaveGroupResponse")?;
+        r.skip_tags(flexible, "LeaveGroupResponse")?;
         Ok(out)
     }
 }
@@ -137,16 +133,16 @@ impl Encode for LeaveGroupResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 4;
         if version >= 1 {
-            w.cold_i32(self.throttle_time_ms);
+            w.i32(self.throttle_time_ms);
         }
-        w.cold_i16(self.error_code);
+        w.i16(self.error_code);
         if version >= 3 {
-            w.cold_length(flexible, Some(self.members.len()));
+            w.length(flexible, Some(self.members.len()));
             for item in &self.members {
                 item.encode(w, version);
             }
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -171,11 +167,11 @@ impl Decode for MemberResponse {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 4;
         let out = Self {
-            member_id: r.cold_string(flexible, "MemberResponse.member_id")?,
-            group_instance_id: r.cold_nullable_string(flexible, "MemberResponse.group_instance_id")?,
+            member_id: r.string(flexible, "MemberResponse.member_id")?,
+            group_instance_id: r.nullable_string(flexible, "MemberResponse.group_instance_id")?,
             error_code: r.i16("MemberResponse.error_code")?,
         };
-        r.cold_skip_tags(flexible, "MemberResponse")?;
+        r.skip_tags(flexible, "MemberResponse")?;
         Ok(out)
     }
 }
@@ -183,10 +179,10 @@ impl Decode for MemberResponse {
 impl Encode for MemberResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 4;
-        w.cold_string(flexible, &self.member_id);
-        w.cold_nullable_string(flexible, self.group_instance_id.as_ref());
-        w.cold_i16(self.error_code);
-        w.cold_no_tags(flexible);
+        w.string(flexible, &self.member_id);
+        w.nullable_string(flexible, self.group_instance_id.as_ref());
+        w.i16(self.error_code);
+        w.no_tags(flexible);
     }
 }
 

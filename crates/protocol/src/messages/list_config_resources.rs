@@ -26,7 +26,7 @@ impl Decode for ListConfigResourcesRequest {
                 Vec::new()
             },
         };
-        r.cold_skip_tags(flexible, "ListConfigResourcesRequest")?;
+        r.skip_tags(flexible, "ListConfigResourcesRequest")?;
         Ok(out)
     }
 }
@@ -39,12 +39,12 @@ impl Encode for ListConfigResourcesRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
         if version >= 1 {
-            w.cold_length(flexible, Some(self.resource_types.len()));
+            w.length(flexible, Some(self.resource_types.len()));
             for item in &self.resource_types {
-                w.cold_i8(*item);
+                w.i8(*item);
             }
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -70,7 +70,7 @@ impl Decode for ListConfigResourcesResponse {
                 ConfigResource::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "ListConfigResourcesResponse")?;
+        r.skip_tags(flexible, "ListConfigResourcesResponse")?;
         Ok(out)
     }
 }
@@ -82,13 +82,13 @@ impl Versioned for ListConfigResourcesResponse {
 impl Encode for ListConfigResourcesResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_i16(self.error_code);
-        w.cold_length(flexible, Some(self.config_resources.len()));
+        w.i32(self.throttle_time_ms);
+        w.i16(self.error_code);
+        w.length(flexible, Some(self.config_resources.len()));
         for item in &self.config_resources {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -111,10 +111,10 @@ impl Decode for ConfigResource {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            resource_name: r.cold_string(flexible, "ConfigResource.resource_name")?,
+            resource_name: r.string(flexible, "ConfigResource.resource_name")?,
             resource_type: if version >= 1 { r.i8("ConfigResource.resource_type")? } else { 16 },
         };
-        r.cold_skip_tags(flexible, "ConfigResource")?;
+        r.skip_tags(flexible, "ConfigResource")?;
         Ok(out)
     }
 }
@@ -122,11 +122,11 @@ impl Decode for ConfigResource {
 impl Encode for ConfigResource {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.resource_name);
+        w.string(flexible, &self.resource_name);
         if version >= 1 {
-            w.cold_i8(self.resource_type);
+            w.i8(self.resource_type);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 

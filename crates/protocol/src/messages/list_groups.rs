@@ -22,20 +22,20 @@ impl Decode for ListGroupsRequest {
         let out = Self {
             states_filter: if version >= 4 {
                 r.array(flexible, 1, "ListGroupsRequest.states_filter", |r| {
-                    r.cold_string(flexible, "ListGroupsRequest.states_filter")
+                    r.string(flexible, "ListGroupsRequest.states_filter")
                 })?
             } else {
                 Vec::new()
             },
             types_filter: if version >= 5 {
                 r.array(flexible, 1, "ListGroupsRequest.types_filter", |r| {
-                    r.cold_string(flexible, "ListGroupsRequest.types_filter")
+                    r.string(flexible, "ListGroupsRequest.types_filter")
                 })?
             } else {
                 Vec::new()
             },
         };
-        r.cold_skip_tags(flexible, "ListGroupsRequest")?;
+        r.skip_tags(flexible, "ListGroupsRequest")?;
         Ok(out)
     }
 }
@@ -48,18 +48,18 @@ impl Encode for ListGroupsRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 3;
         if version >= 4 {
-            w.cold_length(flexible, Some(self.states_filter.len()));
+            w.length(flexible, Some(self.states_filter.len()));
             for item in &self.states_filter {
-                w.cold_string(flexible, item);
+                w.string(flexible, item);
             }
         }
         if version >= 5 {
-            w.cold_length(flexible, Some(self.types_filter.len()));
+            w.length(flexible, Some(self.types_filter.len()));
             for item in &self.types_filter {
-                w.cold_string(flexible, item);
+                w.string(flexible, item);
             }
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -83,7 +83,7 @@ impl Decode for ListGroupsResponse {
             error_code: r.i16("ListGroupsResponse.error_code")?,
             groups: r.array(flexible, 2, "ListGroupsResponse.groups", |r| ListedGroup::decode(r, version))?,
         };
-        r.cold_skip_tags(flexible, "ListGroupsResponse")?;
+        r.skip_tags(flexible, "ListGroupsResponse")?;
         Ok(out)
     }
 }
@@ -96,14 +96,14 @@ impl Encode for ListGroupsResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 3;
         if version >= 1 {
-            w.cold_i32(self.throttle_time_ms);
+            w.i32(self.throttle_time_ms);
         }
-        w.cold_i16(self.error_code);
-        w.cold_length(flexible, Some(self.groups.len()));
+        w.i16(self.error_code);
+        w.length(flexible, Some(self.groups.len()));
         for item in &self.groups {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -124,20 +124,16 @@ impl Decode for ListedGroup {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 3;
         let out = Self {
-            group_id: r.cold_string(flexible, "ListedGroup.group_id")?,
-            protocol_type: r.cold_string(flexible, "ListedGroup.protocol_type")?,
+            group_id: r.string(flexible, "ListedGroup.group_id")?,
+            protocol_type: r.string(flexible, "ListedGroup.protocol_type")?,
             group_state: if version >= 4 {
-                r.cold_string(flexible, "ListedGroup.group_state")?
+                r.string(flexible, "ListedGroup.group_state")?
             } else {
                 Str::EMPTY
             },
-            group_type: if version >= 5 {
-                r.cold_string(flexible, "ListedGroup.group_type")?
-            } else {
-                Str::EMPTY
-            },
+            group_type: if version >= 5 { r.string(flexible, "ListedGroup.group_type")? } else { Str::EMPTY },
         };
-        r.cold_skip_tags(flexible, "ListedGroup")?;
+        r.skip_tags(flexible, "ListedGroup")?;
         Ok(out)
     }
 }
@@ -145,15 +141,15 @@ impl Decode for ListedGroup {
 impl Encode for ListedGroup {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 3;
-        w.cold_string(flexible, &self.group_id);
-        w.cold_string(flexible, &self.protocol_type);
+        w.string(flexible, &self.group_id);
+        w.string(flexible, &self.protocol_type);
         if version >= 4 {
-            w.cold_string(flexible, &self.group_state);
+            w.string(flexible, &self.group_state);
         }
         if version >= 5 {
-            w.cold_string(flexible, &self.group_type);
+            w.string(flexible, &self.group_type);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 

@@ -31,7 +31,7 @@ impl Decode for ListPartitionReassignmentsRequest {
                 ListPartitionReassignmentsTopics::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "ListPartitionReassignmentsRequest")?;
+        r.skip_tags(flexible, "ListPartitionReassignmentsRequest")?;
         Ok(out)
     }
 }
@@ -43,12 +43,12 @@ impl Versioned for ListPartitionReassignmentsRequest {
 impl Encode for ListPartitionReassignmentsRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_i32(self.timeout_ms);
-        w.cold_length(flexible, self.topics.as_ref().map(Vec::len));
+        w.i32(self.timeout_ms);
+        w.length(flexible, self.topics.as_ref().map(Vec::len));
         for item in self.topics.iter().flatten() {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -65,7 +65,7 @@ impl Decode for ListPartitionReassignmentsTopics {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            name: r.cold_string(flexible, "ListPartitionReassignmentsTopics.name")?,
+            name: r.string(flexible, "ListPartitionReassignmentsTopics.name")?,
             partition_indexes: r.array(
                 flexible,
                 4,
@@ -73,7 +73,7 @@ impl Decode for ListPartitionReassignmentsTopics {
                 |r| r.i32("ListPartitionReassignmentsTopics.partition_indexes"),
             )?,
         };
-        r.cold_skip_tags(flexible, "ListPartitionReassignmentsTopics")?;
+        r.skip_tags(flexible, "ListPartitionReassignmentsTopics")?;
         Ok(out)
     }
 }
@@ -81,12 +81,12 @@ impl Decode for ListPartitionReassignmentsTopics {
 impl Encode for ListPartitionReassignmentsTopics {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.name);
-        w.cold_length(flexible, Some(self.partition_indexes.len()));
+        w.string(flexible, &self.name);
+        w.length(flexible, Some(self.partition_indexes.len()));
         for item in &self.partition_indexes {
-            w.cold_i32(*item);
+            w.i32(*item);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -116,13 +116,12 @@ impl Decode for ListPartitionReassignmentsResponse {
         let out = Self {
             throttle_time_ms: r.i32("ListPartitionReassignmentsResponse.throttle_time_ms")?,
             error_code: r.i16("ListPartitionReassignmentsResponse.error_code")?,
-            error_message: r
-                .cold_nullable_string(flexible, "ListPartitionReassignmentsResponse.error_message")?,
+            error_message: r.nullable_string(flexible, "ListPartitionReassignmentsResponse.error_message")?,
             topics: r.array(flexible, 2, "ListPartitionReassignmentsResponse.topics", |r| {
                 OngoingTopicReassignment::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "ListPartitionReassignmentsResponse")?;
+        r.skip_tags(flexible, "ListPartitionReassignmentsResponse")?;
         Ok(out)
     }
 }
@@ -134,14 +133,14 @@ impl Versioned for ListPartitionReassignmentsResponse {
 impl Encode for ListPartitionReassignmentsResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_i16(self.error_code);
-        w.cold_nullable_string(flexible, self.error_message.as_ref());
-        w.cold_length(flexible, Some(self.topics.len()));
+        w.i32(self.throttle_time_ms);
+        w.i16(self.error_code);
+        w.nullable_string(flexible, self.error_message.as_ref());
+        w.length(flexible, Some(self.topics.len()));
         for item in &self.topics {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -158,12 +157,12 @@ impl Decode for OngoingTopicReassignment {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            name: r.cold_string(flexible, "OngoingTopicReassignment.name")?,
+            name: r.string(flexible, "OngoingTopicReassignment.name")?,
             partitions: r.array(flexible, 7, "OngoingTopicReassignment.partitions", |r| {
                 OngoingPartitionReassignment::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "OngoingTopicReassignment")?;
+        r.skip_tags(flexible, "OngoingTopicReassignment")?;
         Ok(out)
     }
 }
@@ -171,12 +170,12 @@ impl Decode for OngoingTopicReassignment {
 impl Encode for OngoingTopicReassignment {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.name);
-        w.cold_length(flexible, Some(self.partitions.len()));
+        w.string(flexible, &self.name);
+        w.length(flexible, Some(self.partitions.len()));
         for item in &self.partitions {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -211,7 +210,7 @@ impl Decode for OngoingPartitionReassignment {
                 |r| r.i32("OngoingPartitionReassignment.removing_replicas"),
             )?,
         };
-        r.cold_skip_tags(flexible, "OngoingPartitionReassignment")?;
+        r.skip_tags(flexible, "OngoingPartitionReassignment")?;
         Ok(out)
     }
 }
@@ -219,20 +218,20 @@ impl Decode for OngoingPartitionReassignment {
 impl Encode for OngoingPartitionReassignment {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_i32(self.partition_index);
-        w.cold_length(flexible, Some(self.replicas.len()));
+        w.i32(self.partition_index);
+        w.length(flexible, Some(self.replicas.len()));
         for item in &self.replicas {
-            w.cold_i32(*item);
+            w.i32(*item);
         }
-        w.cold_length(flexible, Some(self.adding_replicas.len()));
+        w.length(flexible, Some(self.adding_replicas.len()));
         for item in &self.adding_replicas {
-            w.cold_i32(*item);
+            w.i32(*item);
         }
-        w.cold_length(flexible, Some(self.removing_replicas.len()));
+        w.length(flexible, Some(self.removing_replicas.len()));
         for item in &self.removing_replicas {
-            w.cold_i32(*item);
+            w.i32(*item);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 

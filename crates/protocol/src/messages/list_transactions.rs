@@ -36,7 +36,7 @@ impl Decode for ListTransactionsRequest {
         let flexible = true;
         let out = Self {
             state_filters: r.array(flexible, 1, "ListTransactionsRequest.state_filters", |r| {
-                r.cold_string(flexible, "ListTransactionsRequest.state_filters")
+                r.string(flexible, "ListTransactionsRequest.state_filters")
             })?,
             producer_id_filters: r.array(
                 flexible,
@@ -50,12 +50,12 @@ impl Decode for ListTransactionsRequest {
                 -1
             },
             transactional_id_pattern: if version >= 2 {
-                r.cold_nullable_string(flexible, "ListTransactionsRequest.transactional_id_pattern")?
+                r.nullable_string(flexible, "ListTransactionsRequest.transactional_id_pattern")?
             } else {
                 None
             },
         };
-        r.cold_skip_tags(flexible, "ListTransactionsRequest")?;
+        r.skip_tags(flexible, "ListTransactionsRequest")?;
         Ok(out)
     }
 }
@@ -67,21 +67,21 @@ impl Versioned for ListTransactionsRequest {
 impl Encode for ListTransactionsRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_length(flexible, Some(self.state_filters.len()));
+        w.length(flexible, Some(self.state_filters.len()));
         for item in &self.state_filters {
-            w.cold_string(flexible, item);
+            w.string(flexible, item);
         }
-        w.cold_length(flexible, Some(self.producer_id_filters.len()));
+        w.length(flexible, Some(self.producer_id_filters.len()));
         for item in &self.producer_id_filters {
-            w.cold_i64(*item);
+            w.i64(*item);
         }
         if version >= 1 {
-            w.cold_i64(self.duration_filter);
+            w.i64(self.duration_filter);
         }
         if version >= 2 {
-            w.cold_nullable_string(flexible, self.transactional_id_pattern.as_ref());
+            w.nullable_string(flexible, self.transactional_id_pattern.as_ref());
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -109,7 +109,7 @@ impl Decode for ListTransactionsResponse {
                 flexible,
                 1,
                 "ListTransactionsResponse.unknown_state_filters",
-                |r| r.cold_string(flexible, "ListTransactionsResponse.unknown_state_filters"),
+                |r| r.string(flexible, "ListTransactionsResponse.unknown_state_filters"),
             )?,
             transaction_states: r.array(
                 flexible,
@@ -118,7 +118,7 @@ impl Decode for ListTransactionsResponse {
                 |r| ListedTransaction::decode(r, version),
             )?,
         };
-        r.cold_skip_tags(flexible, "ListTransactionsResponse")?;
+        r.skip_tags(flexible, "ListTransactionsResponse")?;
         Ok(out)
     }
 }
@@ -130,17 +130,17 @@ impl Versioned for ListTransactionsResponse {
 impl Encode for ListTransactionsResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_i16(self.error_code);
-        w.cold_length(flexible, Some(self.unknown_state_filters.len()));
+        w.i32(self.throttle_time_ms);
+        w.i16(self.error_code);
+        w.length(flexible, Some(self.unknown_state_filters.len()));
         for item in &self.unknown_state_filters {
-            w.cold_string(flexible, item);
+            w.string(flexible, item);
         }
-        w.cold_length(flexible, Some(self.transaction_states.len()));
+        w.length(flexible, Some(self.transaction_states.len()));
         for item in &self.transaction_states {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -159,11 +159,11 @@ impl Decode for ListedTransaction {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            transactional_id: r.cold_string(flexible, "ListedTransaction.transactional_id")?,
+            transactional_id: r.string(flexible, "ListedTransaction.transactional_id")?,
             producer_id: r.i64("ListedTransaction.producer_id")?,
-            transaction_state: r.cold_string(flexible, "ListedTransaction.transaction_state")?,
+            transaction_state: r.string(flexible, "ListedTransaction.transaction_state")?,
         };
-        r.cold_skip_tags(flexible, "ListedTransaction")?;
+        r.skip_tags(flexible, "ListedTransaction")?;
         Ok(out)
     }
 }
@@ -171,10 +171,10 @@ impl Decode for ListedTransaction {
 impl Encode for ListedTransaction {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.transactional_id);
-        w.cold_i64(self.producer_id);
-        w.cold_string(flexible, &self.transaction_state);
-        w.cold_no_tags(flexible);
+        w.string(flexible, &self.transactional_id);
+        w.i64(self.producer_id);
+        w.string(flexible, &self.transaction_state);
+        w.no_tags(flexible);
     }
 }
 

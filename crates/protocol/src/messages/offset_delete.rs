@@ -20,7 +20,7 @@ impl Decode for OffsetDeleteRequest {
         Reader::check_version("OffsetDeleteRequest", version, 0, 0)?;
         let flexible = false;
         let out = Self {
-            group_id: r.cold_string(flexible, "OffsetDeleteRequest.group_id")?,
+            group_id: r.string(flexible, "OffsetDeleteRequest.group_id")?,
             topics: r.array(flexible, 6, "OffsetDeleteRequest.topics", |r| {
                 OffsetDeleteRequestTopic::decode(r, version)
             })?,
@@ -36,8 +36,8 @@ impl Versioned for OffsetDeleteRequest {
 impl Encode for OffsetDeleteRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = false;
-        w.cold_string(flexible, &self.group_id);
-        w.cold_length(flexible, Some(self.topics.len()));
+        w.string(flexible, &self.group_id);
+        w.length(flexible, Some(self.topics.len()));
         for item in &self.topics {
             item.encode(w, version);
         }
@@ -57,7 +57,7 @@ impl Decode for OffsetDeleteRequestTopic {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = false;
         let out = Self {
-            name: r.cold_string(flexible, "OffsetDeleteRequestTopic.name")?,
+            name: r.string(flexible, "OffsetDeleteRequestTopic.name")?,
             partitions: r.array(flexible, 4, "OffsetDeleteRequestTopic.partitions", |r| {
                 OffsetDeleteRequestPartition::decode(r, version)
             })?,
@@ -69,8 +69,8 @@ impl Decode for OffsetDeleteRequestTopic {
 impl Encode for OffsetDeleteRequestTopic {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = false;
-        w.cold_string(flexible, &self.name);
-        w.cold_length(flexible, Some(self.partitions.len()));
+        w.string(flexible, &self.name);
+        w.length(flexible, Some(self.partitions.len()));
         for item in &self.partitions {
             item.encode(w, version);
         }
@@ -93,7 +93,7 @@ impl Decode for OffsetDeleteRequestPartition {
 
 impl Encode for OffsetDeleteRequestPartition {
     fn encode(&self, w: &mut Writer, _version: i16) {
-        w.cold_i32(self.partition_index);
+        w.i32(self.partition_index);
     }
 }
 
@@ -130,9 +130,9 @@ impl Versioned for OffsetDeleteResponse {
 impl Encode for OffsetDeleteResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = false;
-        w.cold_i16(self.error_code);
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_length(flexible, Some(self.topics.len()));
+        w.i16(self.error_code);
+        w.i32(self.throttle_time_ms);
+        w.length(flexible, Some(self.topics.len()));
         for item in &self.topics {
             item.encode(w, version);
         }
@@ -152,7 +152,7 @@ impl Decode for OffsetDeleteResponseTopic {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = false;
         let out = Self {
-            name: r.cold_string(flexible, "OffsetDeleteResponseTopic.name")?,
+            name: r.string(flexible, "OffsetDeleteResponseTopic.name")?,
             partitions: r.array(flexible, 6, "OffsetDeleteResponseTopic.partitions", |r| {
                 OffsetDeleteResponsePartition::decode(r, version)
             })?,
@@ -164,8 +164,8 @@ impl Decode for OffsetDeleteResponseTopic {
 impl Encode for OffsetDeleteResponseTopic {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = false;
-        w.cold_string(flexible, &self.name);
-        w.cold_length(flexible, Some(self.partitions.len()));
+        w.string(flexible, &self.name);
+        w.length(flexible, Some(self.partitions.len()));
         for item in &self.partitions {
             item.encode(w, version);
         }
@@ -193,8 +193,8 @@ impl Decode for OffsetDeleteResponsePartition {
 
 impl Encode for OffsetDeleteResponsePartition {
     fn encode(&self, w: &mut Writer, _version: i16) {
-        w.cold_i32(self.partition_index);
-        w.cold_i16(self.error_code);
+        w.i32(self.partition_index);
+        w.i16(self.error_code);
     }
 }
 

@@ -33,7 +33,7 @@ impl Decode for OffsetFetchRequest {
         let flexible = version >= 6;
         let out = Self {
             group_id: if version <= 7 {
-                r.cold_string(flexible, "OffsetFetchRequest.group_id")?
+                r.string(flexible, "OffsetFetchRequest.group_id")?
             } else {
                 Str::EMPTY
             },
@@ -59,7 +59,7 @@ impl Decode for OffsetFetchRequest {
             },
             require_stable: if version >= 7 { r.bool("OffsetFetchRequest.require_stable")? } else { false },
         };
-        r.cold_skip_tags(flexible, "OffsetFetchRequest")?;
+        r.skip_tags(flexible, "OffsetFetchRequest")?;
         Ok(out)
     }
 }
@@ -72,29 +72,29 @@ impl Encode for OffsetFetchRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 6;
         if version <= 7 {
-            w.cold_string(flexible, &self.group_id);
+            w.string(flexible, &self.group_id);
             if (2..=7).contains(&version) {
-                w.cold_length(flexible, self.topics.as_ref().map(Vec::len));
+                w.length(flexible, self.topics.as_ref().map(Vec::len));
                 for item in self.topics.iter().flatten() {
                     item.encode(w, version);
                 }
             } else {
-                w.cold_length(flexible, self.topics.as_ref().map(Vec::len).or(Some(0)));
+                w.length(flexible, self.topics.as_ref().map(Vec::len).or(Some(0)));
                 for item in self.topics.iter().flatten() {
                     item.encode(w, version);
                 }
             }
         }
         if version >= 8 {
-            w.cold_length(flexible, Some(self.groups.len()));
+            w.length(flexible, Some(self.groups.len()));
             for item in &self.groups {
                 item.encode(w, version);
             }
         }
         if version >= 7 {
-            w.cold_bool(self.require_stable);
+            w.bool(self.require_stable);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -111,12 +111,12 @@ impl Decode for OffsetFetchRequestTopic {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 6;
         let out = Self {
-            name: r.cold_string(flexible, "OffsetFetchRequestTopic.name")?,
+            name: r.string(flexible, "OffsetFetchRequestTopic.name")?,
             partition_indexes: r.array(flexible, 4, "OffsetFetchRequestTopic.partition_indexes", |r| {
                 r.i32("OffsetFetchRequestTopic.partition_indexes")
             })?,
         };
-        r.cold_skip_tags(flexible, "OffsetFetchRequestTopic")?;
+        r.skip_tags(flexible, "OffsetFetchRequestTopic")?;
         Ok(out)
     }
 }
@@ -124,12 +124,12 @@ impl Decode for OffsetFetchRequestTopic {
 impl Encode for OffsetFetchRequestTopic {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 6;
-        w.cold_string(flexible, &self.name);
-        w.cold_length(flexible, Some(self.partition_indexes.len()));
+        w.string(flexible, &self.name);
+        w.length(flexible, Some(self.partition_indexes.len()));
         for item in &self.partition_indexes {
-            w.cold_i32(*item);
+            w.i32(*item);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -156,9 +156,9 @@ impl Decode for OffsetFetchRequestGroup {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 6;
         let out = Self {
-            group_id: r.cold_string(flexible, "OffsetFetchRequestGroup.group_id")?,
+            group_id: r.string(flexible, "OffsetFetchRequestGroup.group_id")?,
             member_id: if version >= 9 {
-                r.cold_nullable_string(flexible, "OffsetFetchRequestGroup.member_id")?
+                r.nullable_string(flexible, "OffsetFetchRequestGroup.member_id")?
             } else {
                 None
             },
@@ -167,7 +167,7 @@ impl Decode for OffsetFetchRequestGroup {
                 OffsetFetchRequestTopics::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "OffsetFetchRequestGroup")?;
+        r.skip_tags(flexible, "OffsetFetchRequestGroup")?;
         Ok(out)
     }
 }
@@ -175,16 +175,16 @@ impl Decode for OffsetFetchRequestGroup {
 impl Encode for OffsetFetchRequestGroup {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 6;
-        w.cold_string(flexible, &self.group_id);
+        w.string(flexible, &self.group_id);
         if version >= 9 {
-            w.cold_nullable_string(flexible, self.member_id.as_ref());
-            w.cold_i32(self.member_epoch);
+            w.nullable_string(flexible, self.member_id.as_ref());
+            w.i32(self.member_epoch);
         }
-        w.cold_length(flexible, self.topics.as_ref().map(Vec::len));
+        w.length(flexible, self.topics.as_ref().map(Vec::len));
         for item in self.topics.iter().flatten() {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -204,7 +204,7 @@ impl Decode for OffsetFetchRequestTopics {
         let flexible = version >= 6;
         let out = Self {
             name: if (8..=9).contains(&version) {
-                r.cold_string(flexible, "OffsetFetchRequestTopics.name")?
+                r.string(flexible, "OffsetFetchRequestTopics.name")?
             } else {
                 Str::EMPTY
             },
@@ -213,7 +213,7 @@ impl Decode for OffsetFetchRequestTopics {
                 r.i32("OffsetFetchRequestTopics.partition_indexes")
             })?,
         };
-        r.cold_skip_tags(flexible, "OffsetFetchRequestTopics")?;
+        r.skip_tags(flexible, "OffsetFetchRequestTopics")?;
         Ok(out)
     }
 }
@@ -222,16 +222,16 @@ impl Encode for OffsetFetchRequestTopics {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 6;
         if (8..=9).contains(&version) {
-            w.cold_string(flexible, &self.name);
+            w.string(flexible, &self.name);
         }
         if version >= 10 {
-            w.cold_uuid(self.topic_id);
+            w.uuid(self.topic_id);
         }
-        w.cold_length(flexible, Some(self.partition_indexes.len()));
+        w.length(flexible, Some(self.partition_indexes.len()));
         for item in &self.partition_indexes {
-            w.cold_i32(*item);
+            w.i32(*item);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -270,7 +270,7 @@ impl Decode for OffsetFetchResponse {
                 Vec::new()
             },
         };
-        r.cold_skip_tags(flexible, "OffsetFetchResponse")?;
+        r.skip_tags(flexible, "OffsetFetchResponse")?;
         Ok(out)
     }
 }
@@ -283,24 +283,24 @@ impl Encode for OffsetFetchResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 6;
         if version >= 3 {
-            w.cold_i32(self.throttle_time_ms);
+            w.i32(self.throttle_time_ms);
         }
         if version <= 7 {
-            w.cold_length(flexible, Some(self.topics.len()));
+            w.length(flexible, Some(self.topics.len()));
             for item in &self.topics {
                 item.encode(w, version);
             }
         }
         if (2..=7).contains(&version) {
-            w.cold_i16(self.error_code);
+            w.i16(self.error_code);
         }
         if version >= 8 {
-            w.cold_length(flexible, Some(self.groups.len()));
+            w.length(flexible, Some(self.groups.len()));
             for item in &self.groups {
                 item.encode(w, version);
             }
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -317,12 +317,12 @@ impl Decode for OffsetFetchResponseTopic {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 6;
         let out = Self {
-            name: r.cold_string(flexible, "OffsetFetchResponseTopic.name")?,
+            name: r.string(flexible, "OffsetFetchResponseTopic.name")?,
             partitions: r.array(flexible, 15, "OffsetFetchResponseTopic.partitions", |r| {
                 OffsetFetchResponsePartition::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "OffsetFetchResponseTopic")?;
+        r.skip_tags(flexible, "OffsetFetchResponseTopic")?;
         Ok(out)
     }
 }
@@ -330,12 +330,12 @@ impl Decode for OffsetFetchResponseTopic {
 impl Encode for OffsetFetchResponseTopic {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 6;
-        w.cold_string(flexible, &self.name);
-        w.cold_length(flexible, Some(self.partitions.len()));
+        w.string(flexible, &self.name);
+        w.length(flexible, Some(self.partitions.len()));
         for item in &self.partitions {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -377,10 +377,10 @@ impl Decode for OffsetFetchResponsePartition {
             } else {
                 -1
             },
-            metadata: r.cold_nullable_string(flexible, "OffsetFetchResponsePartition.metadata")?,
+            metadata: r.nullable_string(flexible, "OffsetFetchResponsePartition.metadata")?,
             error_code: r.i16("OffsetFetchResponsePartition.error_code")?,
         };
-        r.cold_skip_tags(flexible, "OffsetFetchResponsePartition")?;
+        r.skip_tags(flexible, "OffsetFetchResponsePartition")?;
         Ok(out)
     }
 }
@@ -388,14 +388,14 @@ impl Decode for OffsetFetchResponsePartition {
 impl Encode for OffsetFetchResponsePartition {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 6;
-        w.cold_i32(self.partition_index);
-        w.cold_i64(self.committed_offset);
+        w.i32(self.partition_index);
+        w.i64(self.committed_offset);
         if version >= 5 {
-            w.cold_i32(self.committed_leader_epoch);
+            w.i32(self.committed_leader_epoch);
         }
-        w.cold_nullable_string(flexible, self.metadata.as_ref());
-        w.cold_i16(self.error_code);
-        w.cold_no_tags(flexible);
+        w.nullable_string(flexible, self.metadata.as_ref());
+        w.i16(self.error_code);
+        w.no_tags(flexible);
     }
 }
 
@@ -414,13 +414,13 @@ impl Decode for OffsetFetchResponseGroup {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 6;
         let out = Self {
-            group_id: r.cold_string(flexible, "OffsetFetchResponseGroup.group_id")?,
+            group_id: r.string(flexible, "OffsetFetchResponseGroup.group_id")?,
             topics: r.array(flexible, 1, "OffsetFetchResponseGroup.topics", |r| {
                 OffsetFetchResponseTopics::decode(r, version)
             })?,
             error_code: r.i16("OffsetFetchResponseGroup.error_code")?,
         };
-        r.cold_skip_tags(flexible, "OffsetFetchResponseGroup")?;
+        r.skip_tags(flexible, "OffsetFetchResponseGroup")?;
         Ok(out)
     }
 }
@@ -428,13 +428,13 @@ impl Decode for OffsetFetchResponseGroup {
 impl Encode for OffsetFetchResponseGroup {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 6;
-        w.cold_string(flexible, &self.group_id);
-        w.cold_length(flexible, Some(self.topics.len()));
+        w.string(flexible, &self.group_id);
+        w.length(flexible, Some(self.topics.len()));
         for item in &self.topics {
             item.encode(w, version);
         }
-        w.cold_i16(self.error_code);
-        w.cold_no_tags(flexible);
+        w.i16(self.error_code);
+        w.no_tags(flexible);
     }
 }
 
@@ -454,7 +454,7 @@ impl Decode for OffsetFetchResponseTopics {
         let flexible = version >= 6;
         let out = Self {
             name: if (8..=9).contains(&version) {
-                r.cold_string(flexible, "OffsetFetchResponseTopics.name")?
+                r.string(flexible, "OffsetFetchResponseTopics.name")?
             } else {
                 Str::EMPTY
             },
@@ -463,7 +463,7 @@ impl Decode for OffsetFetchResponseTopics {
                 OffsetFetchResponsePartitions::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "OffsetFetchResponseTopics")?;
+        r.skip_tags(flexible, "OffsetFetchResponseTopics")?;
         Ok(out)
     }
 }
@@ -472,16 +472,16 @@ impl Encode for OffsetFetchResponseTopics {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 6;
         if (8..=9).contains(&version) {
-            w.cold_string(flexible, &self.name);
+            w.string(flexible, &self.name);
         }
         if version >= 10 {
-            w.cold_uuid(self.topic_id);
+            w.uuid(self.topic_id);
         }
-        w.cold_length(flexible, Some(self.partitions.len()));
+        w.length(flexible, Some(self.partitions.len()));
         for item in &self.partitions {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -519,10 +519,10 @@ impl Decode for OffsetFetchResponsePartitions {
             partition_index: r.i32("OffsetFetchResponsePartitions.partition_index")?,
             committed_offset: r.i64("OffsetFetchResponsePartitions.committed_offset")?,
             committed_leader_epoch: r.i32("OffsetFetchResponsePartitions.committed_leader_epoch")?,
-            metadata: r.cold_nullable_string(flexible, "OffsetFetchResponsePartitions.metadata")?,
+            metadata: r.nullable_string(flexible, "OffsetFetchResponsePartitions.metadata")?,
             error_code: r.i16("OffsetFetchResponsePartitions.error_code")?,
         };
-        r.cold_skip_tags(flexible, "OffsetFetchResponsePartitions")?;
+        r.skip_tags(flexible, "OffsetFetchResponsePartitions")?;
         Ok(out)
     }
 }
@@ -530,12 +530,12 @@ impl Decode for OffsetFetchResponsePartitions {
 impl Encode for OffsetFetchResponsePartitions {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 6;
-        w.cold_i32(self.partition_index);
-        w.cold_i64(self.committed_offset);
-        w.cold_i32(self.committed_leader_epoch);
-        w.cold_nullable_string(flexible, self.metadata.as_ref());
-        w.cold_i16(self.error_code);
-        w.cold_no_tags(flexible);
+        w.i32(self.partition_index);
+        w.i64(self.committed_offset);
+        w.i32(self.committed_leader_epoch);
+        w.nullable_string(flexible, self.metadata.as_ref());
+        w.i16(self.error_code);
+        w.no_tags(flexible);
     }
 }
 

@@ -31,7 +31,7 @@ impl Decode for OffsetForLeaderEpochRequest {
                 OffsetForLeaderTopic::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "OffsetForLeaderEpochRequest")?;
+        r.skip_tags(flexible, "OffsetForLeaderEpochRequest")?;
         Ok(out)
     }
 }
@@ -44,13 +44,13 @@ impl Encode for OffsetForLeaderEpochRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 4;
         if version >= 3 {
-            w.cold_i32(self.replica_id);
+            w.i32(self.replica_id);
         }
-        w.cold_length(flexible, Some(self.topics.len()));
+        w.length(flexible, Some(self.topics.len()));
         for item in &self.topics {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -67,12 +67,12 @@ impl Decode for OffsetForLeaderTopic {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 4;
         let out = Self {
-            topic: r.cold_string(flexible, "OffsetForLeaderTopic.topic")?,
+            topic: r.string(flexible, "OffsetForLeaderTopic.topic")?,
             partitions: r.array(flexible, 12, "OffsetForLeaderTopic.partitions", |r| {
                 OffsetForLeaderPartition::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "OffsetForLeaderTopic")?;
+        r.skip_tags(flexible, "OffsetForLeaderTopic")?;
         Ok(out)
     }
 }
@@ -80,12 +80,12 @@ impl Decode for OffsetForLeaderTopic {
 impl Encode for OffsetForLeaderTopic {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 4;
-        w.cold_string(flexible, &self.topic);
-        w.cold_length(flexible, Some(self.partitions.len()));
+        w.string(flexible, &self.topic);
+        w.length(flexible, Some(self.partitions.len()));
         for item in &self.partitions {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -114,7 +114,7 @@ impl Decode for OffsetForLeaderPartition {
             current_leader_epoch: r.i32("OffsetForLeaderPartition.current_leader_epoch")?,
             leader_epoch: r.i32("OffsetForLeaderPartition.leader_epoch")?,
         };
-        r.cold_skip_tags(flexible, "OffsetForLeaderPartition")?;
+        r.skip_tags(flexible, "OffsetForLeaderPartition")?;
         Ok(out)
     }
 }
@@ -122,10 +122,10 @@ impl Decode for OffsetForLeaderPartition {
 impl Encode for OffsetForLeaderPartition {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 4;
-        w.cold_i32(self.partition);
-        w.cold_i32(self.current_leader_epoch);
-        w.cold_i32(self.leader_epoch);
-        w.cold_no_tags(flexible);
+        w.i32(self.partition);
+        w.i32(self.current_leader_epoch);
+        w.i32(self.leader_epoch);
+        w.no_tags(flexible);
     }
 }
 
@@ -148,7 +148,7 @@ impl Decode for OffsetForLeaderEpochResponse {
                 OffsetForLeaderTopicResult::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "OffsetForLeaderEpochResponse")?;
+        r.skip_tags(flexible, "OffsetForLeaderEpochResponse")?;
         Ok(out)
     }
 }
@@ -160,12 +160,12 @@ impl Versioned for OffsetForLeaderEpochResponse {
 impl Encode for OffsetForLeaderEpochResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 4;
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_length(flexible, Some(self.topics.len()));
+        w.i32(self.throttle_time_ms);
+        w.length(flexible, Some(self.topics.len()));
         for item in &self.topics {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -182,12 +182,12 @@ impl Decode for OffsetForLeaderTopicResult {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 4;
         let out = Self {
-            topic: r.cold_string(flexible, "OffsetForLeaderTopicResult.topic")?,
+            topic: r.string(flexible, "OffsetForLeaderTopicResult.topic")?,
             partitions: r.array(flexible, 18, "OffsetForLeaderTopicResult.partitions", |r| {
                 EpochEndOffset::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "OffsetForLeaderTopicResult")?;
+        r.skip_tags(flexible, "OffsetForLeaderTopicResult")?;
         Ok(out)
     }
 }
@@ -195,12 +195,12 @@ impl Decode for OffsetForLeaderTopicResult {
 impl Encode for OffsetForLeaderTopicResult {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 4;
-        w.cold_string(flexible, &self.topic);
-        w.cold_length(flexible, Some(self.partitions.len()));
+        w.string(flexible, &self.topic);
+        w.length(flexible, Some(self.partitions.len()));
         for item in &self.partitions {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -232,7 +232,7 @@ impl Decode for EpochEndOffset {
             leader_epoch: r.i32("EpochEndOffset.leader_epoch")?,
             end_offset: r.i64("EpochEndOffset.end_offset")?,
         };
-        r.cold_skip_tags(flexible, "EpochEndOffset")?;
+        r.skip_tags(flexible, "EpochEndOffset")?;
         Ok(out)
     }
 }
@@ -240,11 +240,11 @@ impl Decode for EpochEndOffset {
 impl Encode for EpochEndOffset {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 4;
-        w.cold_i16(self.error_code);
-        w.cold_i32(self.partition);
-        w.cold_i32(self.leader_epoch);
-        w.cold_i64(self.end_offset);
-        w.cold_no_tags(flexible);
+        w.i16(self.error_code);
+        w.i32(self.partition);
+        w.i32(self.leader_epoch);
+        w.i64(self.end_offset);
+        w.no_tags(flexible);
     }
 }
 

@@ -35,7 +35,7 @@ impl Decode for PushTelemetryRequest {
             compression_type: r.i8("PushTelemetryRequest.compression_type")?,
             metrics: r.bytes(flexible, "PushTelemetryRequest.metrics")?,
         };
-        r.cold_skip_tags(flexible, "PushTelemetryRequest")?;
+        r.skip_tags(flexible, "PushTelemetryRequest")?;
         Ok(out)
     }
 }
@@ -47,12 +47,12 @@ impl Versioned for PushTelemetryRequest {
 impl Encode for PushTelemetryRequest {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_uuid(self.client_instance_id);
-        w.cold_i32(self.subscription_id);
-        w.cold_bool(self.terminating);
-        w.cold_i8(self.compression_type);
+        w.uuid(self.client_instance_id);
+        w.i32(self.subscription_id);
+        w.bool(self.terminating);
+        w.i8(self.compression_type);
         w.bytes(flexible, &self.metrics);
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -73,7 +73,7 @@ impl Decode for PushTelemetryResponse {
             throttle_time_ms: r.i32("PushTelemetryResponse.throttle_time_ms")?,
             error_code: r.i16("PushTelemetryResponse.error_code")?,
         };
-        r.cold_skip_tags(flexible, "PushTelemetryResponse")?;
+        r.skip_tags(flexible, "PushTelemetryResponse")?;
         Ok(out)
     }
 }
@@ -85,9 +85,9 @@ impl Versioned for PushTelemetryResponse {
 impl Encode for PushTelemetryResponse {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_i16(self.error_code);
-        w.cold_no_tags(flexible);
+        w.i32(self.throttle_time_ms);
+        w.i16(self.error_code);
+        w.no_tags(flexible);
     }
 }
 

@@ -30,11 +30,11 @@ impl Decode for RemoveRaftVoterRequest {
         Reader::check_version("RemoveRaftVoterRequest", version, 0, 0)?;
         let flexible = true;
         let out = Self {
-            cluster_id: r.cold_nullable_string(flexible, "RemoveRaftVoterRequest.cluster_id")?,
+            cluster_id: r.nullable_string(flexible, "RemoveRaftVoterRequest.cluster_id")?,
             voter_id: r.i32("RemoveRaftVoterRequest.voter_id")?,
             voter_directory_id: r.uuid("RemoveRaftVoterRequest.voter_directory_id")?,
         };
-        r.cold_skip_tags(flexible, "RemoveRaftVoterRequest")?;
+        r.skip_tags(flexible, "RemoveRaftVoterRequest")?;
         Ok(out)
     }
 }
@@ -46,10 +46,10 @@ impl Versioned for RemoveRaftVoterRequest {
 impl Encode for RemoveRaftVoterRequest {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_nullable_string(flexible, self.cluster_id.as_ref());
-        w.cold_i32(self.voter_id);
-        w.cold_uuid(self.voter_directory_id);
-        w.cold_no_tags(flexible);
+        w.nullable_string(flexible, self.cluster_id.as_ref());
+        w.i32(self.voter_id);
+        w.uuid(self.voter_directory_id);
+        w.no_tags(flexible);
     }
 }
 
@@ -77,9 +77,9 @@ impl Decode for RemoveRaftVoterResponse {
         let out = Self {
             throttle_time_ms: r.i32("RemoveRaftVoterResponse.throttle_time_ms")?,
             error_code: r.i16("RemoveRaftVoterResponse.error_code")?,
-            error_message: r.cold_nullable_string(flexible, "RemoveRaftVoterResponse.error_message")?,
+            error_message: r.nullable_string(flexible, "RemoveRaftVoterResponse.error_message")?,
         };
-        r.cold_skip_tags(flexible, "RemoveRaftVoterResponse")?;
+        r.skip_tags(flexible, "RemoveRaftVoterResponse")?;
         Ok(out)
     }
 }
@@ -91,10 +91,10 @@ impl Versioned for RemoveRaftVoterResponse {
 impl Encode for RemoveRaftVoterResponse {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_i16(self.error_code);
-        w.cold_nullable_string(flexible, self.error_message.as_ref());
-        w.cold_no_tags(flexible);
+        w.i32(self.throttle_time_ms);
+        w.i16(self.error_code);
+        w.nullable_string(flexible, self.error_message.as_ref());
+        w.no_tags(flexible);
     }
 }
 

@@ -25,7 +25,7 @@ impl Decode for RenewDelegationTokenRequest {
             hmac: r.bytes(flexible, "RenewDelegationTokenRequest.hmac")?,
             renew_period_ms: r.i64("RenewDelegationTokenRequest.renew_period_ms")?,
         };
-        r.cold_skip_tags(flexible, "RenewDelegationTokenRequest")?;
+        r.skip_tags(flexible, "RenewDelegationTokenRequest")?;
         Ok(out)
     }
 }
@@ -38,8 +38,8 @@ impl Encode for RenewDelegationTokenRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
         w.bytes(flexible, &self.hmac);
-        w.cold_i64(self.renew_period_ms);
-        w.cold_no_tags(flexible);
+        w.i64(self.renew_period_ms);
+        w.no_tags(flexible);
     }
 }
 
@@ -63,7 +63,7 @@ impl Decode for RenewDelegationTokenResponse {
             expiry_timestamp_ms: r.i64("RenewDelegationTokenResponse.expiry_timestamp_ms")?,
             throttle_time_ms: r.i32("RenewDelegationTokenResponse.throttle_time_ms")?,
         };
-        r.cold_skip_tags(flexible, "RenewDelegationTokenResponse")?;
+        r.skip_tags(flexible, "RenewDelegationTokenResponse")?;
         Ok(out)
     }
 }
@@ -75,10 +75,10 @@ impl Versioned for RenewDelegationTokenResponse {
 impl Encode for RenewDelegationTokenResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_i16(self.error_code);
-        w.cold_i64(self.expiry_timestamp_ms);
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_no_tags(flexible);
+        w.i16(self.error_code);
+        w.i64(self.expiry_timestamp_ms);
+        w.i32(self.throttle_time_ms);
+        w.no_tags(flexible);
     }
 }
 

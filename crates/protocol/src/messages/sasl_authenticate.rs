@@ -20,7 +20,7 @@ impl Decode for SaslAuthenticateRequest {
         Reader::check_version("SaslAuthenticateRequest", version, 0, 2)?;
         let flexible = version >= 2;
         let out = Self { auth_bytes: r.bytes(flexible, "SaslAuthenticateRequest.auth_bytes")? };
-        r.cold_skip_tags(flexible, "SaslAuthenticateRequest")?;
+        r.skip_tags(flexible, "SaslAuthenticateRequest")?;
         Ok(out)
     }
 }
@@ -33,7 +33,7 @@ impl Encode for SaslAuthenticateRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
         w.bytes(flexible, &self.auth_bytes);
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -67,7 +67,7 @@ impl Decode for SaslAuthenticateResponse {
         let flexible = version >= 2;
         let out = Self {
             error_code: r.i16("SaslAuthenticateResponse.error_code")?,
-            error_message: r.cold_nullable_string(flexible, "SaslAuthenticateResponse.error_message")?,
+            error_message: r.nullable_string(flexible, "SaslAuthenticateResponse.error_message")?,
             auth_bytes: r.bytes(flexible, "SaslAuthenticateResponse.auth_bytes")?,
             session_lifetime_ms: if version >= 1 {
                 r.i64("SaslAuthenticateResponse.session_lifetime_ms")?
@@ -75,7 +75,7 @@ impl Decode for SaslAuthenticateResponse {
                 0
             },
         };
-        r.cold_skip_tags(flexible, "SaslAuthenticateResponse")?;
+        r.skip_tags(flexible, "SaslAuthenticateResponse")?;
         Ok(out)
     }
 }
@@ -87,13 +87,13 @@ impl Versioned for SaslAuthenticateResponse {
 impl Encode for SaslAuthenticateResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 2;
-        w.cold_i16(self.error_code);
-        w.cold_nullable_string(flexible, self.error_message.as_ref());
+        w.i16(self.error_code);
+        w.nullable_string(flexible, self.error_message.as_ref());
         w.bytes(flexible, &self.auth_bytes);
         if version >= 1 {
-            w.cold_i64(self.session_lifetime_ms);
+            w.i64(self.session_lifetime_ms);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 

@@ -17,7 +17,7 @@ impl Decode for SaslHandshakeRequest {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         Reader::check_version("SaslHandshakeRequest", version, 0, 1)?;
         let flexible = false;
-        let out = Self { mechanism: r.cold_string(flexible, "SaslHandshakeRequest.mechanism")? };
+        let out = Self { mechanism: r.string(flexible, "SaslHandshakeRequest.mechanism")? };
         Ok(out)
     }
 }
@@ -29,7 +29,7 @@ impl Versioned for SaslHandshakeRequest {
 impl Encode for SaslHandshakeRequest {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = false;
-        w.cold_string(flexible, &self.mechanism);
+        w.string(flexible, &self.mechanism);
     }
 }
 
@@ -49,7 +49,7 @@ impl Decode for SaslHandshakeResponse {
         let out = Self {
             error_code: r.i16("SaslHandshakeResponse.error_code")?,
             mechanisms: r.array(flexible, 2, "SaslHandshakeResponse.mechanisms", |r| {
-                r.cold_string(flexible, "SaslHandshakeResponse.mechanisms")
+                r.string(flexible, "SaslHandshakeResponse.mechanisms")
             })?,
         };
         Ok(out)
@@ -63,10 +63,10 @@ impl Versioned for SaslHandshakeResponse {
 impl Encode for SaslHandshakeResponse {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = false;
-        w.cold_i16(self.error_code);
-        w.cold_length(flexible, Some(self.mechanisms.len()));
+        w.i16(self.error_code);
+        w.length(flexible, Some(self.mechanisms.len()));
         for item in &self.mechanisms {
-            w.cold_string(flexible, item);
+            w.string(flexible, item);
         }
     }
 }

@@ -23,12 +23,12 @@ impl Decode for ShareGroupDescribeRequest {
         let flexible = true;
         let out = Self {
             group_ids: r.array(flexible, 1, "ShareGroupDescribeRequest.group_ids", |r| {
-                r.cold_string(flexible, "ShareGroupDescribeRequest.group_ids")
+                r.string(flexible, "ShareGroupDescribeRequest.group_ids")
             })?,
             include_authorized_operations: r
                 .bool("ShareGroupDescribeRequest.include_authorized_operations")?,
         };
-        r.cold_skip_tags(flexible, "ShareGroupDescribeRequest")?;
+        r.skip_tags(flexible, "ShareGroupDescribeRequest")?;
         Ok(out)
     }
 }
@@ -40,12 +40,12 @@ impl Versioned for ShareGroupDescribeRequest {
 impl Encode for ShareGroupDescribeRequest {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_length(flexible, Some(self.group_ids.len()));
+        w.length(flexible, Some(self.group_ids.len()));
         for item in &self.group_ids {
-            w.cold_string(flexible, item);
+            w.string(flexible, item);
         }
-        w.cold_bool(self.include_authorized_operations);
-        w.cold_no_tags(flexible);
+        w.bool(self.include_authorized_operations);
+        w.no_tags(flexible);
     }
 }
 
@@ -68,7 +68,7 @@ impl Decode for ShareGroupDescribeResponse {
                 DescribedGroup::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "ShareGroupDescribeResponse")?;
+        r.skip_tags(flexible, "ShareGroupDescribeResponse")?;
         Ok(out)
     }
 }
@@ -80,12 +80,12 @@ impl Versioned for ShareGroupDescribeResponse {
 impl Encode for ShareGroupDescribeResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_length(flexible, Some(self.groups.len()));
+        w.i32(self.throttle_time_ms);
+        w.length(flexible, Some(self.groups.len()));
         for item in &self.groups {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -133,16 +133,16 @@ impl Decode for DescribedGroup {
         let flexible = true;
         let out = Self {
             error_code: r.i16("DescribedGroup.error_code")?,
-            error_message: r.cold_nullable_string(flexible, "DescribedGroup.error_message")?,
-            group_id: r.cold_string(flexible, "DescribedGroup.group_id")?,
-            group_state: r.cold_string(flexible, "DescribedGroup.group_state")?,
+            error_message: r.nullable_string(flexible, "DescribedGroup.error_message")?,
+            group_id: r.string(flexible, "DescribedGroup.group_id")?,
+            group_state: r.string(flexible, "DescribedGroup.group_state")?,
             group_epoch: r.i32("DescribedGroup.group_epoch")?,
             assignment_epoch: r.i32("DescribedGroup.assignment_epoch")?,
-            assignor_name: r.cold_string(flexible, "DescribedGroup.assignor_name")?,
+            assignor_name: r.string(flexible, "DescribedGroup.assignor_name")?,
             members: r.array(flexible, 10, "DescribedGroup.members", |r| Member::decode(r, version))?,
             authorized_operations: r.i32("DescribedGroup.authorized_operations")?,
         };
-        r.cold_skip_tags(flexible, "DescribedGroup")?;
+        r.skip_tags(flexible, "DescribedGroup")?;
         Ok(out)
     }
 }
@@ -150,19 +150,19 @@ impl Decode for DescribedGroup {
 impl Encode for DescribedGroup {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_i16(self.error_code);
-        w.cold_nullable_string(flexible, self.error_message.as_ref());
-        w.cold_string(flexible, &self.group_id);
-        w.cold_string(flexible, &self.group_state);
-        w.cold_i32(self.group_epoch);
-        w.cold_i32(self.assignment_epoch);
-        w.cold_string(flexible, &self.assignor_name);
-        w.cold_length(flexible, Some(self.members.len()));
+        w.i16(self.error_code);
+        w.nullable_string(flexible, self.error_message.as_ref());
+        w.string(flexible, &self.group_id);
+        w.string(flexible, &self.group_state);
+        w.i32(self.group_epoch);
+        w.i32(self.assignment_epoch);
+        w.string(flexible, &self.assignor_name);
+        w.length(flexible, Some(self.members.len()));
         for item in &self.members {
             item.encode(w, version);
         }
-        w.cold_i32(self.authorized_operations);
-        w.cold_no_tags(flexible);
+        w.i32(self.authorized_operations);
+        w.no_tags(flexible);
     }
 }
 
@@ -189,17 +189,17 @@ impl Decode for Member {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            member_id: r.cold_string(flexible, "Member.member_id")?,
-            rack_id: r.cold_nullable_string(flexible, "Member.rack_id")?,
+            member_id: r.string(flexible, "Member.member_id")?,
+            rack_id: r.nullable_string(flexible, "Member.rack_id")?,
             member_epoch: r.i32("Member.member_epoch")?,
-            client_id: r.cold_string(flexible, "Member.client_id")?,
-            client_host: r.cold_string(flexible, "Member.client_host")?,
+            client_id: r.string(flexible, "Member.client_id")?,
+            client_host: r.string(flexible, "Member.client_host")?,
             subscribed_topic_names: r.array(flexible, 1, "Member.subscribed_topic_names", |r| {
-                r.cold_string(flexible, "Member.subscribed_topic_names")
+                r.string(flexible, "Member.subscribed_topic_names")
             })?,
             assignment: Assignment::decode(r, version)?,
         };
-        r.cold_skip_tags(flexible, "Member")?;
+        r.skip_tags(flexible, "Member")?;
         Ok(out)
     }
 }
@@ -207,17 +207,17 @@ impl Decode for Member {
 impl Encode for Member {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.member_id);
-        w.cold_nullable_string(flexible, self.rack_id.as_ref());
-        w.cold_i32(self.member_epoch);
-        w.cold_string(flexible, &self.client_id);
-        w.cold_string(flexible, &self.client_host);
-        w.cold_length(flexible, Some(self.subscribed_topic_names.len()));
+        w.string(flexible, &self.member_id);
+        w.nullable_string(flexible, self.rack_id.as_ref());
+        w.i32(self.member_epoch);
+        w.string(flexible, &self.client_id);
+        w.string(flexible, &self.client_host);
+        w.length(flexible, Some(self.subscribed_topic_names.len()));
         for item in &self.subscribed_topic_names {
-            w.cold_string(flexible, item);
+            w.string(flexible, item);
         }
         self.assignment.encode(w, version);
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -237,11 +237,11 @@ impl Decode for TopicPartitions {
         let flexible = true;
         let out = Self {
             topic_id: r.uuid("TopicPartitions.topic_id")?,
-            topic_name: r.cold_string(flexible, "TopicPartitions.topic_name")?,
+            topic_name: r.string(flexible, "TopicPartitions.topic_name")?,
             partitions: r
                 .array(flexible, 4, "TopicPartitions.partitions", |r| r.i32("TopicPartitions.partitions"))?,
         };
-        r.cold_skip_tags(flexible, "TopicPartitions")?;
+        r.skip_tags(flexible, "TopicPartitions")?;
         Ok(out)
     }
 }
@@ -249,13 +249,13 @@ impl Decode for TopicPartitions {
 impl Encode for TopicPartitions {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_uuid(self.topic_id);
-        w.cold_string(flexible, &self.topic_name);
-        w.cold_length(flexible, Some(self.partitions.len()));
+        w.uuid(self.topic_id);
+        w.string(flexible, &self.topic_name);
+        w.length(flexible, Some(self.partitions.len()));
         for item in &self.partitions {
-            w.cold_i32(*item);
+            w.i32(*item);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -274,7 +274,7 @@ impl Decode for Assignment {
                 TopicPartitions::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "Assignment")?;
+        r.skip_tags(flexible, "Assignment")?;
         Ok(out)
     }
 }
@@ -282,11 +282,11 @@ impl Decode for Assignment {
 impl Encode for Assignment {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_length(flexible, Some(self.topic_partitions.len()));
+        w.length(flexible, Some(self.topic_partitions.len()));
         for item in &self.topic_partitions {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 

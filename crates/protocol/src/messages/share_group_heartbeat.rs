@@ -28,18 +28,18 @@ impl Decode for ShareGroupHeartbeatRequest {
         Reader::check_version("ShareGroupHeartbeatRequest", version, 1, 1)?;
         let flexible = true;
         let out = Self {
-            group_id: r.cold_string(flexible, "ShareGroupHeartbeatRequest.group_id")?,
-            member_id: r.cold_string(flexible, "ShareGroupHeartbeatRequest.member_id")?,
+            group_id: r.string(flexible, "ShareGroupHeartbeatRequest.group_id")?,
+            member_id: r.string(flexible, "ShareGroupHeartbeatRequest.member_id")?,
             member_epoch: r.i32("ShareGroupHeartbeatRequest.member_epoch")?,
-            rack_id: r.cold_nullable_string(flexible, "ShareGroupHeartbeatRequest.rack_id")?,
+            rack_id: r.nullable_string(flexible, "ShareGroupHeartbeatRequest.rack_id")?,
             subscribed_topic_names: r.nullable_array(
                 flexible,
                 1,
                 "ShareGroupHeartbeatRequest.subscribed_topic_names",
-                |r| r.cold_string(flexible, "ShareGroupHeartbeatRequest.subscribed_topic_names"),
+                |r| r.string(flexible, "ShareGroupHeartbeatRequest.subscribed_topic_names"),
             )?,
         };
-        r.cold_skip_tags(flexible, "ShareGroupHeartbeatRequest")?;
+        r.skip_tags(flexible, "ShareGroupHeartbeatRequest")?;
         Ok(out)
     }
 }
@@ -51,15 +51,15 @@ impl Versioned for ShareGroupHeartbeatRequest {
 impl Encode for ShareGroupHeartbeatRequest {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.group_id);
-        w.cold_string(flexible, &self.member_id);
-        w.cold_i32(self.member_epoch);
-        w.cold_nullable_string(flexible, self.rack_id.as_ref());
-        w.cold_length(flexible, self.subscribed_topic_names.as_ref().map(Vec::len));
+        w.string(flexible, &self.group_id);
+        w.string(flexible, &self.member_id);
+        w.i32(self.member_epoch);
+        w.nullable_string(flexible, self.rack_id.as_ref());
+        w.length(flexible, self.subscribed_topic_names.as_ref().map(Vec::len));
         for item in self.subscribed_topic_names.iter().flatten() {
-            w.cold_string(flexible, item);
+            w.string(flexible, item);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -89,8 +89,8 @@ impl Decode for ShareGroupHeartbeatResponse {
         let out = Self {
             throttle_time_ms: r.i32("ShareGroupHeartbeatResponse.throttle_time_ms")?,
             error_code: r.i16("ShareGroupHeartbeatResponse.error_code")?,
-            error_message: r.cold_nullable_string(flexible, "ShareGroupHeartbeatResponse.error_message")?,
-            member_id: r.cold_nullable_string(flexible, "ShareGroupHeartbeatResponse.member_id")?,
+            error_message: r.nullable_string(flexible, "ShareGroupHeartbeatResponse.error_message")?,
+            member_id: r.nullable_string(flexible, "ShareGroupHeartbeatResponse.member_id")?,
             member_epoch: r.i32("ShareGroupHeartbeatResponse.member_epoch")?,
             heartbeat_interval_ms: r.i32("ShareGroupHeartbeatResponse.heartbeat_interval_ms")?,
             assignment: if r.present("ShareGroupHeartbeatResponse.assignment")? {
@@ -99,7 +99,7 @@ impl Decode for ShareGroupHeartbeatResponse {
                 None
             },
         };
-        r.cold_skip_tags(flexible, "ShareGroupHeartbeatResponse")?;
+        r.skip_tags(flexible, "ShareGroupHeartbeatResponse")?;
         Ok(out)
     }
 }
@@ -111,20 +111,20 @@ impl Versioned for ShareGroupHeartbeatResponse {
 impl Encode for ShareGroupHeartbeatResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_i16(self.error_code);
-        w.cold_nullable_string(flexible, self.error_message.as_ref());
-        w.cold_nullable_string(flexible, self.member_id.as_ref());
-        w.cold_i32(self.member_epoch);
-        w.cold_i32(self.heartbeat_interval_ms);
+        w.i32(self.throttle_time_ms);
+        w.i16(self.error_code);
+        w.nullable_string(flexible, self.error_message.as_ref());
+        w.nullable_string(flexible, self.member_id.as_ref());
+        w.i32(self.member_epoch);
+        w.i32(self.heartbeat_interval_ms);
         match &self.assignment {
             Some(value) => {
-                w.cold_i8(1);
+                w.i8(1);
                 value.encode(w, version);
             }
-            None => w.cold_i8(-1),
+            None => w.i8(-1),
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -143,7 +143,7 @@ impl Decode for Assignment {
                 TopicPartitions::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "Assignment")?;
+        r.skip_tags(flexible, "Assignment")?;
         Ok(out)
     }
 }
@@ -151,11 +151,11 @@ impl Decode for Assignment {
 impl Encode for Assignment {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_length(flexible, Some(self.topic_partitions.len()));
+        w.length(flexible, Some(self.topic_partitions.len()));
         for item in &self.topic_partitions {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -176,7 +176,7 @@ impl Decode for TopicPartitions {
             partitions: r
                 .array(flexible, 4, "TopicPartitions.partitions", |r| r.i32("TopicPartitions.partitions"))?,
         };
-        r.cold_skip_tags(flexible, "TopicPartitions")?;
+        r.skip_tags(flexible, "TopicPartitions")?;
         Ok(out)
     }
 }
@@ -184,12 +184,12 @@ impl Decode for TopicPartitions {
 impl Encode for TopicPartitions {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_uuid(self.topic_id);
-        w.cold_length(flexible, Some(self.partitions.len()));
+        w.uuid(self.topic_id);
+        w.length(flexible, Some(self.partitions.len()));
         for item in &self.partitions {
-            w.cold_i32(*item);
+            w.i32(*item);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 

@@ -25,7 +25,7 @@ impl Decode for ShareGroupMetadataValue {
             epoch: r.i32("ShareGroupMetadataValue.epoch")?,
             metadata_hash: r.i64("ShareGroupMetadataValue.metadata_hash")?,
         };
-        r.cold_skip_tags(flexible, "ShareGroupMetadataValue")?;
+        r.skip_tags(flexible, "ShareGroupMetadataValue")?;
         Ok(out)
     }
 }
@@ -37,9 +37,9 @@ impl Versioned for ShareGroupMetadataValue {
 impl Encode for ShareGroupMetadataValue {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_i32(self.epoch);
-        w.cold_i64(self.metadata_hash);
-        w.cold_no_tags(flexible);
+        w.i32(self.epoch);
+        w.i64(self.metadata_hash);
+        w.no_tags(flexible);
     }
 }
 
@@ -72,17 +72,17 @@ impl Decode for ShareGroupMemberMetadataValue {
         Reader::check_version("ShareGroupMemberMetadataValue", version, 0, 0)?;
         let flexible = true;
         let out = Self {
-            rack_id: r.cold_nullable_string(flexible, "ShareGroupMemberMetadataValue.rack_id")?,
-            client_id: r.cold_string(flexible, "ShareGroupMemberMetadataValue.client_id")?,
-            client_host: r.cold_string(flexible, "ShareGroupMemberMetadataValue.client_host")?,
+            rack_id: r.nullable_string(flexible, "ShareGroupMemberMetadataValue.rack_id")?,
+            client_id: r.string(flexible, "ShareGroupMemberMetadataValue.client_id")?,
+            client_host: r.string(flexible, "ShareGroupMemberMetadataValue.client_host")?,
             subscribed_topic_names: r.array(
                 flexible,
                 1,
                 "ShareGroupMemberMetadataValue.subscribed_topic_names",
-                |r| r.cold_string(flexible, "ShareGroupMemberMetadataValue.subscribed_topic_names"),
+                |r| r.string(flexible, "ShareGroupMemberMetadataValue.subscribed_topic_names"),
             )?,
         };
-        r.cold_skip_tags(flexible, "ShareGroupMemberMetadataValue")?;
+        r.skip_tags(flexible, "ShareGroupMemberMetadataValue")?;
         Ok(out)
     }
 }
@@ -94,14 +94,14 @@ impl Versioned for ShareGroupMemberMetadataValue {
 impl Encode for ShareGroupMemberMetadataValue {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_nullable_string(flexible, self.rack_id.as_ref());
-        w.cold_string(flexible, &self.client_id);
-        w.cold_string(flexible, &self.client_host);
-        w.cold_length(flexible, Some(self.subscribed_topic_names.len()));
+        w.nullable_string(flexible, self.rack_id.as_ref());
+        w.string(flexible, &self.client_id);
+        w.string(flexible, &self.client_host);
+        w.length(flexible, Some(self.subscribed_topic_names.len()));
         for item in &self.subscribed_topic_names {
-            w.cold_string(flexible, item);
+            w.string(flexible, item);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -133,7 +133,7 @@ impl Decode for ShareGroupCurrentMemberAssignmentValue {
                 |r| TopicPartitions::decode(r, version),
             )?,
         };
-        r.cold_skip_tags(flexible, "ShareGroupCurrentMemberAssignmentValue")?;
+        r.skip_tags(flexible, "ShareGroupCurrentMemberAssignmentValue")?;
         Ok(out)
     }
 }
@@ -145,14 +145,14 @@ impl Versioned for ShareGroupCurrentMemberAssignmentValue {
 impl Encode for ShareGroupCurrentMemberAssignmentValue {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_i32(self.member_epoch);
-        w.cold_i32(self.previous_member_epoch);
-        w.cold_i8(self.state);
-        w.cold_length(flexible, Some(self.assigned_partitions.len()));
+        w.i32(self.member_epoch);
+        w.i32(self.previous_member_epoch);
+        w.i8(self.state);
+        w.length(flexible, Some(self.assigned_partitions.len()));
         for item in &self.assigned_partitions {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -173,7 +173,7 @@ impl Decode for TopicPartitions {
             partitions: r
                 .array(flexible, 4, "TopicPartitions.partitions", |r| r.i32("TopicPartitions.partitions"))?,
         };
-        r.cold_skip_tags(flexible, "TopicPartitions")?;
+        r.skip_tags(flexible, "TopicPartitions")?;
         Ok(out)
     }
 }
@@ -181,12 +181,12 @@ impl Decode for TopicPartitions {
 impl Encode for TopicPartitions {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_uuid(self.topic_id);
-        w.cold_length(flexible, Some(self.partitions.len()));
+        w.uuid(self.topic_id);
+        w.length(flexible, Some(self.partitions.len()));
         for item in &self.partitions {
-            w.cold_i32(*item);
+            w.i32(*item);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -220,7 +220,7 @@ impl Decode for ShareStateValue {
             pending: r
                 .array(flexible, 19, "ShareStateValue.pending", |r| PendingRange::decode(r, version))?,
         };
-        r.cold_skip_tags(flexible, "ShareStateValue")?;
+        r.skip_tags(flexible, "ShareStateValue")?;
         Ok(out)
     }
 }
@@ -232,16 +232,16 @@ impl Versioned for ShareStateValue {
 impl Encode for ShareStateValue {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_i64(self.create_timestamp);
-        w.cold_i32(self.state_epoch);
-        w.cold_i32(self.leader_epoch);
-        w.cold_i64(self.sequence);
-        w.cold_i64(self.end_offset);
-        w.cold_length(flexible, Some(self.pending.len()));
+        w.i64(self.create_timestamp);
+        w.i32(self.state_epoch);
+        w.i32(self.leader_epoch);
+        w.i64(self.sequence);
+        w.i64(self.end_offset);
+        w.length(flexible, Some(self.pending.len()));
         for item in &self.pending {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -267,7 +267,7 @@ impl Decode for PendingRange {
             delivery_count: r.i16("PendingRange.delivery_count")?,
             dead_letter: r.i8("PendingRange.dead_letter")?,
         };
-        r.cold_skip_tags(flexible, "PendingRange")?;
+        r.skip_tags(flexible, "PendingRange")?;
         Ok(out)
     }
 }
@@ -275,11 +275,11 @@ impl Decode for PendingRange {
 impl Encode for PendingRange {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_i64(self.first_offset);
-        w.cold_i64(self.last_offset);
-        w.cold_i16(self.delivery_count);
-        w.cold_i8(self.dead_letter);
-        w.cold_no_tags(flexible);
+        w.i64(self.first_offset);
+        w.i64(self.last_offset);
+        w.i16(self.delivery_count);
+        w.i8(self.dead_letter);
+        w.no_tags(flexible);
     }
 }
 
@@ -303,13 +303,13 @@ impl Decode for ShareStateCall {
         Reader::check_version("ShareStateCall", version, 0, 0)?;
         let flexible = true;
         let out = Self {
-            group_id: r.cold_string(flexible, "ShareStateCall.group_id")?,
+            group_id: r.string(flexible, "ShareStateCall.group_id")?,
             topic_id: r.uuid("ShareStateCall.topic_id")?,
             partition: r.i32("ShareStateCall.partition")?,
             is_open: r.bool("ShareStateCall.is_open")?,
             state: ShareStateValue::decode(r, version)?,
         };
-        r.cold_skip_tags(flexible, "ShareStateCall")?;
+        r.skip_tags(flexible, "ShareStateCall")?;
         Ok(out)
     }
 }
@@ -321,12 +321,12 @@ impl Versioned for ShareStateCall {
 impl Encode for ShareStateCall {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.group_id);
-        w.cold_uuid(self.topic_id);
-        w.cold_i32(self.partition);
-        w.cold_bool(self.is_open);
+        w.string(flexible, &self.group_id);
+        w.uuid(self.topic_id);
+        w.i32(self.partition);
+        w.bool(self.is_open);
         self.state.encode(w, version);
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -347,7 +347,7 @@ impl Decode for ShareStateResult {
             error_code: r.i16("ShareStateResult.error_code")?,
             state: ShareStateValue::decode(r, version)?,
         };
-        r.cold_skip_tags(flexible, "ShareStateResult")?;
+        r.skip_tags(flexible, "ShareStateResult")?;
         Ok(out)
     }
 }
@@ -359,8 +359,8 @@ impl Versioned for ShareStateResult {
 impl Encode for ShareStateResult {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_i16(self.error_code);
+        w.i16(self.error_code);
         self.state.encode(w, version);
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }

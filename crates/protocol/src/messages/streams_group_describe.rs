@@ -23,7 +23,7 @@ impl Decode for StreamsGroupDescribeRequest {
         let flexible = true;
         let out = Self {
             group_ids: r.array(flexible, 1, "StreamsGroupDescribeRequest.group_ids", |r| {
-                r.cold_string(flexible, "StreamsGroupDescribeRequest.group_ids")
+                r.string(flexible, "StreamsGroupDescribeRequest.group_ids")
             })?,
             include_authorized_operations: r
                 .bool("StreamsGroupDescribeRequest.include_authorized_operations")?,
@@ -33,7 +33,7 @@ impl Decode for StreamsGroupDescribeRequest {
                 false
             },
         };
-        r.cold_skip_tags(flexible, "StreamsGroupDescribeRequest")?;
+        r.skip_tags(flexible, "StreamsGroupDescribeRequest")?;
         Ok(out)
     }
 }
@@ -45,15 +45,15 @@ impl Versioned for StreamsGroupDescribeRequest {
 impl Encode for StreamsGroupDescribeRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_length(flexible, Some(self.group_ids.len()));
+        w.length(flexible, Some(self.group_ids.len()));
         for item in &self.group_ids {
-            w.cold_string(flexible, item);
+            w.string(flexible, item);
         }
-        w.cold_bool(self.include_authorized_operations);
+        w.bool(self.include_authorized_operations);
         if version >= 1 {
-            w.cold_bool(self.include_topology_description);
+            w.bool(self.include_topology_description);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -76,7 +76,7 @@ impl Decode for StreamsGroupDescribeResponse {
                 DescribedGroup::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "StreamsGroupDescribeResponse")?;
+        r.skip_tags(flexible, "StreamsGroupDescribeResponse")?;
         Ok(out)
     }
 }
@@ -88,12 +88,12 @@ impl Versioned for StreamsGroupDescribeResponse {
 impl Encode for StreamsGroupDescribeResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_length(flexible, Some(self.groups.len()));
+        w.i32(self.throttle_time_ms);
+        w.length(flexible, Some(self.groups.len()));
         for item in &self.groups {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -150,9 +150,9 @@ impl Decode for DescribedGroup {
         let flexible = true;
         let out = Self {
             error_code: r.i16("DescribedGroup.error_code")?,
-            error_message: r.cold_nullable_string(flexible, "DescribedGroup.error_message")?,
-            group_id: r.cold_string(flexible, "DescribedGroup.group_id")?,
-            group_state: r.cold_string(flexible, "DescribedGroup.group_state")?,
+            error_message: r.nullable_string(flexible, "DescribedGroup.error_message")?,
+            group_id: r.string(flexible, "DescribedGroup.group_id")?,
+            group_state: r.string(flexible, "DescribedGroup.group_state")?,
             group_epoch: r.i32("DescribedGroup.group_epoch")?,
             assignment_epoch: r.i32("DescribedGroup.assignment_epoch")?,
             topology: if r.present("DescribedGroup.topology")? {
@@ -177,12 +177,12 @@ impl Decode for DescribedGroup {
                 0
             },
             assignor_name: if version >= 1 {
-                r.cold_nullable_string(flexible, "DescribedGroup.assignor_name")?
+                r.nullable_string(flexible, "DescribedGroup.assignor_name")?
             } else {
                 None
             },
         };
-        r.cold_skip_tags(flexible, "DescribedGroup")?;
+        r.skip_tags(flexible, "DescribedGroup")?;
         Ok(out)
     }
 }
@@ -190,36 +190,36 @@ impl Decode for DescribedGroup {
 impl Encode for DescribedGroup {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_i16(self.error_code);
-        w.cold_nullable_string(flexible, self.error_message.as_ref());
-        w.cold_string(flexible, &self.group_id);
-        w.cold_string(flexible, &self.group_state);
-        w.cold_i32(self.group_epoch);
-        w.cold_i32(self.assignment_epoch);
+        w.i16(self.error_code);
+        w.nullable_string(flexible, self.error_message.as_ref());
+        w.string(flexible, &self.group_id);
+        w.string(flexible, &self.group_state);
+        w.i32(self.group_epoch);
+        w.i32(self.assignment_epoch);
         match &self.topology {
             Some(value) => {
-                w.cold_i8(1);
+                w.i8(1);
                 value.encode(w, version);
             }
-            None => w.cold_i8(-1),
+            None => w.i8(-1),
         }
-        w.cold_length(flexible, Some(self.members.len()));
+        w.length(flexible, Some(self.members.len()));
         for item in &self.members {
             item.encode(w, version);
         }
-        w.cold_i32(self.authorized_operations);
+        w.i32(self.authorized_operations);
         if version >= 1 {
             match &self.topology_description {
                 Some(value) => {
-                    w.cold_i8(1);
+                    w.i8(1);
                     value.encode(w, version);
                 }
-                None => w.cold_i8(-1),
+                None => w.i8(-1),
             }
-            w.cold_i8(self.topology_description_status);
-            w.cold_nullable_string(flexible, self.assignor_name.as_ref());
+            w.i8(self.topology_description_status);
+            w.nullable_string(flexible, self.assignor_name.as_ref());
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -240,7 +240,7 @@ impl Decode for Topology {
             subtopologies: r
                 .nullable_array(flexible, 5, "Topology.subtopologies", |r| Subtopology::decode(r, version))?,
         };
-        r.cold_skip_tags(flexible, "Topology")?;
+        r.skip_tags(flexible, "Topology")?;
         Ok(out)
     }
 }
@@ -248,12 +248,12 @@ impl Decode for Topology {
 impl Encode for Topology {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_i32(self.epoch);
-        w.cold_length(flexible, self.subtopologies.as_ref().map(Vec::len));
+        w.i32(self.epoch);
+        w.length(flexible, self.subtopologies.as_ref().map(Vec::len));
         for item in self.subtopologies.iter().flatten() {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -276,12 +276,12 @@ impl Decode for Subtopology {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            subtopology_id: r.cold_string(flexible, "Subtopology.subtopology_id")?,
+            subtopology_id: r.string(flexible, "Subtopology.subtopology_id")?,
             source_topics: r.array(flexible, 1, "Subtopology.source_topics", |r| {
-                r.cold_string(flexible, "Subtopology.source_topics")
+                r.string(flexible, "Subtopology.source_topics")
             })?,
             repartition_sink_topics: r.array(flexible, 1, "Subtopology.repartition_sink_topics", |r| {
-                r.cold_string(flexible, "Subtopology.repartition_sink_topics")
+                r.string(flexible, "Subtopology.repartition_sink_topics")
             })?,
             state_changelog_topics: r.array(flexible, 8, "Subtopology.state_changelog_topics", |r| {
                 TopicInfo::decode(r, version)
@@ -293,7 +293,7 @@ impl Decode for Subtopology {
                 |r| TopicInfo::decode(r, version),
             )?,
         };
-        r.cold_skip_tags(flexible, "Subtopology")?;
+        r.skip_tags(flexible, "Subtopology")?;
         Ok(out)
     }
 }
@@ -301,24 +301,24 @@ impl Decode for Subtopology {
 impl Encode for Subtopology {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.subtopology_id);
-        w.cold_length(flexible, Some(self.source_topics.len()));
+        w.string(flexible, &self.subtopology_id);
+        w.length(flexible, Some(self.source_topics.len()));
         for item in &self.source_topics {
-            w.cold_string(flexible, item);
+            w.string(flexible, item);
         }
-        w.cold_length(flexible, Some(self.repartition_sink_topics.len()));
+        w.length(flexible, Some(self.repartition_sink_topics.len()));
         for item in &self.repartition_sink_topics {
-            w.cold_string(flexible, item);
+            w.string(flexible, item);
         }
-        w.cold_length(flexible, Some(self.state_changelog_topics.len()));
+        w.length(flexible, Some(self.state_changelog_topics.len()));
         for item in &self.state_changelog_topics {
             item.encode(w, version);
         }
-        w.cold_length(flexible, Some(self.repartition_source_topics.len()));
+        w.length(flexible, Some(self.repartition_source_topics.len()));
         for item in &self.repartition_source_topics {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -361,14 +361,14 @@ impl Decode for Member {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            member_id: r.cold_string(flexible, "Member.member_id")?,
+            member_id: r.string(flexible, "Member.member_id")?,
             member_epoch: r.i32("Member.member_epoch")?,
-            instance_id: r.cold_nullable_string(flexible, "Member.instance_id")?,
-            rack_id: r.cold_nullable_string(flexible, "Member.rack_id")?,
-            client_id: r.cold_string(flexible, "Member.client_id")?,
-            client_host: r.cold_string(flexible, "Member.client_host")?,
+            instance_id: r.nullable_string(flexible, "Member.instance_id")?,
+            rack_id: r.nullable_string(flexible, "Member.rack_id")?,
+            client_id: r.string(flexible, "Member.client_id")?,
+            client_host: r.string(flexible, "Member.client_host")?,
             topology_epoch: r.i32("Member.topology_epoch")?,
-            process_id: r.cold_string(flexible, "Member.process_id")?,
+            process_id: r.string(flexible, "Member.process_id")?,
             user_endpoint: if r.present("Member.user_endpoint")? {
                 Some(Endpoint::decode(r, version)?)
             } else {
@@ -382,7 +382,7 @@ impl Decode for Member {
             target_assignment: Assignment::decode(r, version)?,
             is_classic: r.bool("Member.is_classic")?,
         };
-        r.cold_skip_tags(flexible, "Member")?;
+        r.skip_tags(flexible, "Member")?;
         Ok(out)
     }
 }
@@ -390,37 +390,37 @@ impl Decode for Member {
 impl Encode for Member {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.member_id);
-        w.cold_i32(self.member_epoch);
-        w.cold_nullable_string(flexible, self.instance_id.as_ref());
-        w.cold_nullable_string(flexible, self.rack_id.as_ref());
-        w.cold_string(flexible, &self.client_id);
-        w.cold_string(flexible, &self.client_host);
-        w.cold_i32(self.topology_epoch);
-        w.cold_string(flexible, &self.process_id);
+        w.string(flexible, &self.member_id);
+        w.i32(self.member_epoch);
+        w.nullable_string(flexible, self.instance_id.as_ref());
+        w.nullable_string(flexible, self.rack_id.as_ref());
+        w.string(flexible, &self.client_id);
+        w.string(flexible, &self.client_host);
+        w.i32(self.topology_epoch);
+        w.string(flexible, &self.process_id);
         match &self.user_endpoint {
             Some(value) => {
-                w.cold_i8(1);
+                w.i8(1);
                 value.encode(w, version);
             }
-            None => w.cold_i8(-1),
+            None => w.i8(-1),
         }
-        w.cold_length(flexible, Some(self.client_tags.len()));
+        w.length(flexible, Some(self.client_tags.len()));
         for item in &self.client_tags {
             item.encode(w, version);
         }
-        w.cold_length(flexible, Some(self.task_offsets.len()));
+        w.length(flexible, Some(self.task_offsets.len()));
         for item in &self.task_offsets {
             item.encode(w, version);
         }
-        w.cold_length(flexible, Some(self.task_end_offsets.len()));
+        w.length(flexible, Some(self.task_end_offsets.len()));
         for item in &self.task_end_offsets {
             item.encode(w, version);
         }
         self.assignment.encode(w, version);
         self.target_assignment.encode(w, version);
-        w.cold_bool(self.is_classic);
-        w.cold_no_tags(flexible);
+        w.bool(self.is_classic);
+        w.no_tags(flexible);
     }
 }
 
@@ -436,8 +436,8 @@ pub struct Endpoint {
 impl Decode for Endpoint {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
-        let out = Self { host: r.cold_string(flexible, "Endpoint.host")?, port: r.u16("Endpoint.port")? };
-        r.cold_skip_tags(flexible, "Endpoint")?;
+        let out = Self { host: r.string(flexible, "Endpoint.host")?, port: r.u16("Endpoint.port")? };
+        r.skip_tags(flexible, "Endpoint")?;
         Ok(out)
     }
 }
@@ -445,9 +445,9 @@ impl Decode for Endpoint {
 impl Encode for Endpoint {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.host);
+        w.string(flexible, &self.host);
         w.u16(self.port);
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -466,11 +466,11 @@ impl Decode for TaskOffset {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            subtopology_id: r.cold_string(flexible, "TaskOffset.subtopology_id")?,
+            subtopology_id: r.string(flexible, "TaskOffset.subtopology_id")?,
             partition: r.i32("TaskOffset.partition")?,
             offset: r.i64("TaskOffset.offset")?,
         };
-        r.cold_skip_tags(flexible, "TaskOffset")?;
+        r.skip_tags(flexible, "TaskOffset")?;
         Ok(out)
     }
 }
@@ -478,10 +478,10 @@ impl Decode for TaskOffset {
 impl Encode for TaskOffset {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.subtopology_id);
-        w.cold_i32(self.partition);
-        w.cold_i64(self.offset);
-        w.cold_no_tags(flexible);
+        w.string(flexible, &self.subtopology_id);
+        w.i32(self.partition);
+        w.i64(self.offset);
+        w.no_tags(flexible);
     }
 }
 
@@ -505,7 +505,7 @@ impl Decode for Assignment {
                 .array(flexible, 2, "Assignment.standby_tasks", |r| TaskIds::decode(r, version))?,
             warmup_tasks: r.array(flexible, 2, "Assignment.warmup_tasks", |r| TaskIds::decode(r, version))?,
         };
-        r.cold_skip_tags(flexible, "Assignment")?;
+        r.skip_tags(flexible, "Assignment")?;
         Ok(out)
     }
 }
@@ -513,19 +513,19 @@ impl Decode for Assignment {
 impl Encode for Assignment {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_length(flexible, Some(self.active_tasks.len()));
+        w.length(flexible, Some(self.active_tasks.len()));
         for item in &self.active_tasks {
             item.encode(w, version);
         }
-        w.cold_length(flexible, Some(self.standby_tasks.len()));
+        w.length(flexible, Some(self.standby_tasks.len()));
         for item in &self.standby_tasks {
             item.encode(w, version);
         }
-        w.cold_length(flexible, Some(self.warmup_tasks.len()));
+        w.length(flexible, Some(self.warmup_tasks.len()));
         for item in &self.warmup_tasks {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -542,10 +542,10 @@ impl Decode for TaskIds {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            subtopology_id: r.cold_string(flexible, "TaskIds.subtopology_id")?,
+            subtopology_id: r.string(flexible, "TaskIds.subtopology_id")?,
             partitions: r.array(flexible, 4, "TaskIds.partitions", |r| r.i32("TaskIds.partitions"))?,
         };
-        r.cold_skip_tags(flexible, "TaskIds")?;
+        r.skip_tags(flexible, "TaskIds")?;
         Ok(out)
     }
 }
@@ -553,12 +553,12 @@ impl Decode for TaskIds {
 impl Encode for TaskIds {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.subtopology_id);
-        w.cold_length(flexible, Some(self.partitions.len()));
+        w.string(flexible, &self.subtopology_id);
+        w.length(flexible, Some(self.partitions.len()));
         for item in &self.partitions {
-            w.cold_i32(*item);
+            w.i32(*item);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -574,11 +574,9 @@ pub struct KeyValue {
 impl Decode for KeyValue {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
-        let out = Self {
-            key: r.cold_string(flexible, "KeyValue.key")?,
-            value: r.cold_string(flexible, "KeyValue.value")?,
-        };
-        r.cold_skip_tags(flexible, "KeyValue")?;
+        let out =
+            Self { key: r.string(flexible, "KeyValue.key")?, value: r.string(flexible, "KeyValue.value")? };
+        r.skip_tags(flexible, "KeyValue")?;
         Ok(out)
     }
 }
@@ -586,9 +584,9 @@ impl Decode for KeyValue {
 impl Encode for KeyValue {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.key);
-        w.cold_string(flexible, &self.value);
-        w.cold_no_tags(flexible);
+        w.string(flexible, &self.key);
+        w.string(flexible, &self.value);
+        w.no_tags(flexible);
     }
 }
 
@@ -609,13 +607,13 @@ impl Decode for TopicInfo {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            name: r.cold_string(flexible, "TopicInfo.name")?,
+            name: r.string(flexible, "TopicInfo.name")?,
             partitions: r.i32("TopicInfo.partitions")?,
             replication_factor: r.i16("TopicInfo.replication_factor")?,
             topic_configs: r
                 .array(flexible, 2, "TopicInfo.topic_configs", |r| KeyValue::decode(r, version))?,
         };
-        r.cold_skip_tags(flexible, "TopicInfo")?;
+        r.skip_tags(flexible, "TopicInfo")?;
         Ok(out)
     }
 }
@@ -623,14 +621,14 @@ impl Decode for TopicInfo {
 impl Encode for TopicInfo {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.name);
-        w.cold_i32(self.partitions);
-        w.cold_i16(self.replication_factor);
-        w.cold_length(flexible, Some(self.topic_configs.len()));
+        w.string(flexible, &self.name);
+        w.i32(self.partitions);
+        w.i16(self.replication_factor);
+        w.length(flexible, Some(self.topic_configs.len()));
         for item in &self.topic_configs {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -662,7 +660,7 @@ impl Decode for TopologyDescription {
                 Vec::new()
             },
         };
-        r.cold_skip_tags(flexible, "TopologyDescription")?;
+        r.skip_tags(flexible, "TopologyDescription")?;
         Ok(out)
     }
 }
@@ -671,16 +669,16 @@ impl Encode for TopologyDescription {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
         if version >= 1 {
-            w.cold_length(flexible, Some(self.subtopologies.len()));
+            w.length(flexible, Some(self.subtopologies.len()));
             for item in &self.subtopologies {
                 item.encode(w, version);
             }
-            w.cold_length(flexible, Some(self.global_stores.len()));
+            w.length(flexible, Some(self.global_stores.len()));
             for item in &self.global_stores {
                 item.encode(w, version);
             }
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -698,7 +696,7 @@ impl Decode for TopologyDescriptionSubtopology {
         let flexible = true;
         let out = Self {
             subtopology_id: if version >= 1 {
-                r.cold_string(flexible, "TopologyDescriptionSubtopology.subtopology_id")?
+                r.string(flexible, "TopologyDescriptionSubtopology.subtopology_id")?
             } else {
                 Str::EMPTY
             },
@@ -710,7 +708,7 @@ impl Decode for TopologyDescriptionSubtopology {
                 Vec::new()
             },
         };
-        r.cold_skip_tags(flexible, "TopologyDescriptionSubtopology")?;
+        r.skip_tags(flexible, "TopologyDescriptionSubtopology")?;
         Ok(out)
     }
 }
@@ -719,13 +717,13 @@ impl Encode for TopologyDescriptionSubtopology {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
         if version >= 1 {
-            w.cold_string(flexible, &self.subtopology_id);
-            w.cold_length(flexible, Some(self.nodes.len()));
+            w.string(flexible, &self.subtopology_id);
+            w.length(flexible, Some(self.nodes.len()));
             for item in &self.nodes {
                 item.encode(w, version);
             }
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -750,40 +748,36 @@ impl Decode for TopologyDescriptionNode {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            name: if version >= 1 {
-                r.cold_string(flexible, "TopologyDescriptionNode.name")?
-            } else {
-                Str::EMPTY
-            },
+            name: if version >= 1 { r.string(flexible, "TopologyDescriptionNode.name")? } else { Str::EMPTY },
             node_type: if version >= 1 { r.i8("TopologyDescriptionNode.node_type")? } else { 0 },
             source_topics: if version >= 1 {
                 r.array(flexible, 1, "TopologyDescriptionNode.source_topics", |r| {
-                    r.cold_string(flexible, "TopologyDescriptionNode.source_topics")
+                    r.string(flexible, "TopologyDescriptionNode.source_topics")
                 })?
             } else {
                 Vec::new()
             },
             sink_topic: if version >= 1 {
-                r.cold_nullable_string(flexible, "TopologyDescriptionNode.sink_topic")?
+                r.nullable_string(flexible, "TopologyDescriptionNode.sink_topic")?
             } else {
                 None
             },
             stores: if version >= 1 {
                 r.array(flexible, 1, "TopologyDescriptionNode.stores", |r| {
-                    r.cold_string(flexible, "TopologyDescriptionNode.stores")
+                    r.string(flexible, "TopologyDescriptionNode.stores")
                 })?
             } else {
                 Vec::new()
             },
             successors: if version >= 1 {
                 r.array(flexible, 1, "TopologyDescriptionNode.successors", |r| {
-                    r.cold_string(flexible, "TopologyDescriptionNode.successors")
+                    r.string(flexible, "TopologyDescriptionNode.successors")
                 })?
             } else {
                 Vec::new()
             },
         };
-        r.cold_skip_tags(flexible, "TopologyDescriptionNode")?;
+        r.skip_tags(flexible, "TopologyDescriptionNode")?;
         Ok(out)
     }
 }
@@ -792,23 +786,23 @@ impl Encode for TopologyDescriptionNode {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
         if version >= 1 {
-            w.cold_string(flexible, &self.name);
-            w.cold_i8(self.node_type);
-            w.cold_length(flexible, Some(self.source_topics.len()));
+            w.string(flexible, &self.name);
+            w.i8(self.node_type);
+            w.length(flexible, Some(self.source_topics.len()));
             for item in &self.source_topics {
-                w.cold_string(flexible, item);
+                w.string(flexible, item);
             }
-            w.cold_nullable_string(flexible, self.sink_topic.as_ref());
-            w.cold_length(flexible, Some(self.stores.len()));
+            w.nullable_string(flexible, self.sink_topic.as_ref());
+            w.length(flexible, Some(self.stores.len()));
             for item in &self.stores {
-                w.cold_string(flexible, item);
+                w.string(flexible, item);
             }
-            w.cold_length(flexible, Some(self.successors.len()));
+            w.length(flexible, Some(self.successors.len()));
             for item in &self.successors {
-                w.cold_string(flexible, item);
+                w.string(flexible, item);
             }
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -836,7 +830,7 @@ impl Decode for TopologyDescriptionGlobalStore {
                 TopologyDescriptionNode::default()
             },
         };
-        r.cold_skip_tags(flexible, "TopologyDescriptionGlobalStore")?;
+        r.skip_tags(flexible, "TopologyDescriptionGlobalStore")?;
         Ok(out)
     }
 }
@@ -848,7 +842,7 @@ impl Encode for TopologyDescriptionGlobalStore {
             self.source.encode(w, version);
             self.processor.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 

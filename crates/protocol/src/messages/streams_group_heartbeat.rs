@@ -74,12 +74,12 @@ impl Decode for StreamsGroupHeartbeatRequest {
         Reader::check_version("StreamsGroupHeartbeatRequest", version, 0, 1)?;
         let flexible = true;
         let out = Self {
-            group_id: r.cold_string(flexible, "StreamsGroupHeartbeatRequest.group_id")?,
-            member_id: r.cold_string(flexible, "StreamsGroupHeartbeatRequest.member_id")?,
+            group_id: r.string(flexible, "StreamsGroupHeartbeatRequest.group_id")?,
+            member_id: r.string(flexible, "StreamsGroupHeartbeatRequest.member_id")?,
             member_epoch: r.i32("StreamsGroupHeartbeatRequest.member_epoch")?,
             endpoint_information_epoch: r.i32("StreamsGroupHeartbeatRequest.endpoint_information_epoch")?,
-            instance_id: r.cold_nullable_string(flexible, "StreamsGroupHeartbeatRequest.instance_id")?,
-            rack_id: r.cold_nullable_string(flexible, "StreamsGroupHeartbeatRequest.rack_id")?,
+            instance_id: r.nullable_string(flexible, "StreamsGroupHeartbeatRequest.instance_id")?,
+            rack_id: r.nullable_string(flexible, "StreamsGroupHeartbeatRequest.rack_id")?,
             rebalance_timeout_ms: r.i32("StreamsGroupHeartbeatRequest.rebalance_timeout_ms")?,
             topology: if r.present("StreamsGroupHeartbeatRequest.topology")? {
                 Some(Topology::decode(r, version)?)
@@ -104,7 +104,7 @@ impl Decode for StreamsGroupHeartbeatRequest {
                 "StreamsGroupHeartbeatRequest.warmup_tasks",
                 |r| TaskIds::decode(r, version),
             )?,
-            process_id: r.cold_nullable_string(flexible, "StreamsGroupHeartbeatRequest.process_id")?,
+            process_id: r.nullable_string(flexible, "StreamsGroupHeartbeatRequest.process_id")?,
             user_endpoint: if r.present("StreamsGroupHeartbeatRequest.user_endpoint")? {
                 Some(Endpoint::decode(r, version)?)
             } else {
@@ -127,7 +127,7 @@ impl Decode for StreamsGroupHeartbeatRequest {
             )?,
             shutdown_application: r.bool("StreamsGroupHeartbeatRequest.shutdown_application")?,
         };
-        r.cold_skip_tags(flexible, "StreamsGroupHeartbeatRequest")?;
+        r.skip_tags(flexible, "StreamsGroupHeartbeatRequest")?;
         Ok(out)
     }
 }
@@ -139,54 +139,54 @@ impl Versioned for StreamsGroupHeartbeatRequest {
 impl Encode for StreamsGroupHeartbeatRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.group_id);
-        w.cold_string(flexible, &self.member_id);
-        w.cold_i32(self.member_epoch);
-        w.cold_i32(self.endpoint_information_epoch);
-        w.cold_nullable_string(flexible, self.instance_id.as_ref());
-        w.cold_nullable_string(flexible, self.rack_id.as_ref());
-        w.cold_i32(self.rebalance_timeout_ms);
+        w.string(flexible, &self.group_id);
+        w.string(flexible, &self.member_id);
+        w.i32(self.member_epoch);
+        w.i32(self.endpoint_information_epoch);
+        w.nullable_string(flexible, self.instance_id.as_ref());
+        w.nullable_string(flexible, self.rack_id.as_ref());
+        w.i32(self.rebalance_timeout_ms);
         match &self.topology {
             Some(value) => {
-                w.cold_i8(1);
+                w.i8(1);
                 value.encode(w, version);
             }
-            None => w.cold_i8(-1),
+            None => w.i8(-1),
         }
-        w.cold_length(flexible, self.active_tasks.as_ref().map(Vec::len));
+        w.length(flexible, self.active_tasks.as_ref().map(Vec::len));
         for item in self.active_tasks.iter().flatten() {
             item.encode(w, version);
         }
-        w.cold_length(flexible, self.standby_tasks.as_ref().map(Vec::len));
+        w.length(flexible, self.standby_tasks.as_ref().map(Vec::len));
         for item in self.standby_tasks.iter().flatten() {
             item.encode(w, version);
         }
-        w.cold_length(flexible, self.warmup_tasks.as_ref().map(Vec::len));
+        w.length(flexible, self.warmup_tasks.as_ref().map(Vec::len));
         for item in self.warmup_tasks.iter().flatten() {
             item.encode(w, version);
         }
-        w.cold_nullable_string(flexible, self.process_id.as_ref());
+        w.nullable_string(flexible, self.process_id.as_ref());
         match &self.user_endpoint {
             Some(value) => {
-                w.cold_i8(1);
+                w.i8(1);
                 value.encode(w, version);
             }
-            None => w.cold_i8(-1),
+            None => w.i8(-1),
         }
-        w.cold_length(flexible, self.client_tags.as_ref().map(Vec::len));
+        w.length(flexible, self.client_tags.as_ref().map(Vec::len));
         for item in self.client_tags.iter().flatten() {
             item.encode(w, version);
         }
-        w.cold_length(flexible, self.task_offsets.as_ref().map(Vec::len));
+        w.length(flexible, self.task_offsets.as_ref().map(Vec::len));
         for item in self.task_offsets.iter().flatten() {
             item.encode(w, version);
         }
-        w.cold_length(flexible, self.task_end_offsets.as_ref().map(Vec::len));
+        w.length(flexible, self.task_end_offsets.as_ref().map(Vec::len));
         for item in self.task_end_offsets.iter().flatten() {
             item.encode(w, version);
         }
-        w.cold_bool(self.shutdown_application);
-        w.cold_no_tags(flexible);
+        w.bool(self.shutdown_application);
+        w.no_tags(flexible);
     }
 }
 
@@ -207,7 +207,7 @@ impl Decode for Topology {
             subtopologies: r
                 .array(flexible, 7, "Topology.subtopologies", |r| Subtopology::decode(r, version))?,
         };
-        r.cold_skip_tags(flexible, "Topology")?;
+        r.skip_tags(flexible, "Topology")?;
         Ok(out)
     }
 }
@@ -215,12 +215,12 @@ impl Decode for Topology {
 impl Encode for Topology {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_i32(self.epoch);
-        w.cold_length(flexible, Some(self.subtopologies.len()));
+        w.i32(self.epoch);
+        w.length(flexible, Some(self.subtopologies.len()));
         for item in &self.subtopologies {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -247,18 +247,18 @@ impl Decode for Subtopology {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            subtopology_id: r.cold_string(flexible, "Subtopology.subtopology_id")?,
+            subtopology_id: r.string(flexible, "Subtopology.subtopology_id")?,
             source_topics: r.array(flexible, 1, "Subtopology.source_topics", |r| {
-                r.cold_string(flexible, "Subtopology.source_topics")
+                r.string(flexible, "Subtopology.source_topics")
             })?,
             source_topic_regex: r.array(flexible, 1, "Subtopology.source_topic_regex", |r| {
-                r.cold_string(flexible, "Subtopology.source_topic_regex")
+                r.string(flexible, "Subtopology.source_topic_regex")
             })?,
             state_changelog_topics: r.array(flexible, 8, "Subtopology.state_changelog_topics", |r| {
                 TopicInfo::decode(r, version)
             })?,
             repartition_sink_topics: r.array(flexible, 1, "Subtopology.repartition_sink_topics", |r| {
-                r.cold_string(flexible, "Subtopology.repartition_sink_topics")
+                r.string(flexible, "Subtopology.repartition_sink_topics")
             })?,
             repartition_source_topics: r.array(
                 flexible,
@@ -270,7 +270,7 @@ impl Decode for Subtopology {
                 CopartitionGroup::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "Subtopology")?;
+        r.skip_tags(flexible, "Subtopology")?;
         Ok(out)
     }
 }
@@ -278,32 +278,32 @@ impl Decode for Subtopology {
 impl Encode for Subtopology {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.subtopology_id);
-        w.cold_length(flexible, Some(self.source_topics.len()));
+        w.string(flexible, &self.subtopology_id);
+        w.length(flexible, Some(self.source_topics.len()));
         for item in &self.source_topics {
-            w.cold_string(flexible, item);
+            w.string(flexible, item);
         }
-        w.cold_length(flexible, Some(self.source_topic_regex.len()));
+        w.length(flexible, Some(self.source_topic_regex.len()));
         for item in &self.source_topic_regex {
-            w.cold_string(flexible, item);
+            w.string(flexible, item);
         }
-        w.cold_length(flexible, Some(self.state_changelog_topics.len()));
+        w.length(flexible, Some(self.state_changelog_topics.len()));
         for item in &self.state_changelog_topics {
             item.encode(w, version);
         }
-        w.cold_length(flexible, Some(self.repartition_sink_topics.len()));
+        w.length(flexible, Some(self.repartition_sink_topics.len()));
         for item in &self.repartition_sink_topics {
-            w.cold_string(flexible, item);
+            w.string(flexible, item);
         }
-        w.cold_length(flexible, Some(self.repartition_source_topics.len()));
+        w.length(flexible, Some(self.repartition_source_topics.len()));
         for item in &self.repartition_source_topics {
             item.encode(w, version);
         }
-        w.cold_length(flexible, Some(self.copartition_groups.len()));
+        w.length(flexible, Some(self.copartition_groups.len()));
         for item in &self.copartition_groups {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -335,7 +335,7 @@ impl Decode for CopartitionGroup {
                 |r| r.i16("CopartitionGroup.repartition_source_topics"),
             )?,
         };
-        r.cold_skip_tags(flexible, "CopartitionGroup")?;
+        r.skip_tags(flexible, "CopartitionGroup")?;
         Ok(out)
     }
 }
@@ -343,19 +343,19 @@ impl Decode for CopartitionGroup {
 impl Encode for CopartitionGroup {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_length(flexible, Some(self.source_topics.len()));
+        w.length(flexible, Some(self.source_topics.len()));
         for item in &self.source_topics {
-            w.cold_i16(*item);
+            w.i16(*item);
         }
-        w.cold_length(flexible, Some(self.source_topic_regex.len()));
+        w.length(flexible, Some(self.source_topic_regex.len()));
         for item in &self.source_topic_regex {
-            w.cold_i16(*item);
+            w.i16(*item);
         }
-        w.cold_length(flexible, Some(self.repartition_source_topics.len()));
+        w.length(flexible, Some(self.repartition_source_topics.len()));
         for item in &self.repartition_source_topics {
-            w.cold_i16(*item);
+            w.i16(*item);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -426,8 +426,8 @@ impl Decode for StreamsGroupHeartbeatResponse {
         let out = Self {
             throttle_time_ms: r.i32("StreamsGroupHeartbeatResponse.throttle_time_ms")?,
             error_code: r.i16("StreamsGroupHeartbeatResponse.error_code")?,
-            error_message: r.cold_nullable_string(flexible, "StreamsGroupHeartbeatResponse.error_message")?,
-            member_id: r.cold_string(flexible, "StreamsGroupHeartbeatResponse.member_id")?,
+            error_message: r.nullable_string(flexible, "StreamsGroupHeartbeatResponse.error_message")?,
+            member_id: r.string(flexible, "StreamsGroupHeartbeatResponse.member_id")?,
             member_epoch: r.i32("StreamsGroupHeartbeatResponse.member_epoch")?,
             heartbeat_interval_ms: r.i32("StreamsGroupHeartbeatResponse.heartbeat_interval_ms")?,
             acceptable_recovery_lag_legacy: if version <= 0 {
@@ -475,7 +475,7 @@ impl Decode for StreamsGroupHeartbeatResponse {
                 |r| EndpointToPartitions::decode(r, version),
             )?,
         };
-        r.cold_skip_tags(flexible, "StreamsGroupHeartbeatResponse")?;
+        r.skip_tags(flexible, "StreamsGroupHeartbeatResponse")?;
         Ok(out)
     }
 }
@@ -487,44 +487,44 @@ impl Versioned for StreamsGroupHeartbeatResponse {
 impl Encode for StreamsGroupHeartbeatResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_i16(self.error_code);
-        w.cold_nullable_string(flexible, self.error_message.as_ref());
-        w.cold_string(flexible, &self.member_id);
-        w.cold_i32(self.member_epoch);
-        w.cold_i32(self.heartbeat_interval_ms);
+        w.i32(self.throttle_time_ms);
+        w.i16(self.error_code);
+        w.nullable_string(flexible, self.error_message.as_ref());
+        w.string(flexible, &self.member_id);
+        w.i32(self.member_epoch);
+        w.i32(self.heartbeat_interval_ms);
         if version <= 0 {
-            w.cold_i32(self.acceptable_recovery_lag_legacy);
+            w.i32(self.acceptable_recovery_lag_legacy);
         }
-        w.cold_i32(self.task_offset_interval_ms);
+        w.i32(self.task_offset_interval_ms);
         if version >= 1 {
-            w.cold_i64(self.acceptable_recovery_lag);
+            w.i64(self.acceptable_recovery_lag);
         }
-        w.cold_length(flexible, self.status.as_ref().map(Vec::len));
+        w.length(flexible, self.status.as_ref().map(Vec::len));
         for item in self.status.iter().flatten() {
             item.encode(w, version);
         }
-        w.cold_length(flexible, self.active_tasks.as_ref().map(Vec::len));
+        w.length(flexible, self.active_tasks.as_ref().map(Vec::len));
         for item in self.active_tasks.iter().flatten() {
             item.encode(w, version);
         }
-        w.cold_length(flexible, self.standby_tasks.as_ref().map(Vec::len));
+        w.length(flexible, self.standby_tasks.as_ref().map(Vec::len));
         for item in self.standby_tasks.iter().flatten() {
             item.encode(w, version);
         }
-        w.cold_length(flexible, self.warmup_tasks.as_ref().map(Vec::len));
+        w.length(flexible, self.warmup_tasks.as_ref().map(Vec::len));
         for item in self.warmup_tasks.iter().flatten() {
             item.encode(w, version);
         }
         if version >= 1 {
-            w.cold_bool(self.topology_description_required);
+            w.bool(self.topology_description_required);
         }
-        w.cold_i32(self.endpoint_information_epoch);
-        w.cold_length(flexible, self.partitions_by_user_endpoint.as_ref().map(Vec::len));
+        w.i32(self.endpoint_information_epoch);
+        w.length(flexible, self.partitions_by_user_endpoint.as_ref().map(Vec::len));
         for item in self.partitions_by_user_endpoint.iter().flatten() {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -551,7 +551,7 @@ impl Decode for EndpointToPartitions {
                 TopicPartition::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "EndpointToPartitions")?;
+        r.skip_tags(flexible, "EndpointToPartitions")?;
         Ok(out)
     }
 }
@@ -560,15 +560,15 @@ impl Encode for EndpointToPartitions {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
         self.user_endpoint.encode(w, version);
-        w.cold_length(flexible, Some(self.active_partitions.len()));
+        w.length(flexible, Some(self.active_partitions.len()));
         for item in &self.active_partitions {
             item.encode(w, version);
         }
-        w.cold_length(flexible, Some(self.standby_partitions.len()));
+        w.length(flexible, Some(self.standby_partitions.len()));
         for item in &self.standby_partitions {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -584,11 +584,9 @@ pub struct KeyValue {
 impl Decode for KeyValue {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
-        let out = Self {
-            key: r.cold_string(flexible, "KeyValue.key")?,
-            value: r.cold_string(flexible, "KeyValue.value")?,
-        };
-        r.cold_skip_tags(flexible, "KeyValue")?;
+        let out =
+            Self { key: r.string(flexible, "KeyValue.key")?, value: r.string(flexible, "KeyValue.value")? };
+        r.skip_tags(flexible, "KeyValue")?;
         Ok(out)
     }
 }
@@ -596,9 +594,9 @@ impl Decode for KeyValue {
 impl Encode for KeyValue {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.key);
-        w.cold_string(flexible, &self.value);
-        w.cold_no_tags(flexible);
+        w.string(flexible, &self.key);
+        w.string(flexible, &self.value);
+        w.no_tags(flexible);
     }
 }
 
@@ -619,13 +617,13 @@ impl Decode for TopicInfo {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            name: r.cold_string(flexible, "TopicInfo.name")?,
+            name: r.string(flexible, "TopicInfo.name")?,
             partitions: r.i32("TopicInfo.partitions")?,
             replication_factor: r.i16("TopicInfo.replication_factor")?,
             topic_configs: r
                 .array(flexible, 2, "TopicInfo.topic_configs", |r| KeyValue::decode(r, version))?,
         };
-        r.cold_skip_tags(flexible, "TopicInfo")?;
+        r.skip_tags(flexible, "TopicInfo")?;
         Ok(out)
     }
 }
@@ -633,14 +631,14 @@ impl Decode for TopicInfo {
 impl Encode for TopicInfo {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.name);
-        w.cold_i32(self.partitions);
-        w.cold_i16(self.replication_factor);
-        w.cold_length(flexible, Some(self.topic_configs.len()));
+        w.string(flexible, &self.name);
+        w.i32(self.partitions);
+        w.i16(self.replication_factor);
+        w.length(flexible, Some(self.topic_configs.len()));
         for item in &self.topic_configs {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -656,8 +654,8 @@ pub struct Endpoint {
 impl Decode for Endpoint {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
-        let out = Self { host: r.cold_string(flexible, "Endpoint.host")?, port: r.u16("Endpoint.port")? };
-        r.cold_skip_tags(flexible, "Endpoint")?;
+        let out = Self { host: r.string(flexible, "Endpoint.host")?, port: r.u16("Endpoint.port")? };
+        r.skip_tags(flexible, "Endpoint")?;
         Ok(out)
     }
 }
@@ -665,9 +663,9 @@ impl Decode for Endpoint {
 impl Encode for Endpoint {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.host);
+        w.string(flexible, &self.host);
         w.u16(self.port);
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -686,11 +684,11 @@ impl Decode for TaskOffset {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            subtopology_id: r.cold_string(flexible, "TaskOffset.subtopology_id")?,
+            subtopology_id: r.string(flexible, "TaskOffset.subtopology_id")?,
             partition: r.i32("TaskOffset.partition")?,
             offset: r.i64("TaskOffset.offset")?,
         };
-        r.cold_skip_tags(flexible, "TaskOffset")?;
+        r.skip_tags(flexible, "TaskOffset")?;
         Ok(out)
     }
 }
@@ -698,10 +696,10 @@ impl Decode for TaskOffset {
 impl Encode for TaskOffset {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.subtopology_id);
-        w.cold_i32(self.partition);
-        w.cold_i64(self.offset);
-        w.cold_no_tags(flexible);
+        w.string(flexible, &self.subtopology_id);
+        w.i32(self.partition);
+        w.i64(self.offset);
+        w.no_tags(flexible);
     }
 }
 
@@ -718,10 +716,10 @@ impl Decode for TaskIds {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            subtopology_id: r.cold_string(flexible, "TaskIds.subtopology_id")?,
+            subtopology_id: r.string(flexible, "TaskIds.subtopology_id")?,
             partitions: r.array(flexible, 4, "TaskIds.partitions", |r| r.i32("TaskIds.partitions"))?,
         };
-        r.cold_skip_tags(flexible, "TaskIds")?;
+        r.skip_tags(flexible, "TaskIds")?;
         Ok(out)
     }
 }
@@ -729,12 +727,12 @@ impl Decode for TaskIds {
 impl Encode for TaskIds {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.subtopology_id);
-        w.cold_length(flexible, Some(self.partitions.len()));
+        w.string(flexible, &self.subtopology_id);
+        w.length(flexible, Some(self.partitions.len()));
         for item in &self.partitions {
-            w.cold_i32(*item);
+            w.i32(*item);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -752,9 +750,9 @@ impl Decode for Status {
         let flexible = true;
         let out = Self {
             status_code: r.i8("Status.status_code")?,
-            status_detail: r.cold_string(flexible, "Status.status_detail")?,
+            status_detail: r.string(flexible, "Status.status_detail")?,
         };
-        r.cold_skip_tags(flexible, "Status")?;
+        r.skip_tags(flexible, "Status")?;
         Ok(out)
     }
 }
@@ -762,9 +760,9 @@ impl Decode for Status {
 impl Encode for Status {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_i8(self.status_code);
-        w.cold_string(flexible, &self.status_detail);
-        w.cold_no_tags(flexible);
+        w.i8(self.status_code);
+        w.string(flexible, &self.status_detail);
+        w.no_tags(flexible);
     }
 }
 
@@ -781,11 +779,11 @@ impl Decode for TopicPartition {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            topic: r.cold_string(flexible, "TopicPartition.topic")?,
+            topic: r.string(flexible, "TopicPartition.topic")?,
             partitions: r
                 .array(flexible, 4, "TopicPartition.partitions", |r| r.i32("TopicPartition.partitions"))?,
         };
-        r.cold_skip_tags(flexible, "TopicPartition")?;
+        r.skip_tags(flexible, "TopicPartition")?;
         Ok(out)
     }
 }
@@ -793,12 +791,12 @@ impl Decode for TopicPartition {
 impl Encode for TopicPartition {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.topic);
-        w.cold_length(flexible, Some(self.partitions.len()));
+        w.string(flexible, &self.topic);
+        w.length(flexible, Some(self.partitions.len()));
         for item in &self.partitions {
-            w.cold_i32(*item);
+            w.i32(*item);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 

@@ -85,8 +85,8 @@ impl Versioned for StreamsGroupMetadataValue {
 impl Encode for StreamsGroupMetadataValue {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_i32(self.epoch);
-        w.cold_i64(self.metadata_hash);
+        w.i32(self.epoch);
+        w.i64(self.metadata_hash);
         let has_validated_topology_epoch = self.validated_topology_epoch != -1;
         let has_last_assignment_configs = self.last_assignment_configs.is_some();
         let has_stored_description_topology_epoch = self.stored_description_topology_epoch != -1;
@@ -99,12 +99,12 @@ impl Encode for StreamsGroupMetadataValue {
         );
         if has_validated_topology_epoch {
             w.tagged(0, |w| {
-                w.cold_i32(self.validated_topology_epoch);
+                w.i32(self.validated_topology_epoch);
             });
         }
         if has_last_assignment_configs {
             w.tagged(1, |w| {
-                w.cold_length(flexible, self.last_assignment_configs.as_ref().map(Vec::len));
+                w.length(flexible, self.last_assignment_configs.as_ref().map(Vec::len));
                 for item in self.last_assignment_configs.iter().flatten() {
                     item.encode(w, version);
                 }
@@ -112,12 +112,12 @@ impl Encode for StreamsGroupMetadataValue {
         }
         if has_stored_description_topology_epoch {
             w.tagged(2, |w| {
-                w.cold_i32(self.stored_description_topology_epoch);
+                w.i32(self.stored_description_topology_epoch);
             });
         }
         if has_failed_description_topology_epoch {
             w.tagged(3, |w| {
-                w.cold_i32(self.failed_description_topology_epoch);
+                w.i32(self.failed_description_topology_epoch);
             });
         }
     }
@@ -167,13 +167,13 @@ impl Decode for StreamsGroupMemberMetadataValue {
         Reader::check_version("StreamsGroupMemberMetadataValue", version, 0, 0)?;
         let flexible = true;
         let out = Self {
-            instance_id: r.cold_nullable_string(flexible, "StreamsGroupMemberMetadataValue.instance_id")?,
-            rack_id: r.cold_nullable_string(flexible, "StreamsGroupMemberMetadataValue.rack_id")?,
-            client_id: r.cold_string(flexible, "StreamsGroupMemberMetadataValue.client_id")?,
-            client_host: r.cold_string(flexible, "StreamsGroupMemberMetadataValue.client_host")?,
+            instance_id: r.nullable_string(flexible, "StreamsGroupMemberMetadataValue.instance_id")?,
+            rack_id: r.nullable_string(flexible, "StreamsGroupMemberMetadataValue.rack_id")?,
+            client_id: r.string(flexible, "StreamsGroupMemberMetadataValue.client_id")?,
+            client_host: r.string(flexible, "StreamsGroupMemberMetadataValue.client_host")?,
             rebalance_timeout_ms: r.i32("StreamsGroupMemberMetadataValue.rebalance_timeout_ms")?,
             topology_epoch: r.i32("StreamsGroupMemberMetadataValue.topology_epoch")?,
-            process_id: r.cold_string(flexible, "StreamsGroupMemberMetadataValue.process_id")?,
+            process_id: r.string(flexible, "StreamsGroupMemberMetadataValue.process_id")?,
             user_endpoint: if r.present("StreamsGroupMemberMetadataValue.user_endpoint")? {
                 Some(Endpoint::decode(r, version)?)
             } else {
@@ -183,7 +183,7 @@ impl Decode for StreamsGroupMemberMetadataValue {
                 KeyValue::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "StreamsGroupMemberMetadataValue")?;
+        r.skip_tags(flexible, "StreamsGroupMemberMetadataValue")?;
         Ok(out)
     }
 }
@@ -195,25 +195,25 @@ impl Versioned for StreamsGroupMemberMetadataValue {
 impl Encode for StreamsGroupMemberMetadataValue {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_nullable_string(flexible, self.instance_id.as_ref());
-        w.cold_nullable_string(flexible, self.rack_id.as_ref());
-        w.cold_string(flexible, &self.client_id);
-        w.cold_string(flexible, &self.client_host);
-        w.cold_i32(self.rebalance_timeout_ms);
-        w.cold_i32(self.topology_epoch);
-        w.cold_string(flexible, &self.process_id);
+        w.nullable_string(flexible, self.instance_id.as_ref());
+        w.nullable_string(flexible, self.rack_id.as_ref());
+        w.string(flexible, &self.client_id);
+        w.string(flexible, &self.client_host);
+        w.i32(self.rebalance_timeout_ms);
+        w.i32(self.topology_epoch);
+        w.string(flexible, &self.process_id);
         match &self.user_endpoint {
             Some(value) => {
-                w.cold_i8(1);
+                w.i8(1);
                 value.encode(w, version);
             }
-            None => w.cold_i8(-1),
+            None => w.i8(-1),
         }
-        w.cold_length(flexible, Some(self.client_tags.len()));
+        w.length(flexible, Some(self.client_tags.len()));
         for item in &self.client_tags {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -252,7 +252,7 @@ impl Decode for StreamsGroupTargetAssignmentMemberValue {
                 |r| TargetTaskIds::decode(r, version),
             )?,
         };
-        r.cold_skip_tags(flexible, "StreamsGroupTargetAssignmentMemberValue")?;
+        r.skip_tags(flexible, "StreamsGroupTargetAssignmentMemberValue")?;
         Ok(out)
     }
 }
@@ -264,19 +264,19 @@ impl Versioned for StreamsGroupTargetAssignmentMemberValue {
 impl Encode for StreamsGroupTargetAssignmentMemberValue {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_length(flexible, Some(self.active_tasks.len()));
+        w.length(flexible, Some(self.active_tasks.len()));
         for item in &self.active_tasks {
             item.encode(w, version);
         }
-        w.cold_length(flexible, Some(self.standby_tasks.len()));
+        w.length(flexible, Some(self.standby_tasks.len()));
         for item in &self.standby_tasks {
             item.encode(w, version);
         }
-        w.cold_length(flexible, Some(self.warmup_tasks.len()));
+        w.length(flexible, Some(self.warmup_tasks.len()));
         for item in &self.warmup_tasks {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -348,7 +348,7 @@ impl Decode for StreamsGroupCurrentMemberAssignmentValue {
                 |r| TaskIds::decode(r, version),
             )?,
         };
-        r.cold_skip_tags(flexible, "StreamsGroupCurrentMemberAssignmentValue")?;
+        r.skip_tags(flexible, "StreamsGroupCurrentMemberAssignmentValue")?;
         Ok(out)
     }
 }
@@ -360,34 +360,34 @@ impl Versioned for StreamsGroupCurrentMemberAssignmentValue {
 impl Encode for StreamsGroupCurrentMemberAssignmentValue {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_i32(self.member_epoch);
-        w.cold_i32(self.previous_member_epoch);
-        w.cold_i8(self.state);
-        w.cold_length(flexible, Some(self.active_tasks.len()));
+        w.i32(self.member_epoch);
+        w.i32(self.previous_member_epoch);
+        w.i8(self.state);
+        w.length(flexible, Some(self.active_tasks.len()));
         for item in &self.active_tasks {
             item.encode(w, version);
         }
-        w.cold_length(flexible, Some(self.standby_tasks.len()));
+        w.length(flexible, Some(self.standby_tasks.len()));
         for item in &self.standby_tasks {
             item.encode(w, version);
         }
-        w.cold_length(flexible, Some(self.warmup_tasks.len()));
+        w.length(flexible, Some(self.warmup_tasks.len()));
         for item in &self.warmup_tasks {
             item.encode(w, version);
         }
-        w.cold_length(flexible, Some(self.active_tasks_pending_revocation.len()));
+        w.length(flexible, Some(self.active_tasks_pending_revocation.len()));
         for item in &self.active_tasks_pending_revocation {
             item.encode(w, version);
         }
-        w.cold_length(flexible, Some(self.standby_tasks_pending_revocation.len()));
+        w.length(flexible, Some(self.standby_tasks_pending_revocation.len()));
         for item in &self.standby_tasks_pending_revocation {
             item.encode(w, version);
         }
-        w.cold_length(flexible, Some(self.warmup_tasks_pending_revocation.len()));
+        w.length(flexible, Some(self.warmup_tasks_pending_revocation.len()));
         for item in &self.warmup_tasks_pending_revocation {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -404,10 +404,10 @@ impl Decode for LastAssignmentConfig {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            key: r.cold_string(flexible, "LastAssignmentConfig.key")?,
-            value: r.cold_string(flexible, "LastAssignmentConfig.value")?,
+            key: r.string(flexible, "LastAssignmentConfig.key")?,
+            value: r.string(flexible, "LastAssignmentConfig.value")?,
         };
-        r.cold_skip_tags(flexible, "LastAssignmentConfig")?;
+        r.skip_tags(flexible, "LastAssignmentConfig")?;
         Ok(out)
     }
 }
@@ -415,9 +415,9 @@ impl Decode for LastAssignmentConfig {
 impl Encode for LastAssignmentConfig {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.key);
-        w.cold_string(flexible, &self.value);
-        w.cold_no_tags(flexible);
+        w.string(flexible, &self.key);
+        w.string(flexible, &self.value);
+        w.no_tags(flexible);
     }
 }
 
@@ -433,8 +433,8 @@ pub struct Endpoint {
 impl Decode for Endpoint {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
-        let out = Self { host: r.cold_string(flexible, "Endpoint.host")?, port: r.u16("Endpoint.port")? };
-        r.cold_skip_tags(flexible, "Endpoint")?;
+        let out = Self { host: r.string(flexible, "Endpoint.host")?, port: r.u16("Endpoint.port")? };
+        r.skip_tags(flexible, "Endpoint")?;
         Ok(out)
     }
 }
@@ -442,9 +442,9 @@ impl Decode for Endpoint {
 impl Encode for Endpoint {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.host);
+        w.string(flexible, &self.host);
         w.u16(self.port);
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -460,11 +460,9 @@ pub struct KeyValue {
 impl Decode for KeyValue {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
-        let out = Self {
-            key: r.cold_string(flexible, "KeyValue.key")?,
-            value: r.cold_string(flexible, "KeyValue.value")?,
-        };
-        r.cold_skip_tags(flexible, "KeyValue")?;
+        let out =
+            Self { key: r.string(flexible, "KeyValue.key")?, value: r.string(flexible, "KeyValue.value")? };
+        r.skip_tags(flexible, "KeyValue")?;
         Ok(out)
     }
 }
@@ -472,9 +470,9 @@ impl Decode for KeyValue {
 impl Encode for KeyValue {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.key);
-        w.cold_string(flexible, &self.value);
-        w.cold_no_tags(flexible);
+        w.string(flexible, &self.key);
+        w.string(flexible, &self.value);
+        w.no_tags(flexible);
     }
 }
 
@@ -491,11 +489,11 @@ impl Decode for TargetTaskIds {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            subtopology_id: r.cold_string(flexible, "TargetTaskIds.subtopology_id")?,
+            subtopology_id: r.string(flexible, "TargetTaskIds.subtopology_id")?,
             partitions: r
                 .array(flexible, 4, "TargetTaskIds.partitions", |r| r.i32("TargetTaskIds.partitions"))?,
         };
-        r.cold_skip_tags(flexible, "TargetTaskIds")?;
+        r.skip_tags(flexible, "TargetTaskIds")?;
         Ok(out)
     }
 }
@@ -503,12 +501,12 @@ impl Decode for TargetTaskIds {
 impl Encode for TargetTaskIds {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.subtopology_id);
-        w.cold_length(flexible, Some(self.partitions.len()));
+        w.string(flexible, &self.subtopology_id);
+        w.length(flexible, Some(self.partitions.len()));
         for item in &self.partitions {
-            w.cold_i32(*item);
+            w.i32(*item);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -527,7 +525,7 @@ impl Decode for TaskIds {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let mut out = Self {
-            subtopology_id: r.cold_string(flexible, "TaskIds.subtopology_id")?,
+            subtopology_id: r.string(flexible, "TaskIds.subtopology_id")?,
             partitions: r.array(flexible, 4, "TaskIds.partitions", |r| r.i32("TaskIds.partitions"))?,
             assignment_epochs: None,
         };
@@ -550,18 +548,18 @@ impl Decode for TaskIds {
 impl Encode for TaskIds {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.subtopology_id);
-        w.cold_length(flexible, Some(self.partitions.len()));
+        w.string(flexible, &self.subtopology_id);
+        w.length(flexible, Some(self.partitions.len()));
         for item in &self.partitions {
-            w.cold_i32(*item);
+            w.i32(*item);
         }
         let has_assignment_epochs = self.assignment_epochs.is_some();
         w.uvarint(u32::from(has_assignment_epochs));
         if has_assignment_epochs {
             w.tagged(0, |w| {
-                w.cold_length(flexible, self.assignment_epochs.as_ref().map(Vec::len));
+                w.length(flexible, self.assignment_epochs.as_ref().map(Vec::len));
                 for item in self.assignment_epochs.iter().flatten() {
-                    w.cold_i32(*item);
+                    w.i32(*item);
                 }
             });
         }

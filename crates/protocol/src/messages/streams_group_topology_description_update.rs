@@ -24,12 +24,12 @@ impl Decode for StreamsGroupTopologyDescriptionUpdateRequest {
         Reader::check_version("StreamsGroupTopologyDescriptionUpdateRequest", version, 0, 0)?;
         let flexible = true;
         let out = Self {
-            group_id: r.cold_string(flexible, "StreamsGroupTopologyDescriptionUpdateRequest.group_id")?,
-            member_id: r.cold_string(flexible, "StreamsGroupTopologyDescriptionUpdateRequest.member_id")?,
+            group_id: r.string(flexible, "StreamsGroupTopologyDescriptionUpdateRequest.group_id")?,
+            member_id: r.string(flexible, "StreamsGroupTopologyDescriptionUpdateRequest.member_id")?,
             topology_epoch: r.i32("StreamsGroupTopologyDescriptionUpdateRequest.topology_epoch")?,
             topology_description: TopologyDescription::decode(r, version)?,
         };
-        r.cold_skip_tags(flexible, "StreamsGroupTopologyDescriptionUpdateRequest")?;
+        r.skip_tags(flexible, "StreamsGroupTopologyDescriptionUpdateRequest")?;
         Ok(out)
     }
 }
@@ -41,11 +41,11 @@ impl Versioned for StreamsGroupTopologyDescriptionUpdateRequest {
 impl Encode for StreamsGroupTopologyDescriptionUpdateRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.group_id);
-        w.cold_string(flexible, &self.member_id);
-        w.cold_i32(self.topology_epoch);
+        w.string(flexible, &self.group_id);
+        w.string(flexible, &self.member_id);
+        w.i32(self.topology_epoch);
         self.topology_description.encode(w, version);
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -67,12 +67,10 @@ impl Decode for StreamsGroupTopologyDescriptionUpdateResponse {
         let out = Self {
             throttle_time_ms: r.i32("StreamsGroupTopologyDescriptionUpdateResponse.throttle_time_ms")?,
             error_code: r.i16("StreamsGroupTopologyDescriptionUpdateResponse.error_code")?,
-            error_message: r.cold_nullable_string(
-                flexible,
-                "StreamsGroupTopologyDescriptionUpdateResponse.error_message",
-            )?,
+            error_message: r
+                .nullable_string(flexible, "StreamsGroupTopologyDescriptionUpdateResponse.error_message")?,
         };
-        r.cold_skip_tags(flexible, "StreamsGroupTopologyDescriptionUpdateResponse")?;
+        r.skip_tags(flexible, "StreamsGroupTopologyDescriptionUpdateResponse")?;
         Ok(out)
     }
 }
@@ -84,10 +82,10 @@ impl Versioned for StreamsGroupTopologyDescriptionUpdateResponse {
 impl Encode for StreamsGroupTopologyDescriptionUpdateResponse {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_i16(self.error_code);
-        w.cold_nullable_string(flexible, self.error_message.as_ref());
-        w.cold_no_tags(flexible);
+        w.i32(self.throttle_time_ms);
+        w.i16(self.error_code);
+        w.nullable_string(flexible, self.error_message.as_ref());
+        w.no_tags(flexible);
     }
 }
 
@@ -111,7 +109,7 @@ impl Decode for TopologyDescription {
                 TopologyDescriptionGlobalStore::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "TopologyDescription")?;
+        r.skip_tags(flexible, "TopologyDescription")?;
         Ok(out)
     }
 }
@@ -119,15 +117,15 @@ impl Decode for TopologyDescription {
 impl Encode for TopologyDescription {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_length(flexible, Some(self.subtopologies.len()));
+        w.length(flexible, Some(self.subtopologies.len()));
         for item in &self.subtopologies {
             item.encode(w, version);
         }
-        w.cold_length(flexible, Some(self.global_stores.len()));
+        w.length(flexible, Some(self.global_stores.len()));
         for item in &self.global_stores {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -144,12 +142,12 @@ impl Decode for TopologyDescriptionSubtopology {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            subtopology_id: r.cold_string(flexible, "TopologyDescriptionSubtopology.subtopology_id")?,
+            subtopology_id: r.string(flexible, "TopologyDescriptionSubtopology.subtopology_id")?,
             nodes: r.array(flexible, 6, "TopologyDescriptionSubtopology.nodes", |r| {
                 TopologyDescriptionNode::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "TopologyDescriptionSubtopology")?;
+        r.skip_tags(flexible, "TopologyDescriptionSubtopology")?;
         Ok(out)
     }
 }
@@ -157,12 +155,12 @@ impl Decode for TopologyDescriptionSubtopology {
 impl Encode for TopologyDescriptionSubtopology {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.subtopology_id);
-        w.cold_length(flexible, Some(self.nodes.len()));
+        w.string(flexible, &self.subtopology_id);
+        w.length(flexible, Some(self.nodes.len()));
         for item in &self.nodes {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -187,20 +185,20 @@ impl Decode for TopologyDescriptionNode {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            name: r.cold_string(flexible, "TopologyDescriptionNode.name")?,
+            name: r.string(flexible, "TopologyDescriptionNode.name")?,
             node_type: r.i8("TopologyDescriptionNode.node_type")?,
             source_topics: r.array(flexible, 1, "TopologyDescriptionNode.source_topics", |r| {
-                r.cold_string(flexible, "TopologyDescriptionNode.source_topics")
+                r.string(flexible, "TopologyDescriptionNode.source_topics")
             })?,
-            sink_topic: r.cold_nullable_string(flexible, "TopologyDescriptionNode.sink_topic")?,
+            sink_topic: r.nullable_string(flexible, "TopologyDescriptionNode.sink_topic")?,
             stores: r.array(flexible, 1, "TopologyDescriptionNode.stores", |r| {
-                r.cold_string(flexible, "TopologyDescriptionNode.stores")
+                r.string(flexible, "TopologyDescriptionNode.stores")
             })?,
             successors: r.array(flexible, 1, "TopologyDescriptionNode.successors", |r| {
-                r.cold_string(flexible, "TopologyDescriptionNode.successors")
+                r.string(flexible, "TopologyDescriptionNode.successors")
             })?,
         };
-        r.cold_skip_tags(flexible, "TopologyDescriptionNode")?;
+        r.skip_tags(flexible, "TopologyDescriptionNode")?;
         Ok(out)
     }
 }
@@ -208,22 +206,22 @@ impl Decode for TopologyDescriptionNode {
 impl Encode for TopologyDescriptionNode {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.name);
-        w.cold_i8(self.node_type);
-        w.cold_length(flexible, Some(self.source_topics.len()));
+        w.string(flexible, &self.name);
+        w.i8(self.node_type);
+        w.length(flexible, Some(self.source_topics.len()));
         for item in &self.source_topics {
-            w.cold_string(flexible, item);
+            w.string(flexible, item);
         }
-        w.cold_nullable_string(flexible, self.sink_topic.as_ref());
-        w.cold_length(flexible, Some(self.stores.len()));
+        w.nullable_string(flexible, self.sink_topic.as_ref());
+        w.length(flexible, Some(self.stores.len()));
         for item in &self.stores {
-            w.cold_string(flexible, item);
+            w.string(flexible, item);
         }
-        w.cold_length(flexible, Some(self.successors.len()));
+        w.length(flexible, Some(self.successors.len()));
         for item in &self.successors {
-            w.cold_string(flexible, item);
+            w.string(flexible, item);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -243,7 +241,7 @@ impl Decode for TopologyDescriptionGlobalStore {
             source: TopologyDescriptionNode::decode(r, version)?,
             processor: TopologyDescriptionNode::decode(r, version)?,
         };
-        r.cold_skip_tags(flexible, "TopologyDescriptionGlobalStore")?;
+        r.skip_tags(flexible, "TopologyDescriptionGlobalStore")?;
         Ok(out)
     }
 }
@@ -253,7 +251,7 @@ impl Encode for TopologyDescriptionGlobalStore {
         let flexible = true;
         self.source.encode(w, version);
         self.processor.encode(w, version);
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 

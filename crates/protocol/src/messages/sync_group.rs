@@ -32,21 +32,21 @@ impl Decode for SyncGroupRequest {
         Reader::check_version("SyncGroupRequest", version, 0, 5)?;
         let flexible = version >= 4;
         let out = Self {
-            group_id: r.cold_string(flexible, "SyncGroupRequest.group_id")?,
+            group_id: r.string(flexible, "SyncGroupRequest.group_id")?,
             generation_id: r.i32("SyncGroupRequest.generation_id")?,
-            member_id: r.cold_string(flexible, "SyncGroupRequest.member_id")?,
+            member_id: r.string(flexible, "SyncGroupRequest.member_id")?,
             group_instance_id: if version >= 3 {
-                r.cold_nullable_string(flexible, "SyncGroupRequest.group_instance_id")?
+                r.nullable_string(flexible, "SyncGroupRequest.group_instance_id")?
             } else {
                 None
             },
             protocol_type: if version >= 5 {
-                r.cold_nullable_string(flexible, "SyncGroupRequest.protocol_type")?
+                r.nullable_string(flexible, "SyncGroupRequest.protocol_type")?
             } else {
                 None
             },
             protocol_name: if version >= 5 {
-                r.cold_nullable_string(flexible, "SyncGroupRequest.protocol_name")?
+                r.nullable_string(flexible, "SyncGroupRequest.protocol_name")?
             } else {
                 None
             },
@@ -54,7 +54,7 @@ impl Decode for SyncGroupRequest {
                 SyncGroupRequestAssignment::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "SyncGroupRequest")?;
+        r.skip_tags(flexible, "SyncGroupRequest")?;
         Ok(out)
     }
 }
@@ -66,21 +66,21 @@ impl Versioned for SyncGroupRequest {
 impl Encode for SyncGroupRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 4;
-        w.cold_string(flexible, &self.group_id);
-        w.cold_i32(self.generation_id);
-        w.cold_string(flexible, &self.member_id);
+        w.string(flexible, &self.group_id);
+        w.i32(self.generation_id);
+        w.string(flexible, &self.member_id);
         if version >= 3 {
-            w.cold_nullable_string(flexible, self.group_instance_id.as_ref());
+            w.nullable_string(flexible, self.group_instance_id.as_ref());
         }
         if version >= 5 {
-            w.cold_nullable_string(flexible, self.protocol_type.as_ref());
-            w.cold_nullable_string(flexible, self.protocol_name.as_ref());
+            w.nullable_string(flexible, self.protocol_type.as_ref());
+            w.nullable_string(flexible, self.protocol_name.as_ref());
         }
-        w.cold_length(flexible, Some(self.assignments.len()));
+        w.length(flexible, Some(self.assignments.len()));
         for item in &self.assignments {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -97,10 +97,10 @@ impl Decode for SyncGroupRequestAssignment {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 4;
         let out = Self {
-            member_id: r.cold_string(flexible, "SyncGroupRequestAssignment.member_id")?,
+            member_id: r.string(flexible, "SyncGroupRequestAssignment.member_id")?,
             assignment: r.bytes(flexible, "SyncGroupRequestAssignment.assignment")?,
         };
-        r.cold_skip_tags(flexible, "SyncGroupRequestAssignment")?;
+        r.skip_tags(flexible, "SyncGroupRequestAssignment")?;
         Ok(out)
     }
 }
@@ -108,9 +108,9 @@ impl Decode for SyncGroupRequestAssignment {
 impl Encode for SyncGroupRequestAssignment {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 4;
-        w.cold_string(flexible, &self.member_id);
+        w.string(flexible, &self.member_id);
         w.bytes(flexible, &self.assignment);
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -137,18 +137,18 @@ impl Decode for SyncGroupResponse {
             throttle_time_ms: if version >= 1 { r.i32("SyncGroupResponse.throttle_time_ms")? } else { 0 },
             error_code: r.i16("SyncGroupResponse.error_code")?,
             protocol_type: if version >= 5 {
-                r.cold_nullable_string(flexible, "SyncGroupResponse.protocol_type")?
+                r.nullable_string(flexible, "SyncGroupResponse.protocol_type")?
             } else {
                 None
             },
             protocol_name: if version >= 5 {
-                r.cold_nullable_string(flexible, "SyncGroupResponse.protocol_name")?
+                r.nullable_string(flexible, "SyncGroupResponse.protocol_name")?
             } else {
                 None
             },
             assignment: r.bytes(flexible, "SyncGroupResponse.assignment")?,
         };
-        r.cold_skip_tags(flexible, "SyncGroupResponse")?;
+        r.skip_tags(flexible, "SyncGroupResponse")?;
         Ok(out)
     }
 }
@@ -161,15 +161,15 @@ impl Encode for SyncGroupResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 4;
         if version >= 1 {
-            w.cold_i32(self.throttle_time_ms);
+            w.i32(self.throttle_time_ms);
         }
-        w.cold_i16(self.error_code);
+        w.i16(self.error_code);
         if version >= 5 {
-            w.cold_nullable_string(flexible, self.protocol_type.as_ref());
-            w.cold_nullable_string(flexible, self.protocol_name.as_ref());
+            w.nullable_string(flexible, self.protocol_type.as_ref());
+            w.nullable_string(flexible, self.protocol_name.as_ref());
         }
         w.bytes(flexible, &self.assignment);
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 

@@ -17,7 +17,7 @@ impl Decode for TransactionLogKey {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         Reader::check_version("TransactionLogKey", version, 0, 0)?;
         let flexible = false;
-        let out = Self { transactional_id: r.cold_string(flexible, "TransactionLogKey.transactional_id")? };
+        let out = Self { transactional_id: r.string(flexible, "TransactionLogKey.transactional_id")? };
         Ok(out)
     }
 }
@@ -29,7 +29,7 @@ impl Versioned for TransactionLogKey {
 impl Encode for TransactionLogKey {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = false;
-        w.cold_string(flexible, &self.transactional_id);
+        w.string(flexible, &self.transactional_id);
     }
 }
 
@@ -124,16 +124,16 @@ impl Versioned for TransactionLogValue {
 impl Encode for TransactionLogValue {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 1;
-        w.cold_i64(self.producer_id);
-        w.cold_i16(self.producer_epoch);
-        w.cold_i32(self.transaction_timeout_ms);
-        w.cold_i8(self.transaction_status);
-        w.cold_length(flexible, self.transaction_partitions.as_ref().map(Vec::len));
+        w.i64(self.producer_id);
+        w.i16(self.producer_epoch);
+        w.i32(self.transaction_timeout_ms);
+        w.i8(self.transaction_status);
+        w.length(flexible, self.transaction_partitions.as_ref().map(Vec::len));
         for item in self.transaction_partitions.iter().flatten() {
             item.encode(w, version);
         }
-        w.cold_i64(self.last_update_timestamp);
-        w.cold_i64(self.start_timestamp);
+        w.i64(self.last_update_timestamp);
+        w.i64(self.start_timestamp);
         if flexible {
             let has_previous_producer_id = self.previous_producer_id != -1;
             let has_next_producer_id = self.next_producer_id != -1;
@@ -147,22 +147,22 @@ impl Encode for TransactionLogValue {
             );
             if has_previous_producer_id {
                 w.tagged(0, |w| {
-                    w.cold_i64(self.previous_producer_id);
+                    w.i64(self.previous_producer_id);
                 });
             }
             if has_next_producer_id {
                 w.tagged(1, |w| {
-                    w.cold_i64(self.next_producer_id);
+                    w.i64(self.next_producer_id);
                 });
             }
             if has_client_transaction_version {
                 w.tagged(2, |w| {
-                    w.cold_i16(self.client_transaction_version);
+                    w.i16(self.client_transaction_version);
                 });
             }
             if has_next_producer_epoch {
                 w.tagged(3, |w| {
-                    w.cold_i16(self.next_producer_epoch);
+                    w.i16(self.next_producer_epoch);
                 });
             }
         }
@@ -182,12 +182,12 @@ impl Decode for TransactionPartitions {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 1;
         let out = Self {
-            topic: r.cold_string(flexible, "TransactionPartitions.topic")?,
+            topic: r.string(flexible, "TransactionPartitions.topic")?,
             partition_ids: r.array(flexible, 4, "TransactionPartitions.partition_ids", |r| {
                 r.i32("TransactionPartitions.partition_ids")
             })?,
         };
-        r.cold_skip_tags(flexible, "TransactionPartitions")?;
+        r.skip_tags(flexible, "TransactionPartitions")?;
         Ok(out)
     }
 }
@@ -195,11 +195,11 @@ impl Decode for TransactionPartitions {
 impl Encode for TransactionPartitions {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 1;
-        w.cold_string(flexible, &self.topic);
-        w.cold_length(flexible, Some(self.partition_ids.len()));
+        w.string(flexible, &self.topic);
+        w.length(flexible, Some(self.partition_ids.len()));
         for item in &self.partition_ids {
-            w.cold_i32(*item);
+            w.i32(*item);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }

@@ -49,8 +49,8 @@ impl Decode for TxnOffsetCommitRequest {
         Reader::check_version("TxnOffsetCommitRequest", version, 0, 6)?;
         let flexible = version >= 3;
         let out = Self {
-            transactional_id: r.cold_string(flexible, "TxnOffsetCommitRequest.transactional_id")?,
-            group_id: r.cold_string(flexible, "TxnOffsetCommitRequest.group_id")?,
+            transactional_id: r.string(flexible, "TxnOffsetCommitRequest.transactional_id")?,
+            group_id: r.string(flexible, "TxnOffsetCommitRequest.group_id")?,
             producer_id: r.i64("TxnOffsetCommitRequest.producer_id")?,
             producer_epoch: r.i16("TxnOffsetCommitRequest.producer_epoch")?,
             generation_id_or_member_epoch: if version >= 3 {
@@ -59,12 +59,12 @@ impl Decode for TxnOffsetCommitRequest {
                 -1
             },
             member_id: if version >= 3 {
-                r.cold_string(flexible, "TxnOffsetCommitRequest.member_id")?
+                r.string(flexible, "TxnOffsetCommitRequest.member_id")?
             } else {
                 Str::EMPTY
             },
             group_instance_id: if version >= 3 {
-                r.cold_nullable_string(flexible, "TxnOffsetCommitRequest.group_instance_id")?
+                r.nullable_string(flexible, "TxnOffsetCommitRequest.group_instance_id")?
             } else {
                 None
             },
@@ -72,7 +72,7 @@ impl Decode for TxnOffsetCommitRequest {
                 TxnOffsetCommitRequestTopic::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "TxnOffsetCommitRequest")?;
+        r.skip_tags(flexible, "TxnOffsetCommitRequest")?;
         Ok(out)
     }
 }
@@ -84,20 +84,20 @@ impl Versioned for TxnOffsetCommitRequest {
 impl Encode for TxnOffsetCommitRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 3;
-        w.cold_string(flexible, &self.transactional_id);
-        w.cold_string(flexible, &self.group_id);
-        w.cold_i64(self.producer_id);
-        w.cold_i16(self.producer_epoch);
+        w.string(flexible, &self.transactional_id);
+        w.string(flexible, &self.group_id);
+        w.i64(self.producer_id);
+        w.i16(self.producer_epoch);
         if version >= 3 {
-            w.cold_i32(self.generation_id_or_member_epoch);
-            w.cold_string(flexible, &self.member_id);
-            w.cold_nullable_string(flexible, self.group_instance_id.as_ref());
+            w.i32(self.generation_id_or_member_epoch);
+            w.string(flexible, &self.member_id);
+            w.nullable_string(flexible, self.group_instance_id.as_ref());
         }
-        w.cold_length(flexible, Some(self.topics.len()));
+        w.length(flexible, Some(self.topics.len()));
         for item in &self.topics {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -117,7 +117,7 @@ impl Decode for TxnOffsetCommitRequestTopic {
         let flexible = version >= 3;
         let out = Self {
             name: if version <= 5 {
-                r.cold_string(flexible, "TxnOffsetCommitRequestTopic.name")?
+                r.string(flexible, "TxnOffsetCommitRequestTopic.name")?
             } else {
                 Str::EMPTY
             },
@@ -126,7 +126,7 @@ impl Decode for TxnOffsetCommitRequestTopic {
                 TxnOffsetCommitRequestPartition::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "TxnOffsetCommitRequestTopic")?;
+        r.skip_tags(flexible, "TxnOffsetCommitRequestTopic")?;
         Ok(out)
     }
 }
@@ -135,16 +135,16 @@ impl Encode for TxnOffsetCommitRequestTopic {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 3;
         if version <= 5 {
-            w.cold_string(flexible, &self.name);
+            w.string(flexible, &self.name);
         }
         if version >= 6 {
-            w.cold_uuid(self.topic_id);
+            w.uuid(self.topic_id);
         }
-        w.cold_length(flexible, Some(self.partitions.len()));
+        w.length(flexible, Some(self.partitions.len()));
         for item in &self.partitions {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -184,9 +184,9 @@ impl Decode for TxnOffsetCommitRequestPartition {
                 -1
             },
             committed_metadata: r
-                .cold_nullable_string(flexible, "TxnOffsetCommitRequestPartition.committed_metadata")?,
+                .nullable_string(flexible, "TxnOffsetCommitRequestPartition.committed_metadata")?,
         };
-        r.cold_skip_tags(flexible, "TxnOffsetCommitRequestPartition")?;
+        r.skip_tags(flexible, "TxnOffsetCommitRequestPartition")?;
         Ok(out)
     }
 }
@@ -194,13 +194,13 @@ impl Decode for TxnOffsetCommitRequestPartition {
 impl Encode for TxnOffsetCommitRequestPartition {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 3;
-        w.cold_i32(self.partition_index);
-        w.cold_i64(self.committed_offset);
+        w.i32(self.partition_index);
+        w.i64(self.committed_offset);
         if version >= 2 {
-            w.cold_i32(self.committed_leader_epoch);
+            w.i32(self.committed_leader_epoch);
         }
-        w.cold_nullable_string(flexible, self.committed_metadata.as_ref());
-        w.cold_no_tags(flexible);
+        w.nullable_string(flexible, self.committed_metadata.as_ref());
+        w.no_tags(flexible);
     }
 }
 
@@ -223,7 +223,7 @@ impl Decode for TxnOffsetCommitResponse {
                 TxnOffsetCommitResponseTopic::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "TxnOffsetCommitResponse")?;
+        r.skip_tags(flexible, "TxnOffsetCommitResponse")?;
         Ok(out)
     }
 }
@@ -235,12 +235,12 @@ impl Versioned for TxnOffsetCommitResponse {
 impl Encode for TxnOffsetCommitResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 3;
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_length(flexible, Some(self.topics.len()));
+        w.i32(self.throttle_time_ms);
+        w.length(flexible, Some(self.topics.len()));
         for item in &self.topics {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -260,7 +260,7 @@ impl Decode for TxnOffsetCommitResponseTopic {
         let flexible = version >= 3;
         let out = Self {
             name: if version <= 5 {
-                r.cold_string(flexible, "TxnOffsetCommitResponseTopic.name")?
+                r.string(flexible, "TxnOffsetCommitResponseTopic.name")?
             } else {
                 Str::EMPTY
             },
@@ -273,7 +273,7 @@ impl Decode for TxnOffsetCommitResponseTopic {
                 TxnOffsetCommitResponsePartition::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "TxnOffsetCommitResponseTopic")?;
+        r.skip_tags(flexible, "TxnOffsetCommitResponseTopic")?;
         Ok(out)
     }
 }
@@ -282,16 +282,16 @@ impl Encode for TxnOffsetCommitResponseTopic {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 3;
         if version <= 5 {
-            w.cold_string(flexible, &self.name);
+            w.string(flexible, &self.name);
         }
         if version >= 6 {
-            w.cold_uuid(self.topic_id);
+            w.uuid(self.topic_id);
         }
-        w.cold_length(flexible, Some(self.partitions.len()));
+        w.length(flexible, Some(self.partitions.len()));
         for item in &self.partitions {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -311,7 +311,7 @@ impl Decode for TxnOffsetCommitResponsePartition {
             partition_index: r.i32("TxnOffsetCommitResponsePartition.partition_index")?,
             error_code: r.i16("TxnOffsetCommitResponsePartition.error_code")?,
         };
-        r.cold_skip_tags(flexible, "TxnOffsetCommitResponsePartition")?;
+        r.skip_tags(flexible, "TxnOffsetCommitResponsePartition")?;
         Ok(out)
     }
 }
@@ -319,9 +319,9 @@ impl Decode for TxnOffsetCommitResponsePartition {
 impl Encode for TxnOffsetCommitResponsePartition {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = version >= 3;
-        w.cold_i32(self.partition_index);
-        w.cold_i16(self.error_code);
-        w.cold_no_tags(flexible);
+        w.i32(self.partition_index);
+        w.i16(self.error_code);
+        w.no_tags(flexible);
     }
 }
 

@@ -18,7 +18,7 @@ impl Decode for UnregisterBrokerRequest {
         Reader::check_version("UnregisterBrokerRequest", version, 0, 0)?;
         let flexible = true;
         let out = Self { broker_id: r.i32("UnregisterBrokerRequest.broker_id")? };
-        r.cold_skip_tags(flexible, "UnregisterBrokerRequest")?;
+        r.skip_tags(flexible, "UnregisterBrokerRequest")?;
         Ok(out)
     }
 }
@@ -30,8 +30,8 @@ impl Versioned for UnregisterBrokerRequest {
 impl Encode for UnregisterBrokerRequest {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_i32(self.broker_id);
-        w.cold_no_tags(flexible);
+        w.i32(self.broker_id);
+        w.no_tags(flexible);
     }
 }
 
@@ -59,9 +59,9 @@ impl Decode for UnregisterBrokerResponse {
         let out = Self {
             throttle_time_ms: r.i32("UnregisterBrokerResponse.throttle_time_ms")?,
             error_code: r.i16("UnregisterBrokerResponse.error_code")?,
-            error_message: r.cold_nullable_string(flexible, "UnregisterBrokerResponse.error_message")?,
+            error_message: r.nullable_string(flexible, "UnregisterBrokerResponse.error_message")?,
         };
-        r.cold_skip_tags(flexible, "UnregisterBrokerResponse")?;
+        r.skip_tags(flexible, "UnregisterBrokerResponse")?;
         Ok(out)
     }
 }
@@ -73,10 +73,10 @@ impl Versioned for UnregisterBrokerResponse {
 impl Encode for UnregisterBrokerResponse {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_i16(self.error_code);
-        w.cold_nullable_string(flexible, self.error_message.as_ref());
-        w.cold_no_tags(flexible);
+        w.i32(self.throttle_time_ms);
+        w.i16(self.error_code);
+        w.nullable_string(flexible, self.error_message.as_ref());
+        w.no_tags(flexible);
     }
 }
 

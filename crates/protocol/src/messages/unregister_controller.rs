@@ -18,7 +18,7 @@ impl Decode for UnregisterControllerRequest {
         Reader::check_version("UnregisterControllerRequest", version, 0, 0)?;
         let flexible = true;
         let out = Self { controller_id: r.i32("UnregisterControllerRequest.controller_id")? };
-        r.cold_skip_tags(flexible, "UnregisterControllerRequest")?;
+        r.skip_tags(flexible, "UnregisterControllerRequest")?;
         Ok(out)
     }
 }
@@ -30,8 +30,8 @@ impl Versioned for UnregisterControllerRequest {
 impl Encode for UnregisterControllerRequest {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_i32(self.controller_id);
-        w.cold_no_tags(flexible);
+        w.i32(self.controller_id);
+        w.no_tags(flexible);
     }
 }
 
@@ -59,9 +59,9 @@ impl Decode for UnregisterControllerResponse {
         let out = Self {
             throttle_time_ms: r.i32("UnregisterControllerResponse.throttle_time_ms")?,
             error_code: r.i16("UnregisterControllerResponse.error_code")?,
-            error_message: r.cold_nullable_string(flexible, "UnregisterControllerResponse.error_message")?,
+            error_message: r.nullable_string(flexible, "UnregisterControllerResponse.error_message")?,
         };
-        r.cold_skip_tags(flexible, "UnregisterControllerResponse")?;
+        r.skip_tags(flexible, "UnregisterControllerResponse")?;
         Ok(out)
     }
 }
@@ -73,10 +73,10 @@ impl Versioned for UnregisterControllerResponse {
 impl Encode for UnregisterControllerResponse {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_i16(self.error_code);
-        w.cold_nullable_string(flexible, self.error_message.as_ref());
-        w.cold_no_tags(flexible);
+        w.i32(self.throttle_time_ms);
+        w.i16(self.error_code);
+        w.nullable_string(flexible, self.error_message.as_ref());
+        w.no_tags(flexible);
     }
 }
 

@@ -34,7 +34,7 @@ impl Decode for UpdateFeaturesRequest {
             })?,
             validate_only: if version >= 1 { r.bool("UpdateFeaturesRequest.validate_only")? } else { false },
         };
-        r.cold_skip_tags(flexible, "UpdateFeaturesRequest")?;
+        r.skip_tags(flexible, "UpdateFeaturesRequest")?;
         Ok(out)
     }
 }
@@ -46,15 +46,15 @@ impl Versioned for UpdateFeaturesRequest {
 impl Encode for UpdateFeaturesRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_i32(self.timeout_ms);
-        w.cold_length(flexible, Some(self.feature_updates.len()));
+        w.i32(self.timeout_ms);
+        w.length(flexible, Some(self.feature_updates.len()));
         for item in &self.feature_updates {
             item.encode(w, version);
         }
         if version >= 1 {
-            w.cold_bool(self.validate_only);
+            w.bool(self.validate_only);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -81,12 +81,12 @@ impl Decode for FeatureUpdate {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            feature: r.cold_string(flexible, "FeatureUpdate.feature")?,
+            feature: r.string(flexible, "FeatureUpdate.feature")?,
             max_version_level: r.i16("FeatureUpdate.max_version_level")?,
             allow_downgrade: if version <= 0 { r.bool("FeatureUpdate.allow_downgrade")? } else { false },
             upgrade_type: if version >= 1 { r.i8("FeatureUpdate.upgrade_type")? } else { 1 },
         };
-        r.cold_skip_tags(flexible, "FeatureUpdate")?;
+        r.skip_tags(flexible, "FeatureUpdate")?;
         Ok(out)
     }
 }
@@ -94,15 +94,15 @@ impl Decode for FeatureUpdate {
 impl Encode for FeatureUpdate {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.feature);
-        w.cold_i16(self.max_version_level);
+        w.string(flexible, &self.feature);
+        w.i16(self.max_version_level);
         if version <= 0 {
-            w.cold_bool(self.allow_downgrade);
+            w.bool(self.allow_downgrade);
         }
         if version >= 1 {
-            w.cold_i8(self.upgrade_type);
+            w.i8(self.upgrade_type);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -132,7 +132,7 @@ impl Decode for UpdateFeaturesResponse {
         let out = Self {
             throttle_time_ms: r.i32("UpdateFeaturesResponse.throttle_time_ms")?,
             error_code: r.i16("UpdateFeaturesResponse.error_code")?,
-            error_message: r.cold_nullable_string(flexible, "UpdateFeaturesResponse.error_message")?,
+            error_message: r.nullable_string(flexible, "UpdateFeaturesResponse.error_message")?,
             results: if version <= 1 {
                 r.array(flexible, 4, "UpdateFeaturesResponse.results", |r| {
                     UpdatedFeature::decode(r, version)
@@ -141,7 +141,7 @@ impl Decode for UpdateFeaturesResponse {
                 Vec::new()
             },
         };
-        r.cold_skip_tags(flexible, "UpdateFeaturesResponse")?;
+        r.skip_tags(flexible, "UpdateFeaturesResponse")?;
         Ok(out)
     }
 }
@@ -153,16 +153,16 @@ impl Versioned for UpdateFeaturesResponse {
 impl Encode for UpdateFeaturesResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_i32(self.throttle_time_ms);
-        w.cold_i16(self.error_code);
-        w.cold_nullable_string(flexible, self.error_message.as_ref());
+        w.i32(self.throttle_time_ms);
+        w.i16(self.error_code);
+        w.nullable_string(flexible, self.error_message.as_ref());
         if version <= 1 {
-            w.cold_length(flexible, Some(self.results.len()));
+            w.length(flexible, Some(self.results.len()));
             for item in &self.results {
                 item.encode(w, version);
             }
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -187,11 +187,11 @@ impl Decode for UpdatedFeature {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            feature: r.cold_string(flexible, "UpdatedFeature.feature")?,
+            feature: r.string(flexible, "UpdatedFeature.feature")?,
             error_code: r.i16("UpdatedFeature.error_code")?,
-            error_message: r.cold_nullable_string(flexible, "UpdatedFeature.error_message")?,
+            error_message: r.nullable_string(flexible, "UpdatedFeature.error_message")?,
         };
-        r.cold_skip_tags(flexible, "UpdatedFeature")?;
+        r.skip_tags(flexible, "UpdatedFeature")?;
         Ok(out)
     }
 }
@@ -199,10 +199,10 @@ impl Decode for UpdatedFeature {
 impl Encode for UpdatedFeature {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.feature);
-        w.cold_i16(self.error_code);
-        w.cold_nullable_string(flexible, self.error_message.as_ref());
-        w.cold_no_tags(flexible);
+        w.string(flexible, &self.feature);
+        w.i16(self.error_code);
+        w.nullable_string(flexible, self.error_message.as_ref());
+        w.no_tags(flexible);
     }
 }
 

@@ -22,7 +22,7 @@ impl Decode for WriteTxnMarkersRequest {
                 WritableTxnMarker::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "WriteTxnMarkersRequest")?;
+        r.skip_tags(flexible, "WriteTxnMarkersRequest")?;
         Ok(out)
     }
 }
@@ -34,11 +34,11 @@ impl Versioned for WriteTxnMarkersRequest {
 impl Encode for WriteTxnMarkersRequest {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_length(flexible, Some(self.markers.len()));
+        w.length(flexible, Some(self.markers.len()));
         for item in &self.markers {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -76,7 +76,7 @@ impl Decode for WritableTxnMarker {
                 0
             },
         };
-        r.cold_skip_tags(flexible, "WritableTxnMarker")?;
+        r.skip_tags(flexible, "WritableTxnMarker")?;
         Ok(out)
     }
 }
@@ -84,18 +84,18 @@ impl Decode for WritableTxnMarker {
 impl Encode for WritableTxnMarker {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_i64(self.producer_id);
-        w.cold_i16(self.producer_epoch);
-        w.cold_bool(self.transaction_result);
-        w.cold_length(flexible, Some(self.topics.len()));
+        w.i64(self.producer_id);
+        w.i16(self.producer_epoch);
+        w.bool(self.transaction_result);
+        w.length(flexible, Some(self.topics.len()));
         for item in &self.topics {
             item.encode(w, version);
         }
-        w.cold_i32(self.coordinator_epoch);
+        w.i32(self.coordinator_epoch);
         if version >= 2 {
-            w.cold_i8(self.transaction_version);
+            w.i8(self.transaction_version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -112,12 +112,12 @@ impl Decode for WritableTxnMarkerTopic {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            name: r.cold_string(flexible, "WritableTxnMarkerTopic.name")?,
+            name: r.string(flexible, "WritableTxnMarkerTopic.name")?,
             partition_indexes: r.array(flexible, 4, "WritableTxnMarkerTopic.partition_indexes", |r| {
                 r.i32("WritableTxnMarkerTopic.partition_indexes")
             })?,
         };
-        r.cold_skip_tags(flexible, "WritableTxnMarkerTopic")?;
+        r.skip_tags(flexible, "WritableTxnMarkerTopic")?;
         Ok(out)
     }
 }
@@ -125,12 +125,12 @@ impl Decode for WritableTxnMarkerTopic {
 impl Encode for WritableTxnMarkerTopic {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.name);
-        w.cold_length(flexible, Some(self.partition_indexes.len()));
+        w.string(flexible, &self.name);
+        w.length(flexible, Some(self.partition_indexes.len()));
         for item in &self.partition_indexes {
-            w.cold_i32(*item);
+            w.i32(*item);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -150,7 +150,7 @@ impl Decode for WriteTxnMarkersResponse {
                 WritableTxnMarkerResult::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "WriteTxnMarkersResponse")?;
+        r.skip_tags(flexible, "WriteTxnMarkersResponse")?;
         Ok(out)
     }
 }
@@ -162,11 +162,11 @@ impl Versioned for WriteTxnMarkersResponse {
 impl Encode for WriteTxnMarkersResponse {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_length(flexible, Some(self.markers.len()));
+        w.length(flexible, Some(self.markers.len()));
         for item in &self.markers {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -188,7 +188,7 @@ impl Decode for WritableTxnMarkerResult {
                 WritableTxnMarkerTopicResult::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "WritableTxnMarkerResult")?;
+        r.skip_tags(flexible, "WritableTxnMarkerResult")?;
         Ok(out)
     }
 }
@@ -196,12 +196,12 @@ impl Decode for WritableTxnMarkerResult {
 impl Encode for WritableTxnMarkerResult {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_i64(self.producer_id);
-        w.cold_length(flexible, Some(self.topics.len()));
+        w.i64(self.producer_id);
+        w.length(flexible, Some(self.topics.len()));
         for item in &self.topics {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -218,12 +218,12 @@ impl Decode for WritableTxnMarkerTopicResult {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let out = Self {
-            name: r.cold_string(flexible, "WritableTxnMarkerTopicResult.name")?,
+            name: r.string(flexible, "WritableTxnMarkerTopicResult.name")?,
             partitions: r.array(flexible, 6, "WritableTxnMarkerTopicResult.partitions", |r| {
                 WritableTxnMarkerPartitionResult::decode(r, version)
             })?,
         };
-        r.cold_skip_tags(flexible, "WritableTxnMarkerTopicResult")?;
+        r.skip_tags(flexible, "WritableTxnMarkerTopicResult")?;
         Ok(out)
     }
 }
@@ -231,12 +231,12 @@ impl Decode for WritableTxnMarkerTopicResult {
 impl Encode for WritableTxnMarkerTopicResult {
     fn encode(&self, w: &mut Writer, version: i16) {
         let flexible = true;
-        w.cold_string(flexible, &self.name);
-        w.cold_length(flexible, Some(self.partitions.len()));
+        w.string(flexible, &self.name);
+        w.length(flexible, Some(self.partitions.len()));
         for item in &self.partitions {
             item.encode(w, version);
         }
-        w.cold_no_tags(flexible);
+        w.no_tags(flexible);
     }
 }
 
@@ -256,7 +256,7 @@ impl Decode for WritableTxnMarkerPartitionResult {
             partition_index: r.i32("WritableTxnMarkerPartitionResult.partition_index")?,
             error_code: r.i16("WritableTxnMarkerPartitionResult.error_code")?,
         };
-        r.cold_skip_tags(flexible, "WritableTxnMarkerPartitionResult")?;
+        r.skip_tags(flexible, "WritableTxnMarkerPartitionResult")?;
         Ok(out)
     }
 }
@@ -264,9 +264,9 @@ impl Decode for WritableTxnMarkerPartitionResult {
 impl Encode for WritableTxnMarkerPartitionResult {
     fn encode(&self, w: &mut Writer, _version: i16) {
         let flexible = true;
-        w.cold_i32(self.partition_index);
-        w.cold_i16(self.error_code);
-        w.cold_no_tags(flexible);
+        w.i32(self.partition_index);
+        w.i16(self.error_code);
+        w.no_tags(flexible);
     }
 }
 

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_base::{CompactCollect, NodeId, Uuid};
+use chronik_base::{NodeId, Uuid};
 use chronik_raft::Mutant;
 
 use crate::message::{ProbeResponse, QuorumRole};
@@ -42,7 +42,7 @@ pub(crate) struct Formation {
 }
 
 fn ids(voters: &[(NodeId, String)]) -> BTreeSet<NodeId> {
-    voters.iter().map(|(node, _)| *node).compact_collect()
+    voters.iter().map(|(node, _)| *node).collect()
 }
 
 impl Formation {

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use chronik_base::{CompactCollect, NodeId};
+use chronik_base::NodeId;
 use chronik_meta::{Image, SessionStatus};
 use chronik_raft::{Mutant, RaftStatus};
 
@@ -87,5 +87,5 @@ pub(crate) fn promotable(
             && other.last_response_ago.is_some_and(|ago| ago < session)
             && is_ready(other.node)
     });
-    current.map(|other| (other.node, registered_at(image, other.node).unwrap_or_default())).compact_collect()
+    current.map(|other| (other.node, registered_at(image, other.node).unwrap_or_default())).collect()
 }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_base::{Capacity, CompactSort};
+use chronik_base::Capacity;
 use chronik_files::Host;
 use chronik_files::disk::{DiskFile, OpenMode};
 use chronik_files::frame::FrameRead;
@@ -360,7 +360,7 @@ impl LogFile {
 
 /// Pads the bytes with zeros for preallocation.
 fn with_room(mut bytes: Vec<u8>) -> Vec<u8> {
-    bytes.extend_from_slice(&vec![0; AHEAD.get() as usize]);
+    bytes.resize(bytes.len() + AHEAD.get() as usize, 0);
     bytes
 }
 
@@ -439,7 +439,7 @@ fn segment_numbers(host: &Host, directory: &Path) -> Result<Vec<u64>, RaftStartE
     let names = host.disk().list(directory).map_err(io_error("read", directory))?;
     let mut numbers: Vec<u64> =
         names.iter().filter_map(|name| name.strip_prefix(PREFIX)?.parse().ok()).collect();
-    numbers.compact_sort();
+    numbers.sort();
     Ok(numbers)
 }
 

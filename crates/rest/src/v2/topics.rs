@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use chronik_base::{CompactCollect, CompactSort};
 use chronik_client::protocol::messages::metadata::MetadataResponsePartition;
 use chronik_client::{ClientError, EARLIEST, LATEST};
 use chronik_http::schemars::JsonSchema;
@@ -108,7 +107,7 @@ async fn topics(requester: Requester) -> Result<Typed<Vec<String>>, ApiError> {
     let metadata = client_of(&requester).metadata(None, false).await.map_err(refusal)?;
     let mut names: Vec<String> =
         metadata.topics.iter().filter_map(|topic| topic.name.as_ref()).map(ToString::to_string).collect();
-    names.compact_sort();
+    names.sort();
     Ok(Typed(MEDIA_TYPE, names))
 }
 
@@ -117,7 +116,7 @@ async fn topic(requester: Requester, Path(name): Path<String>) -> Result<Typed<V
     let configs = client_of(&requester).topic_configs(&name, None).await.unwrap_or_default();
     let configs =
         configs.iter().filter_map(|one| Some((one.name.to_string(), one.value.as_ref()?.to_string())));
-    Ok(Typed(MEDIA_TYPE, V2Topic { configs: configs.compact_collect(), name, partitions }))
+    Ok(Typed(MEDIA_TYPE, V2Topic { configs: configs.collect(), name, partitions }))
 }
 
 async fn partitions(
@@ -144,7 +143,7 @@ async fn partitions_of(requester: &Requester, name: &str) -> Result<Vec<V2Partit
     let found = metadata.topics.into_iter().next().unwrap_or_default();
     ClientError::check(found.error_code, None, || format!("topic {name}")).map_err(refusal)?;
     let mut partitions: Vec<V2Partition> = found.partitions.iter().map(V2Partition::from).collect();
-    partitions.compact_sort_by_key(|one| one.partition);
+    partitions.sort_by_key(|one| one.partition);
     Ok(partitions)
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use chronik_base::{CompactCollect, ErrorCode};
+use chronik_base::ErrorCode;
 use chronik_client::ConfigOwner;
 use chronik_client::protocol::messages::describe_configs::DescribeConfigsResourceResult;
 use chronik_http::axum::http::{Method, StatusCode};
@@ -281,8 +281,7 @@ async fn list_of_each_broker(cluster: ClusterContext) -> Result<Json<List>, ApiE
 
 async fn list_of_each_topic(cluster: ClusterContext) -> Result<Json<List>, ApiError> {
     let metadata = cluster.client.metadata(None, false).await.map_err(refusal)?;
-    let names: BTreeSet<&str> =
-        metadata.topics.iter().filter_map(|topic| topic.name.as_deref()).compact_collect();
+    let names: BTreeSet<&str> = metadata.topics.iter().filter_map(|topic| topic.name.as_deref()).collect();
     let mut data = Vec::new();
     for name in names {
         let config_path =

@@ -1,6 +1,5 @@
 //! Groups of every type, their members and lag.
 
-use chronik_base::CompactSort;
 use chronik_client::{GroupDescription, GroupMember, GroupOffset, GroupType};
 use chronik_http::{ApiError, Json, Path, Routes};
 use serde_json::json;
@@ -126,7 +125,7 @@ fn group_of(
 
 async fn list(cluster: ClusterContext) -> Result<Json<List>, ApiError> {
     let mut found = cluster.client.groups(&[]).await.map_err(refusal)?.groups;
-    found.compact_sort_by(|one, other| one.group.cmp(&other.group));
+    found.sort_by(|one, other| one.group.cmp(&other.group));
     let groups = found.iter().map(|one| {
         group_of(&cluster, &one.group, &one.state, "", one.group_type(), (one.protocol.is_empty(), false))
     });

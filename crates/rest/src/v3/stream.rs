@@ -130,7 +130,7 @@ async fn respond(
     }
     let open = OpenStream::begin(stream.context.connection.clone());
     let (reports, body) = ReportQueue::new(stream.context.connection.clone());
-    chronik_tasks::spawn(stream.run(progress, reports, open));
+    tokio::spawn(stream.run(progress, reports, open));
     Ok(([content_type, (header::CONNECTION, "close")], body).into_response())
 }
 

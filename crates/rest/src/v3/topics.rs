@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use chronik_access::Operation as Right;
-use chronik_base::{CompactCollect, CompactSort};
 use chronik_client::protocol::messages::metadata::{
     MetadataRequest, MetadataRequestTopic, MetadataResponsePartition, MetadataResponseTopic,
 };
@@ -185,11 +184,8 @@ pub(super) async fn find(cluster: &ClusterContext, name: &str) -> Result<Metadat
 
 async fn list(cluster: ClusterContext) -> Result<Json<List>, ApiError> {
     let metadata = cluster.client.metadata(None, false).await.map_err(refusal)?;
-    let by_name: BTreeMap<&str, &MetadataResponseTopic> = metadata
-        .topics
-        .iter()
-        .map(|topic| (topic.name.as_deref().unwrap_or_default(), topic))
-        .compact_collect();
+    let by_name: BTreeMap<&str, &MetadataResponseTopic> =
+        metadata.topics.iter().map(|topic| (topic.name.as_deref().unwrap_or_default(), topic)).collect();
     let topics = by_name.into_values().map(|topic| topic_of(&cluster, topic)).collect();
     Ok(Json(cluster.list("KafkaTopicList", "/topics", topics)))
 }
@@ -312,7 +308,7 @@ async fn partitions_of_topic(
     Path((_, name)): Path<(String, String)>,
 ) -> Result<Json<List>, ApiError> {
     let mut topic = find(&cluster, &name).await?;
-    topic.partitions.compact_sort_by_key(|one| one.partition_index);
+    topic.partitions.sort_by_key(|one| one.partition_index);
     let partitions = topic.partitions.iter().map(|one| partition_of(&cluster, &name, one)).collect();
     Ok(Json(cluster.list(
         "KafkaPartitionList",

@@ -3,7 +3,6 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use chronik_base::CompactSort;
 use chronik_http::schemars::{self, JsonSchema};
 use chronik_schemas::{ParsedSchema, SchemaType};
 use serde::Deserialize;
@@ -257,7 +256,7 @@ fn numbered(state: &RegistryState, subject: &str, references: &[Reference]) -> V
 fn sorted(references: &[Reference]) -> Vec<Reference> {
     let mut seen = HashSet::new();
     let mut each: Vec<Reference> = references.iter().filter(|one| seen.insert(*one)).cloned().collect();
-    each.compact_sort_by_cached_key(|one| (one.subject.clone(), one.version));
+    each.sort_by_cached_key(|one| (one.subject.clone(), one.version));
     each
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use chronik_base::{CompactSort, SchemaGuid};
+use chronik_base::SchemaGuid;
 use chronik_http::axum::extract::State as Shared;
 use chronik_http::axum::response::Response;
 use chronik_http::{Operation, Path, Query, Routes};
@@ -228,7 +228,7 @@ async fn list(
         let targets = aliases.keys().filter(|target| !prefix.selects(target));
         let mut subjects: Vec<_> = targets.map(|target| (target.as_str(), state.versions(target))).collect();
         subjects.extend(state.subjects(&prefix));
-        subjects.compact_sort_by_key(|(subject, _)| split(subject));
+        subjects.sort_by_key(|(subject, _)| split(subject));
         let seen = subjects.into_iter().filter(|(subject, _)| rights.sees(subject));
         let all = seen.flat_map(|(subject, versions)| {
             let shown = versions.iter().filter(move |version| deleted.admits(version.deleted));

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-use chronik_base::{CompactCollect, SchemaGuid, SchemaName};
+use chronik_base::{SchemaGuid, SchemaName};
 use chronik_schemas::SchemaType;
 
 use super::{RegistryState, SchemaVersion};
@@ -171,7 +171,7 @@ impl RegistryState {
     /// Returns the highest assigned ids, by context.
     pub(crate) fn given_ids(&self) -> BTreeMap<String, i32> {
         let given = self.contexts.iter().filter(|(_, context)| context.last_id > 0);
-        given.map(|(name, context)| (name.clone(), context.last_id)).compact_collect()
+        given.map(|(name, context)| (name.clone(), context.last_id)).collect()
     }
 
     /// Returns the schemas that reference a version of a subject, as context and id.
@@ -186,7 +186,7 @@ impl RegistryState {
         let is_there =
             |context: &str, id| self.uses(id, context).any(|(_, version)| deleted.admits(version.deleted));
         let ids = found.into_iter().flatten().map(|(context, id)| (context.as_str(), *id));
-        ids.filter(|(context, id)| is_there(context, *id)).compact_collect()
+        ids.filter(|(context, id)| is_there(context, *id)).collect()
     }
 
     /// Returns whether a schema of another subject references this version.

@@ -7,8 +7,6 @@
 use std::collections::{BTreeSet, HashMap};
 use std::rc::Rc;
 
-use chronik_base::CompactCollect;
-
 use super::types::{AvroField, AvroKind, AvroType, AvroTypeId, NamedType, Symbols, Types};
 use super::write;
 use crate::ComparisonLimit;
@@ -282,9 +280,8 @@ impl ResolutionCheck<'_> {
     }
 
     fn symbols(&self, to: &Symbols, from: &Symbols) -> Option<ResolutionProblem> {
-        let known: BTreeSet<&String> = to.list.iter().compact_collect();
-        let missing: BTreeSet<&String> =
-            from.list.iter().filter(|symbol| !known.contains(symbol)).compact_collect();
+        let known: BTreeSet<&String> = to.list.iter().collect();
+        let missing: BTreeSet<&String> = from.list.iter().filter(|symbol| !known.contains(symbol)).collect();
         if missing.is_empty() || to.default.is_some() {
             return None;
         }

@@ -3,7 +3,6 @@
 
 use std::collections::{HashMap, HashSet};
 
-use chronik_base::CompactSort;
 use serde_json::{Map, Number, Value};
 
 use super::logical::Logical;
@@ -134,7 +133,7 @@ impl<'a> AvroPrinter<'a> {
         }
         let mut aliases = field.aliases.clone();
         if self.normal {
-            aliases.compact_sort();
+            aliases.sort();
         }
         self.aliases(&aliases);
         self.properties(&field.properties, None);
@@ -220,7 +219,7 @@ impl<'a> AvroPrinter<'a> {
             let mut aliases: Vec<&AvroName> = named.aliases.iter().collect();
             if self.normal {
                 // Aliases without a namespace sort first, as if they began with a dot.
-                aliases.compact_sort_by_key(|alias| {
+                aliases.sort_by_key(|alias| {
                     let point = if alias.space.is_empty() && !named.name.space.is_empty() { "." } else { "" };
                     format!("{point}{}", alias.full())
                 });
@@ -242,7 +241,7 @@ impl<'a> AvroPrinter<'a> {
     fn properties(&mut self, properties: &Map<String, Value>, logical: Option<Logical>) {
         let mut list: Vec<(&String, &Value)> = properties.iter().collect();
         if self.normal {
-            list.compact_sort_by_key(|(name, _)| (first(name, logical), *name));
+            list.sort_by_key(|(name, _)| (first(name, logical), *name));
         }
         for (name, value) in list {
             self.key(name);

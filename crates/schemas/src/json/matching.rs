@@ -3,8 +3,6 @@
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 
-use chronik_base::CompactCollect;
-
 use super::fingerprint::Fingerprint;
 
 /// Returns whether each of `few` can have a partner of its own among `many`. Members are given by their fingerprints,
@@ -15,7 +13,7 @@ pub(super) fn covers(
     mut fits: impl FnMut(usize, usize) -> bool,
 ) -> bool {
     let mut matching =
-        Matching { free: (0..many.len()).compact_collect(), partners: HashMap::new(), size: many.len() };
+        Matching { free: (0..many.len()).collect(), partners: HashMap::new(), size: many.len() };
     let mut unmatched: Vec<_> = few.iter().enumerate().collect();
     let hashes: [fn(&Fingerprint) -> u64; 2] = [|it| it.structure, |it| it.constants];
     for hash in hashes {

@@ -3,8 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use chronik_base::CompactCollect;
-
 use super::difference::{Difference, DifferenceKind};
 use super::file::{
     Label, ProtoField, ProtoFieldType, ProtoFile, ProtoMessage, ProtoType, is_scalar, messages,
@@ -104,7 +102,7 @@ fn fields(message: &ProtoMessage) -> FieldsByNumber<'_> {
     let in_oneofs = message.oneofs.iter().flat_map(|oneof| {
         oneof.fields.iter().map(|field| (field.number, (field, Some(oneof.name.as_str()))))
     });
-    alone.chain(in_oneofs).compact_collect()
+    alone.chain(in_oneofs).collect()
 }
 
 impl<'a> Comparison<'a> {
@@ -137,7 +135,7 @@ impl<'a> Comparison<'a> {
                 && !oneof.fields.iter().any(|field| after.contains_key(&field.number))
         });
         let gone = gone.map(|oneof| oneof.name.as_str()).collect::<HashSet<_>>();
-        for number in before.keys().chain(after.keys()).compact_collect::<BTreeSet<_>>() {
+        for number in before.keys().chain(after.keys()).collect::<BTreeSet<_>>() {
             match (before.get(number), after.get(number)) {
                 (Some((_, Some(oneof))), None) if !gone.contains(oneof) => {
                     self.add(&location.at(oneof).at(number), DifferenceKind::OneofFieldRemoved);

@@ -3,8 +3,6 @@
 
 use std::collections::{HashMap, HashSet};
 
-use chronik_base::CompactSort;
-
 use super::file::{
     Constant, Enum, Extend, Extensions, Label, Literal, Oneof, ProtoField, ProtoFieldType, ProtoFile,
     ProtoGroup, ProtoMessage, ProtoOption, ProtoService, ProtoType, Range, Rpc, Syntax, is_scalar,
@@ -26,7 +24,7 @@ pub(super) fn normalize(file: &ProtoFile, names: &NameResolver) -> Result<ProtoF
     let scope = file.package.as_deref().unwrap_or("");
     let sorted = |names: &Vec<String>| {
         let mut names = names.clone();
-        names.compact_sort();
+        names.sort();
         names.dedup();
         names
     };
@@ -83,14 +81,14 @@ impl Normalizer<'_> {
     fn message(&self, scope: &str, message: &ProtoMessage) -> Result<ProtoMessage, InvalidSchema> {
         let mut oneofs = all(&message.oneofs, |oneof| self.oneof(scope, oneof))?;
         oneofs.retain(|oneof| !(oneof.fields.is_empty() && oneof.groups.is_empty()));
-        oneofs.compact_sort_by_key(|oneof| oneof.fields.first().map(|field| field.number));
+        oneofs.sort_by_key(|oneof| oneof.fields.first().map(|field| field.number));
         let extensions = message.extensions.iter().flat_map(|extensions| {
             let options = self.settings(scope, &extensions.options);
             single(&extensions.ranges)
                 .map(move |range| Extensions { ranges: vec![range], options: options.clone() })
         });
         let mut extensions = extensions.collect::<Vec<_>>();
-        extensions.compact_sort_by_key(|extensions| extensions.ranges.first().map(start));
+        extensions.sort_by_key(|extensions| extensions.ranges.first().map(start));
         Ok(ProtoMessage {
             name: message.name.clone(),
             reserved: reserved(&message.reserved),
@@ -123,13 +121,13 @@ impl Normalizer<'_> {
         let mut groups = all(groups, |group| {
             Ok(ProtoGroup { fields: self.fields(scope, &group.fields)?, ..group.clone() })
         })?;
-        groups.compact_sort_by_key(|group| group.number);
+        groups.sort_by_key(|group| group.number);
         Ok(groups)
     }
 
     fn fields(&self, scope: &str, fields: &[ProtoField]) -> Result<Vec<ProtoField>, InvalidSchema> {
         let mut fields = all(fields, |field| self.field(scope, field))?;
-        fields.compact_sort_by_key(|field| field.number);
+        fields.sort_by_key(|field| field.number);
         Ok(fields)
     }
 
@@ -180,7 +178,7 @@ impl Normalizer<'_> {
         let mut constants = constants
             .map(|constant| Constant { options: self.settings(scope, &constant.options), ..constant.clone() })
             .collect::<Vec<_>>();
-        constants.compact_sort_by(|a, b| (a.number, &a.name).cmp(&(b.number, &b.name)));
+        constants.sort_by(|a, b| (a.number, &a.name).cmp(&(b.number, &b.name)));
         Enum {
             name: one.name.clone(),
             reserved: reserved(&one.reserved),
@@ -202,7 +200,7 @@ impl Normalizer<'_> {
                 None => normalized.push(Extend { name, fields }),
             }
         }
-        normalized.iter_mut().for_each(|extend| extend.fields.compact_sort_by_key(|field| field.number));
+        normalized.iter_mut().for_each(|extend| extend.fields.sort_by_key(|field| field.number));
         Ok(normalized)
     }
 
@@ -231,7 +229,7 @@ impl Normalizer<'_> {
             _ => setting.clone(),
         });
         let mut full = full.collect::<Vec<_>>();
-        full.compact_sort_by(|a, b| a.name.cmp(&b.name));
+        full.sort_by(|a, b| a.name.cmp(&b.name));
         let mut merged: Vec<ProtoOption> = Vec::with_capacity(full.len());
         let mut joined = 0;
         for setting in full {
@@ -318,7 +316,7 @@ impl Normalizer<'_> {
                 let mut entries = entries
                     .map(|(name, value)| (self.name_of_entry(scope, name), self.item(scope, value)))
                     .collect::<Vec<_>>();
-                entries.compact_sort_by(|(a, _), (b, _)| a.cmp(b));
+                entries.sort_by(|(a, _), (b, _)| a.cmp(b));
                 entries.dedup_by(|(later, _), (earlier, _)| later == earlier);
                 Literal::Map(entries)
             }
@@ -360,7 +358,7 @@ fn listed(value: Literal) -> Vec<Literal> {
 /// Puts one range in each statement, in ascending order, followed by the names.
 fn reserved(lines: &[Vec<Range>]) -> Vec<Vec<Range>> {
     let mut ranges = lines.iter().flat_map(|line| single(line)).collect::<Vec<_>>();
-    ranges.compact_sort_by_cached_key(|range| {
+    ranges.sort_by_cached_key(|range| {
         let text = match range {
             Range::Name(name) => name.clone(),
             Range::Number(number) => number.to_string(),

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use chronik_base::CompactSort;
 use tantivy::aggregation::intermediate_agg_result::IntermediateAggregationResults;
 
 use super::response::EsRejection;
@@ -110,7 +109,7 @@ impl Search {
                 upto = upto.into_iter().chain(found.upto).min();
             }
             all.hits.extend(found.hits.into_iter().map(|hit| (index, hit)));
-            all.hits.compact_sort_by_key(|(topic, hit)| (hit.rank, *topic));
+            all.hits.sort_by_key(|(topic, hit)| (hit.rank, *topic));
             all.hits.truncate(request.limit);
             let mut bytes = 0;
             let fit = all.hits.iter().take_while(|(_, hit)| {

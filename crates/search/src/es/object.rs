@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use chronik_base::CompactCollect;
 use serde_json::{Map, Value};
 
 use super::EsError;
@@ -25,7 +24,7 @@ pub(crate) fn object<'a, T>(
     let entries = value
         .as_object()
         .ok_or_else(|| EsError::new(path, format!("invalid value {}: expected an object", short(value))))?;
-    let left = entries.iter().map(|(name, value)| (name.as_str(), value)).compact_collect();
+    let left = entries.iter().map(|(name, value)| (name.as_str(), value)).collect();
     let mut object = Object { path: path.to_owned(), left, known: Vec::new() };
     let read = read(&mut object)?;
     match object.left.first_key_value() {

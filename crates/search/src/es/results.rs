@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use chronik_base::CompactCollect;
 use serde_json::{Map, Value, json};
 
 use super::EsError;
@@ -178,7 +177,7 @@ impl AggregationPlan {
                 let by_place: BTreeMap<&str, &Value> = buckets
                     .iter()
                     .filter_map(|bucket| Some((bucket.get("key")?.as_str()?, bucket)))
-                    .compact_collect();
+                    .collect();
                 let all = requested.iter().enumerate().map(|(index, shown)| {
                     let mut bucket = match by_place.get(index.to_string().as_str()) {
                         Some(bucket) => self.bucket(bucket, typed),

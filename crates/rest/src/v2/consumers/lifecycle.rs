@@ -139,7 +139,7 @@ async fn create(
         }
         consumers.insert(key.clone(), instance.clone());
     }
-    chronik_tasks::spawn(end_when_idle(Arc::downgrade(&consumers), key, Arc::downgrade(&instance), ended));
+    tokio::spawn(end_when_idle(Arc::downgrade(&consumers), key, Arc::downgrade(&instance), ended));
     let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or("localhost");
     let scheme = if requester.is_over_tls { "https" } else { "http" };
     let base_uri = format!("{scheme}://{host}/consumers/{}/instances/{}", escaped(&group), escaped(&name));

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use chronik_access::Principal;
-use chronik_base::CompactCollect;
 use chronik_client::{ClientError, Consumer, TopicPartition};
 use chronik_http::axum::http::Method;
 use chronik_http::schemars::JsonSchema;
@@ -101,9 +100,8 @@ impl InstanceState {
 
     async fn commit_positions(&self) -> Result<(), ClientError> {
         let positions = self.consumer.positions().iter();
-        let offsets = positions
-            .map(|(partition, offset)| (partition.clone(), (*offset, String::new())))
-            .compact_collect();
+        let offsets =
+            positions.map(|(partition, offset)| (partition.clone(), (*offset, String::new()))).collect();
         self.consumer.commit(&offsets).await
     }
 }

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, HashSet};
 
 use bytes::Bytes;
-use chronik_base::CompactCollect;
 use chronik_client::{EARLIEST, LATEST, TopicPartition};
 use chronik_http::axum::extract::State;
 use chronik_http::axum::http::{Method, StatusCode};
@@ -202,8 +201,7 @@ async fn seek(
     let client = client_of(&requester);
     // Each lookup costs a request to the leader. If a partition is repeated, the last entry wins.
     let moments = requested.timestamps.into_iter().flatten();
-    let moments: BTreeMap<_, _> =
-        moments.map(|one| ((one.topic, one.partition.0), one.timestamp)).compact_collect();
+    let moments: BTreeMap<_, _> = moments.map(|one| ((one.topic, one.partition.0), one.timestamp)).collect();
     for ((topic, partition), timestamp) in moments {
         // Negative timestamps have special meanings.
         let from = time(&timestamp)?.max(0);

@@ -2,7 +2,6 @@
 
 use std::time::{Duration, Instant};
 
-use chronik_base::CompactSort;
 use chronik_client::{Client, ClientError, TopicPartition};
 use chronik_http::axum::extract::State;
 use chronik_http::axum::http::{Method, StatusCode};
@@ -255,7 +254,7 @@ impl InstanceState {
         let names = known.filter_map(|topic| topic.name.as_deref());
         let mut topics: Vec<String> =
             names.filter(|name| pattern.names.is_match(name.as_bytes())).map(str::to_owned).collect();
-        topics.compact_sort();
+        topics.sort();
         let is_first = pattern.looked.replace(Instant::now()).is_none();
         if is_first || topics != self.consumer.subscription() {
             if commits {

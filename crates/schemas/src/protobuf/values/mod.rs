@@ -12,7 +12,6 @@ mod types;
 mod well_known;
 mod wire;
 
-use chronik_base::CompactSort;
 use prost_reflect::DescriptorPool;
 use serde_json::Value;
 
@@ -97,7 +96,7 @@ impl ProtobufSchema {
         let (file, mut roots) = (self.effective(), Vec::new());
         add_roots(file.package.as_deref().unwrap_or_default(), &[], &file.types, &mut roots);
         // The sort is stable, so the indexes of each level stay ordered.
-        roots.compact_sort_by_key(|root| root.indexes.len());
+        roots.sort_by_key(|root| root.indexes.len());
         Ok(MessageTypes::new(&pool, roots))
     }
 }

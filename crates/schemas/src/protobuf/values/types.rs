@@ -2,7 +2,6 @@
 
 use std::collections::HashMap;
 
-use chronik_base::CompactSort;
 use prost_reflect::{DescriptorPool, EnumDescriptor, Kind, MessageDescriptor};
 
 /// All messages and enums of a schema and its imports, by full name.
@@ -112,7 +111,7 @@ impl MessageLayout {
             oneof: None,
         });
         let mut fields = declared.chain(extensions).collect::<Vec<_>>();
-        fields.compact_sort_by_key(|field| field.number);
+        fields.sort_by_key(|field| field.number);
         fields.dedup_by_key(|field| field.number);
         // A JSON name takes precedence over another field's declared name.
         let names = message.fields().map(|field| (field.name().to_owned(), field.number()));
