@@ -1,0 +1,1 @@
+//! The reqwest configuration that all outgoing HTTP requests share.
