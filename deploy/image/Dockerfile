@@ -6,9 +6,9 @@ ARG BUILDER=rust:1.95.0-bookworm
 FROM ${BUILDER} AS build
 WORKDIR /src
 COPY . .
-RUN cargo build --locked --profile dist --package chronik-cli
+RUN cargo build --locked --profile dist --package chronik-cli --features otlp
 RUN mkdir /doc /layer \
- && cp LICENSE /doc \
+ && cp -R LICENSE docs /doc \
  && deploy/image/layer.sh target/dist/chronik /doc /layer.tar \
  && tar --extract --numeric-owner --file /layer.tar --directory /layer
 

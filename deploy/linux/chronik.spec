@@ -79,6 +79,8 @@ fi
 %license /usr/share/doc/chronik/LICENSE
 %license /usr/share/doc/chronik/THIRD-PARTY-NOTICES.txt
 %doc /usr/share/doc/chronik/CHANGELOG.md
+%doc /usr/share/doc/chronik/deploy
+%doc /usr/share/doc/chronik/docs
 %doc /usr/share/doc/chronik/sbom.cdx.json
 %dir %attr(750,root,chronik) /etc/chronik
 %config(noreplace) /etc/chronik/chronik.toml

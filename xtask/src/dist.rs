@@ -22,6 +22,11 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+/// The files and directories that go to `share/doc/chronik`. They keep their paths, because messages and alerts cite
+/// pages by path, and the guides link to the files in `deploy`.
+const DOCUMENTS: &[&str] =
+    &["LICENSE", "CHANGELOG.md", "docs", "deploy/compose", "deploy/grafana", "deploy/prometheus/alerts.yml"];
+
 #[derive(clap::Args)]
 pub struct Args {
     /// Builds only these artifacts.
@@ -129,7 +134,7 @@ pub struct Release {
     /// The repository.
     pub root: PathBuf,
     /// The files to install under a prefix such as `/usr`: `bin/chronik`, `share/man/man1/*.1`, completions for bash, zsh
-    /// and fish, and `share/doc/chronik/{LICENSE,THIRD-PARTY-NOTICES.txt,sbom.cdx.json,CHANGELOG.md}`.
+    /// and fish, and in `share/doc/chronik` the `DOCUMENTS`, `THIRD-PARTY-NOTICES.txt` and `sbom.cdx.json`.
     pub tree: PathBuf,
     /// The directory of the artifacts.
     pub out: PathBuf,
@@ -271,7 +276,7 @@ fn stage(given: Option<&Path>, architecture: Architecture, scratch: &Path, out: 
     }
     manual::write_pages(&release)?;
     let documents = release.tree.join("share/doc/chronik");
-    for name in ["LICENSE", "CHANGELOG.md"] {
+    for name in DOCUMENTS {
         copy(&release.root.join(name), &documents.join(name))?;
     }
     third_party::write_documents(&release, &documents)?;

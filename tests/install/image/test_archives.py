@@ -52,6 +52,7 @@ def test_the_only_program_is_chronik_and_every_package_has_its_licence(image: Im
     assert packages >= {"libc6", "ca-certificates"}
     assert files.keys() >= {f"usr/share/doc/{package}/copyright" for package in packages}
     assert files.keys() >= {f"usr/share/doc/chronik/{name}" for name in ["LICENSE", "THIRD-PARTY-NOTICES.txt", "sbom.cdx.json"]}
+    assert "usr/share/doc/chronik/docs/guides/troubleshooting.md" in files
     assert files.keys() >= {"usr/share/common-licenses/LGPL-2.1", "etc/os-release"}
 
 
@@ -112,6 +113,11 @@ def test_the_dockerfile_states_the_images_configuration(image: Image) -> None:
     assert stated == without_labels(image.config)
 
 
+def test_the_dockerfile_builds_the_features_of_the_packages() -> None:
+    (features,) = re.findall(r'const FEATURES: &str = "(.*)"', (REPOSITORY / "xtask/src/dist/binary.rs").read_text())
+    assert f" --features {features}\n" in DOCKERFILE.read_text()
+
+
 def test_the_dockerfile_and_the_guide_name_current_versions(image: Image) -> None:
     (channel,) = re.findall(r'channel = "(.*)"', (REPOSITORY / "rust-toolchain.toml").read_text())
     assert f"BUILDER=rust:{channel}-" in DOCKERFILE.read_text()
@@ -144,7 +150,7 @@ def test_buildah_builds_the_same_image_from_the_dockerfile(isolation: None, imag
     assert {key: built[key] for key in without_labels(image.config)} == without_labels(image.config)
     root = Path(run(*buildah, "mount", run(*buildah, "from", "--pull-never", "built").strip()).strip())
     with tarfile.open(image.layer) as tar:
-        # The Dockerfile adds only the licence to this directory.
-        expected = {m.name: (m.uid, m.gid, m.mode) for m in tar if not re.match("usr/share/doc/chronik/(?!LICENSE)", m.name)}
+        # The Dockerfile adds only the licence and the docs to this directory.
+        expected = {m.name: (m.uid, m.gid, m.mode) for m in tar if not re.match("usr/share/doc/chronik/(?!LICENSE|docs)", m.name)}
     found = {str(path.relative_to(root)): path.stat() for path in root.rglob("*")}
     assert {name: (file.st_uid, file.st_gid, file.st_mode & 0o7777) for name, file in found.items()} == expected

@@ -56,6 +56,7 @@ test('the package is private, names its platform, and has its documents and no s
   assert.deepEqual([manifest.private, os, cpu, libc], [true, ['linux'], [process.arch], ['glibc']])
   assert.deepEqual([scripts, dependencies], [undefined, undefined])
   assert.equal(read('node_modules/chronik/LICENSE'), read(REPOSITORY, 'LICENSE'))
+  assert.ok(fs.existsSync('node_modules/chronik/docs/guides/troubleshooting.md'))
   assert.match(read('node_modules/chronik/THIRD-PARTY-NOTICES.txt'), /tokio/)
   assert.equal(require('chronik/sbom.cdx.json').bomFormat, 'CycloneDX')
 })

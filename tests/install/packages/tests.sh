@@ -103,6 +103,19 @@ its_bash_completion_completes_commands_and_flags() {
   [ "$(completions topic create --partit)" = --partitions ]
 }
 
+every_package_has_the_pages_that_messages_and_alerts_cite() {
+  local listing
+  grep -rIohE 'docs/[a-z/-]+\.md' "$repo"/crates/*/src "$repo/deploy" | sort -u >cited
+  grep -Fx docs/guides/replace-a-node.md cited
+  tar --list --file "$tarball" >tarball.files
+  dpkg-deb --fsys-tarfile "$deb" | tar --list >deb.files
+  rpm --dbpath "$scratch/database" --query --list --package "$rpm" >rpm.files
+  for listing in {tarball,deb,rpm}.files; do
+    sed -n 's,.*/share/doc/chronik/,,p' "$listing" >packaged
+    fails grep -Fxv -f packaged cited
+  done
+}
+
 lintian_reports_no_error() {
   # A package for tests is not compressed, which is an error, and its debug binary takes lintian half a minute.
   # So that one is checked without the binary, and with the compression of a release.
@@ -199,6 +212,7 @@ check its_man_pages_render_without_warnings
 check its_bash_completion_completes_commands_and_flags
 group=''
 check the_examples_in_the_config_are_valid_settings
+check every_package_has_the_pages_that_messages_and_alerts_cite
 
 with lintian lintian_reports_no_error
 [ "${LONG:-}" != 1 ] || with rpmlint rpmlint_reports_no_error

@@ -38,6 +38,7 @@ def test_it_is_private_and_has_its_documents_and_no_dependencies() -> None:
     assert package.read_text("licenses/LICENSE") == (REPOSITORY / "LICENSE").read_text()
     assert "tokio" in (package.read_text("licenses/THIRD-PARTY-NOTICES.txt") or "")
     assert json.loads(package.read_text("sboms/sbom.cdx.json") or "")["bomFormat"] == "CycloneDX"
+    assert (Path(chronik.__file__).parent / "docs/guides/troubleshooting.md").is_file()
 
 
 def test_two_builds_give_the_same_bytes() -> None:

@@ -8,7 +8,7 @@ use std::fs;
 use std::path::PathBuf;
 
 const SOURCES: &[&str] = &["README.md", "index.d.ts", "index.js", "settings.js"];
-const DOCUMENTS: &[&str] = &["LICENSE", "THIRD-PARTY-NOTICES.txt", "sbom.cdx.json"];
+const DOCUMENTS: &[&str] = &["LICENSE", "THIRD-PARTY-NOTICES.txt", "sbom.cdx.json", "docs"];
 
 /// Builds the package in `release.out`, and returns its path.
 pub fn build(release: &Release) -> Result<PathBuf> {

@@ -15,6 +15,7 @@ pub fn build(release: &Release) -> Result<PathBuf> {
     copy(&sources.join("chronik"), &tree.join("chronik"))?;
     shell::remove_directory(&tree.join("chronik/__pycache__"))?;
     copy(&release.tree.join("bin/chronik"), &tree.join("chronik/bin/chronik"))?;
+    copy(&documents.join("docs"), &tree.join("chronik/docs"))?;
 
     let name = format!("chronik-{}", release.version);
     let tag = tag(release.glibc, release.architecture.name());
