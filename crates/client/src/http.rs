@@ -2,22 +2,24 @@
 //!
 //! A SCRAM login authenticates with SCRAM (RFC 7804) and never sends its password. Only a PLAIN login uses Basic.
 
+use std::error::Error;
 use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use chronik_auth::{Mechanism, Secret};
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::client::conn::http1::SendRequest;
-use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue, WWW_AUTHENTICATE};
-use hyper::{Method, Request, Response, StatusCode};
-use hyper_util::rt::TokioIo;
+use chronik_http_client::{read_body, root_cause};
+use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, WWW_AUTHENTICATE};
+use reqwest::{Method, StatusCode, Url};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
+use tower::util::MapFutureLayer;
 
 use crate::{Login, ScramParameters, Security};
 
@@ -27,6 +29,9 @@ const SCRAM_PATH: &str = "/v1/cluster/status";
 
 /// The maximum response size: 256 MiB.
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
+
+/// How long a request waits for the connection of the previous one, which a background task returns to the pool.
+const REUSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Why an HTTP request failed.
 #[derive(Debug, thiserror::Error)]
@@ -186,7 +191,7 @@ async fn exchange<T: DeserializeOwned>(
     body: Bytes,
     limit: Duration,
 ) -> Result<T, HttpError> {
-    let (status, body) = match timeout(limit, send(security, token, address, method, path, body)).await {
+    let HttpResponse { status, body, .. } = match timeout(limit, send(security, token, address, method, path, body)).await {
         Ok(result) => result?,
         Err(_) => return Err(HttpError::TimedOut { address: address.to_owned(), timeout: limit }),
     };
@@ -220,90 +225,117 @@ async fn send(
     method: Method,
     path: &str,
     body: Bytes,
-) -> Result<(StatusCode, Bytes), HttpError> {
-    let stream = security.connect(address).await.map_err(|source| match source.kind() {
-        io::ErrorKind::InvalidData => {
-            HttpError::Authentication { address: address.to_owned(), reason: source.to_string() }
+) -> Result<HttpResponse, HttpError> {
+    let sender = Sender::new(security, address).map_err(|source| unreachable(address, source))?;
+    match security.login() {
+        None => {
+            let bearer = token.map(|token| format!("Bearer {}", token.expose()));
+            sender.send(method, path, bearer, body).await
         }
-        _ => HttpError::Unreachable { address: address.to_owned(), source },
-    })?;
-    let (sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
-        .await
-        .map_err(|error| not_http(address, &error))?;
-    let mut sender = Sender { sender, address };
-    let exchange = async {
-        let response = match security.login() {
-            None => {
-                let bearer = token.map(|token| format!("Bearer {}", token.expose()));
-                sender.send(method, path, bearer, body).await?
-            }
-            Some(login) if login.mechanism == Mechanism::Plain => {
-                let pair = BASE64_STANDARD.encode(format!("{}:{}", login.user, login.password.expose()));
-                sender.send(method, path, Some(format!("Basic {pair}")), body).await?
-            }
-            Some(login) => sender.send_with_scram(login, method, path, body).await?,
-        };
-        Ok((response.status(), response.into_body()))
-    };
-    // Poll the connection until the response arrives. How it ends afterwards is irrelevant.
-    tokio::pin!(exchange);
-    tokio::pin!(connection);
-    tokio::select! {
-        result = &mut exchange => result,
-        _ = &mut connection => exchange.await,
+        Some(login) if login.mechanism == Mechanism::Plain => {
+            let pair = BASE64_STANDARD.encode(format!("{}:{}", login.user, login.password.expose()));
+            sender.send(method, path, Some(format!("Basic {pair}")), body).await
+        }
+        Some(login) => sender.send_with_scram(login, method, path, body).await,
     }
 }
 
-fn not_http(address: &str, error: &hyper::Error) -> HttpError {
-    HttpError::NotHttp { address: address.to_owned(), reason: error.to_string() }
+fn unreachable(address: &str, source: io::Error) -> HttpError {
+    HttpError::Unreachable { address: address.to_owned(), source }
 }
 
-/// The sending half of one connection.
+fn request_failed(address: &str, path: &str, error: reqwest::Error) -> HttpError {
+    let (is_invalid, is_connect) = (error.is_builder(), error.is_connect());
+    let cause = root_cause(error);
+    if is_invalid {
+        unreadable(address, path, cause.to_string())
+    } else if !is_connect {
+        HttpError::NotHttp { address: address.to_owned(), reason: cause.to_string() }
+    } else if cause.kind() == io::ErrorKind::InvalidData {
+        let reason = format!("the TLS handshake failed: {cause}");
+        HttpError::Authentication { address: address.to_owned(), reason }
+    } else {
+        unreachable(address, cause)
+    }
+}
+
+/// A node binds a SCRAM exchange to its connection, and reqwest races a new connection against the one that is
+/// returning to its pool. So only the first attempt may connect.
+async fn connect_once<T>(
+    is_repeated: bool,
+    connect: impl Future<Output = Result<T, Box<dyn Error + Send + Sync>>>,
+) -> Result<T, Box<dyn Error + Send + Sync>> {
+    if is_repeated {
+        sleep(REUSE_TIMEOUT).await;
+        return Err("the server closed the connection during the SCRAM exchange".into());
+    }
+    connect.await
+}
+
+struct HttpResponse {
+    status: StatusCode,
+    headers: HeaderMap,
+    body: Vec<u8>,
+}
+
+/// Sends requests on one connection.
 struct Sender<'a> {
-    sender: SendRequest<Full<Bytes>>,
+    client: reqwest::Client,
+    scheme: &'static str,
     address: &'a str,
 }
 
-impl Sender<'_> {
+impl<'a> Sender<'a> {
+    fn new(security: &Security, address: &'a str) -> io::Result<Self> {
+        let has_connected = Arc::new(AtomicBool::new(false));
+        let once = MapFutureLayer::new(move |connect| {
+            connect_once(has_connected.swap(true, Ordering::Relaxed), connect)
+        });
+        let builder = chronik_http_client::builder(security.tls())?.connector_layer(once);
+        let scheme = if security.tls().is_some() { "https" } else { "http" };
+        Ok(Self { client: builder.build().map_err(root_cause)?, scheme, address })
+    }
+
+    /// Returns `None` unless the address is HOST:PORT. An IPv6 address may lack its brackets.
+    fn url(&self, path: &str) -> Option<Url> {
+        let (host, port) = self.address.rsplit_once(':')?;
+        let port: u16 = port.parse().ok()?;
+        let host = host.trim_matches(['[', ']']);
+        let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
+        let mut url = Url::parse(&format!("{}://host:{port}{path}", self.scheme)).ok()?;
+        url.set_host(Some(&host)).ok()?;
+        Some(url)
+    }
+
     async fn send(
-        &mut self,
+        &self,
         method: Method,
         path: &str,
         authorization: Option<String>,
         body: Bytes,
-    ) -> Result<Response<Bytes>, HttpError> {
+    ) -> Result<HttpResponse, HttpError> {
         let address = self.address;
-        let mut request = Request::builder().method(method);
+        let url =
+            self.url(path).ok_or_else(|| unreachable(address, io::Error::other("expected HOST:PORT")))?;
+        let mut request = self.client.request(method, url).header(CONTENT_TYPE, "application/json");
         if let Some(authorization) = authorization {
-            let mut value = HeaderValue::try_from(authorization)
-                .map_err(|error| unreadable(address, path, error.to_string()))?;
-            value.set_sensitive(true);
-            request = request.header(AUTHORIZATION, value);
+            request = request.header(AUTHORIZATION, authorization);
         }
-        let request = request
-            .uri(path)
-            .header(HOST, address)
-            .header(CONTENT_TYPE, "application/json")
-            .body(Full::new(body))
-            .map_err(|error| unreadable(address, path, error.to_string()))?;
-        self.sender.ready().await.map_err(|error| not_http(address, &error))?;
-        let response = self.sender.send_request(request).await.map_err(|error| not_http(address, &error))?;
-        let (head, body) = response.into_parts();
-        let body = Limited::new(body, RESPONSE_BYTES_MAX)
-            .collect()
-            .await
-            .map_err(|error| unreadable(address, path, error.to_string()))?;
-        Ok(Response::from_parts(head, body.to_bytes()))
+        let mut response =
+            request.body(body).send().await.map_err(|error| request_failed(address, path, error))?;
+        let body = read_body(&mut response, RESPONSE_BYTES_MAX).await;
+        let body = body.map_err(|error| unreadable(address, path, error.to_string()))?;
+        Ok(HttpResponse { status: response.status(), headers: response.headers().clone(), body })
     }
 
     /// Sends the request as the second step of a SCRAM exchange, and verifies the server's signature.
     async fn send_with_scram(
-        &mut self,
+        &self,
         login: &Login,
         method: Method,
         path: &str,
         body: Bytes,
-    ) -> Result<Response<Bytes>, HttpError> {
+    ) -> Result<HttpResponse, HttpError> {
         let address = self.address;
         let failed = |problem: &str| HttpError::Authentication {
             address: address.to_owned(),
@@ -314,7 +346,7 @@ impl Sender<'_> {
 
         let (mut client, first) = login.start().map_err(invalid)?;
         let response = self.send(Method::GET, SCRAM_PATH, header(None, first), Bytes::new()).await?;
-        match response.status() {
+        match response.status {
             StatusCode::UNAUTHORIZED => {}
             // The node does not authenticate clients (`security = open`).
             status if status.is_success() => return self.send(method, path, None, body).await,
@@ -325,12 +357,12 @@ impl Sender<'_> {
         };
         let proof = client.step(&challenge.data).map_err(invalid)?.unwrap_or_default();
         let response = self.send(method, path, header(challenge.sid, proof), body).await?;
-        if response.status() == StatusCode::UNAUTHORIZED {
-            let json: Option<Value> = serde_json::from_slice(response.body()).ok();
-            return Err(failed(&message(json.as_ref(), response.body())));
+        if response.status == StatusCode::UNAUTHORIZED {
+            let json: Option<Value> = serde_json::from_slice(&response.body).ok();
+            return Err(failed(&message(json.as_ref(), &response.body)));
         }
-        if response.status().is_success() {
-            let info = response.headers().get("authentication-info").and_then(|info| info.to_str().ok());
+        if response.status.is_success() {
+            let info = response.headers.get("authentication-info").and_then(|info| info.to_str().ok());
             let info = info.and_then(ScramParameters::parse);
             let info =
                 info.ok_or_else(|| failed("the response has no server signature (Authentication-Info)"))?;
@@ -341,18 +373,18 @@ impl Sender<'_> {
 }
 
 /// Extracts the server-first SCRAM message from a response.
-fn scram_challenge(response: &Response<Bytes>, mechanism: Mechanism) -> Option<ScramParameters> {
-    response.headers().get_all(WWW_AUTHENTICATE).iter().find_map(|header| {
+fn scram_challenge(response: &HttpResponse, mechanism: Mechanism) -> Option<ScramParameters> {
+    response.headers.get_all(WWW_AUTHENTICATE).iter().find_map(|header| {
         let (scheme, parameters) = header.to_str().ok()?.split_once(' ')?;
         ScramParameters::parse(parameters).filter(|_| scheme.eq_ignore_ascii_case(mechanism.name()))
     })
 }
 
 /// Explains why a node responded to the first SCRAM message with 401 and no challenge.
-fn why_no_challenge(response: &Response<Bytes>) -> String {
-    let json: Option<Value> = serde_json::from_slice(response.body()).ok();
+fn why_no_challenge(response: &HttpResponse) -> String {
+    let json: Option<Value> = serde_json::from_slice(&response.body).ok();
     match json.as_ref().and_then(|json| json.get("code")).and_then(Value::as_str) {
-        Some("mechanism_not_enabled" | "scram_failed") => message(json.as_ref(), response.body()),
+        Some("mechanism_not_enabled" | "scram_failed") => message(json.as_ref(), &response.body),
         _ => "the node does not support SCRAM over HTTP, and the password was not sent; upgrade the node, or set \
               sasl.mechanism=PLAIN in --command-config to send the password as HTTP Basic (use TLS for that)"
             .to_owned(),

@@ -96,6 +96,11 @@ impl Security {
         self.login.as_deref()
     }
 
+    /// Returns the TLS configuration, if TLS is enabled.
+    pub(crate) fn tls(&self) -> Option<&ClientConfig> {
+        self.tls.as_deref()
+    }
+
     /// Disables TLS session resumption, so that every connection performs a full handshake. By default, a later
     /// connection to the same server may resume a session, which is cheaper for both sides.
     #[must_use]

@@ -49,6 +49,9 @@ pub enum OtlpError {
     /// The endpoint is not valid.
     #[error(transparent)]
     Endpoint(#[from] BadEndpoint),
+    /// The HTTP client cannot be built.
+    #[error("cannot export traces and metrics: {0}")]
+    Client(std::io::Error),
     /// The library failed to build an exporter.
     #[error("cannot export traces and metrics: {0}")]
     Exporter(#[from] ExporterBuildError),
@@ -93,7 +96,7 @@ impl Exporter {
             runtime,
         } = options;
         endpoints.iter().try_for_each(client::check)?;
-        let client = CollectorClient::new(runtime);
+        let client = CollectorClient::new(runtime).map_err(OtlpError::Client)?;
         let resource = resource(node_id, version);
         let mut traces = SdkTracerProvider::builder().with_resource(resource.clone());
         if let Some(endpoint) = endpoints.traces {

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use hyper::Uri;
+use http::Uri;
 use object_store::path::Path;
 
 #[derive(Clone, Copy)]

@@ -1,15 +1,14 @@
 //! Scrapes a server's Prometheus metrics before and after a run.
 
 use crate::result::MetricsDelta;
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail};
+use chronik_http_client::{read_body, root_cause};
 use std::collections::BTreeMap;
-use std::io::{Read, Write};
-use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum size of a metrics response.
-const LONGEST: u64 = 64 << 20;
+const LONGEST: usize = 64 << 20;
 
 /// One scrape of a server's metrics.
 pub struct Reading {
@@ -89,29 +88,29 @@ fn software(text: &str) -> Option<String> {
     Some(version.map_or_else(|| name.to_owned(), |version| format!("{name} {version}")))
 }
 
+/// Blocks. The request runs on its own thread, because the caller's may already drive a runtime.
 fn get(url: &str) -> Result<String> {
     let Some(rest) = url.strip_prefix("http://") else { bail!("expected http://HOST:PORT/PATH") };
-    let (host, path) = rest.split_once('/').unwrap_or((rest, "metrics"));
-    let with_port = if host.contains(':') { host.to_owned() } else { format!("{host}:80") };
-    let address = with_port.to_socket_addrs()?.next().context("the host name did not resolve")?;
-    let mut stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
-    stream.set_read_timeout(Some(TIMEOUT))?;
-    // With HTTP 1.0, the response is not chunked and ends when the connection closes.
-    let request = format!("GET /{path} HTTP/1.0\r\nHost: {host}\r\nAccept: text/plain\r\n\r\n");
-    stream.write_all(request.as_bytes())?;
-    let mut response = String::new();
-    stream.take(LONGEST).read_to_string(&mut response)?;
-    let (head, body) = response.split_once("\r\n\r\n").context("the response is not HTTP")?;
-    let status = head.lines().next().unwrap_or_default();
-    if status.split(' ').nth(1) != Some("200") {
-        bail!("unexpected response \"{status}\"");
+    let url = if rest.contains('/') { url.to_owned() } else { format!("{url}/metrics") };
+    let thread = std::thread::spawn(move || -> Result<String> {
+        tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(scrape(url))
+    });
+    thread.join().map_err(|_| anyhow!("the request panicked"))?
+}
+
+async fn scrape(url: String) -> Result<String> {
+    let client = chronik_http_client::builder(None)?.connect_timeout(TIMEOUT).read_timeout(TIMEOUT).build()?;
+    let mut response = client.get(url).header("accept", "text/plain").send().await.map_err(root_cause)?;
+    if response.status().as_u16() != 200 {
+        bail!("unexpected response \"{}\"", response.status());
     }
-    Ok(body.to_owned())
+    Ok(String::from_utf8(read_body(&mut response, LONGEST).await?)?)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::io::{Read, Write};
 
     fn serve(responses: Vec<&'static str>) -> String {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();

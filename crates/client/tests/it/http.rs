@@ -147,3 +147,18 @@ async fn connection_failures_and_timeouts_are_reported() {
     let error = get_json::<Value>(&Security::default(), &address, "/x", LIMIT).await.unwrap_err();
     assert!(matches!(error, HttpError::Unreachable { .. }), "{error}");
 }
+
+#[tokio::test]
+async fn redirects_are_not_followed() {
+    let (address, _request) = server("HTTP/1.1 302 Found\r\nlocation: /y\r\ncontent-length: 0\r\n\r\n").await;
+    let error = get_json::<Value>(&Security::default(), &address, "/x", LIMIT).await.unwrap_err();
+    assert!(matches!(error, HttpError::Refused { status: 302, .. }), "{error}");
+}
+
+#[tokio::test]
+async fn an_address_must_be_a_host_and_a_port() {
+    for address in ["127.0.0.1:x", "user@127.0.0.1:1", "127.0.0.1/x:1"] {
+        let error = get_json::<Value>(&Security::default(), address, "/x", LIMIT).await.unwrap_err();
+        assert_eq!(error.to_string(), format!("{address}: expected HOST:PORT"));
+    }
+}
