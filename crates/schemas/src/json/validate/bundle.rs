@@ -36,11 +36,12 @@ const LEVEL_BYTES: usize = 32;
 
 const ALL_TYPES: [&str; 6] = ["null", "boolean", "number", "string", "array", "object"];
 
-/// The formats that Confluent's serializer asserts, by the draft that introduced them. It asserts none from 2019-09 on.
+/// The formats that Confluent's serializer asserts, and the two of international names, by the draft that introduced
+/// them. None is asserted from 2019-09 on.
 const FORMATS: [(JsonSchemaDraft, &[&str]); 3] = [
     (Four, &["date-time", "email", "hostname", "ipv4", "ipv6", "uri"]),
     (Six, &["json-pointer", "uri-reference", "uri-template"]),
-    (Seven, &["date", "time", "regex", "relative-json-pointer"]),
+    (Seven, &["date", "time", "regex", "relative-json-pointer", "idn-email", "idn-hostname"]),
 ];
 
 /// A self-contained schema.

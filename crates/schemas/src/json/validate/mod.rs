@@ -15,7 +15,7 @@ mod violation;
 use std::thread;
 
 use jsonschema::{PatternOptions, ValidationError, Validator};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use self::bundle::SchemaBundle;
 use self::meter::{Budget, MeteredJson, MeteredValue};
@@ -33,6 +33,16 @@ const MAX_ERROR_BYTES: usize = 32 << 20;
 
 /// The stack for compiling, in bytes. A bundle bounds the recursion, but debug builds need more than 2 MiB.
 const COMPILER_STACK: usize = 32 << 20;
+
+/// The limit of an international host name or email address, in bytes. A valid one is far shorter.
+const MAX_NAME_BYTES: usize = 2048;
+
+/// Returns the crate's check of an IDN format, behind a length limit: Punycode takes quadratic time.
+fn international_name(format: &str) -> Result<impl Fn(&str) -> bool + Send + Sync + use<>, String> {
+    let options = jsonschema::draft7::options().should_validate_formats(true);
+    let check = options.build(&json!({"format": format})).map_err(|error| error.to_string())?;
+    Ok(move |text: &str| text.len() <= MAX_NAME_BYTES && check.is_valid(&Value::from(text)))
+}
 
 /// A compiled schema.
 #[derive(Debug)]
@@ -67,6 +77,8 @@ impl JsonValidator {
             .with_pattern_options(engine)
             // The bundle has only the formats that are assertions.
             .should_validate_formats(true)
+            .with_format("idn-email", international_name("idn-email")?)
+            .with_format("idn-hostname", international_name("idn-hostname")?)
             .with_keyword(keywords::NUMBER, |_, limits, _| keywords::number(limits))
             .with_keyword(keywords::PATTERN, move |_, text, _| keywords::pattern(&patterns, text));
         let validator = options.build(&schema).map_err(|error| invalid_keyword(&error))?;

@@ -146,6 +146,17 @@ fn a_pattern_that_cannot_be_matched_is_an_error_wherever_it_is() {
 }
 
 #[test]
+fn international_names_are_checked() {
+    assert_verdicts(&[
+        (r#"{"format":"idn-hostname"}"#, r#""münchen.example""#, r#""-münchen.example""#),
+        (r#"{"format":"idn-email"}"#, r#""α@παρ.gr""#, r#""α@-.gr""#),
+    ]);
+    let error = verdict(&json!({"format": "idn-hostname"}), &json!("ü".repeat(5_000)));
+    assert!(error.contains("does not have the format idn-hostname"), "{error}");
+    assert_eq!(verdict(&json!({"$schema": OF_2020, "format": "idn-hostname"}), &json!("-")), "valid");
+}
+
+#[test]
 fn formats_are_asserted_as_by_confluent() {
     for (draft, asserted) in [
         ("http://json-schema.org/draft-04/schema#", 2),
