@@ -6,14 +6,14 @@ mod batches;
 mod connection;
 mod disk;
 mod fetch;
+mod interval;
 mod produce;
 mod report;
 mod topic;
 
 use crate::args::{Acks, Compression, Target};
 use crate::histogram::Latencies;
-use crate::machine::ProcessorWatch;
-use crate::procfs::{ThreadWatch, Watch, write_call_bytes};
+use crate::procfs::Watch;
 use crate::units::{Bytes, Span};
 use crate::{interrupt, print, server, session};
 use anyhow::{Context, Result, bail, ensure};
@@ -21,8 +21,9 @@ use batches::EventBatches;
 use chronik_client::{Client, ClientError, ClientOptions};
 use clap::Args;
 use connection::Connector;
+use interval::Interval;
 use parking_lot::Mutex;
-use report::{ReplayResult, ServerCost};
+use report::{ReplayKind, ReplayOutput, ReplayResult, SinglePassResult};
 use serde::Serialize;
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
@@ -35,6 +36,8 @@ use tokio::task::JoinSet;
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// How often a running load checks for Ctrl-C and for a silent broker.
 const TICK: Duration = Duration::from_millis(100);
+/// With `--once`, how long the servers' usage still counts after a phase, because they may defer work.
+const DEFERRED_WORK: Duration = Duration::from_millis(500);
 const BATCH_SIZE_MIN: Bytes = Bytes(512);
 const BATCH_SIZE_MAX: Bytes = Bytes(16 << 20);
 const FETCH_SIZE_MAX: Bytes = Bytes(64 << 30);
@@ -66,6 +69,9 @@ pub struct ReplayArgs {
     /// Measures Fetch: produces this much before compression, reads it once, and then reads it repeatedly.
     #[arg(long, value_name = "SIZE", num_args = 0..=1, default_missing_value = "256MiB")]
     fetch: Option<Bytes>,
+    /// With --fetch: measures producing the data and reading it for the first time, instead of the repeated reads.
+    #[arg(long, requires = "fetch", conflicts_with_all = ["warmup", "duration", "disk_rate"])]
+    once: bool,
     /// Warm-up time.
     #[arg(long, default_value = "2s", value_name = "DURATION")]
     warmup: Span,
@@ -132,7 +138,8 @@ pub fn run(args: &ReplayArgs) -> Result<bool> {
         print::note(format_args!("chronik-bench: {error:#}"));
     }
     let result = match measured {
-        Ok(result) => ReplayResult { disk, ..result },
+        Ok(ReplayOutput::Timed(result)) => ReplayOutput::Timed(Box::new(ReplayResult { disk, ..*result })),
+        Ok(single_pass) => single_pass,
         Err(error) if error.is::<Rejected>() => {
             print::note(format_args!("chronik-bench: {error:#}"));
             return Ok(false);
@@ -157,35 +164,38 @@ async fn replay(
     client: &Client,
     connector: &Connector,
     batches: &EventBatches,
-) -> Result<ReplayResult> {
+) -> Result<ReplayOutput> {
     let leaders = topic::leaders(client, &args.target).await?;
     let producers = produce::connect(args, connector, &leaders, batches).await?;
     let Some(size) = args.fetch else {
-        let mut load = RunningLoad::new()?;
+        let mut load = RunningLoad::new(ReplayKind::Produce, args)?;
         for producer in producers {
             load.tasks.spawn(producer.run(load.meter.clone(), u64::MAX));
         }
-        return load.measure(args, batches).await;
+        return load.measure_for_duration(args, batches).await;
     };
-    let mut fill = RunningLoad::new()?;
+    let mut fill = RunningLoad::new(ReplayKind::Produce, args)?;
     let requests = (size.0 / args.batch_size.0).div_ceil(producers.len().max(1));
     for producer in producers {
         fill.tasks.spawn(producer.run(fill.meter.clone(), requests as u64));
     }
-    fill.finish().await?;
+    let produced = fill.measure_to_end(args, batches).await?;
     // With acks=1, the high watermark may still be behind, and the rest is not read.
     let filled = topic::leaders(client, &args.target).await?;
-    // The first pass may read from the disk, so it is not measured.
-    let mut first_pass = RunningLoad::new()?;
-    for consumer in fetch::connect(args, connector, &leaders, &filled).await? {
-        first_pass.tasks.spawn(consumer.run(first_pass.meter.clone(), false));
+    let read = async |repeat: bool| {
+        let consumers = fetch::connect(args, connector, &leaders, &filled).await?;
+        let mut load = RunningLoad::new(ReplayKind::Fetch, args)?;
+        for consumer in consumers {
+            load.tasks.spawn(consumer.run(load.meter.clone(), repeat));
+        }
+        anyhow::Ok(load)
+    };
+    // Unlike the repeated reads, the first pass may read from the disk.
+    let fetched = read(false).await?.measure_to_end(args, batches).await?;
+    if args.once {
+        return Ok(ReplayOutput::SinglePass(Box::new(SinglePassResult::of(produced, fetched))));
     }
-    first_pass.finish().await?;
-    let mut load = RunningLoad::new()?;
-    for consumer in fetch::connect(args, connector, &leaders, &filled).await? {
-        load.tasks.spawn(consumer.run(load.meter.clone(), true));
-    }
-    load.measure(args, batches).await
+    read(true).await?.measure_for_duration(args, batches).await
 }
 
 /// The broker responded with an error code, or with the wrong records.
@@ -258,19 +268,25 @@ impl Meter {
 
 /// One task per connection. Dropping the load closes the connections.
 struct RunningLoad {
+    kind: ReplayKind,
     meter: Arc<Meter>,
     tasks: JoinSet<Result<()>>,
-    /// When the totals were last empty.
-    counted_from: Instant,
+    /// Starts when the totals were last empty.
+    interval: Interval,
     last_response: Instant,
 }
 
 impl RunningLoad {
-    fn new() -> Result<Self> {
+    fn new(kind: ReplayKind, args: &ReplayArgs) -> Result<Self> {
         let meter =
             Meter { totals: Mutex::new(Totals::new()?), stopped: false.into(), responded: false.into() };
-        let now = Instant::now();
-        Ok(Self { meter: Arc::new(meter), tasks: JoinSet::new(), counted_from: now, last_response: now })
+        Ok(Self {
+            kind,
+            meter: Arc::new(meter),
+            tasks: JoinSet::new(),
+            interval: Interval::start(&args.server_pids)?,
+            last_response: Instant::now(),
+        })
     }
 
     /// Waits for `limit`, or until all connections have ended. Fails as soon as one of them does.
@@ -293,54 +309,33 @@ impl RunningLoad {
         Ok(())
     }
 
-    async fn finish(&mut self) -> Result<()> {
-        self.wait(Duration::MAX).await
+    /// Counts all responses, until the connections have ended.
+    async fn measure_to_end(mut self, args: &ReplayArgs, batches: &EventBatches) -> Result<ReplayResult> {
+        self.wait(Duration::MAX).await?;
+        let ended = self.interval.end()?;
+        if args.once {
+            tokio::time::sleep(DEFERRED_WORK).await;
+        }
+        ended.result(self.kind, &self.meter.take()?, args, batches)
     }
 
     /// Counts the responses that arrive between the end of the warm-up and the end of the duration.
-    async fn measure(mut self, args: &ReplayArgs, batches: &EventBatches) -> Result<ReplayResult> {
-        self.wait(args.warmup.0).await?;
-        let (servers, threads) = (Watch::start(&args.server_pids)?, ThreadWatch::start(&args.server_pids));
-        let (own, processors) = (Watch::start(&[std::process::id()])?, ProcessorWatch::start());
-        let written_before = write_call_bytes(&args.server_pids);
+    async fn measure_for_duration(
+        mut self,
+        args: &ReplayArgs,
+        batches: &EventBatches,
+    ) -> Result<ReplayOutput> {
         if !args.warmup.0.is_zero() {
+            self.wait(args.warmup.0).await?;
+            self.interval = Interval::start(&args.server_pids)?;
             self.meter.take()?;
-            self.counted_from = Instant::now();
         }
         self.wait(args.duration.0).await?;
-        let (totals, seconds) = (self.meter.take()?, self.counted_from.elapsed().as_secs_f64());
-        let (servers, threads, own) = (servers.finish(), threads.finish(), own.finish());
-        let written = write_call_bytes(&args.server_pids).zip(written_before);
-        let written = written.map(|(after, before)| after.saturating_sub(before));
-        let processor_time = processors.finish();
+        let totals = self.meter.take()?;
+        let result = self.interval.end()?.result(self.kind, &totals, args, batches);
         self.meter.stopped.store(true, Ordering::Relaxed);
-        self.finish().await?;
-
-        let interrupted = interrupt::requested();
-        if totals.records == 0 {
-            ensure!(!interrupted, "interrupted before the first measured response");
-            bail!("no response arrived within --duration {}: raise it", args.duration);
-        }
-        let servers = servers.into_iter().collect::<Result<Vec<_>>>()?;
-        let own = own.into_iter().collect::<Result<Vec<_>>>()?;
-        let megabytes = totals.records as f64 * batches.uncompressed_bytes_per_record() / 1e6;
-        let received = args.fetch.is_none().then_some(totals.wire_bytes);
-        Ok(ReplayResult {
-            schema: report::SCHEMA,
-            kind: if args.fetch.is_some() { "fetch" } else { "produce" },
-            settings: args.clone(),
-            interrupted,
-            seconds,
-            requests: totals.latencies.count(),
-            records: totals.records,
-            megabytes_per_second: megabytes / seconds,
-            wire_megabytes_per_second: totals.wire_bytes as f64 / 1e6 / seconds,
-            latency: totals.latencies.describe()?,
-            server: ServerCost::of(&servers, threads, written, megabytes, received),
-            client_cores_busy: own.iter().map(|process| process.cores_busy).sum(),
-            processor_time,
-            disk: None,
-        })
+        self.wait(Duration::MAX).await?;
+        Ok(ReplayOutput::Timed(Box::new(result?)))
     }
 }
 

@@ -349,6 +349,18 @@ fn replayed_requests_are_counted_and_checked() {
     assert_eq!(broker.topics(), Vec::<String>::new());
 }
 
+/// `replay --once` fetches exactly what it produced, and reports both phases.
+#[test]
+fn a_single_pass_measures_produce_and_the_first_fetch() {
+    let broker = Broker::start();
+    let (code, result) = json(broker.replay(&["--fetch", "1MiB", "--once"]));
+    assert!(code == 0 && result["produce"]["requests"] == 64, "{result}");
+    assert_eq!(result["fetch"]["records"], result["produce"]["records"], "{result}");
+    let rate = |of: &Value| of["megabytes_per_second"].as_f64().unwrap();
+    assert!(rate(&result) < rate(&result["produce"]).min(rate(&result["fetch"])), "{result}");
+    assert!(result["cpu_ms_per_megabyte"].is_number(), "{result}");
+}
+
 /// `connect` and `replay` work with TLS and authentication. librdkafka loads need the `tls` feature, and report that.
 #[test]
 fn a_secured_broker_is_measured_with_credentials() {

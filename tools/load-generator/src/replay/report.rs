@@ -8,8 +8,81 @@ use std::collections::BTreeMap;
 
 /// Identifies the format of the result.
 pub const SCHEMA: &str = "chronik-replay/1";
+/// Identifies the format of the result of `--once`.
+const SINGLE_PASS_SCHEMA: &str = "chronik-replay-once/1";
 /// The number of thread names in the table.
 const THREADS_SHOWN: usize = 8;
+
+/// The requests of a load.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum ReplayKind {
+    Produce,
+    Fetch,
+}
+
+impl ReplayKind {
+    /// Returns the value of `kind` in a result.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Produce => "produce",
+            Self::Fetch => "fetch",
+        }
+    }
+}
+
+/// What `replay` prints.
+#[derive(Serialize)]
+#[serde(untagged)]
+pub enum ReplayOutput {
+    Timed(Box<ReplayResult>),
+    SinglePass(Box<SinglePassResult>),
+}
+
+impl ReplayOutput {
+    /// Formats the output for a terminal.
+    pub fn table(&self) -> String {
+        match self {
+            Self::Timed(result) => result.table(),
+            Self::SinglePass(result) => result.table(),
+        }
+    }
+}
+
+/// The result of `--once`. The servers' usage in each phase includes the half second after it.
+#[derive(Serialize)]
+pub struct SinglePassResult {
+    /// [`SINGLE_PASS_SCHEMA`].
+    pub schema: &'static str,
+    /// The rate at which data is both produced and fetched, one phase after the other.
+    pub megabytes_per_second: f64,
+    /// The servers' CPU time to produce and fetch a MB. Absent without `--server-pids`.
+    pub cpu_ms_per_megabyte: Option<f64>,
+    /// Producing the data.
+    pub produce: ReplayResult,
+    /// Reading it for the first time.
+    pub fetch: ReplayResult,
+}
+
+impl SinglePassResult {
+    /// Adds up the two phases.
+    pub fn of(produce: ReplayResult, fetch: ReplayResult) -> Self {
+        let cpu = |phase: &ReplayResult| phase.server.as_ref().map(|server| server.cpu_ms_per_megabyte);
+        let seconds_per_megabyte = produce.megabytes_per_second.recip() + fetch.megabytes_per_second.recip();
+        Self {
+            schema: SINGLE_PASS_SCHEMA,
+            megabytes_per_second: seconds_per_megabyte.recip(),
+            cpu_ms_per_megabyte: cpu(&produce).zip(cpu(&fetch)).map(|(produce, fetch)| produce + fetch),
+            produce,
+            fetch,
+        }
+    }
+
+    fn table(&self) -> String {
+        let cpu = self.cpu_ms_per_megabyte.map(|ms| format!("   {ms:.2} ms CPU/MB")).unwrap_or_default();
+        let (produce, fetch, rate) = (self.produce.table(), self.fetch.table(), self.megabytes_per_second);
+        format!("{produce}\n{fetch}\ntogether: {rate:.1} MB/s before compression{cpu}")
+    }
+}
 
 /// The figures of the measured interval.
 #[derive(Serialize)]
