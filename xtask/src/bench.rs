@@ -4,6 +4,8 @@
 //! Each run writes one result file. chronik-bench builds the report from these files alone, and decides which
 //! server is ahead. An interrupted benchmark resumes where it stopped.
 
+mod against;
+mod against_table;
 mod awake;
 mod certificates;
 mod cpus;
@@ -26,6 +28,7 @@ mod warmup;
 use crate::apache_kafka::KafkaDistribution;
 use crate::shell;
 use anyhow::{Context, Result, ensure};
+use clap::builder::ArgPredicate;
 use matrix::{RUN_ORDER, Row, Setup, sections};
 use measures::Tools;
 use results::{Plan, Results, select_rows};
@@ -47,6 +50,14 @@ pub struct Args {
     /// With --replay: an earlier broker binary to compare with.
     #[arg(long, requires = "replay", value_name = "PATH")]
     previous: Option<PathBuf>,
+    /// Runs the headline workloads instead of the matrix, alternating between this build and another Chronik binary,
+    /// and prints the ratios. Takes about ten minutes: the defaults are 6 rounds of 4 s, after a warm-up of 1 s.
+    #[arg(long, value_name = "PATH")]
+    #[arg(conflicts_with_all = ["quick", "replay", "fresh", "report_only", "minutes", "baseline", "without", "results"])]
+    against: Option<PathBuf>,
+    /// With --against: prints JSON instead of a table.
+    #[arg(long, requires = "against")]
+    json: bool,
     /// Runs only the rows whose names start with NAME (see --list).
     #[arg(long = "row", value_delimiter = ',', value_name = "NAME")]
     rows: Vec<String>,
@@ -55,12 +66,14 @@ pub struct Args {
     list: bool,
     /// Number of runs of each row on each server.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(default_value_if("against", ArgPredicate::IsPresent, "6"))]
     rounds: u32,
     /// Measured duration of each run, in seconds.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(default_value_if("against", ArgPredicate::IsPresent, "4"))]
     seconds: u64,
     /// Warm-up before each run, in seconds.
-    #[arg(long, default_value_t = 3.0)]
+    #[arg(long, default_value_t = 3.0, default_value_if("against", ArgPredicate::IsPresent, "1"))]
     warmup: f64,
     /// Keeps the CPUs from idling, for virtual machines whose host is slow to reschedule them.
     #[arg(long)]
@@ -87,7 +100,7 @@ pub struct Args {
     #[arg(long, alias = "floor", value_name = "PATH")]
     baseline: Option<PathBuf>,
     /// The broker binary (default: built from this workspace).
-    #[arg(long)]
+    #[arg(long, visible_alias = "binary", value_name = "PATH")]
     broker: Option<PathBuf>,
     /// The chronik-bench binary (default: built from this workspace).
     #[arg(long, value_name = "PATH")]
@@ -130,6 +143,9 @@ pub fn run(args: &Args) -> Result<()> {
     };
     if args.replay {
         return replay::run(args, plan);
+    }
+    if let Some(other) = &args.against {
+        return against::run(args, other, plan);
     }
     let sections = sections();
     if args.list {
@@ -210,6 +226,13 @@ fn broker_binary(args: &Args) -> Result<PathBuf> {
     };
     ensure!(chronik.is_file(), "broker binary {} does not exist (--broker)", chronik.display());
     Ok(chronik)
+}
+
+/// Returns the broker and a chronik-bench without TLS, and builds those that the arguments do not name.
+fn tools(args: &Args) -> Result<Tools> {
+    let generator = args.generator.clone().map_or_else(|| build_generator(&mut Vec::new()), Ok)?;
+    ensure!(generator.is_file(), "chronik-bench binary {} does not exist (--generator)", generator.display());
+    Ok(Tools { generator, chronik: broker_binary(args)?, quick: args.quick })
 }
 
 fn measure(args: &Args, rows: &[Row], results: &Results, plan: Plan, generator: &Path) -> Result<()> {

@@ -9,7 +9,7 @@ use super::results::Plan;
 use super::run_queue::result_path;
 use super::servers::{Nodes, Server};
 use super::warmup::Warmup;
-use super::{Args, OptionalServer, awake, broker_binary, build_generator, cpus};
+use super::{Args, OptionalServer, awake, cpus, tools};
 use crate::apache_kafka::{KafkaCluster, KafkaDistribution};
 use crate::shell;
 use anyhow::{Context, Result, bail, ensure};
@@ -42,13 +42,8 @@ pub fn run(args: &Args, plan: Plan) -> Result<()> {
         rows.iter().for_each(|row| shell::line(format_args!("  {:28} {}", row.name, row.title)));
         return Ok(());
     }
-    let cores = cpus::allowed()?;
-    let [client_core, .., broker_core] = cores[..] else {
-        bail!("--replay needs one CPU for the broker and one for the client, but may only use {cores:?}");
-    };
-    let generator = args.generator.clone().map_or_else(|| build_generator(&mut Vec::new()), Ok)?;
-    ensure!(generator.is_file(), "chronik-bench binary {} does not exist (--generator)", generator.display());
-    let tools = Tools { generator, chronik: broker_binary(args)?, quick: plan.quick };
+    let cores = SeparateCores::choose()?;
+    let tools = tools(args)?;
     let home = shell::target_dir()?.join("bench");
     let (data, results) = (home.join("run/replay"), args.results.clone().unwrap_or(home.join("replay")));
     for directory in [&data, &results] {
@@ -58,10 +53,7 @@ pub fn run(args: &Args, plan: Plan) -> Result<()> {
     if plan.keep_awake {
         awake::keep_awake()?;
     }
-    // The servers start on their core, so that they size their thread pools for it.
-    cpus::pin(broker_core).context("--replay needs taskset (util-linux)")?;
-    servers.iter_mut().try_for_each(|server| server.start(false).map(drop))?;
-    cpus::pin(client_core)?;
+    cores.start(&mut servers)?;
 
     let rounds = if plan.quick { 1 } else { args.rounds };
     let replay = Replay { tools, plan, rounds, data, results };
@@ -76,6 +68,31 @@ pub fn run(args: &Args, plan: Plan) -> Result<()> {
     // After a failure, the servers' logs are kept.
     measured?;
     servers.iter_mut().try_for_each(|server| server.stop())
+}
+
+/// One CPU for the brokers, and another for the client.
+pub struct SeparateCores {
+    broker: u32,
+    client: u32,
+}
+
+impl SeparateCores {
+    /// Fails if this process may use only one CPU.
+    pub fn choose() -> Result<Self> {
+        let cores = cpus::allowed()?;
+        let [client, .., broker] = cores[..] else {
+            bail!("a replay needs one CPU for the broker and one for the client, but may only use {cores:?}");
+        };
+        Ok(Self { broker, client })
+    }
+
+    /// Starts the servers on their core, so that they size their thread pools for it. Every process that this thread
+    /// starts afterwards runs on the client's core.
+    pub fn start(&self, servers: &mut [Box<dyn Server>]) -> Result<()> {
+        cpus::pin(self.broker).context("a replay needs taskset (util-linux)")?;
+        servers.iter_mut().try_for_each(|server| server.start(false).map(drop))?;
+        cpus::pin(self.client)
+    }
 }
 
 /// Returns the rows whose names start with one of `names`, or all rows if it is empty.
@@ -158,34 +175,47 @@ impl Replay {
         Ok(result)
     }
 
-    /// Runs a row's load once, and waits until its data is deleted.
+    /// Runs a row's load for the duration of the plan.
     fn load(&self, row: &Row, server: &dyn Server, run: &str) -> Result<Value> {
-        let mut command = self.tools.command("replay", row, server);
-        command.args(&row.arguments).args(["--topic", &format!("{}-{run}", row.name)]);
+        let mut command = command(&self.tools, row, server, run);
         command.args(["--warmup", &format!("{:.0}ms", self.plan.warmup_seconds * 1000.0)]);
         command.args(["--duration", &format!("{}s", self.plan.seconds)]);
-        for pid in server.pids() {
-            command.args(["--server-pids", &pid.to_string()]);
-        }
-        let result: Value = serde_json::from_str(&shell::output(&mut command)?)?;
+        let result = execute(&mut command, server)?;
         let rate = rate(&result).unwrap_or_default();
         shell::note(format_args!("{:12} {:9} {run:11} {rate:.0} MB/s", row.name, server.side()));
-        let (started, data) = (Instant::now(), server.data_dir(1));
-        while log_bytes(&data) > 0 {
-            ensure!(
-                started.elapsed() < DELETED_WITHIN,
-                "{} still has segments {DELETED_WITHIN:?} after their topic was deleted",
-                data.display()
-            );
-            std::thread::sleep(POLL);
-        }
-        // Finish this server's I/O before the next one runs.
-        shell::output(&mut Command::new("sync"))?;
         Ok(result)
     }
 }
 
-fn rate(printed: &Value) -> Option<f64> {
+/// Returns the `chronik-bench replay` command of a row. `run` makes the name of its topic unique.
+pub fn command(tools: &Tools, row: &Row, server: &dyn Server, run: &str) -> Command {
+    let mut command = tools.command("replay", row, server);
+    command.args(&row.arguments).args(["--topic", &format!("{}-{run}", row.name)]);
+    for pid in server.pids() {
+        command.args(["--server-pids", &pid.to_string()]);
+    }
+    command
+}
+
+/// Runs a replay, waits until the server has deleted its data, and returns its result.
+pub fn execute(command: &mut Command, server: &dyn Server) -> Result<Value> {
+    let result = serde_json::from_str(&shell::output(command)?)?;
+    let (started, data) = (Instant::now(), server.data_dir(1));
+    while log_bytes(&data) > 0 {
+        ensure!(
+            started.elapsed() < DELETED_WITHIN,
+            "{} still has segments {DELETED_WITHIN:?} after their topic was deleted",
+            data.display()
+        );
+        std::thread::sleep(POLL);
+    }
+    // Finish this server's I/O before the next one runs.
+    shell::output(&mut Command::new("sync"))?;
+    Ok(result)
+}
+
+/// Returns the MB/s of a result.
+pub fn rate(printed: &Value) -> Option<f64> {
     printed.get("megabytes_per_second")?.as_f64()
 }
 

@@ -126,17 +126,20 @@ fn table(header: &[String], labels: usize, lines: impl Iterator<Item = Vec<Strin
     [line(header), rule].into_iter().chain(lines.map(|cells| line(&cells))).collect::<Vec<_>>().join("\n")
 }
 
-fn figures(results: &[Value], pointer: &str) -> Vec<f64> {
+/// Returns the number at a JSON pointer in each result that has one.
+pub fn figures(results: &[Value], pointer: &str) -> Vec<f64> {
     results.iter().filter_map(|result| result.pointer(pointer)?.as_f64()).collect()
 }
 
-fn median(mut figures: Vec<f64>) -> Option<f64> {
+/// Returns the median, or `None` if there are no figures.
+pub fn median(mut figures: Vec<f64>) -> Option<f64> {
     figures.sort_by(f64::total_cmp);
     let (lower, upper) = (figures.len().checked_sub(1)? / 2, figures.len() / 2);
     Some(figures.get(lower)?.midpoint(*figures.get(upper)?))
 }
 
-fn number(figure: Option<f64>, decimals: usize) -> String {
+/// Formats a figure that may be missing.
+pub fn number(figure: Option<f64>, decimals: usize) -> String {
     figure.map_or(MISSING.to_owned(), |figure| format!("{figure:.decimals$}"))
 }
 
@@ -145,7 +148,7 @@ fn ratio(ours: Option<f64>, theirs: Option<f64>) -> String {
 }
 
 /// Formats the median, with the minimum and maximum if there are several figures.
-fn spread(figures: Vec<f64>, decimals: usize) -> String {
+pub fn spread(figures: Vec<f64>, decimals: usize) -> String {
     let [min, max] = [f64::min, f64::max].map(|pick| number(figures.iter().copied().reduce(pick), decimals));
     let range = if figures.len() > 1 { format!(" ({min}–{max})") } else { String::new() };
     number(median(figures), decimals) + &range

@@ -78,6 +78,16 @@ impl Results {
         result_path(&self.directory, row, Some(side), round)
     }
 
+    /// Returns the results of the rounds of a row and side.
+    pub fn rounds(&self, row: &str, side: &str) -> Vec<Value> {
+        (1..).map_while(|round| read(&self.path(row, side, round))).collect()
+    }
+
+    /// Writes the result of a run as it is.
+    pub fn store(&self, row: &str, side: &str, round: u32, result: &Value) -> Result<()> {
+        write(&self.path(row, side, round), result)
+    }
+
     /// Writes figures that chronik-bench did not measure.
     pub fn measured(&self, row: &Row, side: &str, round: u32, values: &[(&str, f64)]) -> Result<()> {
         let values: BTreeMap<&str, f64> = values.iter().copied().collect();
@@ -105,7 +115,7 @@ impl Results {
     /// Returns why Apache Kafka had not warmed up in some round of a row. The report marks such rows and excludes
     /// them from its counts of wins.
     fn kafka_warmup_caveat(&self, row: &Row) -> Option<String> {
-        let mut rounds = (1..).map_while(|round| read(&self.path(&row.name, "kafka", round)));
+        let mut rounds = self.rounds(&row.name, "kafka").into_iter();
         rounds.find_map(|result| Some(result.get(NOT_WARMED_UP)?.as_str()?.to_owned()))
     }
 

@@ -70,7 +70,8 @@ impl AvailableServers {
 }
 
 impl Side {
-    fn new(server: Box<dyn Server>) -> Self {
+    /// Wraps a server that is not running.
+    pub fn new(server: Box<dyn Server>) -> Self {
         Self { server, is_up: false, warmed_up: None }
     }
 
