@@ -1,6 +1,6 @@
 //! A log on an in-memory disk.
 
-use anyhow::{Context, Result, bail};
+use anyhow::Result;
 use bytes::Bytes;
 use chronik_base::{ManualClock, Uuid};
 use chronik_log::{
@@ -8,37 +8,28 @@ use chronik_log::{
 };
 use chronik_records::{BatchBuilder, BatchOptions};
 use chronik_simulated_disk::SimulatedDisk;
-use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::sync::Arc;
 
 /// The fixed wall clock time, in milliseconds.
 pub const NOW_MS: i64 = 1_700_000_000_000;
 /// The leader epoch that batches are appended in.
 pub const EPOCH: i32 = 1;
 /// Bytes of a record's value.
-const VALUE: usize = 256;
-const WITHIN: Duration = Duration::from_secs(60);
+pub const VALUE: usize = 256;
 
-/// A log with one partition, and its notifications.
+/// A log with one partition.
 pub struct Log {
-    pub manager: Arc<LogManager>,
+    /// Dropping it closes the log.
+    _manager: Arc<LogManager>,
     pub partition: Arc<PartitionLog>,
-    flushed: Receiver<i64>,
 }
 
-struct Listener(Mutex<Sender<i64>>);
+struct Listener;
 
 impl LogListener for Listener {
     fn on_written(&self, _: &[LogProgress]) {}
 
-    fn on_flushed(&self, progress: &[LogProgress]) {
-        let Ok(sender) = self.0.lock() else { return };
-        for (_, end) in progress {
-            // The receiver is gone when all paths are done.
-            let _ = sender.send(*end);
-        }
-    }
+    fn on_flushed(&self, _: &[LogProgress]) {}
 
     fn on_failed(&self, _: &[LogProgress], _: &str) {}
 }
@@ -46,7 +37,6 @@ impl LogListener for Listener {
 impl Log {
     /// Opens an empty log. It writes only on request, so its threads sleep while instructions are counted.
     pub fn open() -> Result<Self> {
-        let (sender, flushed) = channel();
         let options = LogOptions {
             flush_ms: 3_600_000,
             checkpoint_interval_ms: 3_600_000,
@@ -58,23 +48,11 @@ impl Log {
             Arc::new(SimulatedDisk::default()),
             Arc::new(ManualClock::new(NOW_MS)),
             options,
-            Arc::new(Listener(Mutex::new(sender))),
+            Arc::new(Listener),
         )?;
         let key = PartitionKey { topic_id: Uuid([7; 16]), partition: 0 };
         let partition = manager.create_partition(key, Arc::new(PartitionOptions::default()))?;
-        Ok(Self { manager, partition, flushed })
-    }
-
-    /// Waits until everything that was appended is flushed.
-    pub fn flush(&self) -> Result<()> {
-        let end = self.partition.log_end_offset();
-        self.manager.request_flush();
-        self.manager.kick();
-        while self.flushed.recv_timeout(WITHIN).context("timed out waiting for a flush")? < end {}
-        if self.partition.written_offset() < end {
-            bail!("flushed up to {end} and written only up to {}", self.partition.written_offset());
-        }
-        Ok(())
+        Ok(Self { _manager: manager, partition })
     }
 }
 

@@ -5,6 +5,7 @@
 //! Only code inside [`counted`] is counted. valgrind finds the function by this name.
 
 mod ack;
+#[cfg(feature = "requests")]
 mod fetch;
 mod follow;
 mod frames;
@@ -12,6 +13,8 @@ mod log;
 mod produce;
 #[cfg(feature = "requests")]
 mod request;
+#[cfg(feature = "requests")]
+mod world;
 
 use anyhow::{Result, bail};
 use std::process::ExitCode;
@@ -30,6 +33,7 @@ const PATHS: &[(&str, SetUp)] = &[
     ("request", request::set_up),
     #[cfg(feature = "requests")]
     ("request-with-acls", request::set_up_with_acls),
+    #[cfg(feature = "requests")]
     ("fetch", fetch::set_up),
     ("follower-append", follow::set_up),
     ("acknowledgement", ack::set_up),
