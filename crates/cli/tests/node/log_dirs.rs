@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
 use chronik_base::ErrorCode;
 use chronik_client::{Client, ClientOptions, ConfigOwner, To};
-use chronik_node_launcher::Signal;
+use chronik_node_launcher::{Signal, can_mount_or_skip, in_mount_namespace};
 use chronik_protocol::Str;
 use chronik_protocol::messages::alter_replica_log_dirs::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
@@ -270,21 +269,15 @@ fn a_partition_works_once_its_placement_could_be_written() {
 
 #[test]
 fn a_full_disk_rejects_only_its_own_writes_and_can_be_relieved_by_a_move() {
+    if !can_mount_or_skip() {
+        return;
+    }
     let folder = TempDir::new().unwrap();
     let dirs = ["a", "small"].map(|name| folder.path().join(name));
     std::fs::create_dir(&dirs[1]).unwrap();
-    let with_small_disk = || {
-        let mut command = chronik_node_launcher::without_settings(Command::new("unshare"));
-        let script = "mount -t tmpfs -o size=16m none \"$0\" && exec \"$@\"";
-        command.args(["--map-root-user", "--mount", "sh", "-c", script]).arg(&dirs[1]);
-        command.arg(env!("CARGO_BIN_EXE_chronik"));
-        command
-    };
-    if !with_small_disk().arg("--version").output().is_ok_and(|output| output.status.success()) {
-        return eprintln!("skipped: this user cannot create a mount namespace with `unshare`");
-    }
-    let node =
-        Node::start_command(with_small_disk().args(["standalone", "--listen=127.0.0.1:0", &flag(&dirs)]));
+    let mut command = in_mount_namespace("mount -t tmpfs -o size=16m none \"$0\" && exec \"$@\"");
+    command.arg(&dirs[1]).arg(env!("CARGO_BIN_EXE_chronik"));
+    let node = Node::start_command(command.args(["standalone", "--listen=127.0.0.1:0", &flag(&dirs)]));
     ok(&node, "topic create orders -p 2");
     assert_eq!(places(&node, 1, "orders", false), [(0, 0), (1, 0)].into(), "the larger disk is preferred");
     move_and_wait(&node, 1, "orders", &dirs, 1);

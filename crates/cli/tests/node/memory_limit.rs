@@ -2,26 +2,27 @@
 
 use std::process::Command;
 
+use chronik_node_launcher::{can_mount_or_skip, in_mount_namespace};
+
 use crate::common::{Node, stdout};
 
 /// Returns a command that runs the binary under a limit of 256 MiB, which is reported but not enforced.
 fn limited() -> Command {
     let script = "mount -t tmpfs none /sys/fs/cgroup && cd /sys/fs/cgroup && mkdir memory && \
                   echo 268435456 | tee memory.max > memory/memory.limit_in_bytes && cd / && exec \"$@\"";
-    let mut command = chronik_node_launcher::without_settings(Command::new("unshare"));
-    command.args(["--map-root-user", "--mount", "sh", "-c", script, "sh", env!("CARGO_BIN_EXE_chronik")]);
+    let mut command = in_mount_namespace(script);
+    command.args(["sh", env!("CARGO_BIN_EXE_chronik")]);
     command
 }
 
 #[test]
 fn the_defaults_follow_the_limit_and_explicit_settings_win() {
-    let shown = limited().args(["config", "--changed", "--journal-memory-bytes", "32MiB"]).output();
-    let Some(shown) = shown.ok().filter(|output| output.status.success()).map(|output| stdout(&output))
-    else {
-        assert!(!limited().arg("--version").output().is_ok_and(|output| output.status.success()));
-        eprintln!("skipped: this user cannot create a mount namespace with `unshare`");
+    if !can_mount_or_skip() {
         return;
-    };
+    }
+    let output = limited().args(["config", "--changed", "--journal-memory-bytes", "32MiB"]).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let shown = stdout(&output);
     let row = |name| shown.lines().find(|line| line.starts_with(name)).unwrap_or_else(|| panic!("{shown}"));
     assert!(row("queued.max.request.bytes").ends_with("memory limit of 256 MiB"), "{shown}");
     assert!(row("journal.memory.bytes").ends_with("flag"), "{shown}");

@@ -6,7 +6,7 @@ use std::os::unix::net::UnixDatagram;
 use std::process::{Command, Output};
 use std::time::Duration;
 
-use chronik_node_launcher::{Signal, free_address};
+use chronik_node_launcher::{Signal, free_address, skip};
 
 use crate::common::{Node, chronik, data_dir, is_closed, run, stderr, stdout};
 use crate::start_and_stop::fails;
@@ -123,8 +123,7 @@ fn a_joining_node_completes_startup_and_is_probed_despite_tls() {
 fn an_abstract_socket_is_notified_of_startup_and_shutdown() {
     let name = format!("chronik-test-{}", std::process::id());
     let Ok(address) = chronik_node::abstract_socket_address(name.as_bytes()) else {
-        eprintln!("skipped: this system has no abstract sockets");
-        return;
+        return skip("this system has no abstract sockets; run on Linux");
     };
     let socket = UnixDatagram::bind_addr(&address).unwrap();
     let args = ["start", "--ephemeral", "--listen", "127.0.0.1:0"];

@@ -153,10 +153,13 @@ fn wildcard_addresses_bind_ipv4_or_dual_stack() {
         |listen| Node::start_command(chronik().args(["standalone", "--ephemeral", "--listen", listen]));
     let four = start("0.0.0.0:0");
     assert!(is_served(&four, "127.0.0.1") && !is_served(&four, "[::1]"));
-    if std::net::TcpListener::bind("[::1]:0").is_ok() {
-        let both = start("[::]:0");
-        assert!(is_served(&both, "127.0.0.1") && is_served(&both, "[::1]"));
+    if std::net::TcpListener::bind("[::1]:0").is_err() {
+        return chronik_node_launcher::skip(
+            "IPv6 is disabled; run `sudo sysctl net.ipv6.conf.lo.disable_ipv6=0`",
+        );
     }
+    let both = start("[::]:0");
+    assert!(is_served(&both, "127.0.0.1") && is_served(&both, "[::1]"));
 }
 
 #[cfg(not(feature = "otlp"))]

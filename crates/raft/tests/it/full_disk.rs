@@ -1,23 +1,37 @@
-//! A full disk: a voter waits for space, loses nothing, and can be stopped. One test needs a small file system:
-//! `mount -t tmpfs -o size=3m tmpfs DIR`, then `CHRONIK_SMALL_DISK=DIR cargo test -p chronik-raft --test it --
-//! full_disk:: --ignored`
+//! A full disk: a voter waits for space, loses nothing, and can be stopped.
 
 use std::fs;
+use std::io::Read;
 use std::os::unix::fs::symlink;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
 use std::time::Duration;
 
 use crate::common::{Cluster, TIMEOUT, addresses, eventually, ids, large};
+use chronik_node_launcher::{can_mount_or_skip, in_mount_namespace};
 use chronik_raft::WriteError;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs a small file system"]
 async fn a_voter_waits_for_room_and_loses_nothing() {
-    let disk = PathBuf::from(std::env::var_os("CHRONIK_SMALL_DISK").expect("CHRONIK_SMALL_DISK is set"));
+    if !can_mount_or_skip() {
+        return;
+    }
+    // A child process keeps a small file system mounted until its input closes. The test reaches it through /proc.
+    let mount_point = tempfile::tempdir().expect("a directory");
+    let mut mount = in_mount_namespace("mount -t tmpfs -o size=3m none \"$0\" && echo && exec cat");
+    mount.arg(mount_point.path()).stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut child = mount.spawn().expect("unshare starts");
+    child.stdout.as_mut().expect("a pipe").read_exact(&mut [0]).expect("it is mounted");
+    let disk = PathBuf::from(format!("/proc/{}/root{}", child.id(), mount_point.path().display()));
+    fill_and_relieve(&disk).await;
+    child.wait().expect("it exits");
+}
+
+async fn fill_and_relieve(disk: &Path) {
     let filler = disk.join("filler");
     fs::write(&filler, vec![1; 1_500_000]).expect("it fits");
     let mut cluster = Cluster::empty(|options| options.timing.write_timeout = Duration::from_secs(2));
-    cluster.directory = tempfile::tempdir_in(&disk).expect("a directory");
+    cluster.directory = tempfile::tempdir_in(disk).expect("a directory");
     cluster.start(1).await;
     cluster.nodes[&1].initialize(addresses([1])).await.expect("begins");
     cluster.leader().await;

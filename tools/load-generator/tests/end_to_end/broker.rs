@@ -151,8 +151,9 @@ pub fn bench(args: &[&str]) -> Run {
 
 impl Run {
     pub fn signal(&self, name: &str) {
-        let sent = Command::new("kill").args([format!("-{name}"), self.0.id().to_string()]).status().unwrap();
-        assert!(sent.success());
+        // The shell's built-in: a minimal system has no `kill` program.
+        let script = format!("kill -{name} {}", self.0.id());
+        assert!(Command::new("sh").args(["-c", &script]).status().unwrap().success());
     }
 
     /// Returns the exit code and all output.
