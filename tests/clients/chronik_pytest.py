@@ -32,6 +32,15 @@ class Chronik:
         self.process.wait(timeout=30)
 
 
+def pytest_configure(config):
+    config.addinivalue_line("markers", "long: runs only with LONG=1, in `cargo xtask test --long`")
+
+
+def pytest_collection_modifyitems(items):
+    if os.environ.get("LONG") != "1":
+        items[:] = [item for item in items if not item.get_closest_marker("long")]
+
+
 @pytest.fixture(scope="session")
 def bootstrap():
     if "BOOTSTRAP" in os.environ:

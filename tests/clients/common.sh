@@ -22,11 +22,35 @@ die() {
   exit 2
 }
 
-# need TOOL WHAT_IT_COMES_WITH
-need() {
-  command -v "$1" >/dev/null || die "needs $1 (comes with $2); install it, or leave this suite out"
+# skip_suite REASON   ends a suite that this machine cannot run. The reason names what is missing and how to add it.
+# A single test prints such a line too: "SKIPPED test - reason".
+skip_suite() {
+  echo "SKIPPED all tests - $1"
+  echo "0 passed, 0 failed, 1 skipped"
+  exit 0
 }
 
+# need PROGRAM[:DEBIAN_PACKAGE]...   skips the suite unless all programs are installed.
+need() {
+  local tool programs='' packages=''
+  for tool; do
+    command -v "${tool%%:*}" >/dev/null || programs+=" ${tool%%:*}" packages+=" ${tool#*:}"
+  done
+  [ -z "$programs" ] || skip_suite "needs$programs; run \`sudo apt-get install$packages\`"
+}
+
+need_python() {
+  python3 -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null ||
+    skip_suite "needs Python 3.11 or later with venv; run \`sudo apt-get install python3-venv\`"
+  need flock:util-linux
+}
+
+need_node() {
+  { command -v npm && node -e 'process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)'; } >/dev/null 2>&1 ||
+    skip_suite "needs Node.js 20 or later with npm; run \`sudo apt-get install nodejs npm\`, or see https://nodejs.org"
+}
+
+need timeout:coreutils
 if [ -z "${BOOTSTRAP:-}" ]; then
   [ -n "${CHRONIK_BIN:-}" ] || die "set CHRONIK_BIN to the broker binary, or BOOTSTRAP to a running broker"
   [ -x "$CHRONIK_BIN" ] || die "CHRONIK_BIN=$CHRONIK_BIN is not an executable file"
@@ -89,7 +113,10 @@ counted() {
   timeout --kill-after=10 "${CHRONIK_SUITE_TIMEOUT:-600}" "$@" 2>&1 | tee "$output" || status=$?
   passed=$(grep -Ec "$pass" "$output" || true)
   failed=$(grep -Ec "$fail" "$output" || true)
-  skipped=$(grep -Ec '^ *skipped ' "$output" || true)
+  # Go's test runner has its own line for a skipped test.
+  skipped=$(sed -n 's/^ *--- SKIP: \([^ ]*\).*/SKIPPED \1 - see the output of the suite/p' "$output")
+  [ -z "$skipped" ] || echo "$skipped" | tee -a "$output"
+  skipped=$(grep -Ec '^ *SKIPPED ' "$output" || true)
   if [ "$status" -ne 0 ] && [ "$failed" -eq 0 ]; then
     echo "$suite: the test command ended with exit code $status"
     failed=1
@@ -101,17 +128,17 @@ counted() {
   fi
   [ "$skipped" -eq 0 ] && skipped= || skipped=", $skipped skipped"
   echo "$passed passed, $failed failed$skipped"
-  [ "$failed" -eq 0 ] && [ "$passed" -gt 0 ]
+  [ "$failed" -eq 0 ] && { [ "$passed" -gt 0 ] || [ -n "$skipped" ]; }
 }
 
 # python_tests   installs requirements.txt into a virtual environment and runs the suite's pytest files.
 python_tests() {
-  need python3 "Python 3"
+  need_python
   once "$here/requirements.txt" -- install_python_packages
   export PYTHONPATH=$repo/tests/clients PYTHONDONTWRITEBYTECODE=1
   cd "$here"
   counted ' PASSED +\[' ' (FAILED|ERROR) +\[' "$work/venv/bin/python" -m pytest -v --tb=short --color=no --disable-warnings --show-capture=no \
-    -p no:cacheprovider -p chronik_pytest "$@"
+    -rfEs --no-fold-skipped -p no:cacheprovider -p chronik_pytest "$@"
 }
 
 install_python_packages() {
@@ -131,7 +158,9 @@ virtual_environment() {
 
 # go_tests   compiles and runs the suite's package of the Go module in tests/clients.
 go_tests() {
-  need go "Go"
+  # From 1.21 on, Go downloads the version that go.mod names.
+  [[ $(go version 2>/dev/null) =~ go1\.([0-9]+) ]] && [ "${BASH_REMATCH[1]}" -ge 21 ] ||
+    skip_suite "needs Go 1.21 or later; run \`sudo apt-get install golang-go\`, or see https://go.dev/dl"
   export GOMODCACHE=$CHRONIK_CLIENTS_DIR/go/modules GOCACHE=$CHRONIK_CLIENTS_DIR/go/build
   export GOFLAGS="-buildvcs=false -modcacherw -mod=readonly"
   cd "$repo/tests/clients"
@@ -143,7 +172,6 @@ go_tests() {
 
 # rust_tests   compiles and runs the test rdkafka_client of tools/chaos-harness.
 rust_tests() {
-  need cargo "Rust"
   cd "$repo"
   # Of the whole workspace, whose other tests use the same build of librdkafka: a crate alone would get one of its own.
   local build=(cargo --quiet test --workspace --test rdkafka_client)
@@ -154,8 +182,7 @@ rust_tests() {
 
 # node_tests INSTALL_SETTING…   installs package-lock.json, with the given environment, and runs the suite's tests.js.
 node_tests() {
-  need node "Node.js"
-  need npm "Node.js"
+  need_node
   once "$here/package.json" "$here/package-lock.json" -- install_node_packages "$@"
   export NODE_PATH=$work/node_modules
   cd "$here"
@@ -172,8 +199,8 @@ install_node_packages() {
 
 # java_tests SETTING…   runs the Maven project in tests/clients/java with these settings.
 java_tests() {
-  need java "a JDK, 17 or newer"
-  need mvn "Maven"
+  [[ $(javac -version 2>&1) =~ javac\ ([0-9]+) ]] && [ "${BASH_REMATCH[1]}" -ge 17 ] && command -v mvn >/dev/null ||
+    skip_suite "needs JDK 17 or later and Maven; run \`sudo apt-get install default-jdk-headless maven\`"
   project=$repo/tests/clients/java
   packages=$CHRONIK_CLIENTS_DIR/maven
   export project packages work

@@ -6,6 +6,12 @@
 # shellcheck source=tests/clients/common.sh
 source "$(dirname "$0")/../../clients/common.sh"
 
+# need_to_package PROGRAM[:DEBIAN_PACKAGE]...   like `need`, and adds what `cargo xtask dist` needs for any artifact.
+need_to_package() {
+  need git readelf:binutils lowdown "$@"
+  git -C "$repo" rev-parse HEAD >/dev/null 2>&1 || skip_suite "needs the commit of the sources; run it in a \`git clone\`"
+}
+
 # package DIR KIND...   packages the broker binary into DIR.
 package() {
   local out=$1 IFS=,

@@ -1,8 +1,8 @@
 //! Runs the suites in tests/clients and tests/install. Each is a directory with a `run.sh` whose last line is
-//! "N passed, N failed".
+//! "N passed, N failed". It prints "SKIPPED test - reason" for each test that this machine cannot run.
 
 use crate::shell;
-use crate::test_run::Outcome;
+use crate::test_run::{Outcome, Skip};
 use crate::toolchains::language;
 use anyhow::{Context, Result, bail};
 use parking_lot::Mutex;
@@ -99,12 +99,7 @@ impl ClientSuite {
     /// Runs the suite against a broker binary. A skipped suite counts as one skipped test.
     fn run(&self, broker: &Path) -> Result<Outcome> {
         if self.is_skipped {
-            return Ok(Outcome {
-                name: self.name.clone(),
-                skipped: 1,
-                note: "skipped with --without".to_owned(),
-                ..Outcome::default()
-            });
+            return Ok(Outcome::all_skipped(&self.name, "excluded; run without --without"));
         }
         shell::step(&format!("client suite {}", self.name));
         let installs = shell::target_dir()?.join("clients");
@@ -121,10 +116,13 @@ impl ClientSuite {
             printed.push(line.to_owned());
         })?;
         let (passed, failed) = counts.unwrap_or((0, 0));
+        let skips: Vec<Skip> = printed.iter().filter_map(|line| Skip::parse(line.trim_start())).collect();
         let mut outcome = Outcome {
             name: self.name.clone(),
             passed,
             failed,
+            skipped: skips.len() as u64,
+            skips,
             took: started.elapsed(),
             ..Outcome::default()
         };

@@ -1,6 +1,5 @@
 //! The `docs` and `fuzz` commands.
 
-use crate::crate_graph::Metadata;
 use crate::shell;
 use anyhow::{Context, Result, bail};
 use std::process::Command;
@@ -22,20 +21,16 @@ const FUZZ_FLAGS: &str = "--cfg fuzzing -Cpasses=sancov-module -Cllvm-args=-sani
                           -Cllvm-args=-sanitizer-coverage-pc-table \
                           -Cllvm-args=-sanitizer-coverage-trace-compares";
 
-/// Builds the documentation of the broker's crates, with warnings as errors. Test and tool crates are excluded, so the
-/// dependencies and their features match a broker build.
+/// Builds the documentation of the crates in `crates/`, the workspace's default members, with warnings as errors.
 pub fn docs() -> Result<()> {
     shell::step("documenting the broker's crates");
-    let metadata = Metadata::load(&[])?;
-    let of_broker: Vec<&str> = metadata.built_for("chronik-cli").iter().map(|p| p.name.as_str()).collect();
     let mut flags = std::env::var("RUSTDOCFLAGS").unwrap_or_default();
     flags.push_str(" -D warnings");
     let mut command = shell::cargo()?;
-    command.args(["doc", "--quiet", "--no-deps"]).env("RUSTDOCFLAGS", flags.trim());
-    for package in metadata.members().filter(|package| of_broker.contains(&package.name.as_str())) {
-        command.args(["--package", &package.name]);
-    }
-    shell::run(&mut command)
+    // With --examples, the dependencies have the same features as for `cargo clippy --all-targets`, and are not checked
+    // a second time.
+    command.args(["doc", "--quiet", "--no-deps", "--keep-going", "--lib", "--bins", "--examples"]);
+    shell::run(command.env("RUSTDOCFLAGS", flags.trim()))
 }
 
 /// Runs each fuzz target for a fixed time. A failure stops the run, and its input is saved in fuzz/artifacts.

@@ -2,6 +2,8 @@
 //!
 //! Each step is one row of the test summary, and a failed step does not stop the later ones. The inputs of the
 //! conformance suites are downloaded once, into the target directory.
+//!
+//! The randomised steps share one seed, which is new in each run unless `--seed` gives it.
 
 use crate::test_run::{self, Outcome};
 use crate::{assignor_compare, client_suites, fallbacks, kafka_settings, maven, shell};
@@ -9,7 +11,7 @@ use anyhow::{Result, ensure};
 use clap::ValueEnum;
 use std::path::PathBuf;
 use std::process::Command;
-use std::time::Instant;
+use std::time::{Instant, SystemTime};
 
 /// 1.12.0 and 1.12.1 write floats to JSON with the digits of a double, which fails the comparison.
 const AVRO_VERSION: &str = "1.12.2";
@@ -18,6 +20,23 @@ const JSONSCHEMA_VERSION: &str = "4.26.0";
 
 const MACOS_TARGET: &str = "aarch64-apple-darwin";
 
+/// Number of seeds for each model test of the log.
+const LOG_SEEDS: u64 = 300;
+/// Number of seeds for the tiered storage simulation.
+const TIERED_SEEDS: u64 = 100;
+
+/// The tests with `#[ignore]` that [`Step::Ignored`] omits.
+const IGNORED_ELSEWHERE: [&str; 6] = [
+    // These need the inputs that their own steps prepare.
+    "kafka_is_downloaded_started_restarted_and_stopped",
+    "settings_match_kafka_or_document_the_difference",
+    "assignments_are_as_balanced_as_kafkas_with_no_more_moves",
+    "apache_avro_gives_the_same_results",
+    "the_official_tests_pass",
+    // These are not checks: they overwrite the stored fixtures.
+    "write_the_fixture",
+];
+
 /// The steps, in the order in which they run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Step {
@@ -25,6 +44,20 @@ pub enum Step {
     Release,
     /// `cargo xtask docs`: rustdoc, with warnings as errors.
     Docs,
+    /// All Rust tests, with new cases for the property tests.
+    Properties,
+    /// The log's crash, compaction, transaction, truncation and startup models, with new seeds.
+    LogModels,
+    /// `cargo xtask simulate`, with new seeds.
+    Simulation,
+    /// `cargo xtask simulate --groups`, with new seeds.
+    GroupSimulation,
+    /// `cargo xtask simulate --quorum`, with new seeds.
+    QuorumSimulation,
+    /// The tiered storage simulation, with new seeds.
+    TieredSimulation,
+    /// Every test with `#[ignore]` that no other step runs, such as the soak and scale tests.
+    Ignored,
     /// `cargo xtask dist`, and the installation suites with its artifacts and their long tests.
     Dist,
     /// `cargo xtask crash --rounds 100`.
@@ -41,7 +74,7 @@ pub enum Step {
     AclCompare,
     /// `cargo xtask response-compare` (needs Java and Maven).
     ResponseCompare,
-    /// `cargo xtask guard`: the instruction counts of all hot paths (needs valgrind).
+    /// `cargo xtask guard`: the instruction counts of all hot paths (needs valgrind and strace).
     Guard,
     /// Downloads, starts and restarts Apache Kafka as the benchmarks do (needs Java and Maven).
     KafkaLauncher,
@@ -56,8 +89,20 @@ pub enum Step {
 }
 
 /// Runs the selected steps, or all steps if none is selected.
-pub fn run(selected: &[Step]) -> Vec<Outcome> {
-    steps(selected).map(|step| outcome(&step.name(), |name| step.run(name))).collect()
+pub fn run(selected: &[Step], seed: Option<u32>) -> Vec<Outcome> {
+    // Runs that start hours apart share no seed of any range.
+    let now = || SystemTime::UNIX_EPOCH.elapsed().map_or(1, |time| time.as_secs());
+    let seed = seed.map_or_else(now, u64::from);
+    shell::step(&format!("seed {seed}"));
+    let run_step = |step: Step| {
+        let mut outcome = outcome(&step.name(), |name| step.run(name, seed));
+        if outcome.failed > 0 {
+            let repeat = format!("repeat it with `cargo xtask test --long {} --seed {seed}`", outcome.name);
+            outcome.failures.push(repeat);
+        }
+        outcome
+    };
+    steps(selected).map(run_step).collect()
 }
 
 fn steps(selected: &[Step]) -> impl Iterator<Item = Step> {
@@ -69,7 +114,7 @@ fn outcome(name: &str, step: impl FnOnce(&str) -> Result<Outcome>) -> Outcome {
     let started = Instant::now();
     let outcome = step(name).and_then(|outcome| {
         // `cargo test` succeeds if a filter matches nothing.
-        ensure!(outcome.passed + outcome.failed > 0, "no test ran; was the test renamed?");
+        ensure!(outcome.passed + outcome.failed + outcome.skipped > 0, "no test ran; was the test renamed?");
         Ok(outcome)
     });
     let outcome = outcome.unwrap_or_else(|error| {
@@ -85,32 +130,80 @@ impl Step {
         self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
     }
 
-    fn run(self, name: &str) -> Result<Outcome> {
+    fn run(self, name: &str, seed: u64) -> Result<Outcome> {
+        let seed_text = seed.to_string();
+        let seed_text = seed_text.as_str();
         let xtask = |arguments: &[&str]| run_command(name, shell::cargo()?.arg("xtask").args(arguments));
         let schema_tests = |filter| ignored_tests(&["--package", "chronik-schemas", "--test", "it", filter]);
         match self {
             Self::Release => run_command(name, &mut shell::release_build(&["chronik-cli"], &[])?),
             Self::Docs => xtask(&["docs"]),
+            Self::Properties => {
+                let mut tests = shell::cargo()?;
+                tests.args(["test", "--workspace", "--no-fail-fast", "--tests"]);
+                test_run::follow(name, tests.env("PROPTEST_RNG_SEED", seed_text))
+            }
+            Self::LogModels => {
+                let mut tests = ignored_tests(&["--package", "chronik-log", "--tests"])?;
+                tests.env("SEEDS", format!("{seed}..{}", seed + LOG_SEEDS));
+                test_run::follow(name, tests.env("PROPTEST_RNG_SEED", seed_text))
+            }
+            Self::Simulation => xtask(&["simulate", "--from", seed_text]),
+            Self::GroupSimulation => xtask(&["simulate", "--groups", "--from", seed_text]),
+            Self::QuorumSimulation => xtask(&["simulate", "--quorum", "--from", seed_text]),
+            Self::TieredSimulation => tiered_simulation(name, seed),
+            Self::Ignored => {
+                let mut tests = ignored_tests(&["--workspace", "--exclude", "chronik-log", "--tests"])?;
+                tests.args(IGNORED_ELSEWHERE.into_iter().flat_map(|test| ["--skip", test]));
+                test_run::follow(name, &mut tests)
+            }
             Self::Dist => install_artifacts(),
-            Self::Crash => xtask(&["crash", "--rounds", "100"]),
+            Self::Crash => xtask(&["crash", "--rounds", "100", "--seed", seed_text]),
             Self::Fallbacks => fallbacks::full_suite(),
             Self::MacosCheck => check_for_macos(name),
-            Self::Chaos => xtask(&["chaos"]),
-            Self::TieredChaos => xtask(&["chaos", "--tiered"]),
-            Self::AclCompare => xtask(&["acl-compare"]),
-            Self::ResponseCompare => xtask(&["response-compare"]),
+            Self::Chaos => xtask(&["chaos", "--seed", seed_text]),
+            Self::TieredChaos => xtask(&["chaos", "--tiered", "--seed", seed_text]),
+            Self::AclCompare => xtask(&["acl-compare", "--seed", seed_text]),
+            Self::ResponseCompare => xtask(&["response-compare", "--seed", seed_text]),
             Self::Guard => xtask(&["guard"]),
             Self::KafkaLauncher => {
                 test_run::follow(name, &mut ignored_tests(&["--package", "xtask", "apache_kafka::"])?)
             }
             Self::AssignorCompare => test_run::follow(name, &mut assignor_compare::test_command()?),
             Self::KafkaSettings => test_run::follow(name, &mut kafka_settings::test_command(None)?),
-            Self::Avro => test_run::follow(name, schema_tests("avro::")?.env("AVRO_JARS", avro_jars()?)),
+            Self::Avro => {
+                let mut tests = schema_tests("avro::")?;
+                test_run::follow(name, tests.env("AVRO_JARS", avro_jars()?).env("AVRO_SEED", seed_text))
+            }
             Self::JsonSchema => {
                 test_run::follow(name, schema_tests("json::")?.env("JSON_SCHEMA_SUITE", json_schema_suite()?))
             }
         }
     }
+}
+
+/// Runs the tiered storage simulation with one seed after another, until one fails.
+fn tiered_simulation(name: &str, first_seed: u64) -> Result<Outcome> {
+    let mut total = Outcome::default();
+    for seed in first_seed..first_seed + TIERED_SEEDS {
+        let mut tests = shell::cargo()?;
+        tests.args([
+            "test",
+            "--package",
+            "chronik-remote",
+            "--lib",
+            "--",
+            "histories::",
+            "--skip",
+            "mutants",
+        ]);
+        tests.env("CHRONIK_REMOTE_SEED", seed.to_string());
+        total.merge(test_run::follow(&format!("{name}, seed {seed}"), &mut tests)?);
+        if total.failed > 0 {
+            break;
+        }
+    }
+    Ok(total)
 }
 
 /// Builds the release artifacts, and runs the suites of tests/install with them.
@@ -123,9 +216,7 @@ fn install_artifacts() -> Result<Outcome> {
     }
     let mut total = Outcome::default();
     for outcome in client_suites::run_all(&suites, &target.join(shell::host()?).join("dist/chronik"))? {
-        total.passed += outcome.passed;
-        total.failed += outcome.failed;
-        total.failures.extend(outcome.failures);
+        total.merge(outcome);
     }
     Ok(total)
 }
@@ -156,7 +247,7 @@ fn run_command(name: &str, command: &mut Command) -> Result<Outcome> {
 
 fn ignored_tests(selection: &[&str]) -> Result<Command> {
     let mut command = shell::cargo()?;
-    command.arg("test").args(selection).args(["--", "--ignored"]);
+    command.args(["test", "--no-fail-fast"]).args(selection).args(["--", "--ignored"]);
     Ok(command)
 }
 
@@ -225,13 +316,5 @@ mod tests {
         assert_eq!((failed.name.as_str(), failed.failed), ("avro", 1));
         assert_eq!(failed.failures, ["mvn is not on PATH"]);
         assert_eq!(outcome("avro", |_| Ok(Outcome::default())).failed, 1);
-    }
-
-    #[test]
-    #[ignore = "downloads Apache Avro and the JSON Schema Test Suite; needs Maven and pip"]
-    fn conformance_inputs_are_downloaded() {
-        assert!(avro_jars().unwrap().join(format!("avro-{AVRO_VERSION}.jar")).is_file());
-        let suite = json_schema_suite().unwrap();
-        assert!(suite.join("tests/draft2020-12").is_dir() && suite.join("remotes").is_dir());
     }
 }

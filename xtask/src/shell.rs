@@ -28,6 +28,10 @@ pub fn cargo() -> Result<Command> {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.current_dir(root()?);
     remove_package_variables(&mut command);
+    // librdkafka's build requires a C++ compiler only for its C++ library, which the rdkafka crate does not link.
+    if std::env::var_os("CXX").is_none() && !["c++", "g++", "clang++"].into_iter().any(is_installed) {
+        command.env("CXX", "true").env("GNUMAKEFLAGS", "LIBSUBDIRS=src");
+    }
     Ok(command)
 }
 
@@ -189,13 +193,15 @@ impl Drop for BackgroundBuild {
     }
 }
 
-/// Builds all binaries and tests of the workspace without optimisation, and returns the binaries' directory.
+/// Builds the tests of the workspace and their binaries without optimisation, and returns the binaries' directory.
 ///
 /// Cargo unifies dependency features across the packages that it builds together, so building one binary alone would
 /// recompile most dependencies.
 pub fn build_for_tests() -> Result<PathBuf> {
     step("building the workspace and its tests");
-    run(cargo()?.args(["test", "--quiet", "--workspace", "--all-targets", "--no-run"]))?;
+    // A first build takes many minutes, so a terminal shows cargo's progress.
+    let quiet = (!on_a_terminal()).then_some("--quiet");
+    run(cargo()?.args(["test", "--workspace", "--tests", "--no-run"]).args(quiet))?;
     Ok(target_dir()?.join("debug"))
 }
 

@@ -2,17 +2,21 @@
 //!
 //! The end-to-end tests run first and alone, because clusters are sensitive to CPU starvation. The client suites mostly
 //! wait for downloads and timeouts, so they run in parallel with the remaining suites.
+//!
+//! A test that this machine cannot run is a [`Skip`]. A test with `#[ignore]` is not: it belongs to `--long`.
 
 use crate::client_suites::{self, ClientSuite};
 use crate::shell::BackgroundBuild;
 use crate::{demo, fallbacks, guard, long_tests, shell, simulate, toolchains};
 use anyhow::{Context, Result, bail};
+use chronik_node_launcher::SKIP_MARKER;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-#[derive(clap::Args)]
+#[derive(clap::Args, Default)]
 pub struct Args {
     /// For quick iteration: skips the client suites and the crash test, and runs fewer property test cases.
     #[arg(long)]
@@ -30,6 +34,12 @@ pub struct Args {
     #[arg(long, value_delimiter = ',', value_name = "STEP", num_args = 0..)]
     #[arg(conflicts_with_all = ["fast", "without", "clients", "release"])]
     long: Option<Vec<long_tests::Step>>,
+    /// The seed of an earlier run of --long, to repeat its random choices (default: a new one).
+    #[arg(long, requires = "long")]
+    seed: Option<u32>,
+    /// Fails if a test is skipped, for example because a tool is missing.
+    #[arg(long)]
+    no_skips: bool,
 }
 
 /// The packages that need an optimised build. Default features are off: optimising the whole broker takes ten minutes,
@@ -62,6 +72,24 @@ const TINY_CAPACITY_TESTS: [&str; 11] = [
     "joining::",
 ];
 
+/// A test that did not run on this machine.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Skip {
+    test: String,
+    /// What is missing, and how to add it.
+    reason: String,
+}
+
+impl Skip {
+    /// Parses a line such as `SKIPPED test - reason`.
+    pub fn parse(line: &str) -> Option<Self> {
+        let text = line.strip_prefix(SKIP_MARKER)?;
+        let (test, reason) = text.split_once(" - ").unwrap_or((text, "no reason was given"));
+        // pytest adds this prefix.
+        Some(Self { test: test.to_owned(), reason: reason.trim_start_matches("Skipped: ").to_owned() })
+    }
+}
+
 /// The result of one suite.
 #[derive(Default)]
 pub struct Outcome {
@@ -69,6 +97,8 @@ pub struct Outcome {
     pub passed: u64,
     pub failed: u64,
     pub skipped: u64,
+    /// The skipped tests, which the summary lists.
+    pub skips: Vec<Skip>,
     /// Simulation seeds that passed. They are reported separately from the tests.
     pub seeds: u64,
     pub took: Duration,
@@ -78,6 +108,21 @@ pub struct Outcome {
 }
 
 impl Outcome {
+    /// Returns the result of a suite that did not run. It counts as one skipped test.
+    pub fn all_skipped(name: &str, reason: &str) -> Self {
+        let skip = Skip { test: "all tests".to_owned(), reason: reason.to_owned() };
+        Self { name: name.to_owned(), skipped: 1, skips: vec![skip], ..Self::default() }
+    }
+
+    /// Adds the tests of another result.
+    pub fn merge(&mut self, other: Self) {
+        self.passed += other.passed;
+        self.failed += other.failed;
+        self.skipped += other.skipped;
+        self.skips.extend(other.skips);
+        self.failures.extend(other.failures);
+    }
+
     /// Saves the last output lines of a failure for the summary.
     pub fn keep_failure(&mut self, printed: &[String]) {
         let end = printed.len().saturating_sub(REPEATED_LINES);
@@ -85,22 +130,29 @@ impl Outcome {
     }
 }
 
-/// Runs the tests. Returns an error if any failed.
+/// Runs the tests. Returns an error if any failed, or with `--no-skips` if any was skipped.
 pub fn run(args: &Args) -> Result<()> {
-    if let Some(steps) = &args.long {
-        check_toolchains(&[])?;
-        return summary(&long_tests::run(steps));
+    let missing = toolchains::missing_for_build();
+    if !missing.is_empty() {
+        bail!("cannot build the tests:\n  {}", missing.join("\n  "));
     }
-    let suites =
-        if args.fast { vec![] } else { client_suites::find(&args.without, args.clients.as_deref())? };
-    check_toolchains(&suites)?;
+    let outcomes = match &args.long {
+        Some(steps) => long_tests::run(steps, args.seed),
+        None => run_suites(args)?,
+    };
+    summary(&mut std::io::stdout().lock(), &outcomes, args)
+}
+
+fn run_suites(args: &Args) -> Result<Vec<Outcome>> {
     if args.fast {
         // Build everything first, so that the end-to-end tests find the binary.
         shell::build_for_tests()?;
-        return summary(&[unit_tests(true)?, end_to_end(true)?]);
+        return Ok(vec![unit_tests(true)?, end_to_end(true)?]);
     }
+    let suites = client_suites::find(&args.without, args.clients.as_deref())?;
+    announce_missing_toolchains(&suites);
     if args.clients.is_some() {
-        return summary(&client_suites::run_all(&suites, &broker(args.release)?)?);
+        return client_suites::run_all(&suites, &broker(args.release)?);
     }
     let debug = shell::build_for_tests()?;
     let (packages, options) = OPTIMISED;
@@ -113,7 +165,7 @@ pub fn run(args: &Args) -> Result<()> {
                 vec![unit_tests(false)?, documentation_examples()?, demo::crash_suite(&debug)?];
             let binaries = shell::build_release_with(packages, options)?;
             drop(build);
-            outcomes.push(guard::suite(&binaries)?);
+            outcomes.push(instruction_counts(&binaries)?);
             outcomes.extend(simulate::suite(&binaries)?);
             anyhow::Ok(outcomes)
         });
@@ -122,22 +174,28 @@ pub fn run(args: &Args) -> Result<()> {
         outcomes.extend(suites?);
         anyhow::Ok(())
     })?;
-    summary(&outcomes)
+    Ok(outcomes)
 }
 
-fn check_toolchains(suites: &[ClientSuite]) -> Result<()> {
-    let mut missing = toolchains::missing_for_build();
-    missing.extend(
-        suites
-            .iter()
-            .filter(|suite| !suite.is_skipped)
-            .filter_map(|suite| toolchains::missing_for_suite(&suite.name)),
-    );
-    missing.dedup();
+/// Names the missing toolchains before the long build, during which they can still be installed.
+fn announce_missing_toolchains(suites: &[ClientSuite]) {
+    let selected = suites.iter().filter(|suite| !suite.is_skipped);
+    let missing: BTreeSet<String> =
+        selected.filter_map(|suite| toolchains::missing_for_suite(&suite.name)).collect();
     if !missing.is_empty() {
-        bail!("missing toolchains:\n  {}", missing.join("\n  "));
+        shell::note("the client suites of these toolchains will be skipped:");
+        missing.iter().for_each(|line| shell::note(format_args!("  {line}")));
     }
-    Ok(())
+}
+
+fn instruction_counts(binaries: &Path) -> Result<Outcome> {
+    let missing: Vec<&str> =
+        ["valgrind", "strace"].into_iter().filter(|program| !shell::is_installed(program)).collect();
+    if missing.is_empty() {
+        return guard::suite(binaries);
+    }
+    let reason = format!("needs {}; run `sudo apt-get install {}`", missing.join(" and "), missing.join(" "));
+    Ok(Outcome::all_skipped("instruction counts", &reason))
 }
 
 fn broker(release: bool) -> Result<PathBuf> {
@@ -210,6 +268,8 @@ struct CargoTestReader {
     binary: String,
     /// Whether the current test binary has yet to report its result.
     is_running: bool,
+    /// The skips of the current test binary, which counts them as passed.
+    skips: Vec<Skip>,
     draws: bool,
 }
 
@@ -220,6 +280,7 @@ impl CargoTestReader {
             buffered: Vec::new(),
             binary: String::new(),
             is_running: false,
+            skips: Vec::new(),
             draws: shell::on_a_terminal(),
         }
     }
@@ -238,6 +299,9 @@ impl CargoTestReader {
             self.buffered.clear();
         } else if let Some(result) = line.strip_prefix("test result: ") {
             self.binary_done(result);
+        } else if let Some(skip) = line.find(SKIP_MARKER).and_then(|start| Skip::parse(line.get(start..)?)) {
+            // The marker may follow the unfinished line of another test.
+            self.skips.push(skip);
         } else {
             if line.starts_with("test ") && self.draws {
                 shell::draw(format_args!("  {}: {line}", self.binary));
@@ -270,19 +334,21 @@ impl CargoTestReader {
                 .find_map(|number| number.trim().parse::<u64>().ok())
                 .unwrap_or(0)
         };
-        let (passed, failed, ignored) = (count("passed"), count("failed"), count("ignored"));
+        let skipped = self.skips.len() as u64;
+        let (passed, failed) = (count("passed").saturating_sub(skipped), count("failed"));
         self.outcome.passed += passed;
         self.outcome.failed += failed;
-        self.outcome.skipped += ignored;
+        self.outcome.skipped += skipped;
+        self.outcome.skips.append(&mut self.skips);
         if self.draws {
             shell::draw("");
         }
         if failed > 0 {
             self.show_failure();
         }
-        if passed + failed + ignored > 0 {
+        if passed + failed + skipped > 0 {
             shell::line(format_args!(
-                "  {}: {passed} passed, {failed} failed, {ignored} skipped",
+                "  {}: {passed} passed, {failed} failed, {skipped} skipped",
                 self.binary
             ));
         }
@@ -290,10 +356,9 @@ impl CargoTestReader {
     }
 }
 
-fn summary(outcomes: &[Outcome]) -> Result<()> {
+fn summary(out: &mut impl Write, outcomes: &[Outcome], args: &Args) -> Result<()> {
     let width = outcomes.iter().map(|outcome| outcome.name.len()).max().unwrap_or(0);
     let (mut passed, mut failed, mut skipped) = (0, 0, 0);
-    let mut out = std::io::stdout().lock();
     for outcome in outcomes.iter().filter(|outcome| !outcome.failures.is_empty()) {
         writeln!(out, "\nfailures in {}:", outcome.name)?;
         for line in &outcome.failures {
@@ -316,9 +381,33 @@ fn summary(outcomes: &[Outcome]) -> Result<()> {
     if seeds > 0 {
         writeln!(out, "{seeds} simulation seeds passed; each simulation run counts as one test")?;
     }
+    list_skips(out, outcomes)?;
+    if args.long.is_none() {
+        writeln!(out, "`cargo xtask test --long` runs the slow checks and the tests with #[ignore]")?;
+    }
     writeln!(out, "{passed} passed, {failed} failed, {skipped} skipped").context("writing the summary")?;
     if failed > 0 {
         bail!("{failed} tests failed; their output is above");
+    }
+    if skipped > 0 && args.no_skips {
+        bail!("{skipped} tests were skipped, which --no-skips forbids; their remedies are above");
+    }
+    Ok(())
+}
+
+/// Lists the skipped tests by reason.
+fn list_skips(out: &mut impl Write, outcomes: &[Outcome]) -> Result<()> {
+    let mut by_reason: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for outcome in outcomes {
+        for skip in &outcome.skips {
+            by_reason.entry(&skip.reason).or_default().push(format!("{}: {}", outcome.name, skip.test));
+        }
+    }
+    for (reason, tests) in &by_reason {
+        writeln!(out, "\nskipped: {reason}\n  {}", tests.join("\n  "))?;
+    }
+    if !by_reason.is_empty() {
+        writeln!(out, "\nOn Debian or Ubuntu, `sudo .ci/install` installs the tools in one step.")?;
     }
     Ok(())
 }
@@ -332,7 +421,8 @@ mod tests {
         let mut reader = CargoTestReader::new("unit");
         for line in [
             "     Running unittests src/lib.rs (target/debug/deps/chronik_log-0123456789abcdef)",
-            "test a ... ok",
+            "test a ... SKIPPED c - needs root",
+            "ok",
             "test result: ok. 12 passed; 0 failed; 1 ignored; 0 measured; 0 filtered out; finished in 0.02s",
             "     Running unittests src/lib.rs (target/debug/deps/chronik_base-0123456789abcdef)",
             "test b ... ok",
@@ -341,7 +431,8 @@ mod tests {
         ] {
             reader.line(line);
         }
-        assert_eq!((reader.outcome.passed, reader.outcome.failed, reader.outcome.skipped), (15, 2, 1));
+        assert_eq!((reader.outcome.passed, reader.outcome.failed, reader.outcome.skipped), (14, 2, 1));
+        assert_eq!(reader.outcome.skips, [Skip { test: "c".to_owned(), reason: "needs root".to_owned() }]);
         assert_eq!(
             reader.outcome.failures,
             ["b has panicked"],
@@ -354,5 +445,25 @@ mod tests {
             ));
         }
         assert_eq!(reader.outcome.failed, 3, "a binary that exits without a result has failed");
+    }
+
+    #[test]
+    fn a_skip_is_listed_with_its_remedy_and_fails_only_with_the_flag() {
+        let outcomes = [Outcome::all_skipped("kcat", "needs kcat; install it")];
+        for no_skips in [false, true] {
+            let args = Args { no_skips, ..Args::default() };
+            let mut out = Vec::new();
+            assert_eq!(summary(&mut out, &outcomes, &args).is_err(), no_skips);
+            let out = String::from_utf8(out).unwrap();
+            assert!(out.contains("skipped: needs kcat; install it\n  kcat: all tests\n"), "{out}");
+            assert!(out.ends_with("0 passed, 0 failed, 1 skipped\n"), "{out}");
+        }
+    }
+
+    #[test]
+    fn only_the_summary_line_of_pytest_is_a_skip() {
+        let skip = Skip::parse("SKIPPED test_a.py::test_b - Skipped: needs minio").unwrap();
+        assert_eq!((skip.test.as_str(), skip.reason.as_str()), ("test_a.py::test_b", "needs minio"));
+        assert_eq!(Skip::parse("test_a.py::test_b SKIPPED (needs minio) [ 50%]"), None);
     }
 }

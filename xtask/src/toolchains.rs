@@ -17,9 +17,10 @@ const BUILD: &[Toolchain] = &[
         programs: &["make"],
         comes_with: "the package make (needed to build librdkafka)",
     },
+    Toolchain { name: "bash", programs: &["bash"], comes_with: "the package bash" },
 ];
 
-/// The toolchains of the client suites, by the names that `--without` accepts.
+/// The toolchains of the client suites, by the names that `--without` accepts. A suite checks its other tools.
 const CLIENTS: &[Toolchain] = &[
     Toolchain { name: "python", programs: &["python3"], comes_with: "Python 3" },
     Toolchain {
@@ -28,12 +29,7 @@ const CLIENTS: &[Toolchain] = &[
         comes_with: "a JDK 17 or later and Maven",
     },
     Toolchain { name: "node", programs: &["node", "npm"], comes_with: "Node.js 20 or later" },
-    Toolchain { name: "go", programs: &["go"], comes_with: "Go 1.24 or later" },
-    Toolchain {
-        name: "install",
-        programs: &["python3", "npm", "lowdown", "dpkg-deb", "rpmbuild", "umoci"],
-        comes_with: "the packages that .ci/install lists",
-    },
+    Toolchain { name: "go", programs: &["go"], comes_with: "Go 1.21 or later" },
 ];
 
 /// Returns one message per missing build toolchain.

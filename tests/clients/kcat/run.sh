@@ -4,8 +4,7 @@ source "$(dirname "$0")/../common.sh"
 
 packages=$work/packages
 if ! command -v kcat >/dev/null; then
-  need apt-get "Debian; elsewhere install kcat itself"
-  need dpkg "Debian"
+  command -v apt-get >/dev/null || need kcat
   if [ ! -x "$packages/root/usr/bin/kcat" ]; then
     echo "kcat: unpacking Debian's package into $packages"
     rm -rf "$packages"
@@ -15,7 +14,7 @@ if ! command -v kcat >/dev/null; then
         -o Dir::Cache::archives="$packages" kcat >"$packages/apt.log" 2>&1
     }
     fetch || { apt-get update -qq >>"$packages/apt.log" 2>&1 && fetch; } ||
-      die "could not fetch the package kcat; see $packages/apt.log"
+      need kcat
     for package in "$packages"/*.deb; do dpkg -x "$package" "$packages/root"; done
   fi
   export PATH=$packages/root/usr/bin:$PATH

@@ -4,4 +4,6 @@ source "$(dirname "$0")/../common.sh"
 # Where its ready-made binary cannot be had, npm compiles librdkafka from the package (a few minutes, once);
 # linked dynamically, so that this does not go and fetch the sources of zlib and OpenSSL as well, and without optimisation,
 # which is most of the time that compiling takes.
+need_node
+need c++:g++ make python3
 node_tests CKJS_LINKING=dynamic CFLAGS="-O0 -g0" CXXFLAGS="-O0 -g0"

@@ -93,10 +93,9 @@ const failure = (promise, code) =>
     return true
   })
 
-for (const codec of ['None', 'GZIP', 'SNAPPY', 'LZ4', 'ZSTD']) {
+// This client has zstd only in some of its builds. The other suites over librdkafka always test it.
+for (const codec of ['None', 'GZIP', 'SNAPPY', 'LZ4', ...(features.includes('zstd') ? ['ZSTD'] : [])]) {
   for (const acks of [0, 1, -1]) {
-    const there = codec !== 'ZSTD' || features.includes('zstd')
-    const skip = there ? false : 'librdkafka was compiled without zstd here'
     const body = async (client) => {
       const topic = await client.create()
       const messages = numbered(0, 50).map(({ value }) => ({
@@ -107,7 +106,7 @@ for (const codec of ['None', 'GZIP', 'SNAPPY', 'LZ4', 'ZSTD']) {
       assert.deepEqual(found.map(({ value }) => value), messages.map(({ value }) => value))
       assert.deepEqual(found.map(({ offset }) => Number(offset)), [...Array(50).keys()])
     }
-    withClient(`compression ${codec} acks ${acks}`, body, { skip })
+    withClient(`compression ${codec} acks ${acks}`, body)
   }
 }
 

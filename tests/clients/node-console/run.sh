@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
 # The console's pages in Chromium, driven by Playwright. Also checks the types of the console's script, and lints it.
 source "$(dirname "$0")/../common.sh"
+need_node
 CHROMIUM=$(command -v chromium || command -v chromium-browser || command -v google-chrome) ||
-  die "needs Chromium (Debian's package chromium); install it, or skip this suite"
+  need chromium
 export CHROMIUM
 # The job tests run on three nodes, with axe on every page.
 : "${CHRONIK_SUITE_TIMEOUT:=900}"

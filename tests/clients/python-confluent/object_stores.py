@@ -88,7 +88,7 @@ class S3Server:
 
     def __init__(self, stack, folder, program):
         if program != "moto" and not shutil.which(program):
-            pytest.skip(f"needs {program} on the PATH; .ci/install installs it with micromamba")
+            pytest.skip(f"needs {program}; install micromamba, and run `sudo .ci/install`")
         self.address, self.credentials = reserve_address(stack), folder / "credentials"
         self.credentials.write_text(f"aws_access_key_id={ACCESS_KEY}\naws_secret_access_key={SECRET_KEY}\n")
         data, log, (host, port) = folder / "data", folder / "server.log", self.address.split(":")

@@ -8,11 +8,8 @@ conda() {
   local prefix=$work/$1
   shift
   [ "$(cat "$prefix/installed" 2>/dev/null)" != "$*" ] || return 0
-  if ! command -v micromamba >/dev/null; then
-    echo "  skipped chart: micromamba, which installs $*, is missing"
-    echo "0 passed, 0 failed, 1 skipped"
-    exit 0
-  fi
+  command -v micromamba >/dev/null ||
+    skip_suite "needs micromamba, to install Helm and Kubernetes; see https://mamba.readthedocs.io"
   echo "$suite: installing $* into $prefix"
   rm -rf "$prefix"
   micromamba create --quiet --yes --prefix "$prefix" --override-channels --channel conda-forge "$@" >/dev/null ||
@@ -20,6 +17,7 @@ conda() {
   echo "$*" >"$prefix/installed"
 }
 
+need_python
 for tool in helm:kubernetes-helm=4.2.0 etcd:etcd=3.4.16 kube-apiserver:kubernetes-server=1.34.3 \
   kube-controller-manager:kubernetes-server=1.34.3; do
   if ! command -v "${tool%%:*}" >/dev/null; then

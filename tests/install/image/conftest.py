@@ -20,10 +20,10 @@ REPOSITORY = Path(__file__).resolve().parents[3]
 def needs(*programs: str) -> None:
     """Skips a test that lacks root or one of the programs."""
     if os.geteuid() != 0:
-        pytest.skip("needs root")
+        pytest.skip("needs root; run `cargo xtask test --clients install` as root")
     for program in programs:
         if not shutil.which(program):
-            pytest.skip(f"{program} is not installed")
+            pytest.skip(f"needs {program}; run `sudo .ci/install --long`")
 
 
 @dataclass
@@ -68,7 +68,7 @@ def bundle(image: Image, scratch: Path) -> Path:
 def isolation() -> None:
     needs("runc", "ip")
     if reason := isolate():
-        pytest.skip(reason)
+        pytest.skip(f"{reason}; run it outside a container, or in a privileged one")
 
 
 @pytest.fixture

@@ -2,8 +2,9 @@
 # The container image, its Dockerfile and the Compose files. runc runs the containers, which needs root.
 # shellcheck source=tests/install/common.sh
 source "$(dirname "$0")/../common.sh"
-need umoci "the package umoci"
-need kcat "the package kcat"
+need_python
+need_to_package umoci kcat
+command -v dpkg-query >/dev/null || skip_suite "needs the libraries of Debian or Ubuntu for the image; run it there"
 artifacts image
 
 # Two packagings of one binary, for the comparison of their bytes. Artifacts that were given may have another binary.
@@ -11,4 +12,4 @@ export FIRST_BUILD=$work/dist SECOND_BUILD=$work/again
 [ "$DIST" = "$FIRST_BUILD" ] || package "$FIRST_BUILD" image || die "packaging failed"
 (umask 077 && TZ=Asia/Tokyo GOMAXPROCS=1 package "$SECOND_BUILD" image) || die "packaging failed"
 
-python_tests -rs "$@"
+python_tests "$@"

@@ -65,11 +65,12 @@ def test_the_image_trusts_only_mozillas_authorities(bundle: Path) -> None:
     assert trusted and trusted == certificates(mozilla)
 
 
+@pytest.mark.long
 def test_the_other_architectures_binary_runs_with_its_images_libraries(scratch: Path) -> None:
     other, name = ("aarch64", "arm64") if platform.machine() == "x86_64" else ("x86_64", "amd64")
     archives = list(Path(os.environ["DIST"]).glob(f"*-{other}.docker.tar"))
     if not archives:
-        pytest.skip(f"DIST has no image for {other}")
+        pytest.skip(f"DIST has no image for {other}; run `cargo xtask test --long dist`")
     needs(f"qemu-{other}")
     root = scratch / other
     root.mkdir()
@@ -80,6 +81,7 @@ def test_the_other_architectures_binary_runs_with_its_images_libraries(scratch: 
     run(f"qemu-{other}", "-L", root, root / "usr/bin/chronik", "version")
 
 
+@pytest.mark.long
 def test_podman_loads_the_tag_and_the_health_check(isolation: None, image: Image, scratch: Path) -> None:
     needs("podman")
     podman = ["podman", *storage(scratch / "podman"), "--tmpdir", f"{scratch}/podman/tmp", "--events-backend", "none"]
@@ -125,7 +127,7 @@ def test_the_dockerfile_and_the_guide_name_current_versions(image: Image) -> Non
         assert set(re.findall(r"chronik[:-](\d+\.\d+\.\d+)", path.read_text())) == {image.tag.split(":")[1]}
 
 
-@pytest.mark.skipif(os.environ.get("LONG") != "1", reason="set LONG=1")
+@pytest.mark.long
 def test_buildah_builds_the_same_image_from_the_dockerfile(isolation: None, image: Image, bundle: Path, scratch: Path) -> None:
     """No image can be pulled, so the builder is this machine's /usr, with a `cargo` that copies the packaged binary."""
     needs("buildah")

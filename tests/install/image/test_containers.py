@@ -125,7 +125,7 @@ def test_a_new_volume_is_writable_and_gets_the_data(engine: Engine, target: str,
 @pytest.mark.parametrize("name", COMPOSE_FILES)
 def test_compose_accepts_the_file(name: str) -> None:
     if not shutil.which("docker-compose"):
-        pytest.skip("docker-compose is not installed")
+        pytest.skip("needs docker-compose; run `sudo apt-get install docker-compose`")
     assert yaml.safe_load(run("docker-compose", "--file", REPOSITORY / "deploy/compose" / name, "config"))["services"]
 
 

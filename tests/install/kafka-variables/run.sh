@@ -2,9 +2,8 @@
 # Compose files that were written for Kafka's images, with only the image's name changed.
 # shellcheck source=tests/install/common.sh
 source "$(dirname "$0")/../common.sh"
-need kcat "the package kcat"
-need ip "the package iproute2"
-need openssl "the package openssl"
+need_python
+need kcat ip:iproute2 openssl
 
 # The files use fixed ports and host names, so the tests get their own network and /etc/hosts.
 isolate=(unshare --user --map-root-user --net --mount)
@@ -12,4 +11,4 @@ if [ -z "${ISOLATED:-}" ] && "${isolate[@]}" ip link add name probe type veth 2>
   once "$here/requirements.txt" -- install_python_packages
   exec env ISOLATED=1 CHRONIK_BIN="$BROKER" CHRONIK_CLIENTS_DIR="$CHRONIK_CLIENTS_DIR" "${isolate[@]}" "$0" "$@"
 fi
-python_tests -rs "$@"
+python_tests "$@"

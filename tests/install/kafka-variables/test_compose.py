@@ -20,7 +20,10 @@ Up = Callable[..., Project]
 @pytest.fixture(scope="session")
 def host(tmp_path_factory: pytest.TempPathFactory) -> None:
     if "ISOLATED" not in os.environ:
-        pytest.skip("needs user, network and mount namespaces, and veth interfaces")
+        pytest.skip(
+            "needs user, network and mount namespaces, and veth interfaces; run as root, or on Ubuntu run "
+            "`sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0`"
+        )
     engine.prepare_host(tmp_path_factory.mktemp("host") / "hosts")
 
 

@@ -3,8 +3,8 @@
 # `run.sh --measure` prints the time from start() to a ready broker instead.
 # shellcheck source=tests/install/kit.sh
 source "$(dirname "$0")/../kit.sh"
-need node "Node.js"
-need npm "Node.js"
+need_node
+need_to_package curl
 once "$here/package.json" "$here/package-lock.json" -- install_node_packages npm_config_ignore_scripts=true
 artifacts npm
 

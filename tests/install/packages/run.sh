@@ -3,13 +3,7 @@
 # shellcheck source=tests/install/common.sh
 source "$(dirname "$0")/../common.sh"
 
-need dpkg-deb "dpkg"
-need rpmbuild "rpm"
-need systemd-analyze "systemd"
-need man "man-db"
-need curl "curl"
-need ip "iproute2"
-need pgrep "procps"
+need_to_package dpkg-deb:dpkg rpmbuild:rpm systemd-analyze:systemd man:man-db curl ip:iproute2 pgrep:procps
 
 # Artifacts that the suite is given were built from another binary, so it cannot build them again.
 rm -rf "$work/built again"

@@ -154,12 +154,12 @@ newer_packages_are_built() {
 # Creates a child of this process's cgroup, and checks that boot.sh works here. Otherwise sets `obstacle`.
 prepare_system() {
   local hierarchy
-  obstacle="needs root"
+  obstacle="needs root; run \`cargo xtask test --clients install\` as root"
   [ "$(id -u)" -eq 0 ] || return
-  obstacle="needs a writable cgroup v2 hierarchy"
+  obstacle="needs a writable cgroup v2 hierarchy; run it outside a container, or in a privileged one"
   hierarchy=$(findmnt --noheadings --first-only --types cgroup2 --output TARGET) || return
   cgroup=$(mktemp -d "$hierarchy$(sed -n 's/^0:://p' /proc/self/cgroup)/chronik-test-XXXXXX" 2>/dev/null) || return
-  obstacle="needs namespaces and overlay mounts of /usr"
+  obstacle="needs namespaces and overlay mounts of /usr; run it outside a container, or in a privileged one"
   mkdir -p system
   unshare --mount --pid --net --uts --ipc --cgroup --fork sh -ec 'mount -t tmpfs tmpfs system; cd system
     mkdir upper work usr; mount -t overlay -o lowerdir=/usr,upperdir=upper,workdir=work overlay usr' 2>/dev/null
@@ -193,15 +193,12 @@ lifecycle() {
 
 # with PROGRAM TEST   runs a test if its program is installed.
 with() {
-  if command -v "$1" >/dev/null; then check "$2"; else echo "skipped ${2//_/ }: $1 is not installed"; fi
+  if command -v "$1" >/dev/null; then check "$2"; else echo "SKIPPED ${2//_/ } - needs $1; run \`sudo apt-get install $1\`"; fi
 }
 
 check the_checksums_cover_the_artifacts
-if [ -d "$again" ]; then
-  check another_directory_umask_and_time_give_the_same_bytes
-else
-  echo "skipped building twice: DIST names artifacts that were built elsewhere"
-fi
+# Artifacts that were built elsewhere have no second build.
+[ ! -d "$again" ] || check another_directory_umask_and_time_give_the_same_bytes
 with shellcheck the_maintainer_scripts_pass_shellcheck
 check the_unit_has_an_exposure_of_at_most_2.5
 
@@ -222,6 +219,6 @@ if prepare_system; then
   lifecycle deb
   lifecycle rpm
 else
-  echo "skipped installing the .deb and the .rpm: $obstacle"
+  echo "SKIPPED installing the .deb and the .rpm - $obstacle"
 fi
 [ "$failures" -eq 0 ]

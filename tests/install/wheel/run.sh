@@ -3,7 +3,8 @@
 # `run.sh --measure` prints the time from start() to a ready broker instead.
 # shellcheck source=tests/install/kit.sh
 source "$(dirname "$0")/../kit.sh"
-need python3 "Python 3"
+need_python
+need_to_package
 once "$here/requirements.txt" -- install_python_packages
 artifacts wheel
 PACKAGE=$(echo "$DIST"/chronik-*_"$(uname -m)".whl)
@@ -23,4 +24,5 @@ echo "$work"/venv/lib/python*/site-packages >"$(echo "$project"/venv/lib/python*
 # The prefix hides the standard library's bytecode: unless it is written again, every interpreter compiles its imports.
 unset PYTHONDONTWRITEBYTECODE
 export PYTHONPYCACHEPREFIX=$work/bytecode MYPY_CACHE_DIR=$work/mypy RUFF_NO_CACHE=true
-counted ' PASSED +\[' ' (FAILED|ERROR) +\[' python -m pytest -v --tb=short --color=no -p no:cacheprovider "$here" "$@"
+counted ' PASSED +\[' ' (FAILED|ERROR) +\[' python -m pytest -v --tb=short --color=no -rfEs --no-fold-skipped \
+  -p no:cacheprovider "$here" "$@"

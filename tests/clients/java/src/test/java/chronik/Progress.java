@@ -23,7 +23,16 @@ public final class Progress implements TestExecutionListener {
   }
 
   @Override
+  public void executionSkipped(TestIdentifier test, String reason) {
+    System.out.println("SKIPPED " + test.getDisplayName() + " - " + reason);
+  }
+
+  @Override
   public void executionFinished(TestIdentifier test, TestExecutionResult result) {
+    if (result.getStatus() == TestExecutionResult.Status.ABORTED) {
+      executionSkipped(test, result.getThrowable().map(Throwable::getMessage).orElse("aborted"));
+      return;
+    }
     if (!test.isTest()) return;
     var name = test.getDisplayName();
     for (var parent = plan.getParent(test); parent.isPresent(); parent = plan.getParent(parent.get())) {
