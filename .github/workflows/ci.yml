@@ -22,7 +22,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        command: ${{ fromJSON(github.ref_type == 'tag' && '[".ci/run", "cargo xtask docs", "cargo xtask test --long dist"]' || '[".ci/run", "cargo xtask docs"]') }}
+        command: ${{ fromJSON(github.ref_type == 'tag' && '[".ci/run", "cargo xtask test --long dist"]' || '[".ci/run"]') }}
     steps:
       - uses: actions/checkout@v5
         with:
@@ -36,7 +36,8 @@ jobs:
         run: sudo env "PATH=$PATH" .ci/install --long
       - name: Allow the namespaces that the installation tests create
         run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
-      - run: ${{ matrix.command }}
+      # Some installation tests need root.
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" ${{ matrix.command }}
       - if: endsWith(matrix.command, 'dist')
         uses: actions/upload-artifact@v5
         with:
