@@ -1,4 +1,5 @@
 # Prometheus alerting rules. The runbook for each alert is in docs/guides/monitoring.md, under the alert's name.
+# Chronik's packages have that page in /usr/share/doc/chronik.
 # The job that scrapes the nodes must be named "chronik".
 groups:
   - name: chronik-availability
@@ -79,7 +80,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} partitions have an ISR smaller than min.insync.replicas"
-          description: "Produce requests with acks=all are rejected for these partitions."
+          description: "Produce requests with acks=all are rejected for these partitions, and consumers see no new records."
       - alert: ChronikUncleanElection
         expr: increase(chronik_cluster_unclean_leader_elections_total[15m]) > 0
         labels: {severity: critical}
