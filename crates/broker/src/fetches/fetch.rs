@@ -287,15 +287,15 @@ impl Fetch {
             let code = part.data.error_code;
             code == ErrorCode::NotLeaderOrFollower.code() || code == ErrorCode::FencedLeaderEpoch.code()
         };
-        if self.consumer.version < LEADERS_FROM {
-            return Vec::new();
-        }
         let mut misled = parts.iter_mut().filter(misled).peekable();
         if misled.peek().is_none() {
             return Vec::new();
         }
         if self.shared.cluster.is_isolated() {
             self.consumer.requester.now().connection().note_refused();
+            return Vec::new();
+        }
+        if self.consumer.version < LEADERS_FROM {
             return Vec::new();
         }
         let image = self.shared.cluster.image();
