@@ -1,7 +1,9 @@
 //! `cargo xtask guard`: counts the instructions of the hot paths under valgrind, and checks them against limits in the
-//! repository. Counts do not depend on machine load, so a regression is visible immediately.
+//! repository. Counts do not depend on machine load, so a regression is visible immediately. [`system_calls`] does the
+//! same for the system calls of a real node.
 
 mod atomics;
+pub mod system_calls;
 
 use crate::shell;
 use crate::test_run::Outcome;
@@ -10,6 +12,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::str::FromStr;
 use std::time::Instant;
 
 /// The limits file, with one line per path.
@@ -20,11 +23,12 @@ const HEADROOM: f64 = 1.10;
 const COUNTED: &str = "*chronik_instruction_counts::counted*";
 /// Overhead limits: a path, its baseline, and the maximum overhead in percent.
 const OVERHEAD_LIMITS: &[(&str, &str, f64)] = &[("request-with-acls", "request", 1.5)];
-const MISSING: &str = "valgrind is not installed (Debian package valgrind)";
+const SUITE: &str = "instruction counts";
+const MISSING: &str = "needs valgrind; run `sudo apt-get install valgrind`";
 
 #[derive(clap::Args)]
 pub struct Args {
-    /// Writes the measured counts, plus 10 %, as the new limits.
+    /// Writes the measured counts, with a margin, as the new limits.
     #[arg(long)]
     set: bool,
     /// A release build of chronik-instruction-counts (default: built from this workspace).
@@ -33,6 +37,9 @@ pub struct Args {
     /// Shows each path's atomic writes by function instead. They limit scaling across cores.
     #[arg(long, conflicts_with = "set")]
     atomics: bool,
+    /// Counts the system calls of a chronik binary instead (default: a debug build of this workspace). Needs strace.
+    #[arg(long, value_name = "BROKER", conflicts_with_all = ["binary", "atomics"])]
+    system_calls: Option<Option<PathBuf>>,
 }
 
 /// The instruction count of one path.
@@ -59,6 +66,9 @@ impl Count {
 
 /// Prints the counts, and fails if a path exceeds its limit.
 pub fn run(args: &Args) -> Result<()> {
+    if let Some(broker) = &args.system_calls {
+        return system_calls::run(broker.as_deref(), args.set);
+    }
     if !shell::is_installed("valgrind") {
         bail!("{MISSING}");
     }
@@ -93,23 +103,20 @@ pub fn run(args: &Args) -> Result<()> {
 /// Runs the check as a suite of `cargo xtask test`. Each path is one test, skipped if valgrind is missing.
 pub fn suite(binaries: &Path) -> Result<Outcome> {
     shell::step("instruction counts of the hot paths");
+    if !shell::is_installed("valgrind") {
+        return Ok(Outcome::all_skipped(SUITE, MISSING));
+    }
     let started = Instant::now();
-    let mut outcome = Outcome { name: "instruction counts".to_owned(), ..Outcome::default() };
-    if shell::is_installed("valgrind") {
-        let counts = count(Some(&binaries.join("chronik-instruction-counts")))?;
-        for count in &counts {
-            shell::line(count.line());
-            outcome.passed += u64::from(count.is_within());
-            outcome.failed += u64::from(!count.is_within());
-        }
-        if let Some(excess_overhead) = excess_overhead(&counts) {
-            shell::line(format_args!("  {excess_overhead}"));
-            outcome.failed += 1;
-        }
-    } else {
-        shell::line(format_args!("  skipped: {MISSING}"));
-        outcome.skipped = limits()?.len() as u64;
-        outcome.note = MISSING.to_owned();
+    let mut outcome = Outcome { name: SUITE.to_owned(), ..Outcome::default() };
+    let counts = count(Some(&binaries.join("chronik-instruction-counts")))?;
+    for count in &counts {
+        shell::line(count.line());
+        outcome.passed += u64::from(count.is_within());
+        outcome.failed += u64::from(!count.is_within());
+    }
+    if let Some(excess_overhead) = excess_overhead(&counts) {
+        shell::line(format_args!("  {excess_overhead}"));
+        outcome.failed += 1;
     }
     outcome.took = started.elapsed();
     Ok(outcome)
@@ -148,7 +155,7 @@ fn paths(binary: &Path) -> Result<Vec<(String, u64)>> {
 
 fn count(given: Option<&Path>) -> Result<Vec<Count>> {
     let binary = binary(given)?;
-    let limits = limits()?;
+    let limits: BTreeMap<String, u64> = read_limits(LIMITS)?;
     let mut counts = Vec::new();
     for (path, iterations) in paths(&binary)? {
         let instructions = instructions(&binary, &path)?.div_ceil(iterations);
@@ -194,20 +201,21 @@ fn collected(printed: &str) -> Option<u64> {
     printed.lines().find_map(|line| line.split_once("Collected : ")?.1.trim().parse().ok())
 }
 
-fn limits() -> Result<BTreeMap<String, u64>> {
-    let path = shell::root()?.join(LIMITS);
+/// Reads a file of the repository whose lines have a name and a limit.
+fn read_limits<T: FromStr>(file: &str) -> Result<BTreeMap<String, T>> {
+    let path = shell::root()?.join(file);
     let text = std::fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()))?;
-    parse_limits(&text)
+    parse_limits(&text).with_context(|| format!("parsing {file}"))
 }
 
-fn parse_limits(text: &str) -> Result<BTreeMap<String, u64>> {
+fn parse_limits<T: FromStr>(text: &str) -> Result<BTreeMap<String, T>> {
     let lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
     lines
         .map(|line| {
-            let (path, limit) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
+            let (name, limit) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
             let limit =
-                limit.trim().parse().with_context(|| format!("{LIMITS}: invalid limit in \"{line}\""))?;
-            Ok((path.to_owned(), limit))
+                limit.trim().parse::<T>().ok().with_context(|| format!("invalid limit in \"{line}\""))?;
+            Ok((name.to_owned(), limit))
         })
         .collect()
 }
@@ -233,9 +241,9 @@ mod tests {
     #[test]
     fn a_limit_is_read_as_it_was_written() {
         let count = Count { path: "produce".to_owned(), instructions: 1_001, limit: None };
-        let limits = parse_limits(&limits_text(&[count])).unwrap();
+        let limits = parse_limits::<u64>(&limits_text(&[count])).unwrap();
         assert_eq!(limits.get("produce"), Some(&1_110));
-        assert!(parse_limits("produce many").is_err());
+        assert!(parse_limits::<u64>("produce many").is_err());
     }
 
     #[test]

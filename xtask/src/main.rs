@@ -54,7 +54,8 @@ enum Command {
     Dist(dist::Args),
     /// Builds the release binary and streams real data through it, with a kill -9 in mid-stream.
     Demo(demo::DemoArgs),
-    /// Benchmarks Chronik in every mode against Apache Kafka and the baseline server, and writes the report.
+    /// Benchmarks Chronik in every mode against Apache Kafka and the baseline server, and writes the report;
+    /// with --against, compares the headline workloads with another Chronik binary.
     Bench(bench::Args),
     /// Sends the same requests to Chronik and Apache Kafka under the same ACLs, and compares the responses.
     AclCompare(acl_compare::Args),
@@ -70,7 +71,8 @@ enum Command {
     Chaos(chaos::Args),
     /// Reports the line coverage of the unit, property and end-to-end tests, by crate.
     Coverage(coverage::Args),
-    /// Checks the instruction counts of the hot paths against tools/instruction-counts/limits.txt (needs valgrind).
+    /// Checks the instructions (needs valgrind) or the system calls (needs strace) of the hot paths against the limits
+    /// in tools/instruction-counts.
     Guard(guard::Args),
     /// Compares the topic and broker settings with those of Apache Kafka.
     KafkaSettings(kafka_settings::Args),

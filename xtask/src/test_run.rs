@@ -163,6 +163,7 @@ fn run_suites(args: &Args) -> Result<Vec<Outcome>> {
         let others = scope.spawn(|| {
             let mut outcomes =
                 vec![unit_tests(false)?, documentation_examples()?, demo::crash_suite(&debug)?];
+            outcomes.push(guard::system_calls::suite(&debug.join("chronik"))?);
             let binaries = shell::build_release_with(packages, options)?;
             drop(build);
             outcomes.push(instruction_counts(&binaries)?);
