@@ -12,7 +12,7 @@ use anyhow::{Context, Result, bail};
 use chronik_node_launcher::SKIP_MARKER;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -166,7 +166,7 @@ fn run_suites(args: &Args) -> Result<Vec<Outcome>> {
             outcomes.push(guard::system_calls::suite(&debug.join("chronik"))?);
             let binaries = shell::build_release_with(packages, options)?;
             drop(build);
-            outcomes.push(instruction_counts(&binaries)?);
+            outcomes.push(guard::suite(&binaries)?);
             outcomes.extend(simulate::suite(&binaries)?);
             anyhow::Ok(outcomes)
         });
@@ -187,16 +187,6 @@ fn announce_missing_toolchains(suites: &[ClientSuite]) {
         shell::note("the client suites of these toolchains will be skipped:");
         missing.iter().for_each(|line| shell::note(format_args!("  {line}")));
     }
-}
-
-fn instruction_counts(binaries: &Path) -> Result<Outcome> {
-    let missing: Vec<&str> =
-        ["valgrind", "strace"].into_iter().filter(|program| !shell::is_installed(program)).collect();
-    if missing.is_empty() {
-        return guard::suite(binaries);
-    }
-    let reason = format!("needs {}; run `sudo apt-get install {}`", missing.join(" and "), missing.join(" "));
-    Ok(Outcome::all_skipped("instruction counts", &reason))
 }
 
 fn broker(release: bool) -> Result<PathBuf> {
