@@ -19,9 +19,10 @@
 //! - The controller is the metadata leader, if known. In fact, every node accepts every request.
 //!
 //! # Isolated and joining nodes
-//! - An isolated node may have lost leadership without knowing. A producer whose records it rejected for that reason
-//!   sees no leader and is disconnected, since a client with no other connection would keep polling this node. Other
-//!   clients get normal responses, so that local data stays readable.
+//! - An isolated node may have lost leadership without knowing. A client whose produce, fetch or share request it
+//!   rejected for that reason sees no leader and is disconnected, since a client with no other connection would keep
+//!   polling this node. Requests that it pipelined behind this one get no response. Other clients get normal responses,
+//!   so that local data stays readable.
 //! - A node that is waiting to join a cluster cannot know which topics exist. It responds with `LEADER_NOT_AVAILABLE`
 //!   and closes the connection, so that the client tries another bootstrap server.
 

@@ -139,7 +139,7 @@ pub(super) fn lock_duration_ms(shares: &ShareGroups, session: &ShareSession) -> 
 }
 
 /// Returns the leader and its epoch for each of these partitions, or -1 if it is unknown, and the leaders' addresses
-/// (KIP-951).
+/// (KIP-951). An isolated node names none, and redirects the client with its next Metadata response.
 pub(super) fn current_leaders(
     cluster: &Arc<Cluster>,
     connection: &ConnectionContext,
@@ -151,6 +151,9 @@ pub(super) fn current_leaders(
     let image = cluster.image();
     let mut hints = LeaderHints::new(cluster.gone_nodes(&image));
     let is_informed = !cluster.is_isolated();
+    if !is_informed {
+        connection.note_refused();
+    }
     let leaders = keys.iter().map(|key| {
         let topic = image.topic_by_id(&key.topic_id).filter(|_| is_informed).map(|topic| &**topic);
         (*key, hints.leader(&image, topic, key.partition).unwrap_or((-1, -1)))

@@ -161,7 +161,7 @@ impl Cluster {
     }
 
     /// Returns whether the client must learn the leader from another node. That is so if this node still considers
-    /// itself the leader, but rejected the client's records because it may have been replaced.
+    /// itself the leader, but rejected the client's request because it may have been replaced.
     pub(crate) fn sends_away(&self, connection: &ConnectionContext) -> bool {
         connection.was_refused() && self.is_isolated()
     }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use chronik_base::ErrorCode;
+use chronik_base::{ErrorCode, Uuid};
 use chronik_client::{Client, ClientOptions, To};
 use chronik_node_launcher::Signal;
 use chronik_protocol::Str;
@@ -15,6 +15,7 @@ use chronik_protocol::messages::offset_commit::{
 };
 use chronik_protocol::messages::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestGroup};
 use chronik_protocol::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use chronik_protocol::messages::share_fetch::{self, ShareFetchRequest};
 use chronik_records::{BatchBuilder, BatchOptions};
 use tempfile::TempDir;
 
@@ -23,6 +24,8 @@ use crate::cluster::{three_nodes_with, wait_for_status};
 const GROUP: &str = "readers";
 /// The last version of the offset requests that identifies topics by name.
 const BY_NAME: i16 = 9;
+/// An offset that no log in these tests reaches.
+const BEYOND_END: i64 = 1_000;
 
 async fn commit(client: &Client, offset: i64) {
     let partition =
@@ -143,6 +146,33 @@ async fn read_committed_consumers_leave_an_isolated_coordinator() {
     let reader = Client::connect(connect(own)).await.unwrap();
     let metadata = reader.metadata(Some(&["orders"]), false).await.unwrap();
     assert_eq!(leader(&metadata, led), coordinator, "existing records stay readable");
+
+    // Caught-up consumers are redirected like producers, also in versions without leader hints.
+    assert_eq!(fetch(&reader, coordinator, index, 0).await, ErrorCode::NotLeaderOrFollower);
+    let metadata = reader.metadata(Some(&["orders"]), false).await.unwrap();
+    assert_eq!(leader(&metadata, led), -1, "the consumer would retry forever");
+    let member = Client::connect(connect(own)).await.unwrap();
+    let topic_id = metadata.topics[0].topic_id;
+    assert_eq!(share_fetch(&member, coordinator, topic_id, index).await, ErrorCode::NotLeaderOrFollower);
+    let metadata = member.metadata(Some(&["orders"]), false).await.unwrap();
+    assert_eq!(leader(&metadata, led), -1, "the share consumer would retry forever");
+}
+
+/// Fetches in a new share session, and returns the partition's error code.
+async fn share_fetch(client: &Client, node: i32, topic_id: Uuid, partition_index: i32) -> ErrorCode {
+    let partition = share_fetch::FetchPartition { partition_index, ..Default::default() };
+    let request = ShareFetchRequest {
+        group_id: Some(Str::from("workers")),
+        member_id: Some(Str::from(Uuid([7; 16]).to_string())),
+        share_session_epoch: 0,
+        max_bytes: 1 << 20,
+        max_records: 1,
+        topics: vec![share_fetch::FetchTopic { topic_id, partitions: vec![partition] }],
+        ..ShareFetchRequest::default()
+    };
+    let response = client.send(To::Broker(node), &request).await.unwrap();
+    assert_eq!(response.error_code, 0, "{:?}", response.error_message);
+    ErrorCode::from_code(response.responses[0].partitions[0].error_code).unwrap()
 }
 
 /// Produces a record with `acks=all`, and returns the error code.
@@ -162,9 +192,9 @@ async fn write(client: &Client, node: i32, index: i32) -> ErrorCode {
     ErrorCode::from_code(response.responses[0].partition_responses[0].error_code).unwrap()
 }
 
-/// Fetches beyond the log end offset, and returns the error code.
-async fn fetch_beyond_end(client: &Client, node: i32) -> ErrorCode {
-    let partition = FetchPartition { partition: 0, fetch_offset: 1_000, ..FetchPartition::default() };
+/// Fetches from an offset, and returns the error code.
+async fn fetch(client: &Client, node: i32, partition: i32, fetch_offset: i64) -> ErrorCode {
+    let partition = FetchPartition { partition, fetch_offset, ..FetchPartition::default() };
     let topic =
         FetchTopic { topic: Str::from("orders"), partitions: vec![partition], ..FetchTopic::default() };
     let request =
@@ -191,7 +221,7 @@ async fn an_isolated_leader_causes_no_offset_reset() {
         let leader = metadata.topics[0].partitions[0].leader_id;
         if let Ok(own) = usize::try_from(leader - 1) {
             let client = Client::connect(connect(own)).await.unwrap();
-            if fetch_beyond_end(&client, leader).await == ErrorCode::OffsetOutOfRange {
+            if fetch(&client, leader, 0, BEYOND_END).await == ErrorCode::OffsetOutOfRange {
                 break (leader, client);
             }
         }
@@ -206,6 +236,6 @@ async fn an_isolated_leader_causes_no_offset_reset() {
     tokio::time::sleep(Duration::from_millis(700)).await;
     // Both before and after the node detects that it is isolated.
     for _ in 0..3 {
-        assert_eq!(fetch_beyond_end(&client, leader).await, ErrorCode::NotLeaderOrFollower);
+        assert_eq!(fetch(&client, leader, 0, BEYOND_END).await, ErrorCode::NotLeaderOrFollower);
     }
 }
