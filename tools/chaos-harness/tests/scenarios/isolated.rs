@@ -234,8 +234,18 @@ fn clients_leave(choose: impl Fn(&Cluster) -> i32) {
             resumed("acks=all");
         });
         threads.spawn(|| {
-            let result = write(&without_retries, "once");
-            assert!(matches!(result, Ok(()) | Err(RDKafkaErrorCode::NotLeaderForPartition)), "{result:?}");
+            // librdkafka resends after NOT_LEADER_OR_FOLLOWER even without retries. The isolated node disconnects it
+            // after a Metadata response, which fails a resend that is pipelined behind that request.
+            eventually("a record without retries is acknowledged", || {
+                match write(&without_retries, "once") {
+                    Ok(()) => true,
+                    Err(
+                        RDKafkaErrorCode::NotLeaderForPartition | RDKafkaErrorCode::BrokerTransportFailure,
+                    ) => false,
+                    Err(error) => panic!("the producer is not redirected: {error}"),
+                }
+            });
+            resumed("retries=0");
         });
         threads.spawn(|| {
             transact(&transactional, "after");
