@@ -180,6 +180,9 @@ struct Replica {
     disk: SimulatedDisk,
     manager: Arc<LogManager>,
     log: Arc<PartitionLog>,
+    /// The log start offset at the last compaction, which drops deleted records. A lost checkpoint may lower the log
+    /// start offset again, but does not restore them.
+    dropped_below: i64,
 }
 
 impl Replica {
@@ -209,7 +212,7 @@ impl Replica {
             ..PartitionOptions::default()
         };
         let log = manager.create_partition(key(0), topic(options)).unwrap();
-        Self { disk, manager, log }
+        Self { disk, manager, log, dropped_below: 0 }
     }
 
     fn flush(&self) {
@@ -241,6 +244,8 @@ struct History {
     sent: Vec<Sent>,
     /// The epoch that each producer has from its coordinator.
     epochs: [i16; PRODUCERS as usize],
+    /// The epoch of each producer's last write. Its coordinator remembers it even if the batch is truncated.
+    written_epochs: [Option<i16>; PRODUCERS as usize],
 }
 
 /// From version 2 on each transaction has its own epoch.
@@ -260,6 +265,7 @@ impl History {
             counter: 0,
             sent: Vec::new(),
             epochs: [0; 4],
+            written_epochs: [None; 4],
         }
     }
 
@@ -336,6 +342,7 @@ impl History {
             return;
         }
         let appended = appended.unwrap();
+        self.written_epochs[producer as usize] = Some(epoch);
         let next = sequence + i32::from(count);
         let what = What::Data { producer, epoch, next };
         self.sent.push(Sent { base: appended.base_offset, last: appended.last_offset, what, values });
@@ -343,7 +350,7 @@ impl History {
 
     fn end(&mut self, producer: i64, commit: bool) {
         let version = version(producer);
-        let last = self.last_epoch(producer);
+        let last = self.last_epoch(producer).max(self.written_epochs[producer as usize]);
         let epoch = &mut self.epochs[producer as usize];
         if version >= 2 && last.is_none_or(|last| last >= *epoch) {
             *epoch += 1;
@@ -381,7 +388,8 @@ impl History {
         }
     }
 
-    fn copy(&self, batches: u8) {
+    fn copy(&mut self, batches: u8) {
+        self.replicas[1].dropped_below = self.replicas[1].dropped_below.max(self.replicas[0].dropped_below);
         let [leader, follower] = [&self.replicas[0], &self.replicas[1]];
         leader.manager.kick();
         until(|| leader.log.written_offset() >= leader.log.log_end_offset());
@@ -466,13 +474,13 @@ impl History {
             Stop::Kill => Crash::Kill,
             Stop::PowerLoss => Crash::PowerLoss,
         };
-        let disk = old.disk.clone();
+        let (disk, dropped_below) = (old.disk.clone(), old.dropped_below);
         drop(old);
         let disk = disk.crash(how);
         if lose_checkpoint {
             disk.remove(Path::new("/data/checkpoint")).unwrap();
         }
-        self.replicas.insert(n, Replica::open(disk, self.compact));
+        self.replicas.insert(n, Replica { dropped_below, ..Replica::open(disk, self.compact) });
         // Without a checkpoint, truncated batches may reappear.
         self.replicas[n].log.truncate_to(end).unwrap();
         if n == 0 {
@@ -528,6 +536,9 @@ impl History {
                     replica.manager.set_cleaner(cleaner_with_key_map(key_map));
                     let _ = (0..passes).all(|_| replica.manager.clean(self.now_ms));
                     self.check_cleaned(&replica.log);
+                }
+                for replica in self.replicas.iter_mut().filter(|_| self.compact) {
+                    replica.dropped_below = replica.dropped_below.max(replica.log.log_start_offset());
                 }
             }
             Step::Truncate(_) => {}
@@ -586,8 +597,8 @@ impl History {
                 }
                 let last = |values: &mut dyn Iterator<Item = Value>| values.collect::<BTreeMap<_, _>>();
                 assert_eq!(
-                    last(&mut found.values().copied()),
-                    last(&mut expected.values().map(|value| **value)),
+                    last(&mut found.range(replica.dropped_below..).map(|(_, value)| *value)),
+                    last(&mut expected.range(replica.dropped_below..).map(|(_, value)| **value)),
                     "{n}: what each key is at last, from {from}"
                 );
             }
@@ -663,6 +674,18 @@ fn run(seed: u64) {
 #[test]
 fn transactions_match_the_model() {
     (1..=12).for_each(run);
+}
+
+/// Records are deleted and compacted, and then the checkpoint with the log start offset is lost.
+#[test]
+fn a_lost_checkpoint_does_not_restore_compacted_records() {
+    run(133);
+}
+
+/// The only batch of a producer's epoch is truncated, and then its transaction ends.
+#[test]
+fn a_transaction_ends_after_its_records_are_truncated() {
+    run(511);
 }
 
 #[test]
