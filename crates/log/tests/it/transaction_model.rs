@@ -215,6 +215,17 @@ impl Replica {
         Self { disk, manager, log, dropped_below: 0 }
     }
 
+    /// Returns the offset from which no deleted record is missing.
+    fn complete_from(&self) -> i64 {
+        self.log.log_start_offset().max(self.dropped_below)
+    }
+
+    /// Returns the producers that the log lists with an open transaction.
+    fn listed_open(&self) -> BTreeSet<i64> {
+        let open = self.log.producers().into_iter().filter(|info| info.current_txn_start_offset >= 0);
+        open.map(|info| info.producer_id).collect()
+    }
+
     fn flush(&self) {
         self.manager.request_flush();
         self.manager.kick();
@@ -302,9 +313,11 @@ impl History {
         next.unwrap_or(0)
     }
 
-    /// Returns whether a producer has an open transaction with remaining records.
+    /// Returns whether a producer has an open transaction with remaining records. If compaction may have dropped them
+    /// all, only the log knows.
     fn is_open(&self, producer: i64) -> bool {
-        View::of(&self.sent, i64::MAX).open(self.leader().log_start_offset()).contains(&producer)
+        let (view, leader) = (View::of(&self.sent, i64::MAX), &self.replicas[0]);
+        view.open(leader.complete_from()).contains(&producer) || leader.listed_open().contains(&producer)
     }
 
     fn write(&mut self, producer: i64, count: u8) {
@@ -380,7 +393,7 @@ impl History {
         match again {
             Ok(None) => {}
             Ok(Some(again)) => {
-                let is_forgotten = base < self.leader().log_start_offset();
+                let is_forgotten = base < self.replicas[0].complete_from();
                 assert!(version(id) < 2 || is_forgotten, "a marker is written twice");
                 self.note_marker(again, What::Marker { producer: id, epoch, commit });
             }
@@ -567,7 +580,8 @@ impl History {
             until(|| log.written_offset() >= log.log_end_offset());
             let (start, end) = (log.log_start_offset(), log.log_end_offset());
             let view = View::of(&self.sent, end);
-            let [least, most] = view.first_unstable(log.high_watermark(), start);
+            let [least, _] = view.first_unstable(log.high_watermark(), start);
+            let [_, most] = view.first_unstable(log.high_watermark(), replica.complete_from());
             let is_unsettled = |sent: &Sent| {
                 matches!(sent.what, What::Marker { .. }) && (log.high_watermark()..end).contains(&sent.base)
             };
@@ -602,8 +616,10 @@ impl History {
                     "{n}: what each key is at last, from {from}"
                 );
             }
-            let listed = log.producers().into_iter().filter(|info| info.current_txn_start_offset >= 0);
-            assert_eq!(listed.map(|info| info.producer_id).collect::<BTreeSet<_>>(), view.open(start), "{n}");
+            let (listed, certain, possible) =
+                (replica.listed_open(), view.open(replica.complete_from()), view.open(start));
+            let fits = certain.is_subset(&listed) && listed.is_subset(&possible);
+            assert!(fits, "{n}: {listed:?} are open, not between {certain:?} and {possible:?}");
         }
     }
 }
@@ -680,6 +696,8 @@ fn transactions_match_the_model() {
 #[test]
 fn a_lost_checkpoint_does_not_restore_compacted_records() {
     run(133);
+    // Here they were all records of an open transaction.
+    run(1135);
 }
 
 /// The only batch of a producer's epoch is truncated, and then its transaction ends.
