@@ -52,6 +52,12 @@ pub enum HttpError {
         /// The reason for the failure.
         reason: String,
     },
+    /// A name in the path cannot be sent.
+    #[error("cannot request {path}: a URL cannot contain the name \".\" or \"..\"; use another name")]
+    DotSegment {
+        /// The path.
+        path: String,
+    },
     /// The request timed out.
     #[error("the request to {address} timed out after {timeout:?}")]
     TimedOut {
@@ -191,10 +197,11 @@ async fn exchange<T: DeserializeOwned>(
     body: Bytes,
     limit: Duration,
 ) -> Result<T, HttpError> {
-    let HttpResponse { status, body, .. } = match timeout(limit, send(security, token, address, method, path, body)).await {
-        Ok(result) => result?,
-        Err(_) => return Err(HttpError::TimedOut { address: address.to_owned(), timeout: limit }),
-    };
+    let HttpResponse { status, body, .. } =
+        match timeout(limit, send(security, token, address, method, path, body)).await {
+            Ok(result) => result?,
+            Err(_) => return Err(HttpError::TimedOut { address: address.to_owned(), timeout: limit }),
+        };
     match status {
         status if status.is_success() => {
             serde_json::from_slice(&body).map_err(|error| unreadable(address, path, error.to_string()))
@@ -272,6 +279,12 @@ async fn connect_once<T>(
     connect.await
 }
 
+/// Returns whether parsing `path` as a URL would remove a segment, so that it names another resource.
+fn has_dot_segment(path: &str) -> bool {
+    let path = path.split('?').next().unwrap_or(path).to_ascii_lowercase().replace("%2e", ".");
+    path.split('/').any(|segment| matches!(segment, "." | ".."))
+}
+
 struct HttpResponse {
     status: StatusCode,
     headers: HeaderMap,
@@ -315,6 +328,9 @@ impl<'a> Sender<'a> {
         body: Bytes,
     ) -> Result<HttpResponse, HttpError> {
         let address = self.address;
+        if has_dot_segment(path) {
+            return Err(HttpError::DotSegment { path: path.to_owned() });
+        }
         let url =
             self.url(path).ok_or_else(|| unreachable(address, io::Error::other("expected HOST:PORT")))?;
         let mut request = self.client.request(method, url).header(CONTENT_TYPE, "application/json");
@@ -398,5 +414,18 @@ fn message(json: Option<&Value>, body: &[u8]) -> String {
         (Some(message), Some(hint)) if !hint.is_empty() => format!("{message}; {hint}"),
         (Some(message), _) => message.to_owned(),
         _ => String::from_utf8_lossy(body).trim().chars().take(300).collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_names_that_a_url_would_drop_are_rejected() {
+        assert!(
+            ["/config/.", "/subjects/%2E%2e/versions", "/config/..?a=b"].into_iter().all(has_dot_segment)
+        );
+        assert!(!["/config/...", "/subjects/.a/versions", "/search?q=/./"].into_iter().any(has_dot_segment));
     }
 }

@@ -99,7 +99,8 @@ fn get(url: &str) -> Result<String> {
 }
 
 async fn scrape(url: String) -> Result<String> {
-    let client = chronik_http_client::builder(None)?.connect_timeout(TIMEOUT).read_timeout(TIMEOUT).build()?;
+    let client =
+        chronik_http_client::builder(None)?.connect_timeout(TIMEOUT).read_timeout(TIMEOUT).build()?;
     let mut response = client.get(url).header("accept", "text/plain").send().await.map_err(root_cause)?;
     if response.status().as_u16() != 200 {
         bail!("unexpected response \"{}\"", response.status());
