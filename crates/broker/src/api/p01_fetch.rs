@@ -55,7 +55,7 @@ pub(crate) fn handle(
         rack: request.rack_id.clone(),
         requester: call.requester.later(),
     };
-    let fetch = match open(fetches, request, consumer, limits) {
+    let mut fetch = match open(fetches, request, consumer, limits) {
         Ok(fetch) => fetch,
         Err(error) => {
             return call.ready(&FetchResponse { error_code: error.code(), ..FetchResponse::default() });
@@ -70,7 +70,7 @@ pub(crate) fn handle(
 }
 
 /// Waits until enough bytes are available or the client's maximum wait expires.
-async fn wait(node: Arc<Node>, fetch: Fetch, responder: Responder, max_wait: Duration) -> Response {
+async fn wait(node: Arc<Node>, mut fetch: Fetch, responder: Responder, max_wait: Duration) -> Response {
     let wait = Arc::new(FetchWait::default());
     let timeout = tokio::time::sleep(max_wait);
     tokio::pin!(timeout);

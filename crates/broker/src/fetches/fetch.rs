@@ -18,7 +18,9 @@ use chronik_replica::{FollowerLagReport, MemberState};
 use parking_lot::Mutex;
 
 use super::Fetches;
-use super::session::{FetchParams, FetchSession, PartitionRef, SentPartitionState, TopicRef};
+use super::session::{
+    FetchParams, FetchSession, PartitionRef, SentPartitionState, SessionPartition, TopicRef,
+};
 use crate::access::{ClientListener, OwnedRequestContext};
 use crate::cluster::{Address, LeaderHints, is_shown};
 use crate::old_errors::code_in;
@@ -81,6 +83,8 @@ pub(crate) struct Fetch {
     /// Partitions that lack the requested offset, with their leader epoch. The value is whether this node still leads
     /// the partition, once that has been checked.
     beyond: Mutex<BTreeMap<(PartitionKey, i32), Option<bool>>>,
+    /// The partitions of the last attempt, without their records.
+    attempted: Vec<FetchedPartition>,
 }
 
 /// The result of reading one partition.
@@ -110,6 +114,35 @@ struct FetchedPartition {
     bytes: usize,
     unchanged: bool,
     is_drained: bool,
+    /// `None` if the partition was not found, or access was denied.
+    source: Option<PartitionSource>,
+}
+
+/// The partition that was read, and its state at that time.
+struct PartitionSource {
+    partition: Arc<Partition>,
+    params: FetchParams,
+    /// The generation of its watchers before the read.
+    generation: u64,
+    /// Whether the fetch has been one of those watchers since.
+    is_watched: bool,
+}
+
+impl FetchedPartition {
+    /// Returns the source if it was drained, and reading `known` would find the same.
+    fn idle_source(&mut self, known: &SessionPartition) -> Option<&mut PartitionSource> {
+        // Another request may have changed the session.
+        let is_same = self.is_drained && self.reference == known.partition;
+        self.source.as_mut().filter(|source| {
+            is_same
+                && source.params == known.params
+                && source.generation == source.partition.watchers.generation()
+        })
+    }
+
+    fn partition(&self) -> Option<&Partition> {
+        self.source.as_ref().map(|source| &*source.partition)
+    }
 }
 
 impl Fetch {
@@ -122,24 +155,34 @@ impl Fetch {
         incremental: bool,
         limits: FetchLimits,
     ) -> Self {
-        let beyond = Mutex::default();
-        Self { shared: shared.clone(), consumer, session, session_id, incremental, limits, beyond }
+        let (beyond, attempted) = (Mutex::default(), Vec::new());
+        Self { shared: shared.clone(), consumer, session, session_id, incremental, limits, beyond, attempted }
     }
 
-    /// Registers `wait` with every partition.
-    pub(crate) fn watch(&self, wait: &Arc<FetchWait>) {
-        for known in self.session.lock().partitions() {
-            if let Ok(partition) = self.find(&known.partition) {
-                partition.watchers.add(wait);
+    /// Registers `wait` with every partition that does not have it. Each call must pass the same one.
+    pub(crate) fn watch(&mut self, wait: &Arc<FetchWait>) {
+        let mut attempted = std::mem::take(&mut self.attempted);
+        for (at, known) in self.session.lock().partitions().iter().enumerate() {
+            match attempted.get_mut(at).and_then(|part| part.idle_source(known)) {
+                Some(source) if source.is_watched => {}
+                Some(source) => {
+                    source.partition.watchers.add(wait);
+                    source.is_watched = true;
+                }
+                None => self.find(&known.partition).iter().for_each(|partition| partition.watchers.add(wait)),
             }
         }
+        self.attempted = attempted;
     }
 
-    /// Requests an fsync, here and on the other replicas, if the consumer waits for records that lack only that.
+    /// Requests an fsync, here and on the other replicas, if the last attempt found records that lack only that.
     pub(crate) fn request_flush(&self) {
+        self.request_flush_of(&self.attempted);
+    }
+
+    fn request_flush_of(&self, parts: &[FetchedPartition]) {
         let mut unflushed = false;
-        for known in self.session.lock().partitions() {
-            let Ok(partition) = self.find(&known.partition) else { continue };
+        for partition in parts.iter().filter_map(FetchedPartition::partition) {
             if !partition.has_unflushed() {
                 continue;
             }
@@ -147,7 +190,7 @@ impl Fetch {
                 unflushed = true;
                 partition.request_follower_flush();
             } else {
-                self.shared.replicas.request_leader_flush(&partition);
+                self.shared.replicas.request_leader_flush(partition);
             }
         }
         if unflushed {
@@ -175,15 +218,28 @@ impl Fetch {
     /// Returns the response if there is nothing to wait for in this `phase`, and no leadership check is pending
     /// ([`Fetch::confirm_leadership`]). A partition whose records are not cached contributes none, and `wait` is
     /// notified once they are loaded.
-    pub(crate) fn attempt(&self, phase: FetchPhase, wait: Option<&Arc<FetchWait>>) -> Option<FetchResponse> {
+    ///
+    /// While the fetch waits, a drained partition is neither looked up nor read again until it advances.
+    pub(crate) fn attempt(
+        &mut self,
+        phase: FetchPhase,
+        wait: Option<&Arc<FetchWait>>,
+    ) -> Option<FetchResponse> {
         let mut cold = ColdReads { wait, count: 0, bytes: 0 };
+        let mut attempted = std::mem::take(&mut self.attempted).into_iter();
         let mut session = self.session.lock();
-        let mut parts = Vec::new();
+        let mut parts = Vec::with_capacity(session.partitions().len());
         let mut bytes = 0;
         let (mut failed, mut more, mut is_open) = (false, false, false);
         for known in session.partitions() {
-            let room = self.limits.max_bytes.saturating_sub(bytes);
-            let found = self.read(&known.partition, &known.params, room, bytes == 0, &mut cold);
+            let (found, source) = if let Some(mut part) = attempted.next()
+                && phase == FetchPhase::Waiting
+                && part.idle_source(known).is_some()
+            {
+                (PartitionRead { is_drained: true, ..part.data.into() }, part.source)
+            } else {
+                self.find_and_read(known, bytes, &mut cold)
+            };
             let (data, size, is_drained) = (found.data, found.bytes, found.is_drained);
             bytes += size;
             more |= found.more;
@@ -197,21 +253,19 @@ impl Fetch {
                 && data.diverging_epoch.epoch < 0
                 && !elsewhere
                 && known.sent == Some(now);
-            parts.push(FetchedPartition {
-                reference: known.partition.clone(),
-                data,
-                bytes: size,
-                unchanged,
-                is_drained,
-            });
-        }
-        if is_open {
-            return None;
+            let reference = known.partition.clone();
+            parts.push(FetchedPartition { reference, data, bytes: size, unchanged, is_drained, source });
         }
         let is_short =
             phase == FetchPhase::Waiting && (!more || cold.count > 0) && bytes < self.limits.min_bytes;
         let is_loading = phase != FetchPhase::Final && cold.count > 0 && bytes == 0;
-        if (is_short || is_loading) && !failed && !parts.is_empty() {
+        if is_open || ((is_short || is_loading) && !failed && !parts.is_empty()) {
+            // A waiting fetch holds no records in memory, and no files open.
+            parts
+                .iter_mut()
+                .filter(|part| !part.is_drained)
+                .for_each(|part| part.data = PartitionData::default());
+            self.attempted = parts;
             return None;
         }
         if parts.iter().any(|part| part.is_drained) && self.shared.cluster.is_isolated() {
@@ -223,23 +277,18 @@ impl Fetch {
         drop(session);
         if bytes == 0 && !failed {
             // A consumer that polls instead of waiting will then find these records on its next fetch.
-            self.request_flush();
+            self.request_flush_of(&parts);
         }
         self.shared.replicas.counters.fetched_bytes.inc_by(bytes as u64);
         if self.shared.replicas.counts_fetches() {
-            self.count_by_partition(&parts);
-        }
-        Some(self.respond(parts))
-    }
-
-    /// Counts the bytes of a response for the balancer.
-    #[inline(never)]
-    fn count_by_partition(&self, parts: &[FetchedPartition]) {
-        for part in parts.iter().filter(|part| part.bytes > 0) {
-            if let Ok(partition) = self.find(&part.reference) {
-                partition.fetched_bytes.fetch_add(part.bytes as u64, Ordering::Relaxed);
+            // For the balancer.
+            for part in parts.iter().filter(|part| part.bytes > 0) {
+                if let Some(partition) = part.partition() {
+                    partition.fetched_bytes.fetch_add(part.bytes as u64, Ordering::Relaxed);
+                }
             }
         }
+        Some(self.respond(parts))
     }
 
     /// Makes a caught-up consumer refresh its metadata while this node is isolated from the quorum. Otherwise it would
@@ -248,7 +297,7 @@ impl Fetch {
     fn disclaim_leadership(&self, parts: &mut [FetchedPartition]) {
         let now_ms = self.shared.node.now_ms();
         for part in parts.iter_mut().filter(|part| part.is_drained) {
-            if self.find(&part.reference).is_ok_and(|found| found.is_leader() && found.is_stalled(now_ms)) {
+            if part.partition().is_some_and(|found| found.is_leader() && found.is_stalled(now_ms)) {
                 part.data = failed(part.reference.partition, ErrorCode::NotLeaderOrFollower);
                 part.unchanged = false;
             }
@@ -362,20 +411,32 @@ impl Fetch {
         furthest(&partition.lag(node.now_ms()), &near, fetch_offset)
     }
 
-    /// Reads one partition.
+    /// Authorizes and reads one partition, for a response that already has `bytes`.
+    fn find_and_read(
+        &self,
+        known: &SessionPartition,
+        bytes: usize,
+        cold: &mut ColdReads<'_>,
+    ) -> (PartitionRead, Option<PartitionSource>) {
+        let partition = match self.find(&known.partition) {
+            Ok(partition) => partition,
+            Err(error) => return (failed(known.partition.partition, error).into(), None),
+        };
+        let generation = partition.watchers.generation();
+        let read =
+            self.read(&partition, known, self.limits.max_bytes.saturating_sub(bytes), bytes == 0, cold);
+        (read, Some(PartitionSource { partition, params: known.params, generation, is_watched: false }))
+    }
+
     fn read(
         &self,
-        reference: &PartitionRef,
-        params: &FetchParams,
+        partition: &Arc<Partition>,
+        known: &SessionPartition,
         room: usize,
         first: bool,
         cold: &mut ColdReads<'_>,
     ) -> PartitionRead {
-        let index = reference.partition;
-        let partition = match self.find(reference) {
-            Ok(partition) => partition,
-            Err(error) => return failed(index, error).into(),
-        };
+        let (index, params) = (known.partition.partition, &known.params);
         let start = partition.log_start();
         let error = partition.check_leader_epoch(params.current_leader_epoch);
         if !error.is_ok() {
@@ -396,7 +457,7 @@ impl Fetch {
             ..PartitionData::default()
         };
         if params.last_fetched_epoch >= 0
-            && let Some(diverging) = diverging(&partition, params)
+            && let Some(diverging) = diverging(partition, params)
         {
             data.diverging_epoch = diverging;
             return data.into();
@@ -414,14 +475,14 @@ impl Fetch {
                 None => PartitionRead { is_open: true, ..data.into() },
             };
         }
-        if let Some(replica) = self.preferred_replica(&partition, params.fetch_offset) {
+        if let Some(replica) = self.preferred_replica(partition, params.fetch_offset) {
             data.preferred_read_replica = replica;
             return data.into();
         }
         let bound = if self.limits.read_committed { last_stable_offset } else { high_watermark };
         if params.fetch_offset >= bound
             && !partition.is_leader()
-            && self.shared.replicas.is_left_behind(&partition)
+            && self.shared.replicas.is_left_behind(partition)
         {
             // This may persist, for example with a full disk. The consumer switches back to the leader.
             return failed(index, ErrorCode::OffsetNotAvailable).into();
@@ -439,7 +500,7 @@ impl Fetch {
         };
         // Load no more than the response can take.
         let read = if cold.count == 0 || (cold.bytes < room && cold.count < KEPT_READS_MAX) {
-            self.shared.replicas.consumer_reader.read(&partition, &request, cold.wait)
+            self.shared.replicas.consumer_reader.read(partition, &request, cold.wait)
         } else {
             // A later fetch finds out whether the offset is remote or deleted.
             partition.log.try_read(&request).filter(|read| !matches!(read, Err(ReadError::OutOfRange(_))))
@@ -456,7 +517,7 @@ impl Fetch {
                 let bytes: usize = plan.chunks.iter().map(Chunk::len).sum();
                 let more = match bytes {
                     // A batch that exceeds the remaining space goes first in the next response.
-                    0 => !first && has_batch(&partition, params.fetch_offset, bound),
+                    0 => !first && has_batch(partition, params.fetch_offset, bound),
                     _ => plan.next_offset < bound,
                 };
                 data.records = Some(plan.chunks);

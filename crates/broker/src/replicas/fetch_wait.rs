@@ -2,7 +2,7 @@
 
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 
@@ -45,6 +45,7 @@ impl Future for WatermarkAdvanced {
 #[derive(Debug, Default)]
 pub(crate) struct Watchers {
     count: AtomicUsize,
+    generation: AtomicU64,
     list: Mutex<Vec<Weak<FetchWait>>>,
 }
 
@@ -59,22 +60,31 @@ impl Watchers {
             list.dedup_by(|one, other| one.ptr_eq(other));
         }
         list.push(Arc::downgrade(wait));
-        self.count.store(list.len(), Ordering::Release);
+        self.count.store(list.len(), Ordering::SeqCst);
     }
 
     /// Returns whether there are no watchers. This is cheap, for the produce path.
     pub(crate) fn is_empty(&self) -> bool {
-        self.count.load(Ordering::Acquire) == 0
+        self.count.load(Ordering::SeqCst) == 0
+    }
+
+    /// Returns a number that changes with each notification. While it is the same, the partition has not advanced, and
+    /// the watchers that were added meanwhile are still there.
+    pub(crate) fn generation(&self) -> u64 {
+        self.generation.load(Ordering::SeqCst)
     }
 
     /// Notifies all watchers.
     pub(crate) fn fire(&self, wakers: &mut Wakers) {
+        self.generation.fetch_add(1, Ordering::SeqCst);
         if self.is_empty() {
             return;
         }
         let list = {
             let mut list = self.list.lock();
             self.count.store(0, Ordering::Release);
+            // This also removes watchers that have seen the first increment.
+            self.generation.fetch_add(1, Ordering::SeqCst);
             std::mem::take(&mut *list)
         };
         for wait in list.iter().filter_map(Weak::upgrade) {
@@ -105,6 +115,18 @@ mod tests {
         watchers.add(&wait);
         watchers.fire(&mut wakers);
         assert_eq!(Pin::new(&mut moved).poll(&mut context), Poll::Ready(()));
+    }
+
+    #[test]
+    fn the_generation_changes_with_and_without_watchers() {
+        let (watchers, wait) = (Watchers::default(), Arc::new(FetchWait::default()));
+        let unwatched = watchers.generation();
+        watchers.fire(&mut Wakers::default());
+        let watched = watchers.generation();
+        watchers.add(&wait);
+        assert_eq!(watchers.generation(), watched);
+        watchers.fire(&mut Wakers::default());
+        assert!(unwatched < watched && watched < watchers.generation());
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Fetches of records that must be loaded from disk.
+//! Fetches that wait: for records that must be loaded from disk, or for more records.
 
 use std::sync::Arc;
 
@@ -88,4 +88,27 @@ fn a_stalled_disk_delays_neither_the_worker_nor_other_partitions() {
         assert_eq!(with_records(&decode_response::<FetchRequest>(12, &cached)), [true, true]);
         broker.stop().await;
     });
+}
+
+#[tokio::test]
+async fn a_fetch_that_woke_for_too_little_still_watches_every_partition() {
+    let directory = tempfile::tempdir().unwrap();
+    let broker = TestBroker::start(directory.path(), &[]).await;
+    let topics = ["first", "second", "third", "idle"];
+    for topic in topics {
+        assert_eq!(create(&broker, topic, &[1]).await, 0);
+    }
+    // A batch has 73 bytes, so it takes four.
+    let request = FetchRequest { min_bytes: 250, ..fetch(&topics, 600_000) };
+    let Outcome::Pending(response) = broker.handle(&connection("consumer"), None, 12, &request) else {
+        panic!("the fetch did not wait");
+    };
+    let response = tokio::spawn(response);
+    for topic in ["second", "first", "second", "third"] {
+        assert!(!response.is_finished());
+        produce(&broker, topic).await;
+    }
+    let response = tokio::time::timeout(std::time::Duration::from_secs(60), response).await.unwrap().unwrap();
+    assert_eq!(with_records(&decode_response::<FetchRequest>(12, &response)), [true, true, true, false]);
+    broker.stop().await;
 }
