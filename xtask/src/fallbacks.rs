@@ -15,7 +15,6 @@ const QUICK_TESTS: &[&str] = &[
     // Storage on the real file system, and fetches from segments.
     "basics::",
     "after_a_failed_flush",
-    "uncached_writes_of_any_alignment",
     "every_data_format_opens_completely",
     "a_kill_loses_nothing",
     "files_are_sent_whole",
@@ -33,8 +32,8 @@ const QUICK_TESTS: &[&str] = &[
     "http_shares_the_port",
 ];
 
-/// The fallbacks that a node uses only after a failed fsync or under heavy load, so that only a unit test reaches them.
-const UNIT_TESTED: &[&str] = &["evict_from_cache", "reopen_uncached"];
+/// The fallbacks that a node uses only after a failed fsync, so that only a unit test reaches them.
+const UNIT_TESTED: &[&str] = &["evict_from_cache"];
 
 /// Runs a subset of the tests, and three rounds of the crash test, with the debug binaries in `binaries`.
 pub fn quick_suite(binaries: &Path) -> Result<Outcome> {

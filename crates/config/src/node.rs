@@ -194,8 +194,7 @@ node_settings! {
     /// A batch of at least this size bypasses the journal and goes directly to its segment, so that bulk loads are not
     /// written twice. So do batches of a sixteenth of this size or more, while their partition gets this much per fsync.
     journal_direct_bytes: usize = "journal.direct.bytes", ValueType::int_from(1), Bytes, Some("64KiB"), AtStart, Durability;
-    /// Whether long writes to segments use direct I/O under heavy load, which saves most of their CPU time. The latest
-    /// `journal.memory.bytes` of them stay in memory; older ones are not in the page cache until they are read.
+    /// Accepted but has no effect: segments are always written through the page cache, where consumers find them.
     journal_direct_io: bool = "journal.direct.io", ValueType::Bool, None, Some("true"), AtStart, Durability;
     /// The maximum interval between checkpoints, which move the journal's records into their segments. Records after
     /// the last checkpoint are replayed on recovery from a crash.

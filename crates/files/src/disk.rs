@@ -9,8 +9,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-pub use crate::aligned::AlignedBuffer;
-
 /// How [`Disk::open`] handles an existing or missing file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpenMode {
@@ -30,12 +28,6 @@ pub trait DiskFile: Send + Sync + 'static {
 
     /// Writes all slices contiguously, starting at `position`.
     fn write_at(&self, slices: &mut [IoSlice<'_>], position: u64) -> io::Result<()>;
-
-    /// Writes `buffer` at its position, with direct I/O where the file system supports it. That saves CPU time and page
-    /// cache, but waits for the disk. Durability still needs an fsync.
-    fn write_uncached(&self, buffer: &AlignedBuffer) -> io::Result<()> {
-        self.write_at(&mut [IoSlice::new(buffer.bytes())], buffer.position())
-    }
 
     /// Blocks until all written data is durable (`fdatasync`).
     fn sync_data(&self) -> io::Result<()>;
@@ -245,23 +237,6 @@ impl DiskFile for OsFile {
             }
         }
         Ok(())
-    }
-
-    /// The partial blocks at both ends go through the page cache, which merges them with the adjacent bytes.
-    fn write_uncached(&self, buffer: &AlignedBuffer) -> io::Result<()> {
-        let ([head, blocks, _], position) = (buffer.split(), buffer.position());
-        self.file.write_all_at(head, position)?;
-        // A handle per write costs microseconds, and does not count against the limit on open segments.
-        let direct = match chronik_platform::reopen_uncached(&self.file) {
-            Ok(file) => match file.write_at(blocks, position + head.len() as u64) {
-                // The device needs a larger alignment.
-                Err(e) if matches!(e.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::Interrupted) => 0,
-                written => written?,
-            },
-            Err(_) => 0,
-        };
-        let done = head.len() + direct;
-        self.file.write_all_at(buffer.bytes().get(done..).unwrap_or_default(), position + done as u64)
     }
 
     fn sync_data(&self) -> io::Result<()> {

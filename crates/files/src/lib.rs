@@ -6,7 +6,6 @@
 //! - **All logs** are fsynced with [`flush_data`], so that recovery never reads data that failed to reach the disk.
 //! - A [`Host`] supplies the metadata layer's disk and threads, so that a simulation can replace both.
 
-mod aligned;
 pub mod disk;
 mod flush;
 pub mod frame;

@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 pub(crate) struct LogCounters {
     pub(crate) journal_bytes: AtomicU64,
     pub(crate) segment_bytes: AtomicU64,
-    pub(crate) uncached_bytes: AtomicU64,
     pub(crate) checkpoint_bytes: AtomicU64,
     pub(crate) groups: AtomicU64,
     pub(crate) flushes: AtomicU64,

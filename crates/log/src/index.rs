@@ -4,6 +4,7 @@
 
 use std::io::{self, IoSlice};
 
+use chronik_base::Capacity;
 use chronik_records::{BatchHeader, HEADER_SIZE};
 
 use crate::disk::DiskFile;
@@ -11,6 +12,8 @@ use crate::segment::{ScanFault, Scanner};
 
 /// Size of an entry.
 pub(crate) const ENTRY_SIZE: u64 = 16;
+/// The number of entries that a search reads at once: 4 KiB.
+const BLOCK_ENTRIES: Capacity<u64> = Capacity::new(256, 2);
 /// The largest timestamp that fits in 48 bits, in the year 6429. Later timestamps are clamped to it.
 pub(crate) const TIME_MAX: i64 = (1 << 47) - 1;
 
@@ -85,35 +88,60 @@ impl<'a> SegmentIndex<'a> {
         IndexEntry::decode(self.base, &bytes).ok_or(IndexFault::Bad)
     }
 
-    /// Returns the last entry that satisfies `holds`, which must be true for a prefix of the entries.
-    fn last_that(&self, holds: impl Fn(&IndexEntry) -> bool) -> Result<Option<IndexEntry>, IndexFault> {
+    /// Returns the last entry whose `key` is at most `target`. Keys ascend from `origin`.
+    ///
+    /// Each step reads a block. The first is the last of the file, and the next is where the target would be if the keys
+    /// grew evenly, so two reads usually suffice. Every other step bisects, which bounds the reads for any keys.
+    fn search(
+        &self,
+        key: fn(&IndexEntry) -> i64,
+        origin: i64,
+        target: i64,
+    ) -> Result<Option<IndexEntry>, IndexFault> {
         let (mut low, mut high, mut found) = (0, self.count, None);
+        let (mut low_key, mut high_key) = (origin, i64::MAX);
+        let (mut guess, mut interpolates) = (high, true);
+        let mut block = Vec::new();
         while low < high {
-            let middle = low + (high - low) / 2;
-            let entry = self.entry(middle)?;
-            if holds(&entry) {
-                found = Some(entry);
-                low = middle + 1;
-            } else {
-                high = middle;
+            let entries = BLOCK_ENTRIES.get().min(high - low);
+            let first = guess.saturating_sub(entries / 2).clamp(low, high - entries);
+            block.resize((entries * ENTRY_SIZE) as usize, 0);
+            let read = self.file.read_at(&mut block, first * ENTRY_SIZE).map_err(IndexFault::Io)?;
+            let (encoded, _) = block.get(..read).unwrap_or_default().as_chunks();
+            let (mut from, mut to) = (first, first + entries);
+            while from < to {
+                let middle = from + (to - from) / 2;
+                let entry = encoded.get((middle - first) as usize);
+                let entry =
+                    entry.and_then(|bytes| IndexEntry::decode(self.base, bytes)).ok_or(IndexFault::Bad)?;
+                if key(&entry) <= target {
+                    (from, low, low_key, found) = (middle + 1, middle + 1, key(&entry), Some(entry));
+                } else {
+                    (to, high, high_key) = (middle, middle, key(&entry));
+                }
             }
+            let share = match interpolates {
+                true => (target.abs_diff(low_key) as f64 / high_key.abs_diff(low_key).max(1) as f64).min(1.0),
+                false => 0.5,
+            };
+            (guess, interpolates) = (low + ((high - low) as f64 * share) as u64, !interpolates);
         }
         Ok(found)
     }
 
     /// Returns the last entry at or before `offset`.
     pub(crate) fn by_offset(&self, offset: i64) -> Result<Option<IndexEntry>, IndexFault> {
-        self.last_that(|e| e.offset <= offset)
+        self.search(|e| e.offset, self.base, offset)
     }
 
     /// Returns the last entry at or before `position`.
     pub(crate) fn by_position(&self, position: u64) -> Result<Option<IndexEntry>, IndexFault> {
-        self.last_that(|e| e.position <= position)
+        self.search(|e| e.position.cast_signed(), 0, i64::try_from(position).unwrap_or(i64::MAX))
     }
 
     /// Returns the entry from which to search for the first batch with a timestamp of at least `timestamp`.
     pub(crate) fn by_timestamp(&self, timestamp: i64) -> Result<Option<IndexEntry>, IndexFault> {
-        self.last_that(|e| e.max_timestamp_before < timestamp.min(TIME_MAX))
+        self.search(|e| e.max_timestamp_before, -1, timestamp.min(TIME_MAX).saturating_sub(1))
     }
 
     /// Returns the final entry of a sealed segment's index.
@@ -227,7 +255,50 @@ pub(crate) fn write(file: &dyn DiskFile, bytes: &[u8]) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+
+    use chronik_simulated_disk::SimulatedDisk;
+
     use super::*;
+    use crate::disk::{Disk, OpenMode};
+
+    #[test]
+    fn searches_agree_with_a_scan_however_the_keys_grow() {
+        let shapes: [fn(i64) -> i64; 4] =
+            [|at| at, |at| at * at, |at| at / 700, |at| at + at / 1_999 * 1_000_000];
+        for (shape, count) in
+            shapes.into_iter().flat_map(|shape| [0, 1, 256, 257, 2_000].map(|count| (shape, count)))
+        {
+            let entry = |at| IndexEntry {
+                offset: 50 + shape(at),
+                position: 9 + shape(at) as u64,
+                max_timestamp_before: shape(at) - 1,
+            };
+            let entries: Vec<IndexEntry> = (0..count).map(entry).collect();
+            let file = SimulatedDisk::new(1).open(Path::new("/index"), OpenMode::Create).unwrap();
+            write(&*file, &Vec::from_iter(entries.iter().flat_map(|entry| entry.encode(50)))).unwrap();
+            let index = SegmentIndex::new(&*file, 50, count as u64);
+            let scan =
+                |holds: &dyn Fn(&IndexEntry) -> bool| entries.iter().rfind(|entry| holds(entry)).copied();
+            let near = (0..count)
+                .step_by(37)
+                .chain([count - 1])
+                .flat_map(|at| [-1, 0, 9, 50].map(|by| shape(at) + by));
+            for key in near.chain([i64::MIN, -1, 0, i64::MAX]) {
+                assert_eq!(index.by_offset(key).unwrap(), scan(&|e| e.offset <= key), "{key}");
+                assert_eq!(
+                    index.by_position(key as u64).unwrap(),
+                    scan(&|e| e.position <= key as u64),
+                    "{key}"
+                );
+                assert_eq!(
+                    index.by_timestamp(key).unwrap(),
+                    scan(&|e| e.max_timestamp_before < key),
+                    "{key}"
+                );
+            }
+        }
+    }
 
     #[test]
     fn entries_check_themselves() {

@@ -24,10 +24,6 @@ pub enum FlushHeuristic {
     EarlyFsync,
     /// Small batches go directly to their segment if their partition gets many per group commit.
     DirectByVolume,
-    /// Long segment writes bypass the page cache under heavy load.
-    DirectIo,
-    /// Direct batches with `acks=all` collect while the previous ones are fsynced.
-    DeferredWrites,
 }
 
 /// Options of the whole node.
@@ -51,8 +47,6 @@ pub struct LogOptions {
     pub max_open_files: usize,
     /// Setting `journal.direct.bytes`: appends of at least this size are written directly to their segment.
     pub direct_bytes: usize,
-    /// Setting `journal.direct.io`: whether long segment writes may bypass the page cache.
-    pub direct_io: bool,
     /// For benchmarks: an optimisation to turn off.
     pub without: Option<FlushHeuristic>,
     /// Setting `producer.id.expiration.ms`.
@@ -81,7 +75,6 @@ impl Default for LogOptions {
             retention_check_ms: 300_000,
             max_open_files: Capacity::new(2_048, 1).get(),
             direct_bytes: 64 << 10,
-            direct_io: true,
             without: None,
             producer_id_expiration_ms: 86_400_000,
             aborted_in_memory: Capacity::new(4_096, 1).get(),

@@ -4,15 +4,14 @@
 //! queue, so it refers to them through the generic handle type `P`.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
 
 use bytes::{Bytes, BytesMut};
 use chronik_base::Capacity;
 use chronik_records::{BatchHeader, HEADER_SIZE};
 use parking_lot::{Condvar, Mutex};
 
-use crate::disk::AlignedBuffer;
 use crate::entry::{
     ENTRY_HEADER, FILE_HEADER, JournalEntryKind, PartitionDefinition, TruncationPoint, encode_header,
 };
@@ -52,8 +51,6 @@ pub(crate) struct QueuedEntry {
     pub(crate) position: u64,
     pub(crate) size: u32,
     pub(crate) max_timestamp: i64,
-    /// For a direct batch that bypassed the page cache: the write that contained it.
-    pub(crate) copy: Weak<AlignedBuffer>,
 }
 
 /// A partition's share of a group.
@@ -67,9 +64,8 @@ pub(crate) struct PartitionShare<P> {
 
 /// A batch that is written directly to its segment.
 pub(crate) struct DirectWrite {
-    /// The indexes of its partition and its marker in the group.
+    /// The index of its partition in the group.
     pub(crate) part: u32,
-    pub(crate) entry: u32,
     pub(crate) segment: i64,
     pub(crate) position: u64,
     /// The broker-assigned bytes that replace the first 16 of the body.
@@ -104,8 +100,6 @@ pub(crate) struct AppendGroup<P> {
     pub(crate) entries: Vec<QueuedEntry>,
     pub(crate) parts: Vec<PartitionShare<P>>,
     pub(crate) directs: Vec<DirectWrite>,
-    /// Whether it has an entry other than [`WritePath::Awaited`] batches and their definitions.
-    pub(crate) is_urgent: bool,
     /// Sequence number of the group's last entry.
     pub(crate) last_sequence: u64,
 }
@@ -121,7 +115,6 @@ impl<P> Default for AppendGroup<P> {
             entries: Vec::new(),
             parts: Vec::new(),
             directs: Vec::new(),
-            is_urgent: false,
             last_sequence: 0,
         }
     }
@@ -134,8 +127,6 @@ pub(crate) enum WritePath {
     Journal,
     /// Directly, with a marker in the journal.
     Direct,
-    /// Directly, for a request that waits for the fsync.
-    Awaited,
     /// Directly, as copied history whose flush no request waits for.
     Copied,
 }
@@ -187,8 +178,6 @@ struct QueueState<P> {
     sequence: u64,
     /// Total bytes of batches. Kept under this lock so that appends contend on no other cache line.
     batch_bytes: u64,
-    /// A group that is not urgent is left in the queue until it has this many bytes of batches per partition.
-    deferred_bytes: u64,
     writer_waits: bool,
     stop: bool,
 }
@@ -221,7 +210,6 @@ impl<P> JournalQueue<P> {
                 next_group: 2,
                 sequence: 0,
                 batch_bytes: 0,
-                deferred_bytes: 0,
                 writer_waits: false,
                 stop: false,
             }),
@@ -294,7 +282,6 @@ impl<P> JournalQueue<P> {
             // The definition that precedes a partition's first entry is sufficient.
             QueueItem::Create => {}
         }
-        collecting.group.is_urgent |= !matches!(item, QueueItem::Batch { way: WritePath::Awaited, .. });
         collecting.sequence += 1;
         collecting.group.last_sequence = collecting.sequence;
         self.appended.store(collecting.sequence, Ordering::Release);
@@ -313,23 +300,10 @@ impl<P> JournalQueue<P> {
         }
     }
 
-    /// Lets up to `bytes` of [`WritePath::Awaited`] batches collect per partition, until [`JournalQueue::resume`].
-    pub(crate) fn defer(&self, bytes: u64) {
-        self.collecting.lock().deferred_bytes = bytes;
-    }
-
-    /// Ends [`JournalQueue::defer`].
-    pub(crate) fn resume(&self) {
-        if std::mem::take(&mut self.collecting.lock().deferred_bytes) > 0 {
-            self.kick();
-        }
-    }
-
-    /// Takes the next group, if one is due. The caller must hold the journal's lock until it is written, to keep groups
+    /// Takes the next group, if any. The caller must hold the journal's lock until it is written, to keep groups
     /// in order.
     pub(crate) fn take(&self) -> Option<AppendGroup<P>> {
-        let mut collecting = self.collecting.lock();
-        if collecting.has_work() { collecting.take() } else { None }
+        self.collecting.lock().take()
     }
 
     /// Takes the next group if it has at most `bytes_max` bytes, all for journal file `file`.
@@ -459,10 +433,7 @@ impl<P> QueueState<P> {
     }
 
     fn has_work(&self) -> bool {
-        let is_due = self.group.is_urgent
-            || self.group.batch_bytes >= self.deferred_bytes * self.group.parts.len() as u64
-            || self.stop;
-        !self.ready.is_empty() || is_due && !self.group.entries.is_empty()
+        !self.ready.is_empty() || !self.group.entries.is_empty()
     }
 
     fn take(&mut self) -> Option<AppendGroup<P>> {
@@ -486,7 +457,6 @@ impl<P> QueueState<P> {
         next.file = self.file;
         next.journal_bytes = 0;
         next.batch_bytes = 0;
-        next.is_urgent = false;
         next.last_sequence = self.sequence;
         self.next_group += 1;
         std::mem::replace(&mut self.group, next)
@@ -563,7 +533,6 @@ impl<P> QueueState<P> {
                 position: 0,
                 size: 0,
                 max_timestamp: -1,
-                copy: Weak::new(),
             },
         );
     }
@@ -592,8 +561,8 @@ impl<P> QueueState<P> {
             let mut prefix = [0; 16];
             prefix.copy_from_slice(&head[..16]);
             let (segment, position) = (location.segment, location.position);
-            let (body, entry) = (bytes.clone(), self.group.entries.len() as u32);
-            self.group.directs.push(DirectWrite { part, entry, segment, position, prefix, body, way });
+            let body = bytes.clone();
+            self.group.directs.push(DirectWrite { part, segment, position, prefix, body, way });
         } else {
             self.chunk.extend_from_slice(bytes.get(HEADER_SIZE..).unwrap_or_default());
         }
@@ -611,66 +580,7 @@ impl<P> QueueState<P> {
                 position: location.position,
                 size: bytes.len() as u32,
                 max_timestamp: header.max_timestamp,
-                copy: Weak::new(),
             },
         );
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use chronik_base::Uuid;
-    use chronik_records::{BatchBuilder, BatchOptions};
-
-    use super::*;
-    use crate::ids::PartitionKey;
-
-    /// Pushes to the first partition of the first group.
-    fn push(queue: &JournalQueue<()>, way: WritePath) {
-        let mut batch = BatchBuilder::new(BatchOptions::default());
-        batch.append(0, None, Some(&[0; 1_000]), &[]).unwrap();
-        let bytes = batch.finish().unwrap();
-        let define = || PartitionDefinition {
-            key: PartitionKey { topic_id: Uuid([7; 16]), partition: 0 },
-            log_start: 0,
-            end_offset: 0,
-            active_base: 0,
-            active_position: 0,
-            active_created_ms: 0,
-            sealed_bytes: 0,
-        };
-        let location = SegmentLocation { segment: 0, position: 0, roll: true };
-        let item =
-            QueueItem::Batch { header: &BatchHeader::parse(&bytes).unwrap(), bytes: &bytes, location, way };
-        queue
-            .push(
-                &Arc::new(()),
-                &mut QueueMark { group: 1, ..QueueMark::default() },
-                1,
-                define,
-                &item,
-                || false,
-            )
-            .unwrap();
-    }
-
-    #[test]
-    fn awaited_batches_are_deferred_until_there_is_a_reason_to_write() {
-        let reasons: [fn(&JournalQueue<()>); 6] = [
-            JournalQueue::resume,
-            JournalQueue::stop,
-            |queue| assert_eq!(queue.leave_file(), 2),
-            |queue| push(queue, WritePath::Awaited),
-            |queue| push(queue, WritePath::Direct),
-            |queue| push(queue, WritePath::Journal),
-        ];
-        for (row, reason) in reasons.into_iter().enumerate() {
-            let queue = JournalQueue::new(1, 1 << 20);
-            queue.defer(if row == 3 { 2_000 } else { 100_000 });
-            push(&queue, WritePath::Awaited);
-            assert!(queue.take().is_none(), "row {row}");
-            reason(&queue);
-            assert!(queue.take().is_some(), "row {row}");
-        }
     }
 }

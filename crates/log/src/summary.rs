@@ -32,8 +32,6 @@ pub struct LogStats {
     pub journal_bytes: u64,
     /// Bytes written to segments and indexes.
     pub segment_bytes: u64,
-    /// The part of those bytes that was written with direct I/O, where the file system supports it.
-    pub uncached_bytes: u64,
     /// Bytes written to checkpoints.
     pub checkpoint_bytes: u64,
     /// Groups written to the journal.

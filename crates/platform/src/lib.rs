@@ -81,14 +81,6 @@ pub fn write_vectored_at(file: &File, slices: &[IoSlice<'_>], position: u64) -> 
     dispatch!(write_vectored_at(file, slices, position))
 }
 
-/// Opens `file` again for writes that bypass the page cache (`O_DIRECT`). They must be aligned to the device's sectors.
-///
-/// # Errors
-/// Any I/O error; `Unsupported` from the fallback. The caller must then write through `file`.
-pub fn reopen_uncached(file: &File) -> io::Result<File> {
-    dispatch!(reopen_uncached(file))
-}
-
 /// Reserves disk space for `length` bytes at `position`, and extends the file with zeros (`fallocate`).
 ///
 /// # Errors
@@ -106,7 +98,7 @@ pub fn is_cached(file: BorrowedFd<'_>, position: u64) -> bool {
 }
 
 /// Returns whether `length` bytes at `position` appear to be in the page cache, like [`is_cached`]. An exact check
-/// would have to copy them, so this samples: it finds a gap at either end, and any other of at least 60 KiB.
+/// would have to copy them, so this samples both ends, and one byte between them that varies from call to call.
 #[inline]
 pub fn is_range_cached(file: BorrowedFd<'_>, position: u64, length: u64) -> bool {
     dispatch!(is_range_cached(file, position, length))

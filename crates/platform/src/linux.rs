@@ -5,8 +5,7 @@ mod port_owner;
 use std::cell::Cell;
 use std::fs::{self, File};
 use std::io::{self, IoSlice, IoSliceMut};
-use std::os::fd::{AsRawFd, BorrowedFd};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::fd::BorrowedFd;
 
 use nix::sys::socket::setsockopt;
 use nix::{setsockopt_impl, sockopt_impl};
@@ -16,8 +15,8 @@ use rustix::process::{Resource, Rlimit, getrlimit, setpriority_process, setrlimi
 
 pub(crate) use port_owner::port_owner;
 
-/// The smallest page size.
-const PAGE_BYTES: u64 = 4 << 10;
+/// The distance between the inner probes of successive checks: more than the kernel reads ahead by default, and prime.
+const PHASE_STEP: u64 = 400_009;
 
 sockopt_impl!(
     /// The number of bytes that make a socket readable.
@@ -52,14 +51,6 @@ pub(crate) fn write_vectored_at(file: &File, slices: &[IoSlice<'_>], position: u
     Ok(pwritev(file, slices, position)?)
 }
 
-pub(crate) fn reopen_uncached(file: &File) -> io::Result<File> {
-    // Unlike its name, this path still leads to the file after a rename.
-    File::options()
-        .write(true)
-        .custom_flags(libc::O_DIRECT)
-        .open(format!("/proc/self/fd/{}", file.as_raw_fd()))
-}
-
 #[inline]
 pub(crate) fn allocate(file: &File, position: u64, length: u64) -> io::Result<()> {
     Ok(fallocate(file, FallocateFlags::empty(), position, length)?)
@@ -73,26 +64,13 @@ pub(crate) fn is_cached(file: BorrowedFd<'_>, position: u64) -> bool {
 pub(crate) fn is_range_cached(file: BorrowedFd<'_>, position: u64, length: u64) -> bool {
     thread_local!(static PHASE: Cell<u64> = const { Cell::new(0) });
     // A failed probe makes the kernel read its pages, so the next check must not sample the same ones.
-    let phase = PHASE.replace(PHASE.get().wrapping_add(7 * PAGE_BYTES));
-    for (at, count) in probes(position, length, phase) {
-        match preadv2(file, &mut [IoSliceMut::new(&mut [0; 2][..count])], at, ReadWriteFlags::NOWAIT) {
-            Ok(read) if read == count => {}
-            Ok(_) | Err(Errno::AGAIN) => return false,
-            Err(_) => return true,
-        }
-    }
-    true
+    let phase = PHASE.replace(PHASE.get().wrapping_add(PHASE_STEP));
+    length == 0 || probes(position, length, phase).into_iter().all(|at| is_cached(file, at))
 }
 
-/// Returns the positions and sizes of the reads that sample a range: its ends, and two bytes across a page boundary in
-/// every 16 pages. `phase` is a multiple of the page size.
-fn probes(position: u64, length: u64, phase: u64) -> impl Iterator<Item = (u64, usize)> {
-    const STRIDE: u64 = 16 * PAGE_BYTES;
-    let end = position.saturating_add(length);
-    let first = position.saturating_add(phase.wrapping_sub(position).wrapping_sub(1) % STRIDE);
-    let inner = (first..end.saturating_sub(1)).step_by(STRIDE as usize).map(|at| (at, 2));
-    let ends = (length > 0).then(|| [(end - 1, 1), (position, 1)]);
-    ends.into_iter().flatten().chain(inner)
+/// Returns the positions that sample a range, which is not empty: one that depends on `phase`, and both ends.
+fn probes(position: u64, length: u64, phase: u64) -> [u64; 3] {
+    [phase % length, length - 1, 0].map(|within| position.saturating_add(within))
 }
 
 #[inline]
@@ -231,23 +209,11 @@ mod tests {
     }
 
     #[test]
-    fn probes_stay_in_their_range_and_find_the_gap_of_a_direct_write() {
-        for (position, length) in [(0, 1 << 20), (4_095, 300_000), (70_001, 65_536), (9, 1), (9, 0)] {
-            for phase in (0..16).map(|page| page * PAGE_BYTES) {
-                let read = probes(position, length, phase).flat_map(|(at, count)| at..at + count as u64);
-                let read: Vec<u64> = read.collect();
-                assert!(read.iter().all(|at| (position..position + length).contains(at)));
-                assert!(read.len() as u64 <= 4 + length / (32 << 10));
-                // Every 15 consecutive pages that overlap the range.
-                for gap in (0..300).map(|page| page * PAGE_BYTES..(page + 15) * PAGE_BYTES) {
-                    let overlaps = gap.start.max(position) < gap.end.min(position + length);
-                    assert_eq!(
-                        read.iter().any(|at| gap.contains(at)),
-                        overlaps,
-                        "{position} {phase} {gap:?}"
-                    );
-                }
-            }
+    fn probes_stay_in_their_range_and_successive_checks_sample_other_pages() {
+        for (position, length) in [(0, 1 << 20), (4_095, 300_000), (70_001, 65_536), (9, 1)] {
+            let checks: Vec<_> = (0..100).map(|check| probes(position, length, check * PHASE_STEP)).collect();
+            assert!(checks.as_flattened().iter().all(|at| (position..position + length).contains(at)));
+            assert!(length == 1 || checks.windows(2).all(|pair| pair[0][0].abs_diff(pair[1][0]) > 4_096));
         }
     }
 

@@ -59,10 +59,6 @@ pub(crate) fn write_vectored_at(file: &File, slices: &[IoSlice<'_>], position: u
 }
 
 /// Extending the file would only make it sparse, and reserve nothing.
-pub(crate) fn reopen_uncached(_: &File) -> io::Result<File> {
-    Err(io::ErrorKind::Unsupported.into())
-}
-
 pub(crate) fn allocate(_file: &File, _position: u64, _length: u64) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
 }

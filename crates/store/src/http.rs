@@ -8,8 +8,8 @@ use chronik_http_client::root_cause;
 use http_body_util::BodyExt;
 use object_store::ClientOptions;
 use object_store::client::{
-    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse,
-    HttpResponseBody, HttpService,
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody,
+    HttpService,
 };
 use reqwest::{Body, Client};
 
@@ -25,7 +25,8 @@ pub(crate) struct ConnectionPool(Client);
 impl ConnectionPool {
     /// Trusts `ca_file`, or else the operating system's trust store, which need not exist unless `needs_tls`.
     pub(crate) fn new(ca_file: Option<&Path>, needs_tls: bool) -> Result<Self, String> {
-        let trust = ca_file.map(|path| TrustStore { source: TlsSource::File(path.to_owned()), password: None });
+        let trust =
+            ca_file.map(|path| TrustStore { source: TlsSource::File(path.to_owned()), password: None });
         let now_ms = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |time| time.as_millis() as i64);
         let load = || ClientTls { trust, ..ClientTls::default() }.load(now_ms);
         let tls = (needs_tls || ca_file.is_some()).then(load).transpose().map_err(|error| match ca_file {

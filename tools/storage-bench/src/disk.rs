@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use chronik_log::disk::{AlignedBuffer, Disk, DiskFile, OpenMode, OsDisk};
+use chronik_log::disk::{Disk, DiskFile, OpenMode, OsDisk};
 use parking_lot::Mutex;
 
 /// The size of the requests into which a transfer is split. Those of concurrent transfers alternate.
@@ -78,13 +78,6 @@ impl DiskFile for TimedFile {
             self.dirty.fetch_add(bytes, Ordering::Relaxed);
         }
         self.allocate(position + bytes)
-    }
-
-    fn write_uncached(&self, buffer: &AlignedBuffer) -> io::Result<()> {
-        let bytes = buffer.bytes().len() as u64;
-        // An fsync is a write and a flush of the device's cache.
-        self.device.transfer(bytes, self.device.fsync / 2);
-        self.allocate(buffer.position() + bytes)
     }
 
     fn sync_data(&self) -> io::Result<()> {

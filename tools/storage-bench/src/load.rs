@@ -52,7 +52,6 @@ pub struct Measured {
     pub cpu_ms_per_megabyte: f64,
     pub fsyncs_per_second: f64,
     pub write_amplification: f64,
-    pub uncached_share: f64,
     /// The log's busiest thread, and its CPU ms per MB.
     pub busiest: (String, f64),
 }
@@ -252,7 +251,6 @@ fn measure(manager: &LogManager, connections: &Connections, duration: Duration) 
         cpu_ms_per_megabyte: per_thread.iter().map(|(_, ms)| ms).sum(),
         fsyncs_per_second: (after.flushes - before.flushes) as f64 / seconds,
         write_amplification: written as f64 / bytes,
-        uncached_share: (after.uncached_bytes - before.uncached_bytes) as f64 / bytes,
         busiest: of_log.max_by(|a, b| a.1.total_cmp(&b.1)).cloned().unwrap_or_default(),
     })
 }

@@ -94,20 +94,17 @@ const HEURISTICS: &[(FlushHeuristic, &[Load])] = &[
     (FlushHeuristic::MixedLoad, &[BESIDE_SMALL, BESIDE_LARGE]),
     (FlushHeuristic::EarlyFsync, &[BESIDE_UNAWAITED]),
     (FlushHeuristic::DirectByVolume, &[SMALL_256]),
-    (FlushHeuristic::DirectIo, &[LARGE_16, SMALL_16]),
-    (FlushHeuristic::DeferredWrites, &[SMALL_256, BESIDE_SMALL]),
 ];
 
 type Column = (&'static str, fn(&Measured) -> f64);
 
-const COLUMNS: [Column; 8] = [
+const COLUMNS: [Column; 7] = [
     ("MB/s", |m| m.megabytes_per_second),
     ("p50, ms", |m| m.p50_ms),
     ("p99, ms", |m| m.p99_ms),
     ("CPU ms/MB", |m| m.cpu_ms_per_megabyte),
     ("fsyncs/s", |m| m.fsyncs_per_second),
     ("written/received", |m| m.write_amplification),
-    ("direct I/O", |m| m.uncached_share),
     ("busiest thread, ms/MB", |m| m.busiest.1),
 ];
 

@@ -130,7 +130,7 @@ fn write_log(log: &LogStats, storage: &StorageState, page: &mut MetricsPage) {
     let seconds = |us: u64| us as f64 / 1e6;
     page.value(&families::LOG_JOURNAL, log.journal_bytes);
     page.value(&families::LOG_SEGMENTS, log.segment_bytes);
-    page.value(&families::LOG_DIRECT_IO, log.uncached_bytes);
+    page.value(&families::LOG_DIRECT_IO, 0_u64);
     page.value(&families::LOG_CHECKPOINT_BYTES, log.checkpoint_bytes);
     page.value(&families::LOG_GROUP_COMMITS, log.groups);
     page.value(&families::LOG_FLUSHES, log.flushes);

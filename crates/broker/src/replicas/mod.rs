@@ -178,7 +178,6 @@ impl OpenLog {
             retention_check_ms: config.log_retention_check_interval_ms,
             max_open_files: config.max_open_files,
             direct_bytes: config.journal_direct_bytes,
-            direct_io: config.journal_direct_io,
             producer_id_expiration_ms: config.producer_id_expiration_ms,
             is_replicated: true,
             keeps_reserve: true,

@@ -293,7 +293,6 @@ impl LogDirs {
             appended_bytes: sum(|stats| stats.appended_bytes),
             journal_bytes: sum(|stats| stats.journal_bytes),
             segment_bytes: sum(|stats| stats.segment_bytes),
-            uncached_bytes: sum(|stats| stats.uncached_bytes),
             checkpoint_bytes: sum(|stats| stats.checkpoint_bytes),
             groups: sum(|stats| stats.groups),
             flushes: sum(|stats| stats.flushes),

@@ -45,7 +45,6 @@ impl Housekeeping {
                 tracing::warn!(error = %e, "checkpoint failed; the journal keeps growing");
             }
             self.journal.drop_idle_spares(now);
-            self.journal.drop_idle_copies(now);
             if now.saturating_sub(last_retention) >= self.shared.options.retention_check_ms {
                 last_retention = now;
                 self.retain(self.shared.clock.wall_ms());

@@ -436,7 +436,6 @@ impl Journal {
                 self.flush_failed(&what);
                 return;
             }
-            self.shared.queue.resume();
             self.count_flush(took);
             // Notify the listener first: a thread that waits for the flush to truncate a log must not have the old log
             // end reported afterwards.

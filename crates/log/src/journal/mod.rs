@@ -21,7 +21,6 @@ use crate::listener::{LogListener, LogProgress};
 use crate::partition::LogShared;
 use crate::pool::IoPool;
 use crate::storage::NodeStorage;
-use direct::RecentWrites;
 pub(crate) use files::parse_journal_name;
 use flusher::FlushCoordinator;
 use pressure::Backpressure;
@@ -42,7 +41,6 @@ pub(crate) struct Journal {
     /// The threads that assist the writer and the bulk flusher.
     segment_writers: IoPool,
     segment_flushers: IoPool,
-    recent: RecentWrites,
     /// The progress of each group whose batches are in memory, oldest first. The batches serve tail reads and wait to
     /// be spilled.
     tails: Mutex<VecDeque<Vec<LogProgress>>>,
@@ -76,7 +74,6 @@ impl Journal {
             spares: Spares::default(),
             segment_writers: IoPool::new("log-segment-io", SEGMENT_THREADS),
             segment_flushers: IoPool::new("log-segment-io", SEGMENT_THREADS),
-            recent: RecentWrites::default(),
             tails: Mutex::default(),
             replay_since_checkpoint: AtomicU64::new(0),
             torn_behind: AtomicBool::new(false),

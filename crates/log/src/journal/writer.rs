@@ -111,11 +111,8 @@ impl Journal {
         };
         count(&self.shared.counters.groups, 1);
         let now = self.shared.clock.monotonic_ms();
-        self.shared.policy.observe_write(group.batch_bytes, is_mixed, now);
-        if has_direct && !group.is_urgent {
-            // The end of that flush resumes the writes.
-            self.flush.request(group.last_sequence);
-            self.shared.queue.defer(self.shared.policy.deferred_bytes());
+        if is_mixed {
+            self.shared.policy.observe_mixed_load(now);
         }
         let tail_bytes = self.keep_tails(&group, start);
         self.shared.queue.release(&group);

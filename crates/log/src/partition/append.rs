@@ -11,6 +11,7 @@ use super::transactions::marker_in;
 use super::{LogState, PartitionLog};
 use crate::entry::MAX_PAYLOAD;
 use crate::error::{AppendError, OffsetOutOfRange};
+use crate::policy::AppendBacklog;
 use crate::producers::SequenceVerdict;
 use crate::producers::guards::VerificationGuard;
 use crate::queue::{QueueItem, SegmentLocation, WritePath};
@@ -32,7 +33,7 @@ pub struct LogAppendInfo {
 
 impl PartitionLog {
     /// States whether the following appends are acknowledged only after an fsync, as with `acks=all`. If so, the caller
-    /// requests that fsync, and writing them may take as long as the disk does.
+    /// requests that fsync.
     #[inline]
     pub fn expect_fsync(&self, is_expected: bool) {
         self.expects_fsync.store(is_expected, Ordering::Relaxed);
@@ -270,23 +271,26 @@ impl PartitionLog {
             return Err(AppendError::Length { stated: header.total_size(), found: bytes.len() });
         }
         let location = state.location(header, size, now_ms);
-        // Estimated from this batch's bytes per offset.
-        let unflushed = || {
+        let backlog = || {
             let offsets =
                 u64::try_from(header.base_offset.saturating_sub(self.flushed_offset())).unwrap_or(0);
-            offsets.saturating_mul(size) / (u64::from(header.last_offset_delta.unsigned_abs()) + 1)
+            AppendBacklog {
+                // Estimated from this batch's bytes per offset.
+                unflushed: offsets.saturating_mul(size)
+                    / (u64::from(header.last_offset_delta.unsigned_abs()) + 1),
+                unwritten: self.shared.queue.bytes(),
+                expects_fsync: self.expects_fsync.load(Ordering::Relaxed),
+            }
         };
         // Recovery reads the contents of control batches from the journal.
         let way = if header.attributes.is_control() && bytes.len() < MAX_PAYLOAD / 2 {
             WritePath::Journal
         } else if is_history {
             WritePath::Copied
-        } else if !self.shared.policy.is_direct(size, unflushed, &mut state.load) {
-            WritePath::Journal
-        } else if self.expects_fsync.load(Ordering::Relaxed) {
-            WritePath::Awaited
-        } else {
+        } else if self.shared.policy.is_direct(size, backlog, &mut state.load) {
             WritePath::Direct
+        } else {
+            WritePath::Journal
         };
         self.queue(state, &QueueItem::Batch { header, bytes, location, way })?;
         state.advance(header, location, size, now_ms);

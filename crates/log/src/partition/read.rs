@@ -84,7 +84,7 @@ impl PartitionLog {
             let (source, version) = self.source(mode, from, max_bytes, limit, at_least_one)?;
             let (segment, read) = match source {
                 ReadLocation::Nothing => return Ok(ReadPlan { next_offset: offset, ..ReadPlan::default() }),
-                ReadLocation::Memory(batches) => (None, self.plan_of(mode, batches, offset).map(Some)),
+                ReadLocation::Memory(batches) => (None, self.plan_of(mode, &batches, offset).map(Some)),
                 ReadLocation::Stored(segment, hint) => {
                     let (segment, begin) = self.lock().damage.intact_part(segment, from)?;
                     let read = self.read_stored(
@@ -176,18 +176,14 @@ impl PartitionLog {
         at_least_one: bool,
     ) -> Result<(ReadLocation, u64), LogError> {
         {
-            let mut state = self.lock();
+            let state = self.lock();
             state.usable()?;
             if offset >= state.stored.end || state.tail.front().is_some_and(|b| b.base_offset <= offset) {
                 let batches = state.tail_from(offset, max_bytes, limit, at_least_one);
-                if batches.first().is_some_and(|batch| batch.bytes.is_empty()) {
-                    state.note_file_read(offset);
-                }
                 let source =
                     if batches.is_empty() { ReadLocation::Nothing } else { ReadLocation::Memory(batches) };
                 return Ok((source, state.version));
             }
-            state.note_file_read(offset);
             if offset >= state.stored.segment && state.stored.position > 0 {
                 let segment = state.stored_active();
                 return Ok((ReadLocation::Stored(segment, state.hint(offset, segment.base)), state.version));
@@ -280,12 +276,7 @@ impl PartitionLog {
                 }
             }
         }
-        // Detect external truncation of the file: the returned range must exist when it is sent.
-        let length = file.len().map_err(LogError::io("stat", &path))?;
-        if length < end {
-            let what = format!("the file ends at byte {length}, but its batches extend to byte {end}");
-            return Err(LogError::Damaged { path, position: length, what });
-        }
+        self.verify_length(segment.base, &file, end)?;
         file.prepare(start, end - start).map_err(|e| LogError::io("read", &path)(e))?;
         self.check_range(segment, version, &file, start, end, next_offset)?;
         if end < segment.size {
@@ -362,36 +353,20 @@ impl PartitionLog {
     }
 
     /// Builds the chunks for batches that are in memory or were written directly to a segment.
-    fn plan_of(&self, mode: ReadMode, batches: Vec<TailBatch>, offset: i64) -> Result<ReadPlan, LogError> {
+    fn plan_of(&self, mode: ReadMode, batches: &[TailBatch], offset: i64) -> Result<ReadPlan, LogError> {
         let mut plan = ReadPlan { next_offset: offset, ..ReadPlan::default() };
         let mut small = BytesMut::new();
-        let mut direct: Option<(i64, u64, u64)> = None;
         let small_run: usize = batches.iter().map(|b| b.bytes.len()).filter(|size| *size < SMALL.get()).sum();
-        for batch in batches {
-            plan.bytes += batch.size as usize;
-            plan.next_offset = batch.last_offset + 1;
+        for run in batches.chunk_by(TailBatch::is_in_one_range_with) {
+            let Some(batch) = run.first() else { continue };
+            plan.bytes += run.iter().map(|batch| batch.size as usize).sum::<usize>();
+            plan.next_offset = run.last().unwrap_or(batch).last_offset + 1;
             if batch.bytes.is_empty() {
                 take_small(&mut small, &mut plan.chunks);
-                let path = || self.segment_path(batch.segment);
-                let file = self
-                    .file_for_read(mode, batch.segment, FileKind::Log)
-                    .map_err(|e| LogError::io("open", path())(e))?;
-                self.verify_direct(&batch, &file)?;
-                direct = match direct {
-                    Some((segment, from, to)) if segment == batch.segment && to == batch.position => {
-                        Some((segment, from, batch.end_position()))
-                    }
-                    other => {
-                        self.take_direct(mode, other, &mut plan.chunks)?;
-                        Some((batch.segment, batch.position, batch.end_position()))
-                    }
-                };
-                continue;
-            }
-            self.take_direct(mode, direct.take(), &mut plan.chunks)?;
-            if batch.bytes.len() >= SMALL.get() {
+                plan.chunks.extend(self.direct_chunk(mode, run)?);
+            } else if batch.bytes.len() >= SMALL.get() {
                 take_small(&mut small, &mut plan.chunks);
-                plan.chunks.push(Chunk::Bytes(batch.bytes));
+                plan.chunks.push(Chunk::Bytes(batch.bytes.clone()));
             } else {
                 if small.capacity() == 0 {
                     small.reserve(small_run.min(1 << 20));
@@ -400,23 +375,21 @@ impl PartitionLog {
             }
         }
         take_small(&mut small, &mut plan.chunks);
-        self.take_direct(mode, direct, &mut plan.chunks)?;
         Ok(plan)
     }
 
-    fn take_direct(
-        &self,
-        mode: ReadMode,
-        run: Option<(i64, u64, u64)>,
-        chunks: &mut Vec<Chunk>,
-    ) -> Result<(), LogError> {
-        let Some((segment, from, to)) = run else { return Ok(()) };
-        let path = || self.segment_path(segment);
-        let file =
-            self.file_for_read(mode, segment, FileKind::Log).map_err(|e| LogError::io("open", path())(e))?;
-        file.prepare(from, to - from).map_err(|e| LogError::io("read", path())(e))?;
-        chunks.push(file.chunk(from, to - from).map_err(|e| LogError::io("read", path())(e))?);
-        Ok(())
+    /// Returns the file range of adjacent direct batches.
+    fn direct_chunk(&self, mode: ReadMode, run: &[TailBatch]) -> Result<Option<Chunk>, LogError> {
+        let (Some(first), Some(last)) = (run.first(), run.last()) else { return Ok(None) };
+        let failed = |action| move |e| LogError::io(action, self.segment_path(first.segment))(e);
+        let file = self.file_for_read(mode, first.segment, FileKind::Log).map_err(failed("open"))?;
+        // One header shows that a cached range is what was written. What comes from the disk may be corrupt anywhere.
+        let verified = if mode == ReadMode::Cached { std::slice::from_ref(first) } else { run };
+        verified.iter().try_for_each(|batch| self.verify_direct(batch, &file))?;
+        self.verify_length(first.segment, &file, last.end_position())?;
+        let length = last.end_position() - first.position;
+        file.prepare(first.position, length).map_err(failed("read"))?;
+        file.chunk(first.position, length).map(Some).map_err(failed("read"))
     }
 }
 
@@ -454,7 +427,7 @@ impl LogState {
             bytes += batch.size as usize;
             taken += 1;
         }
-        self.tail.iter().skip(first).take(taken).map(TailBatch::for_reader).collect()
+        self.tail.iter().skip(first).take(taken).cloned().collect()
     }
 
     /// Returns the position at which an earlier read ended, if it matches `offset`.

@@ -88,7 +88,6 @@ impl PartitionLog {
             max_timestamp: header.max_timestamp,
             size: size as u32,
             bytes: bytes.clone(),
-            copy: std::sync::Weak::new(),
         };
         let memory = batch.memory();
         state.tail.push_back(batch);

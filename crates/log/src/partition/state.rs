@@ -1,14 +1,13 @@
 //! The state guarded by a partition's lock.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use bytes::Bytes;
 
 use super::damage::KnownDamage;
 use super::epochs::LeaderEpochCache;
 use super::verify::CheckedPart;
-use crate::disk::AlignedBuffer;
 use crate::entry::{JournalPosition, PartitionDefinition};
 use crate::error::LogError;
 use crate::ids::PartitionKey;
@@ -60,28 +59,14 @@ pub(crate) struct TailBatch {
     pub(crate) size: u32,
     /// Empty for a direct batch.
     pub(crate) bytes: Bytes,
-    /// The write that contained a direct batch, if it bypassed the page cache and is still in memory.
-    pub(crate) copy: Weak<AlignedBuffer>,
-}
-
-/// Lends a write's memory to a response.
-struct SharedWrite(Arc<AlignedBuffer>);
-
-impl AsRef<[u8]> for SharedWrite {
-    fn as_ref(&self) -> &[u8] {
-        self.0.bytes()
-    }
 }
 
 impl TailBatch {
-    /// Returns a clone for a reader. That of a direct batch has its bytes if they are still in memory.
-    pub(crate) fn for_reader(&self) -> Self {
-        let mut batch = self.clone();
-        if let Some(copy) = self.copy.upgrade() {
-            let start = (self.position - copy.position()) as usize;
-            batch.bytes = Bytes::from_owner(SharedWrite(copy)).slice(start..start + self.size as usize);
-        }
-        batch
+    /// Returns whether both are direct batches, and `next` follows this one in its segment.
+    pub(crate) fn is_in_one_range_with(&self, next: &Self) -> bool {
+        self.bytes.is_empty()
+            && next.bytes.is_empty()
+            && (self.segment, self.end_position()) == (next.segment, next.position)
     }
 
     pub(crate) fn memory(&self) -> u64 {
@@ -143,8 +128,6 @@ pub(crate) struct LogState {
     pub(crate) epochs: LeaderEpochCache,
     pub(crate) mark: QueueMark,
     pub(crate) load: PartitionLoad,
-    /// Offset after the last batch that bypassed the page cache.
-    pub(crate) uncached_to: i64,
     pub(crate) stored: StoredEnd,
     /// The batches from `stored.end` on, preceded by a cache of the latest stored ones.
     pub(crate) tail: VecDeque<TailBatch>,
@@ -211,7 +194,6 @@ impl LogState {
             epochs: LeaderEpochCache::default(),
             mark: QueueMark::default(),
             load: PartitionLoad::default(),
-            uncached_to: i64::MIN,
             stored: StoredEnd { end: start, segment: start, ..StoredEnd::default() },
             tail: VecDeque::new(),
             spilled: 0,
@@ -273,11 +255,6 @@ impl LogState {
             Some(last) => (last.last_offset + 1, last.segment, last.end_position()),
             None => (self.stored.end, self.stored.segment, self.stored.position),
         }
-    }
-
-    /// Records that a reader needs a segment file for `offset`.
-    pub(crate) fn note_file_read(&mut self, offset: i64) {
-        self.load.has_missed_cache |= offset < self.uncached_to;
     }
 
     /// Marks a segment as written to.

@@ -10,7 +10,7 @@ use chronik_base::{Capacity, ErrorCode};
 use super::state::TailBatch;
 use super::{LogState, PartitionLog, StoredEnd};
 use crate::counters::{count, uncount};
-use crate::disk::{AlignedBuffer, OpenMode, flush};
+use crate::disk::{OpenMode, flush};
 use crate::entry::{ENTRY_HEADER, JournalEntryKind, JournalPosition};
 use crate::index::{ENTRY_SIZE, IndexCursor};
 use crate::queue::{AppendGroup, NONE, PartitionShare};
@@ -67,7 +67,6 @@ impl PartitionLog {
                 max_timestamp: entry.max_timestamp,
                 size: entry.size,
                 bytes,
-                copy: entry.copy.clone(),
             };
             memory += batch.memory();
             state.tail.push_back(batch);
@@ -83,16 +82,6 @@ impl PartitionLog {
         count(&self.shared.counters.unspilled, memory);
         self.mark_dirty(&mut state);
         memory
-    }
-
-    /// Decides whether a segment write of `bytes`, which ends at offset `end`, bypasses the page cache.
-    pub(crate) fn bypasses_cache(&self, bytes: u64, end: i64, now_ms: u64) -> bool {
-        let mut state = self.lock();
-        let bypasses = self.shared.policy.bypasses_cache(bytes, &mut state.load, now_ms);
-        if bypasses {
-            state.uncached_to = state.uncached_to.max(end);
-        }
-        bypasses
     }
 
     /// Lists the partition for the next checkpoint.
@@ -256,9 +245,6 @@ impl PartitionLog {
     fn write_run(&self, run: &mut Vec<&TailBatch>) -> io::Result<()> {
         let Some(first) = run.first() else { return Ok(()) };
         let file = self.segment_file(first.segment, OpenMode::Create)?;
-        let total = run.iter().map(|batch| u64::from(batch.size)).sum();
-        let end = run.last().map_or(0, |last| last.last_offset + 1);
-        let bypasses_cache = self.bypasses_cache(total, end, self.shared.clock.monotonic_ms());
         let mut rest = run.as_slice();
         while let Some(first) = rest.first() {
             let mut bytes = 0;
@@ -269,18 +255,11 @@ impl PartitionLog {
             let count_of_piece = rest.iter().take_while(fits).count().max(1);
             let (piece, others) = rest.split_at(count_of_piece);
             let written: u64 = piece.iter().map(|b| u64::from(b.size)).sum();
-            let pieces = piece.iter().map(|b| &b.bytes[..]);
-            if bypasses_cache {
-                let buffer = AlignedBuffer::join(first.position, written as usize, pieces);
+            let mut slices = Vec::from_iter(piece.iter().map(|b| IoSlice::new(&b.bytes)));
+            file.write_at(&mut slices, first.position)?;
+            if !others.is_empty() {
                 let _one_at_a_time = self.shared.settling.lock();
-                file.write_uncached(&buffer)?;
-                count(&self.shared.counters.uncached_bytes, written);
-            } else {
-                file.write_at(&mut Vec::from_iter(pieces.map(IoSlice::new)), first.position)?;
-                if !others.is_empty() {
-                    let _one_at_a_time = self.shared.settling.lock();
-                    flush(&*file)?;
-                }
+                flush(&*file)?;
             }
             count(&self.shared.counters.segment_bytes, written);
             rest = others;
@@ -379,7 +358,6 @@ mod tests {
             position: 0,
             size: batch.len() as u32,
             max_timestamp: 1,
-            copy: Default::default(),
         });
         let part = PartitionShare { partition: log.clone(), end: 1, first: 0, last: 0 };
         let unspilled = || log.shared.counters.unspilled.load(Ordering::Relaxed);

@@ -86,9 +86,16 @@ impl PartitionLog {
                 batch.base_offset
             )));
         }
+        Ok(())
+    }
+
+    /// Detects external truncation of a segment: a range that ends at byte `end` must exist when it is sent.
+    pub(super) fn verify_length(&self, segment: i64, file: &dyn DiskFile, end: u64) -> Result<(), LogError> {
+        let path = || self.segment_path(segment);
         let length = file.len().map_err(|e| LogError::io("stat", path())(e))?;
-        if length < batch.end_position() {
-            return Err(damaged(format!("the file ends at byte {length}, in the middle of a batch")));
+        if length < end {
+            let what = format!("the file ends at byte {length}, but its batches extend to byte {end}");
+            return Err(LogError::Damaged { path: path(), position: length, what });
         }
         Ok(())
     }

@@ -458,7 +458,7 @@ fn a_truncation_that_failed_on_a_full_disk_is_completed_by_the_next() {
 #[test]
 fn a_checkpoint_keeps_no_flush_of_the_journal_waiting_for_long() {
     let disk = SimulatedDisk::new(5);
-    let options = LogOptions { without: BY_SIZE, direct_io: false, ..LogOptions::default() };
+    let options = LogOptions { without: BY_SIZE, ..LogOptions::default() };
     let (manager, _, _) = open_on(Arc::new(disk.clone()), Path::new("/data"), options);
     let log = manager.create_partition(key(0), topic(PartitionOptions::default())).unwrap();
     for i in 0..400 {

@@ -11,7 +11,7 @@ mod compaction_model;
 mod crashes;
 mod damage;
 mod decisions;
-mod direct_io;
+mod direct_batches;
 mod directories;
 mod faults;
 mod follower;
