@@ -1,9 +1,6 @@
 //! Groups of routes. Each route declares its description and its handler together, so that they always match.
 
-use std::pin::Pin;
-use std::sync::Arc;
-
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::handler::Handler;
 use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::Response;
@@ -13,9 +10,6 @@ use crate::document::Tag;
 use crate::limiter;
 use crate::operation::Operation;
 use crate::requester::add_authentication_info;
-
-type BoxedHandler<S> =
-    Arc<dyn Fn(Request, S) -> Pin<Box<dyn Future<Output = Response> + Send>> + Send + Sync>;
 
 /// An operation and its handler.
 pub(crate) struct Route<S> {
@@ -42,21 +36,12 @@ impl<S: Clone + Send + Sync + 'static> Routes<S> {
 
     /// Adds an operation with its handler. A method that axum does not support is not served.
     #[must_use]
-    pub fn add<H, T>(self, operation: Operation, handler: H) -> Self
+    pub fn add<H, T>(mut self, operation: Operation, handler: H) -> Self
     where
         H: Handler<T, S>,
         T: 'static,
     {
-        self.add_boxed(
-            operation,
-            Arc::new(move |request, state| Box::pin(handler.clone().call(request, state))),
-        )
-    }
-
-    /// Not generic in the handler, so that the binary has one copy of the routing code for each state.
-    fn add_boxed(mut self, operation: Operation, handler: BoxedHandler<S>) -> Self {
         if let Ok(method) = MethodFilter::try_from(operation.method.clone()) {
-            let handler = move |State(state): State<S>, request: Request| handler(request, state);
             let limited = on(method, handler).layer(from_fn_with_state(operation.need, limiter::serve));
             let handler = limited.layer(from_fn(add_authentication_info));
             self.routes.push(Route { operation, handler });

@@ -29,7 +29,7 @@ const LOG: DependencyTable = &[
     ("summary", &["ids"]),
     ("policy", &["entry", "options"]),
     ("pool", &[]),
-    ("queue", &["disk", "entry"]),
+    ("queue", &["entry"]),
     ("segment", &["disk", "error"]),
     ("shares", &["error"]),
     ("index", &["disk", "segment"]),
