@@ -14,9 +14,11 @@ use crate::window::Window;
 use crate::{fill, interrupt, progress, together, verdict};
 use anyhow::{Context, Result, bail};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const TICK: Duration = Duration::from_millis(20);
+/// How long the last transaction of a new topic may take to become visible.
+const MARKER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Reading existing messages has no time limit.
 const WEEK: Duration = Duration::from_secs(7 * 86_400);
 
@@ -75,6 +77,15 @@ fn earliest(args: &ConsumeArgs) -> Result<bool> {
         let pace = transactions.unwrap_or(Pace::Queue);
         let load = session.load(&args.content, &fill::sending(), fill::ACKS, pace, 0, true)?;
         fill::produce(&load, args.messages)?;
+    }
+    // A commit returns before its markers are written, and until then the end offsets exclude the transaction.
+    let deadline = Instant::now() + MARKER_TIMEOUT;
+    while session.topic.created
+        && present(&session)? < args.messages
+        && Instant::now() < deadline
+        && !interrupt::requested()
+    {
+        std::thread::sleep(TICK);
     }
     let present = present(&session)?;
     if present < args.messages {
