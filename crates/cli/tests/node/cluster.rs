@@ -277,9 +277,14 @@ fn a_cluster_moves_as_a_whole() {
 #[tokio::test]
 async fn a_restarted_node_delays_metadata_responses_while_it_waits_for_its_cluster() {
     let (directory, first) = (TempDir::new().unwrap(), free_ports(3).unwrap());
-    let nodes: Vec<_> = (0..3).map(|at| start_of_three(&directory, first, at, &[])).collect();
+    let mut nodes: Vec<_> = (0..3).map(|at| start_of_three(&directory, first, at, &[])).collect();
     wait_for_status(&nodes[0], "three healthy nodes", is_healthy);
     ok(&nodes[0], &["topic", "create", "orders"]);
+    // The other two may have committed it alone. These changes need the first node's disk, so it has caught up.
+    drop(nodes.pop());
+    for topic in ["later", "last"] {
+        ok(&nodes[0], &["topic", "create", topic, "--replication-factor", "1"]);
+    }
     drop(nodes);
     let started = Instant::now();
     let alone = start_of_three(&directory, first, 0, &[]);
