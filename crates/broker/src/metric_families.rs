@@ -51,7 +51,7 @@ families! {
     LOG_SECTION, "Log and disk", "";
     LOG_JOURNAL = counter "chronik_log_journal_written_bytes" [], "Bytes written to the journal (the write-ahead log)";
     LOG_SEGMENTS = counter "chronik_log_segment_written_bytes" [], "Bytes written to segments and indexes";
-    LOG_DIRECT_IO = counter "chronik_log_direct_io_bytes" [], "Always 0, because segments are written through the page cache.";
+    LOG_DIRECT_IO = counter "chronik_log_direct_io_bytes" [], "Always 0, because segments are written through the page cache";
     LOG_CHECKPOINT_BYTES = counter "chronik_log_checkpoint_written_bytes" [], "Bytes written to checkpoints";
     LOG_GROUP_COMMITS = counter "chronik_log_group_commits" [], "Group commits: batches of appends written to the journal together", formerly "chronik_log_groups";
     LOG_FLUSHES = counter "chronik_log_fsyncs" [], "Number of fsyncs", formerly "chronik_log_flushes";
