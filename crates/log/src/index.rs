@@ -275,7 +275,9 @@ mod tests {
                 max_timestamp_before: shape(at) - 1,
             };
             let entries: Vec<IndexEntry> = (0..count).map(entry).collect();
-            let file = SimulatedDisk::new(1).open(Path::new("/index"), OpenMode::Create).unwrap();
+            let disk = SimulatedDisk::new(1);
+            disk.create_dir_all(Path::new("/data")).unwrap();
+            let file = disk.open(Path::new("/data/index"), OpenMode::Create).unwrap();
             write(&*file, &Vec::from_iter(entries.iter().flat_map(|entry| entry.encode(50)))).unwrap();
             let index = SegmentIndex::new(&*file, 50, count as u64);
             let scan =
