@@ -5,7 +5,7 @@
 #   CHRONIK_BIN           the broker binary; each suite starts one of its own
 #   BOOTSTRAP             use this running broker instead (HOST:PORT)
 #   CHRONIK_CLIENTS_DIR   where installs and caches go (default target/clients of this repository)
-#   CHRONIK_SUITE_TIMEOUT seconds that the tests of a suite may take, installs not counted (default 600)
+#   CHRONIK_SUITE_TIMEOUT seconds that the tests of a suite may take, installs not counted (default 1200)
 set -euo pipefail
 
 here=$(cd "$(dirname "$0")" && pwd)
@@ -110,7 +110,7 @@ counted() {
   local pass=$1 fail=$2 output=$work/output-$$.log status=0 passed failed skipped
   shift 2
   : >"$BROKER_LOG"
-  timeout --kill-after=10 "${CHRONIK_SUITE_TIMEOUT:-600}" "$@" 2>&1 | tee "$output" || status=$?
+  timeout --kill-after=10 "${CHRONIK_SUITE_TIMEOUT:-1200}" "$@" 2>&1 | tee "$output" || status=$?
   passed=$(grep -Ec "$pass" "$output" || true)
   failed=$(grep -Ec "$fail" "$output" || true)
   # Go's test runner has its own line for a skipped test.

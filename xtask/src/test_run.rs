@@ -47,6 +47,9 @@ pub struct Args {
 const OPTIMISED: (&[&str], &[&str]) =
     (&["chronik-replication-simulator", "chronik-instruction-counts"], &["--no-default-features"]);
 
+/// The slow installation suites. `--long dist` runs them with the real artifacts, and `--clients` with the debug binary.
+const LONG_SUITES: [&str; 4] = ["install-chart", "install-image", "install-npm", "install-wheel"];
+
 /// Property tests run this many cases with `--fast` (256 otherwise).
 const FAST_PROPERTY_CASES: &str = "32";
 
@@ -149,7 +152,10 @@ fn run_suites(args: &Args) -> Result<Vec<Outcome>> {
         shell::build_for_tests()?;
         return Ok(vec![unit_tests(true)?, end_to_end(true)?]);
     }
-    let suites = client_suites::find(&args.without, args.clients.as_deref())?;
+    let mut suites = client_suites::find(&args.without, args.clients.as_deref())?;
+    if args.clients.is_none() {
+        suites.retain(|suite| !LONG_SUITES.contains(&suite.name.as_str()));
+    }
     announce_missing_toolchains(&suites);
     if args.clients.is_some() {
         return client_suites::run_all(&suites, &broker(args.release)?);

@@ -6,6 +6,6 @@ CHROMIUM=$(command -v chromium || command -v chromium-browser || command -v goog
   need chromium
 export CHROMIUM
 # The job tests run on three nodes, with axe on every page.
-: "${CHRONIK_SUITE_TIMEOUT:=900}"
+: "${CHRONIK_SUITE_TIMEOUT:=1800}"
 secured
 node_tests

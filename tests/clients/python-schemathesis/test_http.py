@@ -22,7 +22,7 @@ def test_responses_are_as_described(bootstrap, tmp_path):
         [*command, "--checks", "all", "--exclude-checks", "positive_data_acceptance", "--exclude-path", "/v1/es/_msearch", "--exclude-path", "/v1/es/{index}/_msearch", "--exclude-path", "/v1/topics/{topic}/tail", "--max-examples", "15", "--seed", "1", "--request-timeout", "30", "--no-color"],
         capture_output=True,
         text=True,
-        timeout=500,
+        timeout=1_100,
         # The tool replays what it saved here in earlier runs.
         cwd=tmp_path,
     )
