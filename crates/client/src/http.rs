@@ -217,12 +217,9 @@ fn refused(address: &str, path: &str, status: StatusCode, body: &[u8]) -> HttpEr
     if status == StatusCode::NOT_FOUND && code.is_none_or(|code| code == 404) {
         return HttpError::NotFound { address: address.to_owned(), path: path.to_owned() };
     }
-    HttpError::Refused {
-        address: address.to_owned(),
-        status: status.as_u16(),
-        code,
-        message: message(json.as_ref(), body),
-    }
+    let message = Some(message(json.as_ref(), body)).filter(|message| !message.is_empty());
+    let message = message.unwrap_or_else(|| format!("HTTP {status}"));
+    HttpError::Refused { address: address.to_owned(), status: status.as_u16(), code, message }
 }
 
 async fn send(
@@ -261,6 +258,8 @@ fn request_failed(address: &str, path: &str, error: reqwest::Error) -> HttpError
     } else if cause.kind() == io::ErrorKind::InvalidData {
         let reason = format!("the TLS handshake failed: {cause}");
         HttpError::Authentication { address: address.to_owned(), reason }
+    } else if cause.kind() == io::ErrorKind::UnexpectedEof {
+        unreachable(address, io::Error::new(cause.kind(), format!("the TLS handshake failed: {cause}")))
     } else {
         unreachable(address, cause)
     }

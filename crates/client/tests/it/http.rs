@@ -162,3 +162,10 @@ async fn an_address_must_be_a_host_and_a_port() {
         assert_eq!(error.to_string(), format!("{address}: expected HOST:PORT"));
     }
 }
+
+#[tokio::test]
+async fn a_rejection_without_a_body_names_its_status() {
+    let (address, _) = server("HTTP/1.1 502 Bad Gateway\r\ncontent-length: 0\r\n\r\n").await;
+    let error = get_json::<Value>(&Security::default(), &address, "/", LIMIT).await.unwrap_err();
+    assert!(error.to_string().ends_with("rejected the request: HTTP 502 Bad Gateway"), "{error}");
+}
