@@ -1,4 +1,4 @@
-//! The one way from a tokio task to a thread that may block, so that a simulation can schedule that work itself.
+//! A wrapper for the blocking work of tokio tasks, so that a simulation can schedule that work itself.
 
 use tokio::task::JoinHandle;
 
