@@ -155,7 +155,7 @@ mod tests {
 
     #[tokio::test]
     async fn two_listeners_at_one_address_are_both_named() {
-        let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+        let free = chronik_node_launcher::free_ports(1).unwrap();
         // Only name resolution reveals that both are the same address.
         let listeners = format!("INNER://127.0.0.1:{free},OUTER://localhost:{free}");
         let settings = Settings::from_pairs(&[("listeners", &listeners)]).unwrap();

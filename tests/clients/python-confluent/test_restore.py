@@ -1,9 +1,9 @@
 """Recovery points: restoring a cluster from its bucket, following a bucket, and verifying it."""
 
+import contextlib
 import json
 import os
 import shutil
-import socket
 import subprocess
 import threading
 import time
@@ -14,6 +14,7 @@ import pytest
 from chronik_pytest import until
 from confluent_kafka import OFFSET_BEGINNING, ConsumerGroupTopicPartitions, KafkaError, KafkaException, TopicPartition
 from conftest import Client, done
+from object_stores import reserve_address
 
 TIERED = {"remote_storage_enable": "true", "retention_ms": -1}
 FLAGS = ["--remote-segment-bytes=2048", "--log-retention-check-interval-ms=100", "--checkpoint-interval-ms=100"]
@@ -23,22 +24,14 @@ WITH_ACLS = ["--authorizer-class-name=org.apache.kafka.metadata.authorizer.Stand
 WITH_ACLS += ["--super-users=User:ANONYMOUS"]
 
 
-def free_addresses(count):
-    sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
-    addresses = [f"127.0.0.1:{one.getsockname()[1]}" for one in sockets]
-    for one in sockets:
-        one.close()
-    return addresses
-
-
 class Cluster(Client):
-    def __init__(self, folder, url, nodes, flags):
-        self.folder, self.url, self.addresses = folder, url, free_addresses(nodes)
+    def __init__(self, folder, url, addresses, flags):
+        self.folder, self.url, self.addresses = folder, url, addresses
         folder.mkdir(exist_ok=True)
         peers = ",".join(f"{id}@{address}" for id, address in enumerate(self.addresses, 1))
         self.processes = []
         for id, address in enumerate(self.addresses, 1):
-            mode = ["raft-cluster", f"--node-id={id}", f"--peers={peers}"] if nodes > 1 else ["standalone"]
+            mode = ["raft-cluster", f"--node-id={id}", f"--peers={peers}"] if len(addresses) > 1 else ["standalone"]
             own = [f"--listen={address}", f"--data-dir={folder / str(id)}", f"--remote-storage-url={url}"]
             command = [os.environ["BROKER"], *mode, *own, "--until-stdin-closes", *FLAGS, *flags]
             with open(folder / f"{id}.log", "a") as log:
@@ -125,10 +118,11 @@ def bucket(tmp_path):
 def start(tmp_path, bucket):
     if "BROKER" not in os.environ:
         pytest.skip("needs BROKER, the binary to start")
-    clusters = []
+    clusters, ports = [], contextlib.ExitStack()
 
     def start(name, *flags, nodes=1):
-        clusters.append(Cluster(tmp_path / name, f"file://{bucket}", nodes, flags))
+        addresses = [reserve_address(ports) for _ in range(nodes)]
+        clusters.append(Cluster(tmp_path / name, f"file://{bucket}", addresses, flags))
         return clusters[-1]
 
     yield start
@@ -136,6 +130,7 @@ def start(tmp_path, bucket):
         for consumer in cluster.consumers:
             consumer.close()
         cluster.kill()
+    ports.close()
 
 
 def numbered(first, count):

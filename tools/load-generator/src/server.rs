@@ -86,9 +86,9 @@ mod tests {
 
     #[test]
     fn a_closed_port_is_named_in_the_error() {
-        let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        let error = format!("{:#}", probe(&free.to_string(), &Security::default()).unwrap_err());
-        assert!(error.contains(&free.to_string()) && error.contains("refused"), "{error}");
+        let free = chronik_node_launcher::free_address().unwrap();
+        let error = format!("{:#}", probe(&free, &Security::default()).unwrap_err());
+        assert!(error.contains(&free) && error.contains("refused"), "{error}");
         for wrong in ["", " , "] {
             assert!(probe(wrong, &Security::default()).is_err(), "{wrong}");
         }

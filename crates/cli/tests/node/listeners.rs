@@ -177,8 +177,8 @@ fn a_sasl_client_may_have_a_certificate_that_matches_no_rule() {
 
 #[test]
 fn invalid_listeners_are_reported() {
-    let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-    let both = format!("INNER://127.0.0.1:0,OUTER://{taken},THIRD://localhost:{}", taken.port());
+    let port = chronik_node_launcher::free_ports(1).unwrap();
+    let both = format!("INNER://127.0.0.1:0,OUTER://127.0.0.1:{port},THIRD://localhost:{port}");
     fails(&["standalone", "--ephemeral", "--listeners", &both], 2, &["OUTER (127", "THIRD (localhost"]);
     let tls = "INNER://127.0.0.1:0,SSL://127.0.0.1:0";
     fails(

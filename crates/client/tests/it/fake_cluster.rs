@@ -330,13 +330,12 @@ async fn errors_name_the_subject_and_the_cause() {
 
 #[tokio::test]
 async fn unreachable_addresses_are_named() {
-    // Ports that were free a moment ago: connections to them are refused.
-    let free = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
-    let other = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
+    let free = chronik_node_launcher::free_address().unwrap();
+    let other = chronik_node_launcher::free_address().unwrap();
     let error = Client::connect(options(&format!("{free},{other}"))).await.err().unwrap();
     let text = error.to_string();
     assert!(matches!(error, ClientError::NoBootstrap(_)), "{text}");
-    assert!(text.contains(&free.to_string()) && text.contains(&format!("{other}: ")), "{text}");
+    assert!(text.contains(&free) && text.contains(&format!("{other}: ")), "{text}");
 }
 
 #[tokio::test]

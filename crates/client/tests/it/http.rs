@@ -143,7 +143,7 @@ async fn connection_failures_and_timeouts_are_reported() {
     let error =
         get_json::<Value>(&Security::default(), &address, "/x", Duration::from_millis(50)).await.unwrap_err();
     assert!(matches!(error, HttpError::TimedOut { .. }), "{error}");
-    drop(listener);
+    let address = chronik_node_launcher::free_address().unwrap();
     let error = get_json::<Value>(&Security::default(), &address, "/x", LIMIT).await.unwrap_err();
     assert!(matches!(error, HttpError::Unreachable { .. }), "{error}");
 }

@@ -1,7 +1,7 @@
 //! Two nodes: a group's coordinator reports its lag, also for a partition that only the other node has.
 
 use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -17,14 +17,6 @@ use chronik_protocol::messages::offset_commit::{
 use chronik_protocol::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use chronik_protocol::{Decode, Reader, Request, Str, request_frame};
 use chronik_records::{BatchBuilder, BatchOptions};
-
-/// Two free adjacent ports, below the ephemeral port range.
-fn free_ports() -> [u16; 2] {
-    let start = 24_300 + (std::process::id() % 300) as u16 * 2;
-    let is_free = |port: &u16| (*port..port + 2).all(|port| TcpListener::bind(("127.0.0.1", port)).is_ok());
-    let first = (start..25_000).step_by(2).find(is_free).unwrap();
-    [first, first + 1]
-}
 
 fn send<R: Request>(address: SocketAddr, version: i16, request: &R) -> R::Response {
     let mut stream = TcpStream::connect(address).unwrap();
@@ -123,7 +115,7 @@ fn fill(addresses: [SocketAddr; 2]) -> SocketAddr {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_lag_of_a_group_is_known_wherever_its_partitions_are() {
     let directory = tempfile::tempdir().unwrap();
-    let ports = free_ports();
+    let ports = [(); 2].map(|()| chronik_node_launcher::free_ports(1).unwrap());
     let peers = format!("1@127.0.0.1:{},2@127.0.0.1:{}", ports[0], ports[1]);
     let start = |at: usize| {
         let flags = [

@@ -100,9 +100,7 @@ async fn a_call_ends_at_once_when_the_connection_does() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_a_connection_a_call_fails_immediately_with_the_cause() {
-    let unused = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = unused.local_addr().unwrap().to_string();
-    drop(unused);
+    let address = free_address();
     let a = node(1).await;
     a.peers.set_addresses(vec![(2, address.clone())]);
     let began = Instant::now();

@@ -65,7 +65,7 @@ fn certified(authority: usize, name: &str, names: &[&str]) -> ClusterSecret {
 }
 
 async fn node_of(id: i32, secret: ClusterSecret) -> Node {
-    node_knowing(secret, TcpListener::bind("127.0.0.1:0").await.unwrap(), hello(id), settings())
+    node_knowing(secret, TcpListener::bind(free_address()).await.unwrap(), hello(id), settings())
 }
 
 /// Whether node 1 connects to node 2, and with encryption. Otherwise, the errors of both nodes.
@@ -153,7 +153,7 @@ async fn a_certificate_without_its_key_is_worth_nothing() {
     assert!(reported.contains("TLS handshake failed") && reported.contains("BadSignature"), "{reported}");
 
     let a = node_of(1, certified(0, "node", &["node"])).await;
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let listener = TcpListener::bind(free_address()).await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let mut server = (*own.server).clone();
     server.cert_resolver = stolen;

@@ -19,7 +19,7 @@ async fn dial_through<F: Future<Output = ()> + Send + 'static>(
     between: impl FnOnce(TcpStream, TcpStream) -> F,
 ) -> Result<(), (String, Option<String>)> {
     let (a, b) = (PREFERRED.node(1).await, PREFERRED.node(2).await);
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let listener = TcpListener::bind(free_address()).await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let peers = a.peers.clone();
     let dialling = tokio::spawn(async move { peers.hello_at(&address, SOON).await });
@@ -192,7 +192,7 @@ async fn a_peer_that_offers_tls_and_does_not_use_it_is_disconnected() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_acceptor_that_starts_tls_without_an_offer_is_disconnected() {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let listener = TcpListener::bind(free_address()).await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let a = encrypts(&["one"], Encryption::Off).node(1).await;
     let accepting = tokio::spawn(async move {

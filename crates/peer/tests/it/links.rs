@@ -16,7 +16,7 @@ fn count(node: &Node, what: &str) -> usize {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_comes_back_is_found_again() {
     let a = node(1).await;
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let listener = TcpListener::bind(free_address()).await.unwrap();
     let address = listener.local_addr().unwrap();
     a.peers.set_addresses(vec![(2, address.to_string())]);
     let b = node_on(listener, hello(2), settings());
@@ -69,10 +69,8 @@ async fn a_node_that_connects_is_dialled_at_once() {
         ..settings()
     };
     let a = node_with(hello(1), slow).await;
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
-    drop(listener);
-    a.peers.set_addresses(vec![(2, address.to_string())]);
+    let address = free_address();
+    a.peers.set_addresses(vec![(2, address.clone())]);
     let is_waiting = || a.peers.status().iter().any(|status| status.state == DialState::Waiting);
     until("the wait of an hour", is_waiting).await;
     let b = node_on(TcpListener::bind(address).await.unwrap(), hello(2), settings());
@@ -83,7 +81,7 @@ async fn a_node_that_connects_is_dialled_at_once() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_is_gone_from_its_address_is_found_at_another_one() {
     let (a, b, c) = (node(1).await, node(2).await, node(3).await);
-    let unused = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().to_string();
+    let unused = free_address();
     a.peers.set_addresses(vec![(2, unused.clone())]);
     until("the refusal", || a.recorder.events_of(2, PeerEvent::Refused) > 0).await;
     a.peers.set_second_addresses(vec![(Some(2), b.address.clone())]);
@@ -153,7 +151,7 @@ async fn silence_ends_a_link_on_both_sides() {
     until("the notification", || count(&a, "closed") == 1).await;
 
     // An outbound peer that sends a hello and then goes silent.
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let listener = TcpListener::bind(free_address()).await.unwrap();
     a.peers.set_addresses(vec![(3, listener.local_addr().unwrap().to_string())]);
     let (mut socket, _) = soon("the dial", listener.accept()).await.unwrap();
     let greeting = read_raw(&mut socket).await.unwrap();

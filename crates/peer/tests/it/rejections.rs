@@ -27,7 +27,7 @@ async fn listener<F>(serve: impl Fn(TcpStream) -> F + Send + 'static) -> String
 where
     F: Future<Output = ()> + Send + 'static,
 {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let listener = TcpListener::bind(free_address()).await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     tokio::spawn(async move {
         while let Ok((socket, _)) = listener.accept().await {
@@ -39,9 +39,7 @@ where
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn connection_refused() {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap().to_string();
-    drop(listener);
+    let address = free_address();
     let a = node(1).await;
     a.peers.set_addresses(vec![(2, address.clone())]);
     assert_eq!(dial_error(&a, 2).await, DialError::Refused { address });
@@ -178,12 +176,10 @@ async fn wrong_protocol_version() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn calls_by_address_report_every_reason_too() {
     let a = node(1).await;
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap().to_string();
-    drop(listener);
+    let address = free_address();
     let refused = a.peers.hello_at(&address, SOON).await;
     assert_eq!(refused, Err(AddressCallError::Dial(DialError::Refused { address })));
-    let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let silent = TcpListener::bind(free_address()).await.unwrap();
     let address = silent.local_addr().unwrap().to_string();
     let late = a.peers.hello_at(&address, Duration::from_millis(30)).await;
     assert_eq!(late, Err(AddressCallError::TimedOut { address, waited_ms: 30 }));

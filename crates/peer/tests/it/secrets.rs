@@ -101,7 +101,7 @@ impl Knows {
     }
 
     pub async fn node_with(self, id: i32, settings: PeerSettings) -> Node {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let listener = TcpListener::bind(free_address()).await.unwrap();
         node_knowing(self.secret(), listener, hello(id), settings)
     }
 }
@@ -138,7 +138,7 @@ async fn dial(dialler: Knows, acceptor: Knows) -> Result<bool, String> {
         line
     };
     if acceptor.is_old {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let listener = TcpListener::bind(free_address()).await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let serving = tokio::spawn(accept_as_old(listener));
         let greeted = if dialler.is_old {
@@ -212,7 +212,7 @@ async fn a_secret_is_changed_while_nodes_talk() {
 async fn a_replayed_exchange_is_rejected() {
     let b = knows(&["one"], true).node(2).await;
     // A proxy between the two records the dialler's bytes.
-    let between = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let between = TcpListener::bind(free_address()).await.unwrap();
     let address = between.local_addr().unwrap().to_string();
     let a = knows(&["one"], true).node(1).await;
     let dialling = tokio::spawn(async move { a.peers.hello_at(&address, SOON).await.map(|_| a) });
@@ -244,7 +244,7 @@ async fn a_proof_for_one_node_is_rejected_by_another() {
     let b = knows(&["one"], true).node(2).await;
     for expected in [4, 2] {
         // Node 1 dials node 4, and reaches a proxy that relays everything to node 2.
-        let between = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let between = TcpListener::bind(free_address()).await.unwrap();
         let a = knows(&["one"], true).node(1).await;
         a.peers.set_addresses(vec![(4, between.local_addr().unwrap().to_string())]);
         let (mut from_a, _) = between.accept().await.unwrap();
@@ -329,7 +329,7 @@ async fn a_proof_is_not_waited_for_forever() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_acceptor_with_a_forged_proof_is_disconnected() {
     let a = knows(&["one"], true).node(1).await;
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let listener = TcpListener::bind(free_address()).await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let impostor = tokio::spawn(async move {
         let (mut socket, _) = listener.accept().await.unwrap();

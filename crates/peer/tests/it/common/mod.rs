@@ -160,12 +160,17 @@ pub fn settings() -> PeerSettings {
     PeerSettings { backoff_max: Duration::from_millis(200), ..PeerSettings::default() }
 }
 
+/// An address that no other test gets. With port 0, the kernel would reassign a closed port that a node still dials.
+pub fn free_address() -> String {
+    chronik_node_launcher::free_address().unwrap()
+}
+
 pub async fn node(node_id: NodeId) -> Node {
     node_with(hello(node_id), settings()).await
 }
 
 pub async fn node_with(me: Hello, settings: PeerSettings) -> Node {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let listener = TcpListener::bind(free_address()).await.unwrap();
     node_on(listener, me, settings)
 }
 
