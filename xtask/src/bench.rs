@@ -222,7 +222,7 @@ fn report(generator: &Path, directory: &Path, docs: &Path, page: &Path) -> Resul
 fn broker_binary(args: &Args) -> Result<PathBuf> {
     let chronik = match &args.broker {
         Some(given) => given.clone(),
-        None => shell::build_release(&["chronik-cli"])?.join("chronik"),
+        None => shell::build_broker()?.join("chronik"),
     };
     ensure!(chronik.is_file(), "broker binary {} does not exist (--broker)", chronik.display());
     Ok(chronik)

@@ -42,7 +42,7 @@ pub struct CrashArgs {
 pub fn demo(args: &DemoArgs) -> Result<()> {
     // Report missing tools before the slow build.
     let data = data_sets()?;
-    let binaries = shell::build_release(&["chronik-cli", "chronik-chaos-harness"])?;
+    let binaries = build_harness()?;
     let mut command = harness(&binaries, "demo");
     command.arg("--data").arg(data);
     if args.keep {
@@ -56,7 +56,7 @@ pub fn demo(args: &DemoArgs) -> Result<()> {
 
 /// `cargo xtask crash`
 pub fn crash(args: &CrashArgs) -> Result<()> {
-    let binaries = shell::build_release(&["chronik-cli", "chronik-chaos-harness"])?;
+    let binaries = build_harness()?;
     let mut command = harness(&binaries, if args.search { "index" } else { "crash" });
     command.arg("--rounds").arg(args.rounds.to_string());
     if let Some(seed) = args.seed {
@@ -84,6 +84,12 @@ pub fn crash_suite(binaries: &Path) -> Result<Outcome> {
     }
     outcome.took = started.elapsed();
     Ok(outcome)
+}
+
+/// Builds the release broker and `chronik-chaos-harness`, and returns their directory.
+pub fn build_harness() -> Result<PathBuf> {
+    shell::build_broker()?;
+    shell::build_release(&["chronik-chaos-harness"])
 }
 
 /// Returns a `chronik-chaos-harness` command that runs the `chronik` binary in the same directory.

@@ -138,6 +138,14 @@ pub fn build_release(packages: &[&str]) -> Result<PathBuf> {
     build_release_with(packages, &[])
 }
 
+/// Builds `chronik` as the README's `cargo run --release` does, and returns its directory. Any other selection of
+/// packages changes the features of dependencies, which would compile most of the broker again.
+pub fn build_broker() -> Result<PathBuf> {
+    step("building chronik (release)");
+    run(&mut release_build(&[], &["--bin", "chronik"])?)?;
+    Ok(target_dir()?.join("release"))
+}
+
 /// Like [`build_release`], with additional cargo options.
 pub fn build_release_with(packages: &[&str], options: &[&str]) -> Result<PathBuf> {
     step(&format!("building {} (release)", packages.join(", ")));

@@ -196,7 +196,7 @@ fn announce_missing_toolchains(suites: &[ClientSuite]) {
 }
 
 fn broker(release: bool) -> Result<PathBuf> {
-    let binaries = if release { shell::build_release(&["chronik-cli"])? } else { shell::build_for_tests()? };
+    let binaries = if release { shell::build_broker()? } else { shell::build_for_tests()? };
     let broker = binaries.join("chronik");
     if !broker.is_file() {
         bail!("the build did not produce {}", broker.display());
