@@ -30,6 +30,9 @@ const SCRAM_PATH: &str = "/v1/cluster/status";
 /// The maximum response size: 256 MiB.
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
+/// The longest URL that the `http` crate accepts.
+const URL_BYTES_MAX: usize = 65_534;
+
 /// How long a request waits for the connection of the previous one, which a background task returns to the pool.
 const REUSE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -58,6 +61,9 @@ pub enum HttpError {
         /// The path.
         path: String,
     },
+    /// The path and the query do not fit into a URL.
+    #[error("cannot request a URL of {0} bytes (the limit is {URL_BYTES_MAX}): use a shorter name or query")]
+    UrlTooLong(usize),
     /// The request timed out.
     #[error("the request to {address} timed out after {timeout:?}")]
     TimedOut {
@@ -67,7 +73,9 @@ pub enum HttpError {
         timeout: Duration,
     },
     /// The server does not support HTTP. Apache Kafka brokers do not.
-    #[error("{address} does not respond to HTTP ({reason}): check that it is a Chronik node")]
+    #[error(
+        "{address} does not respond to HTTP ({reason}): check that it is a Chronik node, and pass --ca if it requires TLS"
+    )]
     NotHttp {
         /// The server's address.
         address: String,
@@ -332,6 +340,9 @@ impl<'a> Sender<'a> {
         }
         let url =
             self.url(path).ok_or_else(|| unreachable(address, io::Error::other("expected HOST:PORT")))?;
+        if url.as_str().len() > URL_BYTES_MAX {
+            return Err(HttpError::UrlTooLong(url.as_str().len()));
+        }
         let mut request = self.client.request(method, url).header(CONTENT_TYPE, "application/json");
         if let Some(authorization) = authorization {
             request = request.header(AUTHORIZATION, authorization);

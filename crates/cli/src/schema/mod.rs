@@ -25,6 +25,9 @@ pub fn registry_url(text: &str) -> Result<HttpUrl, String> {
              --command-config instead"
             .to_owned());
     }
+    if text.contains(['?', '#']) {
+        return Err("remove the query or fragment from the URL: request paths are appended to it".to_owned());
+    }
     Ok(url)
 }
 
@@ -95,9 +98,13 @@ mod tests {
     #[test]
     fn urls_of_registries_are_checked() {
         assert_eq!(registry_url("https://registry.example/a/").unwrap().address, "registry.example:443");
-        for (wrong, says) in
-            [("localhost:8081", "http://HOST"), ("http://", "http://HOST"), ("http://a:b@c:1", "basic.auth")]
-        {
+        for (wrong, says) in [
+            ("localhost:8081", "http://HOST"),
+            ("http://", "http://HOST"),
+            ("http://a:b@c:1", "basic.auth"),
+            ("http://a/b?c=1", "query"),
+            ("http://a#b", "fragment"),
+        ] {
             let error = registry_url(wrong).unwrap_err();
             assert!(error.contains(says), "{wrong}: {error}");
         }

@@ -134,6 +134,15 @@ async fn a_non_http_server_is_reported() {
     let (address, _request) = server("").await;
     let error = get_json::<Value>(&Security::default(), &address, "/x", LIMIT).await.unwrap_err();
     assert!(matches!(error, HttpError::NotHttp { .. }), "{error}");
+    assert!(error.to_string().ends_with("pass --ca if it requires TLS"), "{error}");
+}
+
+#[tokio::test]
+async fn an_oversized_url_is_reported_without_its_text() {
+    let (address, _) = server("").await;
+    let error =
+        get_json::<Value>(&Security::default(), &address, &"/x".repeat(35_000), LIMIT).await.unwrap_err();
+    assert!(matches!(error, HttpError::UrlTooLong(70_000..)), "{error}");
 }
 
 #[tokio::test]

@@ -61,7 +61,7 @@ impl BearerKeys {
         if !listeners.any(takes_tokens) {
             return Ok(None);
         }
-        let Some(url) = config.sasl_oauthbearer_jwks_endpoint_url.clone() else {
+        let Some(url) = config.sasl_oauthbearer_jwks_endpoint_url.as_deref().map(without_credentials) else {
             return Err(StartError::Config(
                 "sasl.enabled.mechanisms includes OAUTHBEARER, but no JWKS endpoint is configured: set \
                  sasl.oauthbearer.jwks.endpoint.url"
@@ -121,6 +121,14 @@ impl BearerKeys {
             }
         })
     }
+}
+
+/// Removes `USER:PASSWORD@` from an HTTP URL, so that it is neither sent nor logged.
+fn without_credentials(url: &str) -> String {
+    let address = HttpUrl::parse(url).map(|url| url.address).unwrap_or_default();
+    let Some((credentials, _)) = address.rsplit_once('@') else { return url.to_owned() };
+    tracing::warn!("ignoring the credentials in sasl.oauthbearer.jwks.endpoint.url; remove them");
+    url.replacen(&format!("{credentials}@"), "", 1)
 }
 
 /// Returns the token claims that are unverified without an explicit opt-out: `audience`, `issuer`. An issuer also
@@ -314,6 +322,21 @@ mod tests {
         assert!(
             from(&url.replace("https", "http"), &trusted).err().unwrap().contains("applies only to https")
         );
+    }
+
+    #[tokio::test]
+    async fn a_password_in_the_url_is_not_logged() {
+        let address = chronik_node_launcher::free_address().unwrap();
+        let settings = Settings::from_pairs(&[
+            ("sasl.enabled.mechanisms", "OAUTHBEARER"),
+            ("sasl.oauthbearer.jwks.endpoint.url", &format!("http://user:p@ss@{address}/a@b")),
+        ]);
+        let settings = settings.unwrap();
+        let config = NodeConfig::from_settings(&settings);
+        let keys = BearerKeys::from_settings(&settings, &config, SystemClock::new()).unwrap().unwrap();
+        assert_eq!(keys.url, format!("http://{address}/a@b"));
+        let problem = keys.endpoint.fetch().await.unwrap_err();
+        assert!(problem.starts_with(&address), "{problem}");
     }
 
     #[tokio::test]
