@@ -44,6 +44,10 @@ pub fn run() -> Result<()> {
             violations: dependencies::banned(&with_all_features),
         },
         Finding {
+            rule: "the product uses the locks of chronik_base::sync",
+            violations: files.yielding_locks(),
+        },
+        Finding {
             rule: "every dependency has an allowed licence",
             violations: dependencies::licences(&metadata),
         },

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use std::sync::LazyLock;
 
 use chronik_access::ScramCredential;
-use parking_lot::Mutex;
+use chronik_base::sync::Mutex;
 use ring::hmac;
 
 use crate::random::random_bytes;

@@ -13,6 +13,7 @@ mod log_limit;
 mod names;
 mod schemas;
 mod servers;
+pub mod sync;
 pub mod text;
 mod transport;
 pub mod units;

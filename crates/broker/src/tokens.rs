@@ -9,11 +9,11 @@ use std::sync::Arc;
 
 use chronik_access::{Principal, ScramCredential, ScramMechanism};
 use chronik_auth::{DelegationToken as TokenLogin, MockCredentials, TokenKey, credential_of_token};
+use chronik_base::sync::Mutex;
 use chronik_base::{ErrorCode, Timestamp, Uuid};
 use chronik_config::NodeConfig;
 use chronik_meta::{Command, DelegationToken, Image};
 use chronik_peer::Peers;
-use parking_lot::Mutex;
 
 use crate::metadata::Metadata;
 use crate::node::Node;

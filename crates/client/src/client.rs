@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_base::sync::Mutex;
 use chronik_base::{ErrorCode, KafkaApi, NodeId, TopicId};
 use chronik_protocol::messages::find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
 use chronik_protocol::messages::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
 use chronik_protocol::{Request, Str};
-use parking_lot::Mutex;
 use tokio::sync::Mutex as AsyncMutex;
 use tokio::time::{Instant, sleep};
 

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use chronik_base::TopicId;
-use parking_lot::Mutex;
+use chronik_base::sync::Mutex;
 use serde::{Deserialize, Serialize};
 
 /// The sampling interval.

@@ -7,7 +7,7 @@ use std::sync::mpsc::{self, Receiver, Sender};
 use std::sync::{Arc, PoisonError};
 use std::thread::{self, JoinHandle};
 
-use parking_lot::Mutex;
+use chronik_base::sync::Mutex;
 
 use crate::disk::{Disk, OpenMode, OsDisk};
 use crate::{FileError, error, folder_of, is_blank, replace_on};

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use chronik_access::Principal;
-use parking_lot::{Mutex, MutexGuard};
+use chronik_base::sync::{Mutex, MutexGuard};
 use tokio::sync::Semaphore;
 
 /// The concurrent searches and record reads per principal. Further ones wait, so they don't queue ahead of other

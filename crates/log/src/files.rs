@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
+use chronik_base::sync::Mutex;
 
 use crate::disk::{Disk, DiskFile, OpenMode, are_too_many_open};
 

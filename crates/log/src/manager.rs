@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::JoinHandle;
 
 use chronik_base::Clock;
-use parking_lot::Mutex;
+use chronik_base::sync::Mutex;
 
 use crate::disk::Disk;
 use crate::error::LogError;

@@ -7,7 +7,7 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use parking_lot::Mutex;
+use chronik_base::sync::Mutex;
 
 use crate::disk::{Disk, DiskFile, NoFile, OpenMode, OsDisk};
 

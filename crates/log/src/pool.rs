@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
 use std::thread::Builder;
 
-use parking_lot::Mutex;
+use chronik_base::sync::Mutex;
 
 type Job = Box<dyn FnOnce() + Send>;
 

@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::{Bytes, BytesMut};
 use chronik_base::Capacity;
+use chronik_base::sync::{Condvar, Mutex};
 use chronik_records::{BatchHeader, HEADER_SIZE};
-use parking_lot::{Condvar, Mutex};
 
 use crate::entry::{
     ENTRY_HEADER, FILE_HEADER, JournalEntryKind, PartitionDefinition, TruncationPoint, encode_header,
@@ -213,7 +213,7 @@ impl<P> JournalQueue<P> {
                 writer_waits: false,
                 stop: false,
             }),
-            wake: Condvar::new(),
+            wake: Condvar::default(),
             appended: AtomicU64::new(0),
             bytes: AtomicU64::new(0),
         }
@@ -326,7 +326,7 @@ impl<P> JournalQueue<P> {
                 return false;
             }
             collecting.writer_waits = true;
-            self.wake.wait(&mut collecting);
+            collecting = self.wake.wait(collecting);
         }
     }
 

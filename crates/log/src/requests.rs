@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use parking_lot::{Condvar, Mutex};
+use chronik_base::sync::{Condvar, Mutex};
 
 /// The work requested since the checkpointer last woke.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy, Default, PartialEq)]
 pub(crate) struct CheckpointerWork {
     /// Spill batches from memory to their segments.
     pub(crate) spill: bool,
@@ -36,15 +36,19 @@ impl CheckpointerRequests {
 
     fn update(&self, update: impl FnOnce(&mut CheckpointerWork)) {
         let mut pending = self.pending.lock();
+        let before = *pending;
         update(&mut pending);
-        self.wake.notify_all();
+        // Every journal write repeats its request until the checkpointer has caught up.
+        if *pending != before {
+            self.wake.notify_all();
+        }
     }
 
     /// Waits for a request, for at most `timeout`.
     pub(crate) fn wait(&self, timeout: Duration) -> CheckpointerWork {
         let mut pending = self.pending.lock();
         if !pending.spill && !pending.checkpoint && !pending.stop {
-            self.wake.wait_for(&mut pending, timeout);
+            pending = self.wake.wait_for(pending, timeout);
         }
         let taken = *pending;
         *pending = CheckpointerWork { stop: taken.stop, ..CheckpointerWork::default() };

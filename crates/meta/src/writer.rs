@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver};
 
 use chronik_base::Capacity;
+use chronik_base::sync::RwLock;
 use chronik_files::Worker;
-use parking_lot::RwLock;
 
 use crate::command::{Command, Reply};
 use crate::error::MetaError;

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Poll, Waker};
 
-use parking_lot::Mutex;
+use chronik_base::sync::Mutex;
 use tokio::task::AbortHandle;
 
 /// Milliseconds since the node started, updated by the sweep: a timestamp that needs no system call.

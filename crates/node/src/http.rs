@@ -10,6 +10,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_base::sync::Mutex;
 use chronik_broker::{Broker, ClientListener, CloseReason};
 use chronik_config::{
     HttpWrites, ListenerConfig as ListenerSettings, NodeConfig, Protocol, SecurityMode, SettingSource,
@@ -26,7 +27,6 @@ use hyper::service::{Service, service_fn};
 use hyper::{Request, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
-use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::control::{Control, Phase};

@@ -336,7 +336,7 @@ impl Recorder for HttpGuard {
 
 fn unknown(reason: &str) -> ApiError {
     ApiError::new(StatusCode::UNAUTHORIZED, "not_signed_in", reason)
-        .hint("send a user and a password (curl --user NAME), or a client certificate")
+        .hint("send credentials that this listener accepts: a password (--user NAME), a token or a client certificate")
 }
 
 /// The SCRAM message in an `Authorization` header (RFC 7804).

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
+use chronik_base::sync::{Mutex, MutexGuard};
 use chronik_broker::CloseReason;
 use chronik_http::StreamingConnection;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
-use parking_lot::{Mutex, MutexGuard};
 
 use crate::control::{Control, Phase};
 use crate::memory::{Lease, LeaseUsage, MemoryPool, WaitsFor};

@@ -3,6 +3,7 @@
 use std::net::{SocketAddr, ToSocketAddrs, UdpSocket};
 use std::path::{Path, PathBuf};
 
+use chronik_base::sync::Mutex;
 use chronik_base::{Clock, NodeId, Uuid};
 use chronik_broker::{INTERNAL_LISTENER, KAFKA_LISTENER, endpoint_name};
 use chronik_config::{Mode as StartMode, NodeConfig, SettingSource, Settings};
@@ -10,7 +11,6 @@ use chronik_meta::{
     Endpoint, IdentityError, IdentityRole, MetaStore, NodeIdentity, StoreOptions, feature_endpoints,
 };
 use chronik_quorum::{Joined, QuorumError, QuorumMode, Restart, StartupHints, has_voted, lost_identity};
-use parking_lot::Mutex;
 
 use crate::listeners::{self, OpenListener};
 use crate::start_error::StartError;

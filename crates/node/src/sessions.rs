@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use chronik_access::Principal;
+use chronik_base::sync::Mutex;
 use chronik_broker::Passwords;
 use chronik_http::Slots;
-use parking_lot::Mutex;
 
 use crate::http_guard::PendingExchanges;
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use chronik_base::NodeId;
+use chronik_base::sync::{Mutex, MutexGuard};
 use chronik_identity::{AdmissionControl, AdmissionDecision, Conflict, NodeRegistration, PeerConnectionId};
-use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 
 use crate::error::LinkEnd;

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use parking_lot::{Mutex, MutexGuard};
+use chronik_base::sync::{Mutex, MutexGuard};
 
 use crate::dial::{Dialled, dial};
 use crate::error::{AddressCallError, LinkEnd};

@@ -9,8 +9,8 @@ use std::task::Waker;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
+use chronik_base::sync::{Mutex, MutexGuard};
 use chronik_base::{CallError, NodeId};
-use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
 use crate::error::{LinkEnd, SendError};

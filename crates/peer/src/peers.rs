@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use chronik_base::sync::Mutex;
 use chronik_base::{BoxFuture, CallError, Chunk, NodeId, Transport, Uuid};
 use chronik_identity::{AddressBook, NodeRegistration};
-use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore, watch};

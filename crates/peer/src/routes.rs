@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use chronik_base::NodeId;
+use chronik_base::sync::Mutex;
 use chronik_identity::{AddressBook, AddressRecord, NodeRegistration};
-use parking_lot::Mutex;
 
 use crate::peers::PeersShared;
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use chronik_base::sync::{Mutex, MutexGuard};
 use chronik_base::{CallError, NodeId};
-use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 
 use crate::admission::{NotAdmitted, Ticket};

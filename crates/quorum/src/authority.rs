@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_base::sync::Mutex;
 use chronik_base::{CallError, NodeId, Uuid};
 use chronik_meta::{Image, MetaHandle, MetaOffset};
 use chronik_raft::{Mutant, RaftNode, era_of};
-use parking_lot::Mutex;
 
 use crate::context::{QuorumContext, registered_at};
 use crate::divergence;

@@ -7,10 +7,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_base::sync::Mutex;
 use chronik_base::{CallError, Clock, NodeId, Transport, Uuid};
 use chronik_files::Host;
 use chronik_meta::{Command, Image, MetaOffset};
-use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{broadcast, watch};
 use tokio::task::JoinSet;

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
+use chronik_base::sync::Mutex;
 use chronik_base::{NodeId, Uuid};
 use chronik_meta::{AlterPartition, BrokerSessions, Command, Image, MetaOffset, SessionStatus};
-use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_base::Capacity;
+use chronik_base::sync::{Mutex, RwLock};
 use chronik_meta::{Image, ImageChange, MetaOffset};
-use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
 use crate::controller::ControllerSignals;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_base::NodeId;
-use parking_lot::Mutex;
+use chronik_base::sync::Mutex;
 use tokio::time::{Instant, sleep_until};
 
 use crate::authority::Authority;

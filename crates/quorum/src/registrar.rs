@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use chronik_base::sync::Mutex;
 use chronik_meta::Command;
-use parking_lot::Mutex;
 
 use crate::authority::{Authority, Store};
 use crate::context::{ProblemCategory, QuorumContext};

@@ -5,8 +5,8 @@
 
 use std::collections::{HashMap, VecDeque};
 
+use chronik_base::sync::Mutex;
 use chronik_base::{NodeId, Uuid};
-use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::message::Submitted;

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::NodeId;
+use chronik_base::sync::Mutex;
 use chronik_meta::Image;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, SnapshotResponse, TransferLeaderRequest, VoteRequest};
 use openraft::{EntryPayload, Instant as _, ServerState};
-use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 

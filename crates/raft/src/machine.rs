@@ -3,11 +3,11 @@
 use std::io;
 use std::sync::Arc;
 
+use chronik_base::sync::{Mutex, RwLock};
 use chronik_meta::{CodecError, Command, Image, ImageChange, Results};
 use futures_util::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
-use parking_lot::{Mutex, RwLock};
 use tokio::sync::oneshot;
 
 use crate::error::RaftStartError;

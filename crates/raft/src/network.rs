@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_base::sync::{Mutex, MutexGuard};
 use chronik_base::{CallError, Capacity, Transport};
 use chronik_files::Host;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
@@ -16,7 +17,6 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{BasicNode, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
-use parking_lot::{Mutex, MutexGuard};
 
 use crate::messages::{PreVote, PreVoteResponse, RaftMessage, SnapshotPiece, kind};
 use crate::node::blocking;

@@ -4,9 +4,9 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use chronik_base::sync::Mutex;
 use chronik_store::ObjectStore;
 use lru::LruCache;
-use parking_lot::Mutex;
 use tokio::sync::{OnceCell, Semaphore};
 
 use crate::disk_cache::DiskCache;
@@ -87,7 +87,7 @@ impl PartCache {
             disk: disk.map(Arc::new),
             quarter,
             loading: Semaphore::new((quarter >> 10) as usize),
-            entries: entries.into(),
+            entries: Mutex::new(entries),
         }
     }
 

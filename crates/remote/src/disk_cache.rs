@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::{fs, io};
 
 use bytes::Bytes;
+use chronik_base::sync::Mutex;
 use lru::LruCache;
-use parking_lot::Mutex;
 
 use crate::cache::PartKey;
 
@@ -39,7 +39,7 @@ impl DiskCache {
             _ => fs::create_dir(&directory)?,
         }
         let files = CachedFiles { by_key: LruCache::unbounded(), bytes: 0, next_number: 0 };
-        Ok(Some(Self { directory, budget, files: files.into() }))
+        Ok(Some(Self { directory, budget, files: Mutex::new(files) }))
     }
 
     pub(crate) fn bytes(&self) -> u64 {

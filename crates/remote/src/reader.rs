@@ -4,11 +4,11 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use chronik_base::sync::Mutex;
 use chronik_meta::{RemoteLog, RemoteLogKind};
 use chronik_records::Batches;
 use chronik_store::{ObjectStore, StoreError};
 use lru::LruCache;
-use parking_lot::Mutex;
 
 use crate::cache::{CachedPart, PartCache, PartKey};
 use crate::disk_cache::DiskCache;
@@ -69,7 +69,7 @@ pub struct RemoteReader {
 impl RemoteReader {
     /// Creates a reader that uses about `cache_bytes` of memory.
     pub fn new(store: Arc<dyn ObjectStore>, cache_bytes: u64, disk: Option<DiskCache>) -> Self {
-        let successors = Arc::new(LruCache::sparse(SUCCESSORS_MAX).into());
+        let successors = Arc::new(Mutex::new(LruCache::sparse(SUCCESSORS_MAX)));
         Self { cache: Arc::new(PartCache::new(store, cache_bytes, disk)), successors }
     }
 

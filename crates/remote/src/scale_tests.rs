@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_base::Uuid;
+use chronik_base::sync::Mutex;
 use chronik_meta::RemoteLog;
 use chronik_records::{BatchBuilder, BatchOptions};
 use chronik_store::ObjectStore;
-use parking_lot::Mutex;
 
 use crate::format::{self, Extent, Manifest, RemoteIndex};
 use crate::*;

@@ -4,10 +4,10 @@ use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasher, Hash, RandomState};
 use std::sync::Arc;
 
+use chronik_base::sync::Mutex;
 use chronik_client::Client;
 use chronik_http::ApiError;
 use chronik_http::axum::http::{HeaderMap, StatusCode};
-use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
 use crate::write::IdempotentProducer;

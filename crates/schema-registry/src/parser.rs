@@ -5,8 +5,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use chronik_base::SchemaGuid;
+use chronik_base::sync::Mutex;
 use chronik_schemas::{ParsedSchema, ReferencedSchema, SchemaType};
-use parking_lot::Mutex;
 
 use crate::contract::Reference;
 use crate::error::RegistryError;

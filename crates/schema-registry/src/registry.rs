@@ -68,7 +68,7 @@ struct RegistryCache {
     loaded: RwLock<LoadedState>,
     parser: CachingParser,
     /// A copy of the progress in `loaded`, for callers that cannot wait for its lock.
-    progress: parking_lot::Mutex<LoadProgress>,
+    progress: chronik_base::sync::Mutex<LoadProgress>,
 }
 
 #[derive(Default)]

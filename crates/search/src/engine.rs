@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
-use parking_lot::Mutex;
+use chronik_base::sync::Mutex;
 
 use crate::arena::PendingIndexBytes;
 use crate::fields::IndexFields;

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use chronik_base::TopicId;
-use parking_lot::{Condvar, Mutex, MutexGuard, RwLock};
+use chronik_base::sync::{Condvar, Mutex, MutexGuard, RwLock};
 
 use crate::host::TopicInfo;
 use crate::indexer::IndexerCounters;
@@ -76,9 +76,9 @@ impl SharedIndexState {
 
     /// Sleeps for `time`, or until the node shuts down.
     pub(crate) fn wait(&self, time: Duration) {
-        let mut stopping = self.stopping();
+        let stopping = self.stopping();
         if !*stopping {
-            self.woken.wait_for(&mut stopping, time);
+            drop(self.woken.wait_for(stopping, time));
         }
     }
 
@@ -86,11 +86,11 @@ impl SharedIndexState {
         self.stopping.lock()
     }
 
-    fn read(&self) -> parking_lot::RwLockReadGuard<'_, HashMap<TopicId, TopicIndexStatus>> {
+    fn read(&self) -> chronik_base::sync::RwLockReadGuard<'_, HashMap<TopicId, TopicIndexStatus>> {
         self.topics.read()
     }
 
-    fn write(&self) -> parking_lot::RwLockWriteGuard<'_, HashMap<TopicId, TopicIndexStatus>> {
+    fn write(&self) -> chronik_base::sync::RwLockWriteGuard<'_, HashMap<TopicId, TopicIndexStatus>> {
         self.topics.write()
     }
 }

@@ -10,7 +10,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("chronik-auth", &["chronik-access", "chronik-base"]),
     ("chronik-platform", &[]),
     ("chronik-tasks", &[]),
-    ("chronik-files", &["chronik-platform"]),
+    ("chronik-files", &["chronik-base", "chronik-platform"]),
     ("chronik-records", &["chronik-base"]),
     ("chronik-protocol", &["chronik-base"]),
     ("chronik-config", &["chronik-access", "chronik-base"]),
@@ -23,7 +23,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("chronik-status", &["chronik-base"]),
     ("chronik-metrics", &[]),
     ("chronik-http-client", &[]),
-    ("chronik-otlp", &["chronik-http-client", "chronik-metrics"]),
+    ("chronik-otlp", &["chronik-base", "chronik-http-client", "chronik-metrics"]),
     ("chronik-identity", &["chronik-base"]),
     ("chronik-store", &["chronik-auth", "chronik-base", "chronik-http-client", "chronik-platform"]),
     (

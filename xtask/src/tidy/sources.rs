@@ -97,6 +97,11 @@ impl Sources {
         self.product_of(NO_PANIC).flat_map(|file| hits(file, PANICS)).collect()
     }
 
+    pub fn yielding_locks(&self) -> Vec<String> {
+        let product = self.files.iter().filter(|file| file.path.starts_with("crates/"));
+        product.flat_map(|file| hits(file, &["parking_lot::"])).collect()
+    }
+
     pub fn too_long(&self) -> Vec<String> {
         self.files
             .iter()

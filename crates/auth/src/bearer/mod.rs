@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use chronik_access::Principal;
 use chronik_base::Timestamp;
-use parking_lot::Mutex;
+use chronik_base::sync::Mutex;
 
 pub use keys::KeysProblem;
 

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use chronik_base::Timestamp;
-use parking_lot::Mutex;
+use chronik_base::sync::Mutex;
 use ring::digest;
 
 use super::{CertificateDates, TlsError, TlsSource};

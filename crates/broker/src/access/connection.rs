@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use chronik_access::Principal;
 use chronik_auth::{Mechanism, SaslServer, SaslSuccess};
 use chronik_base::Timestamp;
-use parking_lot::Mutex;
+use chronik_base::sync::Mutex;
 
 use super::allowed::AuthorizationCache;
 use super::listener::ClientListener;

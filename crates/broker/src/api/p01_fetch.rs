@@ -159,7 +159,7 @@ fn open(
         } else {
             None
         };
-        let (id, session) = opened.unwrap_or_else(|| (0, Arc::new(parking_lot::Mutex::new(session))));
+        let (id, session) = opened.unwrap_or_else(|| (0, Arc::new(chronik_base::sync::Mutex::new(session))));
         return Ok(Fetch::new(fetches, consumer, session, id, false, limits));
     }
     let session = sessions.resume(request.session_id, request.session_epoch, by_id, now)?;

@@ -13,9 +13,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use chronik_access::{Operation, Principal, ResourceKind};
+use chronik_base::sync::Mutex;
 use chronik_base::{ErrorCode, LogLimiter};
 use chronik_metrics::MetricsPage;
-use parking_lot::Mutex;
 
 use crate::metric_families as families;
 use crate::node::Node;

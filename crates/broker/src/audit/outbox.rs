@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
+use chronik_base::sync::Mutex;
 use chronik_base::{LogLimiter, Timestamp};
-use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::record::AuditRecord;

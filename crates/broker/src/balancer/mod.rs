@@ -16,13 +16,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::NodeId;
+use chronik_base::sync::Mutex;
 use chronik_config::BalancerMode;
 use chronik_log::PartitionKey;
 use chronik_meta::Image;
 use chronik_metrics::MetricsPage;
 use chronik_peer::Peers;
 use chronik_status::{BalanceKind, BalanceReport};
-use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 

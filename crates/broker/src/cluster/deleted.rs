@@ -2,8 +2,8 @@
 
 use std::collections::HashMap;
 
+use chronik_base::sync::Mutex;
 use chronik_protocol::Str;
-use parking_lot::Mutex;
 
 /// How long a deletion is remembered, in milliseconds.
 const REMEMBERED_FOR_MS: u64 = 2_000;

@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 
 use chronik_base::NodeId;
+use chronik_base::sync::Mutex;
 use chronik_meta::Image;
-use parking_lot::Mutex;
 
 /// How long a fenced broker stays in Metadata responses, in milliseconds. librdkafka (2.12) drops a broker that is
 /// missing from the response, along with the partitions that it is migrating to another broker. Those would be

@@ -23,10 +23,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
+use chronik_base::sync::RwLock;
 use chronik_base::{ErrorCode, TopicId};
 use chronik_meta::Command;
 use chronik_protocol::Str;
-use parking_lot::RwLock;
 
 use crate::administration::automatic;
 use crate::audit::{Audit, AuditEntry};

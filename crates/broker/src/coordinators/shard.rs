@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use chronik_base::sync::Mutex;
 use chronik_base::{Capacity, ErrorCode, LogLimiter};
 use chronik_coordinator::{Now, RequestId, TransactionalWrite, WriteToken};
 use chronik_log::VerificationGuard;
 use chronik_records::{BatchBuilder, BatchOptions, BuildError};
-use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::{CoordinatorKind, Coordinators, RecordOrigin, ShardAction};

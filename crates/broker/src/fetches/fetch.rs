@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use chronik_access::{Operation, ResourceKind};
+use chronik_base::sync::Mutex;
 use chronik_base::{Chunk, ErrorCode, NodeId, Uuid};
 use chronik_config::ReplicaSelector;
 use chronik_log::{PartitionKey, ReadError, ReadRequest};
@@ -15,7 +16,6 @@ use chronik_protocol::messages::fetch::{
 };
 use chronik_protocol::{ApiKey, Str};
 use chronik_replica::{FollowerLagReport, MemberState};
-use parking_lot::Mutex;
 
 use super::Fetches;
 use super::session::{

@@ -3,9 +3,9 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use chronik_base::sync::Mutex;
 use chronik_base::{ErrorCode, TopicId};
 use chronik_protocol::Str;
-use parking_lot::Mutex;
 
 /// The epoch of a request that uses no session, or closes the one it names.
 pub(crate) const FINAL_EPOCH: i32 = -1;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use chronik_base::sync::Mutex;
 use chronik_base::{NodeId, Transport};
-use parking_lot::Mutex;
 
 use super::Groups;
 use super::lag::positions;

@@ -15,6 +15,7 @@ pub(crate) use view::GroupsView;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use chronik_base::sync::RwLock;
 use chronik_base::{ErrorCode, TopicPartition};
 use chronik_config::NodeConfig;
 use chronik_coordinator::assignor::Assignor;
@@ -24,7 +25,6 @@ use chronik_coordinator::{
 };
 use chronik_peer::Peers;
 use chronik_protocol::DecodeError;
-use parking_lot::RwLock;
 
 use crate::coordinators::{CoordinatorKind, Coordinators, InternalTopic, RecordOrigin, Shard, ShardAction};
 use crate::settings::NodeSettings;

@@ -6,13 +6,13 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_base::sync::{Mutex, MutexGuard};
 use chronik_base::{BoxFuture, Clock, NodeId, Transport, Uuid};
 use chronik_meta::{Command, Image, Results};
 use chronik_quorum::{
     ConnectionEvent, OnRestart, Quorum, QuorumError, QuorumMode, QuorumOptions, QuorumTiming,
     RegistrationOptions,
 };
-use parking_lot::{Mutex, MutexGuard};
 
 use crate::util::random;
 

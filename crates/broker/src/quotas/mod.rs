@@ -18,11 +18,11 @@ use std::time::{Duration, Instant};
 
 use chronik_access::{Principal, QuotaKey};
 use chronik_base::ErrorCode;
+use chronik_base::sync::Mutex;
 use chronik_config::NodeConfig;
 use chronik_meta::Image;
 use chronik_metrics::MetricsPage;
 use chronik_protocol::{ApiKey, Str, set_throttle_time};
-use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 
 use crate::call::{Call, Responder};

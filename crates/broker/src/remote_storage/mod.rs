@@ -20,7 +20,7 @@ use chronik_metrics::MetricsPage;
 use chronik_peer::Peers;
 use chronik_remote::RecoveryPoint;
 use chronik_status::RecoveryPointStatus;
-use parking_lot::Mutex;
+use chronik_base::sync::Mutex;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;

@@ -9,9 +9,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use chronik_base::TopicId;
+use chronik_base::sync::Mutex;
 use chronik_log::{Absence, PartitionKey};
 use chronik_meta::ReplicaFault;
-use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::Replicas;

@@ -4,8 +4,8 @@ use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use chronik_base::NodeId;
+use chronik_base::sync::RwLock;
 use chronik_log::PartitionKey;
-use parking_lot::RwLock;
 
 use super::Replicas;
 use super::throttle::ReplicationThrottle;

@@ -10,11 +10,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use chronik_base::sync::Mutex;
 use chronik_base::{Capacity, Chunk, LogLimiter, NodeId};
 use chronik_log::{PartitionKey, ReadError, ReadRequest};
 use chronik_peer::{BulkSource, InboundLink, OutFrame};
 use chronik_replica::StreamId;
-use parking_lot::Mutex;
 
 use super::Replicas;
 use super::messages::NO_ROOM;

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 
-use parking_lot::Mutex;
+use chronik_base::sync::Mutex;
 
 use super::produce_wait::Wakers;
 use crate::util::sync::WakerSlot;

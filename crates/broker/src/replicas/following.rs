@@ -8,11 +8,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use chronik_base::sync::Mutex;
 use chronik_base::{Chunk, LogLimiter, NodeId};
 use chronik_log::PartitionKey;
 use chronik_peer::{Peers, SendError};
 use chronik_replica::{StreamId, SubscriptionRequest};
-use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::Replicas;

@@ -3,10 +3,10 @@
 
 use std::sync::{Arc, Weak};
 
+use chronik_base::sync::Mutex;
 use chronik_base::{Capacity, ErrorCode};
 use chronik_meta::{AlterPartition, Command, MetaError};
 use chronik_replica::ProposalFailure;
-use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::Replicas;

@@ -11,10 +11,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Weak;
 use std::time::Duration;
 
+use chronik_base::sync::Mutex;
 use chronik_base::{LogLimiter, NodeId};
 use chronik_log::{PartitionKey, PartitionLog};
 use chronik_quorum::Host;
-use parking_lot::Mutex;
 
 use super::Replicas;
 use super::partition::Partition;

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use chronik_base::sync::Mutex;
 use tokio::sync::Notify;
 
 use super::Replicas;

@@ -55,6 +55,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use chronik_base::Clock;
+use chronik_base::sync::{Mutex, RwLock};
 use chronik_config::{Flush, NodeConfig};
 use chronik_log::disk::OsDisk;
 use chronik_log::{
@@ -63,7 +64,6 @@ use chronik_log::{
 };
 use chronik_metrics::MetricsPage;
 use chronik_peer::Peers;
-use parking_lot::{Mutex, RwLock};
 
 use crate::metadata::Metadata;
 use crate::node::Node;

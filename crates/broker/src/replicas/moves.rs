@@ -8,9 +8,9 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use chronik_base::sync::{Mutex, MutexGuard};
 use chronik_base::{Capacity, ErrorCode};
 use chronik_log::{LogMove, MoveError, PartitionKey, StorageState};
-use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use super::Replicas;
@@ -76,24 +76,22 @@ impl Partition {
     /// Locks the role in order to change the log. Waits while the log is being replaced.
     #[inline]
     pub(super) fn lock_for_log(&self) -> MutexGuard<'_, RoleState> {
-        let mut state = self.role.lock();
-        if state.switch != LogSwitch::None {
-            self.wait_for_switch(&mut state);
-        }
-        state
+        let state = self.role.lock();
+        if state.switch == LogSwitch::None { state } else { self.wait_for_switch(state) }
     }
 
     #[cold]
-    fn wait_for_switch(&self, state: &mut MutexGuard<'_, RoleState>) {
+    fn wait_for_switch<'a>(&self, mut state: MutexGuard<'a, RoleState>) -> MutexGuard<'a, RoleState> {
         let deadline = Instant::now() + PAUSE_MAX;
-        while state.switch != LogSwitch::None {
-            if state.switch == LogSwitch::Committing {
-                self.switched.wait(state);
-            } else if self.switched.wait_until(state, deadline).timed_out()
-                && state.switch == LogSwitch::Copying
-            {
-                state.switch = LogSwitch::None;
-                self.switched.notify_all();
+        loop {
+            match (state.switch, deadline.checked_duration_since(Instant::now())) {
+                (LogSwitch::None, _) => return state,
+                (LogSwitch::Committing, _) => state = self.switched.wait(state),
+                (LogSwitch::Copying, Some(left)) => state = self.switched.wait_for(state, left),
+                (LogSwitch::Copying, None) => {
+                    state.switch = LogSwitch::None;
+                    self.switched.notify_all();
+                }
             }
         }
     }

@@ -8,9 +8,9 @@ use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU32, AtomicU64, 
 use std::sync::{Arc, Weak};
 
 use chronik_base::ErrorCode;
+use chronik_base::sync::{Condvar, Mutex, MutexGuard, RwLock};
 use chronik_log::{PartitionKey, PartitionLog};
 use chronik_protocol::Str;
-use parking_lot::{Condvar, Mutex, MutexGuard, RwLock};
 
 use super::current_log::CurrentLog;
 use super::feed::Feed;
@@ -88,7 +88,7 @@ impl Partition {
             has_remote: AtomicBool::new(false),
             mirrored_end: AtomicI64::new(-1),
             role: Mutex::default(),
-            switched: Condvar::new(),
+            switched: Condvar::default(),
             moved_to: AtomicI64::new(i64::MAX),
             published: PublishedRole {
                 leader_epoch: AtomicI32::new(-1),

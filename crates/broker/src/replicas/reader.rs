@@ -8,9 +8,9 @@ use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_base::sync::Mutex;
 use chronik_base::{Capacity, Chunk};
 use chronik_log::{LoadedRead, PartitionLog, ReadError, ReadOutcome, ReadRequest};
-use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use chronik_base::sync::Mutex;
 use chronik_base::{Chunk, Uuid};
 use chronik_log::{
     AbortedTransaction, LogError, OffsetOutOfRange, PartitionKey, ReadError, ReadOutcome, ReadPlan,
@@ -13,7 +14,6 @@ use chronik_log::{
 };
 use chronik_meta::{Image, RemoteLog, RemoteLogKind};
 use chronik_remote::{PartitionPrefix, RemoteError, RemoteRead, RemoteReader};
-use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::Replicas;

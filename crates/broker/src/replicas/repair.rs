@@ -6,10 +6,10 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use chronik_base::sync::Mutex;
 use chronik_base::{CallError, NodeId, Transport};
 use chronik_log::{DamagedRange, PartitionKey, Patch};
 use chronik_tasks::spawn_blocking;
-use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::partition::Partition;

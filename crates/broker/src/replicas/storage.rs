@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::task::Waker;
 
+use chronik_base::sync::Mutex;
 use chronik_base::{LogLimiter, NodeId};
 use chronik_log::{LogDir, LogListener, LogProgress, PartitionKey, PartitionLog, StorageState};
 use chronik_replica::StreamId;
-use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::Replicas;

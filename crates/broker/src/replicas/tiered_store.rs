@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use chronik_base::sync::Mutex;
 use chronik_config::NodeConfig;
 use chronik_log::PartitionKey;
 use chronik_meta::{Command, Lineage, RemoteLogKind};
 use chronik_remote::{DiskCache, RecoveryPoint, RemoteError, RemoteReader, delete_partition};
 use chronik_store::{ObjectStore, ProbeError, StoreOptions};
-use parking_lot::Mutex;
 
 use super::Replicas;
 use super::counted_store::CountedStore;

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use chronik_base::sync::Mutex;
 use chronik_base::{ErrorCode, LogLimiter};
 use chronik_config::NodeConfig;
 use chronik_log::PartitionKey;
@@ -15,7 +16,6 @@ use chronik_remote::{
     delete_partition, next_step, upload_start,
 };
 use chronik_status::RemoteUsage;
-use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::partition::Partition;

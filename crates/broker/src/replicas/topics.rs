@@ -96,8 +96,7 @@ impl Topic {
 /// All topics of the node. Every request reads this, so reader threads avoid writing to shared memory.
 #[derive(Default)]
 pub(crate) struct TopicRegistry {
-    /// `parking_lot` has no sharded lock. Poisoning is ignored: writers leave the maps consistent wherever they
-    /// could panic.
+    /// Poisoning is ignored: writers leave the maps consistent wherever they could panic.
     index: ShardedLock<TopicMaps>,
 }
 

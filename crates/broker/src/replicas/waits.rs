@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use chronik_base::LogLimiter;
-use parking_lot::Mutex;
+use chronik_base::sync::Mutex;
 use tokio::sync::Notify;
 
 use chronik_replica::{WaitCause, WaitingOn};

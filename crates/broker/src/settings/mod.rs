@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_base::NodeId;
+use chronik_base::sync::RwLock;
 use chronik_config::{NodeConfig, Settings};
 use chronik_meta::Image;
-use parking_lot::RwLock;
 
 pub(crate) use topic::TopicSettings;
 

@@ -17,11 +17,11 @@ pub(crate) use sessions::{FINAL_EPOCH, INITIAL_EPOCH, ShareSession};
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use chronik_base::sync::Mutex;
 use chronik_base::{ErrorCode, LogLimiter};
 use chronik_log::PartitionKey;
 use chronik_metrics::MetricsPage;
 use chronik_peer::Peers;
-use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 
 use crate::administration::Administration;

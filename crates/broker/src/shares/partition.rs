@@ -5,11 +5,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use chronik_base::ErrorCode;
+use chronik_base::sync::Mutex;
 use chronik_config::GroupConfig;
 use chronik_coordinator::GroupError;
 use chronik_coordinator::share_partition::{AcknowledgeType, RangeAcknowledgement, SharePartition};
 use chronik_log::PartitionKey;
-use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 

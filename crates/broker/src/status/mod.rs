@@ -7,11 +7,11 @@ mod rolling;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use chronik_base::sync::Mutex;
 use chronik_log::{LogDir, StorageState};
 use chronik_metrics::MetricsPage;
 use chronik_peer::Peers;
 use chronik_status::{DAMAGED_MAX, DamagedLog, LogDirStatus, StorageStatus};
-use parking_lot::Mutex;
 
 use crate::metadata::Metadata;
 use crate::node::Node;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_base::sync::Mutex;
 use chronik_base::{ErrorCode, TopicPartition, Transport};
 use chronik_coordinator::transactions::{
     AddPartitionsRequest, ProducerIdAndEpoch, TransactionRequest, TransactionResponse,
@@ -16,7 +17,6 @@ use chronik_protocol::messages::add_partitions_to_txn::{
     AddPartitionsToTxnTransaction,
 };
 use chronik_protocol::{decode_payload, encode_payload};
-use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::Transactions;

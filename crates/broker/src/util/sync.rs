@@ -2,7 +2,7 @@
 
 use std::task::Waker;
 
-use parking_lot::Mutex;
+use chronik_base::sync::Mutex;
 
 /// The waker of a single waiting task.
 #[derive(Debug, Default)]

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use chronik_access::{Operation as Right, ResourceKind};
 use chronik_base::NodeId;
+use chronik_base::sync::Mutex;
 use chronik_client::{
     ClientError, EARLIEST, GroupDescription, GroupOffset, GroupSummary, LATEST, TopicPartition,
 };
@@ -13,7 +14,6 @@ use chronik_http::Requester;
 use chronik_rest::client_of;
 use chronik_status::{count, duration};
 use maud::{Markup, Render, html};
-use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 

@@ -14,8 +14,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use chronik_base::Uuid;
+use chronik_base::sync::Mutex;
 use chronik_files::FileError;
-use parking_lot::Mutex;
 
 use crate::disk::Disk;
 use crate::error::LogError;

@@ -13,8 +13,8 @@ use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
+use chronik_base::sync::{Mutex, MutexGuard};
 use chronik_base::{Chunk, Uuid};
-use parking_lot::{Mutex, MutexGuard};
 
 use super::table::DirTable;
 use super::{LogDirs, Placement};

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use chronik_base::sync::Mutex;
 use chronik_base::{Clock, Uuid};
-use parking_lot::Mutex;
 
 use super::identity::{DirError, DirOwner, FoundDirs, absolute};
 use super::table::{DirTable, FIRST};

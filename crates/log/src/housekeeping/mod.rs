@@ -14,7 +14,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
 use chronik_base::Clock;
-use parking_lot::Mutex;
+use chronik_base::sync::Mutex;
 
 use crate::checkpoint::CheckpointFile;
 use crate::disk::Disk;

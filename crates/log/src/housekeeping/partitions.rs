@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
+use chronik_base::sync::{Mutex, RwLock, RwLockWriteGuard};
 
 use crate::error::LogError;
 use crate::ids::PartitionKey;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use parking_lot::{Condvar, Mutex, MutexGuard};
+use chronik_base::sync::{Condvar, Mutex, MutexGuard};
 
 use super::Journal;
 use super::bulk::{BulkFlushes, FlushPoint};
@@ -110,9 +110,9 @@ impl FlushCoordinator {
                 group_commit: shared.policy.group_commit(),
                 ..FlushState::default()
             }),
-            wake: Condvar::new(),
-            bulk_wake: Condvar::new(),
-            done: Condvar::new(),
+            wake: Condvar::default(),
+            bulk_wake: Condvar::default(),
+            done: Condvar::default(),
             requested: AtomicU64::new(0),
             synced: AtomicU64::new(0),
             copied_bytes: AtomicU64::new(0),
@@ -161,7 +161,7 @@ impl FlushCoordinator {
     /// Waits until something was written or flushed.
     fn wait_for_progress<'a>(&self, mut state: MutexGuard<'a, FlushState>) -> MutexGuard<'a, FlushState> {
         state.waiting += 1;
-        self.done.wait(&mut state);
+        state = self.done.wait(state);
         state.waiting -= 1;
         state
     }
@@ -331,7 +331,7 @@ impl FlushCoordinator {
                 let since_last = state.began.map_or(Duration::MAX, |began| began.elapsed());
                 if let Some(group_commit) = state.group_commit.wait(entries, since_last) {
                     (state.waits, state.enough) = (true, group_commit.entries);
-                    self.wake.wait_for(&mut state, group_commit.at_most);
+                    state = self.wake.wait_for(state, group_commit.at_most);
                     state.enough = 0;
                     continue;
                 }
@@ -353,9 +353,9 @@ impl FlushCoordinator {
             match age {
                 Some(age) => {
                     let timeout = Duration::from_millis((flush_ms - age.min(flush_ms)).max(1));
-                    self.wake.wait_for(&mut state, timeout);
+                    state = self.wake.wait_for(state, timeout);
                 }
-                None => self.wake.wait(&mut state),
+                None => state = self.wake.wait(state),
             }
         }
     }
@@ -395,7 +395,7 @@ impl FlushCoordinator {
             if let Some(segments) = state.bulk.begin(synced) {
                 return Some(segments);
             }
-            self.bulk_wake.wait(&mut state);
+            state = self.bulk_wake.wait(state);
         }
     }
 

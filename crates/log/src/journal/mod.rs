@@ -15,7 +15,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use parking_lot::Mutex;
+use chronik_base::sync::Mutex;
 
 use crate::listener::{LogListener, LogProgress};
 use crate::partition::LogShared;

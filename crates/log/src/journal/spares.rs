@@ -7,7 +7,7 @@ use std::io::{self, IoSlice};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
+use chronik_base::sync::Mutex;
 
 use super::Journal;
 use super::writer::FILES_PER_CHECKPOINT;

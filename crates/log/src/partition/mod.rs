@@ -28,7 +28,7 @@ use std::any::Any;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
-use parking_lot::{Mutex, MutexGuard};
+use chronik_base::sync::{Mutex, MutexGuard};
 
 use crate::error::LogError;
 use crate::ids::PartitionKey;

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use chronik_base::Clock;
-use parking_lot::Mutex;
+use chronik_base::sync::Mutex;
 
 use super::PartitionLog;
 use crate::counters::LogCounters;

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
-use parking_lot::Mutex;
+use chronik_base::sync::Mutex;
 
 use crate::disk::{Disk, are_too_many_open};
 use crate::options::LogOptions;

@@ -6,11 +6,11 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use chronik_auth::{Mechanism, SaslServer, SaslStep};
+use chronik_base::sync::Mutex;
 use chronik_broker::Broker;
 use chronik_client::ScramParameters;
 use chronik_http::ApiError;
 use chronik_http::axum::http::StatusCode;
-use parking_lot::Mutex;
 
 use super::{Authenticated, VerifiedCredential};
 

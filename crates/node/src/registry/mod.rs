@@ -12,7 +12,7 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use parking_lot::{Mutex, MutexGuard};
+use chronik_base::sync::{Mutex, MutexGuard};
 
 use crate::control::{Control, Phase};
 use crate::owner::ConnectionOwner;

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use chronik_base::Capacity;
+use chronik_base::sync::{Mutex, MutexGuard};
 use chronik_files::Worker;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{LogState, OptionalSend, RaftLogReader};
-use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
 use super::log_file::{LogFile, ReplayedLog};

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use chronik_base::sync::Mutex;
 use chronik_files::disk::{DiskFile, OpenMode};
 use chronik_meta::Image;
-use parking_lot::Mutex;
 
 use super::{
     DirectoryLock, HEAD, PAUSE, StorageOptions, check_crc, check_head, damaged, head, io_error, passing,
@@ -256,7 +256,7 @@ impl SnapshotFile {
         }
     }
 
-    fn lock(&self) -> parking_lot::MutexGuard<'_, Option<CurrentSnapshot>> {
+    fn lock(&self) -> chronik_base::sync::MutexGuard<'_, Option<CurrentSnapshot>> {
         self.current.lock()
     }
 }

@@ -28,11 +28,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_base::sync::Mutex;
 use chronik_base::{BoxFuture, Uuid};
 use chronik_meta::{RemoteLog, RemoteLogKind};
 use chronik_records::{BatchBuilder, BatchOptions};
 use chronik_store::{ObjectStore, StoreError};
-use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::oneshot;
 use tokio::task::{AbortHandle, JoinSet};

@@ -6,10 +6,10 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_base::sync::Mutex;
 use chronik_base::{BoxFuture, NodeId, SchemaName, TopicId};
 use chronik_records::{BatchBuilder, BatchOptions, Compression};
 use chronik_schemas::ParsedSchema;
-use parking_lot::Mutex;
 
 use crate::shard::{SearchPeerRequest, SearchPeerResponse};
 use crate::{Bounds, CommittedBatches, HostError, Search, SearchHost, TopicInfo};

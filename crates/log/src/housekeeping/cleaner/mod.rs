@@ -12,8 +12,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use chronik_base::sync::{Condvar, Mutex};
 use chronik_records::FilteredBatch;
-use parking_lot::{Condvar, Mutex};
 
 use super::{Housekeeping, PartitionLogs};
 use crate::disk::OpenMode;
@@ -96,7 +96,7 @@ impl CleanerThrottle<'_> {
             if ahead < Duration::from_millis(20) {
                 return true;
             }
-            self.cleaner.wake.wait_for(&mut signals, ahead);
+            signals = self.cleaner.wake.wait_for(signals, ahead);
         }
     }
 }
@@ -109,7 +109,7 @@ impl Cleaner {
             partitions: house.partitions.clone(),
             listener,
             signals: Mutex::default(),
-            wake: Condvar::new(),
+            wake: Condvar::default(),
             cleaning: Mutex::default(),
         }
     }
@@ -135,7 +135,7 @@ impl Cleaner {
                     return;
                 }
                 let backoff = Duration::from_millis(signals.options.backoff_ms.max(10));
-                self.wake.wait_for(&mut signals, backoff);
+                signals = self.wake.wait_for(signals, backoff);
                 if signals.stop {
                     return;
                 }

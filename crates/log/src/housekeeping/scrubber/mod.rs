@@ -7,7 +7,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use parking_lot::{Condvar, Mutex};
+use chronik_base::sync::{Condvar, Mutex};
 
 use super::{Housekeeping, PartitionLogs};
 use crate::counters::count;
@@ -51,7 +51,7 @@ pub(crate) struct Scrubber {
 impl Scrubber {
     pub(crate) fn new(house: &Housekeeping, listener: Arc<dyn LogListener>) -> Self {
         let (shared, partitions) = (house.shared.clone(), house.partitions.clone());
-        Self { shared, partitions, listener, signals: Mutex::default(), wake: Condvar::new() }
+        Self { shared, partitions, listener, signals: Mutex::default(), wake: Condvar::default() }
     }
 
     /// Sets the options, with immediate effect.
@@ -92,7 +92,7 @@ impl Scrubber {
             if left.is_zero() {
                 return true;
             }
-            self.wake.wait_for(&mut signals, left.min(SLEEP_MAX));
+            signals = self.wake.wait_for(signals, left.min(SLEEP_MAX));
         }
         false
     }

@@ -4,12 +4,12 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use chronik_access::{Operation as Right, ResourceKind};
+use chronik_base::sync::Mutex;
 use chronik_client::Consumer;
 use chronik_http::axum::extract::State;
 use chronik_http::axum::http::{HeaderMap, Method, StatusCode, header};
 use chronik_http::schemars::JsonSchema;
 use chronik_http::{ApiError, Json, NoSlot, Operation, Path, Requester, Routes};
-use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::oneshot;

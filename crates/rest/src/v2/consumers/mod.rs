@@ -10,11 +10,11 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use chronik_access::Principal;
+use chronik_base::sync::Mutex;
 use chronik_client::{ClientError, Consumer, TopicPartition};
 use chronik_http::axum::http::Method;
 use chronik_http::schemars::JsonSchema;
 use chronik_http::{ApiError, Operation, Path, Requester, Routes, Slot};
-use parking_lot::Mutex;
 use serde::Deserialize;
 use tokio::sync::oneshot;
 
