@@ -441,3 +441,14 @@ def test_a_copy_of_a_cluster_changes_nothing_in_the_bucket_until_it_has_its_own_
     assert copy.values("events") == [*numbered(0, 30), b"of the copy"]
     assert copy.run("storage", "verify")["segments"] > 1
     assert objects(bucket).items() > before.items()
+
+
+def test_sync_includes_acknowledged_records_that_await_their_fsync(start):
+    source = start("source", ONLY_ON_SYNC, "--flush-ms=60000")
+    source.create("events", **TIERED)
+    source.produce("events", numbered(0, 20), source.producer(acks=1))
+    source.run("storage", "sync")
+    source.kill()
+    restored = start("restored", ONLY_ON_SYNC)
+    restored.restore()
+    assert restored.values("events") == numbered(0, 20)

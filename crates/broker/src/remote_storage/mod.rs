@@ -15,12 +15,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_base::sync::Mutex;
 use chronik_base::{NodeId, Transport};
 use chronik_metrics::MetricsPage;
 use chronik_peer::Peers;
 use chronik_remote::RecoveryPoint;
 use chronik_status::RecoveryPointStatus;
-use chronik_base::sync::Mutex;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
@@ -79,6 +79,8 @@ enum RemoteStorageCall {
     },
     /// Write a recovery point now.
     Sync,
+    /// Commit the records that only await an fsync. Version 0.2.0 rejects this call.
+    Flush,
     Status {
         topic: Option<String>,
     },
@@ -165,6 +167,10 @@ impl RemoteStorage {
                 json(&self.tiering().map(|tiering| tiering.on_published(attempt)))
             }
             RemoteStorageCall::Sync => json(&self.sync_here().await),
+            RemoteStorageCall::Flush => {
+                self.flush_led_partitions().await;
+                json(&Ok::<(), String>(()))
+            }
             RemoteStorageCall::Status { topic } => json(&Ok::<_, String>(self.own_status(topic.as_deref()))),
         }
     }

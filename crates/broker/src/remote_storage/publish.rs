@@ -23,6 +23,8 @@ const UPLOAD_POLL: Duration = Duration::from_millis(50);
 /// How long a requested recovery point is retried after failures such as an election, and how long it may take.
 const SYNC_RETRY_MS: u64 = 5_000;
 const SYNC_TIMEOUT: Duration = Duration::from_secs(600);
+/// How long a requested recovery point waits for fsyncs. Below `min.insync.replicas`, they commit nothing.
+const FLUSH_WAIT: Duration = Duration::from_secs(2);
 
 impl RemoteStorage {
     fn interval_ms(&self) -> u64 {
@@ -100,6 +102,11 @@ impl RemoteStorage {
             let followed = tokio::time::timeout(SYNC_TIMEOUT, self.follow(tiering, source)).await;
             return followed.map_err(|_| format!("timed out after {} s", SYNC_TIMEOUT.as_secs()))?;
         }
+        let running = Vec::from_iter(
+            self.metadata.image().brokers().filter(|broker| !broker.fenced).map(|broker| broker.id),
+        );
+        // The cut reports a leader that is unreachable.
+        self.call_all::<()>(&running, &RemoteStorageCall::Flush).await;
         let attempts = async {
             // The object may have been lost.
             *self.latest.lock().await = None;
@@ -122,6 +129,19 @@ impl RemoteStorage {
             )
         })?;
         Ok(point)
+    }
+
+    /// Fsyncs the records that were acknowledged with `acks=1`, here and on the followers, so that a cut includes them.
+    pub(super) async fn flush_led_partitions(&self) {
+        let mut waiting = Vec::new();
+        for topic in self.replicas.topics.all().iter() {
+            for partition in topic.partitions().filter(|partition| partition.led_epoch().is_some()) {
+                if partition.has_unflushed() {
+                    waiting.push((partition.clone(), partition.log.written_offset()));
+                }
+            }
+        }
+        self.replicas.wait_until_flushed(&waiting, FLUSH_WAIT).await;
     }
 
     /// Returns `None` for a cluster that has never had a topic, which a restore should not offer.
