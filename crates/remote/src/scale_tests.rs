@@ -97,7 +97,7 @@ impl LedPartition for Led {
 #[tokio::test]
 async fn ten_million_segments_are_extended_swept_trimmed_and_read_through_few_objects() {
     let (store, prefix) = (chronik_store::memory(), PartitionPrefix::new(Uuid([1; 16]), Uuid([2; 16]), 0));
-    let led = Led(create(&*store, prefix).await.into());
+    let led = Led(Mutex::new(create(&*store, prefix).await));
     let orphan = prefix.extent(&Extent { manifest: 7, base: MIDDLE, end: MIDDLE + 1, ..Extent::default() });
     store.create(orphan.clone(), Vec::new()).await.unwrap();
 

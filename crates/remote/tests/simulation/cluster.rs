@@ -14,7 +14,7 @@ pub struct Simulation {
 impl Simulation {
     pub fn new(seed: u64) -> Self {
         let model = Arc::new(Mutex::new(Model { random: Random(seed), ..Model::default() }));
-        Self { model, policy: Arc::new(KEEP.into()), tasks: Arc::default(), started: Instant::now() }
+        Self { model, policy: Arc::new(Mutex::new(KEEP)), tasks: Arc::default(), started: Instant::now() }
     }
 
     pub fn wall_ms(&self) -> i64 {

@@ -73,7 +73,7 @@ pub struct KeyedCluster {
 impl KeyedCluster {
     /// Returns a cluster without a leader.
     pub fn new(simulation: &Simulation, id: Uuid, state: ClusterState) -> Self {
-        Self { simulation: simulation.clone(), id, state: Arc::new(state.into()) }
+        Self { simulation: simulation.clone(), id, state: Arc::new(Mutex::new(state)) }
     }
 
     pub fn prefix(&self) -> PartitionPrefix {
@@ -87,7 +87,11 @@ impl KeyedCluster {
 
     pub fn leader(&self) -> KeyedLeader {
         let state = self.state.lock();
-        KeyedLeader { cluster: self.clone(), epoch: state.leader_epoch, view: state.leader.remote.into() }
+        KeyedLeader {
+            cluster: self.clone(),
+            epoch: state.leader_epoch,
+            view: Mutex::new(state.leader.remote),
+        }
     }
 
     fn start_leader(&self) {
