@@ -3,6 +3,7 @@
 
 const assert = require('node:assert/strict')
 const { execFileSync, spawn } = require('node:child_process')
+const dgram = require('node:dgram')
 const { mkdirSync, mkdtempSync, readFileSync, rmSync } = require('node:fs')
 const net = require('node:net')
 const os = require('node:os')
@@ -120,15 +121,17 @@ async function checkPage(page) {
 }
 
 /**
- * Returns a free port below the range from which outgoing connections take theirs.
+ * Returns a free port below the range from which outgoing connections take theirs, and above that of the Rust
+ * tests. A UDP socket on the same port reserves it for this process, also while its node is down.
  * @returns {Promise<number>}
  */
 function freePort() {
-  // Chromium blocks 10080 and some ports below it.
-  const port = 11_000 + Math.floor(Math.random() * 20_000)
+  const port = 30_000 + Math.floor(Math.random() * 2_000)
   return new Promise((resolve) => {
-    const server = net.createServer().once('error', () => resolve(freePort()))
-    server.listen(port, '127.0.0.1', () => server.close(() => resolve(port)))
+    const retry = () => resolve(freePort())
+    const lock = dgram.createSocket('udp4').once('error', retry).unref()
+    const probe = net.createServer().once('error', retry)
+    lock.bind(port, '127.0.0.1', () => probe.listen(port, '127.0.0.1', () => probe.close(() => resolve(port))))
   })
 }
 
@@ -138,9 +141,8 @@ function freePort() {
  */
 async function threeNodes(flags = []) {
   const home = mkdtempSync(path.join(os.tmpdir(), 'chronik-console-'))
-  const ports = new Set()
-  while (ports.size < 3) ports.add(await freePort())
-  const nodes = [...ports].map((port) => `127.0.0.1:${port}`)
+  const ports = await Promise.all([freePort(), freePort(), freePort()])
+  const nodes = ports.map((port) => `127.0.0.1:${port}`)
   const peers = nodes.map((address, at) => `${at + 1}@${address}`).join(',')
   /** @type {Map<number, import('node:child_process').ChildProcess>} */
   const running = new Map()

@@ -164,6 +164,8 @@ impl Tripwires {
             listener.set_nonblocking(true).unwrap();
             let accepted = listener.accept().map_err(|error| error.kind());
             assert_eq!(accepted.err(), Some(ErrorKind::WouldBlock), "{:?}", listener.local_addr());
+            // Frees the port even if a process that another test is starting holds a copy of the socket.
+            let _ = rustix::net::shutdown(&listener, rustix::net::Shutdown::Both);
         }
     }
 }
