@@ -9,7 +9,7 @@ use crate::common::{run, stderr, stdout};
 use crate::fleet::{Fleet, wait_until};
 use crate::restore::{
     assert_identical_replicas, cluster, file, on_node, power_off, records, start_nodes, use_coordinators,
-    wait_for_nodes,
+    wait_for_checkpoint, wait_for_nodes,
 };
 use crate::runbook::Runbook;
 
@@ -121,7 +121,7 @@ fn the_survivor_serves_the_records_that_it_knows_to_be_committed() {
     fleet.ok("topic alter orders --set min.insync.replicas=2");
     fleet.produce("orders", "before\n");
     // On a slow machine, the first checkpoint precedes the record.
-    wait_until("the record is checkpointed", || file(&fleet, 1, "high-watermarks.txt").contains(" 0 1 "));
+    wait_for_checkpoint(&fleet, 1, "orders", 1);
     wait_for_stored_metadata(&fleet);
     power_off(&mut fleet);
     let survivor = fleet.data_dir(1);

@@ -89,7 +89,7 @@ pub fn file(fleet: &Fleet, id: u16, name: &str) -> String {
 }
 
 /// Waits until a node has checkpointed this high watermark for partition 0 of `topic`.
-fn wait_for_checkpoint(fleet: &Fleet, id: u16, topic: &str, high_watermark: usize) {
+pub fn wait_for_checkpoint(fleet: &Fleet, id: u16, topic: &str, high_watermark: usize) {
     let topic_id = with_client(fleet, async |client| client.topic(topic, false).await.unwrap().id);
     let line = format!("{topic_id} 0 {high_watermark} ");
     wait_until("the checkpoint", || file(fleet, id, "high-watermarks.txt").contains(&line));

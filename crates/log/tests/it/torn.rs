@@ -299,9 +299,6 @@ fn a_file_that_is_written_over_ends_where_its_new_life_ends() {
         append(&manager, &log, 1);
     }
     manager.checkpoint().unwrap();
-    let spare =
-        |disk: &SimulatedDisk| disk.files().iter().any(|f| f.0.extension().unwrap_or_default() == "spare");
-    assert!(spare(&disk));
     append(&manager, &log, 5);
     assert_eq!(journals(&disk).len(), 1);
     assert!(journals(&disk)[0].1 as u64 >= FILE, "a new file was made");
@@ -309,11 +306,15 @@ fn a_file_that_is_written_over_ends_where_its_new_life_ends() {
     let disk = disk.crash(Crash::Kill);
     drop((manager, log));
 
+    let mut files = disk.files().into_iter().map(|f| f.0);
+    let old_spare = files.find(|path| path.extension().unwrap_or_default() == "spare").unwrap();
+
     // Stale data after the end of a recycled file is neither replayed nor reported.
     let (manager, summary) = open(&disk);
     assert!(summary.offline.is_empty() && summary.cut.is_empty(), "{summary:?}");
     assert_eq!(summary.batches, 5);
-    assert!(!spare(&disk));
+    // The checkpoint that follows recovery may already have made a new spare file.
+    assert!(disk.files().iter().all(|f| f.0 != old_spare));
     let log = manager.create_partition(key(0), Arc::default()).unwrap();
     assert_eq!(log.log_end_offset(), end);
     assert_eq!(read_all(&log, 5_000).len() as i64, end);
