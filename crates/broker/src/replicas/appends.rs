@@ -417,6 +417,7 @@ impl Partition {
                 leader.fail_all(|share| wakers.add(share.settle(error)));
             }
             state.role = ReplicaRole::None;
+            self.keep_feeds(|_| None);
             // A truncation may be in progress, and the role that was deferred for it is obsolete.
             state.next = None;
             state.timed.clear();

@@ -244,6 +244,11 @@ impl Feed {
         }
     }
 
+    /// Removes the stream of a partition that this node no longer leads. The follower learns that from the metadata.
+    pub(super) fn forget(&self, key: PartitionKey) {
+        self.state.lock().followed.remove(&key);
+    }
+
     /// Ends the stream and notifies the follower. Otherwise a follower that was removed from the replicas and added
     /// back could see both changes at once, notice no difference, and wait for records forever.
     pub(super) fn end_stream(&self, key: PartitionKey) {

@@ -272,16 +272,20 @@ impl Partition {
         }
     }
 
-    /// Retains the feeds for which `is_awaited` returns a value.
+    /// Retains the feeds for which `is_awaited` returns a value. The others release the partition.
     pub(super) fn keep_feeds(&self, is_awaited: impl Fn(&FeedOf) -> Option<bool>) {
         let mut feeds = self.feeds.write();
         if feeds.is_empty() {
             return;
         }
-        *feeds = feeds
-            .iter()
-            .filter_map(|feed| Some(FeedOf { feed: feed.feed.clone(), is_awaited: is_awaited(feed)? }))
-            .collect();
+        let keep = |of: &FeedOf| {
+            let is_awaited = is_awaited(of);
+            if is_awaited.is_none() {
+                of.feed.forget(self.key());
+            }
+            Some(FeedOf { feed: of.feed.clone(), is_awaited: is_awaited? })
+        };
+        *feeds = feeds.iter().filter_map(keep).collect();
     }
 
     /// Adds a follower's feed.

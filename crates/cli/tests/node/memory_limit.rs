@@ -5,6 +5,7 @@ use std::process::Command;
 use chronik_node_launcher::{can_mount_or_skip, in_mount_namespace};
 
 use crate::common::{Node, stdout};
+use crate::fleet::Fleet;
 
 /// Returns a command that runs the binary under a limit of 256 MiB, which is reported but not enforced.
 fn limited() -> Command {
@@ -36,4 +37,21 @@ fn the_defaults_follow_the_limit_and_explicit_settings_win() {
 
     let mut node = Node::start_command(limited().args(start).args(["--queued-max-request-bytes", "1GiB"]));
     node.expect_log("can exceed the memory limit");
+}
+
+#[test]
+fn a_leader_frees_the_memory_of_deleted_partitions() {
+    let fleet = Fleet::running(1, 2);
+    let cycle = |_| {
+        fleet.ok("topic create churn -p 500 -r 2");
+        // The followers have subscribed once this is acknowledged.
+        fleet.produce("churn", "x\n");
+        fleet.ok("topic delete churn");
+        fleet.nodes.values().map(|node| node.resident_kib() as i64).sum()
+    };
+    let resident: Vec<i64> = (0..14).map(cycle).collect();
+    // The allocator grows in occasional steps, and a leak with every cycle.
+    let mut growth: Vec<i64> = resident.windows(2).map(|pair| pair[1] - pair[0]).collect();
+    growth.sort_unstable();
+    assert!(growth[growth.len() / 4] < 450, "KiB per cycle: {growth:?}");
 }
