@@ -3,7 +3,7 @@
 //! Partitions that need a subscription wait in one set. One task subscribes them, with one message per leader.
 //! Acknowledgements are sent once an fsync covers their records, with one frame per leader.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -23,8 +23,8 @@ use super::wire::{self, PartitionAck};
 /// This node's state as a follower.
 #[derive(Default)]
 pub(super) struct Subscriptions {
-    /// Partitions that need a subscription.
-    pending: Mutex<HashSet<PartitionKey>>,
+    /// Partitions that need a subscription. In order, so that neighbours join their ISRs in one metadata change.
+    pending: Mutex<BTreeSet<PartitionKey>>,
     added: Notify,
     /// The stream counter of this process.
     streams: AtomicU64,
@@ -88,7 +88,7 @@ impl Subscriptions {
     pub(super) async fn run(replicas: Weak<Replicas>) {
         loop {
             let Some(strong) = replicas.upgrade() else { return };
-            let pending: Vec<PartitionKey> = strong.following.pending.lock().drain().collect();
+            let pending = Vec::from_iter(std::mem::take(&mut *strong.following.pending.lock()));
             if pending.is_empty() {
                 let added = strong.following.added.notified();
                 tokio::select! {

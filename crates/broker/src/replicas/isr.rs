@@ -1,10 +1,12 @@
 //! ISR changes, which leaders propose and the metadata quorum commits. One task batches the proposals of all partitions
 //! into one submission.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use chronik_base::sync::Mutex;
 use chronik_base::{Capacity, ErrorCode};
+use chronik_log::PartitionKey;
 use chronik_meta::{AlterPartition, Command, MetaError};
 use chronik_replica::ProposalFailure;
 use tokio::sync::Notify;
@@ -18,26 +20,28 @@ const PROPOSALS_MAX: Capacity = Capacity::new(1_000, 1);
 /// Partitions that may need an ISR change.
 #[derive(Default)]
 pub(super) struct IsrChanges {
-    partitions: Mutex<Vec<Weak<Partition>>>,
+    /// In order, because applying a submission costs time for each topic and page of the image that it touches.
+    partitions: Mutex<BTreeMap<PartitionKey, Weak<Partition>>>,
     added: Notify,
 }
 
 impl IsrChanges {
     /// Queues `partition` after an event that may change its ISR.
     pub(super) fn consider(&self, partition: &Arc<Partition>) {
-        self.partitions.lock().push(Arc::downgrade(partition));
+        self.partitions.lock().insert(partition.key(), Arc::downgrade(partition));
         self.added.notify_one();
     }
 
     /// Submits proposals. Runs for the lifetime of the broker.
     pub(super) async fn run(replicas: Weak<Replicas>) {
+        // Partitions that are queued again wait for the next pass, so none starves.
+        let mut pass = BTreeMap::new().into_values();
         loop {
             let Some(strong) = replicas.upgrade() else { return };
-            let some = {
-                let mut waiting = strong.isr.partitions.lock();
-                let keep = waiting.len().saturating_sub(PROPOSALS_MAX.get());
-                waiting.split_off(keep)
-            };
+            if pass.len() == 0 {
+                pass = std::mem::take(&mut *strong.isr.partitions.lock()).into_values();
+            }
+            let some: Vec<_> = pass.by_ref().take(PROPOSALS_MAX.get()).collect();
             if some.is_empty() {
                 let added = strong.isr.added.notified();
                 tokio::select! {

@@ -29,7 +29,7 @@ impl PartitionLogs {
     pub(crate) fn all(&self) -> Vec<Arc<PartitionLog>> {
         let logs = self.logs.read();
         let mut all: Vec<_> = logs.values().cloned().collect();
-        all.sort_by_key(|p| p.key());
+        all.sort_by_cached_key(|p| p.key());
         all
     }
 
