@@ -1,7 +1,7 @@
 //! Moves a log to another directory (KIP-113).
 //!
 //! 1. The table lists the target as the partition's future.
-//! 2. The batches are copied to a new log there, as a follower would copy them.
+//! 2. The batches are copied to a new log there, as a follower would copy them, and then the producer state.
 //! 3. With appends paused, the rest is copied and fsynced.
 //! 4. One atomic write of the table makes the copy authoritative and the source stale.
 //! 5. The source is deleted.
@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use chronik_base::sync::{Mutex, MutexGuard};
 use chronik_base::{Chunk, Uuid};
@@ -48,6 +49,8 @@ pub struct LogMove {
     target: Uuid,
     /// The source's truncation count when the copy began.
     truncations: u64,
+    /// Whether the copy durably has the producer state of the batches that it never got.
+    has_producers: AtomicBool,
 }
 
 impl LogDirs {
@@ -136,7 +139,7 @@ impl LogDirs {
         // Retention and compaction must not touch the copy.
         future.set_high_watermark(0);
         let truncations = source.lock().truncations;
-        Ok(LogMove { source, future, from, to, target, truncations })
+        Ok(LogMove { source, future, from, to, target, truncations, has_producers: AtomicBool::new(false) })
     }
 
     /// Makes the copy authoritative, if it is [complete](LogMove::is_complete), and returns whether it was. The caller
@@ -229,6 +232,7 @@ impl LogMove {
         if future.log_end_offset() < start {
             let first = source.first_offset().map_err(failed)?;
             if first > future.log_end_offset() {
+                self.has_producers.store(false, Ordering::Relaxed);
                 future.reset_to(first).map_err(failed)?;
             }
         }
@@ -251,7 +255,27 @@ impl LogMove {
         if !self.to.flush_and_wait() {
             return Err(failed("failed to fsync the copy"));
         }
+        if (copied < max_bytes || self.has_caught_up()) && !self.has_producers.load(Ordering::Relaxed) {
+            self.copy_producers()?;
+        }
         Ok(copied)
+    }
+
+    /// Copies the state of producers whose batches were deleted. Later batches keep it current, so the switch does not
+    /// have to wait for this.
+    fn copy_producers(&self) -> Result<(), MoveError> {
+        let (producers, future) = (self.source.lock().producers.clone(), &self.future);
+        if producers.len() > 0 {
+            let end = future.log_end_offset();
+            let mut state = future.lock();
+            state.producers.adopt_sequences(&producers, end);
+            future.count_producers(&mut state);
+            future.mark_dirty(&mut state);
+            drop(state);
+            future.checkpoint().map_err(failed)?;
+        }
+        self.has_producers.store(true, Ordering::Relaxed);
+        Ok(())
     }
 
     /// Returns whether the copy has every written batch.
@@ -276,6 +300,7 @@ impl LogMove {
     pub fn is_complete(&self) -> bool {
         let end = self.source.log_end_offset();
         !self.source.is_truncation_pending()
+            && self.has_producers.load(Ordering::Relaxed)
             && [self.source.flushed_offset(), self.future.flushed_offset(), self.future.log_end_offset()]
                 == [end; 3]
     }

@@ -466,6 +466,36 @@ impl PartitionProducers {
         self.transactions = PartitionTransactions { guards, ..learned.transactions };
     }
 
+    /// Adopts the epochs and sequences of `source`, another copy of the log, which also knows those of deleted
+    /// batches. This copy ends at `end`, and keeps its own transactions.
+    pub(crate) fn adopt_sequences(&mut self, source: &Self, end: i64) {
+        for (id, known) in source.by_id.iter() {
+            let own = self.by_id.get_or_insert(id, || ProducerEntry::new(known.epoch, 0, Vec::new()));
+            if own.epoch != known.epoch {
+                // The batch or marker that begins the source's epoch is still to be copied.
+                continue;
+            }
+            // This copy does not know that a deleted batch was aborted, and would acknowledge its duplicate.
+            let (aborted, own_aborted) = (&source.transactions.aborted, &self.transactions.aborted);
+            let is_unknown_abort = |offset| {
+                known.is_transactional() && aborted.may_have(id, offset) && !own_aborted.may_have(id, offset)
+            };
+            let mut batches = known.batches.clone();
+            batches.retain(|batch| batch.last_offset < end);
+            let omitted = batches.iter().rposition(|batch| is_unknown_abort(batch.last_offset));
+            batches.drain(..omitted.map_or(0, |at| at + 1));
+            if batches.len() >= own.batches.len() {
+                *own = ProducerEntry {
+                    from_zero: known.from_zero && omitted.is_none(),
+                    transaction: own.transaction,
+                    coordinator_epoch: known.coordinator_epoch,
+                    ..ProducerEntry::new(known.epoch, known.last_append_ms, batches)
+                };
+            }
+        }
+        self.pack();
+    }
+
     /// Takes the verifications in progress and the rejected batches from another copy of the log.
     pub(crate) fn take_pending(&mut self, other: &mut Self) {
         self.transactions.guards = std::mem::take(&mut other.transactions.guards);
