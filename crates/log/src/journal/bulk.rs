@@ -12,6 +12,7 @@ use std::time::Instant;
 
 use super::Journal;
 use super::flusher::{DirtySegment, sync_names};
+use crate::disk::OpenMode;
 use crate::entry::JournalPosition;
 use crate::listener::LogProgress;
 
@@ -57,7 +58,10 @@ impl BulkFlushes {
         self.copied += copied;
         for segment in segments {
             self.needs.insert(segment.partition.serial(), flush);
-            if !self.segments.iter().any(|s| Arc::ptr_eq(&s.file, &segment.file)) {
+            let is_same = |s: &DirtySegment| {
+                s.segment == segment.segment && Arc::ptr_eq(&s.partition, &segment.partition)
+            };
+            if !self.segments.iter().any(is_same) {
                 self.segments.push(segment);
             }
         }
@@ -147,8 +151,17 @@ impl Journal {
 
 impl DirtySegment {
     fn sync(&self, is_over: &AtomicBool) -> Result<(), String> {
-        let Self { partition, segment, file } = self;
-        match file.sync_data().and_then(|()| sync_names(is_over, || partition.sync_new_files(*segment))) {
+        let Self { partition, segment } = self;
+        let shared = partition.shared();
+        let is_mounted = || shared.disk.exists(&shared.root.join("partitions"));
+        let sync = || match partition.segment_file(*segment, OpenMode::Read) {
+            // A truncation or retention has removed it.
+            Err(e) if e.kind() == std::io::ErrorKind::NotFound && is_mounted()? => Ok(()),
+            file => file?.sync_data(),
+        };
+        match sync_names(is_over, sync)
+            .and_then(|()| sync_names(is_over, || partition.sync_new_files(*segment)))
+        {
             // The directory may be gone, and no request waits for a deleted partition.
             Err(e) if !partition.lock().deleted => {
                 Err(format!("fsync of segment {segment} of partition {} failed: {e}", partition.key()))

@@ -7,7 +7,7 @@ use chronik_base::Capacity;
 
 use super::Journal;
 use crate::counters::count;
-use crate::disk::{DiskFile, OpenMode};
+use crate::disk::OpenMode;
 use crate::partition::PartitionLog;
 use crate::queue::{AppendGroup, DirectWrite, WritePath};
 
@@ -28,15 +28,9 @@ struct SegmentRun {
     bytes: usize,
 }
 
-/// A run that was written.
-struct WrittenRun {
-    run: SegmentRun,
-    file: Arc<dyn DiskFile>,
-}
-
 impl SegmentRun {
     /// Writes the run. Returns `None` if the partition was deleted.
-    fn write(self) -> Result<Option<WrittenRun>, WriteFailure> {
+    fn write(self) -> Result<Option<Self>, WriteFailure> {
         let Some(&DirectWrite { segment, position, .. }) = self.batches.first() else { return Ok(None) };
         let failed = |what: &str, e| (format!("{what} segment {segment} of {}", self.partition.key()), e);
         let file = match self.partition.segment_file(segment, OpenMode::Create) {
@@ -48,7 +42,7 @@ impl SegmentRun {
         let pieces = self.batches.iter().flat_map(DirectWrite::pieces);
         let written = file.write_at(&mut Vec::from_iter(pieces.map(IoSlice::new)), position);
         written.map_err(|e| failed("writing to", e))?;
-        Ok(Some(WrittenRun { run: self, file }))
+        Ok(Some(self))
     }
 }
 
@@ -63,7 +57,7 @@ impl Journal {
         let mut failure: Option<WriteFailure> = None;
         for result in results.ok_or_else(panicked)? {
             match result {
-                Ok(Some(written)) => self.note_run(written),
+                Ok(Some(written)) => self.note_run(&written),
                 Ok(None) => {}
                 // A full disk is temporary, and must not hide a failed one.
                 Err(error) if failure.as_ref().is_none_or(|(_, e)| crate::disk::is_full(e)) => {
@@ -97,10 +91,10 @@ impl Journal {
         runs
     }
 
-    fn note_run(&self, WrittenRun { run, file }: WrittenRun) {
+    fn note_run(&self, run: &SegmentRun) {
         let (Some(first), bytes) = (run.batches.first(), run.bytes as u64) else { return };
         count(&self.shared.counters.segment_bytes, bytes);
         count(&self.replay_since_checkpoint, bytes / DIRECT_WEIGHT);
-        self.flush.note_direct(&run.partition, first.segment, &file, bytes, first.way == WritePath::Copied);
+        self.flush.note_direct(&run.partition, first.segment, bytes, first.way == WritePath::Copied);
     }
 }

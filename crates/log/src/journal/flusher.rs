@@ -24,11 +24,10 @@ const OPEN_AGAIN: Duration = Duration::from_millis(20);
 /// The error for appends left unflushed by a failure that was already reported.
 const EARLIER: &str = "an earlier fsync failed";
 
-/// A segment that was written to directly.
+/// A segment that was written to directly. It is not held open, because there may be more than `max.open.files`.
 pub(crate) struct DirtySegment {
     pub(crate) partition: Arc<PartitionLog>,
     pub(crate) segment: i64,
-    pub(crate) file: Arc<dyn DiskFile>,
 }
 
 /// Data that is written but not yet flushed.
@@ -182,7 +181,6 @@ impl FlushCoordinator {
         &self,
         partition: &Arc<PartitionLog>,
         segment: i64,
-        file: &Arc<dyn DiskFile>,
         bytes: u64,
         is_copied: bool,
     ) {
@@ -194,7 +192,7 @@ impl FlushCoordinator {
         }
         let known = |s: &DirtySegment| s.segment == segment && Arc::ptr_eq(&s.partition, partition);
         if !state.unflushed.segments.iter().rev().any(known) {
-            let dirty = DirtySegment { partition: partition.clone(), segment, file: file.clone() };
+            let dirty = DirtySegment { partition: partition.clone(), segment };
             state.unflushed.segments.push(dirty);
         }
     }
