@@ -6,12 +6,14 @@
 //! Those processes can also take the released reserve. So a few more files, the deletion reserve, are kept even then.
 //! One is released at the moment when the journal has no room for a deletion.
 
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io::{self, IoSlice};
 use std::ops::Range;
+use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 
 use super::NodeStorage;
-use crate::disk::{OpenMode, is_full};
+use crate::disk::{DiskFile, OpenMode, is_full};
 
 /// Number of files in the reserve.
 pub(crate) const RESERVE_FILES: u64 = 16;
@@ -75,11 +77,10 @@ impl NodeStorage {
         let create = |number: u64| {
             let file = self.disk.open(&dir.join(number.to_string()), OpenMode::Create)?;
             match file.allocate(size) {
-                // Some file systems can't allocate.
-                Err(error) if !is_full(&error) => {
-                    file.write_at(&mut [IoSlice::new(&vec![0xa5; size as usize])], 0)
-                }
-                allocated => allocated,
+                Err(error) if is_full(&error) => Err(error),
+                Ok(()) if !is_sparse(&*file, size) => Ok(()),
+                // Some file systems can't allocate, and ZFS only extends the file.
+                _ => file.write_at(&mut [IoSlice::new(&incompressible(number, size))], 0),
             }
         };
         match self.disk.create_dir_all(&dir).and_then(|()| numbers.into_iter().try_for_each(create)) {
@@ -100,4 +101,19 @@ impl NodeStorage {
             }
         }
     }
+}
+
+fn is_sparse(file: &dyn DiskFile, size: u64) -> bool {
+    file.os_file().and_then(|file| file.metadata().ok()).is_some_and(|found| found.blocks() * 512 < size)
+}
+
+/// Returns the contents of a file, which neither compression nor deduplication shrinks.
+fn incompressible(number: u64, size: u64) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(size as usize);
+    for word in 0..size.div_ceil(8) {
+        bytes.extend_from_slice(
+            &BuildHasherDefault::<DefaultHasher>::new().hash_one(number << 32 | word).to_le_bytes(),
+        );
+    }
+    bytes
 }
