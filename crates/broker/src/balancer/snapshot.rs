@@ -68,6 +68,7 @@ pub(super) fn snapshot(image: &Image, observed: &Observed) -> BalanceSnapshot {
             rejects_writes: usage.is_some_and(|usage| usage.rejects_writes),
             disk_bytes: usage.map_or(0, |usage| usage.disk_bytes),
             disk_used_bytes: usage.map_or(0, |usage| usage.disk_used_bytes),
+            target_disks: usage.map(|usage| usage.target_disks.clone()).unwrap_or_default(),
         }
     });
     let mut partitions = Vec::with_capacity(image.partition_count());

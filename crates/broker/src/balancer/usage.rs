@@ -22,6 +22,8 @@ pub(super) struct NodeUsage {
     /// The size of the file systems; 0 if it is unknown.
     pub(super) disk_bytes: u64,
     pub(super) disk_used_bytes: u64,
+    /// The used and total bytes of each disk that may get a new replica. Earlier releases do not report them.
+    pub(super) target_disks: Vec<(u64, u64)>,
     pub(super) rejects_writes: bool,
     /// The replicas, by topic id.
     pub(super) topics: Vec<([u8; 16], Vec<ReplicaUsage>)>,
@@ -95,7 +97,13 @@ impl Meters {
         }
         let (disk_used_bytes, disk_bytes) = replicas.disk_usage();
         let rejects_writes = replicas.storage_state() != StorageState::Writable;
-        NodeUsage { disk_bytes, disk_used_bytes, rejects_writes, topics }
+        NodeUsage {
+            disk_bytes,
+            disk_used_bytes,
+            target_disks: replicas.target_disks(),
+            rejects_writes,
+            topics,
+        }
     }
 }
 

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use chronik_base::sync::{Mutex, MutexGuard};
 use chronik_base::{Capacity, ErrorCode};
-use chronik_log::{LogMove, MoveError, PartitionKey, StorageState};
+use chronik_log::{DirChoice, LogMove, MoveError, PartitionKey, StorageState};
 use tokio::sync::Notify;
 
 use super::Replicas;
@@ -105,6 +105,14 @@ impl Replicas {
         dirs.filter(|(_, dir)| is_all || chronik_quorum::is_dir_cordoned(image, id, dir.path()))
             .map(|(at, _)| at)
             .collect()
+    }
+
+    /// Returns the used and the total bytes of each disk that may get a new replica. Blocks on disk I/O.
+    pub(crate) fn target_disks(&self) -> Vec<(u64, u64)> {
+        let cordoned = self.cordoned_dirs(&self.metadata.image());
+        let dirs = self.log.candidates(DirChoice { preferred: None, cordoned: &cordoned });
+        let spaces = dirs.into_iter().filter_map(|(dir, _)| dir.space());
+        spaces.map(|(_, total, free)| (total.saturating_sub(free), total)).collect()
     }
 
     /// Requests that partitions be in the directories with these indexes, and returns a result for each. A replica

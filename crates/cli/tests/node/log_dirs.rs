@@ -1,6 +1,6 @@
 //! Nodes with several log directories.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
@@ -21,7 +21,7 @@ use crate::fleet::{Fleet, wait_until};
 
 const THROTTLE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 
-fn with_client<T>(node: &str, work: impl AsyncFnOnce(&Client) -> T) -> T {
+pub fn with_client<T>(node: &str, work: impl AsyncFnOnce(&Client) -> T) -> T {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
         let options = ClientOptions { bootstrap: node.to_owned(), ..ClientOptions::default() };
         work(&Client::connect(options).await.unwrap()).await
@@ -67,7 +67,7 @@ fn flag(dirs: &[PathBuf]) -> String {
     format!("--log-dirs={}", dirs.iter().map(|dir| dir.to_str().unwrap()).collect::<Vec<_>>().join(","))
 }
 
-fn ok(node: &Node, words: &str) -> String {
+pub fn ok(node: &Node, words: &str) -> String {
     let output = node.admin(&words.split(' ').collect::<Vec<_>>());
     assert!(output.status.success(), "{words}: {}", stderr(&output));
     stdout(&output)
@@ -363,4 +363,86 @@ fn a_failed_disk_takes_only_its_partitions_and_is_replaced() {
     });
     fleet.stop(2);
     stored(&dirs[0], acknowledged.load(Ordering::SeqCst));
+}
+
+#[test]
+fn a_retry_of_a_deleted_batch_is_a_duplicate_after_a_move_and_a_crash() {
+    let folder = TempDir::new().unwrap();
+    let dirs = ["a", "b"].map(|name| folder.path().join(name));
+    let node = Node::start(&[&flag(&dirs)]);
+    ok(&node, "topic create orders -p 1");
+    let (producer_id, producer_epoch) =
+        with_client(&node.bootstrap, async |client| client.producer_id().await.unwrap());
+    let send = |node: &Node, base_sequence| {
+        let mut batch = BatchBuilder::new(BatchOptions {
+            producer_id,
+            producer_epoch,
+            base_sequence,
+            ..BatchOptions::default()
+        });
+        batch.append(UNIX_EPOCH.elapsed().unwrap().as_millis() as i64, None, Some(b"x"), &[]).unwrap();
+        with_client(&node.bootstrap, async |client| {
+            let produced = client.produce("orders", 0, batch.finish().unwrap(), -1, Duration::from_secs(30));
+            produced.await.unwrap().base_offset
+        })
+    };
+    assert_eq!(send(&node, 0), Some(0));
+    with_client(&node.bootstrap, async |client| {
+        assert!(client.empty_topic("orders").await.unwrap().is_empty())
+    });
+    move_and_wait(&node, 1, "orders", &dirs, 1 - places(&node, 1, "orders", false)[&0]);
+    assert_eq!(send(&node, 0), Some(0));
+    drop(node);
+    let node = Node::start(&[&flag(&dirs)]);
+    assert_eq!([send(&node, 0), send(&node, 1)], [Some(0), Some(1)]);
+}
+
+#[test]
+fn empty_disks_get_replicas_in_proportion_to_their_sizes() {
+    if !can_mount_or_skip() {
+        return;
+    }
+    let folder = TempDir::new().unwrap();
+    let dirs = ["1000m", "1150m", "3850m"].map(|name| folder.path().join(name));
+    dirs.iter().for_each(|dir| std::fs::create_dir(dir).unwrap());
+    let mut command = in_mount_namespace(
+        "cd \"$0\" && for size in *; do mount -t tmpfs -o size=$size none $size; done && exec \"$@\"",
+    );
+    command.arg(folder.path()).arg(env!("CARGO_BIN_EXE_chronik"));
+    let node = Node::start_command(command.args(["standalone", "--listen=127.0.0.1:0", &flag(&dirs)]));
+    ok(&node, "topic create orders -p 60");
+    let places = places(&node, 1, "orders", false);
+    let counts = [0, 1, 2].map(|dir| places.values().filter(|place| **place == dir).count());
+    assert!(matches!(counts, [8..=11, 10..=13, 37..=42]), "{counts:?}");
+}
+
+#[test]
+fn a_sparse_disk_reserve_is_filled() {
+    let folder = TempDir::new().unwrap();
+    let dirs = [folder.path().join("a")];
+    stop(Node::start(&[&flag(&dirs)]));
+    // This is what preallocation leaves on ZFS.
+    let path = dirs[0].join("reserve/0");
+    std::fs::File::create(&path).unwrap().set_len(256 << 10).unwrap();
+    let _node = Node::start(&[&flag(&dirs)]);
+    assert_eq!(BTreeSet::from_iter(std::fs::read(path).unwrap()).len(), 256, "the file is compressible");
+}
+
+#[test]
+fn direct_batches_that_await_an_fsync_hold_no_files_open() {
+    let folder = TempDir::new().unwrap();
+    let node = Node::start(&[&flag(&[folder.path().join("a")]), "--max-open-files=16", "--flush-ms=60000"]);
+    ok(&node, "topic create orders -p 50");
+    with_client(&node.bootstrap, async |client| {
+        let mut batch = BatchBuilder::new(BatchOptions::default());
+        batch
+            .append(UNIX_EPOCH.elapsed().unwrap().as_millis() as i64, None, Some(&[0; 70_000]), &[])
+            .unwrap();
+        let (batch, before) = (batch.finish().unwrap(), node.descriptors());
+        for partition in 0..50 {
+            client.produce("orders", partition, batch.clone(), 1, Duration::from_secs(30)).await.unwrap();
+        }
+        assert!(node.descriptors() < before + 32, "{} after {before}", node.descriptors());
+        client.produce("orders", 49, batch, -1, Duration::from_secs(30)).await.unwrap();
+    });
 }

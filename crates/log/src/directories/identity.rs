@@ -350,6 +350,11 @@ impl FoundDirs {
     /// Writes the identities that are missing or outdated, and lists the directories in the table.
     pub(super) fn claim(&mut self, disk: &dyn Disk, owner: DirOwner, new_id: &dyn Fn() -> Uuid) {
         let Some(table) = &mut self.table else { return };
+        if let Err(error) = DirTable::recover(disk, self.first.path())
+            && error.kind() != ErrorKind::NotFound
+        {
+            tracing::warn!(file = TABLE, %error, "failed to fsync the list of log directories");
+        }
         for dir in self.others.iter_mut().filter(|dir| dir.locked.is_ok()) {
             let id = dir.id.unwrap_or_else(new_id);
             if dir.owner != Some(owner) {

@@ -9,6 +9,7 @@ mod moves;
 mod startup;
 mod table;
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -29,7 +30,7 @@ use crate::summary::LogStats;
 pub use identity::{DirError, DirOwner, FoundDirs};
 pub use moves::{LogMove, MoveError};
 pub use startup::DirOptions;
-use table::{DirTable, FIRST};
+use table::{DirTable, FIRST, TableEnd};
 
 /// One log directory.
 pub struct LogDir {
@@ -103,6 +104,8 @@ struct Placement {
     table: DirTable,
     /// New logs that the table on disk does not have yet.
     unpersisted: BTreeSet<PartitionKey>,
+    /// Set while the table on disk lacks only `unpersisted`, so that those can be appended.
+    end: Option<TableEnd>,
     /// The first directory is no longer locked, so the table must not be written.
     is_closed: bool,
 }
@@ -200,14 +203,29 @@ impl LogDirs {
         };
         let (id, manager) = self.choose(choice).unwrap_or((home, manager));
         let log = manager.create_partition(key, options)?;
+        if placement.table.stale.contains(&(key, id)) {
+            // An append cannot remove that line.
+            placement.end = None;
+        }
         placement.table.set_home(key, id);
         placement.unpersisted.insert(key);
         Ok(log)
     }
 
-    /// Picks the directory for a new log: of those with at least 90 % of the most free space, the one with the fewest
-    /// logs.
+    /// Picks the directory for a new log: the candidate that then has the most free space for each of its logs.
     fn choose(&self, choice: DirChoice<'_>) -> Option<(Uuid, &Arc<LogManager>)> {
+        let candidates = self.candidates(choice).into_iter();
+        let candidates = candidates.filter_map(|(dir, free)| Some((free, dir.id?, dir.manager()?)));
+        let best = candidates.min_by_key(|(free, _, manager)| {
+            let logs = manager.stats().partitions;
+            (Reverse(free / (logs + 1)), logs)
+        });
+        best.map(|(_, id, manager)| (id, manager))
+    }
+
+    /// Returns the directories that a new log may be placed in, with their free bytes. One is omitted if it is much
+    /// fuller than others, both in bytes and relative to its size. Blocks on disk I/O.
+    pub fn candidates(&self, choice: DirChoice<'_>) -> Vec<(&LogDir, u64)> {
         let mut usable: Vec<_> = self.dirs.iter().enumerate().filter(|(_, dir)| dir.is_writable()).collect();
         if usable.iter().any(|(at, _)| !choice.cordoned.contains(at)) {
             usable.retain(|(at, _)| !choice.cordoned.contains(at));
@@ -215,13 +233,18 @@ impl LogDirs {
         if usable.iter().any(|(at, _)| Some(*at) == choice.preferred) {
             usable.retain(|(at, _)| Some(*at) == choice.preferred);
         }
-        let with_space = usable.into_iter().filter_map(|(_, dir)| {
-            Some((self.disk.free_bytes(&dir.path).unwrap_or(0), dir.id?, dir.manager()?))
+        let with_space = usable.into_iter().map(|(_, dir)| {
+            let percent = dir.space().map(|(_, total, free)| free / (total / 100).max(1));
+            (dir, self.disk.free_bytes(&dir.path).unwrap_or(0), percent)
         });
-        let with_space: Vec<_> = with_space.collect();
-        let most = with_space.iter().map(|(free, ..)| *free).max()?;
-        let roomy = with_space.into_iter().filter(|(free, ..)| *free >= most / 10 * 9);
-        roomy.min_by_key(|(.., manager)| manager.stats().partitions).map(|(_, id, manager)| (id, manager))
+        let all: Vec<_> = with_space.collect();
+        let most_bytes = all.iter().map(|(_, free, _)| *free).max().unwrap_or(0);
+        let most_percent = all.iter().filter_map(|(.., percent)| *percent).max().unwrap_or(0);
+        let is_near = |free: u64, most: u64| free >= most - most / 4;
+        let roomy = all.into_iter().filter(|(_, free, percent)| {
+            is_near(*free, most_bytes) || percent.is_some_and(|percent| is_near(percent, most_percent))
+        });
+        roomy.map(|(dir, free, _)| (dir, free)).collect()
     }
 
     /// Makes the placement of new logs durable. Blocks on disk I/O if there are any.
@@ -239,6 +262,13 @@ impl LogDirs {
         for manager in homes.into_iter().filter_map(|home| self.manager(home)) {
             manager.flush_and_wait();
         }
+        let end = placement.end.take().filter(|_| !placement.is_closed);
+        placement.end =
+            end.and_then(|end| placement.table.append(&*self.disk, &self.first, end, &placement.unpersisted));
+        if placement.end.is_some() {
+            placement.unpersisted.clear();
+            return Ok(());
+        }
         self.write(&mut placement).map_err(|error| (placement.unpersisted.clone(), error.to_string()))
     }
 
@@ -254,6 +284,7 @@ impl LogDirs {
             placement.table.set_home(*key, FIRST);
             placement.table.cancel(*key);
             placement.unpersisted.remove(key);
+            placement.end = None;
             if self.by_id(home).is_some() {
                 placement.table.stale.insert((*key, home));
             }
@@ -273,7 +304,9 @@ impl LogDirs {
             .table
             .stale
             .retain(|(key, dir)| !self.manager(*dir).is_some_and(|manager| manager.is_gone(key)));
-        placement.table.write(&*self.disk, &self.first)?;
+        // After a failure, the file may be the old or the new one.
+        placement.end = None;
+        placement.end = Some(placement.table.write(&*self.disk, &self.first)?);
         placement.unpersisted.clear();
         Ok(())
     }

@@ -1,15 +1,18 @@
 //! `log-dirs.txt` in the first log directory: the other directories, and which copy of each partition is authoritative.
+//!
+//! New replicas are appended in whole sectors, each of which ends with the CRC of the file so far. The file is thus
+//! valid wherever a crash ends it. The CRCs are comments, because earlier releases check only the last one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind, IoSlice};
 use std::path::{Path, PathBuf};
 
 use chronik_base::Uuid;
 use chronik_files::FileError;
 
 use super::DirError;
-use crate::disk::{self, Disk};
+use crate::disk::{self, Disk, OpenMode};
 use crate::ids::PartitionKey;
 
 /// The file's name.
@@ -18,6 +21,42 @@ pub(super) const TABLE: &str = "log-dirs.txt";
 const TABLE_BYTES: u64 = 256 << 20;
 /// The id that stands for the first directory.
 pub(super) const FIRST: Uuid = Uuid::ZERO;
+
+/// The unit of appends, and the number of `replica` lines that fit into it.
+const SECTOR: usize = 512;
+const SECTOR_REPLICAS: usize = 7;
+/// The file is rewritten once appends have doubled it, and added this much.
+const APPENDED_BYTES_MIN: usize = 64 << 10;
+
+/// Where the file can be appended to.
+#[derive(Clone, Copy)]
+pub(super) struct TableEnd {
+    length: usize,
+    length_max: usize,
+    crc: u32,
+}
+
+/// Ends `text` with a CRC line that fills its last sector. `crc` covers the preceding sectors, and then this text too.
+fn seal(mut text: String, crc: &mut u32) -> String {
+    text += "# ";
+    let own = crc32c::crc32c_append(*crc, text.as_bytes());
+    let _ = write!(text, "crc {own:08x}");
+    text += &" ".repeat(SECTOR - 1 - text.len() % SECTOR);
+    text += "\n";
+    *crc = crc32c::crc32c_append(*crc, text.as_bytes());
+    text
+}
+
+/// Removes an append that a crash tore: everything from the first sector that is incomplete or was not written.
+fn without_torn_append(bytes: &[u8]) -> &[u8] {
+    let is_written = |sector: &&[u8]| !sector.ends_with(&[0, 0]);
+    let length = bytes.chunks_exact(SECTOR).take_while(is_written).count() * SECTOR;
+    bytes.get(..length).unwrap_or(bytes)
+}
+
+fn write_copy(text: &mut String, kind: &str, key: &PartitionKey, dir: &Uuid) {
+    let _ = writeln!(text, "{kind} {dir} {} {}", key.topic_id, key.partition);
+}
 
 /// A directory other than the first.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -84,9 +123,8 @@ impl DirTable {
     pub(super) fn read(disk: &dyn Disk, first: &Path) -> Result<Option<Self>, DirError> {
         let path = first.join(TABLE);
         match disk::read_file(disk, &path, TABLE_BYTES) {
-            Ok(bytes) => str::from_utf8(&bytes)
-                .ok()
-                .and_then(Self::parse)
+            Ok(bytes) => Self::parse(&bytes)
+                .or_else(|| Self::parse(without_torn_append(&bytes)))
                 .map(Some)
                 .ok_or(DirError::CorruptTable(path)),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
@@ -94,9 +132,53 @@ impl DirTable {
         }
     }
 
+    /// Truncates a torn append of a file that was [read](Self::read), and fsyncs those that a crash left in the page
+    /// cache. Needs no free space.
+    pub(super) fn recover(disk: &dyn Disk, first: &Path) -> io::Result<()> {
+        let path = first.join(TABLE);
+        let bytes = disk::read_file(disk, &path, TABLE_BYTES)?;
+        let (file, intact) = (disk.open(&path, OpenMode::Write)?, without_torn_append(&bytes));
+        if intact.len() < bytes.len() && Self::parse(intact).is_some() {
+            file.set_len(intact.len() as u64)?;
+        }
+        disk::flush(&*file)
+    }
+
     /// Replaces the file atomically and durably.
-    pub(super) fn write(&self, disk: &dyn Disk, first: &Path) -> Result<(), FileError> {
-        chronik_files::replace_on(&disk, &first.join(TABLE), self.text().as_bytes(), true)
+    pub(super) fn write(&self, disk: &dyn Disk, first: &Path) -> Result<TableEnd, FileError> {
+        let mut crc = 0;
+        let text = seal(self.text(), &mut crc);
+        chronik_files::replace_on(&disk, &first.join(TABLE), text.as_bytes(), true)?;
+        let length_max = (2 * text.len() + APPENDED_BYTES_MIN).min(TABLE_BYTES as usize);
+        Ok(TableEnd { length: text.len(), length_max, crc })
+    }
+
+    /// Durably adds replicas that the file does not list. Returns `None` if it must be replaced instead.
+    pub(super) fn append(
+        &self,
+        disk: &dyn Disk,
+        first: &Path,
+        mut end: TableEnd,
+        new: &BTreeSet<PartitionKey>,
+    ) -> Option<TableEnd> {
+        let new: Vec<_> = new.iter().filter_map(|key| self.homes.get_key_value(key)).collect();
+        let sectors = new.chunks(SECTOR_REPLICAS).map(|replicas| {
+            let mut text = String::new();
+            replicas.iter().for_each(|(key, dir)| write_copy(&mut text, "replica", key, dir));
+            seal(text, &mut end.crc)
+        });
+        let (text, position) = (sectors.collect::<String>(), end.length as u64);
+        end.length += text.len();
+        if end.length > end.length_max {
+            return None;
+        }
+        if !text.is_empty() {
+            let file = disk.open(&first.join(TABLE), OpenMode::Write).ok()?;
+            file.len().ok().filter(|length| *length == position)?;
+            file.write_at(&mut [IoSlice::new(text.as_bytes())], position).ok()?;
+            disk::flush(&*file).ok()?;
+        }
+        Some(end)
     }
 
     fn text(&self) -> String {
@@ -105,18 +187,14 @@ impl DirTable {
         for KnownDir { id, cluster, path } in &self.dirs {
             let _ = writeln!(text, "directory {id} {cluster} {}", path.display());
         }
-        let mut copy = |kind: &str, key: &PartitionKey, dir: &Uuid| {
-            let _ = writeln!(text, "{kind} {dir} {} {}", key.topic_id, key.partition);
-        };
-        self.homes.iter().for_each(|(key, dir)| copy("replica", key, dir));
-        self.futures.iter().for_each(|(key, dir)| copy("future", key, dir));
-        self.stale.iter().for_each(|(key, dir)| copy("stale", key, dir));
-        let crc = crc32c::crc32c(text.as_bytes());
-        text + &format!("crc {crc:08x}\n")
+        self.homes.iter().for_each(|(key, dir)| write_copy(&mut text, "replica", key, dir));
+        self.futures.iter().for_each(|(key, dir)| write_copy(&mut text, "future", key, dir));
+        self.stale.iter().for_each(|(key, dir)| write_copy(&mut text, "stale", key, dir));
+        text
     }
 
-    fn parse(text: &str) -> Option<Self> {
-        let (body, crc) = text.rsplit_once("crc ")?;
+    fn parse(bytes: &[u8]) -> Option<Self> {
+        let (body, crc) = str::from_utf8(bytes).ok()?.rsplit_once("crc ")?;
         if u32::from_str_radix(crc.trim_end(), 16).ok()? != crc32c::crc32c(body.as_bytes()) {
             return None;
         }
@@ -150,9 +228,9 @@ mod tests {
         table.set_home(key(0), dir);
         table.futures.insert(key(0), FIRST);
         table.stale.insert((key(1), dir));
-        let text = table.text();
-        assert_eq!(DirTable::parse(&text), Some(table));
-        assert!((0..text.len() - 1).all(|length| DirTable::parse(&text[..length]).is_none()));
-        assert_eq!(DirTable::parse(&text.replace("future", "stale")), None);
+        let (text, parse) = (seal(table.text(), &mut 0), |text: &str| DirTable::parse(text.as_bytes()));
+        assert_eq!(parse(&text), Some(table));
+        assert!((0..text.trim_end().len() - 1).all(|length| parse(&text[..length]).is_none()));
+        assert_eq!(parse(&text.replace("future", "stale")), None);
     }
 }

@@ -242,3 +242,56 @@ fn a_moved_log_keeps_the_epochs_that_have_no_batches() {
     copy.hand_over();
     assert_eq!(copy.future().end_offset_for_epoch(4), Some((3, 2)));
 }
+
+#[test]
+fn new_logs_are_appended_to_the_table_in_a_form_that_earlier_releases_read() {
+    let disk = new_disk(7);
+    let table = || chronik_log::disk::read_file(&disk, Path::new("/a/log-dirs.txt"), 1 << 20).unwrap();
+    let dirs = try_open(&disk, &["/b"]).unwrap();
+    create(&dirs, 0, place(1));
+    let before = table();
+    for partition in i32::MAX - 20..i32::MAX {
+        dirs.create_partition(key(partition), Arc::default(), place(1)).unwrap();
+    }
+    dirs.persist_new().unwrap();
+    let after = table();
+    assert!(after.starts_with(&before));
+    for length in (before.len()..=after.len()).step_by(512) {
+        let (body, crc) = str::from_utf8(&after[..length]).unwrap().rsplit_once("crc ").unwrap();
+        assert_eq!(crc.trim_end(), format!("{:08x}", crc32c::crc32c(body.as_bytes())));
+        assert!(
+            body.lines()
+                .all(|line| ["#", "directory ", "replica "].iter().any(|kind| line.starts_with(kind)))
+        );
+    }
+    assert_eq!(try_open(&disk.copy(Crash::PowerLoss), &["/b"]).unwrap().partitions().len(), 21);
+    dirs.close().unwrap();
+    for torn in [&b"replica"[..], &[0; 1024]] {
+        let bytes = [&after[..], torn].concat();
+        chronik_log::disk::replace_file(&disk, Path::new("/a/log-dirs.txt"), &bytes, true).unwrap();
+        assert_eq!(try_open(&disk, &["/b"]).unwrap().partitions().len(), 21);
+        assert_eq!(table(), after);
+    }
+}
+
+#[test]
+fn a_power_loss_keeps_every_log_whose_placement_was_persisted() {
+    sum_of_seeds(0..60, |seed| {
+        let disk = new_disk(seed);
+        let dirs = try_open(&disk, &["/b"]).unwrap();
+        create(&dirs, 0, place(1));
+        // The table lists this copy as stale for a while.
+        dirs.delete_partition(&key(0)).unwrap();
+        create(&dirs, 100, place(1));
+        disk.stop_after(seed / 2);
+        let persists = |topic: &i32| {
+            (0..10).all(|at| dirs.create_partition(key(topic * 10 + at), Arc::default(), place(1)).is_ok())
+                && dirs.persist_new().is_ok()
+        };
+        let persisted = (0..5).take_while(persists).count() as i32 * 10;
+        let recovered = try_open(&disk.crash(Crash::PowerLoss), &["/b"]).unwrap();
+        let keys: Vec<_> = recovered.partitions().iter().map(|log| log.key()).collect();
+        assert!((0..persisted).all(|partition| keys.contains(&key(partition))), "{keys:?}");
+        1
+    });
+}

@@ -69,6 +69,8 @@ pub struct NodeState {
     pub disk_bytes: u64,
     /// The unavailable bytes of the file system, whatever uses them.
     pub disk_used_bytes: u64,
+    /// The used and total bytes of each disk that may get a new replica. Without any, the node counts as one disk.
+    pub target_disks: Vec<(u64, u64)>,
 }
 
 /// A partition, as the planner sees it.
@@ -219,9 +221,14 @@ struct Planner<'a> {
 impl<'a> Planner<'a> {
     fn new(snapshot: &'a BalanceSnapshot, policy: &'a Policy, nodes: &'a [PlacementNode]) -> Self {
         let partitions = &snapshot.partitions;
+        let disk_room = |&(used, total): &(u64, u64)| {
+            let limit = u128::from(total) * u128::from(policy.disk_max_percent) / 100;
+            u64::try_from(limit).unwrap_or(u64::MAX).saturating_sub(used)
+        };
         let room = |node: &NodeState| {
-            let limit = u128::from(node.disk_bytes) * u128::from(policy.disk_max_percent) / 100;
-            let room = u64::try_from(limit).unwrap_or(u64::MAX).saturating_sub(node.disk_used_bytes);
+            // A node picks the disk before it knows a replica's size, so its copies must fit on any.
+            let least = node.target_disks.iter().map(disk_room).min();
+            let room = least.unwrap_or_else(|| disk_room(&(node.disk_used_bytes, node.disk_bytes)));
             if node.is_eligible() { room } else { 0 }
         };
         let mut room: BTreeMap<_, _> = snapshot.nodes.iter().map(|node| (node.id, room(node))).collect();

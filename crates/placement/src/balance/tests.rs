@@ -423,3 +423,14 @@ fn the_cost_is_linear_in_the_partitions() {
         assert!(plan.examined <= replicas * NODES && plan.steps.len() <= 3 * STEPS_MAX, "{}", plan.examined);
     }
 }
+
+#[test]
+fn copies_must_fit_on_one_disk_of_their_target() {
+    let mut cluster = cluster(2, &[&[1], &[1], &[1], &[1]]);
+    cluster.partitions.iter_mut().for_each(|partition| partition.bytes = 15 * GIB);
+    let moves = [1, 4, 10].map(|disks| {
+        cluster.node(2).target_disks = vec![(0, 100 * GIB / disks); disks as usize];
+        plan(&cluster, &policy()).steps.len()
+    });
+    assert_eq!(moves, [2, 1, 0]);
+}
