@@ -96,7 +96,7 @@ impl Call<'_> {
     /// Like `spawn`, for a response that may close the connection.
     pub(crate) fn spawn_response(&self, work: impl Future<Output = Response> + Send + 'static) -> Outcome {
         let responder = self.responder;
-        let task = tokio::spawn(work);
+        let task = tokio::spawn(chronik_tasks::panics::contained_task(work));
         Outcome::Pending(Box::pin(async move {
             match task.await {
                 Ok(response) => response,

@@ -1,5 +1,7 @@
 //! `chronik start`, `standalone` and `raft-cluster`: run a node until it is stopped.
 
+mod panic_hook;
+
 use std::io::{IsTerminal, Write};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::process::ExitCode;
@@ -7,11 +9,14 @@ use std::time::Duration;
 
 use chronik_config::{LogFormat, Mode, NodeConfig, Settings};
 use chronik_node::{Node, RunningNode, StartError, StopReason, StopSignals};
+use chronik_tasks::ThreadGroup;
 use clap::ArgMatches;
 use serde::Serialize;
 use tokio::runtime::{Handle, Runtime};
 use tokio::sync::watch;
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::systemd::{NodePhase, ServiceNotifier};
 use crate::{SettingArgs, output, resources, setting_flags};
@@ -24,7 +29,7 @@ macro_rules! long_help {
 and a key in the configuration file (message.max.bytes).
 
 SIGTERM and SIGINT shut the broker down gracefully: it completes in-flight requests, fsyncs, checkpoints,
-and exits with 0. A second signal exits immediately.
+and exits with 0. A second signal exits immediately. SIGHUP is ignored.
 
 Exit codes:
    0  clean shutdown
@@ -150,9 +155,11 @@ fn start(mode: Option<Mode>, args: &SettingArgs, matches: &ArgMatches) -> Result
     let (settings, memory_limit) = resources::fit(settings);
     let config = NodeConfig::from_settings(&settings);
     log_to_stderr(&config.log_level, config.log_format)?;
+    panic_hook::install();
     let runtime = runtime(config.worker_threads)?;
     resources::log(&settings, &config, memory_limit.as_ref(), runtime.metrics().num_workers());
     let result = runtime.block_on(serve(settings, &config));
+    panic_hook::disable();
     // Do not wait for tasks that are still running after a second signal.
     runtime.shutdown_background();
     result
@@ -171,9 +178,12 @@ fn log_to_stderr(filter: &str, format: LogFormat) -> Result<(), StartError> {
     let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
     // A failed write would be reported with `eprintln!`, which panics because standard error is what failed.
     let lines = lines.log_internal_errors(false);
+    let injector = panic_hook::PanicInjector::from_environment();
     match format {
-        LogFormat::Text => lines.with_ansi(is_colored).with_target(false).init(),
-        LogFormat::Json => lines.json().flatten_event(true).with_current_span(false).init(),
+        LogFormat::Text => lines.with_ansi(is_colored).with_target(false).finish().with(injector).init(),
+        LogFormat::Json => {
+            lines.json().flatten_event(true).with_current_span(false).finish().with(injector).init()
+        }
     }
     Ok(())
 }
@@ -203,9 +213,9 @@ async fn serve(settings: Settings, config: &NodeConfig) -> Result<ExitCode, Star
         let (settings, before) = (settings.clone(), kept.take());
         let (reports_joining, joining) = watch::channel(None);
         // Recovery blocks its thread. Under a CPU limit there may be only one worker, which has to serve the probes.
-        let mut starting = tokio::task::spawn_blocking(move || {
-            Handle::current().block_on(Node::start_with(settings, before, reports_joining))
-        });
+        let (thread, runtime) = (ThreadGroup::new("chronik-startup", 1), Handle::current());
+        let start = move || runtime.block_on(Node::start_with(settings, before, reports_joining));
+        let mut starting = std::pin::pin!(thread.run(start));
         let phase = || joining.borrow().clone().map_or(NodePhase::Loading, NodePhase::NotReady);
         let failed = |error| StartError::System(format!("startup failed: {error}"));
         let (mut node, reason) = tokio::select! {

@@ -195,14 +195,14 @@ async fn authorize(rule: Arc<OperationPolicy>, mut request: Request, next: Next)
         return run_handler(&rule, request, next).await;
     }
     // Run in a separate task, so that the change completes and is audited even if the client disconnects.
-    let work = tokio::spawn(async move {
+    let work = tokio::spawn(chronik_tasks::panics::contained_task(async move {
         let response = run_handler(&rule, request, next).await;
         let has_more = matches!(response.extensions().get(), Some(AuditDetail::SideEffect(_)));
         if has_more || !rule.operation.is_recorded_elsewhere {
             rule.record(caller, principal, &response);
         }
         response
-    });
+    }));
     work.await.unwrap_or_else(|_| failed().into_response())
 }
 

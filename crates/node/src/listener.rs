@@ -134,8 +134,13 @@ pub(crate) fn admit(stream: TcpStream, origin: Origin, listener_context: &Arc<Li
         shared
             .warn("no connection slot", || format!("connection limit reached: no slot for {peer}: {limit}"));
     }
-    let task =
-        tokio::spawn(serve::serve(stream, control.clone(), registered, listener_context.clone(), origin));
+    let task = tokio::spawn(chronik_tasks::panics::contained_task(serve::serve(
+        stream,
+        control.clone(),
+        registered,
+        listener_context.clone(),
+        origin,
+    )));
     control.set_task(task.abort_handle());
     limit.is_none()
 }

@@ -90,7 +90,7 @@ impl PendingHeaders {
             }
         }
         let listener_context = listener_context.clone();
-        let task = self.tasks.spawn(async move {
+        let task = self.tasks.spawn(chronik_tasks::panics::contained_task(async move {
             let mut stream = stream;
             match read_origin(&mut stream, proxy).await {
                 Ok(Some(origin)) => {
@@ -99,7 +99,7 @@ impl PendingHeaders {
                 Ok(None) => {}
                 Err(reason) => warn(&listener_context, proxy, &reason),
             }
-        });
+        }));
         self.by_age.push_back((Instant::now(), task));
     }
 }

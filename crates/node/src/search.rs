@@ -27,7 +27,7 @@ const SCHEMA_WAIT: Duration = Duration::from_secs(1);
 struct BrokerHost {
     broker: Arc<Broker>,
     schemas: Arc<Registry>,
-    /// Runs the async calls of the search threads, which block on them.
+    /// Runs the async calls of search's own threads, which block on them. No such call needs one of those threads.
     runtime: Handle,
 }
 
@@ -72,7 +72,10 @@ impl SearchHost for BrokerHost {
         max_bytes: usize,
     ) -> Result<CommittedBatches, HostError> {
         let read = self.broker.replicas().read_committed(topic, partition, offset, max_bytes);
-        read.map(|(bytes, next_offset)| CommittedBatches { bytes, next_offset }).map_err(host_error)
+        self.runtime
+            .block_on(read)
+            .map(|(bytes, next_offset)| CommittedBatches { bytes, next_offset })
+            .map_err(host_error)
     }
 
     fn end_of_epoch(&self, topic: &TopicId, partition: i32, epoch: i32) -> Option<i64> {
@@ -85,7 +88,8 @@ impl SearchHost for BrokerHost {
         partition: i32,
         timestamp: i64,
     ) -> Result<Option<i64>, HostError> {
-        self.broker.replicas().committed_offset_for_time(topic, partition, timestamp).map_err(host_error)
+        let found = self.broker.replicas().committed_offset_for_time(topic, partition, timestamp);
+        self.runtime.block_on(found).map_err(host_error)
     }
 
     fn schema(&self, topic: &TopicId, schema: SchemaName) -> Result<Option<Arc<ParsedSchema>>, String> {

@@ -115,7 +115,9 @@ impl StartupListener {
                 oldest.abort();
                 tokio::task::yield_now().await;
             }
-            connections.push_back(tokio::spawn(async move { listener.serve(stream, peer).await }));
+            connections.push_back(tokio::spawn(chronik_tasks::panics::contained_task(async move {
+                listener.serve(stream, peer).await
+            })));
         }
     }
 

@@ -35,11 +35,18 @@ pub struct StopSignals {
 }
 
 impl StopSignals {
-    /// Installs the handlers, so that the signals no longer terminate the process.
+    /// Installs the handlers, so that the signals no longer terminate the process. SIGHUP is only logged.
     ///
     /// # Errors
     /// The operating system rejects the handlers.
     pub fn install(until_stdin_closes: bool) -> io::Result<Self> {
+        // Log rotation and closed terminals send it.
+        let mut hangups = signal(SignalKind::hangup())?;
+        tokio::spawn(async move {
+            while hangups.recv().await.is_some() {
+                tracing::info!("ignoring SIGHUP; the configuration file is read only at startup");
+            }
+        });
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,

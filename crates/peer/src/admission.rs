@@ -62,7 +62,7 @@ pub(crate) struct Ticket<'a> {
 }
 
 impl PeerAdmission {
-    /// `silence_max` is the time after which the connections of a dead process end at the latest.
+    /// `silence_max` is the time after which no more data of a dead process is expected.
     pub(crate) fn new(silence_max: Duration) -> Self {
         let control = AdmissionControl::new(millis(silence_max));
         Self {

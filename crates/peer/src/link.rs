@@ -14,6 +14,7 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use chronik_tasks::panics;
 use tokio::time::{Interval, MissedTickBehavior};
 
 use crate::error::{LinkEnd, SendError};
@@ -317,13 +318,13 @@ impl PeerLink {
     /// Starts a call. Most complete immediately; one that has to wait gets its own task.
     fn take_call(&mut self, kind: u8, request: u64, payload: Bytes, cx: &mut Context<'_>) {
         let bytes = payload.len();
-        let mut future = self.handler.call(&self.shared.peer, kind, payload);
-        if let Poll::Ready(response) = future.as_mut().poll(cx) {
+        let mut future = panics::contained(|| self.handler.call(&self.shared.peer, kind, payload));
+        if let Poll::Ready(response) = panics::contained(|| future.as_mut().poll(cx)) {
             self.output.push(response_frame(request, response));
             return;
         }
         let running = RunningCall::begin(&self.calls, self.shared.clone(), request, bytes);
-        tokio::spawn(async move { running.finish(future.await) });
+        tokio::spawn(panics::contained_task(async move { running.finish(future.await) }));
     }
 
     /// Sends a heartbeat if one is due, and checks the peer's liveness.
@@ -374,7 +375,8 @@ impl Future for PeerLink {
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<LinkEnd> {
         let this = self.get_mut();
-        match this.drive(cx) {
+        // Messages append to logs and change the state of replicas.
+        match panics::fatal(|| this.drive(cx)) {
             Ok(()) => {
                 this.output.settle();
                 if this.for_senders.is_some() && this.may_write && this.output.is_empty() {

@@ -92,6 +92,19 @@ impl Default for PeerSettings {
 }
 
 impl PeerSettings {
+    /// Returns the defaults for `broker.session.timeout.ms`. A broken link ends a session early, so a link must
+    /// tolerate as much silence as the session does.
+    pub fn for_session(session: Duration) -> Self {
+        let defaults = Self::default();
+        Self { silence_max: defaults.silence_max.max(session), ..defaults }
+    }
+
+    /// Returns how long after a hello the data of another process with that node id shows that it still runs. It does
+    /// not grow with the session, because the decision must come within the dialler's `greeting_timeout`.
+    fn admission_wait(&self) -> Duration {
+        self.silence_max.min(Self::default().silence_max)
+    }
+
     pub(crate) fn dial_times(&self) -> DialTimes {
         DialTimes { connect: self.connect_timeout, greeting: self.greeting_timeout }
     }
@@ -150,7 +163,7 @@ impl Peers {
                 log: PeerLogLimiter::default(),
                 inbound_changed: Notify::new(),
                 turns: Semaphore::new(HANDSHAKES_MAX),
-                admission: PeerAdmission::new(settings.silence_max),
+                admission: PeerAdmission::new(settings.admission_wait()),
                 routes: PeerRoutes::default(),
                 me: Mutex::new(me),
                 secret: Mutex::new(Arc::new(secret)),

@@ -2,22 +2,32 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 use std::{fs, io};
 
 use bytes::Bytes;
 use chronik_base::sync::Mutex;
+use chronik_tasks::ThreadGroup;
 use lru::LruCache;
+use tokio::time::{Instant, timeout};
 
 use crate::cache::PartKey;
 
 /// The least charge for a file. It also bounds the memory for the index at about 0.5 % of the budget.
 const FILE_BYTES_MIN: u64 = 64 << 10;
+/// The number of files that are read or written at once.
+const THREADS: usize = 8;
+/// After a read or write takes longer than the first, the cache is bypassed for the second.
+const TIMEOUT: Duration = Duration::from_secs(2);
+const BYPASS: Duration = Duration::from_secs(30);
 
 /// A directory of numbered files. It starts empty, so nothing is fsynced.
 pub struct DiskCache {
     directory: PathBuf,
     budget: u64,
     files: Mutex<CachedFiles>,
+    threads: ThreadGroup,
+    timed_out_at: Mutex<Option<Instant>>,
 }
 
 struct CachedFiles {
@@ -39,7 +49,13 @@ impl DiskCache {
             _ => fs::create_dir(&directory)?,
         }
         let files = CachedFiles { by_key: LruCache::unbounded(), bytes: 0, next_number: 0 };
-        Ok(Some(Self { directory, budget, files: Mutex::new(files) }))
+        Ok(Some(Self {
+            directory,
+            budget,
+            files: Mutex::new(files),
+            threads: ThreadGroup::new("remote-cache", THREADS),
+            timed_out_at: Mutex::default(),
+        }))
     }
 
     pub(crate) fn bytes(&self) -> u64 {
@@ -49,12 +65,21 @@ impl DiskCache {
     /// Returns the contents of a part's file. The caller verifies them.
     pub(crate) async fn get(&self, key: &PartKey) -> Option<Bytes> {
         let path = self.path(self.files.lock().by_key.get(key)?.0);
-        chronik_tasks::spawn_blocking(|| fs::read(path)).await.ok()?.ok().map(Bytes::from)
+        self.on_disk(|| fs::read(path)).await?.ok().map(Bytes::from)
     }
 
     pub(crate) async fn put(self: &Arc<Self>, key: PartKey, bytes: Bytes) {
         let cache = self.clone();
-        let _ = chronik_tasks::spawn_blocking(move || cache.write(key, &bytes)).await;
+        self.on_disk(move || cache.write(key, &bytes)).await;
+    }
+
+    /// Returns `None` if the disk does not respond.
+    async fn on_disk<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+        if self.timed_out_at.lock().is_some_and(|at| at.elapsed() < BYPASS) {
+            return None;
+        }
+        let result = timeout(TIMEOUT, self.threads.run(work)).await;
+        result.inspect_err(|_| *self.timed_out_at.lock() = Some(Instant::now())).ok()?.ok()
     }
 
     fn write(&self, key: PartKey, bytes: &[u8]) {

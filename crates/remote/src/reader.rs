@@ -212,8 +212,14 @@ impl RemoteReader {
             let index = self.index(prefix, &extent).await?;
             for block in index.blocks.iter().filter(|block| may_have(block.end, block.max_timestamp)) {
                 let bytes = self.block(block_key(prefix, &extent, block), *block, false).await?;
-                let found = search(&bytes, remote.start, timestamp, max_decompressed_bytes)
-                    .map_err(|error| RemoteError::unreadable(&prefix.extent(&extent), error))?;
+                let start = remote.start;
+                // Decompression may be slow.
+                let found = chronik_tasks::spawn_blocking(move || {
+                    search(&bytes, start, timestamp, max_decompressed_bytes)
+                })
+                .await
+                .map_err(|error| RemoteError::Local(error.to_string()))?
+                .map_err(|error| RemoteError::unreadable(&prefix.extent(&extent), error))?;
                 if found.is_some() {
                     return Ok(found);
                 }

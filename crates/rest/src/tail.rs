@@ -206,7 +206,13 @@ pub(crate) async fn follow(
         ..ReadOptions::default()
     };
     let reader = client.read(&topic, positions, options);
-    tokio::spawn(send(shared.registry.clone(), requester, topic, reader, sender));
+    tokio::spawn(chronik_tasks::panics::contained_task(send(
+        shared.registry.clone(),
+        requester,
+        topic,
+        reader,
+        sender,
+    )));
     Ok(Sse::new(events))
 }
 

@@ -204,7 +204,7 @@ pub(crate) async fn write(
         let parts = parts.into_iter().map(|part| part.batch.finish().map(|batch| (batch, part.indexes)));
         let parts = parts.collect::<Result<Vec<_>, _>>().map_err(|problem| bad(problem.to_string()))?;
         let (client, topic) = (client.clone(), topic.to_owned());
-        writes.spawn(async move {
+        writes.spawn(chronik_tasks::panics::contained_task(async move {
             let mut ended = Vec::new();
             let mut failed: Option<ApiError> = None;
             for (batch, indexes) in parts {
@@ -217,7 +217,7 @@ pub(crate) async fn write(
                 ended.push((indexes, appended));
             }
             (partition, ended)
-        });
+        }));
     }
     let mut written: Vec<Result<PartitionAndOffset, ApiError>> = (0..count).map(|_| Err(lost())).collect();
     while let Some(ended) = writes.join_next().await {

@@ -186,7 +186,9 @@ impl Registry {
         {
             let registry = self.clone();
             // The result is ignored: the next request retries.
-            tokio::spawn(async move { drop(registry.catch_up().await) });
+            tokio::spawn(chronik_tasks::panics::contained_task(
+                async move { drop(registry.catch_up().await) },
+            ));
         }
     }
 
@@ -354,7 +356,9 @@ fn apply(state: &mut RegistryState, bytes: &[u8], first: i64) -> Result<(), Sche
     let parts = std::thread::scope(|scope| {
         let mut shares = batches.chunks(share);
         let own = shares.next().unwrap_or_default();
-        let others: Vec<_> = shares.map(|share| scope.spawn(move || changes(share, first))).collect();
+        let others: Vec<_> = shares
+            .map(|share| scope.spawn(chronik_tasks::panics::inherit(move || changes(share, first))))
+            .collect();
         let mut parts = vec![changes(own, first)];
         parts.extend(
             others.into_iter().map(|other| other.join().unwrap_or_else(|panic| resume_unwind(panic))),

@@ -14,6 +14,7 @@ use tantivy::query::{BooleanQuery, ConstScoreQuery, Occur, Query, RangeQuery, Te
 use tantivy::schema::IndexRecordOption;
 use tantivy::{DateTime, TantivyError, Term};
 
+use crate::batches::verified_records;
 use crate::collect::{CollectedHits, TopHitsCollector, score_of_rank};
 use crate::document::{Paths, kinds};
 use crate::engine::Engine;
@@ -326,13 +327,24 @@ pub(crate) fn read_records(
     response.next_offset = at;
     'reads: while at < bounds.high_watermark && response.records.len() < request.limit {
         let read = host.read(&id, partition, at, READ_BYTES).map_err(shard_error)?;
-        for batch in Batches::new(&read.bytes).flatten() {
+        let unreadable = |offset: i64, error: &dyn std::fmt::Display| {
+            ShardError::Failed(format!("failed to read offset {offset} of partition {partition}: {error}"))
+        };
+        for batch in Batches::new(&read.bytes) {
+            if response.records.len() >= request.limit
+                && !batch.as_ref().is_ok_and(|batch| batch.verify_crc().is_ok())
+            {
+                // The damage is beyond the requested records.
+                break 'reads;
+            }
+            let batch = batch.map_err(|error| unreadable(response.next_offset, &error))?;
+            let unpacked = verified_records(&batch, max_decompressed)
+                .map_err(|error| unreadable(response.next_offset, &error))?;
             if batch.header().attributes.is_control() {
                 continue;
             }
-            let unpacked =
-                batch.records(max_decompressed).map_err(|error| ShardError::Failed(error.to_string()))?;
-            for record in unpacked.iter().flatten() {
+            for record in &unpacked {
+                let record = record.map_err(|error| unreadable(response.next_offset, &error))?;
                 if record.offset < at {
                     continue;
                 }

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use chronik_base::{BoxFuture, NodeId, TopicId};
+use chronik_tasks::ThreadGroup;
 use tantivy::aggregation::intermediate_agg_result::IntermediateAggregationResults;
-use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 use crate::document::Paths;
@@ -32,6 +32,8 @@ const HELD_BYTES_MAX: usize = 4 * RESPONSE_BYTES_MAX;
 const ROUND_TRIP_ALLOWANCE: Duration = Duration::from_secs(2);
 /// The maximum number of concurrent queries on a node. Further queries wait.
 const AT_ONCE: usize = 4;
+/// The same for reads of records by offset or time.
+const READS_AT_ONCE: usize = 32;
 
 /// A node's entry point for cluster-wide search.
 pub struct Search {
@@ -39,7 +41,8 @@ pub struct Search {
     /// `None` if the node keeps no indexes (`search.enabled=false`).
     pub(crate) engine: Option<Arc<Engine>>,
     pub(crate) options: SearchOptions,
-    turns: Arc<Semaphore>,
+    queries: ThreadGroup,
+    reads: ThreadGroup,
 }
 
 /// The combined results of all nodes.
@@ -68,7 +71,13 @@ impl Search {
         host: Arc<dyn SearchHost>,
     ) -> std::io::Result<Arc<Self>> {
         let engine = enabled.then(|| Engine::start(&options, host.clone())).transpose()?.map(Arc::new);
-        Ok(Arc::new(Self { host, engine, options, turns: Arc::new(Semaphore::new(AT_ONCE)) }))
+        Ok(Arc::new(Self {
+            host,
+            engine,
+            options,
+            queries: ThreadGroup::new("search-query", AT_ONCE),
+            reads: ThreadGroup::new("search-read", READS_AT_ONCE),
+        }))
     }
 
     /// Stops the indexing thread, and waits for it.
@@ -107,24 +116,19 @@ impl Search {
                 "this node keeps no indexes (search.enabled = false)".to_owned(),
             ));
         };
-        let turn = self.turns.clone().acquire_owned().await;
-        self.blocking(move || {
-            let _turn = turn;
-            engine.search(&request)
-        })
-        .await
+        Self::blocking(&self.queries, move || engine.search(&request)).await
     }
 
     async fn read_here(&self, request: RecordsRequest) -> Result<ShardRecordsResponse, ShardError> {
         let (host, most) = (self.host.clone(), self.options.max_decompressed);
-        self.blocking(move || read_records(&*host, most, &request)).await
+        Self::blocking(&self.reads, move || read_records(&*host, most, &request)).await
     }
 
     async fn blocking<T: Send + 'static>(
-        &self,
+        threads: &ThreadGroup,
         work: impl FnOnce() -> Result<T, ShardError> + Send + 'static,
     ) -> Result<T, ShardError> {
-        match tokio::task::spawn_blocking(work).await {
+        match threads.run(work).await {
             Ok(done) => done,
             Err(error) => Err(ShardError::Failed(error.to_string())),
         }
@@ -166,7 +170,9 @@ impl Search {
                 let timeout_ms = request.timeout_ms.saturating_sub(spent).max(1);
                 let part = ShardRequest { partitions: partitions.clone(), timeout_ms, ..request.clone() };
                 let (search, node) = (self.clone(), *node);
-                responses.spawn(async move { (node, search.query_node(node, part).await) });
+                responses.spawn(chronik_tasks::panics::contained_task(async move {
+                    (node, search.query_node(node, part).await)
+                }));
             }
             let mut why: BTreeMap<NodeId, String> = BTreeMap::new();
             while let Some(response) = responses.join_next().await {

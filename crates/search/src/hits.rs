@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use chronik_base::TopicId;
 use chronik_records::Batches;
 
+use crate::batches::visit_records;
 use crate::execute::raw;
 use crate::host::{HostError, SearchHost};
 use crate::schemas::TopicSchemaCache;
@@ -116,25 +117,19 @@ impl<'a> HitReader<'a> {
             if outstanding.is_empty() {
                 continue;
             }
-            match batch.records(self.max_decompressed) {
-                Ok(records) => {
-                    for record in records.iter().flatten() {
-                        if let Some(rank) = outstanding.get(&record.offset) {
-                            let mut shown = raw(partition, &record);
-                            if let Some(json) = self.schemas.json(self.host, self.topic, &record) {
-                                shown.value = Some(json);
-                            }
-                            self.keep(*rank, shown);
-                        }
+            let Ok(problem) = visit_records(batch.bytes(), self.max_decompressed, |record| {
+                if let Some(rank) = outstanding.get(&record.offset) {
+                    let mut shown = raw(partition, record);
+                    if let Some(json) = self.schemas.json(self.host, self.topic, record) {
+                        shown.value = Some(json);
                     }
+                    self.keep(*rank, shown);
                 }
-                Err(error) => {
-                    self.problems.insert(format!(
-                        "failed to read records {first} to {last} of partition {partition}: {error} \
-                         (max.decompressed.bytes)"
-                    ));
-                }
-            }
+                Ok::<(), std::convert::Infallible>(())
+            });
+            self.problems.extend(problem.map(|error| {
+                format!("failed to read records {first} to {last} of partition {partition}: {error}")
+            }));
         }
         self.take(partition, at, read.next_offset - 1);
         Some(read.next_offset)

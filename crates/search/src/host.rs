@@ -75,7 +75,7 @@ pub enum HostError {
     Log(String),
 }
 
-/// The node, as search sees it. Only reads may block on disk I/O.
+/// The node, as search sees it. Only reads and schema lookups may block, and only search's own threads make them.
 pub trait SearchHost: Send + Sync + 'static {
     /// Returns this node's id.
     fn node_id(&self) -> NodeId;

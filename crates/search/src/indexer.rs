@@ -2,6 +2,7 @@
 //! producers are unaffected.
 
 use std::collections::HashMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,10 +10,12 @@ use std::time::{Duration, Instant};
 
 use chronik_base::{NodeId, TopicId};
 use chronik_records::Batches;
+use chronik_tasks::panics;
 use tantivy::IndexWriter;
 use tantivy::indexer::UserOperation;
 
 use crate::arena::{ArenaDocument, PendingIndexBytes};
+use crate::batches::visit_records;
 use crate::document::DocumentBuilder;
 use crate::fields::IndexFields;
 use crate::host::{Bounds, HostError, SearchHost, TopicInfo};
@@ -204,7 +207,9 @@ impl Indexer {
                 continue;
             }
             open.retry_at = None;
-            match self.turn(&mut open) {
+            // Otherwise a record that makes the index panic would stop every replica, again after each restart.
+            let turn = catch_unwind(AssertUnwindSafe(|| panics::contained(|| self.turn(&mut open))));
+            match turn.unwrap_or(Err(IndexError::Panicked)) {
                 Ok(turn) => {
                     more |= turn == IndexingOutcome::More;
                     self.open.insert(id, open);
@@ -330,11 +335,7 @@ impl Indexer {
                 Ok(batch) => batch,
                 Err(error) => {
                     at.skipped = next;
-                    self.shared.counters.skipped.fetch_add(1, Ordering::Relaxed);
-                    tracing::warn!(
-                        topic = %open.info.name, partition, offset = next, %error,
-                        "failed to index records: invalid batch"
-                    );
+                    self.report_skipped(&open.info, partition, from, &error.to_string());
                     break;
                 }
             };
@@ -346,22 +347,9 @@ impl Indexer {
             at.epoch = header.partition_leader_epoch;
             at.seen = header.next_offset();
             next = next.max(header.next_offset());
-            if header.attributes.is_control() {
-                continue;
-            }
-            let records = match batch.records(self.max_decompressed) {
-                Ok(records) => records,
-                Err(error) => {
-                    at.skipped = header.next_offset();
-                    self.shared.counters.skipped.fetch_add(1, Ordering::Relaxed);
-                    tracing::warn!(topic = %open.info.name, partition, %error, "skipping batch that cannot be indexed");
-                    continue;
-                }
-            };
-            for record in &records {
-                let Ok(record) = record else { break };
+            let problem = visit_records(batch.bytes(), self.max_decompressed, |record| {
                 if record.offset >= from {
-                    let decoded = open.schemas.read(&*self.host, &open.info.id, &record);
+                    let decoded = open.schemas.read(&*self.host, &open.info.id, record);
                     for (part, schema) in &decoded.awaited {
                         if noted.add(*part, *schema, record.offset) {
                             tracing::info!(
@@ -370,10 +358,14 @@ impl Indexer {
                             );
                         }
                     }
-                    documents.add(partition, &record, decoded.parts());
+                    documents.add(partition, record, decoded.parts());
                     count += 1;
                 }
-                self.submit_if_full(writer, &mut documents)?;
+                self.submit_if_full(writer, &mut documents)
+            })?;
+            if let Some(error) = problem {
+                at.skipped = header.next_offset();
+                self.report_skipped(&open.info, partition, header.base_offset, &error);
             }
         }
         self.submit(writer, &mut documents)?;
@@ -389,6 +381,12 @@ impl Indexer {
         self.shared.counters.indexed.fetch_add(count, Ordering::Relaxed);
         self.shared.counters.read_bytes.fetch_add(read.bytes.len() as u64, Ordering::Relaxed);
         Ok(came)
+    }
+
+    /// Counts and logs a batch at or after `offset` that cannot be read.
+    pub(crate) fn report_skipped(&self, topic: &TopicInfo, partition: i32, offset: i64, error: &str) {
+        self.shared.counters.skipped.fetch_add(1, Ordering::Relaxed);
+        tracing::warn!(topic = %topic.name, partition, offset, error, "skipping batch that cannot be indexed");
     }
 
     /// Hands documents to the writer, if enough have accumulated.
@@ -504,27 +502,31 @@ impl Indexer {
     ) -> Result<bool, IndexError> {
         let mut at = start;
         while at < end {
-            let (from, mut left) = (at, OffsetSet::default());
-            while at < end && !left.is_full() {
+            let (from, mut left, mut unreadable_from) = (at, OffsetSet::default(), None);
+            while at < end && !left.is_full() && unreadable_from.is_none() {
                 if self.shared.is_stopping() {
                     return Ok(false);
                 }
                 let Ok(read) = self.host.read(&open.info.id, partition, at, READ_BYTES) else {
                     return Ok(false);
                 };
-                for batch in Batches::new(&read.bytes).flatten() {
-                    if batch.header().attributes.is_control() {
-                        continue;
-                    }
-                    let Ok(records) = batch.records(self.max_decompressed) else { continue };
+                let problem = visit_records(&read.bytes, self.max_decompressed, |record| {
                     // The first batch may begin before this offset.
-                    let records = records.iter().flatten().filter(|record| record.offset >= at);
-                    records.for_each(|record| left.add(record.offset));
+                    if record.offset >= at {
+                        left.add(record.offset);
+                    }
+                    Ok::<(), IndexError>(())
+                })?;
+                if let Some(error) = problem {
+                    self.report_skipped(&open.info, partition, at, &error);
+                    unreadable_from = Some(at);
                 }
                 // There are no more records.
                 at = if read.next_offset > at { read.next_offset } else { end };
             }
-            self.delete(open, partition, OffsetSelection::Gone(from..at.min(end), Arc::new(left)))?;
+            // Unreadable records keep their documents, because a repair may bring them back.
+            let compared = from..unreadable_from.unwrap_or(at).min(end);
+            self.delete(open, partition, OffsetSelection::Gone(compared, Arc::new(left)))?;
         }
         Ok(true)
     }

@@ -13,6 +13,7 @@
 
 mod api;
 mod arena;
+mod batches;
 mod blob;
 mod collect;
 mod content;

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use chronik_base::SchemaName;
-use chronik_records::{Batches, Record, RecordPart};
+use chronik_records::{Record, RecordPart};
 
+use crate::batches::visit_records;
 use crate::document::DocumentBuilder;
 use crate::indexer::{Indexer, OpenIndex, READ_BYTES};
 use crate::prune::{OffsetSelection, OffsetSet};
@@ -61,27 +62,22 @@ impl Indexer {
         let until = read.next_offset.min(end);
         let max_decompressed = self.max_decompressed;
         let each = |visit: &mut dyn FnMut(&Record<'_>) -> Result<(), IndexError>| {
-            for batch in Batches::new(&read.bytes).flatten() {
-                if batch.header().attributes.is_control() {
-                    continue;
-                }
-                let Ok(records) = batch.records(max_decompressed) else { continue };
-                for record in records.iter().flatten() {
-                    let is_of_schema = [RecordPart::Value, RecordPart::Key]
-                        .iter()
-                        .any(|part| record.schema_of(*part) == Some(noted));
-                    if is_of_schema && (from..until).contains(&record.offset) {
-                        visit(&record)?;
-                    }
-                }
-            }
-            Ok::<(), IndexError>(())
+            visit_records(&read.bytes, max_decompressed, |record| {
+                let is_of_schema = [RecordPart::Value, RecordPart::Key]
+                    .iter()
+                    .any(|part| record.schema_of(*part) == Some(noted));
+                if is_of_schema && (from..until).contains(&record.offset) { visit(record) } else { Ok(()) }
+            })
         };
         let mut replaced = OffsetSet::default();
-        each(&mut |record| {
+        let problem = each(&mut |record| {
             replaced.add(record.offset);
             Ok(())
         })?;
+        if let (Some(error), Some(state)) = (problem, open.index.state.partitions.get_mut(&partition)) {
+            state.skipped = state.skipped.max(until);
+            self.report_skipped(&open.info, partition, from, &error);
+        }
         self.delete(open, partition, OffsetSelection::These(Arc::new(replaced)))?;
         let schema = Arc::clone(&open.index.schema);
         let mut paths = std::mem::take(&mut open.index.state.paths);

@@ -35,6 +35,9 @@ pub(crate) enum IndexError {
     /// The index cannot currently be read or written.
     #[error(transparent)]
     Tantivy(#[from] TantivyError),
+    /// Indexing panicked.
+    #[error("indexing failed; see the node's log")]
+    Panicked,
     /// The index directory cannot be created.
     #[error("{path}: {error}")]
     Io {

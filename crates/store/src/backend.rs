@@ -3,11 +3,13 @@
 use std::collections::BinaryHeap;
 use std::fs::File;
 use std::ops::Range;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::BoxFuture;
+use chronik_tasks::ThreadGroup;
 use futures_util::{FutureExt, StreamExt, stream};
 use object_store::memory::InMemory;
 use object_store::path::Path;
@@ -30,6 +32,10 @@ const MAX_WHOLE_BYTES: u64 = 256 << 20;
 /// Hashing a larger object on a worker thread would delay that thread's clients.
 const MAX_INLINE_BYTES: u64 = 256 << 10;
 
+/// The number of calls to a `file://` store that run at once, and the number of keys that one call lists or deletes.
+const DIRECTORY_THREADS: usize = 16;
+const DIRECTORY_KEYS: usize = 256;
+
 /// A proxy may respond with a whole web page.
 const MAX_ERROR_CHARACTERS: usize = 800;
 
@@ -46,6 +52,8 @@ pub(crate) struct Backend {
     pub(crate) secrets: Arc<[String]>,
     /// The root of a `file://` store.
     pub(crate) directory: Option<Arc<std::path::Path>>,
+    /// The threads that access that directory.
+    pub(crate) threads: ThreadGroup,
 }
 
 impl ObjectStore for Backend {
@@ -57,10 +65,9 @@ impl ObjectStore for Backend {
             let path = this.path(&operation)?;
             let (store, content) = (this.store.clone(), payload.clone());
             let put = Box::pin(async move { store.put_opts(&path, content, PutMode::Create.into()).await });
-            let put = async {
-                if bytes > MAX_INLINE_BYTES { start_on_blocking_thread(put).await } else { put.await }
-            };
-            match operation.run(bytes, put).await? {
+            let is_slow = bytes > MAX_INLINE_BYTES && this.directory.is_none();
+            let put = async move { if is_slow { start_on_blocking_thread(put).await } else { put.await } };
+            match this.run(&operation, bytes, put).await? {
                 Ok(_) => {}
                 // A retry may meet its own first attempt, and S3 also reports a concurrent request as a conflict.
                 Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) => {
@@ -86,7 +93,7 @@ impl ObjectStore for Backend {
                     if error.to_string().to_lowercase().contains("range") =>
                 {
                     let head = GetOptions { head: true, ..GetOptions::default() };
-                    let found = operation.run(0, this.store.get_opts(&this.path(&operation)?, head)).await?;
+                    let found = this.get_with(&operation, head).await?;
                     let is_truncated = found.is_ok_and(|found| found.meta.size < range.end);
                     return Err(if is_truncated { StoreError::Truncated(key.clone()) } else { error });
                 }
@@ -113,9 +120,15 @@ impl ObjectStore for Backend {
             };
             let operation = Operation::start("delete", &subject);
             let bytes = keys.len() as u64 * BYTES_PER_DELETED_KEY;
-            let mut results = this.store.delete_stream(stream::iter(paths).map(Ok).boxed());
-            while let Some(result) = operation.run(bytes, results.next()).await? {
-                if let Some(error) = result.err().filter(|error| !is_missing_object(error)) {
+            let mut results =
+                this.store.delete_stream(stream::iter(paths).map(Ok).boxed()).chunks(this.keys_per_step());
+            while let (Some(step), rest) =
+                this.run(&operation, bytes, StreamExt::into_future(results)).await?
+            {
+                results = rest;
+                if let Some(error) =
+                    step.into_iter().filter_map(Result::err).find(|error| !is_missing_object(error))
+                {
                     return Err(this.failure(&operation, &error));
                 }
             }
@@ -133,30 +146,38 @@ impl ObjectStore for Backend {
         Box::pin(async move {
             let operation = Operation::start("list", &directory);
             let path = this.path(&operation)?;
-            let mut objects = match after {
-                Some(after) => {
-                    this.store.list_with_offset(Some(&path), &this.path(&Operation::start("list", &after))?)
+            let after = after.map(|after| this.path(&Operation::start("list", &after))).transpose()?;
+            let store = this.store.clone();
+            // The file store picks its threads when the listing is created.
+            let listing = stream::once(async move {
+                match after {
+                    Some(after) => store.list_with_offset(Some(&path), &after),
+                    None => store.list(Some(&path)),
                 }
-                None => this.store.list(Some(&path)),
-            };
+            });
+            let mut objects = listing.flatten().boxed().chunks(this.keys_per_step());
             let (mut keys, mut seen) = (BinaryHeap::<String>::new(), 0);
             // The clouds list keys in order, but a directory does not.
             while (keys.len() < limit || this.directory.is_some())
-                && let Some(object) = operation.run(seen * BYTES_PER_LISTED_KEY, objects.next()).await?
+                && let (Some(step), rest) =
+                    this.run(&operation, seen * BYTES_PER_LISTED_KEY, StreamExt::into_future(objects)).await?
             {
-                seen += 1;
-                // The listing cannot go on after any error.
-                let object = object.map_err(|error| match this.failure(&operation, &error) {
-                    failure if matches!(error, Error::InvalidPath { .. }) => {
-                        StoreError::Failed(format!("{failure}; remove or rename that object"))
+                objects = rest;
+                for object in step {
+                    seen += 1;
+                    // The listing cannot go on after any error.
+                    let object = object.map_err(|error| match this.failure(&operation, &error) {
+                        failure if matches!(error, Error::InvalidPath { .. }) => {
+                            StoreError::Failed(format!("{failure}; remove or rename that object"))
+                        }
+                        failure => failure,
+                    })?;
+                    keys.extend(
+                        object.location.prefix_match(&this.prefix).map(|parts| Path::from_iter(parts).into()),
+                    );
+                    if keys.len() > limit {
+                        keys.pop();
                     }
-                    failure => failure,
-                })?;
-                keys.extend(
-                    object.location.prefix_match(&this.prefix).map(|parts| Path::from_iter(parts).into()),
-                );
-                if keys.len() > limit {
-                    keys.pop();
                 }
             }
             Ok(keys.into_sorted_vec())
@@ -166,7 +187,52 @@ impl ObjectStore for Backend {
 
 impl Backend {
     pub(crate) fn new(store: impl object_store::ObjectStore) -> Self {
-        Self { store: Arc::new(store), prefix: Path::default(), secrets: Arc::default(), directory: None }
+        Self {
+            store: Arc::new(store),
+            prefix: Path::default(),
+            secrets: Arc::default(),
+            directory: None,
+            threads: ThreadGroup::new("remote-store", DIRECTORY_THREADS),
+        }
+    }
+
+    /// Runs a step of an operation that transfers `bytes`. A directory can hang, as a network mount does, and must not
+    /// occupy the node's blocking pool then.
+    async fn run<T: Send + 'static>(
+        &self,
+        operation: &Operation<'_>,
+        bytes: u64,
+        step: impl Future<Output = T> + Send + 'static,
+    ) -> Result<T, StoreError> {
+        if self.directory.is_none() {
+            return operation.run(bytes, step).await;
+        }
+        // Outside a runtime the file store does its I/O while it is polled, and is pending only to yield.
+        let complete = move || {
+            let mut step = pin!(step);
+            loop {
+                if let Some(result) = step.as_mut().now_or_never() {
+                    return result;
+                }
+            }
+        };
+        operation
+            .run(bytes, self.threads.run(complete))
+            .await?
+            .map_err(|error| operation.failed(&error.to_string()))
+    }
+
+    fn keys_per_step(&self) -> usize {
+        if self.directory.is_some() { DIRECTORY_KEYS } else { 1 }
+    }
+
+    async fn get_with(
+        &self,
+        operation: &Operation<'_>,
+        options: GetOptions,
+    ) -> Result<Result<GetResult, Error>, StoreError> {
+        let (store, path) = (self.store.clone(), self.path(operation)?);
+        self.run(operation, 0, async move { store.get_opts(&path, options).await }).await
     }
 
     /// Rejects keys with an empty, `.` or `..` part, so none leaves the prefix.
@@ -181,7 +247,7 @@ impl Backend {
         range: Option<Range<u64>>,
     ) -> Result<GetResult, StoreError> {
         let options = GetOptions { range: range.map(Into::into), ..GetOptions::default() };
-        operation.run(0, self.store.get_opts(&self.path(operation)?, options)).await?.map_err(|error| {
+        self.get_with(operation, options).await?.map_err(|error| {
             if is_missing_object(&error) {
                 return StoreError::NotFound(operation.key.to_owned());
             }
@@ -191,7 +257,7 @@ impl Backend {
 
     async fn body(&self, operation: &Operation<'_>, response: GetResult) -> Result<Bytes, StoreError> {
         let expected = response.range.end.saturating_sub(response.range.start);
-        let body = operation.run(expected, response.bytes()).await?;
+        let body = self.run(operation, expected, response.bytes()).await?;
         let body = body.map_err(|error| self.failure(operation, &error))?;
         if body.len() as u64 != expected {
             return Err(operation.failed(&format!("received {} bytes instead of {expected}", body.len())));
@@ -222,12 +288,12 @@ impl Backend {
         let Some(root) = self.directory.clone() else { return Ok(()) };
         let operation = Operation::start("fsync the directories of", key);
         let file = root.join(self.path(&operation)?.as_ref());
-        let task = tokio::task::spawn_blocking(move || {
+        let task = self.threads.run(move || {
             let mut directories =
                 file.ancestors().skip(1).take_while(|directory| directory.starts_with(&root));
             directories.try_for_each(|directory| chronik_platform::sync_all(&File::open(directory)?))
         });
-        let result = operation.run(0, task).await?.unwrap_or_else(|error| Err(error.into()));
+        let result = operation.run(0, task).await?.unwrap_or_else(Err);
         result.map_err(|error| operation.failed(&error.to_string()))
     }
 
@@ -252,7 +318,7 @@ async fn start_on_blocking_thread<T: Send + 'static>(
     mut request: impl Future<Output = Result<T, Error>> + Send + Unpin + 'static,
 ) -> Result<T, Error> {
     let first_poll = move || ((&mut request).now_or_never(), request);
-    match tokio::task::spawn_blocking(first_poll).await {
+    match chronik_tasks::spawn_blocking(first_poll).await {
         Ok((Some(result), _)) => result,
         Ok((None, request)) => request.await,
         Err(source) => Err(Error::JoinError { source }),

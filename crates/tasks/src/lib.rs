@@ -1,8 +1,16 @@
-//! A wrapper for the blocking work of tokio tasks, so that a simulation can schedule that work itself.
+//! Runs the blocking work of tokio tasks, so that a simulation can schedule that work itself, and decides which panics
+//! end the process.
 
+pub mod panics;
+mod thread_group;
+
+pub use thread_group::ThreadGroup;
 use tokio::task::JoinHandle;
 
-/// Runs `work` on tokio's blocking pool. The work also runs if the handle is dropped.
+/// Runs `work` on tokio's blocking pool, in the caller's [panic scope](panics). The work also runs if the handle is
+/// dropped.
+///
+/// The work must never wait for a future, which may need a thread of the same pool. Use a [`ThreadGroup`] for that.
 pub fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
-    tokio::task::spawn_blocking(work)
+    tokio::task::spawn_blocking(panics::inherit(work))
 }

@@ -25,14 +25,24 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("chronik-http-client", &[]),
     ("chronik-otlp", &["chronik-base", "chronik-http-client", "chronik-metrics"]),
     ("chronik-identity", &["chronik-base"]),
-    ("chronik-store", &["chronik-auth", "chronik-base", "chronik-http-client", "chronik-platform"]),
+    (
+        "chronik-store",
+        &["chronik-auth", "chronik-base", "chronik-http-client", "chronik-platform", "chronik-tasks"],
+    ),
     (
         "chronik-remote",
         &["chronik-base", "chronik-meta", "chronik-records", "chronik-store", "chronik-tasks"],
     ),
     (
         "chronik-peer",
-        &["chronik-access", "chronik-auth", "chronik-base", "chronik-identity", "chronik-platform"],
+        &[
+            "chronik-access",
+            "chronik-auth",
+            "chronik-base",
+            "chronik-identity",
+            "chronik-platform",
+            "chronik-tasks",
+        ],
     ),
     ("chronik-raft", &["chronik-base", "chronik-files", "chronik-meta"]),
     ("chronik-quorum", &["chronik-base", "chronik-files", "chronik-meta", "chronik-raft"]),
@@ -85,6 +95,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "chronik-metrics",
             "chronik-platform",
             "chronik-schemas",
+            "chronik-tasks",
         ],
     ),
     ("chronik-schemas", &[]),
@@ -197,6 +208,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "chronik-meta",
             // Reads the metadata of a stopped voter.
             "chronik-raft",
+            "chronik-tasks",
             "chronik-records",
             "chronik-schemas",
             "chronik-status",

@@ -3,7 +3,7 @@
 //! - Waits up to `max_wait_ms` for `min_bytes`, unless `min_bytes` is 0 or the response is already full. The first
 //!   batch of a response is always complete.
 //! - Records that are not cached are loaded in the background. If other partitions have enough records, the response
-//!   goes without them. An empty response waits for them, up to 10 s beyond `max_wait_ms`.
+//!   goes without them. An empty response waits for them, up to 10 s beyond `max_wait_ms`, or 2 s for remote ones.
 //! - Supports incremental sessions from version 7 (KIP-227) and topic ids from version 13 (KIP-516).
 //! - Validates leader epochs (KIP-320). A diverging `last_fetched_epoch` gets the end offset of the epoch (KIP-595).
 //! - Below version 11, only the leader serves fetches. From version 11, any replica serves up to its own high
@@ -34,6 +34,8 @@ use crate::replicas::{FetchWait, WatermarkAdvanced};
 
 /// How long a fetch without records waits for the disk after the client's maximum wait. Clients time out after 30 s.
 const LOAD_WAIT: Duration = Duration::from_secs(10);
+/// The same for the object store. The load continues, and serves the next fetch.
+const REMOTE_LOAD_WAIT: Duration = Duration::from_secs(2);
 
 pub(crate) fn handle(
     call: &Call<'_>,
@@ -90,7 +92,7 @@ async fn wait(node: Arc<Node>, mut fetch: Fetch, responder: Responder, max_wait:
             () = node.closing() => break,
         }
     }
-    let load_deadline = timeout.deadline() + LOAD_WAIT;
+    let load_deadline = timeout.deadline() + if fetch.reads_remote() { REMOTE_LOAD_WAIT } else { LOAD_WAIT };
     loop {
         if let Some(response) = fetch.attempt(FetchPhase::Expired, Some(&wait)) {
             return responder.frame(&response);

@@ -15,6 +15,7 @@
 //! - A duplicate partition gets `INVALID_REQUEST` and is listed once, as in Kafka.
 //! - Only the leader responds. Until a new leader knows its followers' positions, "latest" and timestamps beyond its
 //!   high watermark get `OFFSET_NOT_AVAILABLE`, or `LEADER_NOT_AVAILABLE` below version 5 (KIP-207).
+//! - Lookups by timestamp in tiered partitions get `REQUEST_TIMED_OUT` after `timeout_ms` (KIP-1075), or 30 s.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,12 +24,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::ErrorCode;
-use chronik_log::TimestampAndOffset;
+use chronik_log::{PartitionKey, TimestampAndOffset};
 use chronik_protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse,
     ListOffsetsTopicResponse,
 };
 use chronik_protocol::{ApiKey, Str, decode_payload, encode_payload};
+use tokio::time::{Instant, timeout_at};
 
 use crate::access::RequestContext;
 use crate::call::Call;
@@ -64,6 +66,18 @@ fn is_by_time(timestamp: i64) -> bool {
 /// How long fsyncs, here and on followers, may delay the response. After that, the current offset is returned.
 const FLUSH_WAIT: Duration = Duration::from_secs(2);
 
+/// The timeout for the object store if the request has none, as Kafka's `remote.list.offsets.request.timeout.ms`.
+const REMOTE_TIMEOUT_MS: u64 = 30_000;
+
+type TimeLookups = BTreeMap<PartitionKey, Result<Option<TimestampAndOffset>, ErrorCode>>;
+
+/// What a response needs from the disk and the object store.
+#[derive(Default)]
+struct OffsetLookups {
+    epochs: RemoteEpochs,
+    by_time: TimeLookups,
+}
+
 pub(crate) fn handle(call: &Call<'_>, request: ListOffsetsRequest, replicas: &Arc<Replicas>) -> Outcome {
     let replicas = replicas.clone();
     let version = call.version;
@@ -77,13 +91,59 @@ pub(crate) fn handle(call: &Call<'_>, request: ListOffsetsRequest, replicas: &Ar
     let unflushed = unflushed(&replicas, &request);
     let remote = remote_starts(&replicas, &request, version, &hidden);
     if !by_time && unflushed.is_empty() && remote.is_empty() {
-        return call.ready(&build_response(&replicas, &request, version, &hidden, &RemoteEpochs::default()));
+        return call.ready(&build_response(&replicas, &request, version, &hidden, &OffsetLookups::default()));
     }
     call.spawn(async move {
         replicas.wait_until_flushed(&unflushed, FLUSH_WAIT).await;
         let epochs = RemoteEpochs::load(&replicas, remote).await;
-        let work = move || build_response(&replicas, &request, version, &hidden, &epochs);
+        let lookups = OffsetLookups { epochs, by_time: look_up_times(&replicas, &request, &hidden).await };
+        let work = move || build_response(&replicas, &request, version, &hidden, &lookups);
         chronik_tasks::spawn_blocking(work).await.unwrap_or_default()
+    })
+}
+
+/// Runs the request's lookups by timestamp, one for each partition at most.
+async fn look_up_times(
+    replicas: &Replicas,
+    request: &ListOffsetsRequest,
+    hidden: &BTreeSet<Str>,
+) -> TimeLookups {
+    let timeout_ms = u64::try_from(request.timeout_ms).ok().filter(|ms| *ms > 0);
+    let deadline = Instant::now() + Duration::from_millis(timeout_ms.unwrap_or(REMOTE_TIMEOUT_MS));
+    let mut results = TimeLookups::new();
+    for topic in &request.topics {
+        let known = replicas.topics.by_name(&topic.name).filter(|_| !hidden.contains(&topic.name));
+        let Some(known) = known else { continue };
+        for requested in &topic.partitions {
+            let Ok(partition) = known.led(requested.partition_index) else { continue };
+            if !is_by_time(requested.timestamp) || results.contains_key(&partition.key()) {
+                continue;
+            }
+            let lookup = look_up_time(replicas, partition, requested.timestamp);
+            let timed_out = Err(ErrorCode::RequestTimedOut);
+            let result = match partition.remote() {
+                None => lookup.await,
+                Some(_) if Instant::now() >= deadline => timed_out,
+                Some(_) => timeout_at(deadline, lookup).await.unwrap_or(timed_out),
+            };
+            results.insert(partition.key(), result);
+        }
+    }
+    results
+}
+
+async fn look_up_time(
+    replicas: &Replicas,
+    partition: &Partition,
+    timestamp: i64,
+) -> Result<Option<TimestampAndOffset>, ErrorCode> {
+    let found = match timestamp {
+        MAX_TIMESTAMP => replicas.max_timestamp(partition).await,
+        _ => replicas.offset_for_timestamp(partition, timestamp).await,
+    };
+    found.map_err(|error| {
+        tracing::warn!(topic = %partition.topic, partition = partition.index, %error, "offset lookup by timestamp failed");
+        ErrorCode::KafkaStorageError
     })
 }
 
@@ -141,7 +201,7 @@ pub(crate) fn handle_peer_call(replicas: &Replicas, payload: Bytes) -> Result<By
     {
         return Err("offset lookup by timestamp is not supported between nodes".to_owned());
     }
-    let response = build_response(replicas, &request, version, &BTreeSet::new(), &RemoteEpochs::default());
+    let response = build_response(replicas, &request, version, &BTreeSet::new(), &OffsetLookups::default());
     Ok(encode_payload(&response, version))
 }
 
@@ -156,7 +216,7 @@ fn build_response(
     request: &ListOffsetsRequest,
     version: i16,
     hidden: &BTreeSet<Str>,
-    epochs: &RemoteEpochs,
+    lookups: &OffsetLookups,
 ) -> ListOffsetsResponse {
     let read_committed = request.isolation_level == 1;
     // How often each partition is named, or 0 once it has been reported.
@@ -179,8 +239,8 @@ fn build_response(
             };
             let partition = partition
                 .and_then(|found| found.led_for(requested.partition_index, requested.current_leader_epoch));
-            let response = partition
-                .and_then(|partition| look_up(replicas, partition, requested, read_committed, epochs));
+            let response =
+                partition.and_then(|partition| look_up(partition, requested, read_committed, lookups));
             Some(match response {
                 Ok(place) => ListOffsetsPartitionResponse {
                     partition_index: requested.partition_index,
@@ -204,11 +264,10 @@ fn build_response(
 }
 
 fn look_up(
-    replicas: &Replicas,
     partition: &Partition,
     requested: &ListOffsetsPartition,
     read_committed: bool,
-    epochs: &RemoteEpochs,
+    lookups: &OffsetLookups,
 ) -> Result<TimestampAndOffset, ErrorCode> {
     let error = partition.check_leader_epoch(requested.current_leader_epoch);
     if !error.is_ok() {
@@ -223,10 +282,6 @@ fn look_up(
         Some(place) => Ok(place),
         None => latest.map(|_| nothing),
     };
-    let failed = |error: chronik_log::LogError| {
-        tracing::warn!(topic = %partition.topic, partition = partition.index, %error, "offset lookup by timestamp failed");
-        ErrorCode::KafkaStorageError
-    };
     match requested.timestamp {
         LATEST => latest.map(|_| at(end, partition.leader_epoch())),
         EARLIEST | EARLIEST_LOCAL => {
@@ -235,7 +290,7 @@ fn look_up(
             let start =
                 if requested.timestamp == EARLIEST { first } else { first.max(partition.local_start()) };
             let epoch = match start < partition.local_start() {
-                true => epochs.epoch_at(partition, start),
+                true => lookups.epochs.epoch_at(partition, start),
                 false => epoch.filter(|_| start == local),
             };
             Ok(at(start, epoch.unwrap_or(-1)))
@@ -249,7 +304,7 @@ fn look_up(
             Ok(at(from, partition.log.epoch_at(from).unwrap_or(-1)))
         }
         EARLIEST_PENDING_UPLOAD => Ok(nothing),
-        MAX_TIMESTAMP => below_end(replicas.max_timestamp(partition).map_err(failed)?),
-        timestamp => below_end(replicas.offset_for_timestamp(partition, timestamp).map_err(failed)?),
+        // Without a result, this node was elected during the request.
+        _ => below_end((*lookups.by_time.get(&partition.key()).ok_or(ErrorCode::NotLeaderOrFollower)?)?),
     }
 }

@@ -133,10 +133,10 @@ fn with_leadership_check(
         Outcome::Pending(response) => response,
         other => return other,
     };
-    let work = tokio::spawn(async move {
+    let work = tokio::spawn(chronik_tasks::panics::contained_task(async move {
         let response = response.await;
         instead.await.unwrap_or(response)
-    });
+    }));
     Outcome::Pending(Box::pin(async move {
         work.await.unwrap_or_else(|_| Response { close: true, ..Response::default() })
     }))

@@ -175,6 +175,12 @@ impl Fetch {
         self.attempted = attempted;
     }
 
+    /// Returns whether the last attempt needed records that are only in the object store.
+    pub(crate) fn reads_remote(&self) -> bool {
+        let mut sources = self.attempted.iter().filter_map(|part| part.source.as_ref());
+        sources.any(|source| source.params.fetch_offset < source.partition.local_start())
+    }
+
     /// Requests an fsync, here and on the other replicas, if the last attempt found records that lack only that.
     pub(crate) fn request_flush(&self) {
         self.request_flush_of(&self.attempted);

@@ -9,7 +9,6 @@ use chronik_records::{AbortedTransactions, Batches};
 
 use super::Replicas;
 use super::partition::Partition;
-use crate::util::chunks::join_chunks;
 
 /// The readable offset range of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,9 +30,6 @@ pub enum CommittedError {
     /// The log rejected the read.
     #[error(transparent)]
     Log(#[from] ReadError),
-    /// A segment file cannot be read.
-    #[error("failed to read a segment: {0}")]
-    File(#[from] std::io::Error),
 }
 
 /// The interface for search, which runs outside the broker.
@@ -49,11 +45,11 @@ impl Replicas {
     }
 
     /// Returns about `max_bytes` of committed batches, at least one, starting with the batch that holds `offset`, and
-    /// the offset after them. Aborted transactions are omitted. Blocks on disk I/O.
+    /// the offset after them. Aborted transactions are omitted.
     ///
     /// # Errors
     /// See [`CommittedError`].
-    pub fn read_committed(
+    pub async fn read_committed(
         &self,
         topic: &TopicId,
         partition: i32,
@@ -63,10 +59,8 @@ impl Replicas {
         let partition = self.replica_of(topic, partition).ok_or(CommittedError::NotHosted(partition))?;
         let upper_bound = partition.high_watermark();
         let request = ReadRequest { offset, max_bytes, upper_bound, at_least_one: true, is_committed: true };
-        let (plan, aborted) = self.read_blocking(&partition, request)?;
-        let bytes = join_chunks(&plan.chunks)?;
-        let bytes = if aborted.is_empty() { bytes.into() } else { without_aborted(&bytes, aborted) };
-        Ok((bytes, plan.next_offset))
+        let (bytes, next_offset) = self.read_batches(&partition, request).await?;
+        Ok((bytes.into(), next_offset))
     }
 
     /// See [`chronik_log::PartitionLog::end_offset_for_epoch`]. Returns `None` without a local replica, and for a
@@ -76,18 +70,18 @@ impl Replicas {
         partition.log.end_offset_for_epoch(epoch).map(|(_, end)| end)
     }
 
-    /// Returns the first committed offset whose record has at least this timestamp. Blocks on disk I/O.
+    /// Returns the first committed offset whose record has at least this timestamp.
     ///
     /// # Errors
     /// See [`CommittedError`].
-    pub fn committed_offset_for_time(
+    pub async fn committed_offset_for_time(
         &self,
         topic: &TopicId,
         partition: i32,
         timestamp: i64,
     ) -> Result<Option<i64>, CommittedError> {
         let partition = self.replica_of(topic, partition).ok_or(CommittedError::NotHosted(partition))?;
-        let found = self.offset_for_timestamp(&partition, timestamp).map_err(ReadError::from)?;
+        let found = self.offset_for_timestamp(&partition, timestamp).await.map_err(ReadError::from)?;
         Ok(found.map(|found| found.offset).filter(|offset| *offset < partition.last_stable_offset()))
     }
 

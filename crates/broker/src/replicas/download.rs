@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_log::{AbortedTransaction, AppendError};
+use chronik_log::{AbortedTransaction, AppendError, PartitionLog};
 use chronik_meta::{RemoteLog, RemoteLogKind};
 use chronik_records::{BatchBuilder, BatchHeader, BatchOptions, empty_batch};
-use chronik_remote::RemoteRead;
+use chronik_remote::{RemoteBatches, RemoteRead};
 
 use super::partition::Partition;
 use super::{Replicas, without_aborted};
@@ -30,13 +30,13 @@ impl Partition {
 }
 
 impl Replicas {
-    /// Replaces the log of a partition that this node is about to lead. Blocks on the disk and on the object store.
-    pub(super) fn download_snapshot(
+    /// Replaces the log of a partition that this node is about to lead.
+    pub(super) async fn download_snapshot(
         &self,
         partition: &Arc<Partition>,
         snapshot: &RemoteLog,
     ) -> Result<(), AppendError> {
-        let downloaded = self.download(partition, snapshot);
+        let downloaded = self.download(partition, snapshot).await;
         let error = downloaded.as_ref().err().map(|error| {
             format!(
                 "{}-{} has no leader until its records are downloaded: {error}; to give them up, set \
@@ -54,7 +54,7 @@ impl Replicas {
         partition.upgrade()?.missing_snapshot().map(|_| error)
     }
 
-    fn download(&self, partition: &Arc<Partition>, snapshot: &RemoteLog) -> Result<(), AppendError> {
+    async fn download(&self, partition: &Arc<Partition>, snapshot: &RemoteLog) -> Result<(), AppendError> {
         let (reader, prefix) = self.remote_reads.source(partition.key())?;
         let elected_in = || {
             let state = partition.role.lock();
@@ -62,50 +62,67 @@ impl Replicas {
                 state.next.as_ref().filter(|next| next.leader == self.node.id && !self.node.is_closing());
             next.map(|next| next.leader_epoch)
         };
-        let (log, mut offset) = (partition.log.clone(), snapshot.start);
+        let mut offset = snapshot.start;
         while offset < snapshot.end {
             if elected_in().is_none() {
                 return Ok(());
             }
             let read =
                 RemoteRead { offset, upper_bound: i64::MAX, max_bytes: usize::MAX, at_least_one: true };
-            let read = self.runtime.block_on(reader.read(&prefix, snapshot, read)).map_err(failed)?;
-            if offset == snapshot.start {
-                // The first batch may begin below the log start offset.
-                log.reset_to(
-                    BatchHeader::parse(&read.bytes).map_or(offset, |first| first.base_offset.min(offset)),
-                )?;
-            }
-            // Transactions that a restore aborts have no marker, so their records must not reach the log.
-            let aborted = read.aborted.iter();
-            let aborted = aborted
-                .map(|one| AbortedTransaction { producer_id: one.producer_id, first_offset: one.first });
-            let batches = without_aborted(&read.bytes, aborted.collect());
-            if !batches.is_empty() {
-                log.append_sent(batches.into(), i32::MAX, true)?;
-                self.write();
-            }
+            let read = reader.read(&prefix, snapshot, read).await.map_err(failed)?;
+            let (next_offset, start) = (read.next_offset, (offset == snapshot.start).then_some(offset));
+            partition.on_disk(move |log| append(log, &read, start)).await?;
+            self.write();
             while self.any_dir(|dir| dir.pressure() || dir.copy_pressure()) && elected_in().is_some() {
-                std::thread::sleep(PRESSURE_WAIT);
+                tokio::time::sleep(PRESSURE_WAIT).await;
             }
-            offset = if read.next_offset > offset { read.next_offset } else { snapshot.end };
+            offset = if next_offset > offset { next_offset } else { snapshot.end };
         }
         let Some(epoch) = elected_in() else { return Ok(()) };
-        if log.log_end_offset() < snapshot.uploaded_end() {
-            let last_epoch = log.end_offset_for_epoch(epoch).map_or(0, |(last, _)| last);
-            log.append_follower(placeholder(snapshot.uploaded_end() - 1, last_epoch)?)?;
-        }
-        // The others were committed by a marker that was not uploaded yet.
-        for open in log.producers().into_iter().filter(|producer| producer.current_txn_start_offset >= 0) {
-            let (id, now_ms) = (open.producer_id, self.node.wall_ms());
-            log.append_marker(id, open.producer_epoch, true, open.coordinator_epoch, 0, epoch, now_ms)?;
-        }
-        if log.log_start_offset() < snapshot.start {
-            log.delete_records(snapshot.start)?;
-        }
+        let (snapshot, now_ms) = (*snapshot, self.node.wall_ms());
+        partition.on_disk(move |log| complete(log, &snapshot, epoch, now_ms)).await?;
         self.write();
         Ok(())
     }
+}
+
+/// Appends downloaded batches. The first ones replace the log, which then has this `start` offset.
+fn append(log: &Arc<PartitionLog>, read: &RemoteBatches, start: Option<i64>) -> Result<(), AppendError> {
+    if let Some(start) = start {
+        // The first batch may begin below the log start offset.
+        log.reset_to(BatchHeader::parse(&read.bytes).map_or(start, |first| first.base_offset.min(start)))?;
+    }
+    // Transactions that a restore aborts have no marker, so their records must not reach the log.
+    let aborted = read.aborted.iter();
+    let aborted =
+        aborted.map(|one| AbortedTransaction { producer_id: one.producer_id, first_offset: one.first });
+    let batches = without_aborted(&read.bytes, aborted.collect());
+    if !batches.is_empty() {
+        log.append_sent(batches.into(), i32::MAX, true)?;
+    }
+    Ok(())
+}
+
+/// Gives a downloaded log the snapshot's bounds, and ends its open transactions.
+fn complete(
+    log: &Arc<PartitionLog>,
+    snapshot: &RemoteLog,
+    epoch: i32,
+    now_ms: i64,
+) -> Result<(), AppendError> {
+    if log.log_end_offset() < snapshot.uploaded_end() {
+        let last_epoch = log.end_offset_for_epoch(epoch).map_or(0, |(last, _)| last);
+        log.append_follower(placeholder(snapshot.uploaded_end() - 1, last_epoch)?)?;
+    }
+    // The others were committed by a marker that was not uploaded yet.
+    for open in log.producers().into_iter().filter(|producer| producer.current_txn_start_offset >= 0) {
+        let id = open.producer_id;
+        log.append_marker(id, open.producer_epoch, true, open.coordinator_epoch, 0, epoch, now_ms)?;
+    }
+    if log.log_start_offset() < snapshot.start {
+        log.delete_records(snapshot.start)?;
+    }
+    Ok(())
 }
 
 /// Returns a batch without records, which advances a log or a consumer past `offset`.

@@ -15,6 +15,7 @@ use super::Replicas;
 use super::lost::Loss;
 use super::partition::Partition;
 use super::produce_wait::Wakers;
+use super::producer_transfer::LeaderProducers;
 use super::role::{LogEpochView, ReplicaRole};
 use super::wire::{self, BadFrame, LeaderOffsets, PartitionAck};
 
@@ -111,16 +112,15 @@ fn truncate_log(
     loss: Option<(Loss, i64)>,
 ) {
     let (replicas, partition) = (replicas.clone(), partition.clone());
-    chronik_tasks::spawn_blocking(move || {
+    let truncate = move |replicas: Arc<Replicas>, partition: Arc<Partition>, producers| {
         let (start, end) = (partition.log.log_start_offset(), partition.log.log_end_offset());
         let committed = replicas.lost.committed(&partition.log);
         let done = match truncation {
             FollowerAction::ResetTo(offset) => {
                 tracing::info!(topic = %partition.topic, partition = partition.index, from = end, to = offset, leader, "truncating log fully and restarting at the leader's offset");
-                let is_tiered = offset > 0 && partition.settings().tiering.is_enabled;
                 let done = partition.log.reset_to(offset);
-                if done.is_ok() && is_tiered {
-                    replicas.import_producers(&partition, leader, offset);
+                if let (Ok(()), Some(producers)) = (&done, producers) {
+                    LeaderProducers::import(producers, &partition, leader);
                 }
                 done
             }
@@ -163,6 +163,10 @@ fn truncate_log(
             }
         }
         replicas.following.want(key);
+    };
+    tokio::spawn(async move {
+        let producers = replicas.fetch_producers(&partition, leader, truncation).await;
+        chronik_tasks::spawn_blocking(move || truncate(replicas, partition, producers));
     });
 }
 

@@ -5,8 +5,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use chronik_base::{ErrorCode, TopicId};
-use chronik_log::{DirChoice, LogError, PartitionKey};
-use chronik_meta::{Image, RemoteLog, TopicChange};
+use chronik_log::{AppendError, DirChoice, LogError, PartitionKey};
+use chronik_meta::{Image, TopicChange};
 use chronik_protocol::Str;
 
 use super::Replicas;
@@ -261,19 +261,29 @@ impl Replicas {
     fn truncate_before_leading(self: &Arc<Self>, partition: &Arc<Partition>) {
         let (replicas, partition) = (self.clone(), partition.clone());
         self.runtime.spawn(async move {
-            let snapshot = partition.missing_snapshot();
-            let _turn = match snapshot {
-                Some(_) => replicas.downloads.clone().acquire_owned().await.ok(),
+            let downloaded = match partition.missing_snapshot() {
+                Some(snapshot) => {
+                    let _turn = replicas.downloads.acquire().await;
+                    Some(replicas.download_snapshot(&partition, &snapshot).await)
+                }
                 None => None,
             };
-            let _ = chronik_tasks::spawn_blocking(move || replicas.prepare_log(&partition, snapshot)).await;
+            let _ = chronik_tasks::spawn_blocking(move || replicas.prepare_log(&partition, downloaded)).await;
         });
     }
 
-    fn prepare_log(self: &Arc<Self>, partition: &Arc<Partition>, snapshot: Option<RemoteLog>) {
+    fn prepare_log(
+        self: &Arc<Self>,
+        partition: &Arc<Partition>,
+        downloaded: Option<Result<(), AppendError>>,
+    ) {
         let (end, uploaded) = (partition.log_end(), partition.uploaded_end());
-        let done = match snapshot {
-            Some(snapshot) => self.download_snapshot(partition, &snapshot),
+        let what = match downloaded {
+            Some(_) => "failed to download the compacted log before becoming leader; retrying",
+            None => "failed to truncate the log before becoming leader; retrying",
+        };
+        let done = match downloaded {
+            Some(downloaded) => downloaded,
             None if end < uploaded => {
                 if end > 0 {
                     tracing::warn!(topic = %partition.topic, partition = partition.index, from = end, to = uploaded, "restarting the local log at the end of the remote log");
@@ -284,10 +294,6 @@ impl Replicas {
         };
         let Err(error) = done else {
             return self.finish_truncation(partition);
-        };
-        let what = match snapshot {
-            Some(_) => "failed to download the compacted log before becoming leader; retrying",
-            None => "failed to truncate the log before becoming leader; retrying",
         };
         self.following.log_failure(self, partition, self.node.id, what, &error);
         let (weak, partition) = (Arc::downgrade(self), partition.clone());

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::{NodeId, Transport};
+use chronik_replica::FollowerAction;
 
 use super::partition::Partition;
 use super::{Replicas, wire};
@@ -14,18 +15,34 @@ use crate::node_calls::GET_PRODUCERS;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
-impl Replicas {
-    /// Copies them into a log that was just reset to `offset`. Blocks. Replication goes on after a failure.
-    pub(super) fn import_producers(&self, partition: &Partition, leader: NodeId, offset: i64) {
-        let request = wire::encode_repair_read(partition.key(), 0..offset);
-        let response = self.runtime.block_on(self.peers.call(leader, GET_PRODUCERS, request, CALL_TIMEOUT));
-        let imported = match response {
-            Ok(bytes) => partition.log.import_producers(&bytes).map_err(|error| error.to_string()),
-            Err(error) => Err(error.to_string()),
-        };
-        if let Err(error) = imported {
+/// The leader's response. Replication goes on after a failure.
+pub(super) struct LeaderProducers(Result<Bytes, String>);
+
+impl LeaderProducers {
+    /// Copies them into the log that was just reset. Blocks on disk I/O.
+    pub(super) fn import(self, partition: &Partition, leader: NodeId) {
+        let import = |bytes: Bytes| partition.log.import_producers(&bytes).map_err(|error| error.to_string());
+        if let Err(error) = self.0.and_then(import) {
             tracing::warn!(topic = %partition.topic, partition = partition.index, leader, %error, "failed to copy the producer state from the leader");
         }
+    }
+}
+
+impl Replicas {
+    /// Requests the producers that a log needs after `truncation`, if any.
+    pub(super) async fn fetch_producers(
+        &self,
+        partition: &Partition,
+        leader: NodeId,
+        truncation: FollowerAction,
+    ) -> Option<LeaderProducers> {
+        let FollowerAction::ResetTo(offset @ 1..) = truncation else { return None };
+        if !partition.settings().tiering.is_enabled {
+            return None;
+        }
+        let request = wire::encode_repair_read(partition.key(), 0..offset);
+        let response = self.peers.call(leader, GET_PRODUCERS, request, CALL_TIMEOUT).await;
+        Some(LeaderProducers(response.map_err(|error| error.to_string())))
     }
 
     /// Responds to another node's [`GET_PRODUCERS`].

@@ -6,22 +6,24 @@ use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use bytes::Bytes;
 use chronik_base::sync::Mutex;
 use chronik_base::{Chunk, Uuid};
 use chronik_log::{
-    AbortedTransaction, LogError, OffsetOutOfRange, PartitionKey, ReadError, ReadOutcome, ReadPlan,
-    ReadRequest, TimestampAndOffset,
+    AbortedTransaction, LogError, OffsetOutOfRange, PartitionKey, PartitionLog, ReadError, ReadOutcome,
+    ReadPlan, ReadRequest, TimestampAndOffset,
 };
 use chronik_meta::{Image, RemoteLog, RemoteLogKind};
 use chronik_remote::{PartitionPrefix, RemoteError, RemoteRead, RemoteReader};
 use tokio::time::Instant;
 
-use super::Replicas;
 use super::download::placeholder;
 use super::fetch_wait::{FetchWait, Watchers};
 use super::partition::Partition;
 use super::produce_wait::Wakers;
+use super::{Replicas, without_aborted};
 use crate::metadata::Metadata;
+use crate::util::chunks::join_chunks;
 
 /// The maximum number of reads of one partition that wait for the store.
 const PARTITION_READS_MAX: usize = 256;
@@ -272,7 +274,26 @@ impl RemoteReads {
     }
 }
 
-/// Apart from the first, these block on the disk and on the object store.
+impl Partition {
+    /// Runs work that blocks on the log's disk. No thread ever waits for the object store.
+    pub(super) async fn on_disk<T: Send + 'static, E: From<LogError> + Send + 'static>(
+        &self,
+        work: impl FnOnce(&Arc<PartitionLog>) -> Result<T, E> + Send + 'static,
+    ) -> Result<T, E> {
+        let log = self.log.clone();
+        let done = chronik_tasks::spawn_blocking(move || work(&log)).await;
+        done.map_err(|error| self.io_error(error.into()))?
+    }
+
+    fn io_error(&self, source: std::io::Error) -> LogError {
+        LogError::Io {
+            action: "access the log of",
+            path: format!("{}-{}", self.topic, self.index).into(),
+            source,
+        }
+    }
+}
+
 impl Replicas {
     /// Gives the local replicas the changed states of their remote logs.
     pub(crate) fn follow_remote_logs(&self, before: &Image, after: &Image) {
@@ -288,43 +309,64 @@ impl Replicas {
         }
     }
 
-    /// Reads local or remote records.
-    pub(crate) fn read_blocking(&self, partition: &Partition, request: ReadRequest) -> ReadOutcome {
-        let ReadRequest { offset, max_bytes, upper_bound, at_least_one, is_committed } = request;
-        let local = match is_committed {
-            _ if offset < partition.mirrored_end() => Err(partition.out_of_range(offset)),
-            true => partition.log.read_committed(offset, max_bytes, upper_bound, at_least_one),
-            false => partition
-                .log
-                .read(offset, max_bytes, upper_bound, at_least_one)
-                .map(|plan| (plan, Vec::new())),
-        };
-        let is_rejected = matches!(local, Err(ReadError::OutOfRange(_)));
-        match is_rejected.then(|| partition.locate_remote(offset)).flatten().transpose()? {
-            None => local,
-            Some(RemoteLocation::Skipped(end)) if end >= upper_bound => skip_to(end, &request),
-            Some(RemoteLocation::Skipped(offset)) => {
-                self.read_blocking(partition, ReadRequest { offset, ..request })
-            }
-            Some(RemoteLocation::Remote(remote)) => {
-                self.runtime.block_on(self.remote_reads.clone().load(partition.key(), remote, request))
+    /// Reads local or remote batches into memory, and returns them with the offset after them. A committed read omits
+    /// aborted transactions.
+    pub(crate) async fn read_batches(
+        &self,
+        partition: &Arc<Partition>,
+        mut request: ReadRequest,
+    ) -> Result<(Bytes, i64), ReadError> {
+        loop {
+            let ReadRequest { offset, max_bytes, upper_bound, at_least_one, is_committed } = request;
+            let source = partition.clone();
+            let local = partition.on_disk(move |log| {
+                let read = match is_committed {
+                    _ if offset < source.mirrored_end() => return Err(source.out_of_range(offset)),
+                    true => log.read_committed(offset, max_bytes, upper_bound, at_least_one)?,
+                    false => (log.read(offset, max_bytes, upper_bound, at_least_one)?, Vec::new()),
+                };
+                in_memory(&source, read)
+            });
+            let local = local.await;
+            let is_rejected = matches!(local, Err(ReadError::OutOfRange(_)));
+            let location = is_rejected.then(|| partition.locate_remote(offset)).flatten().transpose()?;
+            match location {
+                None => return local,
+                Some(RemoteLocation::Skipped(end)) if end >= upper_bound => {
+                    return in_memory(partition, skip_to(end, &request)?);
+                }
+                Some(RemoteLocation::Skipped(end)) => request.offset = end,
+                Some(RemoteLocation::Remote(remote)) => {
+                    let load = self.remote_reads.clone().load(partition.key(), remote, request);
+                    return in_memory(partition, self.unless_closing(load).await??);
+                }
             }
         }
     }
 
+    /// Awaits the object store, which must not delay a shutdown.
+    async fn unless_closing<T>(&self, request: impl Future<Output = T>) -> Result<T, LogError> {
+        tokio::select! {
+            biased;
+            response = request => Ok(response),
+            () = self.node.closing() => Err(LogError::Remote("the node is shutting down".to_owned())),
+        }
+    }
+
     /// Returns the first record with a timestamp of at least `timestamp`.
-    pub(crate) fn offset_for_timestamp(
+    pub(crate) async fn offset_for_timestamp(
         &self,
         partition: &Partition,
         timestamp: i64,
     ) -> Result<Option<TimestampAndOffset>, LogError> {
         // First, because records move from the local log to the remote one.
-        let local = partition.log.offset_for_timestamp(timestamp)?;
+        let local = partition.on_disk(move |log| log.offset_for_timestamp(timestamp)).await?;
         let remote = only_remote(partition).filter(|remote| remote.max_timestamp >= timestamp);
         let Some(remote) = remote else { return Ok(local) };
         let (reader, prefix) = self.remote_reads.source(partition.key())?;
         let most = partition.log.options().max_decompressed_bytes;
-        let found = self.runtime.block_on(reader.offset_for_timestamp(&prefix, &remote, timestamp, most));
+        let found =
+            self.unless_closing(reader.offset_for_timestamp(&prefix, &remote, timestamp, most)).await?;
         let found = found.map_err(log_error)?.map(|found| TimestampAndOffset {
             timestamp: found.timestamp,
             offset: found.offset,
@@ -334,18 +376,28 @@ impl Replicas {
     }
 
     /// Returns the first record with the largest timestamp (KIP-734).
-    pub(crate) fn max_timestamp(
+    pub(crate) async fn max_timestamp(
         &self,
         partition: &Partition,
     ) -> Result<Option<TimestampAndOffset>, LogError> {
-        let local = partition.log.max_timestamp()?;
+        let local = partition.on_disk(|log| log.max_timestamp()).await?;
         let least = local.map_or(0, |local| local.timestamp);
         let remote = only_remote(partition).filter(|remote| remote.max_timestamp >= least);
         let Some(remote) = remote else { return Ok(local) };
         let (reader, prefix) = self.remote_reads.source(partition.key())?;
-        let largest = self.runtime.block_on(reader.max_timestamp(&prefix, &remote)).map_err(log_error)?;
-        Ok(self.offset_for_timestamp(partition, largest.max(least))?.or(local))
+        let largest =
+            self.unless_closing(reader.max_timestamp(&prefix, &remote)).await?.map_err(log_error)?;
+        Ok(self.offset_for_timestamp(partition, largest.max(least)).await?.or(local))
     }
+}
+
+/// Blocks if the plan has ranges of files.
+fn in_memory(
+    partition: &Partition,
+    (plan, aborted): (ReadPlan, Vec<AbortedTransaction>),
+) -> Result<(Bytes, i64), ReadError> {
+    let bytes = join_chunks(&plan.chunks).map_err(|error| partition.io_error(error))?;
+    Ok((if aborted.is_empty() { bytes } else { without_aborted(&bytes, aborted).into() }, plan.next_offset))
 }
 
 /// Returns the remote log, if it has records that the local log lacks.

@@ -52,15 +52,9 @@ pub(super) async fn read(replicas: Arc<Replicas>, from: Bookmark) -> Result<Shar
     }
     // The first records may have been deleted.
     let offset = from.offset.max(partition.log_start());
-    let work =
-        chronik_tasks::spawn_blocking(move || replicas.read_committed(&from.topic, 0, offset, READ_BYTES));
-    match work.await {
-        Ok(Ok((bytes, offset))) => {
-            Ok(SharedRead::Batches { bytes: bytes.into(), next: next(offset), at_end: offset >= end })
-        }
-        Ok(Err(error)) => Err(unavailable(&partition, error)),
-        Err(error) => Err(unavailable(&partition, error)),
-    }
+    let read = replicas.read_committed(&from.topic, 0, offset, READ_BYTES).await;
+    let (bytes, offset) = read.map_err(|error| unavailable(&partition, error))?;
+    Ok(SharedRead::Batches { bytes: bytes.into(), next: next(offset), at_end: offset >= end })
 }
 
 /// Appends to a partition that this node leads, if it ends at the bookmark.

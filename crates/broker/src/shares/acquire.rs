@@ -28,7 +28,7 @@ pub(super) struct AcquiredBatches {
 }
 
 /// Returns the batches of a read without those of aborted transactions, and the next offset.
-pub(super) fn batches_of(read: ReadOutcome) -> Result<(Bytes, i64), ErrorCode> {
+fn batches_of(read: ReadOutcome) -> Result<(Bytes, i64), ErrorCode> {
     let (plan, aborted) = read.map_err(|error| error.error_code())?;
     let bytes = join_chunks(&plan.chunks).map_err(|_| ErrorCode::KafkaStorageError)?;
     Ok((if aborted.is_empty() { bytes } else { without_aborted(&bytes, aborted).into() }, plan.next_offset))

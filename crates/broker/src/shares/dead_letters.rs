@@ -9,12 +9,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_config::TopicConfig;
 use chronik_coordinator::share_partition::{DeadLetterCause, DeliveryRange};
-use chronik_log::ReadRequest;
+use chronik_log::{ReadError, ReadRequest};
 use chronik_meta::Topic;
 use chronik_protocol::Str;
 use chronik_records::{BatchBuilder, BatchOptions, Batches, Record};
 
-use super::acquire::batches_of;
 use super::{LedSharePartition, ShareGroups};
 use crate::audit_topic::append_at_leader;
 use crate::replicas::Replicas;
@@ -111,9 +110,9 @@ impl ShareGroups {
             TopicConfig::resolve(&target.configs, &groups.settings.now().settings).max_message_bytes;
         let limits = (usize::try_from(max_bytes).unwrap_or(0), groups.settings.fixed.max_decompressed_bytes);
         let (source, wall_ms) = (led.clone(), groups.node.wall_ms());
-        let replicas = self.groups.replicas.clone();
+        let read = letters.read(&groups.replicas, led).await.map_err(|error| error.to_string())?;
         let built =
-            chronik_tasks::spawn_blocking(move || letters.build((&replicas, &source), limits, wall_ms)).await;
+            chronik_tasks::spawn_blocking(move || letters.build(&source, read, limits, wall_ms)).await;
         let (builder, last) = built.map_err(|error| error.to_string())??;
         let count = builder.count();
         if count > 0 {
@@ -146,29 +145,39 @@ struct DeadLetters {
 }
 
 impl DeadLetters {
+    /// Returns the first offset of the range that still exists, some batches from there, and the offset after them.
+    async fn read(
+        self,
+        replicas: &Replicas,
+        led: &LedSharePartition,
+    ) -> Result<(i64, Bytes, i64), ReadError> {
+        let from = self.range.first.max(led.partition.log_start());
+        if from > self.range.last {
+            return Ok((from, Bytes::new(), from));
+        }
+        let read = |upper_bound, max_bytes, at_least_one| {
+            let request =
+                ReadRequest { offset: from, max_bytes, upper_bound, at_least_one, is_committed: false };
+            replicas.read_batches(&led.partition, request)
+        };
+        let (mut bytes, mut next_offset) = read(self.range.last + 1, READ_BYTES, false).await?;
+        if next_offset <= from {
+            (bytes, next_offset) = read(i64::MAX, 0, true).await?;
+        }
+        Ok((from, bytes, next_offset))
+    }
+
     /// Builds a batch of at most `max_bytes`, and returns it with the last offset that it covers. Records that were
     /// deleted meanwhile get no letter.
     fn build(
         self,
-        (replicas, led): (&Replicas, &LedSharePartition),
+        led: &LedSharePartition,
+        (from, bytes, next_offset): (i64, Bytes, i64),
         (max_bytes, max_decompressed): (usize, usize),
         wall_ms: i64,
     ) -> Result<(BatchBuilder, i64), String> {
         let range = self.range;
         let mut builder = BatchBuilder::new(BatchOptions::default());
-        let from = range.first.max(led.partition.log_start());
-        let read = |upper_bound, max_bytes, at_least_one| {
-            let request =
-                ReadRequest { offset: from, max_bytes, upper_bound, at_least_one, is_committed: false };
-            batches_of(replicas.read_blocking(&led.partition, request))
-        };
-        let (bytes, next_offset) = match read(range.last + 1, READ_BYTES, false) {
-            _ if from > range.last => (Bytes::new(), from),
-            Ok((_, next_offset)) if next_offset <= from => {
-                read(i64::MAX, 0, true).map_err(|error| error.name())?
-            }
-            result => result.map_err(|error| error.name())?,
-        };
         for batch in Batches::new(&bytes) {
             let records = batch
                 .map_err(|error| error.to_string())?

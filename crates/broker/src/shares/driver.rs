@@ -127,11 +127,8 @@ async fn initial_offset(
         ShareOffsetReset::ByDuration(age_ms) => age_ms,
     };
     let since = shares.groups.node.wall_ms().saturating_sub_unsigned(age_ms).max(0);
-    let replicas = shares.groups.replicas.clone();
-    match chronik_tasks::spawn_blocking(move || replicas.offset_for_timestamp(&partition, since)).await {
-        Ok(Ok(found)) => Ok(found.map_or(end, |found| found.offset)),
-        _ => Err(ErrorCode::KafkaStorageError),
-    }
+    let found = shares.groups.replicas.offset_for_timestamp(&partition, since).await;
+    Ok(found.map_err(|_| ErrorCode::KafkaStorageError)?.map_or(end, |found| found.offset))
 }
 
 impl ShareGroups {

@@ -1,5 +1,7 @@
 //! Startup, startup errors and shutdown.
 
+mod panics;
+
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
@@ -256,4 +258,12 @@ fn completions_know_the_settings() {
         let script = stdout(&run(&["completions", shell]));
         assert!(script.contains("message-max-bytes"), "{shell}");
     }
+}
+
+#[test]
+fn sighup_is_ignored() {
+    let mut node = Node::start(&["--ephemeral"]);
+    node.signal(Signal::HUP);
+    node.expect_log("ignoring SIGHUP");
+    assert_eq!(node.send("GET", "/health/ready", "", "").status, 200);
 }

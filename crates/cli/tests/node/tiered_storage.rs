@@ -1,5 +1,7 @@
 //! Tiered storage in a cluster. `tests/clients/python-confluent` covers one node with a real client.
 
+mod isolation;
+
 use chronik_client::{Client, ClientOptions, To};
 use chronik_protocol::Str;
 use chronik_protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};

@@ -86,7 +86,7 @@ pub(super) async fn follow(
     // Every record that is produced after the response begins is followed.
     tail.find_ends().await?;
     let (sender, events) = Events::new(1, request);
-    tokio::spawn(tail.send(sender));
+    tokio::spawn(chronik_tasks::panics::contained_task(tail.send(sender)));
     Ok(Sse::new(events))
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use chronik_client::{Client, FetchedPartition, PartitionFetch, ReadOptions};
@@ -10,6 +10,7 @@ use chronik_http::ApiError;
 use chronik_http::axum::http::StatusCode;
 use chronik_records::Record;
 use chronik_rest::refusal;
+use chronik_tasks::ThreadGroup;
 
 use super::filter::{RecordDecoder, RecordFilter};
 use super::merge::{Direction, Hit, RangeRequest, RangeResult, SearchedRange};
@@ -36,11 +37,17 @@ pub(super) type PartitionProblems = BTreeMap<i32, String>;
 
 type FetchedRange = (i32, Range<i64>, Result<FetchedPartition, String>);
 
-/// Runs decompression, decoding or rendering off the runtime's workers.
+/// Runs decompression, decoding or rendering on the console's own threads, which may wait for the schema registry.
 pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, ApiError> {
-    chronik_tasks::spawn_blocking(work).await.map_err(|error| {
+    static THREADS: LazyLock<ThreadGroup> = LazyLock::new(|| ThreadGroup::new("console", 16));
+    let runtime = tokio::runtime::Handle::current();
+    let work = move || {
+        let _context = runtime.enter();
+        work()
+    };
+    THREADS.run(work).await.map_err(|error| {
         ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "failed", format!("failed to read records: {error}"))
     })
 }

@@ -130,7 +130,7 @@ async fn respond(
     }
     let open = OpenStream::begin(stream.context.connection.clone());
     let (reports, body) = ReportQueue::new(stream.context.connection.clone());
-    tokio::spawn(stream.run(progress, reports, open));
+    tokio::spawn(chronik_tasks::panics::contained_task(stream.run(progress, reports, open)));
     Ok(([content_type, (header::CONNECTION, "close")], body).into_response())
 }
 

@@ -308,13 +308,13 @@ impl Search {
                     ))),
                 };
                 let search = self.clone();
-                running.spawn(async move {
+                running.spawn(chronik_tasks::panics::contained_task(async move {
                     let found = match searched {
                         Ok(((index, parameters), body)) => search.es_search(&index, &body, &parameters).await,
                         Err(rejection) => Err(rejection),
                     };
                     (position, found)
-                });
+                }));
             }
             let Some(done) = running.join_next().await else { break };
             let Ok((position, found)) = done else { continue };

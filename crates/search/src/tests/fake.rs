@@ -196,6 +196,14 @@ impl Fake {
         log.end += values.len() as i64;
     }
 
+    /// Flips a bit in a batch of partition 0.
+    pub(crate) fn flip(&self, batch: usize, position: usize) {
+        let stored = &mut self.logs.lock()[0].batches[batch].1;
+        let mut bytes = stored.to_vec();
+        bytes[position] ^= 0x40;
+        *stored = bytes.into();
+    }
+
     /// Simulates DeleteRecords.
     pub(crate) fn delete_before(&self, partition: i32, start: i64) {
         let mut logs = self.logs.lock();

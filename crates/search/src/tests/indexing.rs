@@ -328,3 +328,21 @@ async fn fields_beyond_the_path_limit_remain_searchable() {
     let known = node.search.engine.as_ref().unwrap().shared.topic(&fake.id()).unwrap();
     assert!(known.snapshot.unwrap().state.paths.len() <= crate::document::PATHS_MAX);
 }
+
+#[tokio::test]
+async fn a_damaged_batch_is_reported_by_searches_and_reads() {
+    // The length of the record, and a byte of its value.
+    for position in [61, 68] {
+        let fake = Fake::new(1, "");
+        (0..3).for_each(|time| _ = fake.add(0, None, Some("value"), time));
+        fake.flip(1, position);
+        let node = Node::start(&fake);
+        let response = node.run_search(query("value")).await;
+        assert!(
+            response.count == 2 && response.problems.concat().contains("unreadable records"),
+            "{response:?}"
+        );
+        let read = |limit| node.search.records("logs", 0, crate::shard::ReadStart::Start, limit, usize::MAX);
+        assert!(read(1).await.is_ok() && read(3).await.is_err());
+    }
+}
