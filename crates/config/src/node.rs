@@ -130,9 +130,9 @@ node_settings! {
     /// Keeps partition leadership off a node, even across restarts. Its replicas stay in place. Effective only as a
     /// dynamic per-broker setting, which `chronik cluster maintenance` sets.
     maintenance_mode: bool = "maintenance.mode", ValueType::Bool, None, Some("false"), Running, Cluster;
-    /// When the cluster enables the features of a newer Chronik version: `automatic` as soon as all nodes support them,
-    /// `manual` when an operator runs `kafka-features.sh`. Until then, nodes of the earlier version can join. The
-    /// metadata leader's value applies, so set the same value on all nodes.
+    /// When an upgrade is finalized, which enables the new version's features and raises the data format: `automatic`
+    /// as soon as all nodes support it, `manual` with `chronik cluster upgrade finalize`. Until then, nodes can return
+    /// to the earlier version. Set the same value on all nodes.
     features_upgrade: FeaturesUpgrade = "features.upgrade", ValueType::Choice(FeaturesUpgrade::WORDS), None, Some("automatic"), AtStart, Cluster;
     /// The background balancer of a raft cluster: `off`, `dry-run` (it only plans) or `on`. It runs on the
     /// metadata leader, so set the `balancer.*` settings for all brokers. See `docs/guides/balancing.md`.

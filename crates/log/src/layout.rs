@@ -10,6 +10,8 @@ use rustix::fs::{FlockOperation, flock};
 
 /// The file that holds the format version.
 const FORMAT: &str = "format";
+/// The oldest format that this build can keep to. An older directory is raised to it when it is opened.
+const OLDEST_WRITTEN: u32 = 3;
 
 /// Why a data directory can't be used.
 #[derive(Debug, thiserror::Error)]
@@ -65,8 +67,12 @@ impl From<FileError> for LayoutError {
 }
 
 impl DataDir {
-    /// Creates the directory if necessary, locks it, checks its format version, and upgrades that to the current one.
-    /// Older versions reject the directory afterwards.
+    /// The format of a new directory. It does not follow [`DATA_FORMAT_VERSION`], because the node may join a cluster
+    /// whose upgrade is not finalized.
+    pub const INITIAL_FORMAT: u32 = 5;
+
+    /// Creates the directory if necessary, locks it and checks its format version. It keeps that format until
+    /// [`DataDir::raise_format`].
     ///
     /// # Errors
     /// Another process holds the lock, a newer version wrote the directory, or an I/O error occurred.
@@ -96,13 +102,33 @@ impl DataDir {
     fn make(path: PathBuf, flush: bool) -> Result<Self, LayoutError> {
         chronik_files::make_folder(&path, flush)?;
         let lock = take_lock(&path)?;
-        // Upgrade before writing anything, so that an older version never opens a directory with data that it cannot
-        // read.
-        if format_of(&path)? != Some(DATA_FORMAT_VERSION) {
-            let text = format!("{DATA_FORMAT_VERSION}\n");
-            chronik_files::replace(&path.join(FORMAT), text.as_bytes(), flush)?;
-        }
+        Self::raise_format(&path, OLDEST_WRITTEN, flush)?;
         Ok(Self { path, _lock: Some(lock) })
+    }
+
+    /// Raises the format of a directory that this process has locked to at least `needed`, and returns its format.
+    /// Versions that do not support it reject the directory afterwards.
+    ///
+    /// # Errors
+    /// The format file cannot be read or written.
+    pub fn raise_format(path: &Path, needed: u32, flush: bool) -> Result<u32, LayoutError> {
+        let stored = format_of(path)?;
+        let format = stored.unwrap_or(Self::INITIAL_FORMAT).max(needed);
+        if stored != Some(format) {
+            chronik_files::replace(&path.join(FORMAT), format!("{format}\n").as_bytes(), flush)?;
+            if let Some(from) = stored {
+                tracing::info!(path = %path.display(), from, to = format, "raised the data format");
+            }
+        }
+        Ok(format)
+    }
+
+    /// Reads the directory's format version.
+    ///
+    /// # Errors
+    /// The format file cannot be read.
+    pub fn format(&self) -> Result<u32, LayoutError> {
+        Ok(format_of(&self.path)?.unwrap_or(Self::INITIAL_FORMAT))
     }
 
     /// Wraps a directory on an in-memory disk, which needs no lock.
@@ -182,12 +208,12 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_format_is_refused_and_an_earlier_one_is_raised() {
+    fn a_newer_format_is_refused_and_an_earlier_one_is_kept_if_it_can_be_written() {
         let temporary = tempfile::tempdir().unwrap();
         let format = temporary.path().join(FORMAT);
-        let today = format!("{DATA_FORMAT_VERSION}\n");
         // Empty, zeros or missing: the states of an unsynced file after a power loss.
-        for left in [Some("0\n"), Some("1\n"), Some(""), Some("\0\0"), Some("\n"), None] {
+        let blank = [Some(""), Some("\0\0"), Some("\n"), None].map(|left| (left, "5\n"));
+        for (left, opened) in [(Some("1\n"), "3\n"), (Some("4\n"), "4\n")].into_iter().chain(blank) {
             match left {
                 Some(text) => fs::write(&format, text).unwrap(),
                 None => fs::remove_file(&format).unwrap(),
@@ -196,7 +222,7 @@ mod tests {
             drop(DataDir::look(temporary.path()).unwrap());
             assert_eq!(fs::read(&format).ok(), before, "who only looks changes nothing");
             drop(DataDir::open(temporary.path()).unwrap());
-            assert_eq!(fs::read_to_string(&format).unwrap(), today, "{left:?}");
+            assert_eq!(fs::read_to_string(&format).unwrap(), opened, "{left:?}");
         }
         let newer = (DATA_FORMAT_VERSION + 1).to_string();
         for text in [&*newer, "x"] {

@@ -227,9 +227,8 @@ pub enum MetaError {
     /// The command needs a metadata level that the operator has not enabled yet.
     #[error(
         "this operation requires metadata level {needed}, but the cluster is pinned at level {level} \
-         (features.upgrade = manual): once no node of an earlier version needs to join, run \
-         `kafka-features.sh --bootstrap-server HOST:PORT upgrade --feature \
-         chronik.metadata.level={needed}`"
+         (features.upgrade = manual): once you no longer need to roll back, run \
+         `chronik cluster upgrade finalize`"
     )]
     Held {
         /// The current metadata level.

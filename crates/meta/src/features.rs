@@ -35,8 +35,8 @@ pub struct Feature {
 ///
 /// Features with a single level cannot be changed: they describe fixed behaviour.
 pub static FEATURES: &[Feature] = &[
-    // Raised automatically by the first command that needs a higher level.
-    Feature { name: METADATA_LEVEL, levels: 1..=LEVEL, usual: 1, needs: &[] },
+    // Raising it finalizes an upgrade: see `Image::data_format`.
+    Feature { name: METADATA_LEVEL, levels: 1..=LEVEL, usual: LEVEL, needs: &[] },
     // Eligible leader replicas (KIP-966).
     Feature { name: "eligible.leader.replicas.version", levels: 1..=1, usual: 1, needs: &[] },
     // 1: the consumer group protocol (KIP-848).
@@ -133,16 +133,29 @@ impl Image {
         Ok(())
     }
 
-    pub(crate) fn brokers_below(&self, feature: &str, level: FeatureLevel) -> Vec<NodeId> {
+    /// Returns the registered brokers that do not support this level of a feature.
+    pub fn brokers_below(&self, feature: &str, level: FeatureLevel) -> Vec<NodeId> {
         self.brokers().filter(|broker| broker.supports(feature) < level).map(|broker| broker.id).collect()
     }
 
-    /// Returns the command for pending automatic upgrades: features that were never set, and whose default level all
-    /// registered brokers support.
+    /// Returns the data format that the cluster may write. Format N comes with metadata level N.
+    pub fn data_format(&self) -> u32 {
+        // These features store records of format 5, and can be enabled at a lower level.
+        let has_new_groups =
+            ["group.version", "share.version", "streams.version"].iter().any(|name| self.feature(name) > 0);
+        u32::from(self.level()).max(if has_new_groups { 5 } else { 0 })
+    }
+
+    /// Returns the level that a feature has once the upgrade is finalized. A level that was set explicitly stays.
+    pub fn target_level(&self, feature: &Feature) -> FeatureLevel {
+        let level = self.feature(feature.name);
+        if self.features.contains_key(feature.name) { level } else { level.max(feature.usual) }
+    }
+
+    /// Returns the command for pending automatic upgrades: features whose target level all registered brokers support.
     pub fn due_features(&self) -> Option<Command> {
         let is_due = |feature: &&Feature| {
-            feature.usual > self.feature(feature.name)
-                && !self.features.contains_key(feature.name)
+            self.target_level(feature) > self.feature(feature.name)
                 && self.brokers_below(feature.name, feature.usual).is_empty()
                 && feature.lacks(feature.usual, |other| self.feature(other)).is_none()
         };
@@ -196,9 +209,10 @@ mod tests {
             image.check(&update(&[(TEST, 1)])),
             Err(MetaError::FeatureUnsupported { feature: TEST.to_owned(), level: 1, brokers: vec![2] })
         );
-        assert_eq!(image.due_features(), None);
+        assert_eq!(image.due_features(), Some(update(&[(METADATA_LEVEL, LEVEL)])));
         image.apply(&register(2, feature_endpoints().collect()));
         let due = update(&[
+            (METADATA_LEVEL, LEVEL),
             ("group.version", 1),
             ("share.version", 2),
             ("streams.version", 1),

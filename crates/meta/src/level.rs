@@ -18,6 +18,7 @@ pub type FeatureLevel = u16;
 
 /// The level of this build.
 pub const LEVEL: FeatureLevel = 5;
+const _: () = assert!(LEVEL as u32 == chronik_base::DATA_FORMAT_VERSION, "see `Image::data_format`");
 
 impl Command {
     /// Returns the lowest metadata level that supports the command.

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use chronik_base::Uuid;
 use chronik_broker::{Broker, BrokerOptions, BrokerPeerHandler, QuorumMembership};
-use chronik_config::{Flush, NodeConfig, Protocol, SecurityMode, SettingSource, Settings};
+use chronik_config::{FeaturesUpgrade, Flush, NodeConfig, Protocol, SecurityMode, SettingSource, Settings};
 use chronik_log::disk::OsDisk;
 use chronik_log::{DataDir, FoundDirs, RecoverySummary};
 use chronik_meta::{Endpoint, NodeIdentity};
@@ -135,6 +135,9 @@ impl Node {
             return Err(cluster_secret::missing());
         }
         let (cluster, others) = (node_membership.identity.cluster_id.unwrap_or_default(), paths.get(1..));
+        if paths.len() > 1 {
+            allow_several_dirs(&data_dir, &config)?;
+        }
         let log_dirs = FoundDirs::find(data_dir, others.unwrap_or_default(), cluster, &OsDisk, &|path| {
             DataDir::open(path)
         })?;
@@ -299,6 +302,21 @@ impl Node {
             temp_dir,
         })
     }
+}
+
+/// Raises the data format to one that has several log directories, unless that is up to the operator.
+fn allow_several_dirs(first: &DataDir, config: &NodeConfig) -> Result<(), StartError> {
+    const NEEDED: u32 = 5;
+    let format = first.format()?;
+    if format < NEEDED && config.features_upgrade == FeaturesUpgrade::Manual {
+        return Err(StartError::Config(format!(
+            "several log.dirs need data format {NEEDED}, but {} has format {format} (features.upgrade = manual): \
+             start with only that directory, and add the others after `chronik cluster upgrade finalize`",
+            first.path().display()
+        )));
+    }
+    DataDir::raise_format(first.path(), NEEDED, true)?;
+    Ok(())
 }
 
 impl RunningNode {

@@ -42,11 +42,10 @@ impl StoppedNode {
         Ok(Self { directory, identity, metadata })
     }
 
-    /// Upgrades the data format, as startup does: earlier versions may not understand what is written next.
+    /// Raises the data format to the first one whose release has these commands.
     fn for_writing(self) -> Result<Self, StartError> {
-        let path = self.directory.path().to_owned();
-        drop(self);
-        Self::read(DataDir::open(path)?)
+        DataDir::raise_format(self.directory.path(), DataDir::INITIAL_FORMAT, true)?;
+        Ok(self)
     }
 
     /// Makes this node the only voter of a new quorum. It can be repeated after a crash.

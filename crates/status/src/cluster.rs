@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::lag::FollowerTotal;
 use crate::problem::Problem;
 use crate::storage::StorageStatus;
+use crate::upgrade::UpgradeStatus;
 
 /// The maximum number of entries in [`ClusterStatus::partitions`].
 pub const PARTITIONS_MAX: usize = 1_000;
@@ -31,6 +32,9 @@ pub struct ClusterStatus {
     pub storage: StorageStatus,
     /// The metadata quorum.
     pub metadata: MetadataStatus,
+    /// The data format and the feature levels; `None` from a version that does not report them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub upgrade: Option<UpgradeStatus>,
     /// Every registered broker, by id.
     pub brokers: Vec<BrokerStatus>,
     /// The responding node's connections to the other nodes, by id and address.

@@ -23,6 +23,7 @@ mod stop;
 mod storage;
 mod text;
 mod topic;
+mod upgrade;
 
 pub use balance::{BalanceKind, BalanceMove, BalanceNode, BalanceReport};
 pub use cluster::{
@@ -40,3 +41,4 @@ pub use stop::StopCheck;
 pub use storage::{DAMAGED_MAX, DamagedLog, LogDirStatus, StorageStatus};
 pub use text::{bytes, count, duration, names};
 pub use topic::TopicSummary;
+pub use upgrade::{FeatureStatus, UpgradeStatus};

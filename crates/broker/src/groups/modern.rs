@@ -51,7 +51,9 @@ impl Groups {
         };
         let protocols = &self.settings.fixed.group_coordinator_rebalance_protocols;
         let remedy = if self.metadata.image().feature(feature) == 0 {
-            format!("the feature {feature} is 0. Upgrade every node, or raise it with kafka-features.sh")
+            format!(
+                "the feature {feature} is 0. Upgrade every node and run `chronik cluster upgrade finalize`, or raise it with kafka-features.sh"
+            )
         } else if group_type == GroupType::Share || protocols.iter().any(|name| name == group_type.name()) {
             return Ok(());
         } else {

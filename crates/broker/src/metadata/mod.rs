@@ -1,6 +1,8 @@
 //! This node's copy of the cluster metadata. A change is applied here before its response is sent, so a client can use
 //! a new topic immediately.
 
+mod data_format;
+
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -8,13 +10,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_base::sync::{Mutex, MutexGuard};
 use chronik_base::{BoxFuture, Clock, NodeId, Transport, Uuid};
-use chronik_meta::{Command, Image, Results};
+use chronik_meta::{Command, FEATURES, Image, Results};
 use chronik_quorum::{
     ConnectionEvent, OnRestart, Quorum, QuorumError, QuorumMode, QuorumOptions, QuorumTiming,
     RegistrationOptions,
 };
+use chronik_status::{FeatureStatus, UpgradeStatus};
 
 use crate::util::random;
+use data_format::DataFormat;
 
 /// How often a wait for the metadata leader checks whether this node is isolated.
 const ISOLATION_CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -56,6 +60,7 @@ pub(crate) type Follow = Box<dyn Fn(&Image, &Arc<Image>) + Send + Sync>;
 pub(crate) struct Metadata {
     quorum: Quorum,
     followed: Arc<AppliedImage>,
+    data_format: Arc<DataFormat>,
     manual_feature_upgrades: bool,
 }
 
@@ -100,6 +105,7 @@ impl Metadata {
     pub(crate) async fn open(options: MetadataOptions) -> Result<Self, QuorumError> {
         let followed: Arc<AppliedImage> = Arc::default();
         let follower = followed.clone();
+        let data_format = Arc::new(DataFormat::new(options.data_path.clone(), options.durable));
         let quorum = Quorum::start(QuorumOptions {
             data_dir: options.data_path,
             host: Default::default(),
@@ -123,13 +129,18 @@ impl Metadata {
             on_restart: options.membership.on_restart,
         })
         .await?;
-        Ok(Self { quorum, followed, manual_feature_upgrades: options.manual_feature_upgrades })
+        Ok(Self { quorum, followed, data_format, manual_feature_upgrades: options.manual_feature_upgrades })
     }
 
     /// Applies the current image and all later ones through `follow`. The current one is applied when this returns.
     /// Only the first call has an effect.
     pub(crate) fn follow(&self, follow: Follow) {
-        let _ = self.followed.follow.set(follow);
+        let data_format = self.data_format.clone();
+        data_format.follow(&self.image());
+        let _ = self.followed.follow.set(Box::new(move |before, after| {
+            data_format.follow(after);
+            follow(before, after);
+        }));
         self.followed.bring_to(|| self.image(), false);
     }
 
@@ -146,6 +157,23 @@ impl Metadata {
     /// Returns whether the metadata leader is about to enable features.
     pub(crate) fn has_due_features(&self) -> bool {
         !self.manual_feature_upgrades && self.image().due_features().is_some()
+    }
+
+    /// Returns the feature levels, and what finalizing the upgrade would change.
+    pub(crate) fn upgrade_status(&self) -> UpgradeStatus {
+        let image = self.image();
+        let features = FEATURES.iter().map(|feature| {
+            let (level, target) = (image.feature(feature.name), image.target_level(feature));
+            let unsupported_by =
+                if target > level { image.brokers_below(feature.name, target) } else { Vec::new() };
+            FeatureStatus { name: feature.name.to_owned(), level, target, unsupported_by }
+        });
+        UpgradeStatus {
+            manual: self.manual_feature_upgrades,
+            data_format: self.data_format.stored(),
+            data_format_max: chronik_base::DATA_FORMAT_VERSION,
+            features: features.collect(),
+        }
     }
 
     /// Commits and applies commands, with one result each. The node serves the new state once this completes.

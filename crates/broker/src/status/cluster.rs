@@ -152,6 +152,7 @@ impl StatusReporter {
             not_ready: self.not_ready(),
             storage: self.storage(),
             metadata: metadata(&quorum, &image),
+            upgrade: Some(self.metadata.upgrade_status()),
             brokers: brokers(&quorum, &image, &survey),
             peers: self.peer_status(),
             id_conflicts: conflicts.map(|conflict| conflict.problem).collect(),

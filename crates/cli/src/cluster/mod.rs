@@ -15,6 +15,7 @@ mod scale;
 mod status;
 #[cfg(test)]
 mod tests;
+mod upgrade;
 mod view;
 mod voters;
 
@@ -33,6 +34,7 @@ const EXAMPLES: &str = "Examples:
   chronik cluster status --wait 5m            wait until the cluster is healthy
   chronik cluster safe-to-stop 2              exit with 0 if the cluster stays available without node 2
   chronik cluster maintenance enable 2        keep leadership off node 2
+  chronik cluster upgrade status              show the versions, and whether the upgrade is finalized
   chronik cluster cordon 2                    place no new replicas on node 2
   chronik cluster lag --watch                 show replication lag and catch-up rates
   chronik cluster add-voter 4@10.0.0.4:9092   make node 4, which runs with --join, a voter
@@ -65,6 +67,9 @@ enum ClusterCommand {
     SafeToStop(safe_to_stop::SafeToStopArgs),
     /// Show the replication lag of followers
     Lag(lag::LagArgs),
+    /// Show the progress of an upgrade, or finalize it
+    #[command(subcommand)]
+    Upgrade(upgrade::UpgradeCommand),
     /// Add an observer to the voters of the metadata quorum
     AddVoter {
         /// The node id and address
@@ -124,6 +129,7 @@ pub fn run(args: &ClusterArgs) -> ExitCode {
             ClusterCommand::Status(args) => status::run(connect, args).await,
             ClusterCommand::SafeToStop(args) => safe_to_stop::run(connect, args).await,
             ClusterCommand::Lag(args) => lag::run(connect, args).await,
+            ClusterCommand::Upgrade(command) => upgrade::run(connect, command).await,
             ClusterCommand::AddVoter { voter } => voters::add(connect, voter).await,
             ClusterCommand::RemoveVoter { id, force } => voters::remove(connect, *id, *force).await,
             ClusterCommand::Cordon { node } => cordon::run(connect, *node, true).await,

@@ -241,7 +241,7 @@ fn the_offline_commands_reject_unsafe_changes() {
     std::fs::write(directory.join("format"), &format).unwrap();
     assert_eq!(contents(&directory), before);
 
-    // A change upgrades an earlier format, as startup does.
+    // A change upgrades an earlier format.
     std::fs::write(directory.join("format"), "1\n").unwrap();
     let id = "-T1uWl0PTtGwVfD1FhcSxA";
     assert!(

@@ -5,10 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use chronik_client::ConfigOwner;
 use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::common::{Node, chronik, run, stderr, stdout};
+use crate::fleet::{Fleet, wait_until};
+use crate::restore::file;
 
 /// Topic, partition, offset, key, value.
 type Record = (String, i64, i64, String, String);
@@ -26,7 +29,7 @@ fn stored() -> Vec<PathBuf> {
     nodes.filter(|node| node.exists()).collect()
 }
 
-fn copy(from: &Path, to: &Path) {
+pub fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap() {
         let path = entry.unwrap().path();
@@ -135,9 +138,47 @@ fn every_data_format_opens_completely() {
         if stored.parent().is_some_and(|format| format >= fixtures().join("format-5")) {
             assert_groups_of_all_types(&node);
         }
+        wait_until("the upgrade is finalized", || {
+            fs::read_to_string(data.join("format")).unwrap() == latest_format()
+        });
         let log = node.log_lines().join("\n");
         assert!(!log.contains("ERROR"), "{log}");
     }
+}
+
+fn latest_format() -> String {
+    format!("{}\n", chronik_base::DATA_FORMAT_VERSION)
+}
+
+#[test]
+fn a_manual_upgrade_keeps_the_data_format_until_it_is_finalized() {
+    const MANUAL: &str = "--features-upgrade=manual";
+    const FINALIZE: &str = "chronik cluster upgrade finalize";
+    let (mut fleet, stored) = (Fleet::new(1), fixtures().join("format-3/alone"));
+    copy(&stored.join("data"), &fleet.data_dir(1));
+    // The second one is unusable, so that the node exits even without the check.
+    copy(&stored.join("data"), &fleet.data_dir(2));
+    let two_dirs = format!("--log-dirs={},{}", fleet.data_dir(1).display(), fleet.data_dir(2).display());
+    let refused = run(&["standalone", "--listen=127.0.0.1:0", MANUAL, &two_dirs]);
+    assert!(refused.status.code() == Some(2) && stderr(&refused).contains(FINALIZE), "{}", stderr(&refused));
+
+    fleet.launch("standalone", 1, &[MANUAL]);
+    assert_eq!(consumed(&fleet.nodes[&1]), expected(&stored));
+    let set_group_config = || fleet.set(ConfigOwner::Group("workers"), "share.auto.offset.reset", "earliest");
+    let share = "consume plain --share-group workers --max 1";
+    for message in
+        [set_group_config().unwrap_err().to_string(), fleet.fails(share), fleet.ok("cluster upgrade status")]
+    {
+        assert!(message.contains(FINALIZE), "{message}");
+    }
+    assert_eq!(file(&fleet, 1, "format"), "3\n");
+
+    for _ in 0..2 {
+        assert!(fleet.ok("cluster upgrade finalize").contains("the upgrade is finalized"));
+        assert_eq!(file(&fleet, 1, "format"), latest_format());
+    }
+    set_group_config().unwrap();
+    assert_eq!(fleet.ok(share).lines().count(), 1);
 }
 
 fn assert_groups_of_all_types(node: &Node) {
