@@ -220,7 +220,7 @@ impl Broker {
         followed.await.map_err(|error| BrokerError::Topics(error.to_string()))?;
         parts.groups.start();
         parts.transactions.start();
-        parts.metadata.quorum().set_ready(true);
+        tokio::spawn(parts.replicas.clone().become_ready());
         tokio::spawn(parts.replicas.clone().remove_strays());
         tokio::spawn(parts.balancer.clone().run());
         tokio::spawn(parts.remote_storage.clone().run());

@@ -29,6 +29,8 @@ pub(crate) const SHARE_STATE: u8 = 59;
 /// Requests the producers' sequences in a range of offsets, for a replica that starts at its end. The request is as for
 /// [`READ_FOR_REPAIR`].
 pub(crate) const GET_PRODUCERS: u8 = 60;
+/// Requests how far a node's replicas reach; `replicas/wire.rs` has the format.
+pub(crate) const GET_LOG_POSITIONS: u8 = 61;
 /// Announces the balancer's moves and requests a node's usage; `balancer/mod.rs` has the JSON.
 pub(crate) const BALANCE: u8 = 62;
 /// Takes part in a recovery point, or reports on tiered storage; `remote_storage/mod.rs` has the JSON.

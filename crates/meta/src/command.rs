@@ -4,7 +4,7 @@
 use chronik_access::{Acl, Limit, QuotaEntity, QuotaKey, ScramCredential, ScramMechanism};
 use chronik_base::{NodeId, Timestamp, TopicId, Uuid};
 
-use crate::image::{Configs, Endpoint};
+use crate::image::{Configs, Endpoint, Partition};
 use crate::import::ImportedTopic;
 use crate::level::FeatureLevel;
 use crate::remote::RemoteLog;
@@ -320,6 +320,21 @@ pub struct PartitionChange {
     pub adding: Option<Vec<NodeId>>,
     /// The replicas being removed.
     pub removing: Option<Vec<NodeId>>,
+}
+
+impl PartitionChange {
+    /// Returns the change that makes `leader` the leader and the only electable replica, if `current` still holds.
+    pub fn sole_leader(topic: TopicId, partition: i32, current: &Partition, leader: NodeId) -> Self {
+        Self {
+            topic,
+            partition,
+            partition_epoch: current.partition_epoch,
+            leader: Some(leader),
+            isr: Some(vec![leader]),
+            eligible_leaders: Some(Vec::new()),
+            ..Self::default()
+        }
+    }
 }
 
 /// The result of a command that is durable and applied.

@@ -193,6 +193,11 @@ impl Partition {
         self.replicas.iter().copied().filter(|id| !self.removing.contains(id))
     }
 
+    /// Whether a clean election may choose `node`, which therefore must have all committed records.
+    pub fn is_electable(&self, node: NodeId) -> bool {
+        self.isr.contains(&node) || self.eligible_leaders.contains(&node)
+    }
+
     /// Whether a reassignment is in progress.
     pub fn is_reassigned(&self) -> bool {
         !self.adding.is_empty() || !self.removing.is_empty()

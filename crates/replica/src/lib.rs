@@ -22,6 +22,7 @@ mod follower;
 mod leader;
 mod member;
 mod partition;
+mod position;
 mod proposal;
 mod report;
 mod subscription;
@@ -31,6 +32,7 @@ pub use follower::{Ack, Append, Follower, FollowerAction, FollowerError, Followe
 pub use leader::{AckOutcome, Leader, LeaderError, LeaderStart, StreamStart, WatermarkProgress};
 pub use member::{COPY_GRACE_MS, DISCONNECT_GRACE_MS, MemberState};
 pub use partition::PartitionUpdate;
+pub use position::{LogPosition, most_complete};
 pub use proposal::{IsrProposal, PROPOSAL_RETRY_MS, ProposalFailure};
 pub use report::{FollowerLagReport, WaitCause, WaitingOn};
 pub use subscription::{

@@ -161,6 +161,14 @@ impl ClusterStatus {
                 Advice::StartNodes,
                 format!("{} If that disk is lost, follow {REPLACE_RUNBOOK}", start(&down)),
             ),
+            (true, false) if holders.is_empty() && replicas.iter().any(|id| self.is_down(*id)) => {
+                let missing: Vec<NodeId> = replicas.iter().copied().filter(|id| self.is_down(*id)).collect();
+                let action = format!(
+                    "no replica is known to have all records: start {}. If there is still no leader, {elect}",
+                    nodes(&missing)
+                );
+                (Advice::StartOrElectUnclean, action)
+            }
             (true, false) if holders.is_empty() => {
                 (Advice::ElectUnclean, format!("every in-sync replica lost its disk: {elect}"))
             }

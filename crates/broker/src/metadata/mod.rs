@@ -4,13 +4,14 @@
 mod data_format;
 
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::sync::{Mutex, MutexGuard};
 use chronik_base::{BoxFuture, Clock, NodeId, Transport, Uuid};
-use chronik_meta::{Command, FEATURES, Image, Results};
+use chronik_meta::{Command, FEATURES, Image, ImageChange, Results};
 use chronik_quorum::{
     ConnectionEvent, OnRestart, Quorum, QuorumError, QuorumMode, QuorumOptions, QuorumTiming,
     RegistrationOptions,
@@ -70,6 +71,20 @@ struct AppliedImage {
     /// Set once the components exist.
     follow: OnceLock<Follow>,
     image: Mutex<Arc<Image>>,
+    /// See [`Metadata::previous_broker_epoch`].
+    previous_broker_epoch: AtomicI64,
+}
+
+/// Returns the latest broker epoch in which, according to `change`, another process may have served as `node`.
+fn epoch_of_other_process(change: &ImageChange<'_>, node: NodeId, incarnation: Uuid) -> Option<i64> {
+    let broker = change.after.broker(node)?;
+    let unfenced = change.commands.iter().filter_map(|command| match command {
+        Command::UnfenceBroker { id, epoch } if *id == node => Some(*epoch),
+        _ => None,
+    });
+    // A snapshot does not show whether the process was ever unfenced.
+    let epochs = unfenced.chain(change.commands.is_empty().then_some(broker.epoch));
+    epochs.filter(|epoch| broker.incarnation != incarnation || *epoch != broker.epoch).max()
 }
 
 impl AppliedImage {
@@ -106,6 +121,7 @@ impl Metadata {
         let followed: Arc<AppliedImage> = Arc::default();
         let follower = followed.clone();
         let data_format = Arc::new(DataFormat::new(options.data_path.clone(), options.durable));
+        let RegistrationOptions { node_id, incarnation, .. } = options.membership.registration;
         let quorum = Quorum::start(QuorumOptions {
             data_dir: options.data_path,
             host: Default::default(),
@@ -124,6 +140,9 @@ impl Metadata {
             manual_feature_upgrades: options.manual_feature_upgrades,
             // A change without commands is another node's image, which may be older. A deposed voter installs one.
             on_change: Box::new(move |change| {
+                if let Some(epoch) = epoch_of_other_process(&change, node_id, incarnation) {
+                    follower.previous_broker_epoch.fetch_max(epoch, Ordering::AcqRel);
+                }
                 follower.bring_to(|| change.after.clone(), change.commands.is_empty());
             }),
             on_restart: options.membership.on_restart,
@@ -221,6 +240,11 @@ impl Metadata {
     /// Returns this process's broker epoch, once it is known.
     pub(crate) fn broker_epoch(&self) -> Option<i64> {
         self.quorum.broker_epoch()
+    }
+
+    /// Returns the latest broker epoch of an earlier process of this node among the changes received since startup, or 0.
+    pub(crate) fn previous_broker_epoch(&self) -> i64 {
+        self.followed.previous_broker_epoch.load(Ordering::Acquire)
     }
 
     /// Returns the node that accepts commands, as far as this node knows.

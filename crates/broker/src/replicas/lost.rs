@@ -2,7 +2,7 @@
 //!
 //! A log does not store its high watermark, and a restored node has just started, so high watermarks are checkpointed
 //! in a separate file. They determine what is reported, and what a restarted leader serves before it has enough in-sync
-//! replicas. They never determine what is truncated.
+//! replicas. They can prevent a truncation (`stale_leader.rs`), but never cause one.
 
 use std::collections::BTreeMap;
 use std::io::{ErrorKind, Read, Write};
@@ -17,6 +17,7 @@ use chronik_log::{PartitionKey, PartitionLog};
 use chronik_quorum::Host;
 
 use super::Replicas;
+use super::eligibility::state_of;
 use super::partition::Partition;
 
 const CHECKPOINT: &str = "high-watermarks.txt";
@@ -39,6 +40,8 @@ struct WatermarkEntry {
     epoch: i32,
     /// Whether the log may have records of a discarded history.
     is_suspect: bool,
+    /// The cluster's count of unclean elections when the replica was last electable.
+    unclean_elections: u64,
 }
 
 type WatermarkEntries = BTreeMap<PartitionKey, WatermarkEntry>;
@@ -56,6 +59,8 @@ pub(super) enum Loss {
 pub(super) struct LostRecords {
     directory: PathBuf,
     marks: Mutex<WatermarkEntries>,
+    /// The current [`WatermarkEntry::unclean_elections`], where that is not 0.
+    unclean_elections: Mutex<BTreeMap<PartitionKey, u64>>,
     /// The contents of the checkpoint. Locked while it is written.
     written: Mutex<WatermarkEntries>,
     /// Held while the report is written.
@@ -73,6 +78,7 @@ impl LostRecords {
         }
         Self {
             directory: directory.to_owned(),
+            unclean_elections: Mutex::new(unclean_elections_of(&marks)),
             written: Mutex::new(marks.clone()),
             marks: Mutex::new(marks),
             report: Mutex::default(),
@@ -92,6 +98,11 @@ impl LostRecords {
         if stored > log.high_watermark() {
             log.set_high_watermark(stored);
         }
+    }
+
+    /// Returns the cluster's count of unclean elections when this replica was last known to be electable.
+    pub(super) fn unclean_elections(&self, key: PartitionKey) -> u64 {
+        self.unclean_elections.lock().get(&key).copied().unwrap_or(0)
     }
 
     pub(super) fn is_suspect(&self, key: PartitionKey) -> bool {
@@ -170,17 +181,27 @@ fn committed(log: &PartitionLog, mark: Option<WatermarkEntry>) -> i64 {
     log.high_watermark().max(stored.unwrap_or(0)).min(log.log_end_offset())
 }
 
+fn unclean_elections_of(marks: &WatermarkEntries) -> BTreeMap<PartitionKey, u64> {
+    marks.iter().map(|(key, mark)| (*key, mark.unclean_elections)).filter(|(_, count)| *count > 0).collect()
+}
+
 fn parse(line: &str) -> Option<(PartitionKey, WatermarkEntry)> {
     let mut words = line.split(' ');
     let key = PartitionKey { topic_id: words.next()?.parse().ok()?, partition: words.next()?.parse().ok()? };
     let high_watermark = words.next()?.parse().ok().filter(|offset| *offset >= 0)?;
     let epoch = words.next()?.parse().ok()?;
-    Some((key, WatermarkEntry { high_watermark, epoch, is_suspect: words.next() == Some("suspect") }))
+    let is_suspect = words.clone().next() == Some("suspect");
+    let unclean_elections = words.find_map(|word| word.strip_prefix("unclean=")?.parse().ok()).unwrap_or(0);
+    Some((key, WatermarkEntry { high_watermark, epoch, is_suspect, unclean_elections }))
 }
 
 fn format((key, mark): (&PartitionKey, &WatermarkEntry)) -> String {
     let suspect = if mark.is_suspect { " suspect" } else { "" };
-    format!("{} {} {} {}{suspect}\n", key.topic_id, key.partition, mark.high_watermark, mark.epoch)
+    let unclean = match mark.unclean_elections {
+        0 => String::new(),
+        count => format!(" unclean={count}"),
+    };
+    format!("{} {} {} {}{suspect}{unclean}\n", key.topic_id, key.partition, mark.high_watermark, mark.epoch)
 }
 
 impl Replicas {
@@ -223,13 +244,17 @@ impl Replicas {
             return Ok(());
         }
         let mut written = self.lost.written.lock();
-        let mut next = WatermarkEntries::new();
+        let (image, mut next) = (self.metadata.image(), WatermarkEntries::new());
         for log in self.log.partitions() {
             let key = log.key();
             let old = self.lost.marks.lock().get(&key).copied();
             let epoch = log.latest_epoch().unwrap_or(-1);
             let is_suspect = old.is_some_and(|mark| mark.is_suspect);
-            let mark = WatermarkEntry { high_watermark: committed(&log, old), epoch, is_suspect };
+            let is_electable = state_of(&image, key).is_some_and(|state| state.is_electable(self.node.id));
+            let unclean_elections =
+                if is_electable { image.tally().unclean } else { self.lost.unclean_elections(key) };
+            let mark =
+                WatermarkEntry { high_watermark: committed(&log, old), epoch, is_suspect, unclean_elections };
             if is_suspect || mark.high_watermark > log.log_start_offset() {
                 next.insert(key, mark);
             }
@@ -238,6 +263,7 @@ impl Replicas {
             next.extend(self.lost.marks.lock().get(&key).map(|mark| (key, *mark)));
         }
         if next != *written {
+            *self.lost.unclean_elections.lock() = unclean_elections_of(&next);
             // An fsync would delay those of the log, and only a suspect must not be forgotten.
             let fsync = next.values().any(|mark| mark.is_suspect);
             let (path, text) =
@@ -275,8 +301,11 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let key = |partition| PartitionKey { topic_id: Uuid([7; 16]), partition };
         let marks = WatermarkEntries::from([
-            (key(0), WatermarkEntry { high_watermark: 12, epoch: 3, is_suspect: false }),
-            (key(1), WatermarkEntry { high_watermark: 0, epoch: -1, is_suspect: true }),
+            (
+                key(0),
+                WatermarkEntry { high_watermark: 12, epoch: 3, is_suspect: false, unclean_elections: 0 },
+            ),
+            (key(1), WatermarkEntry { high_watermark: 0, epoch: -1, is_suspect: true, unclean_elections: 2 }),
         ]);
         let text = marks.iter().map(format).collect::<String>() + "BwcH 2\0\0";
         std::fs::write(directory.path().join(CHECKPOINT), text).unwrap();

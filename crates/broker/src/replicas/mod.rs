@@ -14,12 +14,14 @@ mod counters;
 mod current_log;
 mod diverged;
 mod download;
+mod eligibility;
 mod feed;
 mod fetch_wait;
 mod follow;
 mod following;
 mod hosting;
 mod isr;
+mod last_run;
 mod lead;
 mod lost;
 mod marks;
@@ -30,6 +32,7 @@ mod moves;
 mod partition;
 #[cfg(test)]
 mod partition_tests;
+mod positions;
 mod produce_wait;
 mod producer_transfer;
 mod reader;
@@ -38,6 +41,7 @@ mod remote_epochs;
 mod repair;
 mod role;
 mod stages;
+mod stale_leader;
 mod storage;
 mod tail;
 mod throttle;
@@ -71,6 +75,7 @@ use crate::settings::{Dynamic, NodeSettings};
 use crate::util::random;
 use absent::AbsentReplicas;
 use balancing::Balancing;
+use eligibility::Eligibility;
 use feed::Feed;
 use following::Subscriptions;
 use isr::IsrChanges;
@@ -80,6 +85,7 @@ use marks::OffsetPropagator;
 use moves::Moves;
 use remote::RemoteReads;
 use repair::Repairs;
+use stale_leader::StaleLeaders;
 use storage::Storage;
 use throttle::ReplicationThrottle;
 use waits::Waits;
@@ -131,6 +137,8 @@ pub struct Replicas {
     waits: Waits,
     repairs: Repairs,
     lost: LostRecords,
+    eligibility: Eligibility,
+    stale_leaders: StaleLeaders,
     /// Set while the metadata is replayed from the beginning alongside existing logs. An old image must not delete a
     /// log that the current one assigns here, so no replica is opened before the image has this process's registration.
     awaits_registration: AtomicBool,
@@ -155,6 +163,7 @@ pub(crate) trait TopicWatcher: Send + Sync {
 pub(crate) struct OpenLog {
     log: LogDirs,
     storage: Arc<Storage>,
+    was_clean: bool,
 }
 
 impl OpenLog {
@@ -197,7 +206,7 @@ impl OpenLog {
         log.set_cleaner(&cleaner_options(config));
         log.set_max_producer_ids(config.max_producer_ids_per_node);
         log.set_scrubber(&scrubber_options(config));
-        Ok((Self { log, storage }, recovery))
+        Ok((Self { log, storage, was_clean: recovery.clean }, recovery))
     }
 }
 
@@ -218,6 +227,8 @@ impl Replicas {
         let remote_reads = RemoteReads::new(reader, metadata.clone());
         let replicas = Arc::new(Self {
             lost: LostRecords::open(&node.data_path),
+            eligibility: Eligibility::open(&node, &settings.fixed, opened.was_clean),
+            stale_leaders: StaleLeaders::default(),
             awaits_registration: is_replaying.into(),
             topics: TopicRegistry::default(),
             counters: ReplicaCounters::default(),
@@ -263,6 +274,7 @@ impl Replicas {
         self.runtime.spawn(Tiering::run(Arc::downgrade(self)));
         self.runtime.spawn(TieredStore::maintain(Arc::downgrade(self)));
         self.runtime.spawn(Self::keep_checkpointing(Arc::downgrade(self)));
+        self.runtime.spawn(self.clone().keep_replacing_stale_leaders());
         if self.metadata.quorum().is_repairing() {
             self.runtime.spawn(self.clone().distrust_diverged());
         }
@@ -379,7 +391,9 @@ impl Replicas {
         if let Err(error) = self.checkpoint_high_watermarks() {
             tracing::warn!(%error, "failed to checkpoint the high watermarks");
         }
-        self.log.close()
+        let closed = self.log.close();
+        self.eligibility.close(closed.is_ok());
+        closed
     }
 
     /// Returns the clock readings for an append whose request may wait for `timeout_ms`.

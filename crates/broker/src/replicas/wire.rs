@@ -9,9 +9,11 @@ use std::ops::Range;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use chronik_base::{Capacity, Uuid};
 use chronik_log::PartitionKey;
-use chronik_replica::{StreamId, SubscriptionRefusal, SubscriptionRequest, SubscriptionResponse};
+use chronik_replica::{
+    LogPosition, StreamId, SubscriptionRefusal, SubscriptionRequest, SubscriptionResponse,
+};
 
-use crate::node_calls::READ_FOR_REPAIR;
+use crate::node_calls::{GET_LOG_POSITIONS, READ_FOR_REPAIR};
 
 /// Follower to leader: the partitions to replicate, and their start offsets.
 pub(super) const SUBSCRIBE: u8 = 32;
@@ -85,9 +87,13 @@ pub(super) struct LeaderOffsets {
     pub(super) log_start: i64,
 }
 
-fn put_stream_key(to: &mut BytesMut, key: PartitionKey, stream: StreamId) {
+fn put_key(to: &mut BytesMut, key: PartitionKey) {
     to.put_slice(&key.topic_id.0);
     to.put_i32(key.partition);
+}
+
+fn put_stream_key(to: &mut BytesMut, key: PartitionKey, stream: StreamId) {
+    put_key(to, key);
     to.put_i64(stream.broker_epoch);
     to.put_u64(stream.number);
 }
@@ -316,6 +322,38 @@ pub(super) fn decode_stream_keys(kind: u8, bytes: Bytes) -> Result<Vec<(Partitio
     FieldReader { bytes, kind }.entries(STREAM_KEY_BYTES, FieldReader::stream_key)
 }
 
+/// Encodes a [`GET_LOG_POSITIONS`] request.
+pub(super) fn encode_keys(keys: &[PartitionKey]) -> Bytes {
+    let mut to = BytesMut::with_capacity(keys.len() * KEY_BYTES);
+    keys.iter().for_each(|key| put_key(&mut to, *key));
+    to.freeze()
+}
+
+pub(super) fn decode_keys(bytes: Bytes) -> Result<Vec<PartitionKey>, BadFrame> {
+    FieldReader { bytes, kind: GET_LOG_POSITIONS }.entries(KEY_BYTES, FieldReader::key)
+}
+
+/// Encodes a [`GET_LOG_POSITIONS`] response.
+pub(super) fn encode_positions(all: impl Iterator<Item = (PartitionKey, LogPosition)>) -> Bytes {
+    let mut to = BytesMut::new();
+    for (key, position) in all {
+        put_key(&mut to, key);
+        to.put_i32(position.last_epoch);
+        to.put_i64(position.log_end);
+        to.put_i64(position.committed);
+    }
+    to.freeze()
+}
+
+pub(super) fn decode_positions(bytes: Bytes) -> Result<Vec<(PartitionKey, LogPosition)>, BadFrame> {
+    FieldReader { bytes, kind: GET_LOG_POSITIONS }.entries(KEY_BYTES + 4 + 8 + 8, |from| {
+        Ok((
+            from.key()?,
+            LogPosition { last_epoch: from.i32()?, log_end: from.i64()?, committed: from.i64()? },
+        ))
+    })
+}
+
 /// Encodes a [`READ_FOR_REPAIR`] request.
 pub(super) fn encode_repair_read(key: PartitionKey, offsets: Range<i64>) -> Bytes {
     let mut to = BytesMut::with_capacity(KEY_BYTES + 8 + 8);
@@ -392,6 +430,7 @@ mod tests {
             let _ = decode_append(bytes.clone());
             let _ = decode_acks(bytes.clone());
             let _ = decode_marks(bytes.clone());
+            let _ = decode_positions(bytes.clone());
             let _ = decode_stream_keys(FLUSH, bytes);
         }
     }

@@ -42,6 +42,7 @@ mod security;
 mod service;
 mod settings;
 mod sockets;
+mod stale_disks;
 mod start_and_stop;
 mod stored_formats;
 mod tiered_storage;

@@ -262,18 +262,8 @@ fn staggered_snapshots_that_start_together_keep_the_latest_metadata() {
     start_nodes(&mut book, &mut fleet, &[3, 2, 1]);
     let reports = finish_restore(book, &fleet);
     (1..=3).for_each(|id| assert_eq!(topics_of(&fleet, id), ["topic-1", "topic-2", "topic-3"]));
-    // Any replica may lead. Each one that had more reports exactly what is missing.
-    let kept = records(&fleet, "orders");
-    assert!(!kept.is_empty() && kept == ["1", "2", "3"][..kept.len()], "{kept:?}");
-    for (had, report) in (1..).zip(&reports) {
-        let lost = format!(
-            "action=truncated topic=orders partition=0 first_offset={} last_committed_offset={}",
-            kept.len(),
-            had - 1
-        );
-        assert_eq!(report.contains(&lost), had > kept.len(), "{kept:?}: {report}");
-        assert_eq!(report.contains("topic=orders"), had > kept.len(), "{kept:?}: {report}");
-    }
+    assert_eq!(records(&fleet, "orders"), ["1", "2", "3"]);
+    assert!(!reports.concat().contains("topic=orders"), "{reports:?}");
     assert_eq!(records(&fleet, "topic-1"), ["first"]);
     for topic in ["orders", "topic-1", "topic-2", "topic-3"] {
         fleet.produce(topic, "after\n");
@@ -296,6 +286,10 @@ fn the_latest_snapshot_that_starts_late_discards_its_history_and_reports_it() {
     let mut book = staggered_backups(&mut fleet);
     start_nodes(&mut book, &mut fleet, &[2, 1]);
     wait_until("two nodes serve", || {
+        // If node 1 was the eligible one, it has found that it lacks records.
+        fleet.attempt(
+            "topic elect orders payments topic-1 topic-2 __consumer_offsets __transaction_state --unclean",
+        );
         let status = fleet.status();
         fleet.broker(3)["fenced"] == true && status["totals"]["offline"] == 1
     });
@@ -398,10 +392,14 @@ fn restore_a_standalone_leader(follower_runs: bool) {
     }
     wait_for_nodes(&fleet, 1);
     book.run("cluster status --wait");
-    assert_eq!(records(&fleet, "orders"), ["before", "new"]);
+    // The record survives if the leader learns of it before the follower discards its metadata.
+    let served = records(&fleet, "orders");
+    let is_kept = follower_runs && served == ["before", "lost", "new"];
+    assert!(is_kept || served == ["before", "new"], "{served:?}");
     let reports = file(&fleet, 2, "lost-metadata.txt") + &file(&fleet, 2, "lost-records.txt");
     assert_identical_replicas(&mut fleet, &[]);
-    assert!(reports.contains("topic late ") && reports.contains("action=dropped topic=orders"), "{reports}");
+    assert!(reports.contains("topic late "), "{reports}");
+    assert_eq!(reports.contains("action=dropped topic=orders"), !is_kept, "{reports}");
 }
 
 #[test]

@@ -1,0 +1,210 @@
+//! Keeps a node that may lack acknowledged records from leading (KIP-966).
+//!
+//! Before it is unfenced, a node checks whether its disk went back in time, and if so leaves every ISR and stops being
+//! an eligible leader. A partition that has no electable replica left then waits for all of its replicas, and the most
+//! complete log leads. `stale_leader.rs` handles what this check misses.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use chronik_base::NodeId;
+use chronik_config::{Flush, NodeConfig};
+use chronik_log::PartitionKey;
+use chronik_meta::{Command, Image, Partition, PartitionChange, ReplicaFault};
+use chronik_replica::most_complete;
+
+use super::Replicas;
+use super::last_run::{LastRun, LastRunFile};
+use crate::node::Node;
+
+/// The backoff while the metadata cannot be changed, or replicas are missing.
+const RETRY: Duration = Duration::from_millis(250);
+/// The maximum number of elections per submission.
+const ELECTIONS_MAX: usize = 200;
+
+/// What this process knows about the previous one.
+pub(super) struct Eligibility {
+    file: Arc<LastRunFile>,
+    previous: LastRun,
+    /// Whether the metadata no longer relies on records that the previous process may have lost.
+    is_checked: AtomicBool,
+}
+
+impl Eligibility {
+    /// `was_clean` means that the log found a clean shutdown.
+    pub(super) fn open(node: &Node, config: &NodeConfig, was_clean: bool) -> Self {
+        let (file, found) = LastRunFile::open(&node.data_path, !config.ephemeral);
+        let is_incomplete = config.flush == Flush::Os && !was_clean;
+        let unknown = LastRun { broker_epoch: i64::MAX, is_incomplete, ..LastRun::default() };
+        Self { file: Arc::new(file), previous: found.unwrap_or(unknown), is_checked: AtomicBool::new(false) }
+    }
+
+    /// Records the shutdown. Blocks on disk I/O.
+    pub(super) fn close(&self, is_fsynced: bool) {
+        self.file.close(is_fsynced && self.is_checked.load(Ordering::Acquire));
+    }
+
+    async fn persist(&self, run: &LastRun) {
+        let (file, run) = (self.file.clone(), run.clone());
+        let _ = chronik_tasks::spawn_blocking(move || file.write(run)).await;
+    }
+}
+
+impl Replicas {
+    /// Lets the broker be unfenced once that is safe, and then recovers the partitions that it left without a leader.
+    pub(crate) async fn become_ready(self: Arc<Self>) {
+        let work = async {
+            let mut run = self.check_eligibility().await;
+            self.metadata.quorum().set_ready(true);
+            while !run.recovering.is_empty() {
+                tokio::time::sleep(RETRY).await;
+                self.elect_most_complete(&mut run.recovering).await;
+                self.eligibility.persist(&run).await;
+            }
+        };
+        tokio::select! {
+            () = work => {}
+            () = self.node.closing() => {}
+        }
+    }
+
+    async fn check_eligibility(&self) -> LastRun {
+        let broker_epoch = self.wait_for_registration().await;
+        let mut run = LastRun { broker_epoch, ..self.eligibility.previous.clone() };
+        let keys = electable_with_others(&self.metadata.image(), self.node.id);
+        if !keys.is_empty()
+            && let Some(reason) = self.why_incomplete(&keys).await
+        {
+            // The next process would not find the same evidence.
+            run.is_incomplete = true;
+            run.recovering.extend(&keys);
+            self.eligibility.persist(&run).await;
+            self.give_up_eligibility(&keys, reason).await;
+        }
+        self.eligibility.is_checked.store(true, Ordering::Release);
+        run.is_incomplete = self.settings.fixed.flush == Flush::Os;
+        self.eligibility.persist(&run).await;
+        run
+    }
+
+    /// Returns the broker epoch once the replicas reflect the latest metadata.
+    async fn wait_for_registration(&self) -> i64 {
+        let quorum = self.metadata.quorum();
+        loop {
+            quorum.wait_for(|_| quorum.broker_epoch().is_some()).await;
+            if quorum.catch_up().await.is_ok()
+                && let Some(epoch) = quorum.broker_epoch()
+            {
+                return epoch;
+            }
+            tokio::time::sleep(RETRY).await;
+        }
+    }
+
+    async fn why_incomplete(&self, keys: &[PartitionKey]) -> Option<&'static str> {
+        let (id, previous) = (self.node.id, &self.eligibility.previous);
+        if previous.is_incomplete {
+            return Some("the last shutdown was unclean, and may have lost acknowledged records");
+        }
+        if self.metadata.previous_broker_epoch() > previous.broker_epoch {
+            return Some("the data directory is older than the node's last run");
+        }
+        // A snapshot of a running node looks like a crash, and other log directories have no record of the last run.
+        let positions = self.positions(replicas_of(&self.metadata.image(), keys)).await;
+        let mut lacking = Vec::new();
+        for ((key, _), other) in &positions {
+            if positions.get(&(*key, id)).is_some_and(|own| own.lacks_records_of(other)) {
+                lacking.push(*key);
+            }
+        }
+        if lacking.is_empty() {
+            return None;
+        }
+        // The others may have ended this node's eligibility, and continued without it.
+        self.wait_for_registration().await;
+        let image = self.metadata.image();
+        let is_relied_on = |key| state_of(&image, key).is_some_and(|state| state.is_electable(id));
+        lacking
+            .into_iter()
+            .any(is_relied_on)
+            .then_some("other replicas have committed records that this node has lost")
+    }
+
+    async fn give_up_eligibility(&self, keys: &[PartitionKey], reason: &str) {
+        let fault = ReplicaFault::Lost;
+        let needed = Command::YieldPartitions { id: self.node.id, epoch: 0, fault, partitions: Vec::new() };
+        while !self.yield_partitions(keys, fault, reason).await {
+            if self.metadata.image().level() < needed.level() {
+                return tracing::warn!(
+                    reason,
+                    "this node may lack records, but stays electable because the upgrade is not finalized; see `chronik cluster upgrade status`"
+                );
+            }
+            tokio::time::sleep(RETRY).await;
+        }
+    }
+
+    /// Elects leaders where no replica is electable, and removes the partitions that have one from `recovering`.
+    async fn elect_most_complete(&self, recovering: &mut BTreeSet<PartitionKey>) {
+        let image = self.metadata.image();
+        recovering.retain(|key| state_of(&image, *key).is_some_and(|state| state.leader == -1));
+        let is_due = |state: &Partition| {
+            state.isr.is_empty()
+                && state.eligible_leaders.is_empty()
+                && state.replicas.iter().all(|id| image.broker(*id).is_some_and(|broker| broker.may_lead()))
+        };
+        let due: Vec<_> =
+            recovering.iter().copied().filter(|key| state_of(&image, *key).is_some_and(is_due)).collect();
+        let positions = self.positions(replicas_of(&image, &due)).await;
+        let election = |key: PartitionKey| {
+            let state = state_of(&image, key)?;
+            let leader = most_complete(&state.replicas, |node| positions.get(&(key, node)).copied())?;
+            Some(Command::ChangePartition(PartitionChange::sole_leader(
+                key.topic_id,
+                key.partition,
+                state,
+                leader,
+            )))
+        };
+        let elections = due.into_iter().filter_map(election).collect();
+        let partitions = self.commit_elections(elections).await;
+        if partitions > 0 {
+            tracing::warn!(
+                partitions,
+                "elected the replicas with the most complete logs, because none was known to have all records"
+            );
+        }
+    }
+
+    /// Returns the number of elections that took place.
+    pub(super) async fn commit_elections(&self, elections: Vec<Command>) -> usize {
+        let mut elected = 0;
+        for some in elections.chunks(ELECTIONS_MAX) {
+            elected += self.metadata.commit(some.to_vec()).await.iter().flatten().count();
+        }
+        elected
+    }
+}
+
+/// Returns a partition's metadata.
+pub(super) fn state_of(image: &Image, key: PartitionKey) -> Option<&Partition> {
+    image.topic_by_id(&key.topic_id)?.partitions.get(key.partition)
+}
+
+fn replicas_of(image: &Image, keys: &[PartitionKey]) -> Vec<(PartitionKey, NodeId)> {
+    let states = keys.iter().filter_map(|key| Some((*key, state_of(image, *key)?)));
+    states.flat_map(|(key, state)| state.replicas.iter().map(move |node| (key, *node))).collect()
+}
+
+/// Returns the partitions that could elect `node`. An only replica leads with whatever it has.
+fn electable_with_others(image: &Image, node: NodeId) -> Vec<PartitionKey> {
+    let mut keys = Vec::new();
+    for topic in image.topics() {
+        let electable =
+            topic.partitions.iter().filter(|(_, state)| state.replicas.len() > 1 && state.is_electable(node));
+        keys.extend(electable.map(|(partition, _)| PartitionKey { topic_id: topic.id, partition }));
+    }
+    keys
+}

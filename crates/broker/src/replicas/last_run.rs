@@ -1,0 +1,86 @@
+//! The file in which a process tells the next one whether its logs can be trusted, like Kafka's clean shutdown file.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use chronik_base::sync::Mutex;
+use chronik_log::PartitionKey;
+use chronik_quorum::Host;
+
+const FILE: &str = "last-run.txt";
+
+/// The contents of the file.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct LastRun {
+    /// Written before the broker is unfenced. If the cluster has unfenced a later epoch, the disk is an older copy.
+    pub(super) broker_epoch: i64,
+    /// Whether a process that finds this file may lack acknowledged records.
+    pub(super) is_incomplete: bool,
+    /// The partitions for which this node gave up its eligibility, and that have had no leader since.
+    pub(super) recovering: BTreeSet<PartitionKey>,
+}
+
+impl LastRun {
+    fn parse(text: &str) -> Option<Self> {
+        let mut lines = text.lines();
+        let broker_epoch = lines.next()?.strip_prefix("broker-epoch ")?.parse().ok()?;
+        let is_incomplete = lines.next()?.strip_prefix("incomplete ")?.parse().ok()?;
+        let key = |line: &str| {
+            let (topic, partition) = line.strip_prefix("recovering ")?.split_once(' ')?;
+            Some(PartitionKey { topic_id: topic.parse().ok()?, partition: partition.parse().ok()? })
+        };
+        Some(Self { broker_epoch, is_incomplete, recovering: lines.filter_map(key).collect() })
+    }
+
+    fn text(&self) -> String {
+        let mut text = format!("broker-epoch {}\nincomplete {}\n", self.broker_epoch, self.is_incomplete);
+        text.extend(
+            self.recovering.iter().map(|key| format!("recovering {} {}\n", key.topic_id, key.partition)),
+        );
+        text
+    }
+}
+
+/// The file of a running node. All methods block on disk I/O.
+pub(super) struct LastRunFile {
+    /// The path and the contents, locked during a write. `None` on an ephemeral node, and after the shutdown.
+    state: Mutex<Option<(PathBuf, Option<LastRun>)>>,
+}
+
+impl LastRunFile {
+    /// Also returns the contents, unless the file is missing or corrupt.
+    pub(super) fn open(directory: &Path, durable: bool) -> (Self, Option<LastRun>) {
+        let path = directory.join(FILE);
+        let bytes = Host::default().read(&path).ok().flatten();
+        let found = bytes.and_then(|bytes| LastRun::parse(str::from_utf8(&bytes).ok()?));
+        (Self { state: Mutex::new(durable.then(|| (path, found.clone()))) }, found)
+    }
+
+    pub(super) fn write(&self, run: LastRun) {
+        if let Some((path, stored)) = &mut *self.state.lock()
+            && stored.as_ref() != Some(&run)
+        {
+            replace(path, &run);
+            *stored = Some(run);
+        }
+    }
+
+    /// Ends all writes. `is_complete` means that every record for which the metadata relies on this node is fsynced.
+    pub(super) fn close(&self, is_complete: bool) {
+        if let Some((path, Some(run))) = self.state.lock().take()
+            && is_complete
+            && run.is_incomplete
+        {
+            replace(&path, &LastRun { is_incomplete: false, ..run });
+        }
+    }
+}
+
+/// A full disk must not prevent startup. The outdated file is then removed, because it would look like a restored one.
+fn replace(path: &Path, run: &LastRun) {
+    let host = Host::default();
+    if let Err(error) = host.replace(path, run.text().as_bytes(), true) {
+        tracing::warn!(%error, "failed to record this run; the next start may not detect a restored disk");
+        let _ = host.remove(path, true);
+    }
+}

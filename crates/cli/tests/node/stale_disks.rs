@@ -1,0 +1,143 @@
+//! Disks that go back in time: restored copies, and power losses with `flush=os`.
+
+use std::fs;
+
+use chronik_node_launcher::Signal;
+use serde_json::Value;
+
+use crate::fleet::{Fleet, wait_until};
+use crate::restore::{file, power_off, records, wait_for_nodes};
+use crate::stored_formats::copy;
+
+/// Starts nodes until `orders` has the record `old` on the last three of them.
+fn cluster(voters: u16, nodes: u16, min_isr: u16, flags: &[&str]) -> Fleet {
+    let mut fleet = Fleet::new(voters);
+    (1..=nodes).for_each(|id| fleet.start_with(id, flags));
+    wait_for_nodes(&fleet, voters.into());
+    fleet.topic_on("orders", &format!("{},{},{nodes}", nodes - 2, nodes - 1));
+    fleet.ok(&format!("topic alter orders --set min.insync.replicas={min_isr}"));
+    fleet.produce("orders", "old\n");
+    fleet
+}
+
+/// Copies a node's directory. That of a running node is what a power loss can leave of it with `flush=os`.
+fn snapshot(fleet: &Fleet, id: u16) {
+    let signal = |signal| fleet.nodes.get(&id).map(|node| node.signal(signal));
+    signal(Signal::STOP);
+    copy(&fleet.data_dir(id), &fleet.data_dir(id).with_extension("copy"));
+    signal(Signal::CONT);
+}
+
+fn restore(fleet: &Fleet, id: u16) {
+    fleet.wipe(id);
+    fs::rename(fleet.data_dir(id).with_extension("copy"), fleet.data_dir(id)).unwrap();
+}
+
+fn start(fleet: &mut Fleet, ids: &[u16]) {
+    ids.iter().for_each(|id| fleet.start(*id));
+    for id in ids {
+        wait_until("the node is ready", || {
+            fleet.nodes[id].send("GET", "/health/ready", "", "").status == 200
+        });
+    }
+}
+
+fn stop(fleet: &mut Fleet, id: u16) {
+    fleet.stop(id);
+    wait_until("the node is fenced", || fleet.broker(id)["fenced"] == true);
+}
+
+/// Waits for the leader of `orders`, which must be under-replicated.
+fn wait_for_leader(fleet: &Fleet, leader: Option<u16>) {
+    wait_until("the expected leader", || {
+        fleet.status()["partitions"][0].get("leader") == Some(&Value::from(leader))
+    });
+}
+
+fn assert_recovers(fleet: &Fleet) {
+    wait_for_nodes(fleet, fleet.voters.into());
+    fleet.produce("orders", "after\n");
+    assert_eq!(records(fleet, "orders"), ["old", "new", "after"]);
+    fleet.nodes.keys().for_each(|id| assert_eq!(file(fleet, *id, "lost-records.txt"), ""));
+}
+
+/// Node 1 votes. The others are stopped, and node 2, which was the last in the ISR, has lost the record `new`.
+fn last_replica_goes_back(min_isr: u16, flags: &[&str]) -> Fleet {
+    let mut fleet = cluster(1, 4, min_isr, flags);
+    snapshot(&fleet, 2);
+    wait_for_nodes(&fleet, 1);
+    fleet.produce("orders", "new\n");
+    for id in [4, 3] {
+        // A leader is sure to know the high watermark.
+        fleet.ok(&format!("topic reassign orders --replicas 0={id},{},2 --watch", 7 - id));
+        fleet.ok("topic elect orders");
+        wait_until("the leader serves", || records(&fleet, "orders").len() == 2);
+    }
+    [4, 3].into_iter().for_each(|id| stop(&mut fleet, id));
+    fleet.crash(2);
+    restore(&fleet, 2);
+    fleet
+}
+
+#[test]
+fn a_restored_voter_waits_for_the_late_peer_that_has_the_records() {
+    let mut fleet = cluster(3, 3, 2, &[]);
+    fleet.stop(1);
+    snapshot(&fleet, 1);
+    fleet.start(1);
+    wait_for_nodes(&fleet, 3);
+    stop(&mut fleet, 2);
+    fleet.produce("orders", "new\n");
+    power_off(&mut fleet);
+    restore(&fleet, 1);
+    start(&mut fleet, &[2, 1]);
+    wait_for_leader(&fleet, None);
+    fleet.start(3);
+    assert_recovers(&fleet);
+}
+
+#[test]
+fn an_unclean_shutdown_without_fsync_ends_eligibility_and_a_clean_one_does_not() {
+    let mut fleet = last_replica_goes_back(2, &["--flush=os"]);
+    start(&mut fleet, &[2]);
+    wait_for_leader(&fleet, None);
+    start(&mut fleet, &[3]);
+    assert_recovers(&fleet);
+}
+
+#[test]
+fn without_an_eligible_replica_the_longest_log_leads_once_all_are_back() {
+    let mut fleet = last_replica_goes_back(1, &[]);
+    // Only the other replica shows that this was more than a crash.
+    start(&mut fleet, &[3]);
+    start(&mut fleet, &[2]);
+    wait_for_leader(&fleet, None);
+    assert!(fleet.ok("cluster status").contains("no replica is known to have all records"));
+    stop(&mut fleet, 2);
+    start(&mut fleet, &[2, 4]);
+    assert_recovers(&fleet);
+}
+
+#[test]
+fn a_follower_takes_over_from_a_leader_that_lacks_committed_records() {
+    let mut fleet = last_replica_goes_back(2, &[]);
+    start(&mut fleet, &[2]);
+    wait_for_leader(&fleet, Some(2));
+    start(&mut fleet, &[4]);
+    assert_recovers(&fleet);
+}
+
+#[test]
+fn conflicting_committed_records_are_kept_until_an_unclean_election() {
+    let mut fleet = last_replica_goes_back(1, &[]);
+    start(&mut fleet, &[2]);
+    fleet.produce("orders", "other\n");
+    start(&mut fleet, &[3]);
+    fleet.nodes.get_mut(&3).unwrap().expect_log("this replica keeps its log");
+    assert_eq!(records(&fleet, "orders"), ["old", "other"]);
+    stop(&mut fleet, 2);
+    fleet.ok("topic elect orders --unclean");
+    start(&mut fleet, &[2]);
+    wait_for_nodes(&fleet, 1);
+    assert_eq!(records(&fleet, "orders"), ["old", "new"]);
+}
