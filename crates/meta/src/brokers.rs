@@ -69,6 +69,7 @@ impl Image {
             directory: new.directory,
             fenced: !legacy,
             in_shutdown: false,
+            offline_replicas: crate::offline_replicas::listed_in(new.endpoints),
         };
         let broker = match known {
             Some(known) if known.incarnation == new.incarnation && !legacy => Broker {

@@ -236,6 +236,19 @@ pub enum MetaError {
         /// The required level.
         needed: u16,
     },
+    /// An unclean election finds only offline replicas on live brokers.
+    #[error(
+        "partition {partition} of topic {topic} has no usable replica: its log directory is offline on the brokers \
+         {brokers:?}. Start another replica, mount the disk, or give it up with `chronik cluster forget-dir`"
+    )]
+    ReplicasOffline {
+        /// The topic.
+        topic: TopicId,
+        /// The partition's index.
+        partition: i32,
+        /// The live brokers among its replicas.
+        brokers: Vec<NodeId>,
+    },
     /// There is no delegation token with this identifier.
     #[error("delegation token {0} does not exist")]
     NoToken(Uuid),
@@ -398,7 +411,9 @@ impl MetaError {
             }
             MetaError::ElectionNotNeeded { .. } => ErrorCode::ElectionNotNeeded,
             MetaError::PreferredNotAvailable { .. } => ErrorCode::PreferredLeaderNotAvailable,
-            MetaError::NoneEligible { .. } => ErrorCode::EligibleLeadersNotAvailable,
+            MetaError::NoneEligible { .. } | MetaError::ReplicasOffline { .. } => {
+                ErrorCode::EligibleLeadersNotAvailable
+            }
             MetaError::NotLeader { .. } => ErrorCode::NotController,
             MetaError::NoQuorum | MetaError::TimedOut { .. } => ErrorCode::RequestTimedOut,
             MetaError::Gap { .. } | MetaError::Leads => ErrorCode::UnknownServerError,

@@ -2,12 +2,12 @@
 //!
 //! Readers hold an `Arc<Image>`. The writer builds the next image, which shares all unchanged parts.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chronik_base::{NodeId, Timestamp, TopicId, Uuid};
 
-use crate::elections::min_in_sync;
+use crate::elections::{MIN_IN_SYNC, min_in_sync};
 use crate::level::FeatureLevel;
 use crate::ordered::OrderedMap;
 use crate::partitions::Partitions;
@@ -82,6 +82,8 @@ pub struct Broker {
     pub fenced: bool,
     /// True during controlled shutdown: the broker gets no new leadership.
     pub in_shutdown: bool,
+    /// Derived from the endpoints: see `offline_replicas.rs`.
+    pub(crate) offline_replicas: BTreeSet<(TopicId, i32)>,
 }
 
 impl Broker {
@@ -112,6 +114,15 @@ const CONTROLLER_ONLY: &str = "controller-only";
 const LOG_DIR: &str = "log.dir:";
 
 impl Endpoint {
+    /// Returns the endpoint that registers `min.insync.replicas` of a node's own configuration. It is not an address.
+    pub fn min_in_sync(replicas: i32) -> Self {
+        Self {
+            listener: MIN_IN_SYNC.to_owned(),
+            host: String::new(),
+            port: u16::try_from(replicas).unwrap_or(u16::MAX),
+        }
+    }
+
     /// Returns the endpoint that registers a log directory. It is not an address.
     pub fn log_dir(path: &str) -> Self {
         Self { listener: format!("{LOG_DIR}{path}"), host: String::new(), port: 0 }
@@ -279,9 +290,21 @@ impl Image {
         usable.map(|broker| PlacementCandidate { id: broker.id, rack: broker.rack.clone() }).collect()
     }
 
-    /// Returns the effective `min.insync.replicas`: the topic's value, else the dynamic cluster-wide default, else 1. A
-    /// leader must use this value for the high watermark, not the one in its own configuration file: see
-    /// [`Partition::needed_in_sync`].
+    /// Returns the `min.insync.replicas` that `leader` enforces, which includes its own settings. For an unknown
+    /// leader, it is [`Image::min_in_sync`].
+    pub fn enforced_min_in_sync(&self, topic: &Topic, leader: NodeId) -> usize {
+        let dynamic = [Some(&topic.configs), self.broker_configs(leader), Some(&self.default_broker_configs)];
+        let own = match dynamic.into_iter().flatten().find_map(|configs| configs.get(MIN_IN_SYNC)) {
+            Some(text) => text.trim().parse().ok(),
+            None => {
+                self.broker(leader).and_then(|broker| Some(usize::from(broker.endpoint(MIN_IN_SYNC)?.port)))
+            }
+        };
+        own.unwrap_or(1).max(self.min_in_sync(topic))
+    }
+
+    /// Returns the `min.insync.replicas` of elections: the topic's value, else the dynamic cluster-wide default, else 1.
+    /// A leader must use at least this value for the high watermark: see [`Partition::needed_in_sync`].
     pub fn min_in_sync(&self, topic: &Topic) -> usize {
         min_in_sync(topic, &self.default_broker_configs)
     }

@@ -171,7 +171,9 @@ fn get_broker(input: &mut MetaDecoder<'_>, version: u8) -> Result<Broker, CodecE
         directory: Uuid::ZERO,
         fenced: false,
         in_shutdown: false,
+        offline_replicas: Default::default(),
     };
+    broker.offline_replicas = crate::offline_replicas::listed_in(&broker.endpoints);
     if version > 0 {
         broker.directory = input.uuid("a directory's id")?;
         broker.fenced = input.flag("a flag")?;

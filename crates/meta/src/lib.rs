@@ -27,6 +27,7 @@ mod isr;
 mod level;
 mod lineage;
 mod names;
+mod offline_replicas;
 mod ordered;
 mod partitions;
 mod placement;

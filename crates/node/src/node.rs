@@ -7,7 +7,9 @@ use std::time::{Duration, Instant};
 
 use chronik_base::Uuid;
 use chronik_broker::{Broker, BrokerOptions, BrokerPeerHandler, QuorumMembership};
-use chronik_config::{FeaturesUpgrade, Flush, NodeConfig, Protocol, SecurityMode, SettingSource, Settings};
+use chronik_config::{
+    FeaturesUpgrade, Flush, NodeConfig, Protocol, SecurityMode, SettingSource, Settings, TopicConfig,
+};
 use chronik_log::disk::OsDisk;
 use chronik_log::{DataDir, FoundDirs, RecoverySummary};
 use chronik_meta::{Endpoint, NodeIdentity};
@@ -141,8 +143,10 @@ impl Node {
         let log_dirs = FoundDirs::find(data_dir, others.unwrap_or_default(), cluster, &OsDisk, &|path| {
             DataDir::open(path)
         })?;
-        let dir_endpoints: Vec<Endpoint> =
+        let mut node_properties: Vec<Endpoint> =
             log_dirs.paths().iter().map(|path| Endpoint::log_dir(&path.to_string_lossy())).collect();
+        let topic_defaults = TopicConfig::resolve(&Default::default(), &settings);
+        node_properties.push(Endpoint::min_in_sync(topic_defaults.min_insync_replicas));
         let address_record = addresses::load(&path, &node_membership)?;
         let peer_handler = Arc::new(BrokerPeerHandler::default());
         let incarnation = random_uuid();
@@ -177,8 +181,9 @@ impl Node {
             .first()
             .cloned()
             .or_else(|| node_membership.peers.first().map(|(_, address)| address.clone()));
-        let endpoints =
-            |node| [endpoints(&config, node, &listeners, towards.as_deref()), dir_endpoints.clone()].concat();
+        let endpoints = |node| {
+            [endpoints(&config, node, &listeners, towards.as_deref()), node_properties.clone()].concat()
+        };
         if node_membership.join.is_some() {
             let wanted = (*settings.source("node.id") != SettingSource::Default).then_some(config.node_id);
             let addresses: Vec<String> = config.join.iter().map(ToString::to_string).collect();

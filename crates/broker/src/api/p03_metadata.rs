@@ -31,7 +31,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_access::{CLUSTER_NAME, Operation, ResourceKind};
-use chronik_base::{ErrorCode, NodeId, Uuid};
+use chronik_base::{ErrorCode, NodeId, TopicId, Uuid};
 use chronik_meta::{Image, Partition, Topic};
 use chronik_protocol::Str;
 use chronik_protocol::messages::metadata::{
@@ -295,7 +295,7 @@ impl TopicDescriber<'_> {
             partitions: topic
                 .partitions
                 .iter()
-                .map(|(index, partition)| self.partition(index, partition))
+                .map(|(index, partition)| self.partition(topic.id, index, partition))
                 .collect(),
             topic_authorized_operations: self.operations(&topic.name),
         }
@@ -308,7 +308,7 @@ impl TopicDescriber<'_> {
         })
     }
 
-    fn partition(&self, index: i32, partition: &Partition) -> MetadataResponsePartition {
+    fn partition(&self, topic: TopicId, index: i32, partition: &Partition) -> MetadataResponsePartition {
         let shown = |nodes: &[NodeId]| -> Vec<NodeId> {
             let nodes = nodes.iter().copied();
             nodes.filter(|id| self.version > 0 || is_shown(self.image, *id, self.listener)).collect()
@@ -332,7 +332,7 @@ impl TopicDescriber<'_> {
             leader_epoch: partition.leader_epoch,
             replica_nodes,
             isr_nodes,
-            offline_replicas: offline_replicas(self.image, partition, self.listener),
+            offline_replicas: offline_replicas(self.image, (topic, index), partition, self.listener),
         }
     }
 }

@@ -3,8 +3,8 @@
 //!
 //! - The preferred leader is a partition's first replica. It must be in sync and not in maintenance mode, else
 //!   `PREFERRED_LEADER_NOT_AVAILABLE`.
-//! - An unclean election applies to leaderless partitions and picks any live replica. If there is none, the error is
-//!   `ELIGIBLE_LEADERS_NOT_AVAILABLE`.
+//! - An unclean election applies to leaderless partitions and picks any live replica whose log directory is online. If
+//!   there is none, the error is `ELIGIBLE_LEADERS_NOT_AVAILABLE`.
 //! - A null list selects all partitions. As in Kafka, those that need no election are then omitted.
 //! - An election that is not committed within the request's timeout gets `REQUEST_TIMED_OUT`, but may still take
 //!   effect.
@@ -93,7 +93,21 @@ pub(crate) fn handle(
         Some(requested) => named(&image, requested, unclean),
         None => all(&image, unclean),
     };
-    let (keys, plans): (Vec<_>, Vec<_>) = planned.into_iter().unzip();
+    let (mut keys, mut plans) = (Vec::new(), Vec::new());
+    for (key, plan) in planned {
+        match plan {
+            Ok(Command::ElectLeader { topic, partition, unclean: true }) => {
+                match image.plan_unclean_election(topic, partition) {
+                    Ok(commands) => plans.extend(commands.into_iter().map(Ok)),
+                    Err(error) => plans.push(Err(error.into())),
+                }
+            }
+            plan => plans.push(plan),
+        }
+        // A partition's last command has its result.
+        keys.resize(plans.len().saturating_sub(1), None);
+        keys.push(Some(key));
+    }
     if plans.iter().all(Result::is_err) {
         return call.ready(&build_response(keys, plans.into_iter().map(|plan| plan.map(|_| ())).collect()));
     }
@@ -147,9 +161,13 @@ fn all(image: &Image, unclean: bool) -> PlannedElections {
     planned
 }
 
-fn build_response(keys: Vec<(Str, i32)>, outcomes: Vec<Result<(), RequestError>>) -> ElectLeadersResponse {
+fn build_response(
+    keys: Vec<Option<(Str, i32)>>,
+    outcomes: Vec<Result<(), RequestError>>,
+) -> ElectLeadersResponse {
     let mut results: Vec<ReplicaElectionResult> = Vec::new();
-    for ((topic, partition_id), outcome) in keys.into_iter().zip(outcomes) {
+    for (key, outcome) in keys.into_iter().zip(outcomes) {
+        let Some((topic, partition_id)) = key else { continue };
         let (error_code, error_message) = outcome_of(&outcome);
         let result = PartitionResult { partition_id, error_code, error_message };
         match results.last_mut() {

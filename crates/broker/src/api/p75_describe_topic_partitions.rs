@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
-use chronik_base::ErrorCode;
+use chronik_base::{ErrorCode, TopicId};
 use chronik_meta::{Image, Partition, Topic, topic_name_problem};
 use chronik_protocol::Str;
 use chronik_protocol::messages::describe_topic_partitions::{
@@ -123,8 +123,8 @@ impl ResponsePage<'_> {
         };
         let count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
         let end = count.min(first.saturating_add(self.left));
-        let partitions =
-            (first..end).filter_map(|index| Some(self.partition(index, topic.partitions.get(index)?)));
+        let partitions = (first..end)
+            .filter_map(|index| Some(self.partition(topic.id, index, topic.partitions.get(index)?)));
         let partitions: Vec<_> = partitions.collect();
         self.left -= end.saturating_sub(first).max(0);
         self.topics.push(DescribeTopicPartitionsResponseTopic {
@@ -138,7 +138,12 @@ impl ResponsePage<'_> {
         if end < count { cursor(end) } else { None }
     }
 
-    fn partition(&self, index: i32, partition: &Partition) -> DescribeTopicPartitionsResponsePartition {
+    fn partition(
+        &self,
+        topic: TopicId,
+        index: i32,
+        partition: &Partition,
+    ) -> DescribeTopicPartitionsResponsePartition {
         let listener = self.requester.and_then(|requester| requester.connection().listener());
         let is_led = is_shown(self.image, partition.leader, listener);
         DescribeTopicPartitionsResponsePartition {
@@ -150,7 +155,7 @@ impl ResponsePage<'_> {
             isr_nodes: partition.isr.to_vec(),
             eligible_leader_replicas: Some(partition.eligible_leaders.to_vec()),
             last_known_elr: Some(Vec::new()),
-            offline_replicas: offline_replicas(self.image, partition, listener),
+            offline_replicas: offline_replicas(self.image, (topic, index), partition, listener),
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use chronik_base::NodeId;
+use chronik_base::{NodeId, TopicId};
 use chronik_meta::{Image, Partition, Topic};
 
 use super::Cluster;
@@ -18,13 +18,16 @@ pub(crate) fn is_shown(image: &Image, id: NodeId, listener: Option<&ClientListen
     image.broker(id).is_some_and(|broker| !broker.fenced && is_reached_by(listener, broker))
 }
 
-/// Returns the replicas on brokers that are unavailable to clients of `listener`.
+/// Returns the replicas in offline log directories, or on brokers that are unavailable to clients of `listener`.
 pub(crate) fn offline_replicas(
     image: &Image,
+    (topic, index): (TopicId, i32),
     partition: &Partition,
     listener: Option<&ClientListener>,
 ) -> Vec<NodeId> {
-    partition.replicas.iter().copied().filter(|id| !is_shown(image, *id, listener)).collect()
+    let is_offline =
+        |id: &NodeId| !is_shown(image, *id, listener) || image.is_offline_replica(*id, topic, index);
+    partition.replicas.iter().copied().filter(is_offline).collect()
 }
 
 /// A broker and its address for the client of one connection.
@@ -86,7 +89,10 @@ mod tests {
     fn replicas_of_fenced_and_unknown_brokers_are_offline() {
         let image = image(3, &[1]);
         let partition = image.partition("t", 0).unwrap();
-        assert_eq!((partition.leader, offline_replicas(&image, partition, None)), (2, vec![1]));
+        assert_eq!(
+            (partition.leader, offline_replicas(&image, (TopicId::ZERO, 0), partition, None)),
+            (2, vec![1])
+        );
         assert!(!is_alive(&image, 1) && is_alive(&image, 2) && !is_alive(&image, 7));
     }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use chronik_base::TopicId;
 use chronik_base::sync::Mutex;
-use chronik_log::{Absence, PartitionKey};
+use chronik_log::{Absence, LogDir, PartitionKey, StorageState};
 use chronik_meta::ReplicaFault;
 use tokio::sync::Notify;
 
@@ -18,6 +18,8 @@ use super::Replicas;
 
 /// The backoff while the metadata cannot be changed.
 const RETRY: Duration = Duration::from_millis(250);
+/// How often a node with several log directories checks whether one has failed.
+const FAILURE_CHECK: Duration = Duration::from_secs(1);
 
 /// The replicas that the metadata assigns to this node, and that have no log.
 #[derive(Default)]
@@ -46,13 +48,18 @@ impl AbsentReplicas {
     /// Keeps the metadata from relying on absent replicas. Runs as long as the replicas exist.
     pub(super) async fn run(replicas: Weak<Replicas>) {
         while let Some(strong) = replicas.upgrade() {
-            let is_done = strong.yield_offline().await & strong.recreate_lost().await;
+            let is_done =
+                strong.list_offline().await & strong.yield_offline().await & strong.recreate_lost().await;
             let changed = strong.absent.changed.clone();
+            let has_several_dirs = strong.log.all().len() > 1;
             drop(strong);
             // Also bounds the rate of elections between offline replicas.
             tokio::time::sleep(RETRY).await;
             if is_done {
-                changed.notified().await;
+                tokio::select! {
+                    () = changed.notified() => {}
+                    () = tokio::time::sleep(FAILURE_CHECK), if has_several_dirs => {}
+                }
             }
         }
     }
@@ -67,6 +74,26 @@ impl Replicas {
     fn absent_keys(&self, wanted: Absence) -> Vec<PartitionKey> {
         let all = self.absent.replicas.lock();
         all.iter().filter(|(_, absence)| **absence == wanted).map(|(key, _)| *key).collect()
+    }
+
+    /// Lists the replicas in missing and failed directories in the metadata. Returns false if it must be retried.
+    async fn list_offline(&self) -> bool {
+        let mut keys = self.absent_keys(Absence::Offline);
+        let has_failed = |dir: &LogDir| matches!(dir.state(), StorageState::Poisoned(_));
+        if self.log.all().iter().any(has_failed) {
+            for topic in self.topics.all() {
+                let failed = topic
+                    .partitions()
+                    .filter(|one| self.log.dir_of(&one.log).is_some_and(|(_, dir)| has_failed(dir)));
+                keys.extend(failed.map(|partition| partition.key()));
+            }
+        }
+        let image = self.metadata.image();
+        let own = image.broker(self.node.id).filter(|broker| broker.incarnation == self.node.incarnation);
+        let Some(broker) = own else { return keys.is_empty() };
+        let offline = keys.iter().map(|key| (key.topic_id, key.partition)).collect();
+        let Some(command) = broker.list_offline(&offline) else { return true };
+        self.metadata.commit(vec![command]).await.iter().all(Result::is_ok)
     }
 
     /// Returns false if it must be retried.

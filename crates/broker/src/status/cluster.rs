@@ -43,9 +43,9 @@ fn survey(image: &Image) -> Survey {
     let mut bad = Vec::new();
     for topic in image.topics() {
         survey.totals.topics += 1;
-        let min_in_sync = image.min_in_sync(topic);
         for (index, partition) in topic.partitions.iter() {
             survey.count(image, partition);
+            let min_in_sync = image.enforced_min_in_sync(topic, partition.leader);
             if is_well(partition, min_in_sync) {
                 continue;
             }

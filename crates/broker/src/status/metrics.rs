@@ -41,7 +41,7 @@ fn write_partitions(node: NodeId, image: &Image, page: &mut MetricsPage) {
     let (mut offline, mut under_replicated, mut under_min, mut moving) = (0u64, 0u64, 0u64, 0u64);
     let (mut leads, mut holds) = (0u64, 0u64);
     for topic in image.topics() {
-        let min_in_sync = image.min_in_sync(topic);
+        let min_in_sync = image.enforced_min_in_sync(topic, node);
         for (_, partition) in topic.partitions.iter() {
             offline += u64::from(partition.leader < 0);
             holds += u64::from(partition.replicas.contains(&node));

@@ -111,9 +111,11 @@ fn reasons_not_to_stop(
     }
     let (mut offline, mut under_min_isr) = (Affected::default(), Affected::default());
     for topic in image.topics() {
-        let min_in_sync = image.min_in_sync(topic);
         // A replica outside the ISR counts too: a partition below its minimum is waiting for it.
         for (index, partition) in topic.partitions.iter().filter(|(_, p)| p.replicas.contains(&node)) {
+            // Any of the others may lead next.
+            let leaders = partition.isr.iter().filter(|id| **id != node);
+            let min_in_sync = leaders.map(|id| image.enforced_min_in_sync(topic, *id)).max().unwrap_or(1);
             match remaining(&partition.isr) {
                 0 => offline.add(&topic.name, index),
                 left if left < partition.needed_in_sync(min_in_sync) => under_min_isr.add(&topic.name, index),

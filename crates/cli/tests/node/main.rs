@@ -5,6 +5,7 @@
 mod administration;
 mod advice;
 mod audit;
+mod availability;
 mod balancer;
 mod cluster;
 mod cluster_secret;

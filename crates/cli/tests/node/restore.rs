@@ -106,7 +106,7 @@ pub fn wait_for_nodes(fleet: &Fleet, voters: usize) {
     });
 }
 
-fn with_client<T>(fleet: &Fleet, work: impl AsyncFnOnce(&Client) -> T) -> T {
+pub fn with_client<T>(fleet: &Fleet, work: impl AsyncFnOnce(&Client) -> T) -> T {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
         work(
             &Client::connect(ClientOptions { bootstrap: fleet.servers(), ..ClientOptions::default() })
