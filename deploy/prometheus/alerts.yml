@@ -38,6 +38,12 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} is full"
           description: "Writes are rejected and reads continue. Writes resume automatically once space is available."
+      - alert: ChronikStorageStalled
+        expr: chronik_storage_state{state="stalled"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} does not respond"
+          description: "Its partitions fail over. Writes resume automatically once the disk responds."
       - alert: ChronikStorageFailed
         expr: chronik_storage_state{state="failed"} == 1
         labels: {severity: critical}

@@ -25,6 +25,7 @@ tests:
       - {eval_time: 20m, alertname: ChronikUncleanElection, exp_alerts: []}
       - {eval_time: 20m, alertname: ChronikAckTimeouts, exp_alerts: []}
       - {eval_time: 20m, alertname: ChronikStorageFull, exp_alerts: []}
+      - {eval_time: 20m, alertname: ChronikStorageStalled, exp_alerts: []}
       - {eval_time: 20m, alertname: ChronikStorageFailed, exp_alerts: []}
 
   - name: a node is down

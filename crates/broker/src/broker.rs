@@ -133,7 +133,15 @@ impl Broker {
             is_bound: membership.is_bound,
         };
         let metadata = Arc::new(
-            Metadata::open(metadata_options(&settings.fixed, &node, membership, &peers, clock)).await?,
+            Metadata::open(metadata_options(
+                &settings.fixed,
+                &node,
+                log.first_host(),
+                membership,
+                &peers,
+                clock,
+            ))
+            .await?,
         );
         let replicas =
             Replicas::new(log, tiering, node.clone(), settings.clone(), metadata.clone(), peers.clone());
@@ -327,7 +335,7 @@ impl Broker {
 
     /// Starts writing the appends of one socket read. Call it after handling all frames of that read.
     pub fn end_of_read(&self) {
-        self.parts.replicas.write_little();
+        self.parts.replicas.write();
     }
 
     /// Returns true while unwritten data fills the memory budget. Connections then stop reading, as backpressure.
@@ -555,6 +563,7 @@ impl Parts {
 fn metadata_options(
     config: &NodeConfig,
     node: &Node,
+    host: chronik_quorum::Host,
     membership: QuorumMembership,
     peers: &Peers,
     clock: Arc<dyn Clock>,
@@ -562,6 +571,7 @@ fn metadata_options(
     let election = Duration::from_millis(config.quorum_election_timeout_ms);
     MetadataOptions {
         data_path: node.data_path.clone(),
+        host,
         membership,
         transport: Some(Arc::new(peers.clone())),
         clock,

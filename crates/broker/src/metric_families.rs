@@ -68,8 +68,8 @@ families! {
     LOG_SCRUBBED = counter "chronik_log_scrubbed_bytes" [], "Bytes of segments that the scrubber has checked";
     LOG_SCRUB_PASSES = counter "chronik_log_scrub_passes" [], "Completed passes of the scrubber over all logs";
     LOG_SCRUB_DAMAGE = counter "chronik_log_scrub_corrupt_ranges" [], "Ranges of corrupt records that the scrubber has found, repaired or not", formerly "chronik_log_scrub_damaged_ranges";
-    STORAGE_STATE = gauge "chronik_storage_state" ["state"], "1 for the current storage state: writable, full or failed. With several log directories, that of the healthiest";
-    LOG_DIR_STATE = gauge "chronik_log_dir_state" ["dir", "state"], "1 for the current state of each of several log directories: writable, full or failed (which includes offline)";
+    STORAGE_STATE = gauge "chronik_storage_state" ["state"], "1 for the current storage state: writable, full, stalled or failed. With several log directories, that of the healthiest";
+    LOG_DIR_STATE = gauge "chronik_log_dir_state" ["dir", "state"], "1 for the current state of each of several log directories: writable, full, stalled or failed (which includes offline)";
     LOG_DIR_SIZE = gauge "chronik_log_dir_size_bytes" ["dir"], "Size of the log directory's file system";
     LOG_DIR_FREE = gauge "chronik_log_dir_free_bytes" ["dir"], "Free bytes in the log directory's file system";
     LOG_DIR_LOGS = gauge "chronik_log_dir_replicas" ["dir"], "Replicas in the log directory, including the copy of a move";

@@ -96,7 +96,7 @@ impl PeerHandler for BrokerPeerHandler {
 
     fn end_of_read(&self, _from: &PeerInfo) {
         if let Some(parts) = self.parts() {
-            parts.replicas.write_little();
+            parts.replicas.write();
         }
     }
 

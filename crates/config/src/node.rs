@@ -199,6 +199,9 @@ node_settings! {
     /// The maximum interval between checkpoints, which move the journal's records into their segments. Records after
     /// the last checkpoint are replayed on recovery from a crash.
     checkpoint_interval_ms: u64 = "checkpoint.interval.ms", ValueType::Long { min: 100, max: 86_400_000 }, Millis, Some("30s"), AtStart, Durability;
+    /// A log directory is stalled while its disk leaves an operation unanswered for this long. It then rejects writes,
+    /// and its partitions fail over to other nodes. Fsyncs and removals of whole segments may take 12 times as long.
+    log_dir_io_timeout_ms: u64 = "log.dir.io.timeout.ms", ValueType::Long { min: 1_000, max: 3_600_000 }, Millis, Some("5000"), AtStart, Durability;
 
     /// The maximum request size in bytes. A larger request closes its connection.
     socket_request_max_bytes: usize = "socket.request.max.bytes", ValueType::int_from(1024), Bytes, Some("100MiB"), AtStart, Limits;
@@ -568,6 +571,9 @@ node_settings! {
     log_scrubber_io_max_bytes_per_second: u64 = "log.scrubber.io.max.bytes.per.second", ValueType::long_from(0), Bytes, Some("8MiB"), Running, Cleaning;
     /// The pause between two passes of the scrubber. The first pass begins at most ten minutes after startup.
     log_scrubber_interval_ms: u64 = "log.scrubber.interval.ms", ValueType::long_from(1), Millis, Some("7d"), Running, Cleaning;
+    /// Verifies the CRC of every batch that a fetch sends from a segment, at the cost of one more read from the page
+    /// cache. Without it, cached batches are verified only for TLS connections, share groups and HTTP.
+    fetch_verify_crcs: bool = "fetch.verify.crcs", ValueType::Bool, None, Some("false"), AtStart, Cleaning;
 
     /// Whether HTTP requests may change state: `local` only on listeners that are loopback or require authentication,
     /// `on` everywhere, `off` never.

@@ -61,6 +61,13 @@ pub trait DiskFile: Send + Sync + 'static {
 }
 
 impl dyn DiskFile {
+    /// Makes the next reads of fsynced data come from the disk, if possible.
+    pub fn evict_from_cache(&self) {
+        if let Some(file) = self.os_file() {
+            chronik_platform::evict_from_cache(file);
+        }
+    }
+
     /// Writes `bytes` at `position`.
     ///
     /// # Errors

@@ -35,6 +35,11 @@ impl fmt::Debug for Host {
 }
 
 impl Host {
+    /// Creates a host with real threads on this disk.
+    pub fn on(disk: Arc<dyn Disk>) -> Self {
+        Self { disk, scheduler: None }
+    }
+
     /// Creates a host that starts no threads. `disk` must never block.
     pub fn simulated(disk: Arc<dyn Disk>, scheduler: Scheduler) -> Self {
         Self { disk, scheduler: Some(scheduler) }

@@ -74,6 +74,11 @@ pub fn is_full(error: &io::Error) -> bool {
         || are_too_many_open(error)
 }
 
+/// Returns whether the error indicates an unreadable sector.
+pub(crate) fn is_unreadable(error: &io::Error) -> bool {
+    error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error())
+}
+
 /// Returns whether the error means that too many files are open.
 pub(crate) fn are_too_many_open(error: &io::Error) -> bool {
     let too_many_files = [rustix::io::Errno::MFILE, rustix::io::Errno::NFILE];

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use chronik_base::{DATA_FORMAT_VERSION, ErrorCode};
 use chronik_records::BatchError;
 
+use crate::fault::StorageFault;
 use crate::producers::SequenceError;
 use crate::producers::transactions::TransactionError;
 
@@ -22,11 +23,8 @@ pub enum LogError {
         /// The underlying error.
         source: io::Error,
     },
-    /// A file is corrupt.
-    #[error(
-        "{path} is corrupt at byte {position}: {what}; the partition stays offline until the file is \
-         restored from a replica or a backup, or the topic is deleted"
-    )]
+    /// A file is corrupt, to an extent that is not known yet.
+    #[error("{path} is corrupt at byte {position}: {what}")]
     Damaged {
         /// The file.
         path: PathBuf,
@@ -35,7 +33,7 @@ pub enum LogError {
         /// A description of the corruption.
         what: String,
     },
-    /// The scrubber found these records corrupt. The rest of the log is readable.
+    /// These records are corrupt. The rest of the log is readable.
     #[error(
         "corrupt records from offset {first} up to {next} in {path}; unless another replica repairs \
          them, seek to offset {next}"
@@ -47,6 +45,8 @@ pub enum LogError {
         first: i64,
         /// The first offset after the corrupt range.
         next: i64,
+        /// Whether another replica is expected to repair them.
+        is_repairing: bool,
     },
     /// A file was written by a newer version.
     #[error(
@@ -78,12 +78,15 @@ pub enum LogError {
     /// Batches cannot be read to repair another replica, or do not match the range being repaired.
     #[error("{0}")]
     Repair(String),
+    /// Another replica's batches are intact, but do not fill the range being repaired.
+    #[error("the replica's batches differ in size: it has compacted or deleted different records")]
+    RepairMismatch,
     /// Records in tiered storage cannot be read now.
     #[error("failed to read from tiered storage: {0}")]
     Remote(String),
-    /// The disk is full, or storage has failed.
-    #[error("storage is rejecting writes: {0}")]
-    Refused(String),
+    /// Storage rejected the operation.
+    #[error("storage is unavailable: {0}")]
+    Storage(#[from] StorageFault),
 }
 
 impl LogError {
@@ -94,6 +97,14 @@ impl LogError {
 
     pub(crate) fn newer(path: impl Into<PathBuf>, position: u64, what: impl Into<String>) -> Self {
         Self::Newer { path: path.into(), position, what: what.into() }
+    }
+
+    /// Returns the error code for clients. All are retriable, except that of records that cannot be repaired.
+    pub fn error_code(&self) -> ErrorCode {
+        match self {
+            LogError::Corrupt { is_repairing: false, .. } => ErrorCode::CorruptMessage,
+            _ => ErrorCode::KafkaStorageError,
+        }
     }
 
     /// Returns whether the disk was full.
@@ -167,9 +178,9 @@ pub enum AppendError {
     /// The offset is out of range.
     #[error(transparent)]
     OutOfRange(OffsetOutOfRange),
-    /// The disk is full, or storage has failed.
+    /// Storage rejected the append.
     #[error("storage is rejecting writes: {0}")]
-    Storage(String),
+    Storage(#[from] StorageFault),
     /// The partition is unusable.
     #[error(transparent)]
     Log(#[from] LogError),
@@ -221,8 +232,7 @@ impl ReadError {
     pub fn error_code(&self) -> ErrorCode {
         match self {
             ReadError::OutOfRange(_) => ErrorCode::OffsetOutOfRange,
-            ReadError::Log(LogError::Corrupt { .. }) => ErrorCode::CorruptMessage,
-            ReadError::Log(_) => ErrorCode::KafkaStorageError,
+            ReadError::Log(error) => error.error_code(),
         }
     }
 }

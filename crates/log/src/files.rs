@@ -98,14 +98,17 @@ impl FileCache {
     pub(crate) fn forget(&self, key: FileKey) {
         let mut cache = self.open.lock();
         cache.forgotten += 1;
-        cache.files.remove(&key);
+        let closed = cache.files.remove(&key);
+        // Closing a removed file waits for the disk, and readers must not.
+        drop((cache, closed));
     }
 
     /// Invalidates all files of a partition.
     pub(crate) fn forget_partition(&self, partition: u64) {
         let mut cache = self.open.lock();
         cache.forgotten += 1;
-        cache.files.retain(|key, _| key.partition != partition);
+        let closed: Vec<_> = cache.files.extract_if(|key, _| key.partition == partition).collect();
+        drop((cache, closed));
     }
 
     /// Returns the number of cached files.

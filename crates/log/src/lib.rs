@@ -24,6 +24,7 @@ mod directories;
 pub mod disk;
 mod entry;
 mod error;
+mod fault;
 mod files;
 #[cfg(test)]
 mod formats;
@@ -34,6 +35,7 @@ mod journal;
 mod layout;
 mod listener;
 mod manager;
+mod monitor;
 pub mod offline;
 mod options;
 mod overlay;
@@ -54,6 +56,7 @@ pub use directories::{
     Absence, DirChoice, DirError, DirOptions, DirOwner, FoundDirs, LogDir, LogDirs, LogMove, MoveError,
 };
 pub use error::{AppendError, LogError, OffsetOutOfRange, ReadError};
+pub use fault::StorageFault;
 pub use housekeeping::{CleanerOptions, ScrubberOptions};
 pub use ids::PartitionKey;
 pub use layout::{DataDir, LayoutError};

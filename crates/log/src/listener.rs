@@ -39,8 +39,7 @@ pub trait LogListener: Send + Sync + 'static {
         i64::MAX
     }
 
-    /// Reports that a partition went offline because of corruption, or that the scrubber found [corrupt
-    /// ranges](PartitionLog::damaged_ranges) in it. The caller may hold the partition's locks.
+    /// Reports that a partition is [damaged](PartitionLog::is_damaged). The caller may hold the partition's locks.
     fn on_damage(&self, _partition: PartitionKey) {}
 
     /// Reports that storage resumed or stopped accepting writes.

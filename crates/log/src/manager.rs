@@ -9,6 +9,7 @@ use chronik_base::sync::Mutex;
 
 use crate::disk::Disk;
 use crate::error::LogError;
+use crate::fault::StorageFault;
 use crate::housekeeping::{Cleaner, CleanerOptions, Housekeeping, Scrubber, ScrubberOptions};
 use crate::ids::PartitionKey;
 use crate::journal::Journal;
@@ -33,6 +34,7 @@ pub struct LogManager {
 #[derive(Default)]
 struct Threads {
     writer: Option<JoinHandle<()>>,
+    /// The flushers and the watchdog.
     flushers: Vec<JoinHandle<()>>,
     /// The checkpointer, the cleaner and the scrubber.
     background: Vec<JoinHandle<()>>,
@@ -62,6 +64,7 @@ impl LogManager {
             flushers: vec![
                 start("log-flusher", &dir, journal, Journal::run_flusher)?,
                 start("log-bulk-flush", &dir, journal, Journal::run_bulk_flusher)?,
+                start("log-watchdog", &dir, journal, Journal::run_watchdog)?,
             ],
             background: vec![
                 start("log-checkpoint", &dir, &house, Housekeeping::run_checkpointer)?,
@@ -98,23 +101,14 @@ impl LogManager {
         self.house.partitions.all()
     }
 
-    /// Deletes a partition and frees its space. Returns false if it does not exist.
-    ///
-    /// # Errors
-    /// An I/O error occurred.
-    pub fn delete_partition(&self, key: &PartitionKey) -> Result<bool, LogError> {
-        let deleted = self.house.delete_partition(key)?;
+    /// Deletes a partition without waiting for the disk, and frees its space shortly. Returns false if it does not exist.
+    pub fn delete_partition(&self, key: &PartitionKey) -> bool {
+        let deleted = self.house.delete_partition(key);
         if deleted {
             self.house.shared.queue.kick();
             self.house.shared.requests.request_checkpoint();
         }
-        Ok(deleted)
-    }
-
-    /// Like [`LogManager::kick`], but writes small amounts inline to avoid waking a thread. The caller must hold no
-    /// lock, and tolerate a write of up to 64 KiB.
-    pub fn write_little(&self) {
-        self.house.journal.write_little();
+        deleted
     }
 
     /// Starts writing pending appends. Cheap; call it once after a burst of appends.
@@ -144,6 +138,16 @@ impl LogManager {
     /// [`LogListener::on_pressure_relieved`] signals the next write.
     pub fn has_backlog(&self) -> bool {
         self.house.journal.has_backlog()
+    }
+
+    /// See [`PartitionLog::is_congested`]. [`LogListener::on_pressure_relieved`] signals when this becomes true.
+    pub fn is_congested(&self) -> bool {
+        self.house.shared.monitor.is_congested.load(Ordering::SeqCst)
+    }
+
+    /// Returns the directory's disk. Operations on it count towards [`StorageState::Stalled`].
+    pub fn disk(&self) -> Arc<dyn Disk> {
+        self.house.shared.disk.clone()
     }
 
     /// Returns whether storage accepts writes.
@@ -228,7 +232,7 @@ impl LogManager {
     /// # Errors
     /// A write failed. The next startup runs recovery.
     pub fn close(&self) -> Result<(), LogError> {
-        self.house.shared.queue.refuse_new("the log is closed".into(), false);
+        self.house.shared.queue.refuse_new(StorageFault::Closed);
         let flushed = self.house.journal.flush_and_wait();
         // Neither another checkpoint nor a compaction may follow the clean shutdown checkpoint.
         self.stop_background();
@@ -236,11 +240,7 @@ impl LogManager {
             // The checkpoint must not consume the space that the next run needs to delete data.
             let _ = self.house.storage.claim_reserve();
         }
-        let result = if flushed {
-            self.house.checkpoint(true)
-        } else {
-            Err(LogError::Refused("failed to fsync pending appends".to_owned()))
-        };
+        let result = if flushed { self.house.checkpoint(true) } else { Err(StorageFault::Unwritten.into()) };
         self.end();
         // Remaining handles to a closed log must not keep the directory locked.
         drop(self.dir.lock().take());
@@ -271,6 +271,7 @@ impl LogManager {
         // This also releases threads waiting for a flush.
         self.house.journal.stop_flushers();
         for flusher in flushers {
+            flusher.thread().unpark();
             let _ = flusher.join();
         }
         self.stop_background();
@@ -283,12 +284,27 @@ impl LogManager {
 
     /// Returns whether a partition has no log here, and no crash can bring one back.
     pub(crate) fn is_gone(&self, key: &PartitionKey) -> bool {
-        self.partition(key).is_none() && !self.house.partitions.deleted().contains(key)
+        self.partition(key).is_none() && !self.is_deleting(key)
     }
 
     /// Flushes everything appended so far, and waits for it. Returns false on failure.
     pub(crate) fn flush_and_wait(&self) -> bool {
         self.house.journal.flush_and_wait()
+    }
+
+    /// Like [`LogManager::flush_and_wait`], but gives up if the disk stops responding.
+    pub(crate) fn flush_if_responsive(&self) -> bool {
+        self.house.journal.flush_if_responsive()
+    }
+
+    /// Returns whether a deleted log of this partition still has files, so that creating it would wait for the disk.
+    pub(crate) fn is_deleting(&self, key: &PartitionKey) -> bool {
+        self.house.partitions.is_deleted(key)
+    }
+
+    /// Returns whether the disk is not responding, even if it has also failed.
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.house.shared.monitor.is_stalled.load(Ordering::SeqCst)
     }
 
     /// Rejects all further writes.
@@ -392,7 +408,7 @@ pub(crate) mod tests {
         // Waits for any write in progress.
         journal.write_queued();
         assert!(journal.tails() > 0);
-        assert!(manager.delete_partition(&log.key()).unwrap());
+        assert!(manager.delete_partition(&log.key()));
         manager.checkpoint().unwrap();
         assert_eq!(journal.tails(), 0);
     }

@@ -182,8 +182,16 @@ impl OfflineLogs {
         }
         let end = log.log_end_offset();
         let mut offset = log.log_start_offset().max(range.start);
+        let mut max_bytes = READ_BYTES;
         while offset < end.min(range.end) {
-            let plan = log.read(offset, READ_BYTES, end, true)?;
+            let plan = match log.read(offset, max_bytes, end, true) {
+                // Visit the intact batches before the fault.
+                Err(_) if max_bytes > 0 => {
+                    max_bytes = 0;
+                    continue;
+                }
+                read => read?,
+            };
             if plan.bytes == 0 {
                 break;
             }

@@ -62,6 +62,10 @@ pub struct LogOptions {
     /// deletions, and for logs with [`PartitionLog::allow_reserve`](crate::PartitionLog::allow_reserve). Free space is
     /// then checked every second, and on a full disk retention is applied every second.
     pub keeps_reserve: bool,
+    /// Setting `log.dir.io.timeout.ms`; `None` if the disk is not watched.
+    pub io_timeout_ms: Option<u64>,
+    /// Whether the node has other log directories, whose producers must not wait for this one.
+    pub has_other_dirs: bool,
 }
 
 impl Default for LogOptions {
@@ -80,6 +84,8 @@ impl Default for LogOptions {
             aborted_in_memory: Capacity::new(4_096, 1).get(),
             is_replicated: false,
             keeps_reserve: false,
+            io_timeout_ms: None,
+            has_other_dirs: false,
         }
     }
 }

@@ -15,6 +15,7 @@ use chronik_records::{BatchHeader, HEADER_SIZE};
 use crate::entry::{
     ENTRY_HEADER, FILE_HEADER, JournalEntryKind, PartitionDefinition, TruncationPoint, encode_header,
 };
+use crate::fault::StorageFault;
 
 /// Size of the buffers in which groups are collected. They also serve tail reads.
 const CHUNK: Capacity = Capacity::new(256 << 10, 200);
@@ -152,7 +153,7 @@ pub(crate) struct SegmentLocation {
 
 /// Why the queue rejects entries.
 struct QueueRejection {
-    reason: Arc<str>,
+    reason: StorageFault,
     /// Whether the cause is lack of space, in which case entries that free space are still accepted.
     for_space: bool,
 }
@@ -244,7 +245,7 @@ impl<P> JournalQueue<P> {
         define: impl FnOnce() -> PartitionDefinition,
         item: &QueueItem<'_>,
         uses_reserve: impl FnOnce() -> bool,
-    ) -> Result<(), Arc<str>> {
+    ) -> Result<(), StorageFault> {
         let mut collecting = self.collecting.lock();
         if collecting.refusing.is_some() {
             collecting.admit_despite_rejection(item, uses_reserve())?;
@@ -306,15 +307,6 @@ impl<P> JournalQueue<P> {
         self.collecting.lock().take()
     }
 
-    /// Takes the next group if it has at most `bytes_max` bytes, all for journal file `file`.
-    pub(crate) fn take_small(&self, file: u64, bytes_max: u64) -> Option<AppendGroup<P>> {
-        let mut collecting = self.collecting.lock();
-        let group = &collecting.group;
-        let is_small = group.journal_bytes <= bytes_max && group.directs.is_empty();
-        let is_next = group.file == file && collecting.ready.is_empty();
-        if is_small && is_next { collecting.take() } else { None }
-    }
-
     /// Waits for a group. Returns false once the queue is stopped and empty.
     pub(crate) fn wait(&self) -> bool {
         let mut collecting = self.collecting.lock();
@@ -359,7 +351,7 @@ impl<P> JournalQueue<P> {
     }
 
     /// Rejects further entries with this reason, and returns the queued groups.
-    pub(crate) fn refuse(&self, reason: Arc<str>) -> Vec<AppendGroup<P>> {
+    pub(crate) fn refuse(&self, reason: StorageFault) -> Vec<AppendGroup<P>> {
         let mut collecting = self.collecting.lock();
         collecting.refusing = Some(QueueRejection { reason, for_space: false });
         collecting.is_reserve_open = false;
@@ -373,7 +365,8 @@ impl<P> JournalQueue<P> {
 
     /// Rejects further entries with this reason, but still writes the queued ones. With `for_space`, log start advances
     /// and deletions are still accepted.
-    pub(crate) fn refuse_new(&self, reason: Arc<str>, for_space: bool) {
+    pub(crate) fn refuse_new(&self, reason: StorageFault) {
+        let for_space = matches!(reason, StorageFault::Full(_));
         self.collecting.lock().refusing = Some(QueueRejection { reason, for_space });
     }
 
@@ -407,7 +400,7 @@ impl<P> JournalQueue<P> {
     pub(crate) fn stop(&self) {
         let mut collecting = self.collecting.lock();
         collecting.stop = true;
-        let closed = || QueueRejection { reason: "the log is closed".into(), for_space: false };
+        let closed = || QueueRejection { reason: StorageFault::Closed, for_space: false };
         collecting.refusing.get_or_insert_with(closed).for_space = false;
         collecting.writer_waits = false;
         self.wake.notify_all();
@@ -417,11 +410,18 @@ impl<P> JournalQueue<P> {
 impl<P> QueueState<P> {
     /// Admits an entry that a full disk still accepts, and charges it to the reserve.
     #[cold]
-    fn admit_despite_rejection(&mut self, item: &QueueItem<'_>, uses_reserve: bool) -> Result<(), Arc<str>> {
+    fn admit_despite_rejection(
+        &mut self,
+        item: &QueueItem<'_>,
+        uses_reserve: bool,
+    ) -> Result<(), StorageFault> {
         let Some(rejection) = &self.refusing else { return Ok(()) };
         let payload = match item {
             QueueItem::LogStart(_) | QueueItem::Delete if rejection.for_space => return Ok(()),
-            QueueItem::Batch { bytes, .. } if uses_reserve => Some(bytes.len() as u64),
+            // A marker ends a transaction, which would otherwise block `read_committed` consumers.
+            QueueItem::Batch { bytes, header, .. } if uses_reserve || header.attributes.is_control() => {
+                Some(bytes.len() as u64)
+            }
             // The first consumer group creates the offsets topic.
             QueueItem::Create => Some(0),
             _ => None,

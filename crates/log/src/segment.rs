@@ -4,6 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use chronik_base::Capacity;
+use chronik_records::CRC_COVERS_FROM;
 use chronik_records::{Batch, BatchHeader, HEADER_SIZE};
 
 use crate::disk::DiskFile;
@@ -108,6 +109,15 @@ impl<'a> Scanner<'a> {
         Ok(Some((position, header)))
     }
 
+    /// Checks the CRC of a batch whose header was just read, if it is so small that the scan reads its records anyway.
+    pub(crate) fn verify_if_small(&mut self, position: u64, header: &BatchHeader) -> Result<(), ScanFault> {
+        if header.total_size() < SPARSE_BYTES.get() {
+            self.position = position;
+            self.next_batch()?;
+        }
+        Ok(())
+    }
+
     /// Seeks back to a batch whose header was just read.
     pub(crate) fn back_to(&mut self, position: u64) {
         self.position = position;
@@ -161,6 +171,37 @@ impl<'a> Scanner<'a> {
         let to = (from + count).min(self.window.len());
         Ok(self.window.get(from..to).unwrap_or_default())
     }
+}
+
+/// Reads a range that begins with a batch, and checks the CRC of each batch that ends in it. Memory does not depend on
+/// the size of the batches. Sequential reads also fill the page cache with less CPU than `POSIX_FADV_WILLNEED`.
+pub(crate) fn verify_crcs(file: &dyn DiskFile, mut at: u64, end: u64) -> Result<(), ScanFault> {
+    let mut piece = vec![0; end.saturating_sub(at).min(WINDOW.get() as u64) as usize];
+    // The current batch: its position, its unread bytes, and its stored and computed CRC.
+    let (mut position, mut left, mut stored, mut crc) = (at, 0, 0, 0);
+    while at < end && (left > 0 || end - at >= HEADER_SIZE as u64) {
+        piece.truncate(usize::try_from(end - at).unwrap_or(usize::MAX));
+        if file.read_at(&mut piece, at).map_err(ScanFault::Io)? < piece.len() {
+            return Err(ScanFault::Bad { position, what: "the file ends early".to_owned() });
+        }
+        let mut rest = piece.as_slice();
+        while rest.len() >= if left > 0 { 1 } else { HEADER_SIZE } {
+            let mut uncovered = 0;
+            if left == 0 {
+                let header = BatchHeader::parse(rest)
+                    .map_err(|e| ScanFault::Bad { position: at, what: e.to_string() })?;
+                (position, left, stored, crc, uncovered) =
+                    (at, header.total_size(), header.crc, 0, CRC_COVERS_FROM);
+            }
+            let (part, after) = rest.split_at(left.min(rest.len()));
+            crc = crc32c::crc32c_append(crc, part.get(uncovered..).unwrap_or_default());
+            (rest, left, at) = (after, left - part.len(), at + part.len() as u64);
+            if left == 0 && crc != stored {
+                return Err(ScanFault::Bad { position, what: "batch CRC mismatch".to_owned() });
+            }
+        }
+    }
+    Ok(())
 }
 
 /// A segment that takes no more batches.

@@ -5,6 +5,7 @@ use std::thread::Builder;
 use chronik_base::Capacity;
 
 use crate::error::LogError;
+use crate::fault::StorageFault;
 
 /// Minimum number of items that justifies a thread.
 const SHARE_MIN: Capacity = Capacity::new(8, 1);
@@ -24,7 +25,7 @@ pub(crate) fn in_shares<T: Sync, R: Send>(
             let do_it = move || work(some);
             helpers.push(Builder::new().spawn_scoped(scope, do_it).map_err(|_| do_it));
         }
-        let ended = || LogError::Refused("a segment fsync thread panicked".to_owned());
+        let ended = || LogError::Storage(StorageFault::Failed("a segment fsync thread panicked".into()));
         let results = helpers.into_iter().map(|helper| match helper {
             Ok(helper) => helper.join().unwrap_or_else(|_| Err(ended())),
             // The thread could not be spawned.

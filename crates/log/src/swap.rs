@@ -9,6 +9,10 @@ use crate::segment::{index_name, log_name, parse_log_name};
 /// Suffix of a segment that compaction is writing.
 const CLEANED: &str = ".cleaned";
 
+/// The list of a partition's sealed segments. Versions that do not maintain it remove all files with this suffix before
+/// they change a sealed segment, so a rollback never leaves an outdated list.
+pub(crate) const MANIFEST: &str = "segments.cleaned";
+
 /// Returns the name of an unfinished segment that may replace those from `base` on.
 pub(crate) fn cleaned_name(base: i64) -> String {
     format!("{base:020}{CLEANED}")
@@ -28,7 +32,7 @@ fn parse_swap_name(name: &str) -> Option<(i64, i64)> {
 pub(crate) fn finish_swaps(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     let names = disk.list(dir)?;
     for name in &names {
-        if name.ends_with(CLEANED) {
+        if name.ends_with(CLEANED) && name != MANIFEST {
             disk.remove(&dir.join(name))?;
         }
         let Some((first, last)) = parse_swap_name(name) else { continue };

@@ -88,12 +88,17 @@ impl FileSender {
             Some(Ok(read)) => read,
             Some(Err(error)) if error.kind() != io::ErrorKind::WouldBlock => return Poll::Ready(Err(error)),
             _ => {
-                let (_, task) = self.warming.get_or_insert_with(|| warm(range, first_piece(range)));
-                let _ = ready!(Pin::new(task).poll(cx));
-                self.warming = None;
+                if self.warming.is_some() || !(self.warm.start..self.warm.end).contains(&range.position) {
+                    let (piece, task) = self.warming.get_or_insert_with(|| warm(range, first_piece(range)));
+                    let _ = ready!(Pin::new(task).poll(cx));
+                    (self.warm, self.warming) = (*piece, None);
+                }
                 pread(file, target, range.position)?
             }
         };
+        if read as u64 >= self.warm.end.saturating_sub(range.position) {
+            self.warm = FileSpan::default();
+        }
         Poll::Ready(if read == 0 && count > 0 { Err(file_too_short(range)) } else { Ok(read) })
     }
 
@@ -127,7 +132,7 @@ fn warm(range: &FileRange, piece: FileSpan) -> (FileSpan, JoinHandle<()>) {
     (piece, tokio::task::spawn_blocking(move || read_through(&range, piece)))
 }
 
-/// Whether both ends of a span can be read without blocking on the disk. True if the OS cannot determine it.
+/// Whether both ends of a span can be read without blocking on the disk.
 fn is_cached(range: &FileRange, piece: FileSpan) -> bool {
     let is_there = |position| chronik_platform::is_cached(range.file.as_fd(), position);
     is_there(piece.start) && is_there(piece.end.saturating_sub(1))

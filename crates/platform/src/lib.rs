@@ -90,8 +90,8 @@ pub fn allocate(file: &File, position: u64, length: u64) -> io::Result<()> {
     dispatch!(allocate(file, position, length))
 }
 
-/// Returns whether the byte at `position` can be read without waiting for the disk (`RWF_NOWAIT`). True if the system
-/// cannot determine it, as in the fallback.
+/// Returns whether the byte at `position` can be read without waiting for the disk (`RWF_NOWAIT`). Always false on a file
+/// system without that flag, except tmpfs. Always true in the fallback.
 #[inline]
 pub fn is_cached(file: BorrowedFd<'_>, position: u64) -> bool {
     dispatch!(is_cached(file, position))
@@ -105,7 +105,7 @@ pub fn is_range_cached(file: BorrowedFd<'_>, position: u64, length: u64) -> bool
 }
 
 /// Reads at `position` as far as the bytes are in the page cache, and returns their number (`RWF_NOWAIT`). The fallback
-/// is a plain read, which is also used on file systems without that flag.
+/// is a plain read, which is also used on tmpfs. On other file systems without that flag, nothing counts as cached.
 ///
 /// # Errors
 /// Any I/O error; `WouldBlock` if the first byte is not cached.

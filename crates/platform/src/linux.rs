@@ -58,7 +58,18 @@ pub(crate) fn allocate(file: &File, position: u64, length: u64) -> io::Result<()
 
 #[inline]
 pub(crate) fn is_cached(file: BorrowedFd<'_>, position: u64) -> bool {
-    preadv2(file, &mut [IoSliceMut::new(&mut [0])], position, ReadWriteFlags::NOWAIT) != Err(Errno::AGAIN)
+    match preadv2(file, &mut [IoSliceMut::new(&mut [0])], position, ReadWriteFlags::NOWAIT) {
+        Ok(_) => true,
+        Err(Errno::AGAIN) => false,
+        Err(_) => is_in_memory(file),
+    }
+}
+
+/// Returns whether a file is on tmpfs, which lacks `RWF_NOWAIT` but has no disk to wait for.
+#[cold]
+fn is_in_memory(file: BorrowedFd<'_>) -> bool {
+    // Only tmpfs supports seals. Unlike `fstatfs`, this call never reaches a file system that may hang.
+    rustix::fs::fcntl_get_seals(file).is_ok()
 }
 
 pub(crate) fn is_range_cached(file: BorrowedFd<'_>, position: u64, length: u64) -> bool {
@@ -78,6 +89,7 @@ pub(crate) fn read_cached(file: BorrowedFd<'_>, target: &mut [u8], position: u64
     match preadv2(file, &mut [IoSliceMut::new(target)], position, ReadWriteFlags::NOWAIT) {
         Ok(read) if read > 0 => Ok(read),
         Err(Errno::AGAIN) => Err(io::ErrorKind::WouldBlock.into()),
+        Err(_) if !is_in_memory(file) => Err(io::ErrorKind::WouldBlock.into()),
         // The flag is not supported, or the result needs confirming: Linux 5.9 and 5.10 may return 0 before the end.
         _ => crate::portable::read_cached(file, target, position),
     }

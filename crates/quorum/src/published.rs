@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_base::Capacity;
+use chronik_base::invariant;
 use chronik_base::sync::{Mutex, RwLock};
 use chronik_meta::{Image, ImageChange, MetaOffset};
 use tokio::sync::watch;
@@ -94,6 +95,10 @@ impl PublishedImage {
 
     fn publish(&self, owner: &mut OnChange, change: ImageChange<'_>) {
         let ImageChange { before, after, commands } = change;
+        invariant(
+            commands.is_empty() || after.offset() > before.offset(),
+            "commands advance the metadata offset",
+        );
         {
             let mut history = self.history.lock();
             *self.image.write() = Arc::clone(after);

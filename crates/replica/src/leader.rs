@@ -2,6 +2,7 @@
 //! them.
 
 use chronik_base::NodeId;
+use chronik_base::invariant;
 
 use crate::acks::{AckQueue, AckTimeout};
 use crate::member::FollowerTracker;
@@ -600,6 +601,7 @@ impl<T> Leader<T> {
         if everywhere <= self.high_watermark || self.is_below_min() {
             return false;
         }
+        invariant(everywhere <= self.appended, "the high watermark is within the log");
         self.high_watermark = everywhere;
         true
     }

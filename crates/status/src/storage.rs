@@ -14,7 +14,7 @@ pub const DAMAGED_MAX: usize = 20;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct StorageStatus {
-    /// The remedy, while the node rejects writes because its disk is full or has failed.
+    /// The remedy, while the node rejects writes because its disk is full, stalled or failed.
     pub remedy: Option<String>,
     /// Corruption in the node's logs; at most [`DAMAGED_MAX`] entries.
     pub damaged: Vec<DamagedLog>,
@@ -56,6 +56,9 @@ pub struct DamagedLog {
     pub replicas: u64,
     /// True if the node is copying the corrupt offsets, or the whole offline log, from another replica.
     pub is_repairing: bool,
+    /// The error, if the disk fails reads of this log. The offsets are then absent, although the log is online.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub read_error: Option<String>,
 }
 
 impl StorageStatus {
@@ -98,6 +101,12 @@ impl StorageStatus {
 impl DamagedLog {
     fn problem(&self, node: NodeId) -> Problem {
         let name = format!("{}-{}", self.topic, self.partition);
+        if let Some(error) = &self.read_error {
+            return Problem { severity: Severity::Failing, kind: ProblemKind::NotReady,
+what: format!("node {node} cannot read {name}: {error}"),
+action: "check the node's disk and the file's permissions; any other in-sync replica leads meanwhile. This clears 30 s after the last failed read".to_owned(),
+advice: Advice::RepairDisk, };
+        }
         let range = self.first_offset.zip(self.next_offset);
         let what = match range {
             Some((first, next)) => {
@@ -107,7 +116,7 @@ impl DamagedLog {
         };
         let action = match range {
             Some(_) if self.is_repairing => "check the node's disk; these offsets are being copied from another replica".to_owned(),
-            None if self.is_repairing => "check the node's disk; the log is copied from another replica, at the latest after the next write".to_owned(),
+            None if self.is_repairing => "check the node's disk; the log is copied from another replica, once that has verified its own".to_owned(),
             Some((_, next)) if self.replicas > 1 => format!(
                 "the repair from other replicas failed and is being retried; the node's log has the \
                  cause, and all other records are readable. Start replicas that are down. If they have \
@@ -116,8 +125,7 @@ impl DamagedLog {
                  backup, or move consumers to offset {next} (`chronik group reset-offsets`)"
             ),
             None if self.replicas > 1 => {
-                "the repair needs more in-sync replicas than min.insync.replicas: start the missing \
-                 ones, or lower that setting temporarily".to_owned()
+                "no other replica is known to have all committed records. Restore the file named in the node's log from a backup, or stop the node and accept a possible loss with `chronik topic elect --unclean`".to_owned()
             }
             Some((_, next)) => format!(
                 "there is no other replica; all other records are readable. Stop the node, restore the \

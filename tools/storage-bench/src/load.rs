@@ -160,7 +160,7 @@ impl Connection {
             if self.producer.awaits_fsync {
                 manager.request_flush();
             }
-            manager.write_little();
+            manager.kick();
             let mut outstanding = self.outstanding.lock();
             if read >= BULK_BYTES && manager.has_backlog() {
                 self.wake.wait_for(&mut outstanding, pause);

@@ -76,6 +76,11 @@ pub struct ClientSoftware {
 static NEXT_ID: AtomicU64 = AtomicU64::new(1);
 
 impl ConnectionContext {
+    /// Returns whether fetched records pass through memory: to be encrypted, or for an HTTP service.
+    pub(crate) fn copies_records(&self) -> bool {
+        self.is_over_tls || self.preauthorized.is_some()
+    }
+
     /// Creates the context of a connection from `peer` to `local`.
     pub fn new(peer: SocketAddr, local: SocketAddr) -> Self {
         Self {

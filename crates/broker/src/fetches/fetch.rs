@@ -80,6 +80,8 @@ pub(crate) struct Fetch {
     session_id: i32,
     incremental: bool,
     limits: FetchLimits,
+    /// Whether batches from the page cache are verified.
+    verifies: bool,
     /// Partitions that lack the requested offset, with their leader epoch. The value is whether this node still leads
     /// the partition, once that has been checked.
     beyond: Mutex<BTreeMap<(PartitionKey, i32), Option<bool>>>,
@@ -156,7 +158,19 @@ impl Fetch {
         limits: FetchLimits,
     ) -> Self {
         let (beyond, attempted) = (Mutex::default(), Vec::new());
-        Self { shared: shared.clone(), consumer, session, session_id, incremental, limits, beyond, attempted }
+        let verifies =
+            shared.settings.fixed.fetch_verify_crcs || consumer.requester.now().connection().copies_records();
+        Self {
+            shared: shared.clone(),
+            consumer,
+            verifies,
+            session,
+            session_id,
+            incremental,
+            limits,
+            beyond,
+            attempted,
+        }
     }
 
     /// Registers `wait` with every partition that does not have it. Each call must pass the same one.
@@ -503,6 +517,7 @@ impl Fetch {
             upper_bound: bound,
             at_least_one: first,
             is_committed: self.limits.read_committed,
+            verifies: self.verifies,
         };
         // Load no more than the response can take.
         let read = if cold.count == 0 || (cold.bytes < room && cold.count < KEPT_READS_MAX) {
@@ -549,8 +564,14 @@ impl Fetch {
 
 /// Returns whether a batch of any size at or after `offset` ends below `bound`. True if that is not cached.
 fn has_batch(partition: &Partition, offset: i64, bound: i64) -> bool {
-    let request =
-        ReadRequest { offset, max_bytes: 0, upper_bound: bound, at_least_one: true, is_committed: false };
+    let request = ReadRequest {
+        offset,
+        max_bytes: 0,
+        upper_bound: bound,
+        at_least_one: true,
+        is_committed: false,
+        verifies: false,
+    };
     partition.log.try_read(&request).is_none_or(|read| read.is_ok_and(|(plan, _)| !plan.chunks.is_empty()))
 }
 

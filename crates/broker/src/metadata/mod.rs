@@ -104,6 +104,7 @@ impl AppliedImage {
 /// The inputs of the metadata other than the node's membership.
 pub(crate) struct MetadataOptions {
     pub(crate) data_path: PathBuf,
+    pub(crate) host: chronik_quorum::Host,
     pub(crate) membership: QuorumMembership,
     pub(crate) transport: Option<Arc<dyn Transport>>,
     pub(crate) clock: Arc<dyn Clock>,
@@ -124,7 +125,7 @@ impl Metadata {
         let RegistrationOptions { node_id, incarnation, .. } = options.membership.registration;
         let quorum = Quorum::start(QuorumOptions {
             data_dir: options.data_path,
-            host: Default::default(),
+            host: options.host,
             mode: options.membership.mode,
             registration: options.membership.registration,
             cluster_id: options.membership.cluster_id,

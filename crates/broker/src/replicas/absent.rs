@@ -142,8 +142,6 @@ impl Replicas {
     pub(super) fn forget_log(&self, key: &PartitionKey) {
         self.absent.remove(key);
         self.lost.on_emptied(*key);
-        if let Err(error) = self.log.delete_partition(key) {
-            tracing::error!(%key, %error, "failed to delete stray log");
-        }
+        self.log.delete_partition(key);
     }
 }

@@ -425,6 +425,16 @@ impl Partition {
         self.watchers.fire(wakers);
     }
 
+    /// Fails the requests that wait for a stalled disk. Their records may still be written, as after any timeout.
+    pub(super) fn on_stalled(&self, wakers: &mut Wakers) {
+        self.change(wakers, |state, wakers| {
+            if let ReplicaRole::Leader(leader) = &mut state.role {
+                leader.fail_all(|share| wakers.add(share.settle(ErrorCode::RequestTimedOut)));
+            }
+            state.timed.clear();
+        });
+    }
+
     /// Fails requests that timed out or can no longer be acknowledged. With `is_isolated`, requests that lack a follower
     /// are redirected to find another leader.
     pub(super) fn tick(

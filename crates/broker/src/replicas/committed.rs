@@ -58,7 +58,14 @@ impl Replicas {
     ) -> Result<(Vec<u8>, i64), CommittedError> {
         let partition = self.replica_of(topic, partition).ok_or(CommittedError::NotHosted(partition))?;
         let upper_bound = partition.high_watermark();
-        let request = ReadRequest { offset, max_bytes, upper_bound, at_least_one: true, is_committed: true };
+        let request = ReadRequest {
+            offset,
+            max_bytes,
+            upper_bound,
+            at_least_one: true,
+            is_committed: true,
+            verifies: true,
+        };
         let (bytes, next_offset) = self.read_batches(&partition, request).await?;
         Ok((bytes.into(), next_offset))
     }

@@ -148,13 +148,14 @@ fn write_log(log: &LogStats, storage: &StorageState, page: &mut MetricsPage) {
     page.lines(&families::STORAGE_STATE, states(storage).map(|(state, value)| ([state], value)));
 }
 
-fn states(storage: &StorageState) -> [(&'static str, f64); 3] {
+fn states(storage: &StorageState) -> [(&'static str, f64); 4] {
     let now = match storage {
         StorageState::Writable => "writable",
         StorageState::Full => "full",
+        StorageState::Stalled => "stalled",
         StorageState::Poisoned(_) => "failed",
     };
-    ["writable", "full", "failed"].map(|state| (state, f64::from(u8::from(state == now))))
+    ["writable", "full", "stalled", "failed"].map(|state| (state, f64::from(u8::from(state == now))))
 }
 
 /// Writes the series of each log directory, if there are several.

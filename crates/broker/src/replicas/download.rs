@@ -17,7 +17,7 @@ pub(super) const DOWNLOADS_MAX: usize = 16;
 const PRESSURE_WAIT: Duration = Duration::from_millis(5);
 
 fn failed(error: impl ToString) -> AppendError {
-    AppendError::Storage(error.to_string())
+    chronik_log::LogError::Remote(error.to_string()).into()
 }
 
 impl Partition {

@@ -334,6 +334,8 @@ impl Feed {
             upper_bound: end,
             at_least_one: true,
             is_committed: false,
+            // A follower that rejects a corrupt batch resubscribes at its offset.
+            verifies: one.high_watermark < 0,
         };
         // The other partitions go ahead, and the load queues this one again.
         let Some(read) = reader.read(partition, &request, None) else { return FeedTurn::Nothing };

@@ -174,6 +174,13 @@ fn truncate_log(
 pub(super) fn on_append(replicas: &Arc<Replicas>, from: NodeId, payload: Bytes) -> Result<(), BadFrame> {
     let (head, batches) = wire::decode_append(payload)?;
     let Some(partition) = replicas.hosted(head.key) else { return Ok(()) };
+    if partition.log.is_congested() {
+        // The leader sends these records again once the disk has responded.
+        if partition.stream_ended(head.stream) {
+            replicas.want_later(vec![head.key]);
+        }
+        return Ok(());
+    }
     let append = Append {
         epoch: head.leader_epoch,
         stream: head.stream,

@@ -18,6 +18,7 @@ use tokio::sync::Notify;
 use super::Replicas;
 use super::messages::NO_ROOM;
 use super::partition::Partition;
+use super::role::ReplicaRole;
 use super::wire::{self, PartitionAck};
 
 /// This node's state as a follower.
@@ -110,7 +111,10 @@ impl Subscriptions {
             return pending;
         };
         // If a leader added this replica to the ISR, its producers would wait for a disk that rejects writes.
-        let is_unable = |partition: Arc<Partition>| !replicas.can_write(&partition);
+        let is_unable = |partition: Arc<Partition>| {
+            !replicas.can_write(&partition)
+                || (partition.log.offline().is_some() && !replicas.is_to_be_restored(&partition))
+        };
         let (mut later, pending): (Vec<_>, Vec<_>) =
             pending.into_iter().partition(|key| replicas.hosted(*key).is_some_and(is_unable));
         if !later.is_empty() {
@@ -120,6 +124,10 @@ impl Subscriptions {
         for key in pending {
             let number = self.streams.fetch_add(1, Ordering::Relaxed);
             let Some(partition) = replicas.hosted(key) else { continue };
+            if partition.log.is_congested() {
+                later.push(key);
+                continue;
+            }
             let is_trusted = !replicas.is_to_be_restored(&partition);
             if let Some((leader, subscription)) =
                 partition.subscribe(StreamId { broker_epoch, number }, is_trusted)
@@ -207,6 +215,21 @@ impl Replicas {
                 }
             });
         }
+    }
+
+    /// Ends a follower's stream, tells the leader not to wait for it, and subscribes again once that is possible.
+    pub(super) fn stop_following(self: &Arc<Self>, partitions: &[Arc<Partition>]) {
+        let mut by_leader: HashMap<NodeId, Vec<(PartitionKey, StreamId)>> = HashMap::new();
+        for partition in partitions {
+            if let ReplicaRole::Follower(follower) = &mut partition.role.lock().role
+                && let Some(stream) = follower.stream()
+            {
+                by_leader.entry(follower.leader()).or_default().push((partition.key(), stream));
+                follower.on_disconnected();
+            }
+        }
+        by_leader.iter().for_each(|(leader, streams)| self.following.unable(self, *leader, streams));
+        self.want_later(by_leader.into_values().flatten().map(|(key, _)| key).collect());
     }
 
     /// Ends all streams from `leader` after its connection closed. Returns their partitions.

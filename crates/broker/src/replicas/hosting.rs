@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use chronik_base::{ErrorCode, TopicId};
-use chronik_log::{AppendError, DirChoice, LogError, PartitionKey};
+use chronik_log::{AppendError, DirChoice, LogError, PartitionKey, StorageFault};
 use chronik_meta::{Image, TopicChange};
 use chronik_protocol::Str;
 
@@ -15,6 +15,7 @@ use super::produce_wait::Wakers;
 use super::role::{RoleChange, RoleContext};
 use super::topics::Topic;
 use crate::settings::{Dynamic, TopicSettings};
+use crate::topic_names::TRANSACTIONS_TOPIC;
 use crate::topic_names::{OFFSETS_TOPIC, is_internal};
 
 /// How long to wait for up-to-date metadata before removing stray logs.
@@ -23,6 +24,11 @@ const STRAY_WAIT: Duration = Duration::from_secs(3600);
 const OPEN_RETRY: Duration = Duration::from_secs(1);
 /// The retry interval for a truncation that must complete before this node leads.
 const TRUNCATE_RETRY: Duration = Duration::from_secs(1);
+
+/// Returns whether a log can be created as soon as its predecessor is gone.
+fn is_deleting(error: &LogError) -> bool {
+    matches!(error, LogError::Storage(StorageFault::Deleting))
+}
 
 impl Replicas {
     /// Returns the local replica of a partition.
@@ -66,8 +72,10 @@ impl Replicas {
                 self.topics.set_settings(&topic.name, &self.settings_of(topic));
             }
             let missing = self.host(image, topic, &change.partitions);
-            if let Some((index, error)) = missing.first() {
+            if let Some((index, error)) = missing.iter().find(|(_, error)| !is_deleting(error)) {
                 tracing::error!(topic = %topic.name, partition = index, partitions = missing.len(), %error, "failed to open partition; retrying");
+            }
+            if !missing.is_empty() {
                 self.open_later(change.id, missing);
             }
         }
@@ -104,7 +112,9 @@ impl Replicas {
     /// Retries opening partitions. A full disk may soon have space, and no metadata change would trigger the retry.
     fn open_later(self: &Arc<Self>, topic: TopicId, missing: Vec<(i32, LogError)>) {
         let replicas = Arc::downgrade(self);
-        self.later(OPEN_RETRY, move || {
+        let wait =
+            if missing.iter().all(|(_, error)| is_deleting(error)) { OPEN_RETRY / 20 } else { OPEN_RETRY };
+        self.later(wait, move || {
             // This blocks on disk I/O.
             chronik_tasks::spawn_blocking(move || {
                 let Some(replicas) = replicas.upgrade() else { return };
@@ -178,11 +188,11 @@ impl Replicas {
         for (log, settings, state) in opened {
             let index = log.key().partition;
             if unusable.contains(&log.key()) {
-                missing.push((index, LogError::Refused(error.clone())));
+                missing.push((index, StorageFault::Failed(error.as_str().into()).into()));
                 continue;
             }
-            if &*topic.name == OFFSETS_TOPIC {
-                // Groups cannot rebalance or commit without it.
+            if [OFFSETS_TOPIC, TRANSACTIONS_TOPIC].contains(&&*topic.name) {
+                // Without them, groups cannot rebalance or commit, and transactions cannot end.
                 log.allow_reserve();
             }
             self.lost.restore_high_watermark(&log);
@@ -202,9 +212,7 @@ impl Replicas {
         }
         for partition in left {
             partition.on_deleted(ErrorCode::NotLeaderOrFollower, &mut wakers);
-            if let Err(error) = self.log.delete_partition(&partition.key()) {
-                tracing::error!(topic = %partition.topic, partition = partition.index, %error, "failed to delete the log of a removed replica; its disk space is not reclaimed");
-            }
+            self.log.delete_partition(&partition.key());
         }
         wakers.wake_all();
         missing
@@ -217,9 +225,7 @@ impl Replicas {
             RoleChange::Leads => {
                 self.counters.leader_elections.inc();
                 self.lost.trust(partition.key());
-                if partition.log.offline().is_some() {
-                    self.yield_damaged(partition.key());
-                }
+
                 let is_connected = |node| self.peers.inbound_link(node).is_some();
                 partition.look_for_followers(self.node.now_ms(), is_connected);
                 if partition.has_unflushed() {
@@ -229,6 +235,11 @@ impl Replicas {
             }
             RoleChange::Follows => self.following.want(partition.key()),
             RoleChange::MustTruncate => self.truncate_before_leading(partition),
+        }
+        if change != RoleChange::None && partition.log.is_damaged() {
+            // The damage may have been found before the partition was opened.
+            self.yield_damaged(partition.key());
+            self.repairs.want(partition.key());
         }
         if partition.is_leader() {
             self.isr.consider(partition);
@@ -313,9 +324,7 @@ impl Replicas {
         self.moves.preferred.lock().retain(|key, _| key.topic_id != id);
         let mut wakers = Wakers::default();
         for partition in topic.partitions() {
-            if let Err(error) = self.log.delete_partition(&partition.key()) {
-                tracing::error!(topic = %topic.name, partition = partition.index, %error, "failed to delete the log of a deleted topic; its disk space is not reclaimed");
-            }
+            self.log.delete_partition(&partition.key());
             partition.on_deleted(ErrorCode::UnknownTopicOrPartition, &mut wakers);
         }
         wakers.wake_all();

@@ -66,7 +66,10 @@ async fn propose(replicas: &Arc<Replicas>, some: &[Weak<Partition>]) {
                 !other.fenced && !other.in_shutdown && (epoch < 0 || other.epoch == epoch)
             })
         };
-        let Some(proposal) = partition.propose(now_ms, eligible) else {
+        // Followers cannot get the records that a stalled leader has not written.
+        let Some(proposal) =
+            partition.log.check_responsive().ok().and_then(|()| partition.propose(now_ms, eligible))
+        else {
             // The metadata keeps the follower out of the ISR for now, and it will send nothing more. A tick checks it
             // again.
             if partition.has_due() {

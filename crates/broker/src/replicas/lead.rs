@@ -1,6 +1,7 @@
 //! The leader's side of replication: subscriptions, acknowledgements and closed connections.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use chronik_base::{ErrorCode, NodeId};
@@ -10,7 +11,6 @@ use chronik_replica::{
     FollowerLagReport, IsrProposal, Leader, LeaderError, LeaderLog, ProposalFailure, StreamId, StreamStart,
     SubscriptionRefusal, SubscriptionRequest, SubscriptionResponse, respond_to_subscription,
 };
-use tokio::runtime::{Handle, RuntimeFlavor};
 
 use super::Replicas;
 use super::feed::Feed;
@@ -66,18 +66,8 @@ pub(super) fn on_subscribe(
                     ));
                     continue;
                 }
-                let response =
-                    partition.handle_subscription(follower, start, &subscription, now_ms, &mut wakers);
-                match response {
-                    // Deferred until here because it may read from disk.
-                    SubscriptionResponse::Reset { .. } | SubscriptionResponse::Diverged { .. }
-                        if start > 0 =>
-                    {
-                        let first = first_offset(partition, start);
-                        partition.handle_subscription(follower, first, &subscription, now_ms, &mut wakers)
-                    }
-                    response => response,
-                }
+                respond(partition, follower, &subscription, now_ms, &mut wakers)
+                    .unwrap_or(SubscriptionResponse::Refused(SubscriptionRefusal::NotLeader))
             }
             None => SubscriptionResponse::Refused(SubscriptionRefusal::NotLeader),
         };
@@ -98,17 +88,45 @@ pub(super) fn on_subscribe(
     Ok(())
 }
 
-/// Returns the offset at which a copy of the log must start. Subscriptions are handled in order, so a read from disk
-/// blocks the connection, but another thread takes over the worker's other tasks.
-fn first_offset(partition: &Partition, log_start: i64) -> i64 {
-    let read = || partition.log.first_offset().unwrap_or(log_start);
-    let has_workers =
-        Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread);
-    if has_workers && !partition.log.in_memory(log_start) {
-        tokio::task::block_in_place(read)
-    } else {
-        read()
+/// Responds to a subscription. Returns `None` if the follower must retry, because the response needs the disk.
+fn respond(
+    partition: &Arc<Partition>,
+    follower: Subscriber,
+    subscription: &SubscriptionRequest,
+    now_ms: u64,
+    wakers: &mut Wakers,
+) -> Option<SubscriptionResponse> {
+    let start = partition.log.log_start_offset();
+    // A follower's log may have the only intact copy of a record.
+    let may_discard =
+        || subscription.log_end <= start || (partition.is_leader() && partition.log.confirm_intact());
+    if subscription.flushed_end == 0 && !follower.is_eligible && !may_discard() {
+        return None;
     }
+    match partition.handle_subscription(follower, start, subscription, now_ms, wakers) {
+        SubscriptionResponse::Reset { .. } if !may_discard() => None,
+        SubscriptionResponse::Reset { .. } | SubscriptionResponse::Diverged { .. } if start > 0 => Some(
+            partition.handle_subscription(follower, first_offset(partition)?, subscription, now_ms, wakers),
+        ),
+        response => Some(response),
+    }
+}
+
+/// Returns the offset at which a copy of the log must start, or begins to read it from disk.
+fn first_offset(partition: &Arc<Partition>) -> Option<i64> {
+    let first = partition.log.known_first_offset();
+    if first.is_none()
+        && partition.log.check_responsive().is_ok()
+        && !partition.reads_first_offset.swap(true, Ordering::AcqRel)
+    {
+        let partition = partition.clone();
+        chronik_tasks::spawn_blocking(move || {
+            // The log reports an error itself.
+            let _ = partition.log.first_offset();
+            partition.reads_first_offset.store(false, Ordering::Release);
+        });
+    }
+    first.or_else(|| partition.log.is_damaged().then(|| partition.log.log_start_offset()))
 }
 
 /// Handles a follower's acknowledgements.

@@ -144,6 +144,8 @@ pub struct Replicas {
     awaits_registration: AtomicBool,
     /// The log directories that have a task that yields their leaderships.
     yielding_dirs: Mutex<BTreeSet<usize>>,
+    /// The same for damaged logs.
+    yielding_logs: Mutex<BTreeSet<chronik_log::PartitionKey>>,
     /// The followers' feeds, by connection id.
     feeds: RwLock<HashMap<u64, Arc<Feed>>>,
     watchers: RwLock<Vec<Weak<dyn TopicWatcher>>>,
@@ -167,6 +169,11 @@ pub(crate) struct OpenLog {
 }
 
 impl OpenLog {
+    /// Returns the host for other files in the first directory, so that its watchdog sees their I/O.
+    pub(crate) fn first_host(&self) -> chronik_quorum::Host {
+        self.log.managers().first().map(|first| chronik_quorum::Host::on(first.disk())).unwrap_or_default()
+    }
+
     /// Opens and recovers the logs in all directories.
     pub(crate) fn open(
         dirs: FoundDirs,
@@ -190,6 +197,7 @@ impl OpenLog {
             producer_id_expiration_ms: config.producer_id_expiration_ms,
             is_replicated: true,
             keeps_reserve: true,
+            io_timeout_ms: Some(config.log_dir_io_timeout_ms),
             ..LogOptions::default()
         };
         let (log, recovery) = LogDirs::open(
@@ -254,6 +262,7 @@ impl Replicas {
             waits: Waits::default(),
             repairs: Repairs::default(),
             yielding_dirs: Mutex::default(),
+            yielding_logs: Mutex::default(),
             feeds: RwLock::default(),
             watchers: RwLock::default(),
             runtime: tokio::runtime::Handle::current(),
@@ -317,16 +326,6 @@ impl Replicas {
         self.log.managers().iter().for_each(|log| log.kick());
     }
 
-    /// Like `write`, for callers that hold no lock: a small amount is written inline. A single-threaded runtime never
-    /// writes inline, since a write may block on disk.
-    pub(crate) fn write_little(&self) {
-        if self.runtime.metrics().num_workers() > 1 {
-            self.log.managers().iter().for_each(|log| log.write_little())
-        } else {
-            self.write()
-        }
-    }
-
     /// Makes the next [`Replicas::write`] request an fsync.
     pub(crate) fn request_flush(&self) {
         self.log.managers().iter().for_each(|log| log.request_flush());
@@ -364,7 +363,7 @@ impl Replicas {
 
     /// Polls whether storage can accept replicated records. If not, the task is woken when that may have changed.
     pub(crate) fn poll_unpressured(&self, cx: &mut Context<'_>) -> Poll<()> {
-        let is_behind = || self.pressured() || self.any_dir(LogManager::copy_pressure);
+        let is_behind = || self.any_dir(|log| !log.is_congested() && (log.pressure() || log.copy_pressure()));
         if !is_behind() {
             return Poll::Ready(());
         }

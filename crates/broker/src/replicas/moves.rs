@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use chronik_base::sync::{Mutex, MutexGuard};
 use chronik_base::{Capacity, ErrorCode};
 use chronik_log::{DirChoice, LogMove, MoveError, PartitionKey, StorageState};
+use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::Notify;
 
 use super::Replicas;
@@ -72,6 +73,10 @@ impl Moves {
     }
 }
 
+fn has_workers() -> bool {
+    Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread)
+}
+
 impl Partition {
     /// Locks the role in order to change the log. Waits while the log is being replaced.
     #[inline]
@@ -86,6 +91,10 @@ impl Partition {
         loop {
             match (state.switch, deadline.checked_duration_since(Instant::now())) {
                 (LogSwitch::None, _) => return state,
+                // The commit waits for a disk, so another thread takes over the worker's other tasks.
+                (LogSwitch::Committing, _) if has_workers() => {
+                    state = tokio::task::block_in_place(|| self.switched.wait(state))
+                }
                 (LogSwitch::Committing, _) => state = self.switched.wait(state),
                 (LogSwitch::Copying, Some(left)) => state = self.switched.wait_for(state, left),
                 (LogSwitch::Copying, None) => {

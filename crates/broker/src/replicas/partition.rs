@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU32, AtomicU64, 
 use std::sync::{Arc, Weak};
 
 use chronik_base::ErrorCode;
+use chronik_base::invariant;
 use chronik_base::sync::{Condvar, Mutex, MutexGuard, RwLock};
 use chronik_log::{PartitionKey, PartitionLog};
 use chronik_protocol::Str;
@@ -54,6 +55,8 @@ pub(crate) struct Partition {
     pub(super) feeds: RwLock<Arc<[FeedOf]>>,
     /// Whether the partition is queued for an offset update to its followers.
     pub(super) on_marks_list: AtomicBool,
+    /// Whether the log's first offset is being read for a follower.
+    pub(super) reads_first_offset: AtomicBool,
     /// Whether the partition is queued for the timeout sweep.
     on_timeout_list: AtomicBool,
 }
@@ -99,6 +102,7 @@ impl Partition {
             failed_subscriptions: AtomicU32::new(0),
             feeds: RwLock::default(),
             on_marks_list: AtomicBool::new(false),
+            reads_first_offset: AtomicBool::new(false),
             on_timeout_list: AtomicBool::new(false),
         });
         let weak: Weak<Self> = Arc::downgrade(&partition);
@@ -160,6 +164,11 @@ impl Partition {
         let (epoch, high_watermark, epoch_start, wants_flush) = match role {
             ReplicaRole::None => return published.is_leader.store(false, Ordering::Release),
             ReplicaRole::Leader(leader) => {
+                let committed = self.log.high_watermark().max(self.log.log_start_offset());
+                invariant(
+                    leader.high_watermark() <= committed.max(self.log.flushed_offset()),
+                    "a leader commits only records that it has fsynced",
+                );
                 (leader.epoch(), leader.high_watermark(), leader.epoch_start(), leader.wants_flush())
             }
             ReplicaRole::Follower(follower) => {

@@ -139,7 +139,7 @@ impl World {
     pub(crate) fn moved_away() -> Self {
         let world = Self::leading();
         world.partition.on_deleted(ErrorCode::NotLeaderOrFollower, &mut Wakers::default());
-        assert!(world._log.delete_partition(&KEY).unwrap());
+        assert!(world._log.delete_partition(&KEY));
         world
     }
 

@@ -20,7 +20,7 @@ use super::partition::Partition;
 use super::produce_wait::Wakers;
 use super::remote::{RemoteLocation, RemoteReads, skip_to};
 
-/// The maximum number of blocking threads that load for consumers, and for followers.
+/// The maximum number of blocking threads per log directory that load for consumers, and for followers.
 const CONSUMER_THREADS: Capacity = Capacity::new(16, 1);
 const FOLLOWER_THREADS: Capacity = Capacity::new(8, 1);
 /// The maximum number of queued and running loads of one partition.
@@ -34,7 +34,9 @@ const KEEP: Duration = Duration::from_secs(2);
 
 /// Reads partitions for one kind of client. Each kind has its own threads, so consumers cannot delay replication.
 pub(crate) struct LogReader {
-    threads: Semaphore,
+    /// By log directory, so that a disk that hangs takes only its own threads.
+    threads: Mutex<HashMap<usize, Arc<Semaphore>>>,
+    threads_max: usize,
     /// `None` for followers, which copy only the local log. A completed load wakes their feeds.
     remote: Option<Arc<RemoteReads>>,
     loads: Mutex<Loads>,
@@ -78,9 +80,22 @@ impl LogReader {
         Self::new(FOLLOWER_THREADS.get(), None)
     }
 
-    fn new(threads: usize, remote: Option<Arc<RemoteReads>>) -> Arc<Self> {
-        let threads = Semaphore::new(threads);
-        Arc::new(Self { threads, remote, loads: Mutex::default(), started: Counter::default() })
+    fn new(threads_max: usize, remote: Option<Arc<RemoteReads>>) -> Arc<Self> {
+        Arc::new(Self {
+            threads: Mutex::default(),
+            threads_max,
+            remote,
+            loads: Mutex::default(),
+            started: Counter::default(),
+        })
+    }
+
+    fn threads(&self, log: &PartitionLog) -> Arc<Semaphore> {
+        self.threads
+            .lock()
+            .entry(log.dir_id())
+            .or_insert_with(|| Arc::new(Semaphore::new(self.threads_max)))
+            .clone()
     }
 
     /// Reads without blocking. Returns `None` while the data is being loaded; `wait` is notified when to try again.
@@ -140,6 +155,9 @@ impl LogReader {
                 Err(_) => loads.kept.remove(at).map(|kept| kept.read.outcome),
             };
         }
+        if let Err(error) = partition.log.check_responsive() {
+            return Some(Err(error.into()));
+        }
         let pending = loads.pending.entry(Arc::as_ptr(partition).addr()).or_default();
         if let Some(wait) = wait {
             pending.watchers.add(wait);
@@ -155,7 +173,7 @@ impl LogReader {
 
     async fn load(self: Arc<Self>, partition: Arc<Partition>, request: ReadRequest) {
         let read = {
-            let (_permit, log) = (self.threads.acquire().await, partition.log.clone());
+            let (_permit, log) = (self.threads(&partition.log).acquire_owned().await, partition.log.clone());
             chronik_tasks::spawn_blocking(move || log.load(&request)).await.ok()
         };
         let ahead = read.as_ref().filter(|read| read.readahead_bytes > 0);
@@ -193,7 +211,7 @@ impl LogReader {
     /// Keeps the disk busy while the client processes its records, unless loads are waiting for a thread.
     async fn read_ahead(&self, log: Arc<PartitionLog>, offset: i64, bytes: u64) {
         let address = Arc::as_ptr(&log).addr();
-        let Ok(_permit) = self.threads.try_acquire() else { return };
+        let Ok(_permit) = self.threads(&log).try_acquire_owned() else { return };
         if self.loads.lock().reading_ahead.insert(address) {
             let _ = chronik_tasks::spawn_blocking(move || log.read_ahead(offset, bytes)).await;
             self.loads.lock().reading_ahead.remove(&address);
@@ -235,8 +253,14 @@ mod tests {
     #[tokio::test]
     async fn data_that_is_never_cached_is_loaded_once_and_kept() {
         let (world, reader) = (World::leading(), LogReader::for_followers());
-        let request =
-            ReadRequest { offset: 0, max_bytes: 1, upper_bound: 1, at_least_one: true, is_committed: false };
+        let request = ReadRequest {
+            offset: 0,
+            max_bytes: 1,
+            upper_bound: 1,
+            at_least_one: true,
+            is_committed: false,
+            verifies: false,
+        };
         let waits = [(); 2].map(|()| Arc::new(FetchWait::default()));
         for wait in &waits {
             assert!(reader.read_cold(&world.partition, &request, Some(wait)).is_none());

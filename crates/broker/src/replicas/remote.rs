@@ -203,7 +203,7 @@ impl RemoteReads {
         remote: RemoteLog,
         request: ReadRequest,
     ) -> ReadOutcome {
-        let ReadRequest { offset, max_bytes, upper_bound, at_least_one, is_committed } = request;
+        let ReadRequest { offset, max_bytes, upper_bound, at_least_one, is_committed, .. } = request;
         let (reader, prefix) = self.source(key)?;
         let read = RemoteRead { offset, upper_bound, max_bytes, at_least_one };
         let read = reader.read(&prefix, &remote, read).await.map_err(log_error)?;
@@ -317,7 +317,7 @@ impl Replicas {
         mut request: ReadRequest,
     ) -> Result<(Bytes, i64), ReadError> {
         loop {
-            let ReadRequest { offset, max_bytes, upper_bound, at_least_one, is_committed } = request;
+            let ReadRequest { offset, max_bytes, upper_bound, at_least_one, is_committed, .. } = request;
             let source = partition.clone();
             let local = partition.on_disk(move |log| {
                 let read = match is_committed {

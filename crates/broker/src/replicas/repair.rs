@@ -1,5 +1,8 @@
-//! Repairs corruption found by the scrubber, by copying the same batches from another replica. The replica keeps its
+//! Repairs the corrupt ranges of a log, by copying the same batches from another replica. The replica keeps its
 //! role and stays in the ISR, and nothing is discarded: it may have the only intact copy of other records.
+//!
+//! If the other replicas have compacted the range differently, mixing their batches with this log's could bring deleted
+//! keys back. The whole log is then copied, but only after another replica has verified its own.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -8,6 +11,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use chronik_base::sync::Mutex;
 use chronik_base::{CallError, NodeId, Transport};
+use chronik_log::LogError;
 use chronik_log::{DamagedRange, PartitionKey, Patch};
 use chronik_tasks::spawn_blocking;
 use tokio::sync::Notify;
@@ -16,9 +20,11 @@ use super::partition::Partition;
 use super::{Replicas, wire};
 use crate::node_calls::READ_FOR_REPAIR;
 
+/// The response to a request for no offsets, if the whole log is verified. Older versions respond with nothing.
+const INTACT: &[u8] = &[1];
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// The backoff before retrying failed repairs is ten times the duration of the attempts, within these bounds.
-const RETRY_MIN: Duration = Duration::from_secs(5);
+const RETRY_MIN: Duration = Duration::from_secs(2);
 const RETRY_MAX: Duration = Duration::from_secs(600);
 
 /// The partitions with corrupt ranges. One task repairs them, a range at a time.
@@ -33,6 +39,8 @@ pub(super) struct Repairs {
 enum RepairFailure {
     /// The replica is skipped for the partition's other ranges in this attempt.
     Unreachable(CallError),
+    /// The replica has other batches.
+    Mismatch,
     Other(String),
 }
 
@@ -55,13 +63,15 @@ impl Repairs {
             let keys: Vec<PartitionKey> = repairs.has_failed.lock().keys().copied().collect();
             for key in keys {
                 let partition = strong.hosted(key);
-                if let Some(partition) = &partition {
+                if let Some(partition) =
+                    partition.as_ref().filter(|found| found.log.check_responsive().is_ok())
+                {
                     strong.repair(partition).await;
                 }
                 // Check under the lock, so that a concurrent finding is not lost.
                 let mut has_failed = repairs.has_failed.lock();
-                if partition.is_some_and(|partition| !repairable(&partition).is_empty()) {
-                    has_failed.insert(key, true);
+                if strong.hosted(key).is_some_and(|partition| !repairable(&partition).is_empty()) {
+                    has_failed.insert(key, partition.is_some());
                 } else {
                     has_failed.remove(&key);
                 }
@@ -90,7 +100,9 @@ impl Replicas {
             state.iter().flat_map(|state| &state.replicas).copied().filter(|id| *id != self.node.id).collect()
         };
         let mut is_logged = self.repairs.has_failed(key);
+        let (replicas, mut different) = (others.len(), Vec::new());
         for range in repairable(partition) {
+            let mut mismatches = Vec::new();
             let (topic, first_offset, last_offset) =
                 (&partition.topic, range.first_offset, range.next_offset - 1);
             let mut causes = Vec::new();
@@ -99,17 +111,39 @@ impl Replicas {
                     Ok(()) => {
                         tracing::info!(%topic, partition = partition.index, first_offset, last_offset, from, "repaired corrupt records from another replica");
                         causes.clear();
+                        mismatches.clear();
                         break;
                     }
                     Err(RepairFailure::Unreachable(error)) => {
                         others.retain(|id| *id != from);
                         causes.push(format!("node {from}: {error}"));
                     }
+                    Err(RepairFailure::Mismatch) => {
+                        mismatches.push(from);
+                        causes.push(format!("node {from}: {}", LogError::RepairMismatch));
+                    }
                     Err(RepairFailure::Other(cause)) => causes.push(format!("node {from}: {cause}")),
                 }
             }
             if !causes.is_empty() && !std::mem::replace(&mut is_logged, true) {
                 tracing::warn!(%topic, partition = partition.index, first_offset, last_offset, cause = causes.join("; "), "failed to repair corrupt records; will retry");
+            }
+            if different.is_empty() {
+                different = mismatches;
+            }
+        }
+        // Consumers retry while there is hope. The first attempt may have met a replica that was starting.
+        let is_first = replicas > 0 && !self.repairs.has_failed(key);
+        partition.log.set_repairable(is_first || others.len() < replicas || !different.is_empty());
+        for from in different.into_iter().filter(|from| self.is_eligible(partition, *from)) {
+            let confirmed = self
+                .peers
+                .call(from, READ_FOR_REPAIR, wire::encode_repair_read(key, 0..0), CALL_TIMEOUT)
+                .await;
+            if confirmed.is_ok_and(|response| response == INTACT) {
+                return partition.log.take_offline(
+                    "its corrupt records cannot be repaired in place, so the log is copied again",
+                );
             }
         }
     }
@@ -134,7 +168,10 @@ impl Replicas {
             let applied =
                 spawn_blocking(move || partition.log.apply_patch(&mut patch, &bytes).map(|()| patch));
             let applied = applied.await.map_err(|error| RepairFailure::Other(error.to_string()))?;
-            patch = applied.map_err(|error| RepairFailure::Other(error.to_string()))?;
+            patch = applied.map_err(|error| match error {
+                LogError::RepairMismatch => RepairFailure::Mismatch,
+                error => RepairFailure::Other(error.to_string()),
+            })?;
         }
         Ok(())
     }
@@ -143,6 +180,9 @@ impl Replicas {
     pub(crate) async fn read_for_repair(self: Arc<Self>, payload: Bytes) -> Result<Bytes, String> {
         let (key, offsets) = wire::decode_repair_read(payload).map_err(|error| error.to_string())?;
         let partition = self.hosted(key).ok_or("the node has no replica of the partition")?;
+        if offsets.is_empty() {
+            return Ok(Bytes::from_static(if partition.log.confirm_intact() { INTACT } else { &[] }));
+        }
         let read = spawn_blocking(move || partition.log.read_for_repair(offsets));
         read.await.map_err(|error| error.to_string())?.map(Bytes::from).map_err(|error| error.to_string())
     }

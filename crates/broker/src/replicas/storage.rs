@@ -85,7 +85,8 @@ impl Replicas {
         let rank = |state: &StorageState| match state {
             StorageState::Writable => 0,
             StorageState::Full => 1,
-            StorageState::Poisoned(_) => 2,
+            StorageState::Stalled => 2,
+            StorageState::Poisoned(_) => 3,
         };
         self.log.all().iter().map(LogDir::state).min_by_key(rank).unwrap_or(StorageState::Writable)
     }
@@ -94,7 +95,7 @@ impl Replicas {
     pub(super) fn can_write(&self, partition: &Partition) -> bool {
         !self.storage.has_trouble()
             || self.log.dir_of(&partition.log).is_some_and(|(_, dir)| dir.is_writable())
-            || partition.log.is_using_reserve()
+            || (partition.log.is_using_reserve() && self.is_full(partition))
     }
 
     /// Returns whether a partition's disk is full.
@@ -116,7 +117,7 @@ impl Replicas {
 }
 
 /// Returns the partition that uses a log. The source of a completed move has none.
-fn partition_of(log: &Arc<PartitionLog>) -> Option<Arc<Partition>> {
+pub(super) fn partition_of(log: &Arc<PartitionLog>) -> Option<Arc<Partition>> {
     log.owner()?.downcast::<Partition>().ok().filter(|partition| Arc::ptr_eq(&partition.log, log))
 }
 

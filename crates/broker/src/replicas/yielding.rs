@@ -1,4 +1,4 @@
-//! Yields leadership when this node's storage is failed, full or corrupt, and in maintenance mode.
+//! Yields leadership when this node's storage is failed, full, stalled or damaged, and in maintenance mode.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -10,6 +10,8 @@ use chronik_quorum::{is_cordoned, is_in_maintenance};
 
 use super::Replicas;
 use super::partition::Partition;
+use super::produce_wait::Wakers;
+use super::storage::partition_of;
 
 /// How long the disk must be full before leadership is yielded.
 const YIELD_AFTER: Duration = Duration::from_millis(500);
@@ -27,10 +29,10 @@ pub(crate) struct RepairState {
     pub(crate) replicas: usize,
     /// False while no other replica can supply the corrupt ranges, or the partition depends on the offline replica.
     pub(crate) is_possible: bool,
-    is_leader: bool,
-    /// This replica is in the ISR, and the ISR is large enough without it. It has to leave before an offline log is
-    /// replaced.
-    can_leave_isr: bool,
+    /// This node leads, and another replica is in the ISR.
+    has_successor: bool,
+    /// This replica is in the ISR or an eligible leader. That must end before an offline log is replaced.
+    is_electable: bool,
 }
 
 impl Replicas {
@@ -42,17 +44,16 @@ impl Replicas {
         let (key, id, image) = (partition.key(), self.node.id, self.metadata.image());
         let topic = image.topic_by_id(&key.topic_id)?;
         let state = topic.partitions.get(key.partition)?;
-        let is_in_isr = state.isr.contains(&id);
-        let can_leave_isr = is_in_isr && state.isr.len() > state.needed_in_sync(image.min_in_sync(topic));
+        let electable = || state.isr.iter().chain(state.eligible_leaders.iter());
         let is_possible = match partition.log.offline() {
-            Some(_) => can_leave_isr || !(is_in_isr || state.eligible_leaders.contains(&id)),
+            Some(_) => electable().any(|other| *other != id),
             None => state.replicas.len() > 1 && !self.repairs.has_failed(key),
         };
         Some(RepairState {
             replicas: state.replicas.len(),
             is_possible,
-            is_leader: state.leader == id,
-            can_leave_isr,
+            has_successor: state.leader == id && state.isr.len() > 1,
+            is_electable: electable().any(|other| *other == id),
         })
     }
 
@@ -66,11 +67,24 @@ impl Replicas {
                 return replicas.hand_over().await;
             }
             for (at, dir) in replicas.log.all().iter().enumerate() {
+                if dir.state() == StorageState::Stalled {
+                    replicas.release_waiters(dir);
+                }
                 if dir.manager().is_some() && !dir.is_writable() && replicas.yielding_dirs.lock().insert(at) {
                     replicas.runtime.spawn(Self::yield_dir(Arc::downgrade(&replicas), at, dir.state()));
                 }
             }
         });
+    }
+
+    /// Ends all waiting for a stalled directory: by producers here, and by the leaders that its replicas follow.
+    fn release_waiters(self: &Arc<Self>, dir: &LogDir) {
+        let logs = dir.manager().into_iter().flat_map(|manager| manager.partitions());
+        let partitions = Vec::from_iter(logs.filter_map(|log| partition_of(&log)));
+        let mut wakers = Wakers::default();
+        partitions.iter().for_each(|partition| partition.on_stalled(&mut wakers));
+        wakers.wake_all();
+        self.stop_following(&partitions);
     }
 
     /// Transfers all leaderships to other nodes, because this process can no longer write.
@@ -94,6 +108,7 @@ impl Replicas {
                 let mut yielding = replicas.yielding_dirs.lock();
                 match replicas.log.all().get(at).map(LogDir::state) {
                     Some(StorageState::Full) => "the disk is full",
+                    Some(StorageState::Stalled) => "the disk is not responding",
                     Some(StorageState::Poisoned(_)) => "the disk has failed",
                     Some(StorageState::Writable) | None => {
                         yielding.remove(&at);
@@ -101,6 +116,12 @@ impl Replicas {
                     }
                 }
             };
+            if at == 0
+                && replicas.log.all().first().is_some_and(|first| first.state() == StorageState::Stalled)
+            {
+                // A new log is unusable until the first directory has recorded where it is.
+                replicas.yield_partitions(&replicas.unopened_in_isr(), ReplicaFault::Offline, why).await;
+            }
             let keys = replicas.led_with_others(at);
             if !keys.is_empty() {
                 if replicas.log.all().len() == 1 {
@@ -110,8 +131,11 @@ impl Replicas {
                 }
                 has_yielded = true;
             }
+            // New topics and failovers can elect this node at any time. The longer pause bounds the rate of elections
+            // between nodes that are all full.
+            let is_full = replicas.log.all().get(at).is_some_and(|dir| dir.state() == StorageState::Full);
             drop(replicas);
-            tokio::time::sleep(YIELD_AGAIN).await;
+            tokio::time::sleep(if is_full { YIELD_AGAIN } else { YIELD_AGAIN / 5 }).await;
         }
         if has_yielded && let Some(replicas) = weak.upgrade() {
             replicas.metadata.quorum().offer_to_lead().await;
@@ -159,33 +183,55 @@ impl Replicas {
         });
     }
 
-    /// Transfers leadership of a partition with a corrupt local log to an in-sync replica, from which this node then
-    /// copies it.
+    /// Keeps the partition from relying on a local log that is offline or fails reads, for as long as it does.
     pub(super) fn yield_damaged(self: &Arc<Self>, key: PartitionKey) {
         let weak = Arc::downgrade(self);
+        // The caller may hold the log's locks.
         self.runtime.spawn(async move {
+            if !weak.upgrade().is_some_and(|replicas| replicas.yielding_logs.lock().insert(key)) {
+                return;
+            }
+            let mut has_yielded = false;
             while let Some(replicas) = weak.upgrade() {
-                let Some(can_leave) = replicas.can_leave_damaged(key) else { return };
-                if can_leave {
-                    let why = format!("the log of partition {key} is corrupt");
-                    replicas.yield_partitions(&[key], ReplicaFault::Unwritable, &why).await;
-                }
+                let Some(partition) = replicas.still_unusable(key) else { break };
+                let yields = replicas.yield_unusable(partition).await;
+                has_yielded |= yields;
                 drop(replicas);
-                tokio::time::sleep(YIELD_AGAIN).await;
-                if let Some(replicas) = weak.upgrade().filter(|_| can_leave) {
-                    replicas.metadata.quorum().offer_to_lead().await;
-                }
+                tokio::time::sleep(if yields { YIELD_AGAIN } else { YIELD_AFTER }).await;
+            }
+            if has_yielded && let Some(replicas) = weak.upgrade() {
+                replicas.metadata.quorum().offer_to_lead().await;
             }
         });
     }
 
-    /// Returns whether yielding would remove this node from the ISR of a corrupt partition. If it stayed, it could be
-    /// elected again. Returns `None` unless it leads the partition, with an offline log and other replicas.
-    fn can_leave_damaged(&self, key: PartitionKey) -> Option<bool> {
-        let partition = self.hosted(key)?;
-        partition.log.offline()?;
-        let repair = self.repair_of(&partition)?;
-        (repair.is_leader && repair.replicas > 1).then_some(repair.can_leave_isr)
+    /// Returns the partition if its log is offline or fails reads. Otherwise its task must end.
+    fn still_unusable(&self, key: PartitionKey) -> Option<Arc<Partition>> {
+        let mut yielding = self.yielding_logs.lock();
+        let unusable = self
+            .hosted(key)
+            .filter(|found| found.log.offline().or_else(|| found.log.read_failure()).is_some());
+        if unusable.is_none() {
+            yielding.remove(&key);
+        }
+        unusable
+    }
+
+    /// Returns whether the metadata was changed.
+    async fn yield_unusable(self: &Arc<Self>, partition: Arc<Partition>) -> bool {
+        let (key, Some(repair)) = (partition.key(), self.repair_of(&partition)) else { return false };
+        if partition.log.offline().is_none() {
+            let why = format!("the log of partition {key} cannot be read");
+            return repair.has_successor
+                && self.yield_partitions(&[key], ReplicaFault::Unwritable, &why).await;
+        }
+        if repair.is_electable {
+            self.stop_following(&[partition]);
+        }
+        let why = format!("the log of partition {key} is corrupt");
+        repair.is_electable
+            && repair.is_possible
+            && self.yield_partitions(&[key], ReplicaFault::Lost, &why).await
     }
 
     /// Returns the partitions in a log directory that this node leads but cannot write to, and that another node could
@@ -206,6 +252,20 @@ impl Replicas {
             // Its log could not be created.
             None => self.storage_state() != StorageState::Writable,
         });
+        keys
+    }
+
+    /// Returns the partitions whose ISR has this node and another, but whose log is not open.
+    fn unopened_in_isr(&self) -> Vec<PartitionKey> {
+        let mut keys = Vec::new();
+        for topic in self.metadata.image().topics() {
+            let shared = topic
+                .partitions
+                .iter()
+                .filter(|(_, state)| state.isr.len() > 1 && state.isr.contains(&self.node.id));
+            keys.extend(shared.map(|(partition, _)| PartitionKey { topic_id: topic.id, partition }));
+        }
+        keys.retain(|key| self.hosted(*key).is_none());
         keys
     }
 

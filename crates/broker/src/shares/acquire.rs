@@ -55,7 +55,14 @@ pub(super) fn acquire(
         // Read only as far as the member wants records, or else one batch that reaches beyond that.
         let near = bound.min(from.saturating_add(acquisition.wanted));
         let read = |upper_bound, max_bytes, at_least_one| {
-            let request = ReadRequest { offset: from, max_bytes, upper_bound, at_least_one, is_committed };
+            let request = ReadRequest {
+                offset: from,
+                max_bytes,
+                upper_bound,
+                at_least_one,
+                is_committed,
+                verifies: true,
+            };
             reader.read(partition, &request, Some(wait)).map(batches_of)
         };
         let read = match read(near, left.min(READ_BYTES.get()), false) {

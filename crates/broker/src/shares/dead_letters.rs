@@ -156,8 +156,14 @@ impl DeadLetters {
             return Ok((from, Bytes::new(), from));
         }
         let read = |upper_bound, max_bytes, at_least_one| {
-            let request =
-                ReadRequest { offset: from, max_bytes, upper_bound, at_least_one, is_committed: false };
+            let request = ReadRequest {
+                offset: from,
+                max_bytes,
+                upper_bound,
+                at_least_one,
+                is_committed: false,
+                verifies: true,
+            };
             replicas.read_batches(&led.partition, request)
         };
         let (mut bytes, mut next_offset) = read(self.range.last + 1, READ_BYTES, false).await?;

@@ -18,6 +18,10 @@ use crate::node::Node;
 use crate::replicas::Replicas;
 use crate::settings::NodeSettings;
 
+const STALLED: &str = "the disk has not responded within log.dir.io.timeout.ms";
+const STALLED_REMEDY: &str =
+    "check the kernel log and the disk; writes resume automatically once it responds";
+
 /// Reports the status of the node and its cluster.
 pub(crate) struct StatusReporter {
     node: Arc<Node>,
@@ -52,6 +56,7 @@ impl StatusReporter {
                  rebalance and commit only until the remaining space is used up",
                 self.replicas.shortage()
             )),
+            StorageState::Stalled => Some(format!("{STALLED}: {}", self.node.data_path.display())),
             StorageState::Poisoned(error) => Some(format!("storage failed: {error}")),
         }
     }
@@ -61,6 +66,7 @@ impl StatusReporter {
         let remedy = match self.replicas.storage_state() {
             StorageState::Writable => None,
             StorageState::Full => Some(self.replicas.shortage().remedy().to_owned()),
+            StorageState::Stalled => Some(STALLED_REMEDY.to_owned()),
             StorageState::Poisoned(_) => Some("check or replace the disk, then restart the node".to_owned()),
         };
         let dirs = self.replicas.log.all();
@@ -91,9 +97,18 @@ impl StatusReporter {
                     .map(|r| (Some(r.first_offset), Some(r.next_offset)))
                     .collect(),
             };
-            for (first_offset, next_offset) in ranges {
+            let unreadable = partition
+                .log
+                .read_failure()
+                .map(|error| DamagedLog { read_error: Some(error), ..log.clone() });
+            let corrupt = ranges.into_iter().map(|(first_offset, next_offset)| DamagedLog {
+                first_offset,
+                next_offset,
+                ..log.clone()
+            });
+            for damaged in unreadable.into_iter().chain(corrupt) {
                 if status.damaged.len() < DAMAGED_MAX {
-                    status.damaged.push(DamagedLog { first_offset, next_offset, ..log.clone() });
+                    status.damaged.push(damaged);
                 } else {
                     status.damaged_left_out += 1;
                 }
@@ -129,7 +144,8 @@ fn dir_status(dir: &LogDir) -> LogDirStatus {
             let remedy = format!("move replicas to another log directory, or {}", shortage.remedy());
             Some((format!("the disk is full ({shortage})"), remedy))
         }
-        StorageState::Poisoned(error) => {
+        StorageState::Stalled => Some((STALLED.to_owned(), STALLED_REMEDY.to_owned())),
+StorageState::Poisoned(error) => {
             let remedy = "mount or repair the disk, and restart the node. If its data is lost, stop the node, run \
                           `chronik cluster forget-dir`, and start it (docs/guides/disks.md)";
             Some((error, remedy.to_owned()))

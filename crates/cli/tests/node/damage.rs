@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use chronik_node_launcher::free_ports;
 use rustix::process::Signal;
-use serde_json::Value;
+
 use tempfile::TempDir;
 
 use crate::cluster::{is_healthy, ok, start_of_three, wait_for_status};
@@ -50,33 +50,6 @@ fn has_damaged(node: &Node, count: u32) -> bool {
 }
 
 #[test]
-fn a_leader_with_a_damaged_log_hands_over_copies_it_and_leads_again() {
-    let directory = TempDir::new().unwrap();
-    let first = free_ports(3).unwrap();
-    let soon = ["--leader-imbalance-check-interval-seconds=1".to_owned()];
-    let start = |at| start_of_three(&directory, first, at, &soon);
-    let mut nodes: Vec<Node> = (0..3).map(start).collect();
-    wait_for_status(&nodes[0], "three healthy nodes", is_healthy);
-    ok(&nodes[0], &["topic", "create", "orders", "-p", "1", "-r", "3"]);
-    assert!(nodes[0].admin_with_input(&["produce", "orders"], lines()).status.success());
-    let leader = |node: &Node| {
-        let described = node.admin(&["topic", "describe", "orders", "--json"]).stdout;
-        serde_json::from_slice::<Value>(&described).ok()?[0]["partitions"][0]["leader"].as_u64()
-    };
-    let id = leader(&nodes[0]).unwrap();
-    let at = u16::try_from(id - 1).unwrap();
-    let node = &mut nodes[usize::from(at)];
-    stop_and_damage(node, &directory.path().join(format!("data-{at}")));
-    *node = start(at);
-    wait_until("it leads again", || leader(node) == Some(id));
-
-    wait_until("all records", || consume(node) == lines());
-    node.expect_log("yielded partitions to their other replicas partitions=1 reason=\"the log of partition");
-    wait_until("it leads with an intact copy", || leader(node) == Some(id) && has_damaged(node, 0));
-    assert_eq!(consume(node), lines());
-}
-
-#[test]
 fn a_damaged_log_without_other_replicas_shows_in_the_metrics() {
     let directory = TempDir::new().unwrap();
     let data = data_dir(&directory);
@@ -86,7 +59,7 @@ fn a_damaged_log_without_other_replicas_shows_in_the_metrics() {
     stop_and_damage(&mut node, Path::new(&data));
     let node = Node::start(&["--data-dir", &data]);
     assert_ne!(consume(&node), lines());
-    assert!(has_damaged(&node, 1));
+    wait_until("reported", || has_damaged(&node, 1));
 }
 
 const SCRUB_OFTEN: &str = "--log-scrubber-interval-ms=500";

@@ -8,6 +8,7 @@ mod identity;
 mod moves;
 mod startup;
 mod table;
+mod table_writer;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,6 +21,7 @@ use chronik_files::FileError;
 
 use crate::disk::Disk;
 use crate::error::LogError;
+use crate::fault::StorageFault;
 use crate::housekeeping::{CleanerOptions, ScrubberOptions};
 use crate::ids::PartitionKey;
 use crate::manager::LogManager;
@@ -108,6 +110,8 @@ struct Placement {
     end: Option<TableEnd>,
     /// The first directory is no longer locked, so the table must not be written.
     is_closed: bool,
+    /// A write that timed out. No other may begin before it ends.
+    abandoned_write: Option<std::thread::JoinHandle<()>>,
 }
 
 /// All log directories of a node.
@@ -186,18 +190,26 @@ impl LogDirs {
     /// is used.
     ///
     /// # Errors
-    /// The log is [absent](LogDirs::absence), or it is new and no directory accepts writes.
+    /// The log is [absent](LogDirs::absence), its predecessor is still being deleted, or it is new and no directory
+    /// accepts writes.
     pub fn create_partition(
         &self,
         key: PartitionKey,
         options: Arc<PartitionOptions>,
         choice: DirChoice<'_>,
     ) -> Result<Arc<PartitionLog>, LogError> {
-        let absent = || LogError::Refused("the partition's log directory is offline or lost".to_owned());
+        let absent = || LogError::Storage(StorageFault::Absent);
         let mut placement = self.placement.as_ref().map(Mutex::lock);
         let home = placement.as_ref().map_or(FIRST, |placement| placement.table.home(&key));
         let manager =
             self.manager(home).filter(|_| self.absence_in(&key, home).is_none()).ok_or_else(absent)?;
+        if manager.partition(&key).is_none()
+            && self.managers.iter().any(|dir| {
+                dir.is_deleting(&key) && (Arc::ptr_eq(dir, manager) || dir.state() == StorageState::Writable)
+            })
+        {
+            return Err(StorageFault::Deleting.into());
+        }
         let Some(placement) = placement.as_mut().filter(|_| manager.partition(&key).is_none()) else {
             return manager.create_partition(key, options);
         };
@@ -260,11 +272,18 @@ impl LogDirs {
         let homes: BTreeSet<Uuid> =
             placement.unpersisted.iter().map(|key| placement.table.home(key)).collect();
         for manager in homes.into_iter().filter_map(|home| self.manager(home)) {
-            manager.flush_and_wait();
+            // A log on a disk that hangs has no durable records to lose.
+            manager.flush_if_responsive();
         }
         let end = placement.end.take().filter(|_| !placement.is_closed);
-        placement.end =
-            end.and_then(|end| placement.table.append(&*self.disk, &self.first, end, &placement.unpersisted));
+        if let Some(end) = end {
+            let mut new = DirTable::default();
+            placement.unpersisted.iter().for_each(|key| new.set_home(*key, placement.table.home(key)));
+            placement.end = self
+                .write_in_first(&mut placement, move |disk, first| new.append(disk, first, end))
+                .ok()
+                .flatten();
+        }
         if placement.end.is_some() {
             placement.unpersisted.clear();
             return Ok(());
@@ -272,11 +291,8 @@ impl LogDirs {
         self.write(&mut placement).map_err(|error| (placement.unpersisted.clone(), error.to_string()))
     }
 
-    /// Deletes all copies of a partition, and forgets where it was.
-    ///
-    /// # Errors
-    /// An I/O error occurred.
-    pub fn delete_partition(&self, key: &PartitionKey) -> Result<(), LogError> {
+    /// Deletes all copies of a partition, and forgets where it was. Does not wait for the disk.
+    pub fn delete_partition(&self, key: &PartitionKey) {
         let mut placement = self.placement.as_ref().map(Mutex::lock);
         if let Some(placement) = &mut placement {
             // The table on disk may keep the entry until the next write: it matters only if the partition returns.
@@ -290,8 +306,9 @@ impl LogDirs {
             }
             self.targets.lock().remove(key);
         }
-        let results = self.managers.iter().map(|manager| manager.delete_partition(key).map(drop));
-        results.fold(Ok(()), Result::and)
+        for manager in &self.managers {
+            manager.delete_partition(key);
+        }
     }
 
     /// Writes the table.
@@ -306,7 +323,8 @@ impl LogDirs {
             .retain(|(key, dir)| !self.manager(*dir).is_some_and(|manager| manager.is_gone(key)));
         // After a failure, the file may be the old or the new one.
         placement.end = None;
-        placement.end = Some(placement.table.write(&*self.disk, &self.first)?);
+        let table = placement.table.clone();
+        placement.end = Some(self.write_in_first(placement, move |disk, first| table.write(disk, first))??);
         placement.unpersisted.clear();
         Ok(())
     }
@@ -382,6 +400,9 @@ impl LogDirs {
             // The copy of an unfinished move begins again anyway, so one that remains shows that the table is outdated.
             placement.table.futures.iter().for_each(|(key, dir)| self.delete_copy(*key, *dir));
         }
-        self.managers.iter().map(|manager| manager.close()).fold(Ok(()), Result::and)
+        // A stalled directory may never close.
+        let mut managers = self.managers.clone();
+        managers.sort_by_cached_key(|manager| manager.is_stalled());
+        managers.iter().map(|manager| manager.close()).fold(Ok(()), Result::and)
     }
 }

@@ -115,8 +115,8 @@ impl LogDirs {
     }
 
     pub(super) fn delete_copy(&self, key: PartitionKey, dir: Uuid) {
-        if let Some(Err(error)) = self.manager(dir).map(|manager| manager.delete_partition(&key)) {
-            tracing::warn!(partition = %key, %error, "failed to delete an obsolete copy of a log; retrying at the next startup");
+        if let Some(manager) = self.manager(dir) {
+            manager.delete_partition(&key);
         }
     }
 
@@ -131,7 +131,13 @@ impl LogDirs {
         let from = self.manager(placement.table.home(&key)).ok_or_else(offline)?.clone();
         let to = self.manager(target).ok_or_else(offline)?.clone();
         let source = from.partition(&key).ok_or_else(|| failed("the log does not exist"))?;
-        to.delete_partition(&key).map_err(failed)?;
+        to.delete_partition(&key);
+        if to.is_deleting(&key) {
+            // Other directories need the lock, and must not wait for this disk.
+            drop(placement);
+            to.checkpoint().map_err(failed)?;
+            return self.begin_move(key);
+        }
         if !self.by_id(target).is_some_and(|dir| dir.has_room_for(&source)) {
             return Err(failed(format!("the target has too little free space for {} bytes", source.size())));
         }
@@ -208,6 +214,9 @@ impl LogMove {
         match (self.from.state(), self.to.state()) {
             (StorageState::Poisoned(why), _) | (_, StorageState::Poisoned(why)) => {
                 Err(MoveError::Failed(why))
+            }
+            (StorageState::Stalled, _) | (_, StorageState::Stalled) => {
+                Err(failed("a disk is not responding"))
             }
             (_, StorageState::Full) => Err(failed("the target's disk is full")),
             _ => Ok(()),

@@ -51,6 +51,7 @@ impl LogDirs {
             }
         }
         let shares = 1 + found.others.iter().filter(|dir| dir.locked.is_ok()).count();
+        log.has_other_dirs = shares > 1;
         log.journal_memory_bytes /= shares as u64;
         log.max_open_files = log.max_open_files.div_ceil(shares);
         let open =
@@ -122,7 +123,7 @@ impl LogDirs {
                 // A log is empty until the table lists it.
                 if table.is_disposable(key, id) || !is_home && log.log_end_offset() == 0 {
                     tracing::info!(partition = %key, path = %dir.path.display(), log_end_offset = log.log_end_offset(), "deleting an obsolete or incomplete copy of a log");
-                    manager.delete_partition(&key)?;
+                    manager.delete_partition(&key);
                 } else if !is_home {
                     unlisted.push((key, id, dir));
                 }

@@ -153,15 +153,9 @@ impl DirTable {
         Ok(TableEnd { length: text.len(), length_max, crc })
     }
 
-    /// Durably adds replicas that the file does not list. Returns `None` if it must be replaced instead.
-    pub(super) fn append(
-        &self,
-        disk: &dyn Disk,
-        first: &Path,
-        mut end: TableEnd,
-        new: &BTreeSet<PartitionKey>,
-    ) -> Option<TableEnd> {
-        let new: Vec<_> = new.iter().filter_map(|key| self.homes.get_key_value(key)).collect();
+    /// Durably adds this table's replicas to a file that lacks them. Returns `None` if it must be replaced instead.
+    pub(super) fn append(&self, disk: &dyn Disk, first: &Path, mut end: TableEnd) -> Option<TableEnd> {
+        let new: Vec<_> = self.homes.iter().collect();
         let sectors = new.chunks(SECTOR_REPLICAS).map(|replicas| {
             let mut text = String::new();
             replicas.iter().for_each(|(key, dir)| write_copy(&mut text, "replica", key, dir));

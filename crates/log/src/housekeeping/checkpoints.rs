@@ -9,6 +9,7 @@ use super::{DELETED, Housekeeping};
 use crate::checkpoint::{Block, CheckpointFile, PartitionCheckpoint};
 use crate::counters::count;
 use crate::error::LogError;
+use crate::fault::StorageFault;
 use crate::ids::PartitionKey;
 use crate::partition::PartitionLog;
 use crate::shares::in_shares;
@@ -33,15 +34,16 @@ impl Housekeeping {
     }
 
     fn checkpoint_all(&self, file: &mut CheckpointFile, clean: bool) -> Result<(), LogError> {
-        if self.storage.is_poisoned() {
-            return Err(LogError::Refused("an earlier write or fsync failed".to_owned()));
-        }
         // All appends to these partitions are written below, so any directories that they recreate can then be removed.
         // Partitions deleted after this point may still have pending appends.
         let silent = self.partitions.deleted();
+        self.finish_deletions();
+        if self.storage.is_poisoned() {
+            return Err(StorageFault::Failed("an earlier write or fsync failed".into()).into());
+        }
         let replay_from = self.journal.begin_checkpoint();
         if !self.journal.write_and_wait() {
-            return Err(LogError::Refused("failed to write pending appends".to_owned()));
+            return Err(StorageFault::Unwritten.into());
         }
         let all = self.wants_all(file);
         // Deleted partitions stay listed until their directories are gone, because recreating one must wait for that.
@@ -110,6 +112,8 @@ impl Housekeeping {
         for partition in &partitions {
             let mut state = partition.lock();
             state.settled_segment = state.storing_segment;
+            drop(state);
+            partition.update_manifest();
         }
         Ok(())
     }

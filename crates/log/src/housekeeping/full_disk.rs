@@ -78,9 +78,10 @@ impl Housekeeping {
     fn free_deleted(&self, outage: &mut Outage, was_woken: bool, now: Instant) -> bool {
         let deleted = self.partitions.deleted().len();
         let mut has_freed = deleted > std::mem::replace(&mut outage.deleted, deleted);
-        // A deletion wakes this thread once the directory is renamed.
+        // A deletion wakes this thread.
         if deleted > 0 && (has_freed || was_woken) {
             let _no_checkpoint = self.checkpoint.lock();
+            self.finish_deletions();
             has_freed |= self.remove_deleted();
         }
         if self.shared.options.keeps_reserve && now >= outage.next_retention {

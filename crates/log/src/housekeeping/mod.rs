@@ -22,6 +22,7 @@ use crate::error::LogError;
 use crate::ids::PartitionKey;
 use crate::journal::Journal;
 use crate::listener::LogListener;
+use crate::monitor::{DiskMonitor, MonitoredDisk};
 use crate::options::{LogOptions, PartitionOptions};
 use crate::partition::{Housekeeper, LogShared, PartitionLog};
 use crate::queue::JournalQueue;
@@ -48,6 +49,9 @@ pub(crate) struct Housekeeping {
     to_note: Mutex<Vec<Arc<PendingCheckpoint>>>,
     /// Total bytes appended at the last check for busy logs. Held while those logs are spilled.
     busy_looked_at: Mutex<u64>,
+    /// Deleted logs that still have their memory and their directory name.
+    deleting: Mutex<Vec<Arc<PartitionLog>>>,
+    scrubber: Arc<scrubber::ScrubberMailbox>,
 }
 
 impl Housekeeping {
@@ -61,10 +65,13 @@ impl Housekeeping {
         first_file: u64,
         checkpoint: CheckpointFile,
     ) -> Arc<Self> {
-        let storage = Arc::new(NodeStorage::new(disk.clone(), root.clone(), options.keeps_reserve));
+        let monitor = Arc::<DiskMonitor>::default();
+        let disk: Arc<dyn Disk> = Arc::new(MonitoredDisk { disk, monitor: monitor.clone() });
+        let storage =
+            Arc::new(NodeStorage::new(disk.clone(), monitor.clone(), root.clone(), options.keeps_reserve));
         let queue = JournalQueue::new(first_file, storage.journal_file_bytes(&options));
         Arc::new_cyclic(|this: &Weak<Self>| {
-            let shared = Arc::new(LogShared::new(root, disk, clock, options, queue, this.clone()));
+            let shared = Arc::new(LogShared::new(root, disk, monitor, clock, options, queue, this.clone()));
             Self {
                 journal: Arc::new(Journal::new(shared.clone(), storage.clone(), listener)),
                 shared,
@@ -73,6 +80,8 @@ impl Housekeeping {
                 checkpoint: Mutex::new(checkpoint),
                 to_note: Mutex::default(),
                 busy_looked_at: Mutex::default(),
+                deleting: Mutex::default(),
+                scrubber: Arc::default(),
             }
         })
     }
@@ -86,25 +95,34 @@ impl Housekeeping {
         key: PartitionKey,
         options: Arc<PartitionOptions>,
     ) -> Result<Arc<PartitionLog>, LogError> {
-        if self.partitions.deleted().contains(&key) {
+        if self.partitions.is_deleted(&key) {
             self.checkpoint(false)?;
         }
         self.partitions.create(&self.shared, key, options)
     }
 
-    /// Deletes a partition. The next checkpoint removes its files. Returns false if it does not exist.
-    pub(crate) fn delete_partition(&self, key: &PartitionKey) -> Result<bool, LogError> {
-        let Some(partition) = self.partitions.get(key) else { return Ok(false) };
-        partition.delete();
-        if !self.partitions.remove(key) {
-            return Ok(false);
-        }
-        let dir = partition.dir();
-        let mut to = dir.clone().into_os_string();
-        to.push(DELETED);
-        match self.shared.disk.rename(&dir, to.as_ref()) {
-            Err(e) if e.kind() != io::ErrorKind::NotFound => Err(LogError::io("rename", dir)(e)),
-            _ => Ok(true),
+    /// Deletes a partition without waiting for the disk. The next checkpoint removes its files. Returns false if it does
+    /// not exist.
+    pub(crate) fn delete_partition(&self, key: &PartitionKey) -> bool {
+        let Some(partition) = self.partitions.get(key).filter(|log| log.delete()) else { return false };
+        // First, so that a checkpoint that sees the deletion also completes it.
+        self.deleting.lock().push(partition);
+        self.partitions.remove(key)
+    }
+
+    /// Frees the memory of deleted logs, and renames their directories. The caller holds the checkpoint lock.
+    fn finish_deletions(&self) {
+        let deleting = std::mem::take(&mut *self.deleting.lock());
+        for partition in deleting {
+            partition.release();
+            let dir = partition.dir();
+            let mut to = dir.clone().into_os_string();
+            to.push(DELETED);
+            if let Err(error) = self.shared.disk.rename(&dir, to.as_ref())
+                && error.kind() != io::ErrorKind::NotFound
+            {
+                tracing::warn!(path = %dir.display(), %error, "failed to rename the directory of a deleted partition");
+            }
         }
     }
 }
@@ -122,7 +140,11 @@ impl Housekeeper for Housekeeping {
         self.journal.poison(what);
     }
 
-    fn went_offline(&self, partition: PartitionKey) {
+    fn inspect(&self, partition: PartitionKey) {
+        self.scrubber.inspect(partition);
+    }
+
+    fn on_damage(&self, partition: PartitionKey) {
         self.journal.listener().on_damage(partition);
     }
 

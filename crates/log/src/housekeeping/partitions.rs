@@ -1,5 +1,6 @@
 //! The registry of a node's logs, and of those that the next checkpoint must cover.
 
+use std::collections::BTreeSet;
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -17,7 +18,7 @@ pub(crate) struct PartitionLogs {
     /// Logs that changed since their last checkpoint.
     changed: Mutex<Vec<Arc<PartitionLog>>>,
     /// Partitions deleted since the last checkpoint, or whose directories still exist.
-    deleted: Mutex<Vec<PartitionKey>>,
+    deleted: Mutex<BTreeSet<PartitionKey>>,
 }
 
 impl PartitionLogs {
@@ -97,16 +98,23 @@ impl PartitionLogs {
 
     /// Marks a partition as deleted. Its files may still exist.
     pub(crate) fn note_deleted(&self, key: PartitionKey) {
-        self.deleted.lock().push(key);
+        self.deleted.lock().insert(key);
     }
 
     pub(crate) fn deleted(&self) -> Vec<PartitionKey> {
-        self.deleted.lock().clone()
+        self.deleted.lock().iter().copied().collect()
+    }
+
+    pub(crate) fn is_deleted(&self, key: &PartitionKey) -> bool {
+        self.deleted.lock().contains(key)
     }
 
     /// Forgets deleted partitions whose files are gone and whose deletion is checkpointed.
     pub(super) fn forget_deleted(&self, gone: &[PartitionKey]) {
-        self.deleted.lock().retain(|key| !gone.contains(key));
+        let mut deleted = self.deleted.lock();
+        for key in gone {
+            deleted.remove(key);
+        }
     }
 
     /// Returns whether there are changes to checkpoint.

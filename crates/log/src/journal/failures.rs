@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use super::Journal;
+use crate::fault::StorageFault;
 use crate::listener::LogProgress;
 use crate::partition::PartitionLog;
 use crate::queue::AppendGroup;
@@ -17,7 +18,7 @@ impl Journal {
              writes: check the disk, then restart the node"
         );
         let poisoned = StorageState::Poisoned(reason.clone());
-        let refuse = || self.shared.queue.refuse(reason.as_str().into());
+        let refuse = || self.shared.queue.refuse(StorageFault::Failed(reason.as_str().into()));
         let Some((_, waiting)) = self.storage.change(poisoned, refuse) else { return };
         tracing::error!(error = %reason, "storage failed; rejecting all writes");
         let mut failed: Vec<LogProgress> = Vec::new();
@@ -52,7 +53,7 @@ impl Journal {
         // Runs while the state is locked: space may free up at any moment, and a new append must not follow batches
         // that are about to be rolled back.
         let take_back = || {
-            let waiting = self.shared.queue.refuse(reason.as_str().into());
+            let waiting = self.shared.queue.refuse(StorageFault::Full(reason.as_str().into()));
             for group in groups.drain(..).chain(waiting) {
                 last_sequence = last_sequence.max(group.last_sequence);
                 for part in group.parts {
@@ -62,7 +63,7 @@ impl Journal {
                     }
                 }
             }
-            self.shared.queue.refuse_new(reason.as_str().into(), true);
+            self.shared.queue.refuse_new(StorageFault::Full(reason.as_str().into()));
         };
         let Some((changed, ())) = self.storage.change(StorageState::Full, take_back) else {
             // Storage was poisoned concurrently, and that failure report did not include these groups.
@@ -84,7 +85,7 @@ impl Journal {
     pub(crate) fn refuse_for_space(&self, error: Option<&io::Error>, cause: &str) {
         self.storage.note_shortage(error, cause);
         let reason = self.full_reason(cause);
-        let refuse = || self.shared.queue.refuse_new(reason.as_str().into(), true);
+        let refuse = || self.shared.queue.refuse_new(StorageFault::Full(reason.as_str().into()));
         if !self.storage.change(StorageState::Full, refuse).is_some_and(|(changed, ())| changed) {
             return;
         }

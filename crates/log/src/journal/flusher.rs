@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use chronik_base::invariant;
 use chronik_base::sync::{Condvar, Mutex, MutexGuard};
 
 use super::Journal;
@@ -284,9 +285,9 @@ impl FlushCoordinator {
     }
 
     /// Waits until the entries up to `sequence` are flushed. Returns false if they never will be.
-    pub(crate) fn wait_for(&self, sequence: u64) -> bool {
+    pub(crate) fn wait_for(&self, sequence: u64, gives_up: impl Fn() -> bool) -> bool {
         let mut state = self.state.lock();
-        while state.flushed.0 < sequence && !state.failed && !state.stop {
+        while state.flushed.0 < sequence && !state.failed && !state.stop && !gives_up() {
             state = self.wait_for_progress(state);
         }
         state.flushed.0 >= sequence
@@ -299,6 +300,15 @@ impl FlushCoordinator {
             state = self.wait_for_progress(state);
         }
         state.written >= sequence
+    }
+
+    /// Makes the waiting threads check whether to give up.
+    pub(super) fn interrupt_waiters(&self) {
+        self.wake_waiters(self.state.lock());
+    }
+
+    pub(super) fn is_stopped(&self) -> bool {
+        self.state.lock().stop
     }
 
     /// Stops the flusher threads.
@@ -377,6 +387,7 @@ impl FlushCoordinator {
             state.group_commit.took(took);
             at = flushed.end;
         }
+        invariant(sequence <= state.written, "an fsync covers only written entries");
         state.sync_to((sequence, at));
         self.synced.store(state.synced.0, Ordering::SeqCst);
         self.wake_waiters(state);

@@ -9,6 +9,7 @@ mod files;
 mod flusher;
 mod pressure;
 mod spares;
+mod watchdog;
 mod writer;
 
 use std::collections::VecDeque;
@@ -93,15 +94,6 @@ impl Journal {
         self.flush.request(self.shared.queue.appended());
     }
 
-    /// Writes the queued entries inline if they are small, and leaves the rest to the writer and the flusher. The
-    /// caller must hold no partition lock.
-    pub(crate) fn write_little(&self) {
-        if self.write_small_group() {
-            self.shared.queue.kick();
-        }
-        self.flush.kick();
-    }
-
     /// Wakes the writer and the flusher if they have work.
     pub(crate) fn kick(&self) {
         self.shared.queue.kick();
@@ -110,10 +102,19 @@ impl Journal {
 
     /// Flushes everything appended so far, and waits for it. Returns false on failure.
     pub(crate) fn flush_and_wait(&self) -> bool {
+        self.flush_unless(|| false)
+    }
+
+    /// Like [`Journal::flush_and_wait`], but gives up if the disk stops responding.
+    pub(crate) fn flush_if_responsive(&self) -> bool {
+        self.flush_unless(|| self.shared.monitor.exceeds(watchdog::ISOLATED_AFTER_MS))
+    }
+
+    fn flush_unless(&self, gives_up: impl Fn() -> bool) -> bool {
         let target = self.shared.queue.appended();
         self.flush.request(target);
         self.kick();
-        self.flush.wait_for(target)
+        self.flush.wait_for(target, gives_up)
     }
 
     /// Waits until everything queued so far is written. Returns false on failure.

@@ -77,8 +77,17 @@ impl Journal {
     /// Returns whether `kind` exceeds this many quarters of its limit. Never true while storage rejects writes: requests
     /// then occupy no memory, and may be the deletions that free space.
     fn exceeds(&self, kind: Backpressure, quarters: u64) -> bool {
+        self.is_over(kind, quarters) && self.takes_writes()
+    }
+
+    /// Returns whether any backpressure may be in effect.
+    pub(super) fn is_over_any_limit(&self) -> bool {
+        Backpressure::ALL.into_iter().any(|kind| self.is_over(kind, 3))
+    }
+
+    fn is_over(&self, kind: Backpressure, quarters: u64) -> bool {
         let (shared, limit) = (&self.shared, || self.memory_limit() / 4 * quarters);
-        let exceeds = match kind {
+        match kind {
             Backpressure::Memory => {
                 shared.queue.bytes() + shared.counters.unspilled.load(Ordering::Relaxed) > limit()
             }
@@ -86,11 +95,12 @@ impl Journal {
             Backpressure::Backlog => {
                 shared.policy.has_backlog(shared.queue.bytes(), || shared.clock.monotonic_ms())
             }
-        };
-        exceeds && self.takes_writes()
+        }
     }
 
     fn takes_writes(&self) -> bool {
-        !self.storage.is_full() && !self.storage.is_poisoned()
+        !self.storage.is_full()
+            && !self.storage.is_poisoned()
+            && !self.shared.monitor.rejects_producers.load(Ordering::SeqCst)
     }
 }

@@ -43,9 +43,6 @@ const ALLOCATION: Capacity<u64> = Capacity::new(16 << 20, 4 << 10);
 /// Size of a flush mark entry.
 const MARK: usize = ENTRY_HEADER + 8;
 
-/// Groups up to this size are written inline by the appending thread: 64 KiB.
-const SMALL_BYTES: Capacity<u64> = Capacity::new(64 << 10, 300);
-
 /// Number of journal files between checkpoints.
 pub(crate) const FILES_PER_CHECKPOINT: u64 = 8;
 
@@ -63,23 +60,6 @@ impl Journal {
         while let Some(group) = self.shared.queue.take() {
             self.write_group(&mut journal, group);
         }
-    }
-
-    /// Writes the next group inline if it is small, which is faster than waking the writer. Returns false if another
-    /// thread is writing, and so will handle the queue.
-    pub(crate) fn write_small_group(&self) -> bool {
-        if self.shared.queue.bytes() == 0 {
-            return true;
-        }
-        let Some(mut journal) = self.file.try_lock() else { return false };
-        // Never create or extend a file inline, because both can be slow.
-        let room = journal.allocated.saturating_sub(journal.at.position + MARK as u64).min(SMALL_BYTES.get());
-        if journal.file.is_some()
-            && let Some(group) = self.shared.queue.take_small(journal.at.file, room)
-        {
-            self.write_group(&mut journal, group);
-        }
-        true
     }
 
     fn write_group(&self, journal: &mut JournalFile, mut group: AppendGroup<PartitionLog>) {

@@ -140,7 +140,7 @@ impl PartitionLog {
             if files.is_empty() {
                 return Ok(recent);
             }
-            if mode == ReadMode::Cached {
+            if mode.is_cached() {
                 return Err(would_block());
             }
             let stored = files.iter().map(|file| self.read_aborted(file)).collect::<Result<Vec<_>, _>>();

@@ -5,12 +5,14 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use chronik_base::ErrorCode;
+use chronik_base::invariant;
 use chronik_records::{Batch, BatchHeader, TimestampType};
 
 use super::transactions::marker_in;
 use super::{LogState, PartitionLog};
 use crate::entry::MAX_PAYLOAD;
 use crate::error::{AppendError, OffsetOutOfRange};
+use crate::fault::StorageFault;
 use crate::policy::AppendBacklog;
 use crate::producers::SequenceVerdict;
 use crate::producers::guards::VerificationGuard;
@@ -95,7 +97,11 @@ impl PartitionLog {
             return Err(AppendError::LargerThanSegment { size, limit });
         }
         let header = header.with_position(state.end, leader_epoch);
-        if let Err(error) = self.push(&mut state, &header, &batch, now_ms, false) {
+        let pushed = match self.shared.monitor.rejects_producers.load(Ordering::Relaxed) {
+            true => Err(StorageFault::TimedOut.into()),
+            false => self.push(&mut state, &header, &batch, now_ms, false),
+        };
+        if let Err(error) = pushed {
             state.producers.refuse(&header, error.error_code(), now_ms);
             return Err(error);
         }
@@ -215,6 +221,7 @@ impl PartitionLog {
         /// An attempt can fail just because it shares a write with records that don't fit.
         const ATTEMPTS: usize = 3;
         let unwritten = || {
+            logs.first()?.check_responsive().ok()?;
             let housekeeper = logs.first()?.shared.housekeeper().ok()?;
             let mut unwritten = logs.to_vec();
             for _ in 0..ATTEMPTS {
@@ -243,7 +250,11 @@ impl PartitionLog {
         self: &Arc<Self>,
         state: &mut LogState,
         item: &QueueItem<'_>,
-    ) -> Result<(), AppendError> {
+    ) -> Result<(), StorageFault> {
+        // Recovery would recreate the log for an entry that follows its deletion.
+        if state.deleted {
+            return Err(StorageFault::Closed);
+        }
         let mut mark = state.mark;
         let end = match item {
             QueueItem::Batch { header, .. } => header.next_offset(),
@@ -252,7 +263,7 @@ impl PartitionLog {
         let define = || state.definition(self.key, self.log_start_offset());
         let pushed = self.shared.queue.push(self, &mut mark, end, define, item, || state.uses_reserve);
         state.mark = mark;
-        pushed.map_err(|reason| AppendError::Storage(reason.to_string()))
+        pushed
     }
 
     /// Assigns a batch its location, enqueues it, and advances the log end. For `is_history`, see
@@ -270,6 +281,7 @@ impl PartitionLog {
         if size != header.total_size() as u64 {
             return Err(AppendError::Length { stated: header.total_size(), found: bytes.len() });
         }
+        invariant(header.base_offset >= state.end, "an append begins at or after the log end offset");
         let location = state.location(header, size, now_ms);
         let backlog = || {
             let offsets =
@@ -310,7 +322,7 @@ impl LogState {
     /// Fails during a truncation, because a new entry would refer to the old log end.
     fn check_not_truncating(&self) -> Result<(), AppendError> {
         if self.truncating.is_some() {
-            return Err(AppendError::Storage("the log is being truncated; retry".to_owned()));
+            return Err(StorageFault::Truncating.into());
         }
         Ok(())
     }

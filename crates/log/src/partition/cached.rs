@@ -6,13 +6,14 @@ use std::io::{self, IoSlice};
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
-use chronik_base::{Capacity, Chunk, FileRange};
+use chronik_base::{Chunk, FileRange};
 
 use super::{AbortedTransaction, PartitionLog, ReadPlan};
 use crate::disk::{DiskFile, OpenMode};
 use crate::error::{LogError, ReadError};
 use crate::files::FileKind;
-use crate::segment::Scanner;
+
+use crate::segment::{ScanFault, verify_crcs};
 
 /// The maximum bytes of one load, so that it does not occupy its thread for long.
 const LOAD_BYTES_MAX: usize = 8 << 20;
@@ -20,9 +21,6 @@ const LOAD_BYTES_MAX: usize = 8 << 20;
 /// fsync may have to wait behind them.
 const READAHEAD_READS: u64 = 8;
 const READAHEAD_BYTES_MAX: u64 = 2 << 20;
-/// The read size for filling the page cache.
-const PIECE_BYTES: Capacity = Capacity::new(64 << 10, 1_000);
-
 /// The arguments of [`PartitionLog::read`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadRequest {
@@ -36,6 +34,8 @@ pub struct ReadRequest {
     pub at_least_one: bool,
     /// Whether to read like [`PartitionLog::read_committed`].
     pub is_committed: bool,
+    /// Whether to verify the CRCs of batches in the page cache too. Those from the disk are always verified.
+    pub verifies: bool,
 }
 
 /// The batches for a [`ReadRequest`] and, if it is for committed records, the aborted transactions among them.
@@ -78,10 +78,17 @@ impl LoadedRead {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ReadMode {
     /// It fails with [`would_block`] instead. It also leaves every fault to a blocking read, which can diagnose it.
-    Cached,
+    Cached { verifies: bool },
+    /// It verifies the batches, which brings them into the page cache.
     Blocking,
-    /// It also brings the batches into the page cache.
-    Load,
+    /// Like `Blocking`, even if the log is offline.
+    Repair,
+}
+
+impl ReadMode {
+    pub(super) fn is_cached(self) -> bool {
+        matches!(self, ReadMode::Cached { .. })
+    }
 }
 
 /// Returns the error of a read in [`ReadMode::Cached`] that cannot complete.
@@ -94,7 +101,7 @@ impl PartitionLog {
     /// be listed, opened or repaired, or because the batches, their index or the aborted transactions are not cached.
     #[inline]
     pub fn try_read(&self, request: &ReadRequest) -> Option<ReadOutcome> {
-        match self.read_request(ReadMode::Cached, request) {
+        match self.read_request(ReadMode::Cached { verifies: request.verifies }, request) {
             Err(ReadError::Log(LogError::Io { .. })) => None,
             outcome => Some(outcome),
         }
@@ -105,26 +112,31 @@ impl PartitionLog {
         let version = self.contents_version();
         let limited = ReadRequest { max_bytes: request.max_bytes.min(LOAD_BYTES_MAX), ..*request };
         let is_sequential = self.lock().hints.iter().any(|hint| hint.offset == request.offset);
-        let outcome = self.read_request(ReadMode::Load, &limited);
+        let outcome = self.read_request(ReadMode::Blocking, &limited);
         let bytes = outcome.as_ref().map_or(0, |(plan, _)| if is_sequential { plan.bytes as u64 } else { 0 });
         let readahead_bytes = (READAHEAD_READS * bytes).min(READAHEAD_BYTES_MAX);
         LoadedRead { log: Arc::downgrade(self), request: *request, version, outcome, readahead_bytes }
     }
 
-    /// Brings up to `bytes` of a segment into the page cache, if a recent read ended there at `offset`. Blocks on disk
-    /// I/O. Errors are left to the read that needs the bytes.
+    /// Brings up to `bytes` of a segment into the page cache and verifies them, if a recent read ended there at `offset`.
+    /// Blocks on disk I/O.
     pub fn read_ahead(&self, offset: i64, bytes: u64) {
-        let hint = self.lock().hints.iter().find(|hint| hint.offset == offset).copied();
-        if let Some(hint) = hint
-            && let Ok(file) = self.segment_file(hint.segment, OpenMode::Read)
+        let state = self.lock();
+        let Some(hint) = state.hints.iter().find(|hint| hint.offset == offset).copied() else { return };
+        let sealed = state.sealed_index(hint.segment).and_then(|at| state.stored_sealed(at));
+        let (end, version) =
+            (sealed.unwrap_or(state.stored_active()).size.min(hint.position + bytes), state.version);
+        drop(state);
+        if let Ok(file) = self.segment_file(hint.segment, OpenMode::Read)
+            && let Err(fault) = verify_crcs(&*file, hint.position, end)
         {
-            let _ = read_through(&*file, hint.position, bytes);
+            self.damage_since(version, fault.into_error(&self.segment_path(hint.segment)));
         }
     }
 
     #[inline]
     fn read_request(&self, mode: ReadMode, request: &ReadRequest) -> ReadOutcome {
-        let ReadRequest { offset, max_bytes, upper_bound, at_least_one, is_committed } = *request;
+        let ReadRequest { offset, max_bytes, upper_bound, at_least_one, is_committed, .. } = *request;
         if is_committed {
             return self.read_committed_in(mode, offset, max_bytes, upper_bound, at_least_one);
         }
@@ -140,7 +152,10 @@ impl PartitionLog {
     /// Returns a segment's file or index for a read. Must not be called under the state lock.
     pub(super) fn file_for_read(&self, mode: ReadMode, segment: i64, kind: FileKind) -> io::Result<ReadFile> {
         let file = match (mode, kind) {
-            (ReadMode::Cached, _) => self
+            (ReadMode::Cached { .. }, FileKind::Log) if self.lock().damage.is_suspect(segment) => {
+                return Err(io::ErrorKind::WouldBlock.into());
+            }
+            (ReadMode::Cached { .. }, _) => self
                 .shared
                 .files
                 .get_if_open(self.file_key(segment, kind))
@@ -152,19 +167,6 @@ impl PartitionLog {
     }
 }
 
-/// Reads a range, or up to the end of the file, and discards the bytes. Sequential reads let the kernel use large pages
-/// and its own readahead. `POSIX_FADV_WILLNEED` takes several times the CPU, and slows down later reads.
-fn read_through(file: &dyn DiskFile, position: u64, length: u64) -> io::Result<()> {
-    let mut piece = vec![0; length.min(PIECE_BYTES.get() as u64) as usize];
-    for done in (0..length).step_by(PIECE_BYTES.get()) {
-        piece.truncate(usize::try_from(length - done).unwrap_or(usize::MAX));
-        if file.read_at(&mut piece, position + done)? < piece.len() {
-            break;
-        }
-    }
-    Ok(())
-}
-
 /// A read-only file. In [`ReadMode::Cached`], it appears to end where its cached bytes do.
 pub(super) struct ReadFile {
     file: Arc<dyn DiskFile>,
@@ -172,22 +174,19 @@ pub(super) struct ReadFile {
 }
 
 impl ReadFile {
-    /// Checks or ensures, depending on the mode, that a range to send is in the page cache.
-    pub(super) fn prepare(&self, position: u64, length: u64) -> io::Result<()> {
-        match self.mode {
-            ReadMode::Cached if !self.file.is_cached(position, length) => {
-                Err(io::ErrorKind::WouldBlock.into())
-            }
-            ReadMode::Cached | ReadMode::Blocking => Ok(()),
-            ReadMode::Load => read_through(&*self.file, position, length),
-        }
+    /// Returns whether [`ReadFile::prepare`] verifies CRCs.
+    pub(super) fn verifies(&self) -> bool {
+        self.mode != ReadMode::Cached { verifies: false }
     }
 
-    /// Returns a scanner of headers. Small reads are cheaper only for cached data.
-    pub(super) fn scanner(&self, position: u64, end: u64) -> Scanner<'_> {
-        match self.mode {
-            ReadMode::Cached | ReadMode::Load => Scanner::sparse(self, position, end),
-            ReadMode::Blocking => Scanner::new(self, position, end),
+    /// Checks or ensures, depending on the mode, that the batches to send are in the page cache.
+    pub(super) fn prepare(&self, position: u64, length: u64) -> Result<(), ScanFault> {
+        if self.verifies() {
+            verify_crcs(self, position, position + length)
+        } else if self.file.is_cached(position, length) {
+            Ok(())
+        } else {
+            Err(ScanFault::Io(io::ErrorKind::WouldBlock.into()))
         }
     }
 
@@ -198,7 +197,7 @@ impl ReadFile {
         }
         let mut bytes = vec![0; usize::try_from(length).unwrap_or(0)];
         let read = self.read_at(&mut bytes, position)?;
-        if read < bytes.len() && self.mode == ReadMode::Cached {
+        if read < bytes.len() && self.mode.is_cached() {
             return Err(io::ErrorKind::WouldBlock.into());
         }
         bytes.truncate(read);
@@ -209,8 +208,8 @@ impl ReadFile {
 impl DiskFile for ReadFile {
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
         match self.mode {
-            ReadMode::Cached => self.file.read_cached_at(buf, position),
-            ReadMode::Blocking | ReadMode::Load => self.file.read_at(buf, position),
+            ReadMode::Cached { .. } => self.file.read_cached_at(buf, position),
+            ReadMode::Blocking | ReadMode::Repair => self.file.read_at(buf, position),
         }
     }
 

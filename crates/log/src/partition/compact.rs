@@ -73,7 +73,8 @@ impl PartitionLog {
         if lacks_its_end && segments.is_empty() {
             // No records are left, so advance the log start to the log end.
             if settled >= self.log_end_offset() {
-                self.delete_records(settled).map_err(|e| LogError::Refused(e.to_string()))?;
+                // After an error, the next pass retries.
+                let _ = self.delete_records(settled);
             }
             return Ok(None);
         }
@@ -193,6 +194,7 @@ impl PartitionLog {
         }
         let dir = self.dir();
         let disk = &*self.shared.disk;
+        self.unlist_segments(base..=old.last().map_or(base, |last| last.base))?;
         // This rename is the commit point of the swap.
         disk.rename(cleaned, swap).map_err(LogError::io("rename", cleaned))?;
         if let Err(e) = disk.sync_dir(&dir) {

@@ -28,6 +28,10 @@ impl LeaderEpochCache {
         while self.entries.last().is_some_and(|e| e.1 >= offset) {
             self.entries.pop();
         }
+        chronik_base::invariant(
+            self.entries.last().is_none_or(|last| last.0 < epoch && last.1 < offset),
+            "leader epochs and their start offsets only grow",
+        );
         // Most logs have one or two, and a node may have 100,000 logs.
         self.entries.reserve_exact(1);
         self.entries.push((epoch, offset));

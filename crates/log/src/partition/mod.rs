@@ -6,6 +6,7 @@ mod cached;
 mod compact;
 mod damage;
 pub(crate) mod epochs;
+mod manifest;
 mod producer_ids;
 mod read;
 mod rebuild;
@@ -31,6 +32,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use chronik_base::sync::{Mutex, MutexGuard};
 
 use crate::error::LogError;
+use crate::fault::StorageFault;
 use crate::ids::PartitionKey;
 use crate::options::PartitionOptions;
 pub(crate) use crate::producers::ProducerAnchor;
@@ -89,7 +91,7 @@ impl PartitionLog {
         options: Arc<PartitionOptions>,
     ) -> Result<Arc<Self>, LogError> {
         let log = Arc::new(Self::new(shared.clone(), key, 0, LogState::empty(options, 0)));
-        log.queue(&mut log.lock(), &QueueItem::Create).map_err(|e| LogError::Refused(e.to_string()))?;
+        log.queue(&mut log.lock(), &QueueItem::Create)?;
         Ok(log)
     }
 
@@ -283,7 +285,7 @@ impl PartitionLog {
     }
 
     /// Takes the partition offline. Its data is preserved, and reads and appends are rejected.
-    pub(crate) fn take_offline(&self, why: &str) {
+    pub fn take_offline(&self, why: &str) {
         let mut state = self.lock();
         if state.offline.is_some() || state.deleted {
             return;
@@ -292,18 +294,48 @@ impl PartitionLog {
         state.offline = Some(why.into());
         drop(state);
         if let Ok(housekeeper) = self.shared.housekeeper() {
-            housekeeper.went_offline(self.key);
+            housekeeper.on_damage(self.key);
         }
     }
 
-    /// Marks the log as deleted and frees its memory. Queued entries are written and then discarded.
-    pub(crate) fn delete(self: &Arc<Self>) {
-        let _io = self.lock_io();
+    /// Returns whether the disk is not responding while too much data waits for it. A follower must not append then,
+    /// because no backpressure limits it.
+    #[inline]
+    pub fn is_congested(&self) -> bool {
+        self.shared.monitor.is_congested.load(Ordering::Relaxed)
+    }
+
+    /// Returns an id of the log's directory, which is unique among the open ones.
+    pub fn dir_id(&self) -> usize {
+        Arc::as_ptr(&self.shared).addr()
+    }
+
+    /// Checks that the disk is responding, before a thread is made to wait for it.
+    ///
+    /// # Errors
+    /// The directory is [stalled](crate::StorageState::Stalled).
+    pub fn check_responsive(&self) -> Result<(), LogError> {
+        if self.shared.monitor.is_stalled.load(Ordering::Relaxed) {
+            return Err(StorageFault::TimedOut.into());
+        }
+        Ok(())
+    }
+
+    /// Marks the log as deleted, without I/O. Queued entries are written and then discarded. Returns false if it was
+    /// deleted already.
+    pub(crate) fn delete(self: &Arc<Self>) -> bool {
         let mut state = self.lock();
         // If storage is rejecting writes, the next checkpoint records the deletion.
         let _ = self.queue(&mut state, &QueueItem::Delete);
-        state.deleted = true;
+        let was_deleted = std::mem::replace(&mut state.deleted, true);
         self.count_producers(&mut state);
+        !was_deleted
+    }
+
+    /// Frees the memory and the open files of a deleted log, once any write to its files has ended.
+    pub(crate) fn release(&self) {
+        let _io = self.lock_io();
+        let mut state = self.lock();
         let memory: u64 = state.tail.iter().map(|b| b.memory()).sum();
         let unspilled: u64 = state.tail.iter().skip(state.spilled).map(|b| b.memory()).sum();
         state.tail = Default::default();

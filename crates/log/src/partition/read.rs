@@ -81,6 +81,9 @@ impl PartitionLog {
             if from >= limit {
                 return Ok(ReadPlan { next_offset: offset, ..ReadPlan::default() });
             }
+            if !mode.is_cached() {
+                self.check_responsive()?;
+            }
             let (source, version) = self.source(mode, from, max_bytes, limit, at_least_one)?;
             let (segment, read) = match source {
                 ReadLocation::Nothing => return Ok(ReadPlan { next_offset: offset, ..ReadPlan::default() }),
@@ -102,7 +105,7 @@ impl PartitionLog {
                 }
             };
             if read.is_err() || self.lock().version != version {
-                if mode == ReadMode::Cached {
+                if mode.is_cached() {
                     return Err(would_block().into());
                 }
                 attempts += 1;
@@ -147,8 +150,28 @@ impl PartitionLog {
                 continue;
             }
             let first = first.map_err(|e| self.damage_since(version, e))?;
-            return Ok(first.map_or(log_start, |first| first.min(log_start)));
+            let first = first.map_or(log_start, |first| first.min(log_start));
+            self.lock().first_offset = Some((first, (log_start, version)));
+            return Ok(first);
         }
+    }
+
+    /// Returns [`PartitionLog::first_offset`] if that needs no I/O.
+    pub fn known_first_offset(&self) -> Option<i64> {
+        let state = self.lock();
+        let start = self.log_start_offset();
+        if start >= state.stored.end || state.tail.front().is_some_and(|batch| batch.base_offset <= start) {
+            return Some(
+                state
+                    .tail_from(start, 0, i64::MAX, true)
+                    .first()
+                    .map_or(start, |batch| batch.base_offset.min(start)),
+            );
+        }
+        if start == state.stored.segment || state.sealed_index(start).is_some() {
+            return Some(start);
+        }
+        state.first_offset.filter(|(_, of)| *of == (start, state.version)).map(|(first, _)| first)
     }
 
     /// Returns the base offset of a segment's first batch that ends at or after `offset`.
@@ -177,7 +200,9 @@ impl PartitionLog {
     ) -> Result<(ReadLocation, u64), LogError> {
         {
             let state = self.lock();
-            state.usable()?;
+            if mode != ReadMode::Repair || state.deleted {
+                state.usable()?;
+            }
             if offset >= state.stored.end || state.tail.front().is_some_and(|b| b.base_offset <= offset) {
                 let batches = state.tail_from(offset, max_bytes, limit, at_least_one);
                 let source =
@@ -188,11 +213,11 @@ impl PartitionLog {
                 let segment = state.stored_active();
                 return Ok((ReadLocation::Stored(segment, state.hint(offset, segment.base)), state.version));
             }
-            if mode == ReadMode::Cached && !state.listed {
+            if mode.is_cached() && !state.listed {
                 return Err(would_block());
             }
         }
-        if mode != ReadMode::Cached {
+        if !mode.is_cached() {
             self.ensure_listed()?;
         }
         let state = self.lock();
@@ -277,7 +302,7 @@ impl PartitionLog {
             }
         }
         self.verify_length(segment.base, &file, end)?;
-        file.prepare(start, end - start).map_err(|e| LogError::io("read", &path)(e))?;
+        file.prepare(start, end - start).map_err(|fault| fault.into_error(&path))?;
         self.check_range(segment, version, &file, start, end, next_offset)?;
         if end < segment.size {
             let mut state = self.lock();
@@ -309,8 +334,8 @@ impl PartitionLog {
         lookup: impl Fn(&SegmentIndex<'_>) -> Result<T, IndexFault>,
     ) -> Result<T, LogError> {
         match mode {
-            ReadMode::Cached => self.try_index(mode, segment, &lookup).map_err(|_| would_block()),
-            ReadMode::Blocking | ReadMode::Load => self.with_index(segment, lookup),
+            ReadMode::Cached { .. } => self.try_index(mode, segment, &lookup).map_err(|_| would_block()),
+            ReadMode::Blocking | ReadMode::Repair => self.with_index(segment, lookup),
         }
     }
 
@@ -384,11 +409,12 @@ impl PartitionLog {
         let failed = |action| move |e| LogError::io(action, self.segment_path(first.segment))(e);
         let file = self.file_for_read(mode, first.segment, FileKind::Log).map_err(failed("open"))?;
         // One header shows that a cached range is what was written. What comes from the disk may be corrupt anywhere.
-        let verified = if mode == ReadMode::Cached { std::slice::from_ref(first) } else { run };
+        let verified = if mode.is_cached() { std::slice::from_ref(first) } else { run };
         verified.iter().try_for_each(|batch| self.verify_direct(batch, &file))?;
         self.verify_length(first.segment, &file, last.end_position())?;
         let length = last.end_position() - first.position;
-        file.prepare(first.position, length).map_err(failed("read"))?;
+        file.prepare(first.position, length)
+            .map_err(|fault| fault.into_error(&self.segment_path(first.segment)))?;
         file.chunk(first.position, length).map(Some).map_err(failed("read"))
     }
 }

@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use chronik_records::{Batch, BatchHeader};
 
 use super::epochs::LeaderEpochCache;
+use super::manifest::ManifestState;
 use super::{PartitionLog, StoredEnd};
 use crate::counters::uncount;
 use crate::decision::{LogCoverage, RecoveryAction, RecoveryFinding, decide};
@@ -74,6 +75,8 @@ impl PartitionLog {
         crate::swap::finish_swaps(&*self.shared.disk, &dir).map_err(LogError::io("list", &dir))?;
         self.remove_reset_segments().map_err(LogError::io("remove old segments in", &dir))?;
         self.remove_aborted_files().map_err(LogError::io("remove files in", &dir))?;
+        self.lock().manifest = ManifestState::Unknown;
+        self.unlist_segments(..)?;
         let before = self.lock().stored;
         let names = self.shared.disk.list(&dir).map_err(LogError::io("list", &dir))?;
         let mut bases: Vec<i64> = names.iter().filter_map(|n| parse_log_name(n)).collect();
@@ -205,6 +208,7 @@ impl PartitionLog {
         state.listed = true;
         state.forget_deletions(end);
         state.whole_to = -1;
+        state.knows_later_files = false;
         self.mark_dirty(&mut state);
         self.log_start.fetch_max(first, Ordering::AcqRel);
         for offset in [&self.log_end, &self.written, &self.flushed] {

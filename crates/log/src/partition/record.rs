@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::epochs::LeaderEpochCache;
+use super::manifest::ManifestState;
 use super::{LogShared, LogState, PartitionLog, StoredEnd};
 use crate::checkpoint::PartitionCheckpoint;
 use crate::disk::{OpenMode, flush};
@@ -119,6 +120,7 @@ impl PartitionLog {
         state.applied = r.applied;
         state.settled_segment = r.segment;
         state.listed = r.sealed_bytes == 0;
+        state.manifest = ManifestState::Unknown;
         state.epochs = LeaderEpochCache::from_entries(r.epochs);
         state.producers = PartitionProducers::restore(&r.producers, r.transactions);
         // A transaction's only remaining records may have been appended after the checkpoint.

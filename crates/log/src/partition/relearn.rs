@@ -29,7 +29,7 @@ impl PartitionLog {
         let _io = self.lock_io();
         self.spill_locked().map_err(LogError::io("write segments of", self.dir()))?;
         self.ensure_listed_locked()?;
-        match self.read_transactions().map_err(|e| self.damage(e)) {
+        match self.read_transactions().map_err(|e| self.offline_if_damaged(e)) {
             Ok(learned) => {
                 {
                     let mut state = self.lock();

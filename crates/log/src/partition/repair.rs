@@ -58,8 +58,7 @@ impl PartitionLog {
     /// Returns the first few MiB of the batches with these offsets, unverified. The result is empty if compaction left
     /// none.
     ///
-    /// Unlike [`PartitionLog::read`], this never takes the log offline. An offline log is replaced as a whole, and this
-    /// one may have the only intact copy of other records.
+    /// This also reads an offline log, which may have the only intact copy of these records.
     ///
     /// # Errors
     /// The log ends before these offsets, or cannot be read there.
@@ -67,9 +66,10 @@ impl PartitionLog {
         if offsets.end > self.written_offset() {
             return Err(refused(format!("the log ends before offset {}", offsets.end)));
         }
+        self.check_responsive()?;
         let (mut from, mut bytes) = (offsets.start, Vec::new());
         while from < offsets.end && bytes.is_empty() {
-            match self.source(ReadMode::Blocking, from, PIECE.get(), offsets.end, true)?.0 {
+            match self.source(ReadMode::Repair, from, PIECE.get(), offsets.end, true)?.0 {
                 ReadLocation::Nothing => break,
                 ReadLocation::Memory(batches) => {
                     for batch in batches {
@@ -99,7 +99,7 @@ impl PartitionLog {
     ) -> Result<Range<u64>, LogError> {
         let path = self.segment_path(segment.base);
         let file = self.segment_file(segment.base, OpenMode::Read).map_err(LogError::io("open", &path))?;
-        // Do not rebuild a bad index, because a rebuild takes the log offline if it finds corruption.
+        // Do not rebuild a bad index, because a rebuild fails at any corruption in the segment.
         let entry = self
             .try_index(ReadMode::Blocking, segment, |index: &SegmentIndex<'_>| index.by_offset(offsets.start))
             .ok()
@@ -154,20 +154,28 @@ impl PartitionLog {
             if patch.pieces.pop() != Some(piece) {
                 return Err(refused("the replica's batches changed during the repair"));
             }
-            self.write_piece(range, patch.position, bytes)?;
+            self.write_piece(range, patch.position, bytes).inspect_err(|error| {
+                if matches!(error, LogError::Io { .. }) && !error.is_full() {
+                    self.note_read_failure(&error.to_string());
+                }
+            })?;
             if patch.pieces.is_empty() {
                 let _io = self.lock_io();
                 let mut state = self.lock();
                 state.damage.on_repair(range);
                 state.forget_hints();
+                let is_whole = !state.damage.concerns(range.segment);
+                drop(state);
+                if is_whole {
+                    // The segment may have grown since it was scanned.
+                    self.suspect(range.segment);
+                }
             }
         } else {
             // Also when the range is full: a replica that has compacted less has further batches.
             let is_last = bytes.is_empty() || offset == range.next_offset;
             if end > range.bytes.end || (is_last && end != range.bytes.end) {
-                return Err(refused(
-                    "the replica's batches differ in size: it has compacted or deleted different records",
-                ));
+                return Err(LogError::RepairMismatch);
             }
             patch.pieces.extend((!bytes.is_empty()).then_some(piece));
             if is_last {
@@ -231,6 +239,7 @@ impl PartitionLog {
             }
             return Err(error);
         }
+        file.evict_from_cache();
         let mut written = vec![0; bytes.len()];
         let read = file.read_at(&mut written, position).map_err(failed("read"))?;
         if read != bytes.len() || written != bytes {
@@ -244,6 +253,10 @@ impl PartitionLog {
     /// Opens the file that the scrubber has read: a cached handle may be that of a removed file.
     fn open_for_repair(&self, range: &DamagedRange, is_sealed: bool) -> io::Result<Arc<dyn DiskFile>> {
         let disk = &*self.shared.disk;
+        if !disk.exists(&self.dir())? {
+            disk.create_dir_all(&self.dir())?;
+            disk.sync_dir(&self.shared.root.join("partitions"))?;
+        }
         // Create a missing segment only once it is sealed, because until then appends may go to the cached handle.
         let file = disk.open(&range.path, if is_sealed { OpenMode::Create } else { OpenMode::Write })?;
         if is_sealed && file.len()? < range.bytes.end {

@@ -8,6 +8,7 @@ use super::state::{ActiveSegment, PendingTruncation};
 use super::{PartitionLog, StoredEnd};
 use crate::counters::uncount;
 use crate::error::{AppendError, LogError, OffsetOutOfRange};
+use crate::fault::StorageFault;
 use crate::producers::PartitionProducers;
 use crate::producers::snapshot::ProducerSnapshot;
 use crate::queue::QueueItem;
@@ -58,8 +59,10 @@ impl PartitionLog {
     /// # Errors
     /// The bytes are malformed, or storage is rejecting writes.
     pub fn import_producers(self: &Arc<Self>, mut bytes: &[u8]) -> Result<(), AppendError> {
-        let snapshot = ProducerSnapshot::read(&mut bytes, false)
-            .ok_or_else(|| AppendError::Storage("the producer state is malformed".to_owned()))?;
+        let snapshot = ProducerSnapshot::read(&mut bytes, false).ok_or_else(|| LogError::Undecodable {
+            partition: self.key,
+            what: "the producer state is malformed".to_owned(),
+        })?;
         {
             let mut state = self.lock();
             if snapshot == ProducerSnapshot::default() || state.producers.len() > 0 || self.size() > 0 {
@@ -89,12 +92,13 @@ impl PartitionLog {
     }
 
     pub(super) fn reset_log(self: &Arc<Self>, offset: i64) -> Result<(), AppendError> {
-        let failed = || AppendError::Storage("failed to write pending appends".to_owned());
+        let failed = || AppendError::Storage(StorageFault::Unwritten);
         let housekeeper = self.shared.housekeeper()?;
         if !housekeeper.write_and_wait() {
             return Err(failed());
         }
         let io = self.lock_io();
+        self.unlist_segments(..)?;
         self.queue(&mut self.lock(), &QueueItem::Reset(offset))?;
         // Remove files only once the entry is durable. Otherwise a power loss could leave a log with missing files.
         if !housekeeper.flush_and_wait() || self.lock().rolled_back {
@@ -121,6 +125,7 @@ impl PartitionLog {
             StoredEnd { end: offset, segment: offset, applied: state.applied, ..StoredEnd::default() };
         state.sealed = Vec::new();
         state.listed = true;
+        state.knows_later_files = false;
         state.epochs = LeaderEpochCache::default();
         state.producers = PartitionProducers::default();
         state.cleaned = Default::default();

@@ -82,6 +82,11 @@ impl PartitionLog {
             }
             let total = options.cleanup.delete.then_some((options.retention_ms, options.retention_bytes));
             let local = options.local_retention.filter(|_| segment.end <= uploaded);
+            if self.lock().damage.concerns(segment.base) && self.max_timestamp_of(&segment).is_err() {
+                // Its age is unknown, so it expires with the next segment.
+                size = size.saturating_sub(segment.size);
+                continue;
+            }
             let mut has_expired = false;
             for (most_ms, most_bytes) in total.into_iter().chain(local) {
                 let is_over = u64::try_from(most_bytes).is_ok_and(|most| {
@@ -156,10 +161,17 @@ impl PartitionLog {
     /// Removes the segments that are entirely below both the log start offset and `flushed`, the start that the caller
     /// knows to be durable. They stay if a full disk rejected the new start.
     pub(crate) fn remove_old_segments(self: &Arc<Self>, flushed: i64) -> Result<usize, LogError> {
-        let _io = self.lock_io();
+        let io = self.lock_io();
         self.ensure_listed_locked()?;
         // The log may have been reset to a lower offset.
         let log_start = self.log_start_offset().min(flushed);
+        let last_gone = {
+            let state = self.lock();
+            (0..).map_while(|i| state.stored_sealed(i)).take_while(|segment| segment.end <= log_start).last()
+        };
+        if let Some(last) = last_gone {
+            self.unlist_segments(..=last.base)?;
+        }
         let gone = {
             let mut state = self.lock();
             state.usable()?;
@@ -180,8 +192,8 @@ impl PartitionLog {
             let gone: Vec<_> = state.sealed.drain(..count).collect();
             let bytes: u64 = gone.iter().map(|s| s.size).sum();
             state.stored.sealed_bytes = state.stored.sealed_bytes.saturating_sub(bytes);
-            state.dirty_segments.retain(|s| !gone.iter().any(|g| g.base == *s));
-            state.new_segments.retain(|s| !gone.iter().any(|g| g.base == *s));
+            state.dirty_segments.retain(|s| gone.binary_search_by_key(s, |g| g.base).is_err());
+            state.new_segments.retain(|s| gone.binary_search_by_key(s, |g| g.base).is_err());
             if !gone.is_empty() {
                 state.forget_hints();
                 let first = state.sealed.first().map_or(state.stored.segment, |first| first.base);
@@ -195,6 +207,8 @@ impl PartitionLog {
             let path = self.segment_path(segment.base);
             self.remove_segment(segment.base).map_err(LogError::io("remove", path))?;
         }
+        drop(io);
+        self.update_manifest();
         Ok(gone.len())
     }
 

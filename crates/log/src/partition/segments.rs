@@ -44,7 +44,9 @@ impl PartitionLog {
             let path = self.segment_path(segment);
             if mode == OpenMode::Create && !disk.exists(&path)? {
                 disk.create_dir_all(&self.dir())?;
-                self.lock().new_segments.push(segment);
+                let mut state = self.lock();
+                state.new_segments.push(segment);
+                state.later_files.insert(segment);
             }
             Ok(path)
         })
@@ -99,18 +101,26 @@ impl PartitionLog {
     /// Removes stale segment files between two consecutive segments. An earlier run created them, and their contents
     /// were lost or rolled back.
     pub(crate) fn remove_stale(&self, before: i64, next: i64) -> io::Result<()> {
-        let dir = self.dir();
-        let mut removed = false;
-        for base in self.shared.disk.list(&dir)?.iter().filter_map(|n| parse_log_name(n)) {
-            if base > before && base < next {
-                self.remove_segment(base)?;
-                removed = true;
-            }
+        if !self.lock().knows_later_files {
+            let names = self.shared.disk.list(&self.dir())?;
+            let mut state = self.lock();
+            state.later_files.extend(names.iter().filter_map(|name| parse_log_name(name)));
+            state.knows_later_files = true;
         }
-        if removed {
+        let later = before.saturating_add(1)..;
+        let stale =
+            Vec::from_iter(self.lock().later_files.range(later).copied().take_while(|base| *base < next));
+        stale.iter().try_for_each(|base| self.remove_segment(*base))?;
+        let mut state = self.lock();
+        let stored = state.stored.segment;
+        state.later_files = state.later_files.split_off(&stored);
+        for base in &stale {
+            state.later_files.remove(base);
+        }
+        if !stale.is_empty() {
             // The removals become durable with the next fsync of a segment's directory entry.
             let segment = if next == i64::MAX { before } else { next };
-            self.lock().new_segments.push(segment);
+            state.new_segments.push(segment);
         }
         Ok(())
     }
@@ -121,7 +131,7 @@ impl PartitionLog {
             return Ok(());
         }
         let _io = self.lock_io();
-        self.ensure_listed_locked()
+        self.ensure_listed_locked().map_err(|error| self.damage(error))
     }
 
     /// Like `ensure_listed`, for a caller that holds the I/O lock.
@@ -146,6 +156,13 @@ impl PartitionLog {
             }
         }
         found.sort_by_key(|s| s.base);
+        let mut lost = self.apply_manifest(&mut found, active)?;
+        let start = self.log_start_offset();
+        if found.is_empty() && start < active && !self.shared.disk.exists(&dir).map_err(io)? {
+            // The manifest was lost with the segments.
+            found.push(Sealed { base: start, size: known, max_timestamp: None });
+            lost.push(start);
+        }
         let mut state = self.lock();
         let newer: u64 = state.sealed.iter().map(|s| s.size).sum();
         let older: u64 = found.iter().map(|s| s.size).sum();
@@ -158,6 +175,8 @@ impl PartitionLog {
         found.append(&mut state.sealed);
         state.sealed = found;
         state.listed = true;
+        drop(state);
+        lost.into_iter().for_each(|base| self.suspect(base));
         Ok(())
     }
 
@@ -187,9 +206,12 @@ impl PartitionLog {
         lookup: impl Fn(&SegmentIndex<'_>) -> Result<T, IndexFault>,
     ) -> Result<T, LogError> {
         let path = self.dir().join(index_name(segment.base));
-        for _ in 0..ATTEMPTS {
+        for attempt in 0..ATTEMPTS {
             match self.try_index(ReadMode::Blocking, segment, &lookup) {
                 Ok(result) => return Ok(result),
+                Err(IndexFault::Io(e)) if attempt == 0 && crate::disk::is_unreadable(&e) => {
+                    self.rebuild_index(segment.base)?
+                }
                 Err(IndexFault::Io(e)) if e.kind() != io::ErrorKind::NotFound => {
                     return Err(LogError::io("read", &path)(e));
                 }
@@ -211,7 +233,7 @@ impl PartitionLog {
         let (active, sealed) = {
             let state = self.lock();
             let active = (state.stored.segment == segment.base).then_some(state.stored.index.count);
-            (active, state.sealed.iter().find(|s| s.base == segment.base).map(|s| s.size))
+            (active, state.sealed_index(segment.base).and_then(|at| state.sealed.get(at)).map(|s| s.size))
         };
         if active == Some(0) {
             return lookup(&SegmentIndex::new(&crate::disk::NoFile, segment.base, 0));
@@ -232,7 +254,7 @@ impl PartitionLog {
     /// Rebuilds a segment's index, if the segment is still part of the log.
     fn rebuild_index(&self, base: i64) -> Result<(), LogError> {
         let _io = self.lock_io();
-        self.rebuild_index_locked(base)
+        self.rebuild_index_locked(base).map_err(|error| self.damage(error))
     }
 
     /// Like `rebuild_index`, for a caller that holds the I/O lock.
@@ -242,7 +264,7 @@ impl PartitionLog {
             let state = self.lock();
             let interval = state.options.index_interval_bytes;
             let active = state.stored_active();
-            let sealed = state.sealed.iter().position(|s| s.base == base);
+            let sealed = state.sealed_index(base);
             let sealed = sealed.and_then(|i| state.stored_sealed(i));
             match sealed.or((active.base == base).then_some(active)) {
                 Some(segment) => (segment, interval),
@@ -253,7 +275,7 @@ impl PartitionLog {
         let log = self.segment_file(base, OpenMode::Read).map_err(LogError::io("open", &path))?;
         let (bytes, cursor) =
             index::rebuild(&*log, base, segment.end, segment.size, interval, segment.sealed)
-                .map_err(|fault| self.damage(fault.into_error(&path)))?;
+                .map_err(|fault| fault.into_error(&path))?;
         let index_path = self.dir().join(index_name(base));
         let written = self
             .index_file(base, OpenMode::Create)
@@ -266,30 +288,6 @@ impl PartitionLog {
             state.stored.reindex = false;
         }
         written
-    }
-
-    /// Takes the partition offline if `error` indicates corruption, unless the scrubber already knows its extent.
-    pub(crate) fn damage(&self, error: LogError) -> LogError {
-        if let Some(known) = self.lock().damage.explain(&error) {
-            return known;
-        }
-        if matches!(error, LogError::Damaged { .. }) {
-            self.take_offline(&error.to_string());
-        }
-        error
-    }
-
-    /// Like `damage`, for a read of the files at `version`. If they have changed since, the error is not evidence of
-    /// corruption.
-    pub(crate) fn damage_since(&self, version: u64, error: LogError) -> LogError {
-        if !matches!(error, LogError::Damaged { .. }) {
-            return error;
-        }
-        if self.changed_since(version) {
-            let source = io::Error::other("segments were replaced during the read; retry");
-            return LogError::Io { action: "read", path: self.dir(), source };
-        }
-        self.damage(error)
     }
 
     pub(crate) fn remove_index(&self, base: i64) -> io::Result<()> {
@@ -318,8 +316,11 @@ impl PartitionLog {
             state.stored.segment
         };
         match self.rebuild_index_locked(segment) {
-            Err(LogError::Damaged { .. }) | Ok(()) => Ok(()),
-            Err(e) => Err(e),
+            Err(error @ LogError::Damaged { .. }) => {
+                self.take_offline(&error.to_string());
+                Ok(())
+            }
+            rebuilt => rebuilt,
         }
     }
 
@@ -333,6 +334,11 @@ impl PartitionLog {
 }
 
 impl LogState {
+    /// Returns the index of the sealed segment with this base offset.
+    pub(super) fn sealed_index(&self, base: i64) -> Option<usize> {
+        self.sealed.binary_search_by_key(&base, |segment| segment.base).ok()
+    }
+
     /// Returns the `i`th sealed segment.
     pub(crate) fn stored_sealed(&self, i: usize) -> Option<StoredSegment> {
         let sealed = self.sealed.get(i)?;

@@ -11,8 +11,10 @@ use super::PartitionLog;
 use crate::counters::LogCounters;
 use crate::disk::Disk;
 use crate::error::LogError;
+use crate::fault::StorageFault;
 use crate::files::FileCache;
 use crate::ids::PartitionKey;
+use crate::monitor::DiskMonitor;
 use crate::options::LogOptions;
 use crate::policy::FlushPolicy;
 use crate::queue::JournalQueue;
@@ -32,8 +34,11 @@ pub(crate) trait Housekeeper: Send + Sync {
     /// Reports an unrecoverable write failure.
     fn storage_failed(&self, what: &str);
 
-    /// Reports that a partition went offline.
-    fn went_offline(&self, partition: PartitionKey);
+    /// Reports that a partition went offline, or that its disk failed a read.
+    fn on_damage(&self, partition: PartitionKey);
+
+    /// Requests that the scrubber inspect a partition now.
+    fn inspect(&self, partition: PartitionKey);
 
     /// Marks a log as changed since its last checkpoint.
     fn note_changed(&self, log: &Arc<PartitionLog>);
@@ -48,6 +53,7 @@ pub(crate) struct LogShared {
     /// The data directory.
     pub(crate) root: PathBuf,
     pub(crate) disk: Arc<dyn Disk>,
+    pub(crate) monitor: Arc<DiskMonitor>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) options: LogOptions,
     pub(crate) policy: FlushPolicy,
@@ -67,6 +73,7 @@ impl LogShared {
     pub(crate) fn new(
         root: PathBuf,
         disk: Arc<dyn Disk>,
+        monitor: Arc<DiskMonitor>,
         clock: Arc<dyn Clock>,
         options: LogOptions,
         queue: JournalQueue<PartitionLog>,
@@ -84,6 +91,7 @@ impl LogShared {
             next_serial: AtomicU64::new(SERIAL_RANGES.fetch_add(1 << 40, Ordering::Relaxed)),
             root,
             disk,
+            monitor,
             clock,
             options,
         }
@@ -91,7 +99,7 @@ impl LogShared {
 
     /// Returns the housekeeper. Fails once the log is closed and the housekeeper is dropped.
     pub(super) fn housekeeper(&self) -> Result<Arc<dyn Housekeeper>, LogError> {
-        self.housekeeper.upgrade().ok_or_else(|| LogError::Refused("the log is closed".to_owned()))
+        self.housekeeper.upgrade().ok_or(LogError::Storage(StorageFault::Closed))
     }
 
     /// Allocates a partition serial number that is unique in this process.

@@ -1,5 +1,6 @@
 //! The state guarded by a partition's lock.
 
+use std::collections::BTreeSet;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -7,6 +8,7 @@ use bytes::Bytes;
 
 use super::damage::KnownDamage;
 use super::epochs::LeaderEpochCache;
+use super::manifest::ManifestState;
 use super::verify::CheckedPart;
 use crate::entry::{JournalPosition, PartitionDefinition};
 use crate::error::LogError;
@@ -138,6 +140,11 @@ pub(crate) struct LogState {
     /// The segments before `stored.segment`, oldest first. Only the newest are known until `listed` is set.
     pub(crate) sealed: Vec<Sealed>,
     pub(crate) listed: bool,
+    pub(crate) manifest: ManifestState,
+    /// The segment files that may exist from `stored.segment` on, so that a roll need not list the directory. Only those
+    /// of this run are known until `knows_later_files` is set.
+    pub(crate) later_files: BTreeSet<i64>,
+    pub(crate) knows_later_files: bool,
     /// Whether the log is listed for the next checkpoint.
     pub(crate) dirty: bool,
     /// Segments written to since the last checkpoint.
@@ -154,6 +161,9 @@ pub(crate) struct LogState {
     pub(crate) storing_segment: i64,
     /// Incremented when segment files are replaced or truncated.
     pub(crate) version: u64,
+    /// The last result of [`PartitionLog::first_offset`](super::PartitionLog::first_offset), for a log start offset and
+    /// a version.
+    pub(crate) first_offset: Option<(i64, (i64, u64))>,
     /// The parts of segments that reads have verified, by base offset.
     pub(crate) checked: BTreeMap<i64, Vec<CheckedPart>>,
     /// Where recent segment reads ended, most recent last.
@@ -200,6 +210,9 @@ impl LogState {
             applied: JournalPosition::default(),
             sealed: Vec::new(),
             listed: true,
+            manifest: ManifestState::Absent,
+            later_files: BTreeSet::new(),
+            knows_later_files: false,
             dirty: false,
             dirty_segments: Vec::new(),
             unsettled: Vec::new(),
@@ -208,6 +221,7 @@ impl LogState {
             settled_segment: i64::MIN,
             storing_segment: i64::MIN,
             version: 0,
+            first_offset: None,
             checked: BTreeMap::new(),
             hints: Vec::new(),
             cleaned: super::compact::CleanerProgress::default(),

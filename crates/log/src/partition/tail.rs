@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use chronik_base::invariant;
 use chronik_base::{Capacity, ErrorCode};
 
 use super::state::TailBatch;
@@ -68,6 +69,10 @@ impl PartitionLog {
                 size: entry.size,
                 bytes,
             };
+            invariant(
+                state.tail.back().is_none_or(|last| last.last_offset <= batch.base_offset),
+                "batches are written in offset order",
+            );
             memory += batch.memory();
             state.tail.push_back(batch);
         }

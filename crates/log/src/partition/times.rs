@@ -48,6 +48,7 @@ impl PartitionLog {
         &self,
         lookup: impl Fn(&[StoredSegment]) -> Result<T, LogError>,
     ) -> Result<T, LogError> {
+        self.check_responsive()?;
         let mut attempts = 0;
         loop {
             let (segments, version) = self.stored_segments()?;
@@ -143,7 +144,7 @@ impl PartitionLog {
             if state.stored.segment == segment.base {
                 return Ok(state.stored.index.max_timestamp);
             }
-            let known = state.sealed.iter().find(|s| s.base == segment.base).and_then(|s| s.max_timestamp);
+            let known = state.sealed_index(segment.base).and_then(|at| state.sealed.get(at)?.max_timestamp);
             if let Some(known) = known {
                 return Ok(known);
             }
@@ -151,7 +152,7 @@ impl PartitionLog {
         let last = self.with_index(segment, |index| index.last())?;
         let largest = last.map_or(-1, |e| e.max_timestamp_before);
         let mut state = self.lock();
-        if let Some(known) = state.sealed.iter_mut().find(|s| s.base == segment.base) {
+        if let Some(known) = state.sealed_index(segment.base).and_then(|at| state.sealed.get_mut(at)) {
             known.max_timestamp = Some(largest);
         }
         Ok(largest)

@@ -91,6 +91,7 @@ impl PartitionLog {
     ) -> Result<Option<LogAppendInfo>, AppendError> {
         let mut state = self.lock();
         state.usable()?;
+        self.check_responsive()?;
         let of = MarkerRequest { producer_id, producer_epoch, coordinator_epoch, transaction_version };
         if !state.producers.check_marker(&of)? {
             return Ok(None);
@@ -102,7 +103,7 @@ impl PartitionLog {
         let marker = EndTransaction { commit, coordinator_epoch };
         let batch = marker
             .to_batch(producer_id, producer_epoch, now_ms, timestamp_type)
-            .map_err(|e| AppendError::Storage(e.to_string()))?;
+            .map_err(|e| self.undecodable(&e))?;
         let header = BatchHeader::parse(&batch)?.with_position(state.end, leader_epoch);
         self.push(&mut state, &header, &batch, now_ms, false)?;
         Ok(Some(LogAppendInfo {

@@ -9,6 +9,7 @@ use crate::counters::uncount;
 use crate::disk::OpenMode;
 use crate::entry::TruncationPoint;
 use crate::error::{AppendError, LogError};
+use crate::fault::StorageFault;
 use crate::index::IndexCursor;
 use crate::queue::QueueItem;
 use crate::segment::Scanner;
@@ -60,6 +61,7 @@ impl PartitionLog {
             PendingTruncation::Reset { offset, .. } => self.reset_log(offset)?,
         }
         self.lock().truncating = None;
+        self.update_manifest();
         Ok(())
     }
 
@@ -71,7 +73,7 @@ impl PartitionLog {
 
     /// Truncates the log. With `may_leave_segment`, the next batch starts a new segment if that avoids a checkpoint.
     fn truncate(self: &Arc<Self>, end: i64, may_leave_segment: bool) -> Result<(), AppendError> {
-        let failed = || AppendError::Storage("failed to write pending appends".to_owned());
+        let failed = || AppendError::Storage(StorageFault::Unwritten);
         let housekeeper = self.shared.housekeeper()?;
         if !housekeeper.write_and_wait() {
             return Err(failed());
@@ -82,6 +84,9 @@ impl PartitionLog {
             return self.reset_log(end);
         }
         let point = self.find_truncation_point(end)?;
+        if point.segment < self.lock().stored.segment {
+            self.unlist_segments(point.segment..)?;
+        }
         let leaves_segment = {
             let mut state = self.lock();
             self.queue(&mut state, &QueueItem::Truncate(point))?;
@@ -152,10 +157,12 @@ impl PartitionLog {
         };
         let path = self.segment_path(base);
         if size > 0 {
-            let file = self.segment_file(base, OpenMode::Read).map_err(LogError::io("open", &path))?;
+            let file = self
+                .segment_file(base, OpenMode::Read)
+                .map_err(|e| self.offline_if_damaged(LogError::io("open", &path)(e)))?;
             let mut scanner = Scanner::new(&*file, 0, size);
             while let Some((position, header)) =
-                scanner.next_header().map_err(|f| self.damage(f.into_error(&path)))?
+                scanner.next_header().map_err(|f| self.offline_if_damaged(f.into_error(&path)))?
             {
                 if header.last_offset() >= end {
                     return Ok(TruncationPoint { end: end.min(header.base_offset), segment: base, position });
@@ -227,6 +234,7 @@ impl PartitionLog {
         state.cleaned.to = state.cleaned.to.min(end);
         state.truncations += 1;
         state.whole_to = -1;
+        state.knows_later_files = false;
         state.damage.on_rewrite(|range| range.next_offset > end);
         state.forget_hints();
         let last = state.active.segment;

@@ -7,6 +7,7 @@ use super::state::TailBatch;
 use super::{LogState, PartitionLog};
 use crate::disk::DiskFile;
 use crate::error::LogError;
+use crate::segment::Scanner;
 use chronik_base::Capacity;
 use chronik_records::{BatchHeader, HEADER_SIZE};
 
@@ -47,11 +48,14 @@ impl PartitionLog {
         let bad = |position: u64, what: String| LogError::Damaged { path: path.clone(), position, what };
         let mut part: Option<CheckedPart> = None;
         // Also read the following batch, which reveals whether the last one's offsets are too high.
-        let mut scanner = file.scanner(at, segment.size);
+        let mut scanner = Scanner::sparse(file, at, segment.size);
         while let Some((position, header)) = scanner.next_header().map_err(|f| f.into_error(&path))? {
             follows(&header, expected).map_err(|what| bad(position, what))?;
             if position >= to {
                 break;
+            }
+            if !file.verifies() {
+                scanner.verify_if_small(position, &header).map_err(|f| f.into_error(&path))?;
             }
             expected = header.next_offset();
             let part = part.get_or_insert(CheckedPart { from: at, to, first: header.base_offset, next: 0 });

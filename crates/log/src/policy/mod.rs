@@ -79,7 +79,7 @@ impl FlushPolicy {
     /// system call per reader.
     ///
     /// Without a producer that waits for fsyncs, they are so rare that any steady load has two units unflushed. A direct
-    /// write would then only cost a handoff to the writer thread, unless a unit is queued, which needs that thread anyway.
+    /// write is then worth its extra system call only if a unit is queued.
     #[inline]
     pub(crate) fn is_direct(
         &self,

@@ -14,6 +14,7 @@ use crate::entry::{
     JournalPosition, PartitionDefinition, TruncationPoint, decode_file_header,
 };
 use crate::error::LogError;
+use crate::fault::StorageFault;
 use crate::housekeeping::Housekeeping;
 use crate::ids::PartitionKey;
 use crate::options::PartitionOptions;
@@ -520,7 +521,7 @@ impl<'a> Replay<'a> {
                 partition.evict(i64::MAX);
             }
             if house.storage.is_poisoned() {
-                return Err(LogError::Refused("failed to write segments".to_owned()));
+                return Err(StorageFault::Failed("failed to write segments".into()).into());
             }
             // A full disk may have accepted nothing, and retrying at each entry would be very slow.
             self.relieve_at = 2 * unspilled();

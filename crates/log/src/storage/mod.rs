@@ -1,4 +1,4 @@
-//! The state of the node's storage: writable, full or failed.
+//! The state of the node's storage: writable, full, stalled or failed.
 
 mod reserve;
 mod space;
@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use chronik_base::sync::Mutex;
 
 use crate::disk::{Disk, are_too_many_open};
+use crate::monitor::DiskMonitor;
 use crate::options::LogOptions;
 pub(crate) use reserve::RESERVE_FILES;
 use space::Space;
@@ -71,6 +72,9 @@ pub enum StorageState {
     Writable,
     /// The disk is full. Writes resume automatically once there is space.
     Full,
+    /// The disk has not responded within `log.dir.io.timeout.ms`. Pending appends stay queued, and writes resume
+    /// automatically once it responds.
+    Stalled,
     /// A write or fsync failed, and its data may or may not be on disk. Nothing is acknowledged until the node restarts
     /// and recovers from the actual disk contents.
     Poisoned(String),
@@ -80,7 +84,7 @@ impl StorageState {
     /// Returns the state without its reason, as stored in [`NodeStorage::code`].
     fn code(&self) -> u8 {
         match self {
-            StorageState::Writable => 0,
+            StorageState::Writable | StorageState::Stalled => 0,
             StorageState::Full => FULL,
             StorageState::Poisoned(_) => POISONED,
         }
@@ -95,6 +99,7 @@ pub(crate) struct NodeStorage {
     disk: Arc<dyn Disk>,
     root: PathBuf,
     space: Space,
+    monitor: Arc<DiskMonitor>,
     /// See [`LogOptions::keeps_reserve`].
     keeps_reserve: bool,
     /// Why the disk was last found full, and the details.
@@ -108,12 +113,18 @@ pub(crate) struct NodeStorage {
 
 impl NodeStorage {
     /// Creates writable storage under the directory `root`.
-    pub(crate) fn new(disk: Arc<dyn Disk>, root: PathBuf, keeps_reserve: bool) -> Self {
+    pub(crate) fn new(
+        disk: Arc<dyn Disk>,
+        monitor: Arc<DiskMonitor>,
+        root: PathBuf,
+        keeps_reserve: bool,
+    ) -> Self {
         let space = Space::new(&*disk, &root);
         let state = StorageState::Writable;
         Self {
             disk,
             root,
+            monitor,
             space,
             keeps_reserve,
             shortage: Mutex::default(),
@@ -124,7 +135,12 @@ impl NodeStorage {
     }
 
     pub(crate) fn state(&self) -> StorageState {
-        self.state.lock().clone()
+        match &*self.state.lock() {
+            StorageState::Writable | StorageState::Full if self.monitor.is_stalled.load(Ordering::SeqCst) => {
+                StorageState::Stalled
+            }
+            state => state.clone(),
+        }
     }
 
     pub(crate) fn is_poisoned(&self) -> bool {

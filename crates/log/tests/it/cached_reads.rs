@@ -135,7 +135,14 @@ impl DiskFile for ModelledFile {
 }
 
 fn request(offset: i64, max_bytes: usize) -> ReadRequest {
-    ReadRequest { offset, max_bytes, upper_bound: BATCHES, at_least_one: true, is_committed: false }
+    ReadRequest {
+        offset,
+        max_bytes,
+        upper_bound: BATCHES,
+        at_least_one: true,
+        is_committed: false,
+        verifies: false,
+    }
 }
 
 fn try_read(log: &PartitionLog, request: &ReadRequest) -> Option<Result<ReadPlan, ReadError>> {

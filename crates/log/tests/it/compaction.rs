@@ -398,6 +398,8 @@ fn a_log_without_its_last_batch_gets_another() {
         manager.close().unwrap();
         drop((manager, log));
         let folder = Path::new("/data/partitions").join(key(0).to_string());
+        // The versions that left such logs had no manifest.
+        disk.remove(&folder.join("segments.cleaned")).unwrap();
         let name = |end: &str| folder.join(format!("{:020}.{end}", 0));
         let file = disk.open(&name("log"), OpenMode::Write).unwrap();
         let length = file.len().unwrap() / 2 * left;
@@ -441,6 +443,8 @@ fn an_end_that_is_not_settled_is_waited_for() {
     manager.close().unwrap();
     drop((manager, log));
     let folder = Path::new("/data/partitions").join(key(0).to_string());
+    // The versions that left such logs had no manifest.
+    disk.remove(&folder.join("segments.cleaned")).unwrap();
     let file = disk.open(&folder.join(format!("{:020}.log", 1)), OpenMode::Write).unwrap();
     file.set_len(file.len().unwrap() / 2).unwrap();
     disk.remove(&folder.join(format!("{:020}.index", 1))).unwrap();

@@ -104,7 +104,7 @@ fn run(disk: &SimulatedDisk, models: &mut [Model], random: &mut Random, steps: u
                 }
                 match random.below(4) {
                     0 => manager.kick(),
-                    1 => manager.write_little(),
+                    1 => manager.kick(),
                     _ => {}
                 }
             }
@@ -113,7 +113,7 @@ fn run(disk: &SimulatedDisk, models: &mut [Model], random: &mut Random, steps: u
                 if random.below(2) == 0 {
                     manager.kick()
                 } else {
-                    manager.write_little()
+                    manager.kick()
                 }
                 let end = models[p].end;
                 while logs[p].flushed_offset() < end && !disk.is_stopped() {

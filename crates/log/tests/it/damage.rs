@@ -109,14 +109,15 @@ fn read_from(log: &PartitionLog, mut offset: i64, max: usize, sent: &[Bytes]) ->
 fn is_found(disk: &SimulatedDisk, sent: &[Bytes]) -> bool {
     let mut found = false;
     for (from, max) in [(0, 1), (0, 1 << 20), (30, 1_500), (50, 3_000)] {
-        // Use a separate disk, because the first reader that finds corruption takes the partition offline.
+        // Use a separate disk, so that each reader has to find the corruption itself.
         let (manager, summary) = open(&disk.crash(Crash::Kill));
         let log = manager.partition(&key(0)).unwrap();
         match read_from(&log, from, max, sent) {
             Ok(()) => assert!(log.offline().is_none()),
             Err(e) => {
-                assert_eq!(e.error_code(), ErrorCode::KafkaStorageError);
-                assert!(log.offline().is_some(), "{summary:?}");
+                assert!(matches!(e, ReadError::Log(_)), "{e}");
+                until("reported", || log.is_damaged());
+                assert_eq!(log.offline().is_some(), !summary.offline.is_empty());
                 found = true;
             }
         }
@@ -195,7 +196,8 @@ fn a_direct_batch_that_is_gone_is_damage() {
         let (path, length) = segments(&disk).remove(0);
         write(&disk, &path, at, bytes);
         assert_eq!(log.read(0, 1, 2, true).unwrap_err().error_code(), ErrorCode::KafkaStorageError);
-        assert!(log.offline().is_some());
+        until("located", || log.damaged_ranges().len() == 1);
+        assert_eq!(log.offline(), None);
         // The same with a missing end.
         let log = manager.create_partition(key(1), partition_options()).unwrap();
         log.append_leader(batch(2, 4_000, 0), 1, 0).unwrap();
@@ -269,7 +271,7 @@ fn segments_that_are_exchanged_are_no_damage() {
                 3 if round % 20 == 3 => log.reset_to(end / 2).unwrap(),
                 _ => until("flushed", || log.flushed_offset() == log.log_end_offset()),
             }
-            assert_eq!(log.offline(), None, "round {round}");
+            assert!(!log.is_damaged(), "round {round}: {:?}, {:?}", log.damaged_ranges(), log.read_failure());
         }
     });
     assert_eq!(log.offline(), None);

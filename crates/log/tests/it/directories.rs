@@ -281,7 +281,7 @@ fn a_power_loss_keeps_every_log_whose_placement_was_persisted() {
         let dirs = try_open(&disk, &["/b"]).unwrap();
         create(&dirs, 0, place(1));
         // The table lists this copy as stale for a while.
-        dirs.delete_partition(&key(0)).unwrap();
+        dirs.delete_partition(&key(0));
         create(&dirs, 100, place(1));
         disk.stop_after(seed / 2);
         let persists = |topic: &i32| {

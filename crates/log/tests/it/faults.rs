@@ -576,7 +576,7 @@ fn lost_and_damaged_indexes_are_made_again() {
 }
 
 #[test]
-fn damage_in_a_segment_takes_that_partition_offline_and_no_other() {
+fn damage_that_a_read_finds_leaves_the_partition_online() {
     let disk = SimulatedDisk::new(6);
     filled(&disk, 300, true);
     let disk = disk.crash(Crash::Kill);
@@ -589,12 +589,13 @@ fn damage_in_a_segment_takes_that_partition_offline_and_no_other() {
     let error = log.read(0, 1 << 20, 600, true).unwrap_err();
     assert_eq!(error.error_code(), ErrorCode::KafkaStorageError);
     assert!(error.to_string().contains("00000000000000000000.log"), "{error}");
-    assert!(log.offline().is_some());
-    assert!(log.append_leader(batch(1, 10, 1), 1, 0).is_err());
+    crate::common::until("located", || log.is_damaged());
+    log.append_leader(batch(1, 10, 1), 1, 0).unwrap();
     let other = manager.create_partition(key(1), partition_options()).unwrap();
     assert_eq!(read_all(&other, 10_000).len(), 300);
     assert_eq!(manager.state(), StorageState::Writable);
-    // It stays offline.
+    // An offline log stays offline.
+    log.take_offline("a test");
     manager.close().unwrap();
     drop((manager, log, other));
     let (_, summary, _) = open(&disk);
@@ -695,8 +696,8 @@ fn retention_and_deletion_give_space_back() {
     manager.maintain(0);
     assert!(sized.size() < 12_000, "{}", sized.size());
     // Deletion.
-    assert!(manager.delete_partition(&key(0)).unwrap());
-    assert!(!manager.delete_partition(&key(0)).unwrap());
+    assert!(manager.delete_partition(&key(0)));
+    assert!(!manager.delete_partition(&key(0)));
     assert!(sized.append_leader(batch(1, 10, 7), 0, 0).is_err());
     manager.checkpoint().unwrap();
     assert!(disk.files().iter().all(|f| !f.0.to_str().unwrap().contains("-0")));

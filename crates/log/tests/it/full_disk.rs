@@ -140,7 +140,7 @@ fn the_state_is_steady_and_consumers_keep_working() {
 #[test]
 fn deleting_partitions_frees_the_disk() {
     in_each_run(|_, manager, _| {
-        STORED.for_each(|n| assert!(manager.delete_partition(&key(n)).unwrap()));
+        STORED.for_each(|n| assert!(manager.delete_partition(&key(n))));
         is_writable_again(manager);
     });
 }
@@ -247,7 +247,7 @@ fn without_any_room_shorter_retention_frees_the_disk() {
 fn without_any_room_a_deleted_partition_does_not_come_back_offline() {
     without_any_room(|disk, manager| {
         let (deleted, folder) = (key(STORED.start), key(STORED.start).to_string());
-        assert!(manager.delete_partition(&deleted).unwrap());
+        assert!(manager.delete_partition(&deleted));
         until("removed", || disk.files().iter().all(|file| !file.0.to_string_lossy().contains(&folder)));
         assert!(open(&disk.crash(Crash::PowerLoss)).partition(&deleted).is_none());
     });
@@ -267,7 +267,7 @@ fn a_deletion_that_cannot_be_stored_fails_until_a_partition_is_deleted() {
             logs[0].delete_records(2).unwrap();
             assert_eq!(PartitionLog::flush_log_starts(&logs), [key(PENDING.start)]);
         }
-        assert!(manager.delete_partition(&key(STORED.start)).unwrap());
+        assert!(manager.delete_partition(&key(STORED.start)));
         until("stored", || PartitionLog::flush_log_starts(&logs).is_empty());
         // The deletion of the partition may not have been persisted.
         let options = LogOptions { keeps_reserve: true, ..small_options() };
@@ -324,4 +324,15 @@ fn a_restart_does_not_lower_the_threshold() {
     // Less than an eighth of the disk, and more than the smallest threshold.
     disk.set_capacity(Some(used(&disk) + (2 << 20)));
     assert_eq!(open(&disk).state(), StorageState::Full);
+}
+
+#[test]
+fn a_transaction_marker_uses_the_reserve() {
+    let (_disk, manager) = full(Shortage::Bytes);
+    let log = manager.partition(&key(STORED.start)).unwrap();
+    let end = log.log_end_offset();
+    until("appended", || log.append_marker(7, 0, true, 0, 1, 1, 0).is_ok());
+    flush(&manager, &log);
+    assert_eq!(log.flushed_offset(), end + 1);
+    assert!(log.append_leader(batch(1, 10, 0), 1, 0).is_err());
 }

@@ -18,7 +18,7 @@ mod follower;
 mod full_disk;
 mod idle_producers;
 mod known_faults;
-mod little;
+
 mod mixed_load;
 mod newer;
 mod producer_limit;
@@ -28,6 +28,7 @@ mod replica;
 mod retention;
 mod scrubber;
 mod shortages;
+mod stalls;
 mod start_model;
 mod stopped_starts;
 mod torn;

@@ -64,7 +64,7 @@ fn the_count_follows_restarts_expiry_and_deletion() {
 
     let (manager, [first, second]) = open(&disk.crash(Crash::Kill));
     assert_eq!(manager.stats().producer_ids, 200);
-    manager.delete_partition(&second.key()).unwrap();
+    manager.delete_partition(&second.key());
     assert_eq!(manager.stats().producer_ids, 100);
     manager.maintain(RealClock.wall_ms() + 2 * DAY);
     // The last few idle producers stay.

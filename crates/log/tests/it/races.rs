@@ -204,7 +204,7 @@ fn a_write_to_a_partition_that_is_being_deleted_is_no_failure_of_the_disk() {
     let [copy, other] =
         [0, 1].map(|p| manager.create_partition(key(p), topic(PartitionOptions::default())).unwrap());
     let its_manager = manager.clone();
-    disk.before_open("-0/", move || assert!(its_manager.delete_partition(&key(0)).unwrap()));
+    disk.before_open("-0/", move || assert!(its_manager.delete_partition(&key(0))));
     copy.append_sent(copies(3, 100), i32::MAX, true).unwrap();
     other.append_leader(batch(1, 10, 0), 0, 0).unwrap();
     manager.kick();
@@ -227,7 +227,7 @@ fn a_deleted_partition_leaves_nothing_behind() {
     disk.meanwhile(".journal", move || {
         slow.append_leader(batch(1, 9_000, 0), 0, 0).unwrap();
         deleted.append_leader(batch(1, 9_000, 0), 0, 0).unwrap();
-        assert!(its_manager.delete_partition(&key(0)).unwrap());
+        assert!(its_manager.delete_partition(&key(0)));
         its_disk.meanwhile("-1/", move || is_made.recv_timeout(Duration::from_secs(10)).unwrap());
     });
     other.append_leader(batch(1, 10, 0), 0, 0).unwrap();

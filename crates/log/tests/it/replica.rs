@@ -237,7 +237,7 @@ fn a_damaged_replica_begins_anew() {
     let manager = open(&disk);
     let log = manager.create_partition(key(0), partition_options()).unwrap();
     assert!(log.read(0, 1_000, i64::MAX, true).is_err());
-    assert!(log.offline().is_some() && log.truncate_to(10).is_err());
+    assert!(log.truncate_to(10).is_err() && log.offline().is_some());
     log.reset_to(7).unwrap();
     assert_empty_at(&log, 7);
     log.append_leader(batch(1, 10, 1), 1, 0).unwrap();
@@ -349,7 +349,7 @@ fn follower_progress_never_reports_truncated_offsets() {
     let leader = manager.create_partition(key(0), partition_options()).unwrap();
     fill(&manager, &leader, 0);
     let batches = shipped(&leader);
-    manager.delete_partition(&key(0)).unwrap();
+    manager.delete_partition(&key(0));
     manager.checkpoint().unwrap();
     let log = manager.create_partition(key(1), partition_options()).unwrap();
     for round in 0..60 {
@@ -427,7 +427,7 @@ fn a_deletion_does_not_disturb_a_flush() {
         }
         manager.kick();
         until("written", || log.written_offset() == 4);
-        manager.delete_partition(&key(round)).unwrap();
+        manager.delete_partition(&key(round));
         manager.request_flush();
         manager.kick();
     }
@@ -447,7 +447,7 @@ fn a_replica_that_was_moved_away_may_come_back() {
         fill(&manager, &log, 0);
         manager.checkpoint().unwrap();
         assert!(segments(&disk, 0).len() > 2);
-        assert!(manager.delete_partition(&key(0)).unwrap(), "round {round}");
+        assert!(manager.delete_partition(&key(0)), "round {round}");
     }
     let log = manager.create_partition(key(0), partition_options()).unwrap();
     fill(&manager, &log, 0);

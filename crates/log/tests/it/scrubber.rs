@@ -6,11 +6,13 @@ use std::time::{Duration, Instant};
 
 use crate::common::*;
 use chronik_base::ErrorCode;
+use chronik_log::ReadRequest;
 use chronik_log::disk::{Disk, OpenMode};
 use chronik_log::{
     CleanupPolicy, LogError, LogManager, PartitionLog, PartitionOptions, Patch, ScrubberOptions,
 };
 use chronik_records::Batch;
+use chronik_simulated_disk::Crash;
 use chronik_simulated_disk::SimulatedDisk;
 
 /// Batches of two records, ten in each segment. The last segment is the active one.
@@ -56,6 +58,13 @@ impl Stored {
 
     fn flip(&self, batch: i64, byte: usize, bit: u8) {
         assert!(self.disk.flip(&self.segment(batch), batch as usize % 10 * self.batch_size + byte, bit));
+    }
+
+    fn restart(self, how: Crash) -> Self {
+        let disk = self.disk.crash(how);
+        let manager = open_on(Arc::new(disk.clone()), Path::new("/data"), small_options()).0;
+        let log = manager.create_partition(key(0), self.log.options()).unwrap();
+        Self { disk, manager, log, batch_size: self.batch_size }
     }
 
     fn damage(&self) -> Vec<(i64, i64)> {
@@ -152,8 +161,7 @@ fn replicas_repair_each_other_in_place() {
     for value_size in [20, 250_000] {
         let (one, other, intact) = (stored(value_size), stored(value_size), stored(value_size));
         [0, 5, 6, 29].into_iter().for_each(|batch| one.flip(batch, 16, 0));
-        // A file that is missing before the segments are listed looks like a gap.
-        one.manager.scrub();
+
         one.disk.remove(&one.segment(10)).unwrap();
         [3, 25].into_iter().for_each(|batch| other.flip(batch, 70, 0));
         [&one, &other].into_iter().for_each(|stored| stored.manager.scrub());
@@ -260,4 +268,88 @@ fn the_background_scrubber_keeps_to_its_rate() {
     // Closing does not wait for the throttle.
     stored.manager.set_scrubber(ScrubberOptions { io_bytes_per_second: 1, interval_ms: 1 });
     stored.manager.close().unwrap();
+}
+
+#[test]
+fn a_segment_that_is_missing_empty_or_short_at_startup_is_never_skipped() {
+    let intact = stored(20);
+    for (batch, kept) in [(0, None), (10, None), (10, Some(0)), (10, Some(4))] {
+        let damaged = stored(20);
+        let path = damaged.segment(batch);
+        damaged.disk.remove(&path.with_extension("index")).unwrap();
+        match kept {
+            None => damaged.disk.remove(&path).unwrap(),
+            Some(kept) => damaged
+                .disk
+                .open(&path, OpenMode::Write)
+                .unwrap()
+                .set_len(kept * damaged.batch_size as u64)
+                .unwrap(),
+        }
+        let lost = (2 * (batch + kept.unwrap_or(0) as i64), 2 * batch + 20);
+        assert!(damaged.log.read(lost.0, 1 << 20, i64::MAX, true).is_err());
+        until("located", || damaged.damage() == [lost]);
+        damaged.repair_from(&intact).unwrap();
+        assert!(damaged.bytes(batch) == intact.bytes(batch) && damaged.unreadable().is_empty());
+    }
+}
+
+#[test]
+fn a_missing_segment_outlasts_the_retention_of_earlier_ones_and_expires_with_later_ones() {
+    let stored = stored(20);
+    let path = stored.segment(10);
+    [path.with_extension("index"), path].iter().for_each(|path| stored.disk.remove(path).unwrap());
+    stored.log.delete_records(20).unwrap();
+    stored.manager.maintain(0);
+    let stored = stored.restart(Crash::Kill);
+    assert!(stored.log.read(20, 1, i64::MAX, true).is_err());
+    stored.log.set_options(topic(PartitionOptions { retention_ms: 1, ..(*stored.log.options()).clone() }));
+    stored.manager.maintain(10_000);
+    assert!(stored.log.log_start_offset() == 60 && !stored.log.is_damaged());
+}
+
+#[test]
+fn findings_survive_a_restart() {
+    let stored = stored(20);
+    stored.flip(25, 70, 0);
+    stored.manager.scrub();
+    let stored = stored.restart(Crash::Kill);
+    until("found again", || stored.damage() == [(50, 52)]);
+}
+
+#[test]
+fn reads_verify_the_records_that_pass_through_memory() {
+    let request = |offset, verifies| ReadRequest {
+        offset,
+        max_bytes: 1,
+        upper_bound: 60,
+        at_least_one: true,
+        is_committed: false,
+        verifies,
+    };
+    // The last is a zero-copy read.
+    for (value_size, verifies, is_noticed) in [(5, false, true), (50_000, true, true), (50_000, false, false)]
+    {
+        let stored = stored(value_size);
+        stored.flip(5, stored.batch_size - 2, 0);
+        stored.log.load(&request(0, false)).outcome.unwrap();
+        assert!(stored.log.try_read(&request(8, verifies)).is_some());
+        if value_size > 5 || !chronik_base::Capacity::new(false, true).get() {
+            assert_eq!(stored.log.try_read(&request(10, verifies)).is_none(), is_noticed);
+        }
+        assert!(stored.log.load(&request(10, false)).outcome.is_err());
+        until("located", || stored.damage() == [(10, 12)]);
+    }
+}
+
+#[test]
+fn a_log_is_confirmed_only_after_all_of_it_was_verified() {
+    let (intact, damaged) = (stored(20), stored(20));
+    until("confirmed", || intact.log.confirm_intact());
+    assert_eq!(intact.manager.stats().scrubbed_bytes, intact.log.size());
+    damaged.flip(29, 70, 0);
+    until("found", || {
+        assert!(!damaged.log.confirm_intact());
+        damaged.log.is_damaged()
+    });
 }

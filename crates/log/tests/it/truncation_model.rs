@@ -184,7 +184,7 @@ impl History {
         let manager = self.manager();
         until("writable", || match manager.state() {
             StorageState::Writable => true,
-            StorageState::Full => false,
+            StorageState::Full | StorageState::Stalled => false,
             StorageState::Poisoned(why) => panic!("{fault:?} passes, and yet: {why}"),
         });
         (done, true)

@@ -304,7 +304,8 @@ impl<T: Socket, S: Service> Connection<T, S> {
             }
             self.throttle_timer = None;
         }
-        self.service.poll_unpressured(cx).is_ready()
+        // The first bytes may be those of a health probe or of another node.
+        !self.is_kafka || self.service.poll_unpressured(cx).is_ready()
     }
 
     /// Returns whether the latest request has not been sequenced yet.

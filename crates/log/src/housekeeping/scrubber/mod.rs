@@ -1,8 +1,10 @@
 //! The scrubber reads all segments in the background to detect corruption before a consumer does, while another replica
-//! still has the records. Fetches send segments without checking their CRCs.
+//! still has the records. It also inspects suspect segments on request: at once, unthrottled, and even if it is off.
 
+mod findings;
 mod scan;
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,6 +15,7 @@ use super::{Housekeeping, PartitionLogs};
 use crate::counters::count;
 use crate::disk::OpenMode;
 use crate::error::LogError;
+use crate::ids::PartitionKey;
 use crate::listener::LogListener;
 use crate::partition::{LogShared, PartitionLog, StoredSegment};
 use scan::SegmentScan;
@@ -33,10 +36,41 @@ const READ_COST_MIN: u64 = 16 << 10;
 /// Maximum interval at which a sleeping scrubber rechecks its options.
 const SLEEP_MAX: Duration = Duration::from_secs(3_600);
 
+/// The pause before segments that failed reads are inspected again, and before a failed inspection is retried.
+const RETRY: Duration = Duration::from_secs(10);
+/// The pause between the inspections of a segment that keeps changing.
+const CHANGED_PAUSE: Duration = Duration::from_millis(20);
+
 #[derive(Default)]
 struct ScrubberSignals {
     options: ScrubberOptions,
     stop: bool,
+    /// The partitions to inspect now.
+    requested: BTreeSet<PartitionKey>,
+    /// The partitions to inspect at `retry_at`, each with any segment that becomes suspect then.
+    deferred: BTreeSet<(PartitionKey, Option<i64>)>,
+    retry_at: Option<Instant>,
+}
+
+/// The requests to the scrubber's thread.
+#[derive(Default)]
+pub(super) struct ScrubberMailbox {
+    signals: Mutex<ScrubberSignals>,
+    wake: Condvar,
+}
+
+impl ScrubberMailbox {
+    pub(super) fn inspect(&self, partition: PartitionKey) {
+        self.signals.lock().requested.insert(partition);
+        self.wake.notify_all();
+    }
+
+    fn defer(&self, partition: PartitionKey, segment: Option<i64>, pause: Duration) {
+        let (mut signals, at) = (self.signals.lock(), Instant::now() + pause);
+        signals.deferred.insert((partition, segment));
+        signals.retry_at = Some(signals.retry_at.map_or(at, |earlier| earlier.min(at)));
+        self.wake.notify_all();
+    }
 }
 
 /// Verifies stored batches in the background.
@@ -44,26 +78,29 @@ pub(crate) struct Scrubber {
     shared: Arc<LogShared>,
     partitions: Arc<PartitionLogs>,
     listener: Arc<dyn LogListener>,
-    signals: Mutex<ScrubberSignals>,
-    wake: Condvar,
+    mailbox: Arc<ScrubberMailbox>,
+    /// The contents of the file. Held while it is written.
+    findings: Mutex<findings::Findings>,
 }
 
 impl Scrubber {
     pub(crate) fn new(house: &Housekeeping, listener: Arc<dyn LogListener>) -> Self {
         let (shared, partitions) = (house.shared.clone(), house.partitions.clone());
-        Self { shared, partitions, listener, signals: Mutex::default(), wake: Condvar::default() }
+        let mut findings = findings::read(&shared);
+        findings.retain(|(key, base)| partitions.get(key).inspect(|log| log.suspect(*base)).is_some());
+        Self { shared, partitions, listener, mailbox: house.scrubber.clone(), findings: Mutex::new(findings) }
     }
 
     /// Sets the options, with immediate effect.
     pub(crate) fn set_options(&self, options: ScrubberOptions) {
-        self.signals.lock().options = options;
-        self.wake.notify_all();
+        self.mailbox.signals.lock().options = options;
+        self.mailbox.wake.notify_all();
     }
 
     /// Stops the thread, even in the middle of a pass.
     pub(crate) fn stop(&self) {
-        self.signals.lock().stop = true;
-        self.wake.notify_all();
+        self.mailbox.signals.lock().stop = true;
+        self.mailbox.wake.notify_all();
     }
 
     /// Scrubs until stopped.
@@ -72,6 +109,15 @@ impl Scrubber {
             let bytes = bytes.max(READ_COST_MIN) as f64;
             self.sleep(|options| Duration::from_secs_f64(bytes / options.io_bytes_per_second as f64))
         };
+        // Missing files are found right after startup, because that reads no segment.
+        for key in Vec::from_iter(self.partitions.all().iter().map(|log| log.key())) {
+            if !self.sleep(|_| Duration::ZERO) {
+                return;
+            }
+            if let Some(log) = self.partitions.get(&key).filter(|log| log.ensure_listed().is_ok()) {
+                log.update_manifest();
+            }
+        }
         let mut longest = FIRST_PASS_AFTER;
         while self.sleep(|options| Duration::from_millis(options.interval_ms).min(longest)) {
             self.scrub_all(&throttle);
@@ -79,12 +125,23 @@ impl Scrubber {
         }
     }
 
-    /// Sleeps for a time that depends on the options, and for as long as the scrubber is off. Returns false once
-    /// stopped.
+    /// Sleeps for a time that depends on the options, and for as long as the scrubber is off. Serves requests
+    /// meanwhile. Returns false once stopped.
     fn sleep(&self, duration: impl Fn(ScrubberOptions) -> Duration) -> bool {
         let began = Instant::now();
-        let mut signals = self.signals.lock();
+        let mut signals = self.mailbox.signals.lock();
         while !signals.stop {
+            let is_due = signals.retry_at.take_if(|at| *at <= Instant::now()).is_some();
+            if is_due || !signals.requested.is_empty() {
+                let mut work = if is_due { std::mem::take(&mut signals.deferred) } else { BTreeSet::new() };
+                work.extend(std::mem::take(&mut signals.requested).into_iter().map(|key| (key, None)));
+                drop(signals);
+                work.into_iter().for_each(|(key, segment)| self.inspect(key, segment));
+                signals = self.mailbox.signals.lock();
+                continue;
+            }
+            let until_retry =
+                signals.retry_at.map_or(SLEEP_MAX, |at| at.saturating_duration_since(Instant::now()));
             let left = match signals.options.io_bytes_per_second {
                 0 => SLEEP_MAX,
                 _ => duration(signals.options).saturating_sub(began.elapsed()),
@@ -92,9 +149,39 @@ impl Scrubber {
             if left.is_zero() {
                 return true;
             }
-            signals = self.wake.wait_for(signals, left.min(SLEEP_MAX));
+            signals = self.mailbox.wake.wait_for(signals, left.min(until_retry));
         }
         false
+    }
+
+    /// Inspects one segment of a log, so that logs take turns.
+    fn inspect(&self, key: PartitionKey, suspect: Option<i64>) {
+        let Some(log) = self.partitions.get(&key) else { return };
+        suspect.into_iter().for_each(|base| log.suspect(base));
+        let step = || {
+            let Some((segment, generation)) = log.segment_to_inspect()? else { return Ok(()) };
+            let began = Instant::now();
+            let Some(scan) = self.scan(&log, segment, &|_| !self.mailbox.signals.lock().stop)? else {
+                return Ok(());
+            };
+            if !self.record(&log, segment, generation, &scan) {
+                self.mailbox.defer(key, None, CHANGED_PAUSE.max(4 * began.elapsed()));
+                return Ok(());
+            }
+            log.finish_inspection(&segment, scan.found.is_empty());
+            if scan.read_error.is_some() {
+                self.mailbox.defer(key, Some(segment.base), RETRY.max(20 * began.elapsed()));
+            }
+            self.mailbox.inspect(key);
+            Ok(())
+        };
+        match step() {
+            Ok(()) | Err(LogError::Deleted) => {}
+            Err(error) => {
+                log.damage(error);
+                self.mailbox.defer(key, None, RETRY);
+            }
+        }
     }
 
     /// Runs one pass over all logs. `throttle` receives the size of each read, and aborts the pass by returning
@@ -109,7 +196,7 @@ impl Scrubber {
             match self.scrub_log(&log, throttle) {
                 Ok(false) => return,
                 Ok(true) | Err(LogError::Deleted | LogError::Offline(_)) => {}
-                Err(error) => first_failure = first_failure.or(Some(error)),
+                Err(error) => first_failure = first_failure.or(Some(log.damage(error))),
             }
         }
         if let Some(error) = first_failure {
@@ -119,7 +206,7 @@ impl Scrubber {
     }
 
     /// Scrubs one log. Returns false if the pass was aborted.
-    fn scrub_log(&self, log: &PartitionLog, throttle: &dyn Fn(u64) -> bool) -> Result<bool, LogError> {
+    fn scrub_log(&self, log: &Arc<PartitionLog>, throttle: &dyn Fn(u64) -> bool) -> Result<bool, LogError> {
         // A log may grow faster than the scrubber reads.
         let end = log.log_end_offset();
         let mut base = i64::MIN;
@@ -129,18 +216,56 @@ impl Scrubber {
                 continue;
             }
             let Some(scan) = self.scan(log, segment, throttle)? else { return Ok(false) };
-            let known = log.damaged_ranges();
-            if log.record_scrub(segment.base, generation, &scan.found) && !scan.found.is_empty() {
-                let mut new = log.damaged_ranges();
-                new.retain(|range| !known.contains(range));
-                // Also for known ranges: a repair may have cleared them during the scan.
-                self.listener.on_damage(log.key());
-                let Some(first) = new.first() else { continue };
-                count(&self.shared.counters.scrub_damaged_ranges, new.len() as u64);
-                tracing::error!(partition = %log.key(), path = %first.path.display(), position = first.bytes.start, first_offset = first.first_offset, last_offset = first.next_offset - 1, ranges = new.len(), cause = scan.cause.as_deref(), "scrubber found corrupt records; run `chronik cluster status` for the remedy");
+            if self.record(log, segment, generation, &scan) && scan.read_error.is_some() {
+                self.mailbox.defer(log.key(), Some(segment.base), RETRY);
             }
         }
         Ok(true)
+    }
+
+    /// Records and reports the result of a scan. Returns false if the segment changed meanwhile.
+    fn record(
+        &self,
+        log: &Arc<PartitionLog>,
+        segment: StoredSegment,
+        generation: u64,
+        scan: &SegmentScan,
+    ) -> bool {
+        let known = log.damaged_ranges();
+        if !log.record_scrub(segment.base, generation, &scan.found) {
+            return false;
+        }
+        let new = Vec::from_iter(
+            scan.found
+                .iter()
+                .filter(|range| range.next_offset > log.log_start_offset() && !known.contains(range)),
+        );
+        if let Some(first) = new.first() {
+            count(&self.shared.counters.scrub_damaged_ranges, new.len() as u64);
+            tracing::error!(partition = %log.key(), path = %first.path.display(), position = first.bytes.start, first_offset = first.first_offset, last_offset = first.next_offset - 1, ranges = new.len(), cause = scan.cause.as_deref(), "scrubber found corrupt records; run `chronik cluster status` for the remedy");
+            if !segment.sealed && self.shared.disk.exists(&first.path).is_ok_and(|exists| !exists) {
+                // Appends may be going to the removed file. If this roll fails, the next append rolls.
+                log.lock().leaves_segment = true;
+                let _ = log.roll();
+            }
+        }
+        if let Some(error) = &scan.read_error {
+            log.note_read_failure(error);
+        }
+        let (mut findings, entry) = (self.findings.lock(), (log.key(), segment.base));
+        let has_changed =
+            if scan.found.is_empty() { findings.remove(&entry) } else { findings.insert(entry) };
+        if has_changed {
+            findings.retain(|(key, base)| {
+                self.partitions.get(key).is_some_and(|log| log.lock().damage.concerns(*base))
+            });
+            findings::write(&self.shared, &findings);
+        }
+        if !scan.found.is_empty() {
+            // Also for known ranges: a repair may have cleared them during the scan.
+            self.listener.on_damage(log.key());
+        }
+        true
     }
 
     /// Scans one segment. Returns `None` if the pass was aborted.

@@ -28,6 +28,8 @@ pub(super) struct SegmentScan {
     pub(super) found: Vec<DamagedRange>,
     /// The cause of the first corrupt range.
     pub(super) cause: Option<String>,
+    /// The last error of the disk.
+    pub(super) read_error: Option<String>,
 }
 
 impl SegmentScan {
@@ -42,6 +44,7 @@ impl SegmentScan {
             is_in_damage: false,
             found: Vec::new(),
             cause: None,
+            read_error: None,
         }
     }
 
@@ -90,6 +93,9 @@ impl SegmentScan {
                     self.expected = header.next_offset();
                 }
                 Err(fault) => {
+                    if let ScanFault::Io(error) = &fault {
+                        self.read_error = Some(format!("cannot read {}: {error}", self.path.display()));
+                    }
                     self.begin_damage(cause_of(fault)?);
                     break;
                 }
@@ -176,9 +182,7 @@ impl SegmentScan {
 fn cause_of(fault: ScanFault) -> io::Result<String> {
     match fault {
         ScanFault::Bad { what, .. } => Ok(what),
-        ScanFault::Io(error) if error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error()) => {
-            Ok(error.to_string())
-        }
+        ScanFault::Io(error) if crate::disk::is_unreadable(&error) => Ok(error.to_string()),
         ScanFault::Io(error) => Err(error),
     }
 }

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, Condvar, Mutex};
-use std::thread::ThreadId;
+
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -26,7 +26,7 @@ use chronik_simulated_disk::SimulatedDisk;
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Reported {
     pub written: i64,
-    pub written_by: Option<ThreadId>,
+
     pub flushed: i64,
     pub failed_from: Option<i64>,
 }
@@ -70,10 +70,7 @@ impl Listener {
 
 impl LogListener for Listener {
     fn on_written(&self, progress: &[LogProgress]) {
-        self.note(progress, |h, offset| {
-            h.written = offset;
-            h.written_by = Some(std::thread::current().id());
-        });
+        self.note(progress, |h, offset| h.written = offset);
     }
 
     fn on_flushed(&self, progress: &[LogProgress]) {

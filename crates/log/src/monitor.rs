@@ -1,0 +1,210 @@
+//! Measures how long a directory's disk has left an operation unanswered.
+//!
+//! Operations only count themselves. A periodic [`DiskMonitor::tick`] supplies the time, so a process that was paused
+//! does not blame its disk.
+
+use std::fs::File;
+use std::io::{self, IoSlice};
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+
+use crate::disk::{Disk, DiskFile, OpenMode};
+
+/// An operation whose duration depends on the size of a file may take this many times longer than the others.
+const BULK_FACTOR: u64 = 12;
+
+/// Operations in progress, in two generations. A new generation begins once the older one has completed.
+#[derive(Default)]
+struct PendingIo {
+    counts: [AtomicU64; 2],
+    current: AtomicBool,
+    /// The minimum age of the older generation.
+    age_ms: AtomicU64,
+}
+
+impl PendingIo {
+    fn count(&self, generation: bool) -> &AtomicU64 {
+        &self.counts[usize::from(generation)]
+    }
+
+    fn run<T>(&self, operation: impl FnOnce() -> T) -> T {
+        let count = self.count(self.current.load(SeqCst));
+        count.fetch_add(1, SeqCst);
+        let result = operation();
+        count.fetch_sub(1, SeqCst);
+        result
+    }
+
+    fn tick(&self, elapsed_ms: u64) {
+        let older = !self.current.load(SeqCst);
+        if self.count(older).load(SeqCst) == 0 {
+            self.current.store(older, SeqCst);
+            self.age_ms.store(0, SeqCst);
+        } else {
+            self.age_ms.fetch_add(elapsed_ms, SeqCst);
+        }
+    }
+}
+
+/// The responsiveness of one log directory.
+#[derive(Default)]
+pub(crate) struct DiskMonitor {
+    small: PendingIo,
+    /// Fsyncs of segments, and removals.
+    bulk: PendingIo,
+    /// See [`StorageState::Stalled`](crate::StorageState::Stalled).
+    pub(crate) is_stalled: AtomicBool,
+    /// See [`PartitionLog::is_congested`](crate::PartitionLog::is_congested).
+    pub(crate) is_congested: AtomicBool,
+    /// Whether producers get an error instead of backpressure.
+    pub(crate) rejects_producers: AtomicBool,
+}
+
+impl DiskMonitor {
+    /// Ages the operations in progress.
+    pub(crate) fn tick(&self, elapsed_ms: u64) {
+        self.small.tick(elapsed_ms);
+        self.bulk.tick(elapsed_ms);
+    }
+
+    /// Returns for how long the oldest operation has been in progress, at least.
+    pub(crate) fn waiting_ms(&self) -> u64 {
+        self.small.age_ms.load(SeqCst).max(self.bulk.age_ms.load(SeqCst))
+    }
+
+    /// Returns whether an operation has exceeded the timeout.
+    pub(crate) fn exceeds(&self, timeout_ms: u64) -> bool {
+        self.small.age_ms.load(SeqCst).max(self.bulk.age_ms.load(SeqCst) / BULK_FACTOR) >= timeout_ms
+    }
+}
+
+/// A disk that reports its operations to a monitor.
+pub(crate) struct MonitoredDisk {
+    pub(crate) disk: Arc<dyn Disk>,
+    pub(crate) monitor: Arc<DiskMonitor>,
+}
+
+struct MonitoredFile {
+    file: Arc<dyn DiskFile>,
+    monitor: Arc<DiskMonitor>,
+    /// Whether the file belongs to a partition, so that an fsync may have a whole segment to write.
+    is_bulk: bool,
+}
+
+impl Disk for MonitoredDisk {
+    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
+        let file = self.monitor.small.run(|| self.disk.open(path, mode))?;
+        let is_bulk = path.ancestors().nth(2).is_some_and(|dir| dir.ends_with("partitions"));
+        Ok(Arc::new(MonitoredFile { file, monitor: self.monitor.clone(), is_bulk }))
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.monitor.small.run(|| self.disk.rename(from, to))
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        self.monitor.bulk.run(|| self.disk.remove(path))
+    }
+
+    fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
+        // A partition may have any number of files, so no duration is too long.
+        self.disk.remove_dir_all(path)
+    }
+
+    fn create_dir_all(&self, path: &Path) -> io::Result<()> {
+        self.monitor.small.run(|| self.disk.create_dir_all(path))
+    }
+
+    fn sync_dir(&self, path: &Path) -> io::Result<()> {
+        self.monitor.small.run(|| self.disk.sync_dir(path))
+    }
+
+    fn list(&self, path: &Path) -> io::Result<Vec<String>> {
+        self.monitor.small.run(|| self.disk.list(path))
+    }
+
+    fn exists(&self, path: &Path) -> io::Result<bool> {
+        self.monitor.small.run(|| self.disk.exists(path))
+    }
+
+    fn file_len(&self, path: &Path) -> io::Result<u64> {
+        self.monitor.small.run(|| self.disk.file_len(path))
+    }
+
+    fn modified_ms(&self, path: &Path) -> io::Result<i64> {
+        self.monitor.small.run(|| self.disk.modified_ms(path))
+    }
+
+    fn set_modified_ms(&self, path: &Path, ms: i64) -> io::Result<()> {
+        self.monitor.small.run(|| self.disk.set_modified_ms(path, ms))
+    }
+
+    fn free_bytes(&self, path: &Path) -> io::Result<u64> {
+        self.monitor.small.run(|| self.disk.free_bytes(path))
+    }
+
+    fn free_inodes(&self, path: &Path) -> Option<u64> {
+        self.monitor.small.run(|| self.disk.free_inodes(path))
+    }
+}
+
+impl DiskFile for MonitoredFile {
+    fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
+        self.monitor.small.run(|| self.file.read_at(buf, position))
+    }
+
+    fn write_at(&self, slices: &mut [IoSlice<'_>], position: u64) -> io::Result<()> {
+        self.monitor.small.run(|| self.file.write_at(slices, position))
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        let pending = if self.is_bulk { &self.monitor.bulk } else { &self.monitor.small };
+        pending.run(|| self.file.sync_data())
+    }
+
+    fn len(&self) -> io::Result<u64> {
+        self.file.len()
+    }
+
+    fn set_len(&self, length: u64) -> io::Result<()> {
+        self.monitor.small.run(|| self.file.set_len(length))
+    }
+
+    fn allocate(&self, length: u64) -> io::Result<()> {
+        self.monitor.small.run(|| self.file.allocate(length))
+    }
+
+    fn os_file(&self) -> Option<&Arc<File>> {
+        self.file.os_file()
+    }
+
+    fn read_cached_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
+        self.file.read_cached_at(buf, position)
+    }
+
+    fn is_cached(&self, position: u64, length: u64) -> bool {
+        self.file.is_cached(position, length)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_age_of_a_single_operation_counts() {
+        let monitor = DiskMonitor::default();
+        let ticks = |count| (0..count).for_each(|_| monitor.tick(100));
+        // The disk is always busy, but each operation completes.
+        (0..100).for_each(|_| monitor.small.run(|| ticks(3)));
+        assert!(!monitor.exceeds(300));
+        monitor.small.run(|| (0..6).for_each(|_| monitor.small.run(|| ticks(1))));
+        assert!(monitor.exceeds(500) && !monitor.exceeds(600));
+        monitor.bulk.run(|| ticks(13));
+        assert!(monitor.exceeds(100) && !monitor.exceeds(200) && monitor.waiting_ms() == 1_200);
+        ticks(1);
+        assert_eq!(monitor.waiting_ms(), 0);
+    }
+}

@@ -1,0 +1,41 @@
+//! A disk that does not respond.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use chronik_log::{AppendError, LogOptions, StorageFault, StorageState};
+use chronik_simulated_disk::SimulatedDisk;
+
+use crate::common::{batch, hold_writer, key, open_on, read_all, small_options, until};
+
+#[test]
+fn a_hung_disk_rejects_appends_instead_of_pausing_connections_and_loses_none() {
+    // Beside other directories, this begins long before the timeout.
+    for (timeout_ms, has_other_dirs, state) in
+        [(500, false, StorageState::Stalled), (600_000, true, StorageState::Writable)]
+    {
+        let disk = SimulatedDisk::new(1);
+        let options = LogOptions {
+            io_timeout_ms: Some(timeout_ms),
+            has_other_dirs,
+            journal_memory_bytes: 0,
+            ..small_options()
+        };
+        let (manager, _, listener) = open_on(Arc::new(disk.clone()), Path::new("/data"), options);
+        let [log, other] = [0, 1].map(|n| manager.create_partition(key(n), Arc::default()).unwrap());
+        manager.checkpoint().unwrap();
+        let held = hold_writer(&disk);
+        log.append_leader(batch(1, 100_000, 0), 0, 0).unwrap();
+        manager.kick();
+        until("relieved", || listener.reliefs() > 0 && !manager.pressure() && manager.state() == state);
+        assert!(log.is_congested());
+        let rejected = log.append_leader(batch(1, 10, 1), 0, 0);
+        assert!(matches!(rejected, Err(AppendError::Storage(StorageFault::TimedOut))), "{rejected:?}");
+        assert!(manager.delete_partition(&other.key()));
+
+        drop(held);
+        until("writable", || log.append_leader(batch(1, 10, 1), 0, 0).is_ok());
+        manager.checkpoint().unwrap();
+        assert_eq!(read_all(&log, 1).len(), 2);
+    }
+}
