@@ -4,8 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use chronik_base::Capacity;
-use chronik_records::CRC_COVERS_FROM;
-use chronik_records::{Batch, BatchHeader, HEADER_SIZE};
+use chronik_records::{Batch, BatchHeader, CRC_COVERS_FROM, HEADER_SIZE};
 
 use crate::disk::DiskFile;
 use crate::error::LogError;

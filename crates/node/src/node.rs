@@ -166,7 +166,7 @@ impl Node {
             },
             handler: peer_handler.clone(),
             runtime: tokio::runtime::Handle::current(),
-            settings: PeerSettings::default(),
+            settings: PeerSettings::for_session(Duration::from_millis(config.broker_session_timeout_ms)),
             secret: secret.clone(),
         });
         // The addresses in the metadata may be older than those in the settings.

@@ -77,7 +77,7 @@ impl BrokerService {
             let handled = chronik_tasks::spawn_blocking(move || {
                 let _permit = permit;
                 let outcome = broker.handle(&context, frame);
-                chronik_tasks::panics::fatal(|| broker.end_of_read());
+                broker.end_of_read();
                 // Many handlers build their response when they are first polled.
                 let mut cx = Context::from_waker(Waker::noop());
                 match outcome {
@@ -116,8 +116,7 @@ impl Service for BrokerService {
     }
 
     fn end_of_read(&mut self, bytes: usize) {
-        // It writes the appends of all connections.
-        chronik_tasks::panics::fatal(|| self.broker.end_of_read());
+        self.broker.end_of_read();
         if bytes >= BULK_BYTES && self.broker.has_backlog() {
             let broker = self.broker.clone();
             self.relief = Some(Box::pin(async move { broker.backlog_shrunk().await }));

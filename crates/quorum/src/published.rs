@@ -4,9 +4,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_base::Capacity;
-use chronik_base::invariant;
 use chronik_base::sync::{Mutex, RwLock};
+use chronik_base::{Capacity, invariant};
 use chronik_meta::{Image, ImageChange, MetaOffset};
 use tokio::sync::watch;
 

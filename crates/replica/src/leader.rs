@@ -1,8 +1,7 @@
 //! The leader of a partition. Tracks the offsets that the in-sync replicas hold, and derives the high watermark from
 //! them.
 
-use chronik_base::NodeId;
-use chronik_base::invariant;
+use chronik_base::{NodeId, invariant};
 
 use crate::acks::{AckQueue, AckTimeout};
 use crate::member::FollowerTracker;

@@ -95,7 +95,7 @@ impl AppliedImage {
         let mut image = self.image.lock();
         let after = after();
         if is_other || after.offset() > image.offset() {
-            follow(&image, &after);
+            chronik_tasks::panics::fatal(|| follow(&image, &after));
             *image = after;
         }
     }

@@ -71,7 +71,7 @@ impl Replicas {
                 RemoteRead { offset, upper_bound: i64::MAX, max_bytes: usize::MAX, at_least_one: true };
             let read = reader.read(&prefix, snapshot, read).await.map_err(failed)?;
             let (next_offset, start) = (read.next_offset, (offset == snapshot.start).then_some(offset));
-            partition.on_disk(move |log| append(log, &read, start)).await?;
+            self.on_disk(partition, move |log| append(log, &read, start)).await?;
             self.write();
             while self.any_dir(|dir| dir.pressure() || dir.copy_pressure()) && elected_in().is_some() {
                 tokio::time::sleep(PRESSURE_WAIT).await;
@@ -80,7 +80,7 @@ impl Replicas {
         }
         let Some(epoch) = elected_in() else { return Ok(()) };
         let (snapshot, now_ms) = (*snapshot, self.node.wall_ms());
-        partition.on_disk(move |log| complete(log, &snapshot, epoch, now_ms)).await?;
+        self.on_disk(partition, move |log| complete(log, &snapshot, epoch, now_ms)).await?;
         self.write();
         Ok(())
     }

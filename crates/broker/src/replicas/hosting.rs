@@ -15,8 +15,7 @@ use super::produce_wait::Wakers;
 use super::role::{RoleChange, RoleContext};
 use super::topics::Topic;
 use crate::settings::{Dynamic, TopicSettings};
-use crate::topic_names::TRANSACTIONS_TOPIC;
-use crate::topic_names::{OFFSETS_TOPIC, is_internal};
+use crate::topic_names::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, is_internal};
 
 /// How long to wait for up-to-date metadata before removing stray logs.
 const STRAY_WAIT: Duration = Duration::from_secs(3600);

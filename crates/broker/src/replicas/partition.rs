@@ -7,9 +7,8 @@
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
-use chronik_base::ErrorCode;
-use chronik_base::invariant;
 use chronik_base::sync::{Condvar, Mutex, MutexGuard, RwLock};
+use chronik_base::{ErrorCode, invariant};
 use chronik_log::{PartitionKey, PartitionLog};
 use chronik_protocol::Str;
 

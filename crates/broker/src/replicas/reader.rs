@@ -90,7 +90,7 @@ impl LogReader {
         })
     }
 
-    fn threads(&self, log: &PartitionLog) -> Arc<Semaphore> {
+    pub(super) fn threads(&self, log: &PartitionLog) -> Arc<Semaphore> {
         self.threads
             .lock()
             .entry(log.dir_id())

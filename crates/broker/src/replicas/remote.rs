@@ -275,16 +275,6 @@ impl RemoteReads {
 }
 
 impl Partition {
-    /// Runs work that blocks on the log's disk. No thread ever waits for the object store.
-    pub(super) async fn on_disk<T: Send + 'static, E: From<LogError> + Send + 'static>(
-        &self,
-        work: impl FnOnce(&Arc<PartitionLog>) -> Result<T, E> + Send + 'static,
-    ) -> Result<T, E> {
-        let log = self.log.clone();
-        let done = chronik_tasks::spawn_blocking(move || work(&log)).await;
-        done.map_err(|error| self.io_error(error.into()))?
-    }
-
     fn io_error(&self, source: std::io::Error) -> LogError {
         LogError::Io {
             action: "access the log of",
@@ -309,6 +299,22 @@ impl Replicas {
         }
     }
 
+    /// Runs work that blocks on a log's disk, on the threads of its directory. No thread ever waits for the object store.
+    pub(super) async fn on_disk<T: Send + 'static, E: From<LogError> + Send + 'static>(
+        &self,
+        partition: &Partition,
+        work: impl FnOnce(&Arc<PartitionLog>) -> Result<T, E> + Send + 'static,
+    ) -> Result<T, E> {
+        let log = partition.log.clone();
+        log.check_responsive()?;
+        let permit = self.consumer_reader.threads(&log).acquire_owned().await;
+        let done = chronik_tasks::spawn_blocking(move || {
+            let _permit = permit;
+            work(&log)
+        });
+        done.await.map_err(|error| partition.io_error(error.into()))?
+    }
+
     /// Reads local or remote batches into memory, and returns them with the offset after them. A committed read omits
     /// aborted transactions.
     pub(crate) async fn read_batches(
@@ -319,7 +325,7 @@ impl Replicas {
         loop {
             let ReadRequest { offset, max_bytes, upper_bound, at_least_one, is_committed, .. } = request;
             let source = partition.clone();
-            let local = partition.on_disk(move |log| {
+            let local = self.on_disk(partition, move |log| {
                 let read = match is_committed {
                     _ if offset < source.mirrored_end() => return Err(source.out_of_range(offset)),
                     true => log.read_committed(offset, max_bytes, upper_bound, at_least_one)?,
@@ -360,7 +366,7 @@ impl Replicas {
         timestamp: i64,
     ) -> Result<Option<TimestampAndOffset>, LogError> {
         // First, because records move from the local log to the remote one.
-        let local = partition.on_disk(move |log| log.offset_for_timestamp(timestamp)).await?;
+        let local = self.on_disk(partition, move |log| log.offset_for_timestamp(timestamp)).await?;
         let remote = only_remote(partition).filter(|remote| remote.max_timestamp >= timestamp);
         let Some(remote) = remote else { return Ok(local) };
         let (reader, prefix) = self.remote_reads.source(partition.key())?;
@@ -380,7 +386,7 @@ impl Replicas {
         &self,
         partition: &Partition,
     ) -> Result<Option<TimestampAndOffset>, LogError> {
-        let local = partition.on_disk(|log| log.max_timestamp()).await?;
+        let local = self.on_disk(partition, |log| log.max_timestamp()).await?;
         let least = local.map_or(0, |local| local.timestamp);
         let remote = only_remote(partition).filter(|remote| remote.max_timestamp >= least);
         let Some(remote) = remote else { return Ok(local) };

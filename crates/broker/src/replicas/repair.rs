@@ -11,8 +11,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use chronik_base::sync::Mutex;
 use chronik_base::{CallError, NodeId, Transport};
-use chronik_log::LogError;
-use chronik_log::{DamagedRange, PartitionKey, Patch};
+use chronik_log::{DamagedRange, LogError, PartitionKey, Patch};
 use chronik_tasks::spawn_blocking;
 use tokio::sync::Notify;
 

@@ -267,3 +267,13 @@ fn sighup_is_ignored() {
     node.expect_log("ignoring SIGHUP");
     assert_eq!(node.send("GET", "/health/ready", "", "").status, 200);
 }
+
+#[test]
+fn a_pause_within_the_session_breaks_no_connection() {
+    let mut fleet = crate::fleet::Fleet::new(1);
+    (1..=2).for_each(|id| fleet.start_with(id, &["--broker-session-timeout-ms=60000"]));
+    crate::fleet::wait_until("node 2 is live", || fleet.broker(2)["fenced"] == false);
+    fleet.nodes[&2].signal(Signal::STOP);
+    std::thread::sleep(Duration::from_secs(3));
+    assert!(!fleet.nodes[&1].log_lines().concat().contains("no data received"));
+}

@@ -1,7 +1,6 @@
 //! The registry of a node's logs, and of those that the next checkpoint must cover.
 
-use std::collections::BTreeSet;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use chronik_base::sync::{Mutex, RwLock, RwLockWriteGuard};

@@ -4,8 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use chronik_base::ErrorCode;
-use chronik_base::invariant;
+use chronik_base::{ErrorCode, invariant};
 use chronik_records::{Batch, BatchHeader, TimestampType};
 
 use super::transactions::marker_in;

@@ -5,8 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use chronik_base::invariant;
-use chronik_base::{Capacity, ErrorCode};
+use chronik_base::{Capacity, ErrorCode, invariant};
 
 use super::state::TailBatch;
 use super::{LogState, PartitionLog, StoredEnd};

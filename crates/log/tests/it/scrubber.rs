@@ -6,14 +6,12 @@ use std::time::{Duration, Instant};
 
 use crate::common::*;
 use chronik_base::ErrorCode;
-use chronik_log::ReadRequest;
 use chronik_log::disk::{Disk, OpenMode};
 use chronik_log::{
-    CleanupPolicy, LogError, LogManager, PartitionLog, PartitionOptions, Patch, ScrubberOptions,
+    CleanupPolicy, LogError, LogManager, PartitionLog, PartitionOptions, Patch, ReadRequest, ScrubberOptions,
 };
 use chronik_records::Batch;
-use chronik_simulated_disk::Crash;
-use chronik_simulated_disk::SimulatedDisk;
+use chronik_simulated_disk::{Crash, SimulatedDisk};
 
 /// Batches of two records, ten in each segment. The last segment is the active one.
 const BATCHES: i64 = 30;
