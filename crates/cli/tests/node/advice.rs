@@ -272,8 +272,6 @@ fn elect_preferred(advice: Advice) {
 }
 
 const SCRUB_OFTEN: &str = "--log-scrubber-interval-ms=500";
-/// Corrupting this byte takes a log offline when it is read.
-const MAGIC_BYTE: usize = 16;
 /// The scrubber detects corruption of this byte.
 const FIRST_VALUE: usize = 69;
 
@@ -336,9 +334,10 @@ fn restore_or_skip(advice: Advice) {
 fn restore_or_delete(advice: Advice) {
     let mut fleet = stopped_with_records();
     let start_damaged = |fleet: &mut Fleet| {
-        let backup = damage(fleet, 1, MAGIC_BYTE);
+        let backup = damage(fleet, 1, FIRST_VALUE);
+        // A short last segment takes the log offline.
+        std::fs::write(&backup.0, b"").unwrap();
         fleet.launch("standalone", 1, &[]);
-        fleet.attempt("consume orders --timeout 2");
         backup
     };
     let (segment, backup) = start_damaged(&mut fleet);

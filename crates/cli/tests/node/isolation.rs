@@ -74,9 +74,7 @@ async fn offset(client: &Client, coordinator: i32, require_stable: bool) -> Resu
 async fn read_committed_consumers_leave_an_isolated_coordinator() {
     let directory = TempDir::new().unwrap();
     let nodes = three_nodes_with(&directory, |_| Vec::new());
-    wait_for_status(&nodes[0], "three nodes", |status| {
-        status["brokers"].as_array().is_some_and(|brokers| brokers.len() == 3)
-    });
+    wait_for_status(&nodes[0], "three healthy nodes", crate::cluster::is_healthy);
     let created = nodes[0].admin(&["topic", "create", "orders", "--partitions", "6"]);
     assert!(created.status.success());
     let connect =
@@ -208,9 +206,7 @@ async fn fetch(client: &Client, node: i32, partition: i32, fetch_offset: i64) ->
 async fn an_isolated_leader_causes_no_offset_reset() {
     let directory = TempDir::new().unwrap();
     let nodes = three_nodes_with(&directory, |_| Vec::new());
-    wait_for_status(&nodes[0], "three nodes", |status| {
-        status["brokers"].as_array().is_some_and(|brokers| brokers.len() == 3)
-    });
+    wait_for_status(&nodes[0], "three healthy nodes", crate::cluster::is_healthy);
     assert!(nodes[0].admin(&["topic", "create", "orders"]).status.success());
     let connect =
         |node: usize| ClientOptions { bootstrap: nodes[node].bootstrap.clone(), ..ClientOptions::default() };

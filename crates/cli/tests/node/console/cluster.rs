@@ -146,7 +146,10 @@ fn a_node_that_hangs_is_named() {
         overview.contains("Node 3 did not respond") || overview.contains("Node 3 is unreachable"),
         "{overview}"
     );
-    assert!(!overview.contains("There are no consumer groups"), "{overview}");
+    // The node may have listed its groups just before the signal stopped it.
+    crate::fleet::wait_until("the groups count as unknown", || {
+        !get(&nodes[0], "/console").body.contains("There are no consumer groups")
+    });
     assert!(overview.contains("2 of 3") && !overview.contains("is healthy"), "{overview}");
     page_with(&nodes[0], "/console/nodes/3", "The settings are missing");
     nodes[2].signal(Signal::CONT);
