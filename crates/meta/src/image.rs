@@ -82,8 +82,8 @@ pub struct Broker {
     pub fenced: bool,
     /// True during controlled shutdown: the broker gets no new leadership.
     pub in_shutdown: bool,
-    /// Derived from the endpoints: see `offline_replicas.rs`.
-    pub(crate) offline_replicas: BTreeSet<(TopicId, i32)>,
+    /// The replicas in its offline log directories, by topic and partition. Derived from the endpoints.
+    pub offline_replicas: BTreeSet<(TopicId, i32)>,
 }
 
 impl Broker {

@@ -99,6 +99,7 @@ mod tests {
             directory: Uuid([1; 16]),
             fenced: false,
             in_shutdown: false,
+            offline_replicas: Default::default(),
         }
     }
 
