@@ -572,7 +572,7 @@ node_settings! {
     /// The pause between two passes of the scrubber. The first pass begins at most ten minutes after startup.
     log_scrubber_interval_ms: u64 = "log.scrubber.interval.ms", ValueType::long_from(1), Millis, Some("7d"), Running, Cleaning;
     /// Verifies the CRC of every batch that a fetch sends from a segment, at the cost of one more read from the page
-    /// cache. Without it, cached batches are verified only for TLS connections, share groups and HTTP.
+    /// cache. Without it, a plaintext fetch may send a cached batch unverified.
     fetch_verify_crcs: bool = "fetch.verify.crcs", ValueType::Bool, None, Some("false"), AtStart, Cleaning;
 
     /// Whether HTTP requests may change state: `local` only on listeners that are loopback or require authentication,

@@ -17,9 +17,7 @@ const OLDEST_WRITTEN: u32 = 3;
 #[derive(Debug, thiserror::Error)]
 pub enum LayoutError {
     /// Another process holds the lock.
-    #[error(
-        "data directory {path} is in use by process {pid}; stop it, or give this node another --data-dir"
-    )]
+    #[error("data directory {path} is in use by process {pid}; stop it, or use another --data-dir")]
     InUse {
         /// The directory.
         path: PathBuf,

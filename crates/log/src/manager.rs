@@ -232,6 +232,9 @@ impl LogManager {
     /// # Errors
     /// A write failed. The next startup runs recovery.
     pub fn close(&self) -> Result<(), LogError> {
+        if self.is_stalled() {
+            tracing::warn!(path = %self.house.shared.root.display(), "waiting for a stalled disk before shutting down; killing the node loses nothing that was fsynced");
+        }
         self.house.shared.queue.refuse_new(StorageFault::Closed);
         let flushed = self.house.journal.flush_and_wait();
         // Neither another checkpoint nor a compaction may follow the clean shutdown checkpoint.

@@ -560,6 +560,6 @@ fn log_recovery(recovery: &RecoverySummary) {
         );
     }
     if let Some((key, reason)) = offline.first() {
-        tracing::error!(count = offline.len(), first = ?key, error = %reason, "partitions are offline after recovery");
+        tracing::error!(count = offline.len(), first = %key, error = %reason, "partitions are offline after recovery");
     }
 }

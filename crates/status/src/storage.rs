@@ -20,6 +20,8 @@ pub struct StorageStatus {
     pub damaged: Vec<DamagedLog>,
     /// The number of omitted entries.
     pub damaged_left_out: u64,
+    /// The number of replicas whose logs are lost, and that are not recreated yet.
+    pub lost_replicas: u64,
     /// The log directories, if there are several.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub directories: Vec<LogDirStatus>,
@@ -82,6 +84,12 @@ impl StorageStatus {
             action: "if the cause names no remedy, check the object store and the node's remote.storage settings; while uploads fail, local retention deletes nothing, so watch the free disk space".to_owned(),
             advice: Advice::Inspect,
         }));
+        if self.lost_replicas > 0 {
+            problems.push(Problem { severity: Severity::Failing, kind: ProblemKind::NotReady,
+what: format!("node {node} has lost {}", count(self.lost_replicas, "replica", "replicas")),
+action: "the node recreates them once the metadata quorum has recorded the loss; if an upgrade is pending, run `chronik cluster upgrade finalize`".to_owned(),
+advice: Advice::Inspect, });
+        }
         if self.damaged_left_out > 0 {
             problems.push(Problem {
                 severity: Severity::AtRisk,
@@ -134,7 +142,7 @@ advice: Advice::RepairDisk, };
             ),
             None => format!(
                 "there is no other replica: stop node {node}, restore the file named in its log from a \
-                 backup, remove the file checkpoint from its data directory, and start it; or run \
+                 backup, and start it (see docs/guides/disks.md if it stays offline); or run \
                  `chronik topic delete {}`",
                 self.topic
             ),

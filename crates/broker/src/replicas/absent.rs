@@ -71,7 +71,7 @@ impl Replicas {
         self.absent.replicas.lock().len()
     }
 
-    fn absent_keys(&self, wanted: Absence) -> Vec<PartitionKey> {
+    pub(crate) fn absent_keys(&self, wanted: Absence) -> Vec<PartitionKey> {
         let all = self.absent.replicas.lock();
         all.iter().filter(|(_, absence)| **absence == wanted).map(|(key, _)| *key).collect()
     }

@@ -194,6 +194,7 @@ impl Replicas {
                 // Without them, groups cannot rebalance or commit, and transactions cannot end.
                 log.allow_reserve();
             }
+            log.check_files();
             self.lost.restore_high_watermark(&log);
             let partition = Partition::new(name.clone(), index, log, settings);
             partition.set_remote(image.remote_log(topic.id, index));

@@ -269,8 +269,8 @@ impl Replicas {
         keys
     }
 
-    /// Takes this node out of some partitions, and returns whether the metadata has recorded that. While other nodes are
-    /// too old for the command, it yields all of its leaderships if it leads one of these.
+    /// Takes this node out of some partitions, and returns whether the metadata has recorded that. Until an upgrade has
+    /// enabled the command, it yields all of its leaderships if it leads one of these.
     pub(super) async fn yield_partitions(
         &self,
         keys: &[PartitionKey],
@@ -283,7 +283,17 @@ impl Replicas {
             let partitions = some.iter().map(|key| (key.topic_id, key.partition)).collect();
             let (command, image) =
                 (Command::YieldPartitions { id, epoch, fault, partitions }, self.metadata.image());
-            if image.check_level(&command).is_err() {
+            let is_enabled = image.level() >= command.level();
+            let result = match image.check_level(&command) {
+                Ok(_) => self
+                    .metadata
+                    .commit(vec![command])
+                    .await
+                    .into_iter()
+                    .try_for_each(|result| result.map(drop)),
+                Err(error) => Err(error),
+            };
+            if result.is_err() && !is_enabled {
                 let mut states = keys
                     .iter()
                     .filter_map(|key| image.topic_by_id(&key.topic_id)?.partitions.get(key.partition));
@@ -292,7 +302,7 @@ impl Replicas {
                 }
                 return false;
             }
-            if let Some(Err(error)) = self.metadata.commit(vec![command]).await.into_iter().next() {
+            if let Err(error) = result {
                 tracing::debug!(%error, "failed to yield partitions");
                 return false;
             }

@@ -74,6 +74,7 @@ impl StatusReporter {
         let mut status = StorageStatus {
             remedy,
             directories,
+            lost_replicas: self.replicas.absent_keys(chronik_log::Absence::Lost).len() as u64,
             remote_problem: self.replicas.tiering_problem(),
             ..StorageStatus::default()
         };

@@ -147,6 +147,9 @@ fn print(report: &UpgradeReport) {
     };
     output::table(["NODE", "VERSION", "DATA FORMAT", "SUPPORTS"], report.nodes.iter().map(row));
     output::line("");
+    if report.nodes.iter().any(|node| node.version.is_some() && node.data_format.is_none()) {
+        output::line("the nodes without a data format still run an earlier version");
+    }
     if report.finalized {
         return output::line("the upgrade is finalized");
     }

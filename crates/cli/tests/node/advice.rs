@@ -341,10 +341,10 @@ fn restore_or_delete(advice: Advice) {
         backup
     };
     let (segment, backup) = start_damaged(&mut fleet);
-    assert!(advised(&fleet, advice).contains("remove the file checkpoint"));
+    assert!(advised(&fleet, advice).contains("restore the file"));
     fleet.stop(1);
     std::fs::write(segment, backup).unwrap();
-    std::fs::remove_file(fleet.data_dir(1).join("checkpoint")).unwrap();
+
     fleet.launch("standalone", 1, &[]);
     assert_eq!(fleet.ok("consume orders"), "first\nsecond\n");
     fleet.stop(1);

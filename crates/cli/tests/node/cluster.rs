@@ -74,7 +74,9 @@ fn the_offsets_topic_waits_for_the_last_voter() {
     drop(alone);
     let mut nodes: Vec<Node> = (0..2).map(|at| start_of_three(&directory, first, at, &[])).collect();
     wait_for_status(&nodes[0], "two nodes", |status| {
-        status["brokers"].as_array().is_some_and(|brokers| brokers.len() == 2)
+        status["brokers"]
+            .as_array()
+            .is_some_and(|brokers| brokers.iter().filter(|one| one["fenced"] == false).count() == 2)
     });
     let address = nodes[0].bootstrap.clone();
     let describe = ["group", "describe", "readers", "--bootstrap-server", address.as_str()];
@@ -97,7 +99,9 @@ fn nodes_that_create_the_offsets_topic_concurrently_agree() {
     let directory = TempDir::new().unwrap();
     let mut nodes = three_nodes(&directory);
     wait_for_status(&nodes[0], "three nodes", |status| {
-        status["brokers"].as_array().is_some_and(|brokers| brokers.len() == 3)
+        status["brokers"]
+            .as_array()
+            .is_some_and(|brokers| brokers.iter().filter(|one| one["fenced"] == false).count() == 3)
     });
     let addresses: Vec<String> = nodes.iter().map(|node| node.bootstrap.clone()).collect();
     std::thread::scope(|scope| {

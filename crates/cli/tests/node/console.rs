@@ -135,7 +135,9 @@ fn replicas_are_reassigned_after_a_preview() {
     let nodes = three_nodes_with(&directory, |_| Vec::new());
     let node = &nodes[0];
     wait_for_status(node, "three nodes", |status| {
-        status["brokers"].as_array().is_some_and(|brokers| brokers.len() == 3)
+        status["brokers"]
+            .as_array()
+            .is_some_and(|brokers| brokers.iter().filter(|one| one["fenced"] == false).count() == 3)
     });
     assert!(node.admin(&["topic", "create", "orders", "--replication-factor", "2"]).status.success());
     let move_it = "plan=topic&topic=orders&onto=1&onto=2&onto=3&replicas=3";

@@ -231,3 +231,19 @@ fn a_transaction_ends_on_a_full_disk() {
     // This succeeds only once the markers are written.
     send!(init);
 }
+
+#[test]
+fn lost_replicas_that_wait_for_an_upgrade_are_reported() {
+    let mut fleet = Fleet::new(1);
+    let [first, second] = [1, 2].map(|id| fleet.data_dir(id).display().to_string());
+    let flags = [&format!("--log-dirs={first},{second}"), "--features-upgrade=manual"];
+    fleet.launch("standalone", 1, &flags);
+    fleet.ok("topic create orders -p 4");
+    fleet.stop(1);
+    fs::remove_dir_all(&second).unwrap();
+    assert!(run(&["cluster", "forget-dir", &second, "--data-dir", &first]).status.success());
+    fleet.launch("standalone", 1, &flags);
+    assert!(fleet.fails("cluster status --check").contains("node 1 has lost"));
+    fleet.ok("cluster upgrade finalize");
+    wait_until("the replicas are recreated", || !fleet.status().to_string().contains("node 1 has lost"));
+}

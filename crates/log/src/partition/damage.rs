@@ -74,6 +74,10 @@ impl KnownDamage {
         self.ranges.retain(|range| range != repaired);
     }
 
+    fn needs_inspection(&self) -> bool {
+        !self.suspects.is_empty() || matches!(self.full_check, FullCheck::Running(_))
+    }
+
     pub(super) fn is_suspect(&self, segment: i64) -> bool {
         self.suspects.contains(&segment)
     }
@@ -127,7 +131,7 @@ impl KnownDamage {
 
 impl LogState {
     /// Returns the first stored segment with a base offset of at least `base`.
-    fn stored_from(&self, base: i64) -> Option<StoredSegment> {
+    pub(super) fn stored_from(&self, base: i64) -> Option<StoredSegment> {
         let active = Some(self.stored_active()).filter(|active| active.base >= base && active.size > 0);
         self.stored_sealed(self.sealed.partition_point(|sealed| sealed.base < base)).or(active)
     }
@@ -243,6 +247,10 @@ impl PartitionLog {
     pub(crate) fn segment_to_inspect(&self) -> Result<Option<(StoredSegment, u64)>, LogError> {
         self.lock().usable()?;
         self.ensure_listed()?;
+        self.update_manifest();
+        if !self.lock().damage.needs_inspection() {
+            return Ok(None);
+        }
         // Direct batches are in their files, but only spilled ones count as stored.
         if let Err(error) = self.spill().map_err(LogError::io("write segments of", self.dir()))
             && !error.is_full()

@@ -5,11 +5,14 @@
 //! no fsync, and is durably removed before its file changes.
 
 use std::io;
+use std::path::Path;
 
 use super::PartitionLog;
 use super::state::LogState;
 use crate::disk::{self, OpenMode};
 use crate::error::LogError;
+use crate::index::{ENTRY_SIZE, SegmentIndex};
+use crate::options::FlushMode;
 use crate::segment::Sealed;
 use crate::swap::MANIFEST;
 
@@ -62,11 +65,15 @@ impl LogState {
 
 impl PartitionLog {
     /// Corrects the segments that were `found` below base offset `end`, which are in order, with the manifest. Returns
-    /// the base offsets of those whose file is missing or short. The caller holds the I/O lock.
-    pub(super) fn apply_manifest(&self, found: &mut Vec<Sealed>, end: i64) -> Result<Vec<i64>, LogError> {
+    /// the base offsets of those whose file is missing or short, or `None` without a manifest. The caller holds the I/O lock.
+    pub(super) fn apply_manifest(
+        &self,
+        found: &mut Vec<Sealed>,
+        end: i64,
+    ) -> Result<Option<Vec<i64>>, LogError> {
         let path = self.dir().join(MANIFEST);
         let bytes = match disk::read_file(&*self.shared.disk, &path, MANIFEST_BYTES_MAX) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             read => read.map_err(LogError::io("read", path))?,
         };
         let mut lost: Vec<Sealed> = bytes.chunks(ENTRY_BYTES).filter_map(decode).collect();
@@ -81,11 +88,82 @@ impl PartitionLog {
         let is_complete = encode(&*found) == bytes;
         self.lock().manifest =
             if is_complete { ManifestState::Lists(found.len()) } else { ManifestState::Unknown };
-        Ok(lost.iter().map(|segment| segment.base).collect())
+        Ok(Some(lost.iter().map(|segment| segment.base).collect()))
+    }
+
+    /// Like [`PartitionLog::apply_manifest`] for a log without one. If it was never compacted and is smaller than the
+    /// checkpoint says, each gap before a segment is a lost one.
+    pub(super) fn infer_lost_segments(&self, found: &mut Vec<Sealed>, end: i64) -> Vec<i64> {
+        let state = self.lock();
+        let is_contiguous = state.is_configured && !state.options.cleanup.compact && state.cleaned.to == 0;
+        let present: u64 = found.iter().chain(&state.sealed).map(|segment| segment.size).sum();
+        // If this is not the size of one segment, the repair copies the whole log.
+        let size = state.stored.sealed_bytes.saturating_sub(present).min(i32::MAX as u64);
+        drop(state);
+        if !is_contiguous || size == 0 {
+            return Vec::new();
+        }
+        let gap_after = |(segment, next): (&Sealed, i64)| {
+            let file = self.index_file(segment.base, OpenMode::Read).ok()?;
+            let last =
+                SegmentIndex::new(&*file, segment.base, file.len().ok()? / ENTRY_SIZE).last().ok()??;
+            (last.position == segment.size && last.offset.max(self.log_start_offset()) < next)
+                .then_some(last.offset)
+        };
+        let next_bases = found.iter().skip(1).map(|segment| segment.base).chain([end]);
+        let mut lost = Vec::from_iter(found.iter().zip(next_bases).filter_map(gap_after));
+        // With `flush=os`, a power loss can undo the log start offset of a retention that has removed segments.
+        if self.shared.options.flush == FlushMode::Disk {
+            lost.extend(
+                Some(self.log_start_offset())
+                    .filter(|start| *start < found.first().map_or(end, |first| first.base)),
+            );
+        }
+        found.extend(lost.iter().map(|&base| Sealed { base, size, max_timestamp: None }));
+        found.sort_by_key(|segment| segment.base);
+        lost
+    }
+
+    /// Fails if the manifest lists a segment that a rebuild from these files would omit. Otherwise removes it.
+    pub(super) fn check_manifest(&self, bases: &[i64]) -> Result<(), LogError> {
+        let stat = |&base: &i64| {
+            let path = self.segment_path(base);
+            let size = self.shared.disk.file_len(&path).map_err(LogError::io("stat", path))?;
+            Ok(Sealed { base, size, max_timestamp: None })
+        };
+        let mut found = bases.iter().map(stat).collect::<Result<Vec<_>, LogError>>()?;
+        let lost = self.apply_manifest(&mut found, bases.last().copied().unwrap_or(i64::MIN))?;
+        self.lock().manifest = ManifestState::Unknown;
+        let first = found
+            .iter()
+            .rfind(|segment| segment.base <= self.log_start_offset())
+            .map_or(i64::MIN, |segment| segment.base);
+        match lost.into_iter().flatten().find(|base| *base >= first) {
+            Some(base) => Err(LogError::Damaged {
+                path: self.segment_path(base),
+                position: 0,
+                what: "the file is missing or short".to_owned(),
+            }),
+            None => self.unlist_segments(..),
+        }
+    }
+
+    /// Has the scrubber look for lost segments now, which reads no records. Call it once the log has its options.
+    pub fn check_files(&self) {
+        let is_due = {
+            let state = self.lock();
+            !state.listed || state.is_manifest_due()
+        };
+        if is_due && let Ok(housekeeper) = self.shared.housekeeper() {
+            housekeeper.inspect(self.key);
+        }
     }
 
     /// Adds the segments that a checkpoint covers. After a failure, the log's next checkpoint retries.
     pub(crate) fn update_manifest(&self) {
+        if matches!(self.lock().manifest, ManifestState::Lists(_)) {
+            self.notice_removal();
+        }
         if !self.lock().is_manifest_due() {
             return;
         }
@@ -93,6 +171,24 @@ impl PartitionLog {
         if let Err(error) = self.ensure_listed_locked().and_then(|()| self.write_manifest()) {
             tracing::debug!(%error, "failed to update the segment manifest");
         }
+    }
+
+    /// Looks for lost segments if something has removed the manifest, perhaps with the whole directory.
+    fn notice_removal(&self) {
+        let _io = self.lock_io();
+        let is_missing = |path: &Path| self.shared.disk.exists(path).is_ok_and(|exists| !exists);
+        if !is_missing(&self.dir().join(MANIFEST)) {
+            return;
+        }
+        let sealed = {
+            let mut state = self.lock();
+            state.manifest = ManifestState::Unknown;
+            state.sealed.clone()
+        };
+        sealed
+            .iter()
+            .filter(|segment| is_missing(&self.segment_path(segment.base)))
+            .for_each(|segment| self.suspect(segment.base));
     }
 
     fn write_manifest(&self) -> Result<(), LogError> {

@@ -53,6 +53,9 @@ pub(crate) use shared::{Housekeeper, LogShared};
 use state::{LogState, StoredEnd};
 pub use times::TimestampAndOffset;
 
+/// Follows the path of the last segment in the reason why a log is offline.
+pub(crate) const SHORT_SEGMENT: &str = "is missing, or shorter than when it was fsynced";
+
 /// One partition's log. Calls are cheap and thread-safe; only timestamp lookups and reads may wait for the disk, and
 /// [`PartitionLog::try_read`] does not.
 pub struct PartitionLog {
@@ -264,7 +267,8 @@ impl PartitionLog {
 
     /// Sets new options, effective from the next append.
     pub fn set_options(&self, options: Arc<PartitionOptions>) {
-        self.lock().options = options;
+        let mut state = self.lock();
+        (state.options, state.is_configured) = (options, true);
     }
 
     /// Lets appends to this log continue on a full disk, for as long as the

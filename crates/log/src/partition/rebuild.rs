@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use chronik_records::{Batch, BatchHeader};
 
 use super::epochs::LeaderEpochCache;
-use super::manifest::ManifestState;
+
 use super::{PartitionLog, StoredEnd};
 use crate::counters::uncount;
 use crate::decision::{LogCoverage, RecoveryAction, RecoveryFinding, decide};
@@ -75,18 +75,19 @@ impl PartitionLog {
         crate::swap::finish_swaps(&*self.shared.disk, &dir).map_err(LogError::io("list", &dir))?;
         self.remove_reset_segments().map_err(LogError::io("remove old segments in", &dir))?;
         self.remove_aborted_files().map_err(LogError::io("remove files in", &dir))?;
-        self.lock().manifest = ManifestState::Unknown;
-        self.unlist_segments(..)?;
+
         let before = self.lock().stored;
         let names = self.shared.disk.list(&dir).map_err(LogError::io("list", &dir))?;
         let mut bases: Vec<i64> = names.iter().filter_map(|n| parse_log_name(n)).collect();
         if journalled && before.end <= self.log_start_offset() {
+            self.check_manifest(&[])?;
             return self.leave_all(before.segment, &bases).map(|()| None);
         }
         if journalled {
             // Segments after the one that the journal names hold only discarded data.
             bases.retain(|b| *b <= before.segment);
         }
+        self.check_manifest(&bases)?;
         self.remove_empty(&mut bases, journalled.then_some(before.segment))?;
         // Data below the log start offset is irrelevant, and retention removes it.
         let log_start = self.log_start_offset();

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::SHORT_SEGMENT;
 use super::epochs::LeaderEpochCache;
 use super::manifest::ManifestState;
 use super::{LogShared, LogState, PartitionLog, StoredEnd};
@@ -10,6 +11,7 @@ use crate::disk::{OpenMode, flush};
 use crate::error::LogError;
 use crate::ids::PartitionKey;
 use crate::producers::PartitionProducers;
+use crate::segment::log_name;
 
 impl PartitionLog {
     /// Persists the log's state in a checkpoint.
@@ -34,8 +36,15 @@ impl PartitionLog {
         for segment in segments {
             let path = self.segment_path(*segment);
             let sync = || {
-                // Retention may have removed the segment since.
+                // Retention may have removed the segment since. If something else has, appends went to a removed file.
                 if !self.shared.disk.exists(&path)? {
+                    let is_in_log = self
+                        .lock()
+                        .stored_from(*segment)
+                        .is_some_and(|found| found.base == *segment && found.end > self.log_start_offset());
+                    if is_in_log {
+                        self.suspect(*segment);
+                    }
                     return Ok(());
                 }
                 flush(&*self.segment_file(*segment, OpenMode::Read)?)?;
@@ -125,13 +134,21 @@ impl PartitionLog {
         state.producers = PartitionProducers::restore(&r.producers, r.transactions);
         // A transaction's only remaining records may have been appended after the checkpoint.
         state.producers.advance_start(r.log_start);
-        state.offline = r.offline.map(Into::into);
+        // Recovery checks that file again, because it may have been restored.
+        let was_short = r
+            .offline
+            .as_ref()
+            .is_some_and(|why| why.contains(&format!("{} {SHORT_SEGMENT}", log_name(r.segment))));
+        state.offline = r.offline.filter(|_| !was_short).map(Into::into);
         state.cleaned.to = r.cleaned_to;
         state.cleaned.horizon_ms = r.cleaned_horizon_ms;
         state.forget_deletions(r.end);
         state.whole_to = -1;
         let log = Self::new(shared.clone(), key, r.log_start, state);
         log.settle_transactions();
+        if was_short {
+            log.suspect(r.segment);
+        }
         Arc::new(log)
     }
 }

@@ -156,7 +156,9 @@ impl PartitionLog {
             }
         }
         found.sort_by_key(|s| s.base);
-        let mut lost = self.apply_manifest(&mut found, active)?;
+        let mut lost = self
+            .apply_manifest(&mut found, active)?
+            .unwrap_or_else(|| self.infer_lost_segments(&mut found, active));
         let start = self.log_start_offset();
         if found.is_empty() && start < active && !self.shared.disk.exists(&dir).map_err(io)? {
             // The manifest was lost with the segments.

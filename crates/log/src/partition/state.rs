@@ -100,6 +100,8 @@ pub(crate) enum PendingTruncation {
 /// The mutable state of a partition's log.
 pub(crate) struct LogState {
     pub(crate) options: Arc<PartitionOptions>,
+    /// Whether `options` are the topic's. A recovered log has the defaults at first.
+    pub(crate) is_configured: bool,
     pub(crate) offline: Option<Arc<str>>,
     pub(crate) damage: KnownDamage,
     /// See [`PartitionLog::allow_reserve`](super::PartitionLog::allow_reserve).
@@ -186,6 +188,7 @@ impl LogState {
     pub(crate) fn empty(options: Arc<PartitionOptions>, start: i64) -> Self {
         Self {
             options,
+            is_configured: false,
             offline: None,
             damage: KnownDamage::default(),
             uses_reserve: false,

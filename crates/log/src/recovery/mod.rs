@@ -23,7 +23,7 @@ use crate::journal::parse_journal_name;
 use crate::layout::DataDir;
 use crate::listener::LogListener;
 use crate::options::LogOptions;
-use crate::partition::PartitionLog;
+use crate::partition::{PartitionLog, SHORT_SEGMENT};
 use crate::shares::in_shares;
 use crate::summary::RecoverySummary;
 use replay::Replay;
@@ -229,8 +229,8 @@ impl MismatchedSegment {
                 log.tidy()?;
             }
             RecoveryAction::Offline => log.take_offline(&format!(
-                "the last segment file is shorter than when it was fsynced up to offset {end}; restore \
-                 it from a replica or a backup, or delete the topic"
+                "{} {SHORT_SEGMENT} up to offset {end}; restore it from a backup, or delete the topic",
+                log.segment_path(self.segment).display()
             )),
         }
         Ok(())

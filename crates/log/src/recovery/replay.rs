@@ -560,7 +560,7 @@ impl<'a> Replay<'a> {
             match fault.partition {
                 Some(partition) if is_damage => {
                     let why = format!(
-                        "the journal is corrupt in {location}, which had been fsynced: {}; the partition \
+                        "fsynced records are corrupt, according to {location}: {}; the partition \
                          ends at offset {} until it is restored from a replica or a backup, or the \
                          topic is deleted",
                         fault.what,

@@ -237,7 +237,7 @@ fn a_damaged_replica_begins_anew() {
     let manager = open(&disk);
     let log = manager.create_partition(key(0), partition_options()).unwrap();
     assert!(log.read(0, 1_000, i64::MAX, true).is_err());
-    assert!(log.truncate_to(10).is_err() && log.offline().is_some());
+    assert!(log.truncate_to(1).is_err() && log.offline().is_some());
     log.reset_to(7).unwrap();
     assert_empty_at(&log, 7);
     log.append_leader(batch(1, 10, 1), 1, 0).unwrap();

@@ -351,3 +351,46 @@ fn a_log_is_confirmed_only_after_all_of_it_was_verified() {
         damaged.log.is_damaged()
     });
 }
+
+#[test]
+fn a_missing_segment_is_noticed_without_a_manifest_or_without_a_checkpoint() {
+    let (damaged, intact) = (stored(20), stored(20));
+    let path = damaged.segment(10);
+    for path in [path.with_extension("index"), path.with_file_name("segments.cleaned"), path.clone()] {
+        damaged.disk.remove(&path).unwrap();
+    }
+    damaged.log.check_files();
+    until("located", || damaged.damage() == [(20, 40)]);
+    damaged.repair_from(&intact).unwrap();
+    assert_eq!(damaged.unreadable(), []);
+
+    [&path, Path::new("/data/checkpoint")].iter().for_each(|path| intact.disk.remove(path).unwrap());
+    assert!(intact.restart(Crash::Kill).log.offline().unwrap().contains("20.log"));
+}
+
+#[test]
+fn a_checkpoint_notices_that_the_open_segment_was_removed() {
+    let stored = stored(20);
+    for is_removed in [false, true] {
+        if is_removed {
+            stored.disk.remove(&stored.segment(30)).unwrap();
+        }
+        stored.log.append_leader(batch(2, 20, 0), 0, 0).unwrap();
+        stored.manager.checkpoint().unwrap();
+    }
+    until("located", || stored.damage() == [(60, 64)]);
+}
+
+#[test]
+fn a_directory_that_is_removed_under_a_running_log_is_repaired() {
+    let (damaged, intact) = (stored(20), stored(20));
+    assert_eq!(damaged.unreadable(), []);
+    damaged.disk.remove_dir_all(damaged.segment(0).parent().unwrap()).unwrap();
+    damaged.log.append_leader(batch(2, 20, 0), 0, 0).unwrap();
+    damaged.manager.close().unwrap();
+    let damaged = damaged.restart(Crash::Kill);
+    damaged.log.check_files();
+    until("located", || damaged.damage() == [(0, 20), (20, 40), (40, 60)]);
+    damaged.repair_from(&intact).unwrap();
+    assert!([0, 10, 20].into_iter().all(|batch| damaged.bytes(batch) == intact.bytes(batch)));
+}

@@ -109,15 +109,6 @@ impl Scrubber {
             let bytes = bytes.max(READ_COST_MIN) as f64;
             self.sleep(|options| Duration::from_secs_f64(bytes / options.io_bytes_per_second as f64))
         };
-        // Missing files are found right after startup, because that reads no segment.
-        for key in Vec::from_iter(self.partitions.all().iter().map(|log| log.key())) {
-            if !self.sleep(|_| Duration::ZERO) {
-                return;
-            }
-            if let Some(log) = self.partitions.get(&key).filter(|log| log.ensure_listed().is_ok()) {
-                log.update_manifest();
-            }
-        }
         let mut longest = FIRST_PASS_AFTER;
         while self.sleep(|options| Duration::from_millis(options.interval_ms).min(longest)) {
             self.scrub_all(&throttle);
