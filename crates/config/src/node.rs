@@ -199,7 +199,7 @@ node_settings! {
     /// The maximum interval between checkpoints, which move the journal's records into their segments. Records after
     /// the last checkpoint are replayed on recovery from a crash.
     checkpoint_interval_ms: u64 = "checkpoint.interval.ms", ValueType::Long { min: 100, max: 86_400_000 }, Millis, Some("30s"), AtStart, Durability;
-    /// A log directory is stalled while its disk leaves an operation unanswered for this long. It then rejects writes,
+    /// A log directory is stalled while a disk operation has been pending for this long. It then rejects writes,
     /// and its partitions fail over to other nodes. Fsyncs and removals of whole segments may take 12 times as long.
     log_dir_io_timeout_ms: u64 = "log.dir.io.timeout.ms", ValueType::Long { min: 1_000, max: 3_600_000 }, Millis, Some("5000"), AtStart, Durability;
 

@@ -1,4 +1,4 @@
-//! Measures how long a directory's disk has left an operation unanswered.
+//! Measures how long the operations on a directory's disk have been pending.
 //!
 //! Operations only count themselves. A periodic [`DiskMonitor::tick`] supplies the time, so a process that was paused
 //! does not blame its disk.

@@ -24,7 +24,7 @@ use super::wire::{self, PartitionAck};
 /// This node's state as a follower.
 #[derive(Default)]
 pub(super) struct Subscriptions {
-    /// Partitions that need a subscription. In order, so that neighbours join their ISRs in one metadata change.
+    /// Partitions that need a subscription. In order, so that adjacent partitions join their ISRs in one metadata change.
     pending: Mutex<BTreeSet<PartitionKey>>,
     added: Notify,
     /// The stream counter of this process.
@@ -217,7 +217,7 @@ impl Replicas {
         }
     }
 
-    /// Ends a follower's stream, tells the leader not to wait for it, and subscribes again once that is possible.
+    /// Ends a follower's stream, notifies the leader so that it stops waiting, and subscribes again once that is possible.
     pub(super) fn stop_following(self: &Arc<Self>, partitions: &[Arc<Partition>]) {
         let mut by_leader: HashMap<NodeId, Vec<(PartitionKey, StreamId)>> = HashMap::new();
         for partition in partitions {

@@ -1,4 +1,4 @@
-//! The file in which a process tells the next one whether its logs can be trusted, like Kafka's clean shutdown file.
+//! The file in which a process records for the next one whether its logs can be trusted, like Kafka's clean shutdown file.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

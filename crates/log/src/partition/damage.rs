@@ -1,4 +1,4 @@
-//! Damage in a log. Whoever meets corruption marks its segment as suspect, and the scrubber determines the extent at once.
+//! Damage in a log. A read that meets corruption marks its segment as suspect, and the scrubber determines the extent at once.
 //! Reads then avoid the corrupt ranges, and the rest of the log stays online.
 
 use std::collections::BTreeSet;
