@@ -110,11 +110,7 @@ fn run(disk: &SimulatedDisk, models: &mut [Model], random: &mut Random, steps: u
             }
             80..=91 => {
                 manager.request_flush();
-                if random.below(2) == 0 {
-                    manager.kick()
-                } else {
-                    manager.kick()
-                }
+                manager.kick();
                 let end = models[p].end;
                 while logs[p].flushed_offset() < end && !disk.is_stopped() {
                     std::thread::sleep(std::time::Duration::from_micros(200));

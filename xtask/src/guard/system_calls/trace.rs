@@ -74,8 +74,8 @@ pub enum Counter {
     SegmentFsyncs,
     /// All calls on files in the data directory, by any thread.
     FileCalls,
-    /// The journal writes of the thread `log-writer`: one each time it was woken for work.
-    LogWriterWakeups,
+    /// The file writes of threads that serve requests, which a disk that hangs would block.
+    WorkerFileWrites,
     /// Calls on segments, except by the log's own threads: reads, cache probes and `stat`. `sendfile` is not counted.
     SegmentCalls,
     /// The same on indexes.
@@ -95,7 +95,7 @@ impl Counter {
         Self::SegmentWrites,
         Self::SegmentFsyncs,
         Self::FileCalls,
-        Self::LogWriterWakeups,
+        Self::WorkerFileWrites,
     ];
     /// The number of socket writes depends on how fast the client reads, and the log's threads may still be writing.
     pub const OF_FETCH: [Self; 4] =
@@ -111,7 +111,7 @@ impl Counter {
             Self::SegmentWrites => "segment-writes",
             Self::SegmentFsyncs => "segment-fsyncs",
             Self::FileCalls => "file-calls",
-            Self::LogWriterWakeups => "log-writer-wakeups",
+            Self::WorkerFileWrites => "worker-file-writes",
             Self::SegmentCalls => "segment-calls",
             Self::IndexCalls => "index-calls",
             Self::OtherFileCalls => "other-file-calls",
@@ -149,7 +149,7 @@ impl Counter {
             Self::SegmentWrites => target == Segment && call.is_write(),
             Self::SegmentFsyncs => target == Segment && call.is_sync(),
             Self::FileCalls => call.is_on_file(),
-            Self::LogWriterWakeups => call.thread == "log-writer" && Self::JournalWrites.includes(call),
+            Self::WorkerFileWrites => serves_requests && call.is_on_file() && call.is_write(),
             Self::SegmentCalls => serves_requests && target == Segment,
             Self::IndexCalls => serves_requests && target == Index,
             Self::OtherFileCalls => serves_requests && matches!(target, Journal | OtherFile),
@@ -168,7 +168,7 @@ mod tests {
 7<chronik-worker> recvfrom(12<socket:[5]>,  <unfinished ...>
 8<log-writer> pwritev(9</t/data/journal/0001.journal>, [...], 2, 64) = 40
 7<chronik-worker> <... recvfrom resumed>0x7f, 65536, 0, NULL, NULL) = -1 EAGAIN (Resource temporarily unavailable)
-8<log-writer> pwritev(10</t/data/partitions/a-0/0000.log>, [...], 2, 0) = 40
+7<chronik-worker> pwritev(10</t/data/partitions/a-0/0000.log>, [...], 2, 0) = 40
 8<log-writer> mkdir("/t/data/partitions/a-1", 0777) = 0
 9<log-flusher> fdatasync(9</t/data/journal/0001.journal>) = 0
 7<chronik-worker> write(4<anon_inode:[eventfd]>, ""..., 8) = 8
@@ -180,6 +180,6 @@ mod tests {
         let calls: Vec<SystemCall<'_>> = trace.lines().filter_map(SystemCall::parse).collect();
         let total = |counter: Counter| counter.total(&calls, 2048);
         assert_eq!(Counter::OF_PRODUCE.map(total), [1.0, 1.0, 1.0, 1.0, 1.0, 0.0, 6.0, 1.0]);
-        assert_eq!(Counter::OF_FETCH.map(total), [1.0, 1.0, 0.0, 2.0]);
+        assert_eq!(Counter::OF_FETCH.map(total), [2.0, 1.0, 0.0, 2.0]);
     }
 }
