@@ -100,7 +100,8 @@ fn respond(
     // A follower's log may have the only intact copy of a record.
     let may_discard =
         || subscription.log_end <= start || (partition.is_leader() && partition.log.confirm_intact());
-    if subscription.flushed_end == 0 && !follower.is_eligible && !may_discard() {
+    // Even an eligible follower may be about to discard it: its metadata may be newer than this node's.
+    if subscription.flushed_end == 0 && !may_discard() {
         return None;
     }
     match partition.handle_subscription(follower, start, subscription, now_ms, wakers) {
@@ -374,6 +375,37 @@ impl Partition {
         match &self.role.lock().role {
             ReplicaRole::Leader(leader) => leader.lag(now_ms).collect(),
             _ => Vec::new(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::replicas::World;
+
+    #[test]
+    fn a_follower_that_may_discard_its_log_waits_until_the_leader_has_verified_its_own() {
+        for is_eligible in [false, true] {
+            let world = World::leading();
+            let (epoch, stream) = (world.partition.leader_epoch(), StreamId { broker_epoch: 1, number: 1 });
+            let request =
+                SubscriptionRequest { epoch, stream, log_end: 1, flushed_end: 0, last_epoch: epoch };
+            let subscribe = || {
+                respond(
+                    &world.partition,
+                    Subscriber { node: 2, is_eligible },
+                    &request,
+                    1_000,
+                    &mut Wakers::default(),
+                )
+            };
+            assert!(subscribe().is_none(), "is_eligible: {is_eligible}");
+            let response = (0..6_000).find_map(|_| {
+                std::thread::sleep(std::time::Duration::from_millis(10));
+                subscribe()
+            });
+            assert!(matches!(response, Some(SubscriptionResponse::Stream { .. })));
         }
     }
 }
