@@ -80,7 +80,7 @@ impl Replicas {
         let key = partition.key();
         let image = self.metadata.image();
         let state = image.topic_by_id(&key.topic_id).and_then(|topic| topic.partitions.get(key.partition));
-        state.is_none_or(|state| state.isr.contains(&node) || state.eligible_leaders.contains(&node))
+        state.is_none_or(|state| state.is_electable(node))
     }
 
     /// Returns whether this follower receives nothing while the leader continues without it, so that a consumer here

@@ -44,16 +44,16 @@ impl Replicas {
         let (key, id, image) = (partition.key(), self.node.id, self.metadata.image());
         let topic = image.topic_by_id(&key.topic_id)?;
         let state = topic.partitions.get(key.partition)?;
-        let electable = || state.isr.iter().chain(state.eligible_leaders.iter());
+
         let is_possible = match partition.log.offline() {
-            Some(_) => electable().any(|other| *other != id),
+            Some(_) => state.replicas.iter().any(|other| *other != id && state.is_electable(*other)),
             None => state.replicas.len() > 1 && !self.repairs.has_failed(key),
         };
         Some(RepairState {
             replicas: state.replicas.len(),
             is_possible,
             has_successor: state.leader == id && state.isr.len() > 1,
-            is_electable: electable().any(|other| *other == id),
+            is_electable: state.is_electable(id),
         })
     }
 

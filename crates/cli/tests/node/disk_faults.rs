@@ -166,7 +166,7 @@ fn a_leader_that_fails_reads_is_reported_and_yields() {
 }
 
 #[test]
-fn with_the_setting_a_cached_corrupt_batch_is_not_sent() {
+fn with_the_setting_a_fetch_finds_a_corrupt_batch_in_the_page_cache() {
     let mut fleet = Fleet::new(1);
     fleet.launch("standalone", 1, &["--fetch-verify-crcs=true"]);
     fleet.produce("orders", &value(0));

@@ -128,14 +128,14 @@ fn the_only_disk_hangs(of_controller: bool) {
     create(&fleet, "followed", next(hung));
     under_load(&fleet, "led", || {
         under_load(&fleet, "followed", || {
-            let epochs =
+            let leaders =
                 || ["led", "followed"].map(|topic| partition(&healthy.bootstrap, topic)["leader"].clone());
-            let (before, frozen) = (epochs(), mount.freeze());
+            let (before, frozen) = (leaders(), mount.freeze());
             healthy.admin(&["topic", "create", "meanwhile", "--timeout", "500ms"]);
             std::thread::sleep(Duration::from_secs(3));
             drop(frozen);
             assert_writes_resume(healthy, "led", Instant::now());
-            assert_eq!(epochs(), before, "a short stall caused an election");
+            assert_eq!(leaders(), before, "a short stall caused an election");
 
             let (frozen, since) = (mount.freeze(), Instant::now());
             ["led", "followed"].iter().for_each(|topic| assert_writes_resume(healthy, topic, since));
