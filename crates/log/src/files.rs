@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use chronik_base::sync::Mutex;
+use chronik_base::sync::{Mutex, MutexGuard};
 
 use crate::disk::{Disk, DiskFile, OpenMode, are_too_many_open};
 
@@ -36,9 +36,12 @@ struct OpenFiles {
     clock: u64,
     /// Incremented on invalidation, because a file opened concurrently may already be unlinked.
     forgotten: u64,
+    /// Files that left the cache while a reader or a response held them. See [`FileCache::close_unused`].
+    in_use: Vec<Arc<dyn DiskFile>>,
 }
 
-/// The cache of open files. An evicted file stays open until its last handle is dropped.
+/// The cache of open files. It closes each file itself, outside of its lock: closing a removed file waits for the disk,
+/// and the other handles belong to threads that must not.
 pub(crate) struct FileCache {
     open: Mutex<OpenFiles>,
     limit: usize,
@@ -85,30 +88,52 @@ impl FileCache {
         };
         let mut cache = self.open.lock();
         if cache.forgotten != forgotten {
+            let mut files = std::mem::take(&mut cache.in_use);
+            files.push(file.clone());
+            Self::close(cache, files);
             return Ok(file);
         }
-        if cache.files.len() >= self.limit {
-            cache.evict(self.limit);
-        }
+        let evicted = if cache.files.len() >= self.limit { cache.evict(self.limit) } else { Vec::new() };
         let used = cache.clock;
-        Ok(cache.files.entry(key).or_insert(Cached { file, used }).file.clone())
+        let cached =
+            cache.files.entry(key).or_insert_with(|| Cached { file: file.clone(), used }).file.clone();
+        Self::close(cache, evicted);
+        Ok(cached)
     }
 
     /// Invalidates a file before it is replaced or removed.
     pub(crate) fn forget(&self, key: FileKey) {
         let mut cache = self.open.lock();
         cache.forgotten += 1;
-        let closed = cache.files.remove(&key);
-        // Closing a removed file waits for the disk, and readers must not.
-        drop((cache, closed));
+        let removed = Vec::from_iter(cache.files.remove(&key).map(|cached| cached.file));
+        Self::close(cache, removed);
     }
 
     /// Invalidates all files of a partition.
     pub(crate) fn forget_partition(&self, partition: u64) {
         let mut cache = self.open.lock();
         cache.forgotten += 1;
-        let closed: Vec<_> = cache.files.extract_if(|key, _| key.partition == partition).collect();
-        drop((cache, closed));
+        let removed = cache
+            .files
+            .extract_if(|key, _| key.partition == partition)
+            .map(|(_, cached)| cached.file)
+            .collect();
+        Self::close(cache, removed);
+    }
+
+    /// Closes the files that have left the cache and are no longer in use. Call it periodically.
+    pub(crate) fn close_unused(&self) {
+        let mut cache = self.open.lock();
+        let files = std::mem::take(&mut cache.in_use);
+        Self::close(cache, files);
+    }
+
+    fn close(mut cache: MutexGuard<'_, OpenFiles>, mut files: Vec<Arc<dyn DiskFile>>) {
+        let is_in_use = |file: &mut Arc<dyn DiskFile>| {
+            Arc::strong_count(file) > 1 || file.os_file().is_some_and(|os| Arc::strong_count(os) > 1)
+        };
+        cache.in_use.extend(files.extract_if(.., is_in_use));
+        drop((cache, files));
     }
 
     /// Returns the number of cached files.
@@ -132,12 +157,13 @@ impl OpenFiles {
         Some(cached.file.clone())
     }
 
-    /// Closes the least recently used eighth.
-    fn evict(&mut self, limit: usize) {
+    /// Removes the least recently used eighth, and returns it with the files that left earlier.
+    fn evict(&mut self, limit: usize) -> Vec<Arc<dyn DiskFile>> {
         let mut used: Vec<u64> = self.files.values().map(|c| c.used).collect();
         used.sort();
         let threshold = used.get((limit / 8).max(1)).copied().unwrap_or(u64::MAX);
-        self.files.retain(|_, c| c.used >= threshold);
+        let evicted = self.files.extract_if(|_, c| c.used < threshold).map(|(_, cached)| cached.file);
+        evicted.chain(self.in_use.drain(..)).collect()
     }
 }
 
@@ -173,5 +199,21 @@ mod tests {
         };
         cache.get(&OsDisk, key(3), OpenMode::Create, path).unwrap();
         assert_eq!(cache.len(), 0);
+    }
+
+    #[test]
+    fn a_response_never_holds_the_last_handle_of_a_removed_file() {
+        let folder = tempfile::tempdir().unwrap();
+        let (cache, key) = (FileCache::new(16), FileKey { partition: 1, segment: 0, kind: FileKind::Log });
+        let file = cache.get(&OsDisk, key, OpenMode::Create, || Ok(folder.path().join("0"))).unwrap();
+        let response = file.os_file().unwrap().clone();
+        let open = Arc::downgrade(&response);
+        drop(file);
+        cache.forget(key);
+        cache.close_unused();
+        drop(response);
+        assert_eq!(open.strong_count(), 1);
+        cache.close_unused();
+        assert_eq!(open.strong_count(), 0);
     }
 }

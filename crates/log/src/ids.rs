@@ -13,6 +13,14 @@ pub struct PartitionKey {
     pub partition: i32,
 }
 
+impl PartitionKey {
+    /// Parses the displayed form, which names the partition's directory.
+    pub(crate) fn parse(name: &str) -> Option<Self> {
+        let (topic, partition) = name.split_once('-')?;
+        Some(Self { topic_id: TopicId::from_hex(topic)?, partition: partition.parse().ok()? })
+    }
+}
+
 impl fmt::Display for PartitionKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}-{}", self.topic_id.to_hex(), self.partition)

@@ -56,6 +56,8 @@ pub(crate) struct DiskMonitor {
     bulk: PendingIo,
     /// See [`StorageState::Stalled`](crate::StorageState::Stalled).
     pub(crate) is_stalled: AtomicBool,
+    /// Whether an operation takes so long that the disk may be hung.
+    pub(crate) is_slow: AtomicBool,
     /// See [`PartitionLog::is_congested`](crate::PartitionLog::is_congested).
     pub(crate) is_congested: AtomicBool,
     /// Whether producers get an error instead of backpressure.

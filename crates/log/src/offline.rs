@@ -10,6 +10,7 @@ use chronik_base::{Chunk, Clock, ManualClock};
 use chronik_records::{Batch, BatchHeader, DEFAULT_MAX_DECOMPRESSED_BYTES, RecordsError};
 
 use crate::directories::{DirError, FoundDirs};
+use crate::disk::{Disk, OpenMode, OsDisk};
 use crate::error::{LogError, ReadError};
 use crate::housekeeping::Housekeeping;
 use crate::ids::PartitionKey;
@@ -19,6 +20,7 @@ use crate::options::LogOptions;
 use crate::overlay::OverlayDisk;
 use crate::partition::PartitionLog;
 use crate::recovery;
+use crate::segment::Scanner;
 use crate::storage::StorageState;
 use crate::summary::RecoverySummary;
 
@@ -218,6 +220,34 @@ impl OfflineLogs {
                 }
             }
             offset = offset.max(plan.next_offset);
+        }
+        Ok(None)
+    }
+
+    /// Like [`OfflineLogs::walk`], for the [copies](PartitionLog::save_copy_from) that the replica saved before it
+    /// truncated its log. Several may have the same offsets.
+    ///
+    /// # Errors
+    /// The partition does not exist, or a copy cannot be read to the end.
+    pub fn walk_truncated<B>(
+        &self,
+        key: &PartitionKey,
+        range: Range<i64>,
+        mut visit: impl FnMut(&Batch<'_>) -> ControlFlow<B>,
+    ) -> Result<Option<B>, OfflineError> {
+        for path in self.log(key)?.saved_copies()? {
+            let file = OsDisk.open(&path, OpenMode::Read).map_err(LogError::io("open", &path))?;
+            let mut scanner = Scanner::new(&*file, 0, file.len().map_err(LogError::io("stat", &path))?);
+            while let Some((_, batch)) =
+                scanner.next_batch_from(range.start).map_err(|fault| fault.into_error(&path))?
+            {
+                if batch.header().base_offset >= range.end {
+                    break;
+                }
+                if let ControlFlow::Break(with) = visit(&batch) {
+                    return Ok(Some(with));
+                }
+            }
         }
         Ok(None)
     }

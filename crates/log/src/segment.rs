@@ -172,9 +172,14 @@ impl<'a> Scanner<'a> {
     }
 }
 
-/// Reads a range that begins with a batch, and checks the CRC of each batch that ends in it. Memory does not depend on
-/// the size of the batches. Sequential reads also fill the page cache with less CPU than `POSIX_FADV_WILLNEED`.
-pub(crate) fn verify_crcs(file: &dyn DiskFile, mut at: u64, end: u64) -> Result<(), ScanFault> {
+/// Reads a range that begins with a batch, and checks each header, and the CRC of each batch that ends in it. Memory does
+/// not depend on the size of the batches. Sequential reads also fill the page cache with less CPU than `POSIX_FADV_WILLNEED`.
+pub(crate) fn verify_crcs(
+    file: &dyn DiskFile,
+    mut at: u64,
+    end: u64,
+    mut check: impl FnMut(&BatchHeader) -> Result<(), String>,
+) -> Result<(), ScanFault> {
     let mut piece = vec![0; end.saturating_sub(at).min(WINDOW.get() as u64) as usize];
     // The current batch: its position, its unread bytes, and its stored and computed CRC.
     let (mut position, mut left, mut stored, mut crc) = (at, 0, 0, 0);
@@ -189,6 +194,7 @@ pub(crate) fn verify_crcs(file: &dyn DiskFile, mut at: u64, end: u64) -> Result<
             if left == 0 {
                 let header = BatchHeader::parse(rest)
                     .map_err(|e| ScanFault::Bad { position: at, what: e.to_string() })?;
+                check(&header).map_err(|what| ScanFault::Bad { position: at, what })?;
                 (position, left, stored, crc, uncovered) =
                     (at, header.total_size(), header.crc, 0, CRC_COVERS_FROM);
             }

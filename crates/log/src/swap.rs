@@ -13,6 +13,9 @@ const CLEANED: &str = ".cleaned";
 /// they change a sealed segment, so a rollback never leaves an outdated list.
 pub(crate) const MANIFEST: &str = "segments.cleaned";
 
+/// An unfinished copy of a removed segment. Its suffix has a leftover removed.
+pub(crate) const RESCUED: &str = "rescued.cleaned";
+
 /// Returns the name of an unfinished segment that may replace those from `base` on.
 pub(crate) fn cleaned_name(base: i64) -> String {
     format!("{base:020}{CLEANED}")
@@ -37,12 +40,23 @@ pub(crate) fn finish_swaps(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
         }
         let Some((first, last)) = parse_swap_name(name) else { continue };
         let old = names.iter().filter_map(|n| parse_log_name(n)).filter(|base| (first..=last).contains(base));
+        remove_indexes(disk, dir, old.clone())?;
         // The process may have crashed before the rename was fsynced.
         disk.sync_dir(dir)?;
         exchange(disk, &dir.join(name), first, old)?;
         disk.sync_dir(dir)?;
     }
     Ok(())
+}
+
+/// Removes the indexes of the segments that a swap replaces. An fsync must follow before [`exchange`], because an index
+/// without its segment shows a loss.
+pub(crate) fn remove_indexes(
+    disk: &dyn Disk,
+    dir: &Path,
+    mut old: impl Iterator<Item = i64>,
+) -> io::Result<()> {
+    old.try_for_each(|base| disk.remove(&dir.join(index_name(base))))
 }
 
 /// Replaces the segments `old` with `swap`, whose data and name are durable, giving it base offset `first`. Opens no
@@ -54,7 +68,6 @@ pub(crate) fn exchange(
     old: impl Iterator<Item = i64>,
 ) -> io::Result<()> {
     for base in old {
-        disk.remove(&swap.with_file_name(index_name(base)))?;
         disk.remove(&swap.with_file_name(log_name(base)))?;
     }
     if disk.file_len(swap)? > 0 {

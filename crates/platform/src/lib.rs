@@ -114,6 +114,12 @@ pub fn read_cached(file: BorrowedFd<'_>, target: &mut [u8], position: u64) -> io
     dispatch!(read_cached(file, target, position))
 }
 
+/// Keeps reads of `file` from updating its access time, if permitted (`O_NOATIME`). That update waits for the file system's
+/// journal, even in a read from the page cache. The fallback does nothing.
+pub fn skip_access_time(file: &File) {
+    dispatch!(skip_access_time(file))
+}
+
 /// Evicts the clean pages of `file` from the page cache, if possible (`fadvise`). The fallback does nothing.
 pub fn evict_from_cache(file: &File) {
     dispatch!(evict_from_cache(file))

@@ -9,7 +9,7 @@ use std::os::fd::BorrowedFd;
 
 use nix::sys::socket::setsockopt;
 use nix::{setsockopt_impl, sockopt_impl};
-use rustix::fs::{Advice, FallocateFlags, fadvise, fallocate, sendfile};
+use rustix::fs::{Advice, FallocateFlags, OFlags, fadvise, fallocate, fcntl_setfl, sendfile};
 use rustix::io::{Errno, ReadWriteFlags, preadv2, pwritev};
 use rustix::process::{Resource, Rlimit, getrlimit, setpriority_process, setrlimit};
 
@@ -93,6 +93,11 @@ pub(crate) fn read_cached(file: BorrowedFd<'_>, target: &mut [u8], position: u64
         // The flag is not supported, or the result needs confirming: Linux 5.9 and 5.10 may return 0 before the end.
         _ => crate::portable::read_cached(file, target, position),
     }
+}
+
+pub(crate) fn skip_access_time(file: &File) {
+    // Only the file's owner may set this flag.
+    let _ = fcntl_setfl(file, OFlags::NOATIME);
 }
 
 pub(crate) fn evict_from_cache(file: &File) {

@@ -158,6 +158,7 @@ const LOG: DependencyTable = &[
         "offline",
         &[
             "directories",
+            "disk",
             "error",
             "housekeeping",
             "ids",
@@ -167,6 +168,7 @@ const LOG: DependencyTable = &[
             "overlay",
             "partition",
             "recovery",
+            "segment",
             "storage",
             "summary",
         ],

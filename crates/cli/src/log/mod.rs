@@ -55,6 +55,9 @@ enum LogCommand {
         /// Print individual records
         #[arg(long)]
         records: bool,
+        /// Print the copies that the replica saved of records that it truncated, instead of its log
+        #[arg(long)]
+        truncated: bool,
         #[command(flatten)]
         offsets: OffsetRangeArgs,
     },
@@ -112,7 +115,9 @@ fn look(args: &LogArgs) -> anyhow::Result<ExitCode> {
     let topics = StoredTopics::read(&args.data_dir)?;
     let partitions = topics.select(&logs, args.topic.as_deref(), args.partition)?;
     let code = match &args.action {
-        LogCommand::Dump { records, offsets } => dump(args, &logs, &partitions, *records, &offsets.range()),
+        LogCommand::Dump { records, truncated, offsets } => {
+            dump(args, &logs, &partitions, *records, *truncated, &offsets.range())
+        }
         LogCommand::Verify => verify(args, &logs, &recovery, &partitions),
         LogCommand::Digest { offsets } => digest(args, &logs, &partitions, &offsets.range()),
     }?;
@@ -148,18 +153,23 @@ fn dump(
     logs: &OfflineLogs,
     partitions: &[StoredPartition],
     records: bool,
+    truncated: bool,
     offsets: &Range<i64>,
 ) -> anyhow::Result<ExitCode> {
     let mut out = std::io::BufWriter::new(std::io::stdout().lock());
     for partition in partitions {
-        let failed = logs.walk(&partition.key, offsets.clone(), |batch| {
+        let visit = |batch: &Batch<'_>| {
             let dumped = if records {
                 dump_records(args, &mut out, partition, batch, offsets)
             } else {
                 dump_batch(args, &mut out, partition, batch)
             };
             dumped.map_or_else(ControlFlow::Break, ControlFlow::Continue)
-        })?;
+        };
+        let failed = match truncated {
+            true => logs.walk_truncated(&partition.key, offsets.clone(), visit)?,
+            false => logs.walk(&partition.key, offsets.clone(), visit)?,
+        };
         if let Some(error) = failed {
             return Err(error);
         }

@@ -139,6 +139,17 @@ impl LogDirs {
         &self.managers
     }
 
+    /// Returns when each directory's `journal` was created, in nanoseconds since the Unix epoch, by directory id. It omits
+    /// directories that are offline, and file systems that do not record it. Blocks on disk I/O.
+    pub fn creation_times(&self) -> BTreeMap<Uuid, u128> {
+        let created = |dir: &LogDir| {
+            dir.manager()?;
+            let time = std::fs::metadata(dir.path.join("journal")).ok()?.created().ok()?;
+            Some((dir.id?, time.duration_since(std::time::UNIX_EPOCH).ok()?.as_nanos()))
+        };
+        self.dirs.iter().filter_map(created).collect()
+    }
+
     /// Returns the directory that a log is in, with its index.
     pub fn dir_of(&self, log: &PartitionLog) -> Option<(usize, &LogDir)> {
         self.dirs.iter().enumerate().find(|(_, dir)| dir.manager().is_some_and(|manager| manager.holds(log)))

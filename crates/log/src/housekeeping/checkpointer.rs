@@ -23,6 +23,7 @@ impl Housekeeping {
             if work.stop {
                 return;
             }
+            self.shared.close_unused_files();
             if !self.storage.is_full() && (work.spill || self.holds_much()) {
                 self.spill_all();
             }

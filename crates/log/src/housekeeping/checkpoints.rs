@@ -77,6 +77,7 @@ impl Housekeeping {
         }
         if !silent.is_empty() {
             self.journal.forget_deleted_tails();
+            self.remove_old_copies(self.shared.clock.wall_ms());
         }
         self.partitions.forget_deleted(&silent);
         Ok(())

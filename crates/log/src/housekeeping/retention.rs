@@ -14,6 +14,7 @@ impl Housekeeping {
             true => tracing::debug!(partition = %partition.key(), %error, "retention failed"),
             false => tracing::warn!(partition = %partition.key(), %error, "retention failed"),
         };
+        self.remove_old_copies(now_ms);
         let mut waiting = Vec::new();
         for partition in self.partitions.all() {
             match partition.expire(now_ms, is_full) {
@@ -40,5 +41,10 @@ impl Housekeeping {
             }
         }
         has_removed
+    }
+
+    /// Removes the copies of truncated records that have expired, and those of deleted partitions.
+    pub(super) fn remove_old_copies(&self, now_ms: i64) {
+        self.shared.remove_old_copies(now_ms, |key| self.partitions.get(key).is_some());
     }
 }

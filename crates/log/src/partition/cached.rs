@@ -4,6 +4,7 @@
 use std::fs::File;
 use std::io::{self, IoSlice};
 use std::path::PathBuf;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use chronik_base::{Chunk, FileRange};
@@ -101,7 +102,9 @@ impl PartitionLog {
     /// be listed, opened or repaired, or because the batches, their index or the aborted transactions are not cached.
     #[inline]
     pub fn try_read(&self, request: &ReadRequest) -> Option<ReadOutcome> {
-        match self.read_request(ReadMode::Cached { verifies: request.verifies }, request) {
+        // Samples can miss a gap in the page cache, and `sendfile` would then wait for the disk. Verifying finds every gap.
+        let verifies = request.verifies || self.shared.monitor.is_slow.load(Ordering::Relaxed);
+        match self.read_request(ReadMode::Cached { verifies }, request) {
             Err(ReadError::Log(LogError::Io { .. })) => None,
             outcome => Some(outcome),
         }
@@ -128,7 +131,7 @@ impl PartitionLog {
             (sealed.unwrap_or(state.stored_active()).size.min(hint.position + bytes), state.version);
         drop(state);
         if let Ok(file) = self.segment_file(hint.segment, OpenMode::Read)
-            && let Err(fault) = verify_crcs(&*file, hint.position, end)
+            && let Err(fault) = verify_crcs(&*file, hint.position, end, self.epoch_check())
         {
             self.damage_since(version, fault.into_error(&self.segment_path(hint.segment)));
         }
@@ -180,9 +183,9 @@ impl ReadFile {
     }
 
     /// Checks or ensures, depending on the mode, that the batches to send are in the page cache.
-    pub(super) fn prepare(&self, position: u64, length: u64) -> Result<(), ScanFault> {
+    pub(super) fn prepare(&self, log: &PartitionLog, position: u64, length: u64) -> Result<(), ScanFault> {
         if self.verifies() {
-            verify_crcs(self, position, position + length)
+            verify_crcs(self, position, position + length, log.epoch_check())
         } else if self.file.is_cached(position, length) {
             Ok(())
         } else {

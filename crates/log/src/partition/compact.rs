@@ -197,7 +197,8 @@ impl PartitionLog {
         self.unlist_segments(base..=old.last().map_or(base, |last| last.base))?;
         // This rename is the commit point of the swap.
         disk.rename(cleaned, swap).map_err(LogError::io("rename", cleaned))?;
-        if let Err(e) = disk.sync_dir(&dir) {
+        let unindexed = crate::swap::remove_indexes(disk, &dir, old.iter().map(|s| s.base));
+        if let Err(e) = unindexed.and_then(|()| disk.sync_dir(&dir)) {
             // A leftover swap file would replace the log's segments at the next startup.
             let _ = disk.remove(swap);
             return Err(LogError::io("fsync", &dir)(e));

@@ -19,6 +19,12 @@ impl LeaderEpochCache {
         self.entries.last().map(|e| e.0)
     }
 
+    /// Returns the epoch of `offset`, if known.
+    pub(crate) fn epoch_at(&self, offset: i64) -> Option<i32> {
+        let after = self.entries.partition_point(|e| e.1 <= offset);
+        self.entries.get(after.checked_sub(1)?).map(|e| e.0)
+    }
+
     /// Records that `epoch` starts at `offset`. Ignores negative (unset) epochs, and drops earlier epochs that started
     /// there without records.
     pub(crate) fn note(&mut self, epoch: i32, offset: i64) {

@@ -13,7 +13,7 @@ use crate::disk::{self, OpenMode};
 use crate::error::LogError;
 use crate::index::{ENTRY_SIZE, SegmentIndex};
 use crate::options::FlushMode;
-use crate::segment::Sealed;
+use crate::segment::{Sealed, index_name};
 use crate::swap::MANIFEST;
 
 /// The base offset, the size, and a CRC of both.
@@ -91,37 +91,67 @@ impl PartitionLog {
         Ok(Some(lost.iter().map(|segment| segment.base).collect()))
     }
 
-    /// Like [`PartitionLog::apply_manifest`] for a log without one. If it was never compacted and is smaller than the
-    /// checkpoint says, each gap before a segment is a lost one.
-    pub(super) fn infer_lost_segments(&self, found: &mut Vec<Sealed>, end: i64) -> Vec<i64> {
+    /// Like [`PartitionLog::apply_manifest`] for a log without one. A gap before a segment is a lost one if two of these
+    /// hold: the log was never compacted, it is smaller than the checkpoint says, and an index among `names` has no segment.
+    pub(super) fn infer_lost_segments(
+        &self,
+        found: &mut Vec<Sealed>,
+        end: i64,
+        names: &[String],
+    ) -> Vec<i64> {
         let state = self.lock();
         let is_contiguous = state.is_configured && !state.options.cleanup.compact && state.cleaned.to == 0;
         let present: u64 = found.iter().chain(&state.sealed).map(|segment| segment.size).sum();
         // If this is not the size of one segment, the repair copies the whole log.
-        let size = state.stored.sealed_bytes.saturating_sub(present).min(i32::MAX as u64);
+        let missing = state.stored.sealed_bytes.saturating_sub(present).min(i32::MAX as u64);
         drop(state);
-        if !is_contiguous || size == 0 {
-            return Vec::new();
-        }
-        let gap_after = |(segment, next): (&Sealed, i64)| {
-            let file = self.index_file(segment.base, OpenMode::Read).ok()?;
-            let last =
-                SegmentIndex::new(&*file, segment.base, file.len().ok()? / ENTRY_SIZE).last().ok()??;
-            (last.position == segment.size && last.offset.max(self.log_start_offset()) < next)
-                .then_some(last.offset)
-        };
-        let next_bases = found.iter().skip(1).map(|segment| segment.base).chain([end]);
-        let mut lost = Vec::from_iter(found.iter().zip(next_bases).filter_map(gap_after));
         // With `flush=os`, a power loss can undo the log start offset of a retention that has removed segments.
-        if self.shared.options.flush == FlushMode::Disk {
-            lost.extend(
-                Some(self.log_start_offset())
-                    .filter(|start| *start < found.first().map_or(end, |first| first.base)),
-            );
-        }
-        found.extend(lost.iter().map(|&base| Sealed { base, size, max_timestamp: None }));
+        let is_start_durable = self.shared.options.flush == FlushMode::Disk;
+        let last_entry = |base: i64| {
+            let file = self.shared.disk.open(&self.dir().join(index_name(base)), OpenMode::Read).ok()?;
+            SegmentIndex::new(&*file, base, file.len().ok()? / ENTRY_SIZE).last().ok()?
+        };
+        // Whether the log has no records from `offset` up to the next segment.
+        let is_gap = |found: &[Sealed], offset: i64| {
+            let before = found.partition_point(|segment| segment.base <= offset).checked_sub(1);
+            before.and_then(|at| found.get(at)).map_or(is_start_durable, |segment| {
+                last_entry(segment.base)
+                    .is_some_and(|last| last.position == segment.size && last.offset <= offset)
+            })
+        };
+        // An index is always removed before its segment.
+        let orphan = |name: &String| {
+            let base = name.strip_suffix(".index")?.parse().ok()?;
+            let is_orphan = base < end && found.binary_search_by_key(&base, |segment| segment.base).is_err();
+            let last = is_orphan.then(|| last_entry(base)).flatten()?;
+            let is_lost =
+                last.offset > self.log_start_offset() && (is_contiguous || last.position <= missing);
+            (is_lost && is_gap(found, base)).then_some(Sealed {
+                base,
+                size: last.position,
+                max_timestamp: None,
+            })
+        };
+        let mut lost = Vec::from_iter(names.iter().filter_map(orphan));
+        found.extend(&lost);
         found.sort_by_key(|segment| segment.base);
-        lost
+        let size = missing.saturating_sub(lost.iter().map(|segment| segment.size).sum());
+        if is_contiguous && size > 0 {
+            let gap_after = |(segment, next): (&Sealed, i64)| {
+                let last = last_entry(segment.base)?;
+                (last.position == segment.size && last.offset.max(self.log_start_offset()) < next)
+                    .then_some(last.offset)
+            };
+            let next_bases = found.iter().skip(1).map(|segment| segment.base).chain([end]);
+            let mut gaps = Vec::from_iter(found.iter().zip(next_bases).filter_map(gap_after));
+            let (start, first) = (self.log_start_offset(), found.first().map_or(end, |first| first.base));
+            gaps.extend((is_start_durable && start < first).then_some(start));
+            let segments = gaps.into_iter().map(|base| Sealed { base, size, max_timestamp: None });
+            found.extend(segments.clone());
+            found.sort_by_key(|segment| segment.base);
+            lost.extend(segments);
+        }
+        lost.iter().map(|segment| segment.base).collect()
     }
 
     /// Fails if the manifest lists a segment that a rebuild from these files would omit. Otherwise removes it.
@@ -188,7 +218,7 @@ impl PartitionLog {
         sealed
             .iter()
             .filter(|segment| is_missing(&self.segment_path(segment.base)))
-            .for_each(|segment| self.suspect(segment.base));
+            .for_each(|segment| self.rescue_segment(segment.base));
     }
 
     fn write_manifest(&self) -> Result<(), LogError> {

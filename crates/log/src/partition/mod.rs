@@ -14,6 +14,7 @@ mod record;
 mod relearn;
 mod repair;
 mod replay;
+mod rescue;
 mod reset;
 mod retention;
 mod segments;
@@ -23,6 +24,7 @@ mod tail;
 mod times;
 mod transactions;
 mod truncate;
+mod truncated;
 mod verify;
 
 use std::any::Any;
@@ -205,7 +207,7 @@ impl PartitionLog {
 
     /// Returns the leader epoch of `offset`, if known.
     pub fn epoch_at(&self, offset: i64) -> Option<i32> {
-        self.lock().epochs.entries().iter().rfind(|(_, begins)| *begins <= offset).map(|(epoch, _)| *epoch)
+        self.lock().epochs.epoch_at(offset)
     }
 
     /// Records that this node leads the partition in `epoch`, which starts at the log end offset although it has no

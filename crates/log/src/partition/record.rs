@@ -43,7 +43,7 @@ impl PartitionLog {
                         .stored_from(*segment)
                         .is_some_and(|found| found.base == *segment && found.end > self.log_start_offset());
                     if is_in_log {
-                        self.suspect(*segment);
+                        self.rescue_segment(*segment);
                     }
                     return Ok(());
                 }

@@ -200,10 +200,7 @@ impl PartitionLog {
             }
             // An offset and a leader epoch identify a record (KIP-101), so a diverged replica's batch is rejected.
             // The epochs below the log start offset are forgotten.
-            let state = self.lock();
-            let epochs = state.epochs.entries();
-            let after = epochs.partition_point(|(_, start)| *start <= header.last_offset());
-            let epoch = after.checked_sub(1).and_then(|at| epochs.get(at)).map_or(-1, |(epoch, _)| *epoch);
+            let epoch = self.epoch_at(header.last_offset()).unwrap_or(-1);
             let found = header.partition_leader_epoch;
             if found != epoch && header.last_offset() >= self.log_start_offset() {
                 return Err(refused(format!(

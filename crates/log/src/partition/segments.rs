@@ -43,7 +43,7 @@ impl PartitionLog {
         self.shared.files.get(disk, self.file_key(segment, FileKind::Log), mode, || {
             let path = self.segment_path(segment);
             if mode == OpenMode::Create && !disk.exists(&path)? {
-                disk.create_dir_all(&self.dir())?;
+                self.ensure_dir()?;
                 let mut state = self.lock();
                 state.new_segments.push(segment);
                 state.later_files.insert(segment);
@@ -55,13 +55,22 @@ impl PartitionLog {
     pub(crate) fn index_file(&self, segment: i64, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
         let disk = &*self.shared.disk;
         self.shared.files.get(disk, self.file_key(segment, FileKind::Index), mode, || {
-            let dir = self.dir();
-            // A power loss may have lost the directory but kept the journal entries for its batches.
-            if mode == OpenMode::Create && !disk.exists(&dir)? {
-                disk.create_dir_all(&dir)?;
+            if mode == OpenMode::Create {
+                self.ensure_dir()?;
             }
-            Ok(dir.join(index_name(segment)))
+            Ok(self.dir().join(index_name(segment)))
         })
+    }
+
+    /// Creates the directory of a new log. A power loss may also have lost the directory but kept the journal entries for
+    /// its batches, or another process may have removed it.
+    pub(super) fn ensure_dir(&self) -> io::Result<()> {
+        let (disk, dir) = (&*self.shared.disk, self.dir());
+        if disk.exists(&dir)? {
+            return Ok(());
+        }
+        self.lock().has_lost_dir = true;
+        disk.create_dir_all(&dir)
     }
 
     /// Fsyncs the directory entry of a segment file if it is new. Only this file is known to exist: other new segments
@@ -147,8 +156,8 @@ impl PartitionLog {
         let dir = self.dir();
         let io = |e| LogError::io("list", &dir)(e);
         crate::swap::finish_swaps(&*self.shared.disk, &dir).map_err(io)?;
-        let mut found = Vec::new();
-        for base in self.shared.disk.list(&dir).map_err(io)?.iter().filter_map(|n| parse_log_name(n)) {
+        let (names, mut found) = (self.shared.disk.list(&dir).map_err(io)?, Vec::new());
+        for base in names.iter().filter_map(|n| parse_log_name(n)) {
             if base < active {
                 let path = self.segment_path(base);
                 let size = self.shared.disk.file_len(&path).map_err(LogError::io("stat", path))?;
@@ -158,15 +167,16 @@ impl PartitionLog {
         found.sort_by_key(|s| s.base);
         let mut lost = self
             .apply_manifest(&mut found, active)?
-            .unwrap_or_else(|| self.infer_lost_segments(&mut found, active));
+            .unwrap_or_else(|| self.infer_lost_segments(&mut found, active, &names));
         let start = self.log_start_offset();
-        if found.is_empty() && start < active && !self.shared.disk.exists(&dir).map_err(io)? {
-            // The manifest was lost with the segments.
-            found.push(Sealed { base: start, size: known, max_timestamp: None });
-            lost.push(start);
-        }
+        let is_dir_missing = names.is_empty() && !self.shared.disk.exists(&dir).map_err(io)?;
         let mut state = self.lock();
         let newer: u64 = state.sealed.iter().map(|s| s.size).sum();
+        if found.is_empty() && start < active && (is_dir_missing || state.has_lost_dir) {
+            // The manifest was lost with the segments.
+            found.push(Sealed { base: start, size: known.saturating_sub(newer), max_timestamp: None });
+            lost.push(start);
+        }
         let older: u64 = found.iter().map(|s| s.size).sum();
         if older + newer != known {
             // Compaction or retention changed them after the last checkpoint.

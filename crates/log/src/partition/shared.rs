@@ -97,6 +97,11 @@ impl LogShared {
         }
     }
 
+    /// See [`FileCache::close_unused`].
+    pub(crate) fn close_unused_files(&self) {
+        self.files.close_unused();
+    }
+
     /// Returns the housekeeper. Fails once the log is closed and the housekeeper is dropped.
     pub(super) fn housekeeper(&self) -> Result<Arc<dyn Housekeeper>, LogError> {
         self.housekeeper.upgrade().ok_or(LogError::Storage(StorageFault::Closed))

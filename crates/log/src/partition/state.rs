@@ -141,6 +141,8 @@ pub(crate) struct LogState {
     /// The segments before `stored.segment`, oldest first. Only the newest are known until `listed` is set.
     pub(crate) sealed: Vec<Sealed>,
     pub(crate) listed: bool,
+    /// Whether this run has created the directory, so that any older segments are lost.
+    pub(crate) has_lost_dir: bool,
     pub(crate) manifest: ManifestState,
     /// The segment files that may exist from `stored.segment` on, so that a roll need not list the directory. Only those
     /// of this run are known until `knows_later_files` is set.
@@ -212,6 +214,7 @@ impl LogState {
             applied: JournalPosition::default(),
             sealed: Vec::new(),
             listed: true,
+            has_lost_dir: false,
             manifest: ManifestState::Absent,
             later_files: BTreeSet::new(),
             knows_later_files: false,

@@ -26,6 +26,28 @@ pub(crate) struct CheckedPart {
 }
 
 impl PartitionLog {
+    /// Returns a check of the leader epochs of consecutive batches, which no CRC covers. A follower would adopt a raised
+    /// epoch, and then misjudge where its log diverges. A lower one is valid after a promotion in version 0.1.
+    pub(crate) fn epoch_check(&self) -> impl FnMut(&BatchHeader) -> Result<(), String> {
+        let mut expected = -1;
+        move |header| {
+            let (found, offset) = (header.partition_leader_epoch, header.last_offset());
+            // The cleaner gives the batch that marks the log end the latest epoch.
+            if found <= expected || header.record_count == 0 {
+                return Ok(());
+            }
+            let state = self.lock();
+            if state.truncating.is_some() || !(self.log_start_offset()..state.end).contains(&offset) {
+                return Ok(());
+            }
+            expected = state.epochs.epoch_at(offset).unwrap_or(-1);
+            if found > expected {
+                return Err(format!("batch has leader epoch {found}, expected {expected}"));
+            }
+            Ok(())
+        }
+    }
+
     /// Verifies the batches between two positions of a stored segment, which must end before `next_offset`. Parts
     /// already verified at this `version` of the files are not read again.
     pub(super) fn check_range(
@@ -46,7 +68,7 @@ impl PartitionLog {
         }
         let path = self.segment_path(segment.base);
         let bad = |position: u64, what: String| LogError::Damaged { path: path.clone(), position, what };
-        let mut part: Option<CheckedPart> = None;
+        let (mut part, mut check_epoch) = (None::<CheckedPart>, self.epoch_check());
         // Also read the following batch, which reveals whether the last one's offsets are too high.
         let mut scanner = Scanner::sparse(file, at, segment.size);
         while let Some((position, header)) = scanner.next_header().map_err(|f| f.into_error(&path))? {
@@ -55,6 +77,7 @@ impl PartitionLog {
                 break;
             }
             if !file.verifies() {
+                check_epoch(&header).map_err(|what| bad(position, what))?;
                 scanner.verify_if_small(position, &header).map_err(|f| f.into_error(&path))?;
             }
             expected = header.next_offset();
@@ -90,7 +113,7 @@ impl PartitionLog {
                 batch.base_offset
             )));
         }
-        Ok(())
+        self.epoch_check()(&header).map_err(damaged)
     }
 
     /// Detects external truncation of a segment: a range that ends at byte `end` must exist when it is sent.

@@ -11,7 +11,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use chronik_base::{Clock, Uuid};
+use chronik_base::Clock;
 
 use crate::checkpoint::{CheckpointFile, LoadedCheckpoint};
 use crate::decision::{LogCoverage, RecoveryAction, RecoveryFinding, decide};
@@ -249,7 +249,7 @@ fn is_lost(loaded: &LoadedCheckpoint, files: &[u64]) -> bool {
 fn has_partitions(house: &Housekeeping) -> Result<bool, LogError> {
     let folder = house.shared.root.join("partitions");
     let names = house.shared.disk.list(&folder).map_err(LogError::io("list", folder))?;
-    Ok(names.iter().any(|n| parse_partition_name(n).is_some()))
+    Ok(names.iter().any(|n| PartitionKey::parse(n).is_some()))
 }
 
 /// Fsyncs the checkpoint and the journal, which after a crash may be only in the page cache. They must be durable
@@ -327,12 +327,6 @@ fn checkpoint_after_faults(house: &Housekeeping, damaged: &[u64]) -> Result<(), 
     house.checkpoint(false)
 }
 
-/// Parses the partition from a directory name.
-fn parse_partition_name(name: &str) -> Option<PartitionKey> {
-    let (topic, partition) = name.split_once('-')?;
-    Some(PartitionKey { topic_id: Uuid::from_hex(topic)?, partition: partition.parse().ok()? })
-}
-
 /// Rebuilds the state of all partitions from their segments.
 fn rebuild_all(
     house: &Housekeeping,
@@ -347,7 +341,7 @@ fn rebuild_all(
     let folder = house.shared.root.join("partitions");
     let names = house.shared.disk.list(&folder).map_err(LogError::io("list", &folder))?;
     let deleted = house.partitions.deleted();
-    for key in names.iter().filter_map(|n| parse_partition_name(n)) {
+    for key in names.iter().filter_map(|n| PartitionKey::parse(n)) {
         if !deleted.contains(&key) {
             partitions.entry(key).or_insert_with(|| PartitionLog::unknown(&house.shared, key));
         }

@@ -124,9 +124,9 @@ fn a_flipped_bit_anywhere_costs_its_batch_and_no_other() {
     let stored = stored(20);
     // The first and last of a segment, one with an index entry, and the last of the log.
     for batch in [0, 9, 13, 14, 29] {
-        // No checksum covers the leader epoch.
-        for byte in (0..stored.batch_size).filter(|byte| !(12..16).contains(byte)) {
-            let bit = (byte as u8 + batch as u8) % 8;
+        for byte in 0..stored.batch_size {
+            // This one would lower the leader epoch, which is valid.
+            let bit = (byte as u8 + batch as u8) % if byte == 12 { 7 } else { 8 };
             stored.flip(batch, byte, bit);
             stored.manager.scrub();
             assert_eq!(stored.damage(), [(2 * batch, 2 * batch + 2)], "batch {batch}, byte {byte}");
@@ -369,28 +369,75 @@ fn a_missing_segment_is_noticed_without_a_manifest_or_without_a_checkpoint() {
 }
 
 #[test]
-fn a_checkpoint_notices_that_the_open_segment_was_removed() {
-    let stored = stored(20);
-    for is_removed in [false, true] {
-        if is_removed {
-            stored.disk.remove(&stored.segment(30)).unwrap();
-        }
-        stored.log.append_leader(batch(2, 20, 0), 0, 0).unwrap();
+fn records_appended_to_a_removed_open_segment_survive() {
+    // Small batches are spilled to the file, and large ones are written directly.
+    for (value_size, by_shutdown) in [(20, false), (20, true), (50_000, false), (50_000, true)] {
+        let stored = stored(value_size);
+        let append = || stored.log.append_leader(batch(2, value_size, 0), 0, 0).unwrap();
+        append();
         stored.manager.checkpoint().unwrap();
+        stored.disk.remove(&stored.segment(30)).unwrap();
+        append();
+        if by_shutdown {
+            stored.manager.close().unwrap();
+        } else {
+            stored.manager.checkpoint().unwrap();
+        }
+        let stored = stored.restart(Crash::PowerLoss);
+        assert_eq!(read_all(&stored.log, 1).len(), BATCHES as usize + 2);
+        assert!(!stored.log.is_damaged());
     }
-    until("located", || stored.damage() == [(60, 64)]);
 }
 
 #[test]
-fn a_directory_that_is_removed_under_a_running_log_is_repaired() {
+fn a_raised_leader_epoch_is_found_by_reads_and_by_the_scrubber_and_repaired() {
+    for (value_size, by_read) in [(20, true), (50_000, true), (20, false)] {
+        let (damaged, intact) = (stored_in_epoch(value_size, 2), stored_in_epoch(value_size, 2));
+        // A later epoch makes the raised one plausible.
+        damaged.log.begin_epoch(9);
+        damaged.flip(13, 15, 0);
+        if by_read {
+            assert!(damaged.log.read(26, 1, i64::MAX, true).is_err());
+        } else {
+            damaged.manager.scrub();
+        }
+        until("located", || damaged.damage() == [(26, 28)]);
+        damaged.repair_from(&intact).unwrap();
+        assert!(damaged.bytes(10) == intact.bytes(10));
+    }
+}
+
+#[test]
+fn the_index_of_a_missing_segment_shows_its_loss_in_a_compacted_log_without_a_manifest() {
     let (damaged, intact) = (stored(20), stored(20));
-    assert_eq!(damaged.unreadable(), []);
-    damaged.disk.remove_dir_all(damaged.segment(0).parent().unwrap()).unwrap();
-    damaged.log.append_leader(batch(2, 20, 0), 0, 0).unwrap();
-    damaged.manager.close().unwrap();
-    let damaged = damaged.restart(Crash::Kill);
-    damaged.log.check_files();
-    until("located", || damaged.damage() == [(0, 20), (20, 40), (40, 60)]);
+    let cleanup = CleanupPolicy { delete: false, compact: true };
+    damaged.log.set_options(topic(PartitionOptions { cleanup, ..(*damaged.log.options()).clone() }));
+    let path = damaged.segment(10);
+    [path.with_file_name("segments.cleaned"), path]
+        .iter()
+        .for_each(|path| damaged.disk.remove(path).unwrap());
+    assert!(damaged.log.read(20, 1, i64::MAX, true).is_err());
+    until("located", || damaged.damage() == [(20, 40)]);
     damaged.repair_from(&intact).unwrap();
-    assert!([0, 10, 20].into_iter().all(|batch| damaged.bytes(batch) == intact.bytes(batch)));
+    assert_eq!(damaged.unreadable(), []);
+}
+
+#[test]
+fn a_directory_that_is_removed_under_a_running_log_is_restored_from_open_files_or_reported() {
+    for are_open in [true, false] {
+        let (damaged, intact) = (stored(20), stored(20));
+        let cleanup = CleanupPolicy { delete: false, compact: true };
+        damaged.log.set_options(topic(PartitionOptions { cleanup, ..(*damaged.log.options()).clone() }));
+        assert!(!are_open || damaged.unreadable().is_empty());
+        damaged.disk.remove_dir_all(damaged.segment(0).parent().unwrap()).unwrap();
+        damaged.log.append_leader(batch(2, 20, 0), 0, 0).unwrap();
+        damaged.manager.close().unwrap();
+        let damaged = damaged.restart(Crash::Kill);
+        damaged.log.check_files();
+        if !are_open {
+            until("located", || damaged.damage() == [(0, 40), (40, 60)]);
+            damaged.repair_from(&intact).unwrap();
+        }
+        assert!(read_all(&damaged.log, 1)[..BATCHES as usize] == read_all(&intact.log, 1));
+    }
 }

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use chronik_log::{AppendError, LogOptions, StorageFault, StorageState};
+use chronik_log::{AppendError, LogOptions, ReadRequest, StorageFault, StorageState};
 use chronik_simulated_disk::SimulatedDisk;
 
 use crate::common::{batch, hold_writer, key, open_on, read_all, small_options, until};
@@ -38,4 +38,31 @@ fn a_hung_disk_rejects_appends_instead_of_pausing_connections_and_loses_none() {
         manager.checkpoint().unwrap();
         assert_eq!(read_all(&log, 1).len(), 2);
     }
+}
+
+#[test]
+fn a_read_from_a_hung_disk_does_not_rely_on_samples_of_the_page_cache() {
+    let disk = SimulatedDisk::new(1);
+    let options = LogOptions { io_timeout_ms: Some(500), ..small_options() };
+    let (manager, ..) = open_on(Arc::new(disk.clone()), Path::new("/data"), options);
+    let log = manager.create_partition(key(0), Arc::default()).unwrap();
+    log.append_leader(batch(1, 100_000, 0), 0, 0).unwrap();
+    manager.checkpoint().unwrap();
+    // Only a read of every byte notices this, as it would a page that is not cached.
+    let segment = disk.files().into_iter().find(|file| file.0.extension().is_some_and(|e| e == "log"));
+    assert!(disk.flip(&segment.unwrap().0, 50_000, 0));
+    let request = ReadRequest {
+        offset: 0,
+        max_bytes: 1,
+        upper_bound: 1,
+        at_least_one: true,
+        is_committed: false,
+        verifies: false,
+    };
+    assert!(log.try_read(&request).is_some());
+    let _held = hold_writer(&disk);
+    log.append_leader(batch(1, 10, 1), 0, 0).unwrap();
+    manager.kick();
+    until("stalled", || manager.state() == StorageState::Stalled);
+    assert!(log.try_read(&request).is_none());
 }

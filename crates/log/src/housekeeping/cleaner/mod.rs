@@ -170,7 +170,9 @@ impl Cleaner {
         }
         self.shared.counters.uncleanable.store(uncleanable, Ordering::Relaxed);
         let Some((partition, cleanable_range)) = best else { return false };
-        self.clean(&partition, &cleanable_range, now_ms).unwrap_or_else(|error| {
+        let cleaned = self.clean(&partition, &cleanable_range, now_ms);
+        partition.update_manifest();
+        cleaned.unwrap_or_else(|error| {
             set_aside(&partition, now_ms, &error);
             // The next log may succeed.
             true

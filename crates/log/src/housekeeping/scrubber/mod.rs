@@ -220,7 +220,7 @@ impl Scrubber {
         log: &Arc<PartitionLog>,
         segment: StoredSegment,
         generation: u64,
-        scan: &SegmentScan,
+        scan: &SegmentScan<'_>,
     ) -> bool {
         let known = log.damaged_ranges();
         if !log.record_scrub(segment.base, generation, &scan.found) {
@@ -260,14 +260,15 @@ impl Scrubber {
     }
 
     /// Scans one segment. Returns `None` if the pass was aborted.
-    fn scan(
+    fn scan<'a>(
         &self,
-        log: &PartitionLog,
+        log: &'a PartitionLog,
         segment: StoredSegment,
         throttle: &dyn Fn(u64) -> bool,
-    ) -> Result<Option<SegmentScan>, LogError> {
+    ) -> Result<Option<SegmentScan<'a>>, LogError> {
         let path = log.segment_path(segment.base);
-        let mut scan = SegmentScan::new(path.clone(), segment, log.log_start_offset());
+        log.rescue_if_removed(segment.base);
+        let mut scan = SegmentScan::new(log, segment);
         while !scan.is_done() {
             // Opened for each step: an open file would keep the space of a deleted segment.
             let read = match self.shared.disk.open(&path, OpenMode::Read).and_then(|file| scan.step(&*file)) {

@@ -1,4 +1,4 @@
-//! Checks one segment, a step at a time: the CRC and the offsets of each batch.
+//! Checks one segment, a step at a time: the CRC, the offsets and the leader epoch of each batch.
 
 use std::io;
 use std::path::PathBuf;
@@ -7,7 +7,7 @@ use chronik_base::Capacity;
 use chronik_records::{BatchHeader, CRC_COVERS_FROM, HEADER_SIZE};
 
 use crate::disk::DiskFile;
-use crate::partition::{DamagedRange, RANGES_MAX, StoredSegment};
+use crate::partition::{DamagedRange, PartitionLog, RANGES_MAX, StoredSegment};
 use crate::segment::{ScanFault, Scanner};
 
 /// Bytes read per step, unless one batch is larger. This also bounds memory, because a corrupt length field can claim
@@ -15,7 +15,8 @@ use crate::segment::{ScanFault, Scanner};
 const STEP: Capacity<u64> = Capacity::new(256 << 10, 150);
 
 /// The progress through a segment.
-pub(super) struct SegmentScan {
+pub(super) struct SegmentScan<'a> {
+    log: &'a PartitionLog,
     path: PathBuf,
     segment: StoredSegment,
     /// Only headers are checked below this offset, because recovery may have left only headers there.
@@ -32,10 +33,12 @@ pub(super) struct SegmentScan {
     pub(super) read_error: Option<String>,
 }
 
-impl SegmentScan {
-    pub(super) fn new(path: PathBuf, segment: StoredSegment, log_start: i64) -> Self {
+impl<'a> SegmentScan<'a> {
+    pub(super) fn new(log: &'a PartitionLog, segment: StoredSegment) -> Self {
+        let (path, log_start) = (log.segment_path(segment.base), log.log_start_offset());
         let (position, expected) = (0, segment.base);
         Self {
+            log,
             path,
             segment,
             log_start,
@@ -119,6 +122,7 @@ impl SegmentScan {
             let (from, to) = (self.expected, self.segment.end - 1);
             return Err(bad(format!("batch offsets {first} to {last} are outside the range {from} to {to}")));
         }
+        self.log.epoch_check()(&header).map_err(bad)?;
         *read += size;
         if last >= self.log_start && size <= STEP.get() {
             scanner.back_to(position);

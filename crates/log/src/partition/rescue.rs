@@ -1,0 +1,70 @@
+//! Writes back a segment that another process has removed while it was open. Appends went on to the removed file, which
+//! may be their only copy once the journal is released.
+
+use std::io;
+
+use chronik_base::Capacity;
+
+use super::PartitionLog;
+use crate::disk::{DiskFile, OpenMode, flush};
+use crate::files::FileKind;
+use crate::swap::RESCUED;
+
+/// Bytes that are copied at a time.
+const PIECE: Capacity = Capacity::new(1 << 20, 100);
+
+impl PartitionLog {
+    /// Restores a missing segment from its open file, or else has the scrubber report it. The caller holds the I/O lock.
+    pub(super) fn rescue_segment(&self, segment: i64) {
+        let key = self.file_key(segment, FileKind::Log);
+        if let Some(removed) = self.shared.files.get_if_open(key) {
+            let path = self.segment_path(segment);
+            match self.write_back(segment, &*removed) {
+                Ok(()) => {
+                    self.shared.files.forget(key);
+                    tracing::warn!(path = %path.display(), "restored a segment that another process had removed; do not delete files in the data directory");
+                }
+                Err(error) => {
+                    let _ = self.shared.disk.remove(&self.dir().join(RESCUED));
+                    tracing::error!(path = %path.display(), %error, "failed to restore a segment that another process has removed");
+                }
+            }
+        }
+        self.suspect(segment);
+    }
+
+    /// Like [`PartitionLog::rescue_segment`], before the scrubber scans a segment that may be missing.
+    pub(crate) fn rescue_if_removed(&self, segment: i64) {
+        let _io = self.lock_io();
+        let is_in_log = self.lock().stored_from(segment).is_some_and(|found| found.base == segment);
+        let is_open = self.shared.files.get_if_open(self.file_key(segment, FileKind::Log)).is_some();
+        if is_in_log
+            && is_open
+            && self.shared.disk.exists(&self.segment_path(segment)).is_ok_and(|exists| !exists)
+        {
+            self.rescue_segment(segment);
+        }
+    }
+
+    fn write_back(&self, segment: i64, removed: &dyn DiskFile) -> io::Result<()> {
+        {
+            let mut state = self.lock();
+            state.leaves_segment |= state.active.segment == segment;
+        }
+        // Direct batches that are queued still go to the removed file. One that fails is not part of the log.
+        self.shared.housekeeper().map_err(io::Error::other)?.write_and_wait();
+        let (disk, dir) = (&*self.shared.disk, self.dir());
+        self.ensure_dir()?;
+        let copy = dir.join(RESCUED);
+        disk.remove(&copy)?;
+        let (file, mut piece) = (disk.open(&copy, OpenMode::Create)?, vec![0; PIECE.get()]);
+        for position in (0..removed.len()?).step_by(piece.len()) {
+            let read = removed.read_at(&mut piece, position)?;
+            file.write_all_at(piece.get(..read).unwrap_or_default(), position)?;
+        }
+        flush(&*file)?;
+        disk.rename(&copy, &self.segment_path(segment))?;
+        disk.sync_dir(&dir)?;
+        disk.sync_dir(&self.shared.root.join("partitions"))
+    }
+}
