@@ -60,7 +60,9 @@ pub use on_behalf::OnBehalf;
 pub use outcome::{CloseReason, Outcome, Response};
 pub use peer_handler::{BrokerPeerHandler, ExternalCallHandler};
 pub use remote_storage::RemoteStorage;
-pub use replicas::{CommittedBounds, CommittedError, Replicas, STAGES, Traffic, check_log_exists};
+pub use replicas::{
+    CommittedBounds, CommittedError, Replicas, STAGES, Traffic, check_log_exists, forget_last_run,
+};
 pub use requests::{ProduceTrace, TraceSink};
 pub use shared_topic::{Bookmark, SharedRead, SharedTopic, SharedTopicError};
 pub use util::random::uuid as random_uuid;

@@ -18,6 +18,8 @@ pub(crate) const READ_SHARED: u8 = 53;
 pub(crate) const FORWARD_REQUEST: u8 = 54;
 /// Appends to a shared topic if it ends at the offset that the sender expects.
 pub(crate) const APPEND_SHARED: u8 = 55;
+/// Checks with a leader whether the caller may truncate its logs; `replicas/wire.rs` has the format.
+pub(crate) const CHECK_TRUNCATIONS: u8 = 56;
 /// Requests a group's lag history of the last hour from its coordinator. The request is the group id, and
 /// `groups/lag_history.rs` has the response format.
 pub(crate) const GET_LAG_HISTORY: u8 = 57;

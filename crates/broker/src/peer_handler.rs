@@ -10,9 +10,9 @@ use chronik_peer::{InboundLink, PeerEvent, PeerHandler, PeerInfo};
 use crate::api::{p02_list_offsets, p24_add_partitions_to_txn, p27_write_txn_markers, p55_describe_quorum};
 use crate::audit_topic;
 use crate::node_calls::{
-    APPEND_AUDIT, APPEND_SHARED, BALANCE, BESIDE_BROKER, DESCRIBE_QUORUM, FORWARD_REQUEST, GET_END_OFFSETS,
-    GET_LAG_HISTORY, GET_LOG_POSITIONS, GET_PRODUCERS, JOIN_TRANSACTION, READ_FOR_REPAIR, READ_SHARED,
-    REMOTE_STORAGE, SHARE_STATE, WRITE_MARKERS,
+    APPEND_AUDIT, APPEND_SHARED, BALANCE, BESIDE_BROKER, CHECK_TRUNCATIONS, DESCRIBE_QUORUM, FORWARD_REQUEST,
+    GET_END_OFFSETS, GET_LAG_HISTORY, GET_LOG_POSITIONS, GET_PRODUCERS, JOIN_TRANSACTION, READ_FOR_REPAIR,
+    READ_SHARED, REMOTE_STORAGE, SHARE_STATE, WRITE_MARKERS,
 };
 use crate::on_behalf;
 use crate::parts::Parts;
@@ -64,6 +64,7 @@ impl PeerHandler for BrokerPeerHandler {
             READ_FOR_REPAIR => Box::pin(parts.replicas.clone().read_for_repair(payload)),
             GET_PRODUCERS => Box::pin(parts.replicas.clone().export_producers(payload)),
             GET_LOG_POSITIONS => at_once(parts.replicas.report_positions(payload)),
+            CHECK_TRUNCATIONS => Box::pin(parts.replicas.clone().check_truncations(from.node(), payload)),
             SHARE_STATE => Box::pin(parts.shares.clone().handle_peer_call(payload)),
             BALANCE => Box::pin(parts.balancer.clone().respond_to_node(payload)),
             REMOTE_STORAGE => Box::pin(parts.remote_storage.clone().handle_peer_call(payload)),

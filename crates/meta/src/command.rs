@@ -335,6 +335,20 @@ impl PartitionChange {
             ..Self::default()
         }
     }
+
+    /// Returns the change that replaces a leader that may lack committed records with `leader`, if `current` still holds.
+    /// Replicas that may have copied their logs from the former leader stop being electable.
+    pub fn hand_over(topic: TopicId, partition: i32, current: &Partition, leader: NodeId) -> Self {
+        let without = |nodes: &[NodeId], node| Some(nodes.iter().copied().filter(|id| *id != node).collect());
+        let mut change = Self::sole_leader(topic, partition, current, leader);
+        if current.isr.contains(&leader) {
+            change.isr = without(&current.isr, current.leader);
+        }
+        if current.is_electable(leader) {
+            change.eligible_leaders = without(&current.eligible_leaders, leader);
+        }
+        change
+    }
 }
 
 /// The result of a command that is durable and applied.

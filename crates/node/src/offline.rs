@@ -60,6 +60,8 @@ impl StoppedNode {
             epoch_id: random_uuid(),
         };
         chronik_quorum::recover(&chronik_quorum::QuorumDataDir::at(directory.path()), recovery)?;
+        // The other replicas may never return.
+        chronik_broker::forget_last_run(directory.path()).map_err(StartError::Unusable)?;
         identity.role = IdentityRole::Voter;
         Ok(identity.write(directory.path(), true)?)
     }

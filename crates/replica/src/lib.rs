@@ -6,7 +6,8 @@
 //!   high watermark, completed waits and ISR proposals.
 //! - [`Follower`] is a follower of one partition in one leader epoch. It subscribes at the end of its log, truncates
 //!   where its log diverges from the leader's, accepts batches in order, and acknowledges what it has flushed.
-//! - [`respond_to_subscription`] is the leader's side of a subscription.
+//! - [`respond_to_subscription`] is the leader's side of a subscription, and [`Leader::on_truncation_request`] that of
+//!   the truncation that may follow.
 //!
 //! The crate has no clock: the caller passes monotonic milliseconds. A standalone node runs the same code, as a leader
 //! that is the only member of its ISR.
@@ -26,6 +27,7 @@ mod position;
 mod proposal;
 mod report;
 mod subscription;
+mod truncation;
 
 pub use acks::{AckQueue, AckTimeout};
 pub use follower::{Ack, Append, Follower, FollowerAction, FollowerError, FollowerState};
@@ -39,3 +41,4 @@ pub use subscription::{
     EpochLog, LeaderLog, StreamId, SubscriptionRefusal, SubscriptionRequest, SubscriptionResponse,
     respond_to_subscription,
 };
+pub use truncation::{CommitEvidence, HANDOVER_MS, TruncationRequest, TruncationVerdict};

@@ -49,6 +49,11 @@ impl Proposals {
         *self = Self::default();
     }
 
+    /// Notes a change on this partition epoch whose outcome is unknown. From `until_ms` on, a proposal settles it.
+    pub(crate) fn await_decision(&mut self, until_ms: u64) {
+        (self.unknown, self.retry_ms) = (true, until_ms);
+    }
+
     /// Returns the earliest time to send a proposal that is due at `due`, or `None` while another one is in flight.
     pub(crate) fn not_before(&self, due: u64) -> Option<u64> {
         (!self.in_flight).then_some(due.max(self.retry_ms))

@@ -38,7 +38,7 @@ pub use remote::{
     RestoreResponse, RestoredPartition, RestoredRecords, VerifyPosition, VerifyRequest, VerifyResponse,
 };
 pub use stop::StopCheck;
-pub use storage::{DAMAGED_MAX, DamagedLog, LogDirStatus, StorageStatus};
+pub use storage::{ConflictingLog, DAMAGED_MAX, DamagedLog, LogDirStatus, StorageStatus};
 pub use text::{bytes, count, duration, names};
 pub use topic::TopicSummary;
 pub use upgrade::{FeatureStatus, UpgradeStatus};

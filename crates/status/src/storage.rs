@@ -22,12 +22,27 @@ pub struct StorageStatus {
     pub damaged_left_out: u64,
     /// The number of replicas whose logs are lost, and that are not recreated yet.
     pub lost_replicas: u64,
+    /// The replicas that have other committed records than their leader; at most [`DAMAGED_MAX`] entries.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub conflicts: Vec<ConflictingLog>,
     /// The log directories, if there are several.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub directories: Vec<LogDirStatus>,
     /// Why tiered storage is failing on the node; absent if it works or is not used.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub remote_problem: Option<String>,
+}
+
+/// A replica that stays out of sync, because following its leader would discard committed records.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ConflictingLog {
+    /// The topic.
+    pub topic: String,
+    /// The partition.
+    pub partition: i32,
+    /// The first offset at which the logs differ.
+    pub offset: i64,
 }
 
 /// One of several log directories.
@@ -67,6 +82,7 @@ impl StorageStatus {
     /// Returns the problems for corrupt logs and unusable log directories on `node`.
     pub(crate) fn damage(&self, node: NodeId) -> Vec<Problem> {
         let mut problems: Vec<Problem> = self.damaged.iter().map(|log| log.problem(node)).collect();
+        problems.extend(self.conflicts.iter().map(|log| log.problem(node)));
         // With a remedy, the whole node is reported.
         for dir in self.directories.iter().filter(|_| self.remedy.is_none()) {
             problems.extend(dir.problem.as_ref().map(|problem| Problem {
@@ -85,10 +101,15 @@ impl StorageStatus {
             advice: Advice::Inspect,
         }));
         if self.lost_replicas > 0 {
-            problems.push(Problem { severity: Severity::Failing, kind: ProblemKind::NotReady,
-what: format!("node {node} has lost {}", count(self.lost_replicas, "replica", "replicas")),
-action: "the node recreates them once the metadata quorum has recorded the loss; if an upgrade is pending, run `chronik cluster upgrade finalize`".to_owned(),
-advice: Advice::Inspect, });
+            let action = "the node recreates them once the metadata quorum has recorded the loss; if an upgrade \
+                          is pending, run `chronik cluster upgrade finalize`";
+            problems.push(Problem {
+                severity: Severity::Failing,
+                kind: ProblemKind::NotReady,
+                what: format!("node {node} has lost {}", count(self.lost_replicas, "replica", "replicas")),
+                action: action.to_owned(),
+                advice: Advice::Inspect,
+            });
         }
         if self.damaged_left_out > 0 {
             problems.push(Problem {
@@ -106,14 +127,36 @@ advice: Advice::Inspect, });
     }
 }
 
+impl ConflictingLog {
+    fn problem(&self, node: NodeId) -> Problem {
+        let Self { topic, partition, offset } = self;
+        let action = "the leader's disk went back in time, and this replica does not catch up until you choose \
+                      one of the logs: follow docs/guides/backup-and-restore.md#conflicting-logs";
+        Problem {
+            severity: Severity::Failing,
+            kind: ProblemKind::NotReady,
+            what: format!(
+                "node {node} has committed records of {topic}-{partition} from offset {offset} on that the leader lacks"
+            ),
+            action: action.to_owned(),
+            advice: Advice::Inspect,
+        }
+    }
+}
+
 impl DamagedLog {
     fn problem(&self, node: NodeId) -> Problem {
         let name = format!("{}-{}", self.topic, self.partition);
         if let Some(error) = &self.read_error {
-            return Problem { severity: Severity::Failing, kind: ProblemKind::NotReady,
-what: format!("node {node} cannot read {name}: {error}"),
-action: "check the node's disk and the file's permissions; any other in-sync replica leads meanwhile. This clears 30 s after the last failed read".to_owned(),
-advice: Advice::RepairDisk, };
+            let action = "check the node's disk and the file's permissions; any other in-sync replica leads \
+                          meanwhile. This clears 30 s after the last failed read";
+            return Problem {
+                severity: Severity::Failing,
+                kind: ProblemKind::NotReady,
+                what: format!("node {node} cannot read {name}: {error}"),
+                action: action.to_owned(),
+                advice: Advice::RepairDisk,
+            };
         }
         let range = self.first_offset.zip(self.next_offset);
         let what = match range {

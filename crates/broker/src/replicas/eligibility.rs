@@ -2,16 +2,16 @@
 //!
 //! Before it is unfenced, a node checks whether its disk went back in time, and if so leaves every ISR and stops being
 //! an eligible leader. A partition that has no electable replica left then waits for all of its replicas, and the most
-//! complete log leads. `stale_leader.rs` handles what this check misses.
+//! complete log leads. `truncation.rs` handles what this check misses.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use chronik_base::NodeId;
+use chronik_base::{NodeId, Uuid};
 use chronik_config::{Flush, NodeConfig};
-use chronik_log::PartitionKey;
+use chronik_log::{LogDirs, PartitionKey};
 use chronik_meta::{Command, Image, Partition, PartitionChange, ReplicaFault};
 use chronik_replica::most_complete;
 
@@ -28,17 +28,24 @@ const ELECTIONS_MAX: usize = 200;
 pub(super) struct Eligibility {
     file: Arc<LastRunFile>,
     previous: LastRun,
+    /// This run's [`LastRun::created`].
+    created: BTreeMap<Uuid, u128>,
     /// Whether the metadata no longer relies on records that the previous process may have lost.
     is_checked: AtomicBool,
 }
 
 impl Eligibility {
     /// `was_clean` means that the log found a clean shutdown.
-    pub(super) fn open(node: &Node, config: &NodeConfig, was_clean: bool) -> Self {
+    pub(super) fn open(node: &Node, config: &NodeConfig, log: &LogDirs, was_clean: bool) -> Self {
         let (file, found) = LastRunFile::open(&node.data_path, !config.ephemeral);
         let is_incomplete = config.flush == Flush::Os && !was_clean;
         let unknown = LastRun { broker_epoch: i64::MAX, is_incomplete, ..LastRun::default() };
-        Self { file: Arc::new(file), previous: found.unwrap_or(unknown), is_checked: AtomicBool::new(false) }
+        Self {
+            file: Arc::new(file),
+            previous: found.unwrap_or(unknown),
+            created: log.creation_times(),
+            is_checked: AtomicBool::new(false),
+        }
     }
 
     /// Records the shutdown. Blocks on disk I/O.
@@ -72,7 +79,11 @@ impl Replicas {
 
     async fn check_eligibility(&self) -> LastRun {
         let broker_epoch = self.wait_for_registration().await;
-        let mut run = LastRun { broker_epoch, ..self.eligibility.previous.clone() };
+        let mut run = LastRun {
+            broker_epoch,
+            created: self.eligibility.created.clone(),
+            ..self.eligibility.previous.clone()
+        };
         let keys = electable_with_others(&self.metadata.image(), self.node.id);
         if !keys.is_empty()
             && let Some(reason) = self.why_incomplete(&keys).await
@@ -111,7 +122,11 @@ impl Replicas {
         if self.metadata.previous_broker_epoch() > previous.broker_epoch {
             return Some("the data directory is older than the node's last run");
         }
-        // A snapshot of a running node looks like a crash, and other log directories have no record of the last run.
+        let is_replaced = |(dir, now)| previous.created.get(dir).is_some_and(|then| then != now);
+        if self.eligibility.created.iter().any(is_replaced) {
+            return Some("the files are a copy of a node that had not shut down");
+        }
+        // A volume snapshot of a running node looks like a crash, and other log directories have no record of the last run.
         let positions = self.positions(replicas_of(&self.metadata.image(), keys)).await;
         let mut lacking = Vec::new();
         for ((key, _), other) in &positions {

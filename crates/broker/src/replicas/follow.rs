@@ -1,4 +1,4 @@
-//! The follower's side of replication: appends the leader's records, and truncates the log to the divergence point.
+//! The follower's side of replication: handles the leader's responses, and appends its records.
 //!
 //! Records are appended immediately, on the task that reads the connection.
 
@@ -12,16 +12,15 @@ use chronik_replica::{
 };
 
 use super::Replicas;
-use super::lost::Loss;
 use super::partition::Partition;
 use super::produce_wait::Wakers;
-use super::producer_transfer::LeaderProducers;
 use super::role::{LogEpochView, ReplicaRole};
+use super::truncation::Truncation;
 use super::wire::{self, BadFrame, LeaderOffsets, PartitionAck};
 
 /// Handles a leader's responses to subscriptions.
 pub(super) fn on_subscribed(replicas: &Arc<Replicas>, from: NodeId, payload: Bytes) -> Result<(), BadFrame> {
-    let mut later = Vec::new();
+    let (mut later, mut truncations) = (Vec::new(), Vec::new());
     let mut wakers = Wakers::default();
     for (key, stream, response) in wire::decode_subscribed(payload)? {
         let Some(partition) = replicas.hosted(key) else { continue };
@@ -33,14 +32,6 @@ pub(super) fn on_subscribed(replicas: &Arc<Replicas>, from: NodeId, payload: Byt
                 SubscriptionResponse::Reset { log_start }
             }
             other => other,
-        };
-        let loss = match response {
-            SubscriptionResponse::Diverged { log_start, .. } => Some((Loss::Truncated, log_start)),
-            SubscriptionResponse::Reset { log_start } if replicas.lost.is_suspect(key) => {
-                Some((Loss::Dropped, log_start))
-            }
-            // After any other reset the leader has the records, or has deleted them.
-            _ => None,
         };
         match partition.on_subscription_response(stream, response, &mut wakers) {
             Ok(FollowerAction::Stream) => {
@@ -54,8 +45,8 @@ pub(super) fn on_subscribed(replicas: &Arc<Replicas>, from: NodeId, payload: Byt
                 tracing::debug!(topic = %partition.topic, partition = partition.index, leader = from, reason = %refusal, "leader rejected subscription; retrying");
                 later.push(key);
             }
-            Ok(truncation @ (FollowerAction::TruncateTo(_) | FollowerAction::ResetTo(_))) => {
-                truncate_log(replicas, &partition, from, truncation, loss);
+            Ok(action @ (FollowerAction::TruncateTo(_) | FollowerAction::ResetTo(_))) => {
+                truncations.push(Truncation { partition, leader: from, response, action });
             }
             // The response is for an earlier subscription.
             Err(_) => {}
@@ -63,6 +54,7 @@ pub(super) fn on_subscribed(replicas: &Arc<Replicas>, from: NodeId, payload: Byt
     }
     wakers.wake_all();
     replicas.following.send_acks(&replicas.peers);
+    replicas.truncate_logs(from, truncations);
     replicas.want_later(later);
     Ok(())
 }
@@ -99,75 +91,6 @@ impl Replicas {
         state.is_some_and(|state| !state.isr.contains(&self.node.id))
             || self.metadata.quorum().is_isolated(self.node.now_ms())
     }
-}
-
-/// Truncates a log to the leader's divergence point. This blocks on disk, so it runs in its own task, and the partition
-/// keeps its role until it is done. `loss` describes how lost committed records are reported, with the leader's log
-/// start offset.
-fn truncate_log(
-    replicas: &Arc<Replicas>,
-    partition: &Arc<Partition>,
-    leader: NodeId,
-    truncation: FollowerAction,
-    loss: Option<(Loss, i64)>,
-) {
-    let (replicas, partition) = (replicas.clone(), partition.clone());
-    let truncate = move |replicas: Arc<Replicas>, partition: Arc<Partition>, producers| {
-        let (start, end) = (partition.log.log_start_offset(), partition.log.log_end_offset());
-        let committed = replicas.lost.committed(&partition.log);
-        let done = match truncation {
-            FollowerAction::ResetTo(offset) => {
-                tracing::info!(topic = %partition.topic, partition = partition.index, from = end, to = offset, leader, "truncating log fully and restarting at the leader's offset");
-                let done = partition.log.reset_to(offset);
-                if let (Ok(()), Some(producers)) = (&done, producers) {
-                    LeaderProducers::import(producers, &partition, leader);
-                }
-                done
-            }
-            FollowerAction::TruncateTo(offset) => {
-                if offset < end {
-                    tracing::info!(topic = %partition.topic, partition = partition.index, from = end, to = offset, leader, "truncating log to the leader's divergence point");
-                }
-                // If the replica is in the ISR, the new leader's producers are waiting for it.
-                partition.log.truncate_quickly(offset)
-            }
-            FollowerAction::Stream | FollowerAction::Refused(_) => Ok(()),
-        };
-        let key = partition.key();
-        match done {
-            Ok(()) => {
-                let first = if let FollowerAction::TruncateTo(offset) = truncation {
-                    replicas.lost.on_truncated(key, offset);
-                    offset
-                } else {
-                    replicas.lost.on_emptied(key);
-                    start
-                };
-                if let Some((loss, leaders_start)) = loss {
-                    let offsets = first.max(leaders_start)..end;
-                    replicas.report_loss(&partition, loss, offsets, committed, leader);
-                }
-                replicas.finish_truncation(&partition);
-            }
-            Err(error) => {
-                replicas.following.log_failure(
-                    &replicas,
-                    &partition,
-                    leader,
-                    "failed to truncate the log to the leader's divergence point",
-                    &error,
-                );
-                replicas.finish_truncation(&partition);
-                replicas.want_later(vec![key]);
-                return;
-            }
-        }
-        replicas.following.want(key);
-    };
-    tokio::spawn(async move {
-        let producers = replicas.fetch_producers(&partition, leader, truncation).await;
-        chronik_tasks::spawn_blocking(move || truncate(replicas, partition, producers));
-    });
 }
 
 /// Handles batches from a leader. The log write is started at the end of the socket read.
@@ -358,6 +281,8 @@ impl Partition {
             }
             if matches!(action, FollowerAction::TruncateTo(_) | FollowerAction::ResetTo(_)) {
                 state.is_truncating = true;
+            } else if action == FollowerAction::Stream {
+                (state.unconfirmed_end, state.conflict) = (None, None);
             }
             Ok(action)
         });

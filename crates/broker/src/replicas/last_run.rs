@@ -1,8 +1,9 @@
 //! The file in which a process records for the next one whether its logs can be trusted, like Kafka's clean shutdown file.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+use chronik_base::Uuid;
 use chronik_base::sync::Mutex;
 use chronik_log::PartitionKey;
 use chronik_quorum::Host;
@@ -18,6 +19,8 @@ pub(super) struct LastRun {
     pub(super) is_incomplete: bool,
     /// The partitions for which this node gave up its eligibility, and that have had no leader since.
     pub(super) recovering: BTreeSet<PartitionKey>,
+    /// The creation time of each log directory, which a copy does not preserve. Empty after a shutdown.
+    pub(super) created: BTreeMap<Uuid, u128>,
 }
 
 impl LastRun {
@@ -29,7 +32,13 @@ impl LastRun {
             let (topic, partition) = line.strip_prefix("recovering ")?.split_once(' ')?;
             Some(PartitionKey { topic_id: topic.parse().ok()?, partition: partition.parse().ok()? })
         };
-        Some(Self { broker_epoch, is_incomplete, recovering: lines.filter_map(key).collect() })
+        let time = |line: &str| {
+            let (dir, nanos) = line.strip_prefix("created ")?.split_once(' ')?;
+            Some((dir.parse().ok()?, nanos.parse().ok()?))
+        };
+        let (recovering, created) =
+            (lines.clone().filter_map(key).collect(), lines.filter_map(time).collect());
+        Some(Self { broker_epoch, is_incomplete, recovering, created })
     }
 
     fn text(&self) -> String {
@@ -37,6 +46,7 @@ impl LastRun {
         text.extend(
             self.recovering.iter().map(|key| format!("recovering {} {}\n", key.topic_id, key.partition)),
         );
+        text.extend(self.created.iter().map(|(dir, nanos)| format!("created {dir} {nanos}\n")));
         text
     }
 }
@@ -69,9 +79,8 @@ impl LastRunFile {
     pub(super) fn close(&self, is_complete: bool) {
         if let Some((path, Some(run))) = self.state.lock().take()
             && is_complete
-            && run.is_incomplete
         {
-            replace(&path, &LastRun { is_incomplete: false, ..run });
+            replace(&path, &LastRun { is_incomplete: false, created: BTreeMap::new(), ..run });
         }
     }
 }
@@ -83,4 +92,12 @@ fn replace(path: &Path, run: &LastRun) {
         tracing::warn!(%error, "failed to record this run; the next start may not detect a restored disk");
         let _ = host.remove(path, true);
     }
+}
+
+/// Makes the next process rely on the logs in this data directory, even if they are an older copy.
+///
+/// # Errors
+/// The record of the last run cannot be removed.
+pub fn forget_last_run(directory: &Path) -> Result<(), String> {
+    Host::default().remove(&directory.join(FILE), true).map_err(|error| error.to_string())
 }

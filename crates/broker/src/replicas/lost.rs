@@ -2,7 +2,7 @@
 //!
 //! A log does not store its high watermark, and a restored node has just started, so high watermarks are checkpointed
 //! in a separate file. They determine what is reported, and what a restarted leader serves before it has enough in-sync
-//! replicas. They can prevent a truncation (`stale_leader.rs`), but never cause one.
+//! replicas. They can prevent a truncation (`truncation.rs`), but never cause one.
 
 use std::collections::BTreeMap;
 use std::io::{ErrorKind, Read, Write};

@@ -48,9 +48,7 @@ impl Replicas {
             wire::PROGRESS => follow::on_progress(self, payload),
             wire::FLUSH => follow::on_flush(self, payload),
             wire::ENDED => follow::on_ended(self, payload),
-            wire::SUBSCRIBED => self
-                .reject_stale_leader(from, payload.clone())
-                .and_then(|()| follow::on_subscribed(self, from, payload)),
+            wire::SUBSCRIBED => follow::on_subscribed(self, from, payload),
             _ => {
                 tracing::warn!(node = from, kind, "dropped replication message of unknown kind");
                 Ok(())

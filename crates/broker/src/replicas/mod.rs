@@ -12,6 +12,7 @@ mod copy_lag;
 mod counted_store;
 mod counters;
 mod current_log;
+mod dir_threads;
 mod diverged;
 mod download;
 mod eligibility;
@@ -19,6 +20,7 @@ mod feed;
 mod fetch_wait;
 mod follow;
 mod following;
+mod handover;
 mod hosting;
 mod isr;
 mod last_run;
@@ -41,13 +43,13 @@ mod remote_epochs;
 mod repair;
 mod role;
 mod stages;
-mod stale_leader;
 mod storage;
 mod tail;
 mod throttle;
 mod tiered_store;
 mod tiering;
 mod topics;
+mod truncation;
 mod waits;
 mod wire;
 mod yielding;
@@ -79,15 +81,16 @@ use eligibility::Eligibility;
 use feed::Feed;
 use following::Subscriptions;
 use isr::IsrChanges;
+pub use last_run::forget_last_run;
 use lost::LostRecords;
 pub use lost::check_log_exists;
 use marks::OffsetPropagator;
 use moves::Moves;
 use remote::RemoteReads;
 use repair::Repairs;
-use stale_leader::StaleLeaders;
 use storage::Storage;
 use throttle::ReplicationThrottle;
+use truncation::Truncations;
 use waits::Waits;
 
 pub(crate) use appends::{Acks, AppendTime, PartitionAppendError, TransactionMarker};
@@ -138,7 +141,7 @@ pub struct Replicas {
     repairs: Repairs,
     lost: LostRecords,
     eligibility: Eligibility,
-    stale_leaders: StaleLeaders,
+    truncations: Truncations,
     /// Set while the metadata is replayed from the beginning alongside existing logs. An old image must not delete a
     /// log that the current one assigns here, so no replica is opened before the image has this process's registration.
     awaits_registration: AtomicBool,
@@ -235,8 +238,8 @@ impl Replicas {
         let remote_reads = RemoteReads::new(reader, metadata.clone());
         let replicas = Arc::new(Self {
             lost: LostRecords::open(&node.data_path),
-            eligibility: Eligibility::open(&node, &settings.fixed, opened.was_clean),
-            stale_leaders: StaleLeaders::default(),
+            eligibility: Eligibility::open(&node, &settings.fixed, &opened.log, opened.was_clean),
+            truncations: Truncations::default(),
             awaits_registration: is_replaying.into(),
             topics: TopicRegistry::default(),
             counters: ReplicaCounters::default(),
@@ -283,7 +286,6 @@ impl Replicas {
         self.runtime.spawn(Tiering::run(Arc::downgrade(self)));
         self.runtime.spawn(TieredStore::maintain(Arc::downgrade(self)));
         self.runtime.spawn(Self::keep_checkpointing(Arc::downgrade(self)));
-        self.runtime.spawn(self.clone().keep_replacing_stale_leaders());
         if self.metadata.quorum().is_repairing() {
             self.runtime.spawn(self.clone().distrust_diverged());
         }

@@ -79,6 +79,7 @@ impl Partition {
         log: Arc<PartitionLog>,
         settings: Arc<TopicSettings>,
     ) -> Arc<Self> {
+        let role = RoleState { unconfirmed_end: Some(log.log_end_offset()), ..RoleState::default() };
         let partition = Arc::new(Self {
             topic,
             index,
@@ -89,7 +90,7 @@ impl Partition {
             remote: Mutex::default(),
             has_remote: AtomicBool::new(false),
             mirrored_end: AtomicI64::new(-1),
-            role: Mutex::default(),
+            role: Mutex::new(role),
             switched: Condvar::default(),
             moved_to: AtomicI64::new(i64::MAX),
             published: PublishedRole {

@@ -12,9 +12,9 @@ use chronik_base::sync::Mutex;
 use chronik_base::{Capacity, Chunk};
 use chronik_log::{LoadedRead, PartitionLog, ReadError, ReadOutcome, ReadRequest};
 use prometheus_client::metrics::counter::Counter;
-use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
+use super::dir_threads::DirThreads;
 use super::fetch_wait::{FetchWait, Watchers};
 use super::partition::Partition;
 use super::produce_wait::Wakers;
@@ -34,9 +34,7 @@ const KEEP: Duration = Duration::from_secs(2);
 
 /// Reads partitions for one kind of client. Each kind has its own threads, so consumers cannot delay replication.
 pub(crate) struct LogReader {
-    /// By log directory, so that a disk that hangs takes only its own threads.
-    threads: Mutex<HashMap<usize, Arc<Semaphore>>>,
-    threads_max: usize,
+    pub(super) threads: DirThreads,
     /// `None` for followers, which copy only the local log. A completed load wakes their feeds.
     remote: Option<Arc<RemoteReads>>,
     loads: Mutex<Loads>,
@@ -82,20 +80,11 @@ impl LogReader {
 
     fn new(threads_max: usize, remote: Option<Arc<RemoteReads>>) -> Arc<Self> {
         Arc::new(Self {
-            threads: Mutex::default(),
-            threads_max,
+            threads: DirThreads::new(threads_max),
             remote,
             loads: Mutex::default(),
             started: Counter::default(),
         })
-    }
-
-    pub(super) fn threads(&self, log: &PartitionLog) -> Arc<Semaphore> {
-        self.threads
-            .lock()
-            .entry(log.dir_id())
-            .or_insert_with(|| Arc::new(Semaphore::new(self.threads_max)))
-            .clone()
     }
 
     /// Reads without blocking. Returns `None` while the data is being loaded; `wait` is notified when to try again.
@@ -173,7 +162,8 @@ impl LogReader {
 
     async fn load(self: Arc<Self>, partition: Arc<Partition>, request: ReadRequest) {
         let read = {
-            let (_permit, log) = (self.threads(&partition.log).acquire_owned().await, partition.log.clone());
+            let (_permit, log) =
+                (self.threads.of(&partition.log).acquire_owned().await, partition.log.clone());
             chronik_tasks::spawn_blocking(move || log.load(&request)).await.ok()
         };
         let ahead = read.as_ref().filter(|read| read.readahead_bytes > 0);
@@ -211,7 +201,7 @@ impl LogReader {
     /// Keeps the disk busy while the client processes its records, unless loads are waiting for a thread.
     async fn read_ahead(&self, log: Arc<PartitionLog>, offset: i64, bytes: u64) {
         let address = Arc::as_ptr(&log).addr();
-        let Ok(_permit) = self.threads(&log).try_acquire_owned() else { return };
+        let Ok(_permit) = self.threads.of(&log).try_acquire_owned() else { return };
         if self.loads.lock().reading_ahead.insert(address) {
             let _ = chronik_tasks::spawn_blocking(move || log.read_ahead(offset, bytes)).await;
             self.loads.lock().reading_ahead.remove(&address);

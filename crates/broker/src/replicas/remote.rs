@@ -307,7 +307,7 @@ impl Replicas {
     ) -> Result<T, E> {
         let log = partition.log.clone();
         log.check_responsive()?;
-        let permit = self.consumer_reader.threads(&log).acquire_owned().await;
+        let permit = self.consumer_reader.threads.of(&log).acquire_owned().await;
         let done = chronik_tasks::spawn_blocking(move || {
             let _permit = permit;
             work(&log)

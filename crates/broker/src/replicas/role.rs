@@ -36,6 +36,11 @@ pub(super) struct RoleState {
     /// A leader epoch whose stream delivered records of a later epoch, which were rejected. If the leader grants
     /// another stream, it is still the leader and they are accepted: a former voter assigned such epochs.
     pub(super) doubted_epoch: Option<i32>,
+    /// The log end offset when the log was opened, while the metadata relies on it and no other leader has confirmed it.
+    /// See [`Leader::on_truncation_request`].
+    pub(super) unconfirmed_end: Option<i64>,
+    /// See [`Partition::conflict`].
+    pub(super) conflict: Option<i64>,
     /// Produce requests whose stages are timed.
     pub(super) timed: Timed,
 }
@@ -91,6 +96,13 @@ impl Partition {
         wakers: &mut Wakers,
     ) -> RoleChange {
         let (change, _) = self.change(wakers, |state, wakers| {
+            if context.is_registered && !now.is_electable(context.node) {
+                // Only an election that accepts a loss can make this node the leader before it has followed another.
+                state.unconfirmed_end = None;
+            }
+            if now.leader == context.node {
+                state.conflict = None;
+            }
             if state.is_truncating {
                 state.next = Some(Box::new(now.clone()));
                 return RoleChange::None;

@@ -10,10 +10,11 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use chronik_base::{Capacity, Uuid};
 use chronik_log::PartitionKey;
 use chronik_replica::{
-    LogPosition, StreamId, SubscriptionRefusal, SubscriptionRequest, SubscriptionResponse,
+    CommitEvidence, LogPosition, StreamId, SubscriptionRefusal, SubscriptionRequest, SubscriptionResponse,
+    TruncationRequest, TruncationVerdict,
 };
 
-use crate::node_calls::{GET_LOG_POSITIONS, READ_FOR_REPAIR};
+use crate::node_calls::{CHECK_TRUNCATIONS, GET_LOG_POSITIONS, READ_FOR_REPAIR};
 
 /// Follower to leader: the partitions to replicate, and their start offsets.
 pub(super) const SUBSCRIBE: u8 = 32;
@@ -352,6 +353,59 @@ pub(super) fn decode_positions(bytes: Bytes) -> Result<Vec<(PartitionKey, LogPos
             LogPosition { last_epoch: from.i32()?, log_end: from.i64()?, committed: from.i64()? },
         ))
     })
+}
+
+/// Encodes a [`CHECK_TRUNCATIONS`] request.
+pub(super) fn encode_truncations(all: impl Iterator<Item = (PartitionKey, TruncationRequest)>) -> Bytes {
+    let mut to = BytesMut::new();
+    for (key, request) in all {
+        put_key(&mut to, key);
+        to.put_i32(request.leader_epoch);
+        to.put_i64(request.offset);
+        to.put_u8(match request.evidence {
+            CommitEvidence::None => 0,
+            CommitEvidence::Committed => 1,
+            CommitEvidence::MaybeGivenUp => 2,
+        });
+    }
+    to.freeze()
+}
+
+pub(super) fn decode_truncations(bytes: Bytes) -> Result<Vec<(PartitionKey, TruncationRequest)>, BadFrame> {
+    FieldReader { bytes, kind: CHECK_TRUNCATIONS }.entries(KEY_BYTES + 4 + 8 + 1, |from| {
+        let (key, leader_epoch, offset) = (from.key()?, from.i32()?, from.i64()?);
+        let evidence = match from.u8()? {
+            0 => CommitEvidence::None,
+            1 => CommitEvidence::Committed,
+            2 => CommitEvidence::MaybeGivenUp,
+            _ => return Err(BadFrame { kind: CHECK_TRUNCATIONS }),
+        };
+        Ok((key, TruncationRequest { leader_epoch, offset, evidence }))
+    })
+}
+
+/// Encodes a [`CHECK_TRUNCATIONS`] response, in the order of the request.
+pub(super) fn encode_verdicts(all: &[TruncationVerdict]) -> Bytes {
+    let code = |verdict: &TruncationVerdict| match verdict {
+        TruncationVerdict::Retry => 0,
+        TruncationVerdict::Truncate => 1,
+        TruncationVerdict::Unconfirmed => 2,
+        TruncationVerdict::Conflict => 3,
+        TruncationVerdict::HandOver => 4,
+    };
+    all.iter().map(code).collect()
+}
+
+/// An unknown verdict keeps the log.
+pub(super) fn decode_verdicts(bytes: &[u8]) -> Vec<TruncationVerdict> {
+    let verdict = |code: &u8| match code {
+        1 => TruncationVerdict::Truncate,
+        2 => TruncationVerdict::Unconfirmed,
+        3 => TruncationVerdict::Conflict,
+        4 => TruncationVerdict::HandOver,
+        _ => TruncationVerdict::Retry,
+    };
+    bytes.iter().map(verdict).collect()
 }
 
 /// Encodes a [`READ_FOR_REPAIR`] request.

@@ -11,7 +11,7 @@ use chronik_base::sync::Mutex;
 use chronik_log::{LogDir, StorageState};
 use chronik_metrics::MetricsPage;
 use chronik_peer::Peers;
-use chronik_status::{DAMAGED_MAX, DamagedLog, LogDirStatus, StorageStatus};
+use chronik_status::{ConflictingLog, DAMAGED_MAX, DamagedLog, LogDirStatus, StorageStatus};
 
 use crate::metadata::Metadata;
 use crate::node::Node;
@@ -81,6 +81,10 @@ impl StatusReporter {
         let mut topics = self.replicas.topics.all();
         topics.sort_by(|a, b| a.name.cmp(&b.name));
         for partition in topics.iter().flat_map(|topic| topic.partitions()) {
+            if let Some(offset) = partition.conflict().filter(|_| status.conflicts.len() < DAMAGED_MAX) {
+                let (topic, partition) = (partition.topic.to_string(), partition.index);
+                status.conflicts.push(ConflictingLog { topic, partition, offset });
+            }
             let Some(repair) = self.replicas.repair_of(partition) else { continue };
             let log = DamagedLog {
                 topic: partition.topic.to_string(),

@@ -5,6 +5,8 @@ use std::fs;
 use chronik_node_launcher::Signal;
 use serde_json::Value;
 
+use crate::common::{run, stdout};
+use crate::disk_faults::partition;
 use crate::fleet::{Fleet, wait_until};
 use crate::restore::{file, power_off, records, wait_for_nodes};
 use crate::stored_formats::copy;
@@ -28,9 +30,26 @@ fn snapshot(fleet: &Fleet, id: u16) {
     signal(Signal::CONT);
 }
 
-fn restore(fleet: &Fleet, id: u16) {
+/// Restores the copy as `cp` would.
+fn restore_files(fleet: &Fleet, id: u16) {
     fleet.wipe(id);
     fs::rename(fleet.data_dir(id).with_extension("copy"), fleet.data_dir(id)).unwrap();
+}
+
+/// Restores the copy as a volume snapshot would, which preserves the creation time of the journal's directory.
+fn restore(fleet: &Fleet, id: u16) {
+    let (journal, kept) = (fleet.data_dir(id).join("journal"), fleet.data_dir(id).with_extension("journal"));
+    fs::rename(&journal, &kept).unwrap();
+    fs::read_dir(&kept).unwrap().for_each(|file| fs::remove_file(file.unwrap().path()).unwrap());
+    restore_files(fleet, id);
+    copy(&journal, &kept);
+    fs::remove_dir_all(&journal).unwrap();
+    fs::rename(kept, journal).unwrap();
+}
+
+/// Leaves the nodes as if they had crashed before they checkpointed a high watermark.
+fn forget_commits(fleet: &Fleet, ids: &[u16]) {
+    ids.iter().for_each(|id| drop(fs::remove_file(fleet.data_dir(*id).join("high-watermarks.txt"))));
 }
 
 fn start(fleet: &mut Fleet, ids: &[u16]) {
@@ -63,7 +82,13 @@ fn assert_recovers(fleet: &Fleet) {
 
 /// Node 1 votes. The others are stopped, and node 2, which was the last in the ISR, has lost the record `new`.
 fn last_replica_goes_back(min_isr: u16, flags: &[&str]) -> Fleet {
-    let mut fleet = cluster(1, 4, min_isr, flags);
+    let fleet = last_replica_crashes(cluster(1, 4, min_isr, flags));
+    restore(&fleet, 2);
+    fleet
+}
+
+/// The same, before the copy of node 2 is restored.
+fn last_replica_crashes(mut fleet: Fleet) -> Fleet {
     snapshot(&fleet, 2);
     wait_for_nodes(&fleet, 1);
     fleet.produce("orders", "new\n");
@@ -75,7 +100,6 @@ fn last_replica_goes_back(min_isr: u16, flags: &[&str]) -> Fleet {
     }
     [4, 3].into_iter().for_each(|id| stop(&mut fleet, id));
     fleet.crash(2);
-    restore(&fleet, 2);
     fleet
 }
 
@@ -134,10 +158,91 @@ fn conflicting_committed_records_are_kept_until_an_unclean_election() {
     fleet.produce("orders", "other\n");
     start(&mut fleet, &[3]);
     fleet.nodes.get_mut(&3).unwrap().expect_log("this replica keeps its log");
+    let status = fleet.fails("cluster status --check");
+    assert!(status.contains("node 3 has committed records of orders-0 from offset 1 on"), "{status}");
     assert_eq!(records(&fleet, "orders"), ["old", "other"]);
     stop(&mut fleet, 2);
     fleet.ok("topic elect orders --unclean");
     start(&mut fleet, &[2]);
     wait_for_nodes(&fleet, 1);
     assert_eq!(records(&fleet, "orders"), ["old", "new"]);
+}
+
+#[test]
+fn a_file_copy_of_a_running_node_does_not_lead() {
+    let mut fleet = last_replica_crashes(cluster(1, 4, 1, &[]));
+    restore_files(&fleet, 2);
+    start(&mut fleet, &[2]);
+    wait_until("the node is unfenced", || fleet.broker(2)["fenced"] == false);
+    assert_eq!(fleet.status()["partitions"][0]["leader"], Value::Null);
+    start(&mut fleet, &[3, 4]);
+    assert_recovers(&fleet);
+}
+
+#[test]
+fn a_follower_that_missed_the_commit_takes_over_from_a_restarted_leader() {
+    // With 2 the follower is an eligible leader, and with 1 it is not.
+    for min_isr in [2, 1] {
+        let mut fleet = last_replica_goes_back(min_isr, &[]);
+        forget_commits(&fleet, &[3, 4]);
+        start(&mut fleet, &[2]);
+        wait_for_leader(&fleet, Some(2));
+        start(&mut fleet, &[3]);
+        wait_until("the logs agree", || partition(&fleet.servers(), "orders")["isr"][1].is_number());
+        assert_recovers(&fleet);
+    }
+}
+
+#[test]
+fn records_committed_just_before_all_nodes_crash_survive_a_snapshot_of_the_leader() {
+    let mut fleet = cluster(3, 3, 2, &[]);
+    wait_until("node 1 leads", || {
+        fleet.attempt("topic elect orders");
+        partition(&fleet.servers(), "orders")["leader"] == 1
+    });
+    snapshot(&fleet, 1);
+    wait_for_nodes(&fleet, 3);
+    fleet.produce("orders", "new\n");
+    power_off(&mut fleet);
+    restore(&fleet, 1);
+    forget_commits(&fleet, &[2, 3]);
+    start(&mut fleet, &[1, 2]);
+    wait_until("the records are readable", || {
+        stdout(&fleet.attempt("consume orders --timeout 2")) == "old\nnew\n"
+    });
+    fleet.start(3);
+    assert_recovers(&fleet);
+}
+
+#[test]
+fn an_unclean_election_of_another_partition_does_not_give_up_committed_records() {
+    let fleet = cluster(1, 4, 1, &[]);
+    fleet.topic_on("spare", "4,2");
+    let mut fleet = last_replica_crashes(fleet);
+    restore(&fleet, 2);
+    start(&mut fleet, &[4]);
+    wait_until("the election", || fleet.attempt("topic elect spare --unclean").status.success());
+    fleet.ok("topic delete spare");
+    stop(&mut fleet, 4);
+    start(&mut fleet, &[2]);
+    wait_until("node 2 leads", || partition(&fleet.servers(), "orders")["leader"] == 2);
+    start(&mut fleet, &[3]);
+    wait_until("the logs agree", || partition(&fleet.servers(), "orders")["isr"][1].is_number());
+    assert_recovers(&fleet);
+}
+
+#[test]
+fn records_that_may_be_committed_are_saved_before_they_are_truncated() {
+    let mut fleet = last_replica_goes_back(1, &[]);
+    forget_commits(&fleet, &[3]);
+    start(&mut fleet, &[2]);
+    fleet.produce("orders", "other\n");
+    start(&mut fleet, &[3]);
+    wait_until("the logs agree", || partition(&fleet.servers(), "orders")["isr"][1].is_number());
+    fleet.nodes.get_mut(&3).unwrap().expect_log("truncating records that a restarted leader lacks");
+    fleet.stop(3);
+    let dir = fleet.data_dir(3).display().to_string();
+    let saved = stdout(&run(&["log", "dump", "--truncated", "--records", "--data-dir", &dir]));
+    assert!(saved.starts_with("orders-0 1: ") && saved.ends_with("value \"new\"\n"), "{saved}");
+    assert_eq!(saved.lines().count(), 1);
 }

@@ -9,5 +9,6 @@ mod lag;
 mod min_insync;
 mod proposals;
 mod streams;
+mod truncations;
 mod watermark;
 mod world;

@@ -1,0 +1,244 @@
+//! Truncates a follower's log to the leader's divergence point, without destroying committed records.
+//!
+//! The leader's disk may have gone back in time, so the follower first checks with the leader (`handover.rs`). If both
+//! have committed records at the same offsets, either log would lose some, and the follower stays out of sync until an
+//! operator decides. Where it cannot be known whether the records were committed, the follower saves a copy.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_base::{CallError, LogLimiter, NodeId, Transport};
+use chronik_replica::{
+    CommitEvidence, FollowerAction, SubscriptionResponse, TruncationRequest, TruncationVerdict,
+};
+
+use super::dir_threads::DirThreads;
+use super::eligibility::state_of;
+use super::lost::Loss;
+use super::partition::Partition;
+use super::producer_transfer::LeaderProducers;
+use super::{Replicas, wire};
+use crate::node_calls::CHECK_TRUNCATIONS;
+
+/// A promotion or a recovery of the quorum, which accepts a loss as an unclean election does, raises leader epochs by
+/// 10,000 or more. The discarded history may have used some of those.
+const FORCED_EPOCH_GAP: i32 = 5_000;
+/// A leader that freezes during the call delays the partitions' next roles by this long.
+const CALL_TIMEOUT: Duration = Duration::from_secs(1);
+/// The maximum number of concurrent truncations per log directory. They share fsyncs.
+const THREADS_MAX: usize = 64;
+
+/// What the truncations of all partitions share.
+pub(super) struct Truncations {
+    threads: DirThreads,
+    log_line: LogLimiter,
+}
+
+impl Default for Truncations {
+    fn default() -> Self {
+        Self { threads: DirThreads::new(THREADS_MAX), log_line: LogLimiter::with_burst(20) }
+    }
+}
+
+/// A truncation or a reset. The partition keeps its role until [`Replicas::finish_truncation`].
+pub(super) struct Truncation {
+    pub(super) partition: Arc<Partition>,
+    pub(super) leader: NodeId,
+    pub(super) response: SubscriptionResponse,
+    pub(super) action: FollowerAction,
+}
+
+impl Truncation {
+    /// Returns the first offset of the records that the leader lacks and has not deleted, if there are any.
+    fn divergence_point(&self) -> Option<i64> {
+        let SubscriptionResponse::Diverged { end_offset, log_start, .. } = self.response else { return None };
+        let log = &self.partition.log;
+        let offset = match self.action {
+            FollowerAction::TruncateTo(offset) => offset,
+            _ => end_offset.min(log.log_start_offset()),
+        };
+        Some(offset.max(log_start))
+            .filter(|offset| log.log_start_offset().max(*offset) < log.log_end_offset())
+    }
+}
+
+impl Replicas {
+    /// Starts the truncations that one response of `leader` requires.
+    pub(super) fn truncate_logs(self: &Arc<Self>, leader: NodeId, truncations: Vec<Truncation>) {
+        let mut checked = Vec::new();
+        for truncation in truncations {
+            match self.request_for(&truncation) {
+                Some(request) => checked.push((truncation, request)),
+                None => self.start_truncation(truncation, TruncationVerdict::Truncate, None),
+            }
+        }
+        if checked.is_empty() {
+            return;
+        }
+        let replicas = self.clone();
+        tokio::spawn(async move {
+            let requests = checked.iter().map(|(truncation, request)| (truncation.partition.key(), *request));
+            let payload = wire::encode_truncations(requests);
+            let verdicts = match replicas.peers.call(leader, CHECK_TRUNCATIONS, payload, CALL_TIMEOUT).await {
+                Ok(response) => wire::decode_verdicts(&response),
+                // The leader is version 0.2.0 or earlier.
+                Err(CallError::Refused { .. }) => checked
+                    .iter()
+                    .map(|(_, request)| match request.evidence {
+                        CommitEvidence::Committed => TruncationVerdict::Conflict,
+                        _ => TruncationVerdict::Truncate,
+                    })
+                    .collect(),
+                Err(_) => Vec::new(),
+            };
+            let verdicts = verdicts.into_iter().chain(std::iter::repeat(TruncationVerdict::Retry));
+            for ((truncation, request), verdict) in checked.into_iter().zip(verdicts) {
+                replicas.start_truncation(truncation, verdict, Some(request.offset));
+            }
+        });
+    }
+
+    /// Returns `None` if the truncation discards no records of the leader's history.
+    fn request_for(&self, truncation: &Truncation) -> Option<TruncationRequest> {
+        let (offset, partition) = (truncation.divergence_point()?, &truncation.partition);
+        let (key, log, leader_epoch) = (partition.key(), &partition.log, partition.leader_epoch());
+        let is_same_history = !self.lost.is_suspect(key)
+            && (0..FORCED_EPOCH_GAP).contains(&leader_epoch.saturating_sub(log.latest_epoch()?));
+        if !is_same_history || log.offline().is_some() {
+            return None;
+        }
+        let image = self.metadata.image();
+        // The metadata counts unclean elections only for the whole cluster. One ends every other replica's eligibility.
+        let is_clean = state_of(&image, key)?.is_electable(self.node.id)
+            || image.tally().unclean == self.lost.unclean_elections(key);
+        let evidence = match self.lost.committed(log) > offset.max(log.log_start_offset()) {
+            true if is_clean => CommitEvidence::Committed,
+            true => CommitEvidence::MaybeGivenUp,
+            false => CommitEvidence::None,
+        };
+        Some(TruncationRequest { leader_epoch, offset, evidence })
+    }
+
+    /// Acts on the leader's verdict about the records from `offset` on.
+    fn start_truncation(
+        self: &Arc<Self>,
+        truncation: Truncation,
+        verdict: TruncationVerdict,
+        offset: Option<i64>,
+    ) {
+        let replicas = self.clone();
+        tokio::spawn(async move {
+            let Truncation { partition, leader, action, .. } = &truncation;
+            let truncates = matches!(verdict, TruncationVerdict::Truncate | TruncationVerdict::Unconfirmed);
+            let producers = match truncates {
+                true => replicas.fetch_producers(partition, *leader, *action).await,
+                false => None,
+            };
+            let permit = replicas.truncations.threads.of(&partition.log).acquire_owned().await;
+            chronik_tasks::spawn_blocking(move || {
+                let partition = &truncation.partition;
+                if let Some(offset) = offset {
+                    replicas.preserve(&truncation, verdict, offset);
+                }
+                let is_done = truncates && replicas.truncate(&truncation, producers);
+                replicas.finish_truncation(partition);
+                match is_done {
+                    true => replicas.following.want(partition.key()),
+                    false => replicas.want_later(vec![partition.key()]),
+                }
+                drop(permit);
+            });
+        });
+    }
+
+    /// Saves a copy of the records from `offset` on, if they may be committed. Blocks on disk I/O.
+    fn preserve(&self, truncation: &Truncation, verdict: TruncationVerdict, offset: i64) {
+        let Truncation { partition, leader, .. } = truncation;
+        let is_needed = match verdict {
+            TruncationVerdict::Retry | TruncationVerdict::HandOver => false,
+            TruncationVerdict::Unconfirmed => true,
+            // The log itself stays only until the leader's retention has passed it.
+            TruncationVerdict::Conflict => partition.role.lock().conflict.replace(offset).is_none(),
+            // While this replica was away, the leader may have copied its log from one that went back in time.
+            TruncationVerdict::Truncate => state_of(&self.metadata.image(), partition.key())
+                .is_some_and(|state| !state.isr.contains(&self.node.id)),
+        };
+        if !is_needed {
+            return;
+        }
+        let saved = partition.log.save_copy_from(offset);
+        let Some(suppressed) = self.truncations.log_line.allow(self.node.now_ms()) else { return };
+        let (topic, partition) = (&partition.topic, partition.index);
+        if verdict == TruncationVerdict::Conflict {
+            tracing::error!(%topic, partition, leader, offset, suppressed, "the leader lacks committed records, and may have committed others; this replica keeps its log and stays out of sync (docs/guides/backup-and-restore.md#conflicting-logs)");
+        }
+        match saved {
+            Err(error) => {
+                tracing::warn!(%topic, partition, leader, offset, %error, suppressed, "failed to save a copy of the records that the leader lacks");
+            }
+            Ok(path) if verdict == TruncationVerdict::Unconfirmed => {
+                tracing::warn!(%topic, partition, leader, offset, path = %path.display(), suppressed, "truncating records that a restarted leader lacks; they may have been committed if its disk was restored from a snapshot. `chronik log dump --truncated` prints them");
+            }
+            Ok(path) => {
+                tracing::info!(%topic, partition, leader, offset, path = %path.display(), suppressed, "saved a copy of the records that the leader lacks");
+            }
+        }
+    }
+
+    /// Returns whether it succeeded. Blocks on disk I/O.
+    fn truncate(&self, truncation: &Truncation, producers: Option<LeaderProducers>) -> bool {
+        let Truncation { partition, leader, response, action } = truncation;
+        let (key, log, leader) = (partition.key(), &partition.log, *leader);
+        let (start, end, committed) =
+            (log.log_start_offset(), log.log_end_offset(), self.lost.committed(log));
+        let loss = match *response {
+            SubscriptionResponse::Diverged { log_start, .. } => Some((Loss::Truncated, log_start)),
+            SubscriptionResponse::Reset { log_start } if self.lost.is_suspect(key) => {
+                Some((Loss::Dropped, log_start))
+            }
+            // After any other reset the leader has the records, or has deleted them.
+            _ => None,
+        };
+        let first = match *action {
+            FollowerAction::ResetTo(offset) => {
+                tracing::info!(topic = %partition.topic, partition = partition.index, from = end, to = offset, leader, "truncating log fully and restarting at the leader's offset");
+                log.reset_to(offset).map(|()| {
+                    if let Some(producers) = producers {
+                        producers.import(partition, leader);
+                    }
+                    self.lost.on_emptied(key);
+                    start
+                })
+            }
+            FollowerAction::TruncateTo(offset) => {
+                if offset < end {
+                    tracing::info!(topic = %partition.topic, partition = partition.index, from = end, to = offset, leader, "truncating log to the leader's divergence point");
+                }
+                // If the replica is in the ISR, the new leader's producers are waiting for it.
+                log.truncate_quickly(offset).map(|()| {
+                    self.lost.on_truncated(key, offset);
+                    offset
+                })
+            }
+            FollowerAction::Stream | FollowerAction::Refused(_) => return true,
+        };
+        match (&first, loss) {
+            (Ok(first), Some((loss, leaders_start))) => {
+                self.report_loss(partition, loss, leaders_start.max(*first)..end, committed, leader);
+            }
+            (Ok(_), None) => {}
+            (Err(error), _) => {
+                let what = "failed to truncate the log to the leader's divergence point";
+                self.following.log_failure(self, partition, leader, what, error);
+            }
+        }
+        first.is_ok()
+    }
+}
+
+impl Partition {
+    /// Returns the offset from which this replica and its leader have different committed records, if they do.
+    pub(crate) fn conflict(&self) -> Option<i64> {
+        self.role.lock().conflict
+    }
+}
