@@ -57,6 +57,15 @@ impl FileCache {
         self.open.lock().touch(key)
     }
 
+    /// Returns the base offsets of the open segments, by the partition's serial number.
+    pub(crate) fn open_segments(&self) -> HashMap<u64, Vec<i64>> {
+        let mut open: HashMap<u64, Vec<i64>> = HashMap::new();
+        for key in self.open.lock().files.keys().filter(|key| key.kind == FileKind::Log) {
+            open.entry(key.partition).or_default().push(key.segment);
+        }
+        open
+    }
+
     /// Returns the cached file, or opens it at the path that `path` returns.
     pub(crate) fn get(
         &self,

@@ -243,6 +243,7 @@ impl LogManager {
             // The checkpoint must not consume the space that the next run needs to delete data.
             let _ = self.house.storage.claim_reserve();
         }
+        self.house.shared.rescue_removed_segments(&self.house.partitions.all());
         let result = if flushed { self.house.checkpoint(true) } else { Err(StorageFault::Unwritten.into()) };
         self.end();
         // Remaining handles to a closed log must not keep the directory locked.

@@ -228,18 +228,18 @@ impl OfflineLogs {
     /// truncated its log. Several may have the same offsets.
     ///
     /// # Errors
-    /// The partition does not exist, or a copy cannot be read to the end.
+    /// The partition does not exist, or a copy cannot be read to the end. The later copies are still visited.
     pub fn walk_truncated<B>(
         &self,
         key: &PartitionKey,
         range: Range<i64>,
         mut visit: impl FnMut(&Batch<'_>) -> ControlFlow<B>,
     ) -> Result<Option<B>, OfflineError> {
-        for path in self.log(key)?.saved_copies()? {
-            let file = OsDisk.open(&path, OpenMode::Read).map_err(LogError::io("open", &path))?;
-            let mut scanner = Scanner::new(&*file, 0, file.len().map_err(LogError::io("stat", &path))?);
+        let mut walk = |path: &Path| {
+            let file = OsDisk.open(path, OpenMode::Read).map_err(LogError::io("open", path))?;
+            let mut scanner = Scanner::new(&*file, 0, file.len().map_err(LogError::io("stat", path))?);
             while let Some((_, batch)) =
-                scanner.next_batch_from(range.start).map_err(|fault| fault.into_error(&path))?
+                scanner.next_batch_from(range.start).map_err(|fault| fault.into_error(path))?
             {
                 if batch.header().base_offset >= range.end {
                     break;
@@ -248,8 +248,16 @@ impl OfflineLogs {
                     return Ok(Some(with));
                 }
             }
+            Ok::<_, LogError>(None)
+        };
+        let mut outcome = Ok(None);
+        for path in self.log(key)?.saved_copies()? {
+            match walk(&path) {
+                Ok(Some(with)) => return Ok(Some(with)),
+                walked => outcome = outcome.and(walked),
+            }
         }
-        Ok(None)
+        Ok(outcome?)
     }
 
     /// Reads a partition's log, checks every CRC and decodes every record.

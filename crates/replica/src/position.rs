@@ -12,6 +12,8 @@ pub struct LogPosition {
     pub log_end: i64,
     /// The offset below which the replica knows its records to be committed.
     pub committed: i64,
+    /// Whether the log is offline because of corruption, so that it cannot lead.
+    pub is_offline: bool,
 }
 
 impl LogPosition {
@@ -23,13 +25,14 @@ impl LogPosition {
 }
 
 /// Returns the first replica with the latest epoch and, among those, the longest log (KIP-966). Returns `None` if any
-/// position is unknown, because that replica may have more.
+/// position is unknown, because that replica may have more, or if only an offline log is that complete.
 pub fn most_complete(
     replicas: &[NodeId],
     position: impl Fn(NodeId) -> Option<LogPosition>,
 ) -> Option<NodeId> {
     let all: Option<Vec<_>> = replicas.iter().rev().map(|node| Some((*node, position(*node)?))).collect();
-    all?.into_iter().max_by_key(|(_, at)| (at.last_epoch, at.log_end)).map(|(node, _)| node)
+    let (node, best) = all?.into_iter().max_by_key(|(_, at)| (at.last_epoch, at.log_end, !at.is_offline))?;
+    (!best.is_offline).then_some(node)
 }
 
 #[cfg(test)]
@@ -37,7 +40,7 @@ mod tests {
     use super::*;
 
     fn at(last_epoch: i32, log_end: i64, committed: i64) -> LogPosition {
-        LogPosition { last_epoch, log_end, committed }
+        LogPosition { last_epoch, log_end, committed, is_offline: false }
     }
 
     #[test]
@@ -46,6 +49,15 @@ mod tests {
         let position = |node: NodeId| positions.get(usize::try_from(node).unwrap()).copied();
         assert_eq!(most_complete(&[0, 1, 2, 3], position), Some(2));
         assert_eq!(most_complete(&[2, 4], position), None);
+    }
+
+    #[test]
+    fn an_offline_log_prevents_an_election_only_if_it_is_the_longest() {
+        let elected = [9, 10, 11].map(|log_end| {
+            let offline = LogPosition { is_offline: true, ..at(1, log_end, 0) };
+            most_complete(&[1, 2], |node| Some(if node == 1 { offline } else { at(1, 10, 0) }))
+        });
+        assert_eq!(elected, [Some(2), Some(2), None]);
     }
 
     #[test]

@@ -185,7 +185,7 @@ impl DamagedLog {
             ),
             None => format!(
                 "there is no other replica: stop node {node}, restore the file named in its log from a \
-                 backup, and start it (see docs/guides/disks.md if it stays offline); or run \
+                 backup as in docs/guides/disks.md#offline-partitions, and start it; or run \
                  `chronik topic delete {}`",
                 self.topic
             ),

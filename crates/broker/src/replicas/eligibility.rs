@@ -130,7 +130,7 @@ impl Replicas {
         let positions = self.positions(replicas_of(&self.metadata.image(), keys)).await;
         let mut lacking = Vec::new();
         for ((key, _), other) in &positions {
-            if positions.get(&(*key, id)).is_some_and(|own| own.lacks_records_of(other)) {
+            if positions.get(&(*key, id)).is_some_and(|own| !own.is_offline && own.lacks_records_of(other)) {
                 lacking.push(*key);
             }
         }

@@ -19,14 +19,15 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) type LogPositions = BTreeMap<(PartitionKey, NodeId), LogPosition>;
 
 impl Replicas {
-    /// Returns `None` if this node has no usable log of the partition.
+    /// Returns `None` if this node has no log of the partition.
     fn position(&self, key: PartitionKey) -> Option<LogPosition> {
-        let partition = self.hosted(key).filter(|partition| partition.log.offline().is_none())?;
+        let partition = self.hosted(key)?;
         let is_discarded = self.metadata.quorum().is_repairing() || self.lost.is_suspect(key);
         Some(LogPosition {
             last_epoch: partition.log.latest_epoch().unwrap_or(-1),
             log_end: partition.log.log_end_offset(),
             committed: if is_discarded { 0 } else { self.lost.committed(&partition.log) },
+            is_offline: partition.log.offline().is_some(),
         })
     }
 

@@ -342,15 +342,21 @@ pub(super) fn encode_positions(all: impl Iterator<Item = (PartitionKey, LogPosit
         to.put_i32(position.last_epoch);
         to.put_i64(position.log_end);
         to.put_i64(position.committed);
+        to.put_u8(position.is_offline.into());
     }
     to.freeze()
 }
 
 pub(super) fn decode_positions(bytes: Bytes) -> Result<Vec<(PartitionKey, LogPosition)>, BadFrame> {
-    FieldReader { bytes, kind: GET_LOG_POSITIONS }.entries(KEY_BYTES + 4 + 8 + 8, |from| {
+    FieldReader { bytes, kind: GET_LOG_POSITIONS }.entries(KEY_BYTES + 4 + 8 + 8 + 1, |from| {
         Ok((
             from.key()?,
-            LogPosition { last_epoch: from.i32()?, log_end: from.i64()?, committed: from.i64()? },
+            LogPosition {
+                last_epoch: from.i32()?,
+                log_end: from.i64()?,
+                committed: from.i64()?,
+                is_offline: from.u8()? != 0,
+            },
         ))
     })
 }

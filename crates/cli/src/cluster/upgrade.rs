@@ -147,11 +147,15 @@ fn print(report: &UpgradeReport) {
     };
     output::table(["NODE", "VERSION", "DATA FORMAT", "SUPPORTS"], report.nodes.iter().map(row));
     output::line("");
-    if report.nodes.iter().any(|node| node.version.is_some() && node.data_format.is_none()) {
+    let is_mixed = report.nodes.iter().any(|node| node.version.is_some() && node.data_format.is_none());
+    if is_mixed {
         output::line("the nodes without a data format still run an earlier version");
     }
     if report.finalized {
-        return output::line("the upgrade is finalized");
+        return output::line(match is_mixed {
+            true => "there is nothing to finalize: both versions have the same features and data format",
+            false => "the upgrade is finalized",
+        });
     }
     let row = |feature: &FeatureStatus| {
         [feature.name.clone(), feature.level.to_string(), feature.target.to_string()]

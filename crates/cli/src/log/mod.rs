@@ -157,6 +157,7 @@ fn dump(
     offsets: &Range<i64>,
 ) -> anyhow::Result<ExitCode> {
     let mut out = std::io::BufWriter::new(std::io::stdout().lock());
+    let mut code = ExitCode::SUCCESS;
     for partition in partitions {
         let visit = |batch: &Batch<'_>| {
             let dumped = if records {
@@ -167,7 +168,11 @@ fn dump(
             dumped.map_or_else(ControlFlow::Break, ControlFlow::Continue)
         };
         let failed = match truncated {
-            true => logs.walk_truncated(&partition.key, offsets.clone(), visit)?,
+            true => logs.walk_truncated(&partition.key, offsets.clone(), visit).unwrap_or_else(|error| {
+                output::error(&error.to_string());
+                code = ExitCode::FAILURE;
+                None
+            }),
             false => logs.walk(&partition.key, offsets.clone(), visit)?,
         };
         if let Some(error) = failed {
@@ -175,7 +180,7 @@ fn dump(
         }
     }
     out.flush()?;
-    Ok(ExitCode::SUCCESS)
+    Ok(code)
 }
 
 fn dump_batch(

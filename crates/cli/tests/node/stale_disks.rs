@@ -245,4 +245,20 @@ fn records_that_may_be_committed_are_saved_before_they_are_truncated() {
     let saved = stdout(&run(&["log", "dump", "--truncated", "--records", "--data-dir", &dir]));
     assert!(saved.starts_with("orders-0 1: ") && saved.ends_with("value \"new\"\n"), "{saved}");
     assert_eq!(saved.lines().count(), 1);
+
+    // An earlier copy that is corrupt is reported, and does not hide this one.
+    let copy = fs::read_dir(fleet.data_dir(3).join("truncated")).unwrap().next().unwrap().unwrap().path();
+    fs::write(copy.to_str().unwrap().replace("0001-0", "0000-0"), "junk").unwrap();
+    let output = run(&["log", "dump", "--truncated", "--records", "--data-dir", &dir]);
+    assert_eq!((stdout(&output), output.status.code()), (saved, Some(1)));
+}
+
+#[test]
+fn an_offline_log_that_has_no_more_records_does_not_prevent_the_election() {
+    let mut fleet = last_replica_crashes(cluster(1, 4, 1, &[]));
+    restore_files(&fleet, 2);
+    let log = fs::read_dir(fleet.data_dir(4).join("partitions")).unwrap().next().unwrap().unwrap();
+    fs::write(log.path().join(format!("{:020}.log", 0)), b"").unwrap();
+    start(&mut fleet, &[2, 3, 4]);
+    assert_recovers(&fleet);
 }

@@ -49,6 +49,7 @@ impl Housekeeping {
             if now.saturating_sub(last_retention) >= self.shared.options.retention_check_ms {
                 last_retention = now;
                 self.retain(self.shared.clock.wall_ms());
+                self.shared.rescue_removed_segments(&self.partitions.all());
             }
             self.journal.check_relief();
         }

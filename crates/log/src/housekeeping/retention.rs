@@ -2,6 +2,7 @@
 
 use super::Housekeeping;
 use crate::error::LogError;
+use crate::options::FlushMode;
 use crate::partition::PartitionLog;
 
 impl Housekeeping {
@@ -28,6 +29,10 @@ impl Housekeeping {
         }
         // Remove files only once the new log start offsets are durable in the journal.
         if waiting.is_empty() || !self.journal.flush_and_wait() {
+            return false;
+        }
+        // With `flush=os` that did not fsync. A log that began before its segments would hide their uploaded records.
+        if self.shared.options.flush == FlushMode::Os && !is_full && self.checkpoint(false).is_err() {
             return false;
         }
         // Removal is slow, and space may free up meanwhile for a rolled-back entry. That entry would then be written

@@ -3,11 +3,13 @@
 
 use std::fs::File;
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use chronik_base::{Chunk, FileRange};
+use chronik_records::{BatchHeader, HEADER_SIZE};
 
 use super::{AbortedTransaction, PartitionLog, ReadPlan};
 use crate::disk::{DiskFile, OpenMode};
@@ -182,11 +184,17 @@ impl ReadFile {
         self.mode != ReadMode::Cached { verifies: false }
     }
 
-    /// Checks or ensures, depending on the mode, that the batches to send are in the page cache.
-    pub(super) fn prepare(&self, log: &PartitionLog, position: u64, length: u64) -> Result<(), ScanFault> {
+    /// Checks or ensures, depending on the mode, that the batches to send are in the page cache. A verification passes
+    /// their headers to `check`, and that of any batch that follows before byte `stored`: it reveals raised offsets.
+    pub(super) fn prepare(
+        &self,
+        range: Range<u64>,
+        stored: u64,
+        check: impl FnMut(&BatchHeader) -> Result<(), String>,
+    ) -> Result<(), ScanFault> {
         if self.verifies() {
-            verify_crcs(self, position, position + length, log.epoch_check())
-        } else if self.file.is_cached(position, length) {
+            verify_crcs(self, range.start, stored.min(range.end + HEADER_SIZE as u64), check)
+        } else if self.file.is_cached(range.start, range.end - range.start) {
             Ok(())
         } else {
             Err(ScanFault::Io(io::ErrorKind::WouldBlock.into()))

@@ -76,12 +76,15 @@ impl PartitionLog {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             read => read.map_err(LogError::io("read", path))?,
         };
-        let mut lost: Vec<Sealed> = bytes.chunks(ENTRY_BYTES).filter_map(decode).collect();
-        lost.retain(|listed| {
-            let file =
-                found.binary_search_by_key(&listed.base, |file| file.base).ok().and_then(|at| found.get(at));
-            listed.base < end && file.is_none_or(|file| file.size < listed.size)
-        });
+        let mut lost = Vec::new();
+        for listed in bytes.chunks(ENTRY_BYTES).filter_map(decode).filter(|listed| listed.base < end) {
+            let at = found.binary_search_by_key(&listed.base, |file| file.base);
+            match at.ok().and_then(|at| found.get_mut(at)).filter(|file| file.size >= listed.size) {
+                // Bytes that something else has appended are not part of the log.
+                Some(file) => file.size = listed.size,
+                None => lost.push(listed),
+            }
+        }
         found.extend(&lost);
         found.sort_by_key(|segment| (segment.base, std::cmp::Reverse(segment.size)));
         found.dedup_by_key(|segment| segment.base);

@@ -302,7 +302,8 @@ impl PartitionLog {
             }
         }
         self.verify_length(segment.base, &file, end)?;
-        file.prepare(self, start, end - start).map_err(|fault| fault.into_error(&path))?;
+        file.prepare(start..end, segment.size, self.header_check(segment.end))
+            .map_err(|fault| fault.into_error(&path))?;
         self.check_range(segment, version, &file, start, end, next_offset)?;
         if end < segment.size {
             let mut state = self.lock();
@@ -413,8 +414,12 @@ impl PartitionLog {
         verified.iter().try_for_each(|batch| self.verify_direct(batch, &file))?;
         self.verify_length(first.segment, &file, last.end_position())?;
         let length = last.end_position() - first.position;
-        file.prepare(self, first.position, length)
-            .map_err(|fault| fault.into_error(&self.segment_path(first.segment)))?;
+        file.prepare(
+            first.position..last.end_position(),
+            last.end_position(),
+            self.header_check(last.last_offset + 1),
+        )
+        .map_err(|fault| fault.into_error(&self.segment_path(first.segment)))?;
         file.chunk(first.position, length).map(Some).map_err(failed("read"))
     }
 }

@@ -220,6 +220,32 @@ impl PartitionLog {
         Ok(truncation)
     }
 
+    /// Finds the end of a log whose rebuild has failed, from the headers in its last segment. The log stays offline, but
+    /// must not look empty: clients, coordinators and other replicas would act on that.
+    pub(crate) fn find_end(&self) -> io::Result<()> {
+        let names = self.shared.disk.list(&self.dir())?;
+        let bases = Vec::from_iter(names.iter().filter_map(|name| parse_log_name(name)));
+        let Some((&last, earlier)) = bases.split_last() else { return Ok(()) };
+        let sizes = earlier.iter().map(|base| self.shared.disk.file_len(&self.segment_path(*base)));
+        let sealed_bytes = sizes.sum::<io::Result<u64>>()?;
+        let mut stored = StoredEnd { end: last, segment: last, sealed_bytes, ..StoredEnd::default() };
+        let (file, mut epochs) = (self.segment_file(last, OpenMode::Read)?, LeaderEpochCache::default());
+        let mut scanner = Scanner::new(&*file, 0, file.len()?);
+        while let Some((position, header)) = scanner.next_header().ok().flatten() {
+            epochs.note(header.partition_leader_epoch, stored.end);
+            (stored.end, stored.position) =
+                (stored.end.max(header.next_offset()), position + header.total_size() as u64);
+        }
+        let mut state = self.lock();
+        (state.end, state.stored, state.epochs, state.listed) = (stored.end, stored, epochs, false);
+        (state.active.segment, state.active.position) = (stored.segment, stored.position);
+        for offset in [&self.log_end, &self.written, &self.flushed] {
+            offset.store(stored.end, Ordering::Release);
+        }
+        self.recount(&state);
+        Ok(())
+    }
+
     /// Handles a log that is empty according to the journal. Retention may have removed its `last` segment too, so that
     /// replay recreated it with a hole.
     fn leave_all(self: &Arc<Self>, last: i64, bases: &[i64]) -> Result<(), LogError> {

@@ -2,16 +2,27 @@
 //! may be their only copy once the journal is released.
 
 use std::io;
+use std::sync::Arc;
 
 use chronik_base::Capacity;
 
-use super::PartitionLog;
+use super::{LogShared, PartitionLog};
 use crate::disk::{DiskFile, OpenMode, flush};
 use crate::files::FileKind;
 use crate::swap::RESCUED;
 
 /// Bytes that are copied at a time.
 const PIECE: Capacity = Capacity::new(1 << 20, 100);
+
+impl LogShared {
+    /// Restores every open segment of `logs` that is missing.
+    pub(crate) fn rescue_removed_segments(&self, logs: &[Arc<PartitionLog>]) {
+        let open = self.files.open_segments();
+        for log in logs {
+            open.get(&log.serial).into_iter().flatten().for_each(|segment| log.rescue_if_removed(*segment));
+        }
+    }
+}
 
 impl PartitionLog {
     /// Restores a missing segment from its open file, or else has the scrubber report it. The caller holds the I/O lock.
@@ -33,10 +44,15 @@ impl PartitionLog {
         self.suspect(segment);
     }
 
-    /// Like [`PartitionLog::rescue_segment`], before the scrubber scans a segment that may be missing.
+    /// Restores a segment if it is open and missing.
     pub(crate) fn rescue_if_removed(&self, segment: i64) {
         let _io = self.lock_io();
-        let is_in_log = self.lock().stored_from(segment).is_some_and(|found| found.base == segment);
+        let is_in_log = {
+            let state = self.lock();
+            state.usable().is_ok()
+                && state.truncating.is_none()
+                && state.stored_from(segment).is_some_and(|found| found.base == segment)
+        };
         let is_open = self.shared.files.get_if_open(self.file_key(segment, FileKind::Log)).is_some();
         if is_in_log
             && is_open

@@ -32,6 +32,9 @@ impl PartitionLog {
         let mut expected = -1;
         move |header| {
             let (found, offset) = (header.partition_leader_epoch, header.last_offset());
+            if found < -1 {
+                return Err(format!("batch has the invalid leader epoch {found}"));
+            }
             // The cleaner gives the batch that marks the log end the latest epoch.
             if found <= expected || header.record_count == 0 {
                 return Ok(());
@@ -45,6 +48,22 @@ impl PartitionLog {
                 return Err(format!("batch has leader epoch {found}, expected {expected}"));
             }
             Ok(())
+        }
+    }
+
+    /// Like [`PartitionLog::epoch_check`]. The batches must also be in order, and below offset `end`.
+    pub(super) fn header_check(&self, end: i64) -> impl FnMut(&BatchHeader) -> Result<(), String> {
+        let (mut expected, mut check_epoch) = (0, self.epoch_check());
+        move |header| {
+            follows(header, expected)?;
+            if header.last_offset() >= end {
+                return Err(format!(
+                    "batch ends at offset {}, but must end before {end}",
+                    header.last_offset()
+                ));
+            }
+            expected = header.next_offset();
+            check_epoch(header)
         }
     }
 

@@ -229,7 +229,7 @@ impl MismatchedSegment {
                 log.tidy()?;
             }
             RecoveryAction::Offline => log.take_offline(&format!(
-                "{} {SHORT_SEGMENT} up to offset {end}; restore it from a backup, or delete the topic",
+                "{} {SHORT_SEGMENT} up to offset {end}; write a backup over it with `dd conv=notrunc`, which keeps later records, or delete the topic",
                 log.segment_path(self.segment).display()
             )),
         }
@@ -354,7 +354,12 @@ fn rebuild_all(
             Err(LogError::Io { source, action, path }) if source.kind() != io::ErrorKind::NotFound => {
                 return Err(LogError::Io { source, action, path });
             }
-            Err(e) => partition.take_offline(&e.to_string()),
+            Err(e) => {
+                partition.take_offline(&e.to_string());
+                if !known.contains(key) {
+                    partition.find_end().map_err(LogError::io("read", partition.dir()))?;
+                }
+            }
         }
         summary.rebuilt += 1;
         if (done + 1) % 100 == 0 {

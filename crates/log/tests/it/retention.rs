@@ -4,9 +4,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use chronik_log::disk::Disk;
-use chronik_log::{CleanupPolicy, LogManager, PartitionLog, PartitionOptions};
+use chronik_log::{CleanupPolicy, FlushMode, LogManager, LogOptions, PartitionLog, PartitionOptions};
 use chronik_records::{BatchBuilder, BatchOptions};
-use chronik_simulated_disk::SimulatedDisk;
+use chronik_simulated_disk::{Crash, SimulatedDisk};
 
 use crate::common::{Listener, batch, key, open_on, read_all, small_options, topic};
 
@@ -119,4 +119,46 @@ fn a_segment_is_not_ended_before_a_large_batch_that_comes_meanwhile() {
     manager.maintain(100 * HOUR);
     assert_eq!((log.log_start_offset(), log.log_end_offset()), (0, 2));
     assert_eq!(read_all(&log, 1 << 20).len(), 2);
+}
+
+#[test]
+fn without_fsync_a_power_loss_never_restores_the_start_offset_of_removed_segments() {
+    for seed in 0..20 {
+        let open = |disk: &SimulatedDisk| {
+            let options = LogOptions { flush: FlushMode::Os, ..small_options() };
+            open_on(Arc::new(disk.clone()), Path::new("/d"), options)
+        };
+        let disk = SimulatedDisk::new(seed);
+        let (manager, _, listener) = open(&disk);
+        let options =
+            PartitionOptions { segment_bytes: 1_500, local_retention: Some((-1, 1)), ..Default::default() };
+        let log = manager.create_partition(key(0), topic(options)).unwrap();
+        (0..3).for_each(|tag| store(&manager, &listener, &log, batch(1, 1_000, tag)));
+        log.set_uploaded(2);
+        manager.maintain(0);
+        assert_eq!(log.log_start_offset(), 2);
+        let (manager, ..) = open(&disk.crash(Crash::PowerLoss));
+        assert_eq!(manager.partition(&key(0)).unwrap().log_start_offset(), 2, "seed {seed}");
+    }
+}
+
+#[test]
+fn copies_of_truncated_records_expire_or_go_with_their_partition() {
+    let disk = SimulatedDisk::new(0);
+    let (manager, _, listener) = open_on(Arc::new(disk.clone()), Path::new("/d"), small_options());
+    let copies = [0, 1].map(|partition| {
+        let log = manager.create_partition(key(partition), Arc::default()).unwrap();
+        (0..3).for_each(|tag| store(&manager, &listener, &log, batch(1, 100, tag)));
+        disk.set_time(i64::MAX / 2);
+        let path = log.save_copy_from(1).unwrap();
+        assert_eq!(disk.file_len(&path).unwrap(), 2 * batch(1, 100, 0).len() as u64);
+        path
+    });
+    let exist = || copies.each_ref().map(|path| disk.exists(path).unwrap());
+    manager.delete_partition(&key(0));
+    manager.checkpoint().unwrap();
+    manager.maintain(i64::MAX / 2 + 7 * 24 * HOUR);
+    assert_eq!(exist(), [false, true]);
+    manager.maintain(i64::MAX / 2 + 7 * 24 * HOUR + 1);
+    assert_eq!(exist(), [false, false]);
 }

@@ -122,11 +122,10 @@ impl Stored {
 #[test]
 fn a_flipped_bit_anywhere_costs_its_batch_and_no_other() {
     let stored = stored(20);
-    // The first and last of a segment, one with an index entry, and the last of the log.
-    for batch in [0, 9, 13, 14, 29] {
+    // The first and last of a segment, one whose epoch becomes negative, one with an index entry, and the last of the log.
+    for batch in [0, 9, 11, 13, 14, 29] {
         for byte in 0..stored.batch_size {
-            // This one would lower the leader epoch, which is valid.
-            let bit = (byte as u8 + batch as u8) % if byte == 12 { 7 } else { 8 };
+            let bit = (byte as u8 + batch as u8) % 8;
             stored.flip(batch, byte, bit);
             stored.manager.scrub();
             assert_eq!(stored.damage(), [(2 * batch, 2 * batch + 2)], "batch {batch}, byte {byte}");
@@ -365,7 +364,11 @@ fn a_missing_segment_is_noticed_without_a_manifest_or_without_a_checkpoint() {
     assert_eq!(damaged.unreadable(), []);
 
     [&path, Path::new("/data/checkpoint")].iter().for_each(|path| intact.disk.remove(path).unwrap());
-    assert!(intact.restart(Crash::Kill).log.offline().unwrap().contains("20.log"));
+    let offline = intact.restart(Crash::Kill);
+    assert!(offline.log.offline().unwrap().contains("20.log"));
+    // It does not look empty, and can still repair another replica.
+    assert_eq!((offline.log.log_end_offset(), offline.log.latest_epoch()), (60, Some(0)));
+    assert!(offline.log.read_for_repair(0..20).unwrap().starts_with(&damaged.bytes(0)[..offline.batch_size]));
 }
 
 #[test]
@@ -440,4 +443,60 @@ fn a_directory_that_is_removed_under_a_running_log_is_restored_from_open_files_o
         }
         assert!(read_all(&damaged.log, 1)[..BATCHES as usize] == read_all(&intact.log, 1));
     }
+}
+
+#[test]
+fn a_verifying_read_finds_an_offset_that_was_raised_after_the_first_read() {
+    // In the middle and at the end of the range, and at the end of the segment.
+    for (batch, first, count) in [(15, 12, 6), (15, 12, 4), (19, 16, 4)] {
+        let stored = stored(20);
+        assert_eq!(stored.unreadable(), []);
+        stored.flip(batch, 7, 0);
+        let request = ReadRequest {
+            offset: 2 * first,
+            max_bytes: count * stored.batch_size,
+            upper_bound: 60,
+            at_least_one: true,
+            is_committed: false,
+            verifies: true,
+        };
+        assert!(stored.log.try_read(&request).is_none(), "{batch}, {count}");
+    }
+}
+
+#[test]
+fn a_sealed_segment_that_is_removed_while_open_is_restored_at_shutdown() {
+    let stored = stored(20);
+    assert_eq!(stored.unreadable(), []);
+    stored.disk.remove(&stored.segment(10)).unwrap();
+    stored.manager.close().unwrap();
+    assert_eq!(stored.restart(Crash::PowerLoss).unreadable(), []);
+}
+
+#[test]
+fn bytes_after_the_end_of_a_sealed_segment_are_ignored() {
+    let stored = stored(20);
+    let file = stored.disk.open(&stored.segment(10), OpenMode::Write).unwrap();
+    file.write_all_at(&[7; 999], file.len().unwrap()).unwrap();
+    stored.manager.scrub();
+    assert_eq!((stored.damage(), stored.unreadable()), (vec![], vec![]));
+}
+
+#[test]
+fn a_backup_that_is_written_over_a_short_last_segment_keeps_the_journalled_records() {
+    let stored = stored(20);
+    let append = || stored.log.append_leader(batch(2, 20, 0), 0, 0).unwrap();
+    append();
+    stored.manager.checkpoint().unwrap();
+    let (path, backup) = (stored.segment(30), stored.bytes(30));
+    stored.disk.open(&path, OpenMode::Write).unwrap().set_len(1).unwrap();
+    append();
+    stored.manager.request_flush();
+    stored.manager.kick();
+    until("flushed", || stored.log.flushed_offset() == 64);
+    let stored = stored.restart(Crash::Kill);
+    assert!(stored.log.offline().unwrap().contains("conv=notrunc"));
+    stored.manager.close().unwrap();
+    stored.disk.open(&path, OpenMode::Write).unwrap().write_all_at(&backup, 0).unwrap();
+    assert_eq!(read_all(&stored.restart(Crash::Kill).log, 1).len(), BATCHES as usize + 2);
 }
