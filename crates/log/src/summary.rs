@@ -1,5 +1,7 @@
 //! The recovery summary and storage statistics.
 
+use std::path::PathBuf;
+
 use crate::ids::PartitionKey;
 
 /// The outcome of recovery.
@@ -19,6 +21,8 @@ pub struct RecoverySummary {
     pub cut: Vec<String>,
     /// Partitions that are offline, and why.
     pub offline: Vec<(PartitionKey, String)>,
+    /// A marker file for each directory that has lost a journal file. It stays until it is removed.
+    pub lost_journals: Vec<PathBuf>,
     /// Duration in milliseconds.
     pub elapsed_ms: u64,
 }

@@ -542,8 +542,9 @@ fn log_start(
 }
 
 fn log_recovery(recovery: &RecoverySummary) {
-    let RecoverySummary { clean, partitions, journal_bytes, batches, rebuilt, cut, offline, elapsed_ms } =
-        recovery;
+    let RecoverySummary {
+        clean, partitions, journal_bytes, batches, rebuilt, cut, offline, elapsed_ms, ..
+    } = recovery;
     if *partitions == 0 && *journal_bytes == 0 {
         tracing::info!("no partitions to load");
     } else if *clean {

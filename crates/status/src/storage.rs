@@ -25,6 +25,9 @@ pub struct StorageStatus {
     /// The replicas that have other committed records than their leader; at most [`DAMAGED_MAX`] entries.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub conflicts: Vec<ConflictingLog>,
+    /// The marker file of each log directory that has lost a journal file, and perhaps the only copy of records.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub lost_journals: Vec<String>,
     /// The log directories, if there are several.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub directories: Vec<LogDirStatus>,
@@ -83,6 +86,16 @@ impl StorageStatus {
     pub(crate) fn damage(&self, node: NodeId) -> Vec<Problem> {
         let mut problems: Vec<Problem> = self.damaged.iter().map(|log| log.problem(node)).collect();
         problems.extend(self.conflicts.iter().map(|log| log.problem(node)));
+        problems.extend(self.lost_journals.iter().map(|marker| Problem {
+            severity: Severity::Failing,
+            kind: ProblemKind::NotReady,
+            what: format!(
+                "node {node} has lost a journal file; partitions without another in-sync replica may lack their \
+                 last records, and reuse those offsets"
+            ),
+            action: format!("check those partitions and their consumers' offsets, then delete {marker}"),
+            advice: Advice::Inspect,
+        }));
         // With a remedy, the whole node is reported.
         for dir in self.directories.iter().filter(|_| self.remedy.is_none()) {
             problems.extend(dir.problem.as_ref().map(|problem| Problem {

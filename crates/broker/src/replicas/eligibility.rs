@@ -5,13 +5,15 @@
 //! complete log leads. `truncation.rs` handles what this check misses.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use chronik_base::sync::Mutex;
 use chronik_base::{NodeId, Uuid};
 use chronik_config::{Flush, NodeConfig};
-use chronik_log::{LogDirs, PartitionKey};
+use chronik_log::{LogDirs, PartitionKey, RecoverySummary};
 use chronik_meta::{Command, Image, Partition, PartitionChange, ReplicaFault};
 use chronik_replica::most_complete;
 
@@ -30,22 +32,44 @@ pub(super) struct Eligibility {
     previous: LastRun,
     /// This run's [`LastRun::created`].
     created: BTreeMap<Uuid, u128>,
+    /// What the disks show of a loss.
+    evidence: Option<&'static str>,
+    /// See [`Replicas::lost_journals`].
+    lost_journals: Mutex<Vec<PathBuf>>,
     /// Whether the metadata no longer relies on records that the previous process may have lost.
     is_checked: AtomicBool,
 }
 
 impl Eligibility {
-    /// `was_clean` means that the log found a clean shutdown.
-    pub(super) fn open(node: &Node, config: &NodeConfig, log: &LogDirs, was_clean: bool) -> Self {
-        let (file, found) = LastRunFile::open(&node.data_path, !config.ephemeral);
-        let is_incomplete = config.flush == Flush::Os && !was_clean;
-        let unknown = LastRun { broker_epoch: i64::MAX, is_incomplete, ..LastRun::default() };
+    pub(super) fn open(node: &Node, config: &NodeConfig, log: &LogDirs, recovery: &RecoverySummary) -> Self {
+        let (file, found) = LastRunFile::open(&node.data_path, log.other_dirs(), !config.ephemeral);
+        let is_incomplete = config.flush == Flush::Os && !recovery.clean;
+        let previous =
+            found.unwrap_or(LastRun { broker_epoch: i64::MAX, is_incomplete, ..LastRun::default() });
+        let created = log.creation_times();
+        let is_copy =
+            created.iter().any(|(dir, now)| previous.created.get(dir).is_some_and(|then| then != now));
+        let evidence = [
+            (previous.is_incomplete, "the last shutdown was unclean, and may have lost acknowledged records"),
+            (is_copy, "the files are a copy of a node that had not shut down"),
+            (file.has_older_dir(&previous), "a log directory is older than the node's last run"),
+            (!recovery.lost_journals.is_empty(), "a journal file is lost"),
+        ];
         Self {
             file: Arc::new(file),
-            previous: found.unwrap_or(unknown),
-            created: log.creation_times(),
+            previous,
+            created,
+            evidence: evidence.into_iter().find_map(|(holds, reason)| holds.then_some(reason)),
+            lost_journals: Mutex::new(recovery.lost_journals.clone()),
             is_checked: AtomicBool::new(false),
         }
+    }
+
+    /// Notices the markers of lost journals that an operator has removed. Blocks on disk I/O.
+    pub(super) fn check_lost_journals(&self) {
+        let mut markers = self.lost_journals.lock().clone();
+        markers.retain(|marker| marker.try_exists().unwrap_or(true));
+        *self.lost_journals.lock() = markers;
     }
 
     /// Records the shutdown. Blocks on disk I/O.
@@ -84,7 +108,16 @@ impl Replicas {
             created: self.eligibility.created.clone(),
             ..self.eligibility.previous.clone()
         };
-        let keys = electable_with_others(&self.metadata.image(), self.node.id);
+        let (id, image) = (self.node.id, self.metadata.image());
+        let mut is_indispensable = false;
+        for partition in self.topics.all().iter().flat_map(|topic| topic.partitions()) {
+            match state_of(&image, partition.key()).filter(|state| state.is_electable(id)) {
+                Some(state) => is_indispensable |= state.isr.len() + state.eligible_leaders.len() == 1,
+                // The metadata may have changed before this process was registered.
+                None => partition.role.lock().unconfirmed_end = None,
+            }
+        }
+        let keys = electable_with_others(&image, id);
         if !keys.is_empty()
             && let Some(reason) = self.why_incomplete(&keys).await
         {
@@ -96,8 +129,22 @@ impl Replicas {
         }
         self.eligibility.is_checked.store(true, Ordering::Release);
         run.is_incomplete = self.settings.fixed.flush == Flush::Os;
-        self.eligibility.persist(&run).await;
-        run
+        let (file, mut markers) = (self.eligibility.file.clone(), Vec::new());
+        if !is_indispensable {
+            // Other replicas have every record that was in a lost journal.
+            markers = std::mem::take(&mut *self.eligibility.lost_journals.lock());
+        }
+        let begun = run.clone();
+        let begin = move || {
+            markers.iter().for_each(|marker| drop(std::fs::remove_file(marker)));
+            file.begin(begun)
+        };
+        chronik_tasks::spawn_blocking(begin).await.unwrap_or(run)
+    }
+
+    /// Returns the markers of the lost journal files that may have held the only copy of records.
+    pub(crate) fn lost_journals(&self) -> Vec<PathBuf> {
+        self.eligibility.lost_journals.lock().clone()
     }
 
     /// Returns the broker epoch once the replicas reflect the latest metadata.
@@ -116,17 +163,13 @@ impl Replicas {
 
     async fn why_incomplete(&self, keys: &[PartitionKey]) -> Option<&'static str> {
         let (id, previous) = (self.node.id, &self.eligibility.previous);
-        if previous.is_incomplete {
-            return Some("the last shutdown was unclean, and may have lost acknowledged records");
+        if self.eligibility.evidence.is_some() {
+            return self.eligibility.evidence;
         }
         if self.metadata.previous_broker_epoch() > previous.broker_epoch {
             return Some("the data directory is older than the node's last run");
         }
-        let is_replaced = |(dir, now)| previous.created.get(dir).is_some_and(|then| then != now);
-        if self.eligibility.created.iter().any(is_replaced) {
-            return Some("the files are a copy of a node that had not shut down");
-        }
-        // A volume snapshot of a running node looks like a crash, and other log directories have no record of the last run.
+        // A volume snapshot of a running node looks like a crash.
         let positions = self.positions(replicas_of(&self.metadata.image(), keys)).await;
         let mut lacking = Vec::new();
         for ((key, _), other) in &positions {

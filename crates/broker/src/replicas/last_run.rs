@@ -9,6 +9,8 @@ use chronik_log::PartitionKey;
 use chronik_quorum::Host;
 
 const FILE: &str = "last-run.txt";
+/// The file in the other log directories.
+const GENERATION: &str = "generation.txt";
 
 /// The contents of the file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,6 +23,9 @@ pub(super) struct LastRun {
     pub(super) recovering: BTreeSet<PartitionKey>,
     /// The creation time of each log directory, which a copy does not preserve. Empty after a shutdown.
     pub(super) created: BTreeMap<Uuid, u128>,
+    /// The generation of each log directory after the first. It is raised at every start and shutdown, and is stored in
+    /// that directory too.
+    pub(super) generations: BTreeMap<Uuid, u128>,
 }
 
 impl LastRun {
@@ -32,13 +37,21 @@ impl LastRun {
             let (topic, partition) = line.strip_prefix("recovering ")?.split_once(' ')?;
             Some(PartitionKey { topic_id: topic.parse().ok()?, partition: partition.parse().ok()? })
         };
-        let time = |line: &str| {
-            let (dir, nanos) = line.strip_prefix("created ")?.split_once(' ')?;
-            Some((dir.parse().ok()?, nanos.parse().ok()?))
+        let by_dir = |name: &str| {
+            let entry = |line: &str| {
+                let (dir, number) = line.strip_prefix(name)?.split_once(' ')?;
+                Some((dir.parse().ok()?, number.parse().ok()?))
+            };
+            lines.clone().filter_map(entry).collect()
         };
-        let (recovering, created) =
-            (lines.clone().filter_map(key).collect(), lines.filter_map(time).collect());
-        Some(Self { broker_epoch, is_incomplete, recovering, created })
+        let (created, generations) = (by_dir("created "), by_dir("generation "));
+        Some(Self {
+            broker_epoch,
+            is_incomplete,
+            recovering: lines.filter_map(key).collect(),
+            created,
+            generations,
+        })
     }
 
     fn text(&self) -> String {
@@ -47,6 +60,7 @@ impl LastRun {
             self.recovering.iter().map(|key| format!("recovering {} {}\n", key.topic_id, key.partition)),
         );
         text.extend(self.created.iter().map(|(dir, nanos)| format!("created {dir} {nanos}\n")));
+        text.extend(self.generations.iter().map(|(dir, number)| format!("generation {dir} {number}\n")));
         text
     }
 }
@@ -55,15 +69,48 @@ impl LastRun {
 pub(super) struct LastRunFile {
     /// The path and the contents, locked during a write. `None` on an ephemeral node, and after the shutdown.
     state: Mutex<Option<(PathBuf, Option<LastRun>)>>,
+    /// The ids and paths of the other log directories.
+    others: Vec<(Uuid, PathBuf)>,
 }
 
 impl LastRunFile {
     /// Also returns the contents, unless the file is missing or corrupt.
-    pub(super) fn open(directory: &Path, durable: bool) -> (Self, Option<LastRun>) {
+    pub(super) fn open(
+        directory: &Path,
+        others: Vec<(Uuid, PathBuf)>,
+        durable: bool,
+    ) -> (Self, Option<LastRun>) {
         let path = directory.join(FILE);
         let bytes = Host::default().read(&path).ok().flatten();
         let found = bytes.and_then(|bytes| LastRun::parse(str::from_utf8(&bytes).ok()?));
-        (Self { state: Mutex::new(durable.then(|| (path, found.clone()))) }, found)
+        (Self { state: Mutex::new(durable.then(|| (path, found.clone()))), others }, found)
+    }
+
+    /// Returns whether one of the other log directories is from before `run`.
+    pub(super) fn has_older_dir(&self, run: &LastRun) -> bool {
+        self.others
+            .iter()
+            .any(|(id, dir)| run.generations.get(id).is_some_and(|last| generation_in(dir) < *last))
+    }
+
+    /// Records the start of `run`, and returns it as it is stored.
+    pub(super) fn begin(&self, mut run: LastRun) -> LastRun {
+        if let Some((path, stored)) = &mut *self.state.lock() {
+            self.raise_generations(&mut run);
+            replace(path, &run);
+            *stored = Some(run.clone());
+        }
+        run
+    }
+
+    /// A directory that cannot be written is not checked at the next start.
+    fn raise_generations(&self, run: &mut LastRun) {
+        for (id, dir) in &self.others {
+            let next = run.generations.remove(id).unwrap_or(0).max(generation_in(dir)).saturating_add(1);
+            if Host::default().replace(&dir.join(GENERATION), format!("{next}\n").as_bytes(), true).is_ok() {
+                run.generations.insert(*id, next);
+            }
+        }
     }
 
     pub(super) fn write(&self, run: LastRun) {
@@ -77,12 +124,18 @@ impl LastRunFile {
 
     /// Ends all writes. `is_complete` means that every record for which the metadata relies on this node is fsynced.
     pub(super) fn close(&self, is_complete: bool) {
-        if let Some((path, Some(run))) = self.state.lock().take()
+        if let Some((path, Some(mut run))) = self.state.lock().take()
             && is_complete
         {
+            self.raise_generations(&mut run);
             replace(&path, &LastRun { is_incomplete: false, created: BTreeMap::new(), ..run });
         }
     }
+}
+
+fn generation_in(directory: &Path) -> u128 {
+    let bytes = Host::default().read(&directory.join(GENERATION)).ok().flatten();
+    bytes.and_then(|bytes| str::from_utf8(&bytes).ok()?.trim().parse().ok()).unwrap_or(0)
 }
 
 /// A full disk must not prevent startup. The outdated file is then removed, because it would look like a restored one.

@@ -281,9 +281,11 @@ impl Replicas {
             let Some(replicas) = replicas.upgrade().filter(|replicas| !replicas.node.is_closing()) else {
                 return;
             };
-            if let Ok(Err(error)) =
-                chronik_tasks::spawn_blocking(move || replicas.checkpoint_high_watermarks()).await
-            {
+            let checkpoint = move || {
+                replicas.eligibility.check_lost_journals();
+                replicas.checkpoint_high_watermarks()
+            };
+            if let Ok(Err(error)) = chronik_tasks::spawn_blocking(checkpoint).await {
                 tracing::debug!(%error, "failed to checkpoint the high watermarks");
             }
         }

@@ -8,6 +8,7 @@ mod absent;
 mod appends;
 mod balancing;
 mod committed;
+mod comparison;
 mod copy_lag;
 mod counted_store;
 mod counters;
@@ -168,7 +169,7 @@ pub(crate) trait TopicWatcher: Send + Sync {
 pub(crate) struct OpenLog {
     log: LogDirs,
     storage: Arc<Storage>,
-    was_clean: bool,
+    recovery: RecoverySummary,
 }
 
 impl OpenLog {
@@ -217,7 +218,7 @@ impl OpenLog {
         log.set_cleaner(&cleaner_options(config));
         log.set_max_producer_ids(config.max_producer_ids_per_node);
         log.set_scrubber(&scrubber_options(config));
-        Ok((Self { log, storage, was_clean: recovery.clean }, recovery))
+        Ok((Self { log, storage, recovery: recovery.clone() }, recovery))
     }
 }
 
@@ -238,7 +239,7 @@ impl Replicas {
         let remote_reads = RemoteReads::new(reader, metadata.clone());
         let replicas = Arc::new(Self {
             lost: LostRecords::open(&node.data_path),
-            eligibility: Eligibility::open(&node, &settings.fixed, &opened.log, opened.was_clean),
+            eligibility: Eligibility::open(&node, &settings.fixed, &opened.log, &opened.recovery),
             truncations: Truncations::default(),
             awaits_registration: is_replaying.into(),
             topics: TopicRegistry::default(),

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_base::{CallError, LogLimiter, NodeId, Transport};
+use chronik_log::PartitionKey;
 use chronik_replica::{
     CommitEvidence, FollowerAction, SubscriptionResponse, TruncationRequest, TruncationVerdict,
 };
@@ -20,8 +21,8 @@ use super::producer_transfer::LeaderProducers;
 use super::{Replicas, wire};
 use crate::node_calls::CHECK_TRUNCATIONS;
 
-/// A promotion or a recovery of the quorum, which accepts a loss as an unclean election does, raises leader epochs by
-/// 10,000 or more. The discarded history may have used some of those.
+/// Discarding a metadata history, as a promotion or a recovery of the quorum does, raises leader epochs by 10,000 or more.
+/// That history may have used some of those.
 const FORCED_EPOCH_GAP: i32 = 5_000;
 /// A leader that freezes during the call delays the partitions' next roles by this long.
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -49,16 +50,14 @@ pub(super) struct Truncation {
 }
 
 impl Truncation {
-    /// Returns the first offset of the records that the leader lacks and has not deleted, if there are any.
+    /// Returns the first offset of the records that the leader lacks and has not deleted, according to the leader epochs.
     fn divergence_point(&self) -> Option<i64> {
         let SubscriptionResponse::Diverged { end_offset, log_start, .. } = self.response else { return None };
-        let log = &self.partition.log;
         let offset = match self.action {
             FollowerAction::TruncateTo(offset) => offset,
-            _ => end_offset.min(log.log_start_offset()),
+            _ => end_offset.min(self.partition.log.log_start_offset()),
         };
         Some(offset.max(log_start))
-            .filter(|offset| log.log_start_offset().max(*offset) < log.log_end_offset())
     }
 }
 
@@ -67,9 +66,20 @@ impl Replicas {
     pub(super) fn truncate_logs(self: &Arc<Self>, leader: NodeId, truncations: Vec<Truncation>) {
         let mut checked = Vec::new();
         for truncation in truncations {
-            match self.request_for(&truncation) {
-                Some(request) => checked.push((truncation, request)),
-                None => self.start_truncation(truncation, TruncationVerdict::Truncate, None),
+            let (partition, offset) = (&truncation.partition, truncation.divergence_point());
+            let epochs_ahead =
+                partition.log.latest_epoch().map(|own| partition.leader_epoch().saturating_sub(own));
+            let has_other_history = self.lost.is_suspect(partition.key())
+                || (offset.is_some()
+                    && epochs_ahead.is_some_and(|ahead| !(0..FORCED_EPOCH_GAP).contains(&ahead)));
+            if partition.log.offline().is_some() {
+                self.start_truncation(truncation, TruncationVerdict::Truncate, None);
+            } else if has_other_history {
+                tokio::spawn(self.clone().check_by_comparison(truncation));
+            } else if let Some(request) = offset.and_then(|offset| self.request_for(partition, offset)) {
+                checked.push((truncation, request));
+            } else {
+                self.start_truncation(truncation, TruncationVerdict::Truncate, None);
             }
         }
         if checked.is_empty() {
@@ -77,46 +87,86 @@ impl Replicas {
         }
         let replicas = self.clone();
         tokio::spawn(async move {
-            let requests = checked.iter().map(|(truncation, request)| (truncation.partition.key(), *request));
-            let payload = wire::encode_truncations(requests);
-            let verdicts = match replicas.peers.call(leader, CHECK_TRUNCATIONS, payload, CALL_TIMEOUT).await {
-                Ok(response) => wire::decode_verdicts(&response),
-                // The leader is version 0.2.0 or earlier.
-                Err(CallError::Refused { .. }) => checked
-                    .iter()
-                    .map(|(_, request)| match request.evidence {
-                        CommitEvidence::Committed => TruncationVerdict::Conflict,
-                        _ => TruncationVerdict::Truncate,
-                    })
-                    .collect(),
-                Err(_) => Vec::new(),
-            };
-            let verdicts = verdicts.into_iter().chain(std::iter::repeat(TruncationVerdict::Retry));
+            let requests = Vec::from_iter(
+                checked.iter().map(|(truncation, request)| (truncation.partition.key(), *request)),
+            );
+            let verdicts = replicas.request_verdicts(leader, &requests).await;
             for ((truncation, request), verdict) in checked.into_iter().zip(verdicts) {
                 replicas.start_truncation(truncation, verdict, Some(request.offset));
             }
         });
     }
 
-    /// Returns `None` if the truncation discards no records of the leader's history.
-    fn request_for(&self, truncation: &Truncation) -> Option<TruncationRequest> {
-        let (offset, partition) = (truncation.divergence_point()?, &truncation.partition);
-        let (key, log, leader_epoch) = (partition.key(), &partition.log, partition.leader_epoch());
-        let is_same_history = !self.lost.is_suspect(key)
-            && (0..FORCED_EPOCH_GAP).contains(&leader_epoch.saturating_sub(log.latest_epoch()?));
-        if !is_same_history || log.offline().is_some() {
-            return None;
-        }
-        let image = self.metadata.image();
+    /// Checks a truncation for which leader epochs prove nothing. The cluster has moved on from this replica's history, so
+    /// the leader wins a conflict.
+    async fn check_by_comparison(self: Arc<Self>, truncation: Truncation) {
+        let Truncation { partition, leader, response, .. } = &truncation;
+        let (SubscriptionResponse::Diverged { log_start, .. } | SubscriptionResponse::Reset { log_start }) =
+            *response
+        else {
+            return self.start_truncation(truncation, TruncationVerdict::Truncate, None);
+        };
+        let permit = self.truncations.threads.of(&partition.log).acquire_owned().await;
+        let request = match self.first_difference(partition, *leader, log_start).await {
+            Ok(offset) => self.request_for(partition, offset.max(log_start)),
+            Err(CallError::Refused { .. }) => None,
+            Err(_) => return self.start_truncation(truncation, TruncationVerdict::Retry, None),
+        };
+        // A leader must not write in an epoch that its log already has.
+        let can_lead = partition.log.latest_epoch().is_none_or(|own| own <= partition.leader_epoch());
+        let verdict = match request.filter(|_| can_lead) {
+            Some(request) => self.request_verdicts(*leader, &[(partition.key(), request)]).await.pop(),
+            None => None,
+        };
+        drop(permit);
+        let verdict = verdict.filter(|verdict| *verdict != TruncationVerdict::Conflict);
+        self.start_truncation(
+            truncation,
+            verdict.unwrap_or(TruncationVerdict::Truncate),
+            request.map(|request| request.offset),
+        );
+    }
+
+    /// Returns a verdict for each request.
+    async fn request_verdicts(
+        &self,
+        leader: NodeId,
+        requests: &[(PartitionKey, TruncationRequest)],
+    ) -> Vec<TruncationVerdict> {
+        let payload = wire::encode_truncations(requests.iter().copied());
+        let mut verdicts = match self.peers.call(leader, CHECK_TRUNCATIONS, payload, CALL_TIMEOUT).await {
+            Ok(response) => wire::decode_verdicts(&response),
+            // The leader is version 0.2.0 or earlier.
+            Err(CallError::Refused { .. }) => requests
+                .iter()
+                .map(|(_, request)| match request.evidence {
+                    CommitEvidence::Committed => TruncationVerdict::Conflict,
+                    _ => TruncationVerdict::Truncate,
+                })
+                .collect(),
+            Err(_) => Vec::new(),
+        };
+        verdicts.resize(requests.len(), TruncationVerdict::Retry);
+        verdicts
+    }
+
+    /// Returns `None` if the log has no records from `offset` on.
+    fn request_for(&self, partition: &Partition, offset: i64) -> Option<TruncationRequest> {
+        let (key, log, image) = (partition.key(), &partition.log, self.metadata.image());
+        let first = offset.max(log.log_start_offset());
         // The metadata counts unclean elections only for the whole cluster. One ends every other replica's eligibility.
         let is_clean = state_of(&image, key)?.is_electable(self.node.id)
             || image.tally().unclean == self.lost.unclean_elections(key);
-        let evidence = match self.lost.committed(log) > offset.max(log.log_start_offset()) {
+        let evidence = match self.lost.committed(log) > first {
             true if is_clean => CommitEvidence::Committed,
             true => CommitEvidence::MaybeGivenUp,
             false => CommitEvidence::None,
         };
-        Some(TruncationRequest { leader_epoch, offset, evidence })
+        (first < log.log_end_offset()).then_some(TruncationRequest {
+            leader_epoch: partition.leader_epoch(),
+            offset,
+            evidence,
+        })
     }
 
     /// Acts on the leader's verdict about the records from `offset` on.
@@ -160,8 +210,11 @@ impl Replicas {
             // The log itself stays only until the leader's retention has passed it.
             TruncationVerdict::Conflict => partition.role.lock().conflict.replace(offset).is_none(),
             // While this replica was away, the leader may have copied its log from one that went back in time.
-            TruncationVerdict::Truncate => state_of(&self.metadata.image(), partition.key())
-                .is_some_and(|state| !state.isr.contains(&self.node.id)),
+            TruncationVerdict::Truncate => {
+                self.lost.committed(&partition.log) > offset
+                    || state_of(&self.metadata.image(), partition.key())
+                        .is_some_and(|state| !state.isr.contains(&self.node.id))
+            }
         };
         if !is_needed {
             return;

@@ -75,6 +75,12 @@ impl StatusReporter {
             remedy,
             directories,
             lost_replicas: self.replicas.absent_keys(chronik_log::Absence::Lost).len() as u64,
+            lost_journals: self
+                .replicas
+                .lost_journals()
+                .iter()
+                .map(|path| path.display().to_string())
+                .collect(),
             remote_problem: self.replicas.tiering_problem(),
             ..StorageStatus::default()
         };

@@ -299,7 +299,12 @@ fn verify(
             problem: fault,
         });
     }
-    let is_sound = verified.iter().all(|partition| partition.problem.is_none());
+    for marker in &recovery.lost_journals {
+        let dir = marker.parent().unwrap_or(marker).display();
+        output::error(&format!("{dir} has lost a journal file, so its logs may lack their last records"));
+    }
+    let is_sound =
+        recovery.lost_journals.is_empty() && verified.iter().all(|partition| partition.problem.is_none());
     let verification =
         LogVerificationReport { clean_shutdown: recovery.clean, cut: &recovery.cut, partitions: verified };
     if args.json {

@@ -262,3 +262,67 @@ fn an_offline_log_that_has_no_more_records_does_not_prevent_the_election() {
     start(&mut fleet, &[2, 3, 4]);
     assert_recovers(&fleet);
 }
+
+#[test]
+fn the_only_complete_log_takes_over_even_if_its_node_has_to_discard_its_metadata() {
+    let mut fleet = cluster(3, 3, 2, &[]);
+    fleet.stop(1);
+    snapshot(&fleet, 1);
+    fleet.start(1);
+    wait_for_nodes(&fleet, 3);
+    fleet.crash(2);
+    wait_until("the node is fenced", || fleet.broker(2)["fenced"] == true);
+    fleet.produce("orders", "new\n");
+    [1, 3].into_iter().for_each(|id| fleet.stop(id));
+    restore_files(&fleet, 1);
+    // These two form a quorum that has missed the fencing.
+    start(&mut fleet, &[1, 2]);
+    wait_until("they have a leader, or wait for node 3", || fleet.broker(3)["fenced"] == true);
+    fleet.start(3);
+    assert_recovers(&fleet);
+}
+
+#[test]
+fn a_lost_journal_ends_eligibility_and_is_reported_if_no_replica_has_its_records() {
+    for (min_isr, is_reported) in [(2, false), (1, true)] {
+        let mut fleet = last_replica_crashes(cluster(1, 4, min_isr, &[]));
+        let dir = fleet.data_dir(2);
+        fs::read_dir(dir.join("journal"))
+            .unwrap()
+            .for_each(|file| fs::write(file.unwrap().path(), b"").unwrap());
+        assert_eq!(run(&["log", "verify", "--data-dir", dir.to_str().unwrap()]).status.code(), Some(1));
+        start(&mut fleet, &[2]);
+        wait_until("the node is unfenced", || fleet.broker(2)["fenced"] == false);
+        assert_eq!(fleet.status()["partitions"][0]["leader"], Value::Null);
+        start(&mut fleet, &[3, 4]);
+        assert_recovers(&fleet);
+        assert_eq!(fleet.status().to_string().contains("node 2 has lost a journal file"), is_reported);
+        assert_eq!(fs::remove_file(dir.join("journal.lost")).is_ok(), is_reported);
+        fleet.wait_healthy();
+    }
+}
+
+#[test]
+fn an_older_copy_of_a_second_log_directory_ends_eligibility() {
+    let mut fleet = Fleet::new(1);
+    let (second, older) =
+        (fleet.data_dir(2).with_extension("second"), fleet.data_dir(2).with_extension("older"));
+    let flags = [
+        &*format!("--log-dirs={},{}", fleet.data_dir(2).display(), second.display()),
+        &format!("--join={}", fleet.address(1)),
+    ];
+    fleet.launch("standalone", 1, &[]);
+    fleet.launch("standalone", 2, &flags);
+    fleet.launch("standalone", 3, &flags[1..]);
+    wait_for_nodes(&fleet, 1);
+    fleet.topic_on("orders", "2,3");
+    fleet.stop(2);
+    copy(&second, &older);
+    fleet.launch("standalone", 2, &flags);
+    wait_for_nodes(&fleet, 1);
+    [3, 2].into_iter().for_each(|id| stop(&mut fleet, id));
+    fs::remove_dir_all(&second).unwrap();
+    fs::rename(older, second).unwrap();
+    fleet.launch("standalone", 2, &flags);
+    fleet.nodes.get_mut(&2).unwrap().expect_log("a log directory is older than the node's last run");
+}

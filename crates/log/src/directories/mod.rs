@@ -150,6 +150,12 @@ impl LogDirs {
         self.dirs.iter().filter_map(created).collect()
     }
 
+    /// Returns the ids and paths of the directories after the first that are not offline.
+    pub fn other_dirs(&self) -> Vec<(Uuid, PathBuf)> {
+        let online = self.dirs.iter().skip(1).filter(|dir| dir.manager().is_some());
+        online.filter_map(|dir| Some((dir.id?, dir.path.clone()))).collect()
+    }
+
     /// Returns the directory that a log is in, with its index.
     pub fn dir_of(&self, log: &PartitionLog) -> Option<(usize, &LogDir)> {
         self.dirs.iter().enumerate().find(|(_, dir)| dir.manager().is_some_and(|manager| manager.holds(log)))

@@ -159,6 +159,7 @@ impl RecoverySummary {
         self.rebuilt += other.rebuilt;
         self.cut.extend(other.cut);
         self.offline.extend(other.offline);
+        self.lost_journals.extend(other.lost_journals);
         self.elapsed_ms = self.elapsed_ms.max(other.elapsed_ms);
     }
 }

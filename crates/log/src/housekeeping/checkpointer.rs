@@ -15,6 +15,7 @@ impl Housekeeping {
     /// Runs the checkpointer until stopped.
     pub(crate) fn run_checkpointer(&self) {
         self.remove_deleted();
+        self.remove_old_copies(self.shared.clock.wall_ms());
         let mut last_checkpoint = self.shared.clock.monotonic_ms();
         let (mut last_retention, mut last_space_check) = (last_checkpoint, last_checkpoint);
         let mut full_disk = FullDisk::default();

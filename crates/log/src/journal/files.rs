@@ -4,6 +4,13 @@ use std::io;
 use std::path::PathBuf;
 
 use super::Journal;
+use crate::disk::{self, OpenMode};
+use crate::entry::{FILE_HEADER, JournalFileHeader, decode_file_header, encode_file_header};
+
+/// The header of the newest journal file that is known to be durable. It is not fsynced, and may be outdated or torn.
+const NEWEST: &str = "journal.newest";
+/// That file, once recovery has found its journal file missing.
+const LOST: &str = "journal.lost";
 
 /// Parses the file number from a journal file name.
 pub(crate) fn parse_journal_name(name: &str) -> Option<u64> {
@@ -32,6 +39,34 @@ impl Journal {
             return Ok(());
         }
         self.shared.disk.sync_dir(&self.dir())
+    }
+
+    /// Records that journal file `file` is durable, so that recovery notices if it is gone.
+    pub(super) fn note_newest(&self, file: u64) {
+        let marker = self.shared.disk.open(&self.shared.root.join(NEWEST), OpenMode::Create);
+        // A full disk must not fail the fsync.
+        let _ = marker.and_then(|marker| marker.write_all_at(&encode_file_header(file), 0));
+    }
+
+    /// Checks whether the newest journal file is missing or empty, although recovery needs those from `replay_from` on.
+    /// Returns the path of a file that records such a loss, which may be an earlier one, until it is removed.
+    pub(crate) fn check_for_loss(&self, replay_from: u64) -> io::Result<Option<PathBuf>> {
+        let (disk, root) = (&*self.shared.disk, &self.shared.root);
+        let marker = disk::read_file(disk, &root.join(NEWEST), FILE_HEADER as u64).unwrap_or_default();
+        if let JournalFileHeader::Number(file) = decode_file_header(&marker)
+            && file >= replay_from
+        {
+            let (path, mut header) = (self.path(file), [0; FILE_HEADER]);
+            if disk.exists(&path)? {
+                disk.open(&path, OpenMode::Read)?.read_at(&mut header, 0)?;
+            }
+            if header == [0; FILE_HEADER] {
+                tracing::error!(path = %path.display(), "a journal file is missing or empty, so the logs may lack their last records");
+                disk.rename(&root.join(NEWEST), &root.join(LOST))?;
+                disk.sync_dir(root)?;
+            }
+        }
+        Ok(disk.exists(&root.join(LOST))?.then(|| root.join(LOST)))
     }
 
     /// Releases the journal files that recovery no longer needs, by removing them or keeping some for recycling.

@@ -486,6 +486,7 @@ impl Journal {
             if self.flush.is_new_journal(*number) {
                 sync_names(&self.flush.is_over, || self.shared.disk.sync_dir(&self.dir()))
                     .map_err(|e| format!("fsync of the journal directory failed: {e}"))?;
+                self.note_newest(*number);
             }
             Ok(())
         })

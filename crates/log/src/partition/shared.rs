@@ -63,6 +63,8 @@ pub(crate) struct LogShared {
     pub(crate) max_producer_ids: AtomicU64,
     pub(crate) requests: CheckpointerRequests,
     pub(super) files: FileCache,
+    /// The size of the [copies](PartitionLog::save_copy_from) of truncated records.
+    pub(super) copy_bytes: AtomicU64,
     /// Held while a piece of a segment is fsynced for a checkpoint, so that the disk handles one piece at a time.
     pub(super) settling: Mutex<()>,
     housekeeper: Weak<dyn Housekeeper>,
@@ -86,6 +88,7 @@ impl LogShared {
             max_producer_ids: AtomicU64::new(u64::MAX),
             requests: CheckpointerRequests::default(),
             files: FileCache::new(options.max_open_files),
+            copy_bytes: AtomicU64::new(0),
             settling: Mutex::default(),
             housekeeper,
             next_serial: AtomicU64::new(SERIAL_RANGES.fetch_add(1 << 40, Ordering::Relaxed)),

@@ -3,10 +3,12 @@
 
 use std::io;
 use std::path::PathBuf;
+use std::sync::atomic::Ordering;
 
 use chronik_records::Batches;
 
 use super::{LogShared, PartitionLog};
+use crate::counters::uncount;
 use crate::disk::{self, DiskFile, OpenMode};
 use crate::error::LogError;
 use crate::ids::PartitionKey;
@@ -20,7 +22,7 @@ impl PartitionLog {
     /// Durably saves a copy of the written batches from `offset` on, and returns its path. Blocks on disk I/O.
     ///
     /// # Errors
-    /// The copy would take more than half of the free space, or cannot be written. If the log cannot be read to its end,
+    /// All copies together would exceed a quarter of the free space, or this one cannot be written. If the log cannot be read to its end,
     /// the batches before the fault are saved.
     pub fn save_copy_from(&self, offset: i64) -> Result<PathBuf, LogError> {
         let (disk, root) = (&*self.shared.disk, &self.shared.root);
@@ -50,18 +52,20 @@ impl PartitionLog {
     /// The inner error is that of a read.
     fn copy_batches(&self, mut offset: i64, to: &dyn DiskFile) -> io::Result<Result<(), LogError>> {
         let (end, mut position) = (self.written_offset(), 0);
-        let bytes_max = self.shared.disk.free_bytes(&self.shared.root)? / 2;
+        let bytes_max = self.shared.disk.free_bytes(&self.shared.root)? / 4;
         while offset < end {
             let bytes = match self.read_for_repair(offset..end) {
                 Ok(bytes) => bytes,
                 Err(error) => return Ok(Err(error)),
             };
             let Some(last) = Batches::new(&bytes).map_while(Result::ok).last() else { break };
-            if position + bytes.len() as u64 > bytes_max {
+            let size = bytes.len() as u64;
+            if self.shared.copy_bytes.fetch_add(size, Ordering::Relaxed) + size > bytes_max {
+                uncount(&self.shared.copy_bytes, position + size);
                 return Err(io::ErrorKind::StorageFull.into());
             }
             to.write_all_at(&bytes, position)?;
-            (offset, position) = (last.header().next_offset().max(offset + 1), position + bytes.len() as u64);
+            (offset, position) = (last.header().next_offset().max(offset + 1), position + size);
         }
         Ok(Ok(()))
     }
@@ -78,15 +82,18 @@ impl PartitionLog {
 impl LogShared {
     /// Removes the copies that have expired, or whose partition no longer `exists`. The next call retries any failure.
     pub(crate) fn remove_old_copies(&self, now_ms: i64, exists: impl Fn(&PartitionKey) -> bool) {
-        let dir = self.root.join(DIR);
+        let (dir, mut kept_bytes) = (self.root.join(DIR), 0);
         for name in self.disk.list(&dir).unwrap_or_default() {
             let path = dir.join(&name);
             let has_expired =
                 || self.disk.modified_ms(&path).is_ok_and(|ms| now_ms.saturating_sub(ms) > RETENTION_MS);
             if partition_of(&name).is_some_and(|key| !exists(&key) || has_expired()) {
                 let _ = self.disk.remove(&path);
+            } else {
+                kept_bytes += self.disk.file_len(&path).unwrap_or(0);
             }
         }
+        self.copy_bytes.store(kept_bytes, Ordering::Relaxed);
     }
 }
 

@@ -108,6 +108,9 @@ fn recover(
     } else {
         house.storage.release_all_reserves();
     }
+    // Without the checkpoint, it is unknown which files were released.
+    let loss = journal.check_for_loss(if lost { u64::MAX } else { loaded.replay_from });
+    summary.lost_journals.extend(loss.map_err(LogError::io("check", &journal_dir))?);
     let has_old_files = !lost && files.first().is_some_and(|first| *first < loaded.replay_from);
     let mut partitions = FoundLogs::new();
     if !lost {
@@ -145,7 +148,11 @@ fn recover(
     if had_journal {
         settle(&house, &files)?;
     }
-    summary.clean = !lost && loaded.clean && summary.batches == 0 && summary.cut.is_empty();
+    summary.clean = !lost
+        && loaded.clean
+        && summary.lost_journals.is_empty()
+        && summary.batches == 0
+        && summary.cut.is_empty();
     summary.partitions = partitions.len();
     for partition in partitions.values() {
         partition.relearn_transactions()?;
