@@ -305,24 +305,19 @@ fn a_lost_journal_ends_eligibility_and_is_reported_if_no_replica_has_its_records
 #[test]
 fn an_older_copy_of_a_second_log_directory_ends_eligibility() {
     let mut fleet = Fleet::new(1);
-    let (second, older) =
-        (fleet.data_dir(2).with_extension("second"), fleet.data_dir(2).with_extension("older"));
-    let flags = [
-        &*format!("--log-dirs={},{}", fleet.data_dir(2).display(), second.display()),
-        &format!("--join={}", fleet.address(1)),
-    ];
-    fleet.launch("standalone", 1, &[]);
-    fleet.launch("standalone", 2, &flags);
-    fleet.launch("standalone", 3, &flags[1..]);
+    let [second, older] = ["second", "older"].map(|name| fleet.data_dir(2).with_extension(name));
+    let dirs = format!("--log-dirs={},{}", fleet.data_dir(2).display(), second.display());
+    [1, 3].into_iter().for_each(|id| fleet.start(id));
+    fleet.start_with(2, &[&dirs]);
     wait_for_nodes(&fleet, 1);
     fleet.topic_on("orders", "2,3");
-    fleet.stop(2);
+    stop(&mut fleet, 2);
     copy(&second, &older);
-    fleet.launch("standalone", 2, &flags);
-    wait_for_nodes(&fleet, 1);
+    fleet.start_with(2, &[&dirs]);
+    wait_until("node 2 is in sync", || partition(&fleet.servers(), "orders")["isr"][1].is_number());
     [3, 2].into_iter().for_each(|id| stop(&mut fleet, id));
     fs::remove_dir_all(&second).unwrap();
     fs::rename(older, second).unwrap();
-    fleet.launch("standalone", 2, &flags);
+    fleet.start_with(2, &[&dirs]);
     fleet.nodes.get_mut(&2).unwrap().expect_log("a log directory is older than the node's last run");
 }
