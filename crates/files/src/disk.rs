@@ -290,22 +290,3 @@ impl crate::Steps for &dyn Disk {
         self.sync_dir(folder)
     }
 }
-
-#[cfg(all(test, target_os = "linux"))]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_read_does_not_write_the_access_time() {
-        if std::env::var_os("PORTABLE_FALLBACKS").is_some() {
-            return;
-        }
-        let dir = tempfile::tempdir().unwrap();
-        let file = OsDisk.open(&dir.path().join("file"), OpenMode::Create).unwrap();
-        file.write_all_at(b"x", 0).unwrap();
-        let os = file.os_file().unwrap();
-        os.set_times(fs::FileTimes::new().set_accessed(UNIX_EPOCH)).unwrap();
-        assert_eq!(file.read_at(&mut [0], 0).unwrap(), 1);
-        assert_eq!(os.metadata().unwrap().accessed().unwrap(), UNIX_EPOCH);
-    }
-}

@@ -263,4 +263,14 @@ mod tests {
         assert_eq!(parse_resident_bytes("Name:\tx\n"), None);
         assert!(resident_bytes().unwrap() > 0);
     }
+
+    #[test]
+    fn a_read_does_not_write_the_access_time() {
+        let (mut file, epoch) = (tempfile::tempfile().unwrap(), std::time::UNIX_EPOCH);
+        io::Write::write_all(&mut file, b"x").unwrap();
+        file.set_times(fs::FileTimes::new().set_accessed(epoch)).unwrap();
+        skip_access_time(&file);
+        assert_eq!(rustix::io::pread(&file, &mut [0], 0), Ok(1));
+        assert_eq!(file.metadata().unwrap().accessed().unwrap(), epoch);
+    }
 }

@@ -265,20 +265,24 @@ fn an_offline_log_that_has_no_more_records_does_not_prevent_the_election() {
 
 #[test]
 fn the_only_complete_log_takes_over_even_if_its_node_has_to_discard_its_metadata() {
-    let mut fleet = cluster(3, 3, 2, &[]);
+    // With 3, node 2 is an eligible leader in the earlier metadata, in whatever order the nodes are fenced.
+    let mut fleet = cluster(3, 3, 3, &[]);
     fleet.stop(1);
     snapshot(&fleet, 1);
     fleet.start(1);
     wait_for_nodes(&fleet, 3);
     fleet.crash(2);
     wait_until("the node is fenced", || fleet.broker(2)["fenced"] == true);
+    fleet.ok("topic alter orders --set min.insync.replicas=2");
     fleet.produce("orders", "new\n");
     [1, 3].into_iter().for_each(|id| fleet.stop(id));
     restore_files(&fleet, 1);
     // These two form a quorum that has missed the fencing.
     start(&mut fleet, &[1, 2]);
-    wait_until("they have a leader, or wait for node 3", || fleet.broker(3)["fenced"] == true);
+    wait_until("they lead", || partition(&fleet.servers(), "orders")["isr"] == serde_json::json!([1, 2]));
+    fleet.ok("topic alter orders --set min.insync.replicas=2");
     fleet.start(3);
+    wait_until("the logs agree", || partition(&fleet.servers(), "orders")["isr"][2].is_number());
     assert_recovers(&fleet);
 }
 
