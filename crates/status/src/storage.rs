@@ -28,6 +28,9 @@ pub struct StorageStatus {
     /// The marker file of each log directory that has lost a journal file, and perhaps the only copy of records.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub lost_journals: Vec<String>,
+    /// The path of the report of committed records that the node has discarded; absent if there is none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub loss_report: Option<String>,
     /// The log directories, if there are several.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub directories: Vec<LogDirStatus>,
@@ -94,6 +97,15 @@ impl StorageStatus {
                  last records, and reuse those offsets"
             ),
             action: format!("check those partitions and their consumers' offsets, then delete {marker}"),
+            advice: Advice::Inspect,
+        }));
+        problems.extend(self.loss_report.as_ref().map(|report| Problem {
+            severity: Severity::Notice,
+            kind: ProblemKind::NotReady,
+            what: format!("node {node} has discarded committed records to follow a leader"),
+            action: format!(
+                "read {report}, and then delete it (docs/guides/backup-and-restore.md#data-loss-reports)"
+            ),
             advice: Advice::Inspect,
         }));
         // With a remedy, the whole node is reported.

@@ -9,6 +9,7 @@ use std::io::{ErrorKind, Read, Write};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Weak;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use chronik_base::sync::Mutex;
@@ -65,6 +66,8 @@ pub(super) struct LostRecords {
     written: Mutex<WatermarkEntries>,
     /// Held while the report is written.
     report: Mutex<()>,
+    /// Whether the report existed at the last check.
+    has_report: AtomicBool,
     log_lines: LogLimiter,
 }
 
@@ -82,6 +85,7 @@ impl LostRecords {
             written: Mutex::new(marks.clone()),
             marks: Mutex::new(marks),
             report: Mutex::default(),
+            has_report: directory.join(REPORT).exists().into(),
             log_lines: LogLimiter::with_burst(LOGGED),
         }
     }
@@ -128,8 +132,15 @@ impl LostRecords {
         self.marks.lock().remove(&key);
     }
 
+    /// Notices whether an operator has deleted the report. Blocks on disk I/O.
+    fn check_report(&self) {
+        let _one_at_a_time = self.report.lock();
+        self.has_report.fetch_and(self.directory.join(REPORT).exists(), Ordering::Relaxed);
+    }
+
     fn append(&self, line: &str) -> std::io::Result<()> {
         let _one_at_a_time = self.report.lock();
+        self.has_report.store(true, Ordering::Relaxed);
         let path = self.directory.join(REPORT);
         if std::fs::metadata(&path).is_ok_and(|file| file.len() >= REPORT_BYTES) {
             std::fs::rename(&path, self.directory.join(OLD_REPORT))?;
@@ -205,6 +216,11 @@ fn format((key, mark): (&PartitionKey, &WatermarkEntry)) -> String {
 }
 
 impl Replicas {
+    /// Returns the path of the report of discarded records, if there is one.
+    pub(crate) fn loss_report(&self) -> Option<PathBuf> {
+        self.lost.has_report.load(Ordering::Relaxed).then(|| self.lost.directory.join(REPORT))
+    }
+
     /// Reports that a replica discarded `offsets`, if any of them are below `committed`. Blocks on disk I/O.
     pub(super) fn report_loss(
         &self,
@@ -283,6 +299,7 @@ impl Replicas {
             };
             let checkpoint = move || {
                 replicas.eligibility.check_lost_journals();
+                replicas.lost.check_report();
                 replicas.checkpoint_high_watermarks()
             };
             if let Ok(Err(error)) = chronik_tasks::spawn_blocking(checkpoint).await {

@@ -81,6 +81,7 @@ impl StatusReporter {
                 .iter()
                 .map(|path| path.display().to_string())
                 .collect(),
+            loss_report: self.replicas.loss_report().map(|path| path.display().to_string()),
             remote_problem: self.replicas.tiering_problem(),
             ..StorageStatus::default()
         };

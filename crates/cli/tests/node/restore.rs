@@ -444,4 +444,9 @@ fn only_the_truncation_of_committed_records_is_reported() {
         "action=truncated topic=unclean partition=0 first_offset=1 last_committed_offset=2 last_offset=2 leader=3\n"
     );
     assert_eq!(file(&fleet, 3, "lost-records.txt"), "");
+    let is_noted = || fleet.ok("cluster status --check").contains("node 2 has discarded committed records");
+    fleet.wait_healthy();
+    assert!(is_noted());
+    std::fs::remove_file(fleet.data_dir(2).join("lost-records.txt")).unwrap();
+    wait_until("the notice is gone", || !is_noted());
 }

@@ -7,7 +7,8 @@ use super::Journal;
 use crate::disk::{self, OpenMode};
 use crate::entry::{FILE_HEADER, JournalFileHeader, decode_file_header, encode_file_header};
 
-/// The header of the newest journal file that is known to be durable. It is not fsynced, and may be outdated or torn.
+/// The header of the newest journal file that is known to be durable, until a checkpoint releases that. It is not fsynced,
+/// and may be outdated or torn.
 const NEWEST: &str = "journal.newest";
 /// That file, once recovery has found its journal file missing.
 const LOST: &str = "journal.lost";
@@ -43,19 +44,25 @@ impl Journal {
 
     /// Records that journal file `file` is durable, so that recovery notices if it is gone.
     pub(super) fn note_newest(&self, file: u64) {
+        let _newest = self.newest.lock();
         let marker = self.shared.disk.open(&self.shared.root.join(NEWEST), OpenMode::Create);
         // A full disk must not fail the fsync.
         let _ = marker.and_then(|marker| marker.write_all_at(&encode_file_header(file), 0));
+    }
+
+    fn newest_file(&self) -> Option<u64> {
+        let marker = disk::read_file(&*self.shared.disk, &self.shared.root.join(NEWEST), FILE_HEADER as u64);
+        match decode_file_header(&marker.ok()?) {
+            JournalFileHeader::Number(file) => Some(file),
+            JournalFileHeader::Newer | JournalFileHeader::Nothing => None,
+        }
     }
 
     /// Checks whether the newest journal file is missing or empty, although recovery needs those from `replay_from` on.
     /// Returns the path of a file that records such a loss, which may be an earlier one, until it is removed.
     pub(crate) fn check_for_loss(&self, replay_from: u64) -> io::Result<Option<PathBuf>> {
         let (disk, root) = (&*self.shared.disk, &self.shared.root);
-        let marker = disk::read_file(disk, &root.join(NEWEST), FILE_HEADER as u64).unwrap_or_default();
-        if let JournalFileHeader::Number(file) = decode_file_header(&marker)
-            && file >= replay_from
-        {
+        if let Some(file) = self.newest_file().filter(|file| *file >= replay_from) {
             let (path, mut header) = (self.path(file), [0; FILE_HEADER]);
             if disk.exists(&path)? {
                 disk.open(&path, OpenMode::Read)?.read_at(&mut header, 0)?;
@@ -71,6 +78,12 @@ impl Journal {
 
     /// Releases the journal files that recovery no longer needs, by removing them or keeping some for recycling.
     pub(crate) fn remove_before(&self, first: u64, delete_all: bool) {
+        let newest = self.newest.lock();
+        if self.newest_file().is_some_and(|file| file < first) {
+            // Otherwise a recovery without the checkpoint would take the file for lost.
+            let _ = self.shared.disk.remove(&self.shared.root.join(NEWEST));
+        }
+        drop(newest);
         let names = self.shared.disk.list(&self.dir()).unwrap_or_default();
         for number in names.iter().filter_map(|n| parse_journal_name(n)).filter(|n| *n < first) {
             let path = self.path(number);

@@ -58,6 +58,8 @@ pub(crate) struct Journal {
     pressed: [AtomicBool; Backpressure::ALL.len()],
     /// Held while appends that a full disk rejected are reported as failed.
     refusing: Mutex<()>,
+    /// Held while the record of the newest journal file is changed.
+    newest: Mutex<()>,
 }
 
 impl Journal {
@@ -81,6 +83,7 @@ impl Journal {
             owes_checkpoint: AtomicBool::new(false),
             pressed: Default::default(),
             refusing: Mutex::default(),
+            newest: Mutex::default(),
         }
     }
 

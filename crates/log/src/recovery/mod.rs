@@ -108,8 +108,7 @@ fn recover(
     } else {
         house.storage.release_all_reserves();
     }
-    // Without the checkpoint, it is unknown which files were released.
-    let loss = journal.check_for_loss(if lost { u64::MAX } else { loaded.replay_from });
+    let loss = journal.check_for_loss(loaded.replay_from);
     summary.lost_journals.extend(loss.map_err(LogError::io("check", &journal_dir))?);
     let has_old_files = !lost && files.first().is_some_and(|first| *first < loaded.replay_from);
     let mut partitions = FoundLogs::new();

@@ -500,3 +500,25 @@ fn a_backup_that_is_written_over_a_short_last_segment_keeps_the_journalled_recor
     stored.disk.open(&path, OpenMode::Write).unwrap().write_all_at(&backup, 0).unwrap();
     assert_eq!(read_all(&stored.restart(Crash::Kill).log, 1).len(), BATCHES as usize + 2);
 }
+
+#[test]
+fn a_missing_journal_is_a_loss_unless_a_checkpoint_has_released_it() {
+    for (is_released, has_checkpoint) in [(false, true), (false, false), (true, true), (true, false)] {
+        let stored = stored(20);
+        stored.log.append_leader(batch(2, 20, 0), 0, 0).unwrap();
+        stored.manager.request_flush();
+        stored.manager.kick();
+        until("flushed", || stored.log.flushed_offset() == 62);
+        if is_released {
+            stored.manager.checkpoint().unwrap();
+        }
+        let disk = stored.disk.crash(Crash::Kill);
+        for (path, _) in disk.files() {
+            if path.starts_with("/data/journal") || (!has_checkpoint && path.ends_with("checkpoint")) {
+                disk.remove(&path).unwrap();
+            }
+        }
+        let (_, summary, _) = open_on(Arc::new(disk), Path::new("/data"), small_options());
+        assert_eq!(summary.lost_journals.is_empty(), is_released, "with a checkpoint: {has_checkpoint}");
+    }
+}
