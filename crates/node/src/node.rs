@@ -245,7 +245,7 @@ impl Node {
         let wanted = config.max_connections;
         let room = descriptors.saturating_sub(config.max_open_files as u64 + SPARE_DESCRIPTORS / 2);
         config.max_connections = wanted.min(usize::try_from(room).unwrap_or(usize::MAX));
-        log_start(&config, &node_membership.identity, &listeners, &path, &recovery, started_at.elapsed());
+        log_start(&config, &node_membership.identity, &path, &recovery);
         if config.max_connections < wanted {
             tracing::info!(
                 open_files_limit = descriptors,
@@ -293,6 +293,8 @@ impl Node {
             .map(|(socket, listener_context)| tokio::spawn(listener::accept(socket, listener_context)))
             .collect();
         startup.hand_over(listener_contexts);
+        // Not earlier, or a probe that follows the ready line could get 503.
+        log_listeners(&config, &listeners, started_at.elapsed());
         Ok(RunningNode {
             address,
             listeners,
@@ -496,14 +498,7 @@ fn new_temp_dir() -> Result<TempDir, StartError> {
     })
 }
 
-fn log_start(
-    config: &NodeConfig,
-    identity: &NodeIdentity,
-    listeners: &[OpenListener],
-    path: &Path,
-    recovery: &RecoverySummary,
-    elapsed: Duration,
-) {
+fn log_start(config: &NodeConfig, identity: &NodeIdentity, path: &Path, recovery: &RecoverySummary) {
     let version = env!("CARGO_PKG_VERSION");
     tracing::info!(%version, node = identity.node_id, pid = std::process::id(), "starting chronik");
     tracing::info!(path = %path.display(), ephemeral = config.ephemeral, "using data directory");
@@ -516,6 +511,9 @@ fn log_start(
         ),
     }
     log_recovery(recovery);
+}
+
+fn log_listeners(config: &NodeConfig, listeners: &[OpenListener], elapsed: Duration) {
     // The main listener comes last: its line signals that the node is ready, and programs parse it.
     for (at, listener) in listeners.iter().enumerate().rev() {
         let (address, settings) = (listener.address, &listener.settings);

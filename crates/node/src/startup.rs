@@ -133,7 +133,8 @@ impl StartupListener {
         let is_tls = protocol == FirstBytes::TlsClientHello;
         // Only the handshake shows whether a TLS connection is a probe, and it can't be passed on after that.
         let hold_time = if is_tls { QUICK_START } else { HOLD_TIME };
-        if !sniff::is_health_probe(&first)
+        let has_started = matches!(*self.progress.borrow(), StartupPhase::Started(_));
+        if (has_started || !sniff::is_health_probe(&first))
             && let Ok(Some(listener_context)) = timeout(hold_time, self.started()).await
         {
             listener::admit(stream, origin, &listener_context);
