@@ -23,7 +23,7 @@ use crate::node::Node;
 use crate::node_calls::APPEND_AUDIT;
 use crate::replicas::{Acks, ProduceCompletion, ProduceWait, Replicas};
 use crate::settings::NodeSettings;
-use crate::util::random;
+use chronik_base::random;
 
 /// The timeout of one write.
 const WRITE_TIMEOUT_MS: i32 = 10_000;

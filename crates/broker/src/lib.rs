@@ -53,6 +53,7 @@ pub use access::{
 pub use api::served_apis;
 pub use audit::HttpChange;
 pub use broker::{Broker, BrokerError, BrokerOptions};
+pub use chronik_base::random::uuid as random_uuid;
 pub use metadata::{INTERNAL_LISTENER, KAFKA_LISTENER, QuorumMembership, endpoint_name};
 pub use metric_families::{CLIENT_FAMILIES, METRIC_SECTIONS};
 pub use node_calls::BESIDE_BROKER;
@@ -65,4 +66,3 @@ pub use replicas::{
 };
 pub use requests::{ProduceTrace, TraceSink};
 pub use shared_topic::{Bookmark, SharedRead, SharedTopic, SharedTopicError};
-pub use util::random::uuid as random_uuid;

@@ -17,7 +17,7 @@ use chronik_peer::Peers;
 
 use crate::metadata::Metadata;
 use crate::node::Node;
-use crate::util::random;
+use chronik_base::random;
 
 /// The maximum number of tokens per requester. Any authenticated user may create tokens, and all nodes store them.
 const TOKENS_MAX: usize = 10_000;

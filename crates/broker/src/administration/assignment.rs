@@ -5,7 +5,7 @@ use chronik_meta::{Assignments, Image, TooFewBrokers, place};
 use chronik_quorum::is_cordoned;
 
 use crate::refusal::RequestError;
-use crate::util::random;
+use chronik_base::random;
 
 /// The maximum number of partitions that one request may create. The node's own limit is usually lower. This one
 /// prevents planning two billion partitions in memory.

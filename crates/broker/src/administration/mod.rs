@@ -22,7 +22,7 @@ use crate::node::Node;
 use crate::refusal::RequestError;
 use crate::settings::{Dynamic, NodeSettings};
 use crate::topic_names::is_reserved;
-use crate::util::random;
+use chronik_base::random;
 
 pub(crate) use assignment::{
     automatic, automatic_uncordoned, check_cordons, check_manual, check_named, check_room,

@@ -19,8 +19,8 @@ use super::group_requests::{client_host, forward};
 use crate::call::Call;
 use crate::groups::Groups;
 use crate::outcome::Outcome;
-use crate::util::random;
 use crate::util::text::{arc, text};
+use chronik_base::random;
 
 pub(crate) fn handle(call: &Call<'_>, request: JoinGroupRequest, groups: &Arc<Groups>) -> Outcome {
     if !call.requester.may(Operation::Read, ResourceKind::Group, &request.group_id) {

@@ -40,7 +40,7 @@ use crate::refusal::RequestError;
 use crate::replicas::Replicas;
 use crate::settings::Dynamic;
 use crate::topic_names::{is_internal, is_reserved};
-use crate::util::random;
+use chronik_base::random;
 
 /// The most topics in one request. The response lists every setting of each, which takes 10 KB of memory. Kafka
 /// rejects a request with more partitions than this.

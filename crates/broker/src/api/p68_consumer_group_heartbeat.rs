@@ -24,8 +24,8 @@ use crate::call::Call;
 use crate::coordinators::CoordinatorResponses;
 use crate::groups::{Groups, ModernResult, modern_request, modern_result};
 use crate::outcome::Outcome;
-use crate::util::random;
 use crate::util::text::arc;
+use chronik_base::random;
 
 pub(crate) fn handle(
     call: &Call<'_>,

@@ -16,7 +16,7 @@ use chronik_records::Compression;
 use crate::call::Call;
 use crate::client_metrics::ClientMetrics;
 use crate::outcome::Outcome;
-use crate::util::random;
+use chronik_base::random;
 
 /// The accepted codecs, in order of preference.
 const CODECS: [Compression; 4] =

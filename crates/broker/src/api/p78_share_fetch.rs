@@ -84,7 +84,7 @@ pub(crate) fn handle(
     });
     // Partitions take turns, because the first ones may use up the limits.
     let turn = if is_sessionless(call) {
-        crate::util::random::u64()
+        chronik_base::random::u64()
     } else {
         request.share_session_epoch.unsigned_abs().into()
     };

@@ -6,7 +6,7 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use super::{AuditEntry, AuditOrigin};
-use crate::util::random;
+use chronik_base::random;
 
 #[derive(Debug, Serialize)]
 pub(crate) struct AuditRecord<'a> {

@@ -34,7 +34,7 @@ use crate::metadata::Metadata;
 use crate::node::Node;
 use crate::replicas::{Replicas, TopicWatcher};
 use crate::settings::NodeSettings;
-use crate::util::random;
+use chronik_base::random;
 use timers::ShardTimers;
 
 /// How long after startup a node of a new cluster waits for the other voters before creating the topic without them.

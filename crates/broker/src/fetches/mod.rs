@@ -13,7 +13,7 @@ use crate::metric_families as families;
 use crate::node::Node;
 use crate::replicas::Replicas;
 use crate::settings::NodeSettings;
-use crate::util::random;
+use chronik_base::random;
 pub(crate) use fetch::{Fetch, FetchClient, FetchLimits, FetchPhase};
 use session::SessionCache;
 pub(crate) use session::{FINAL_EPOCH, FetchParams, FetchSession, INITIAL_EPOCH, PartitionRef, TopicRef};

@@ -18,7 +18,7 @@ use chronik_quorum::{
 };
 use chronik_status::{FeatureStatus, UpgradeStatus};
 
-use crate::util::random;
+use chronik_base::random;
 use data_format::DataFormat;
 
 /// How often a wait for the metadata leader checks whether this node is isolated.

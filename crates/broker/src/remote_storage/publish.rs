@@ -10,7 +10,7 @@ use chronik_status::RecoveryPointStatus;
 use super::cut::ClusterCut;
 use super::{RecoveryProgress, RemoteStorage, RemoteStorageCall, TICK};
 use crate::replicas::Tiering;
-use crate::util::random;
+use chronik_base::random;
 
 /// The shortest interval. The delay after a failure doubles from this up to [`BACKOFF_MAX_MS`].
 const INTERVAL_MIN_MS: u64 = 1_000;

@@ -17,7 +17,7 @@ use super::Replicas;
 use super::counted_store::CountedStore;
 use super::remote::prefix_of;
 use crate::metadata::Metadata;
-use crate::util::random;
+use chronik_base::random;
 
 /// How long the start waits for the probe. An unavailable store must not stop local traffic.
 const PROBE_WAIT: Duration = Duration::from_secs(3);

@@ -10,7 +10,7 @@ use chronik_remote::TieringPolicy;
 
 use crate::schemas::{SchemaReferences, SchemaRequirement};
 use crate::topic_names::{SCHEMAS_TOPIC, is_tiered};
-use crate::util::random;
+use chronik_base::random;
 
 /// The settings of one topic, built once and shared by its partitions.
 #[derive(Debug)]

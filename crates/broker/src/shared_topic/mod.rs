@@ -23,7 +23,7 @@ use crate::node::Node;
 use crate::node_calls::{APPEND_SHARED, READ_SHARED};
 use crate::replicas::Replicas;
 use crate::settings::NodeSettings;
-use crate::util::random;
+use chronik_base::random;
 
 pub(crate) use lead::{append_for_node, read_for_node};
 
