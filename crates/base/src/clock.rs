@@ -1,6 +1,7 @@
 //! Injectable time, so that correctness-critical code can run in a simulation.
 
 use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Instant;
 
 /// Milliseconds since the Unix epoch, the unit of every timestamp in Kafka's protocol. `-1` means "none".
 pub type Timestamp = i64;
@@ -12,6 +13,11 @@ pub trait Clock: Send + Sync + 'static {
 
     /// Milliseconds on a monotonic clock with an arbitrary origin. Use it for every timeout.
     fn monotonic_ms(&self) -> u64;
+
+    /// The precise time on the clock that times the waits of threads. Only a simulation replaces it.
+    fn instant(&self) -> Instant {
+        Instant::now()
+    }
 }
 
 /// A clock that is advanced manually. Its wall and monotonic times both start at the initial value.

@@ -11,12 +11,15 @@ mod format;
 mod ids;
 mod invariant;
 mod log_limit;
+pub mod mutant;
 mod names;
 pub mod random;
+pub mod scheduler;
 mod schemas;
 mod servers;
 pub mod sync;
 pub mod text;
+pub mod thread;
 mod transport;
 pub mod units;
 

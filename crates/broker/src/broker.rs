@@ -10,6 +10,7 @@ use chronik_access::{Operation, RequiredPermission};
 use chronik_auth::{Bearers, Mechanism, SaslServer, SaslStep, Secret};
 use chronik_base::{Clock, NodeId, SchemaLookup};
 use chronik_config::{FeaturesUpgrade, NodeConfig, Settings};
+use chronik_log::disk::Disk;
 use chronik_log::{DirOwner, FoundDirs, RecoverySummary};
 use chronik_meta::Image;
 use chronik_metrics::MetricsPage;
@@ -19,6 +20,7 @@ use chronik_status::{
     BalanceReport, ClusterStatus, LagReport, PromoteRequest, PromoteResponse, Refusal, StopCheck,
     TopicSummary,
 };
+use chronik_store::ObjectStore;
 
 use crate::access::{
     Access, Administrator, AdmittedClient, ClientListener, ConnectionContext, CredentialSources,
@@ -63,6 +65,10 @@ pub struct BrokerOptions {
     pub settings: Settings,
     /// The log directories, locked.
     pub log_dirs: FoundDirs,
+    /// The file system that they are on.
+    pub disk: Arc<dyn Disk>,
+    /// Replaces the store that `remote.storage.url` names.
+    pub object_store: Option<Arc<dyn ObjectStore>>,
     /// The listener's bound address.
     pub address: SocketAddr,
     /// The advertised host and port (setting `advertise`), if different from the address that clients connect to.
@@ -113,16 +119,18 @@ impl Broker {
             log_dirs, clock, membership, peers, peer_handler, administrator, bearers, ..
         } = options;
         let settings = Arc::new(NodeSettings::new(options.settings));
-        let tiering = Tiering::open(&settings.fixed, log_dirs.first_path())
-            .await
-            .map_err(BrokerError::RemoteStorage)?;
+
         let registration = &membership.registration;
         let (id, incarnation, data_path) =
             (registration.node_id, registration.incarnation, log_dirs.first_path().to_owned());
-        let node = Arc::new(Node::new(id, incarnation, options.address, data_path, clock.clone()));
+        let host = chronik_quorum::Host::on(options.disk.clone());
+        let node = Arc::new(Node::new(id, incarnation, options.address, data_path, host, clock.clone()));
+        let tiering = Tiering::open(&settings.fixed, &node, options.object_store)
+            .await
+            .map_err(BrokerError::RemoteStorage)?;
         let owner = DirOwner { node: id, cluster: membership.cluster_id.unwrap_or_default() };
-        let (log, recovery) =
-            OpenLog::open(log_dirs, owner, &settings.fixed, clock.clone()).map_err(|error| match error {
+        let (log, recovery) = OpenLog::open(log_dirs, options.disk, owner, &settings.fixed, clock.clone())
+            .map_err(|error| match error {
                 chronik_log::DirError::Log(error) => BrokerError::Log(error),
                 error => BrokerError::Dirs(error),
             })?;

@@ -2,9 +2,9 @@
 
 use std::cell::Cell;
 use std::future::Future;
-use std::time::Instant;
 
 use chronik_protocol::{ApiKey, Encode, Str, response_frame};
+use tokio::time::Instant;
 
 use crate::access::RequestContext;
 use crate::outcome::{Outcome, Response};

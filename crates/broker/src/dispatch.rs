@@ -2,12 +2,12 @@
 
 use std::cell::Cell;
 use std::sync::Arc;
-use std::time::Instant;
 
 use bytes::Bytes;
 use chronik_base::ErrorCode;
 use chronik_protocol::messages::api_versions::ApiVersionsResponse;
 use chronik_protocol::{ApiKey, Reader, RequestHeader};
+use tokio::time::Instant;
 
 use crate::access::ConnectionContext;
 use crate::api;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use chronik_base::{Clock, NodeId, Timestamp, Uuid};
+use chronik_quorum::Host;
 use tokio::sync::Notify;
 
 /// The node's identity, address, clock and shutdown signal.
@@ -17,6 +18,8 @@ pub(crate) struct Node {
     pub(crate) address: SocketAddr,
     /// The data directory.
     pub(crate) data_path: PathBuf,
+    /// The file system.
+    pub(crate) host: Host,
     clock: Arc<dyn Clock>,
     is_closing: AtomicBool,
     closed: Notify,
@@ -28,10 +31,11 @@ impl Node {
         incarnation: Uuid,
         address: SocketAddr,
         data_path: PathBuf,
+        host: Host,
         clock: Arc<dyn Clock>,
     ) -> Self {
         let (is_closing, closed) = (AtomicBool::new(false), Notify::new());
-        Self { id, incarnation, address, data_path, clock, is_closing, closed }
+        Self { id, incarnation, address, data_path, host, clock, is_closing, closed }
     }
 
     /// Returns the monotonic time since the node started, for timeouts.
@@ -83,6 +87,6 @@ pub(crate) mod tests {
     /// Node 1, whose clock stands still.
     pub(crate) fn node() -> Arc<Node> {
         let address = SocketAddr::from(([127, 0, 0, 1], 9092));
-        Arc::new(Node::new(1, Uuid([1; 16]), address, PathBuf::new(), Arc::new(Stopped)))
+        Arc::new(Node::new(1, Uuid([1; 16]), address, PathBuf::new(), Host::default(), Arc::new(Stopped)))
     }
 }

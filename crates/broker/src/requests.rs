@@ -7,12 +7,13 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 use chronik_base::LogLimiter;
 use chronik_metrics::{BusyCounter, Histogram, MetricsPage};
 use chronik_protocol::ApiKey;
 use prometheus_client::metrics::counter::Counter;
+use tokio::time::Instant;
 
 use crate::access::ConnectionContext;
 use crate::call::Responder;

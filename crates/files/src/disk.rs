@@ -4,7 +4,7 @@
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, IoSlice};
 use std::os::fd::AsFd;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
@@ -110,6 +110,16 @@ pub trait Disk: Send + Sync + 'static {
     fn free_inodes(&self, _path: &Path) -> Option<u64> {
         None
     }
+
+    /// Returns the file system's id, size and free bytes, if it reports them.
+    fn space(&self, _path: &Path) -> Option<(u64, u64, u64)> {
+        None
+    }
+
+    /// Returns when a directory was created, in nanoseconds since the Unix epoch, if the file system records it.
+    fn created_ns(&self, _path: &Path) -> Option<u128> {
+        None
+    }
 }
 
 /// The operating system's file system.
@@ -199,6 +209,16 @@ impl Disk for OsDisk {
 
     fn free_inodes(&self, path: &Path) -> Option<u64> {
         rustix::fs::statvfs(path).ok().filter(|stat| stat.f_files > 0).map(|stat| stat.f_favail)
+    }
+
+    fn space(&self, path: &Path) -> Option<(u64, u64, u64)> {
+        let (device, stat) = (fs::metadata(path).ok()?.dev(), rustix::fs::statvfs(path).ok()?);
+        let bytes = |blocks: u64| blocks.saturating_mul(stat.f_frsize);
+        Some((device, bytes(stat.f_blocks), bytes(stat.f_bavail)))
+    }
+
+    fn created_ns(&self, path: &Path) -> Option<u128> {
+        Some(fs::metadata(path).ok()?.created().ok()?.duration_since(UNIX_EPOCH).ok()?.as_nanos())
     }
 }
 

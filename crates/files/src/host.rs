@@ -1,13 +1,12 @@
-//! The disk and threads used by the metadata layer: either the operating system's or simulated ones.
+//! The disk and threads for metadata and other small files: either the operating system's or simulated ones.
 
 use std::fmt;
 use std::io;
 use std::path::Path;
-use std::sync::mpsc::{self, Receiver, Sender};
 use std::sync::{Arc, PoisonError};
-use std::thread::{self, JoinHandle};
 
-use chronik_base::sync::Mutex;
+use chronik_base::sync::{Mutex, Receiver, Sender, channel};
+use chronik_base::thread::{self, JoinHandle};
 
 use crate::disk::{Disk, OpenMode, OsDisk};
 use crate::{FileError, error, folder_of, is_blank, replace_on};
@@ -150,10 +149,10 @@ impl Host {
         name: &str,
         mut handle: impl FnMut(J, &Receiver<J>) + Send + 'static,
     ) -> io::Result<Worker<J>> {
-        let (sender, queue) = mpsc::channel();
+        let (sender, queue) = channel();
         let runner = match &self.scheduler {
             Some(scheduler) => {
-                let step = move || queue.try_recv().map(|job| handle(job, &queue)).is_ok();
+                let step = move || queue.try_recv().map(|job| handle(job, &queue)).is_some();
                 Runner::Scheduled(
                     Arc::clone(scheduler),
                     Arc::new(std::sync::Mutex::new(Some(Box::new(step)))),
@@ -161,7 +160,7 @@ impl Host {
             }
             None => {
                 let run = move || queue.iter().for_each(|job| handle(job, &queue));
-                Runner::Thread(Mutex::new(Some(thread::Builder::new().name(name.to_owned()).spawn(run)?)))
+                Runner::Thread(Mutex::new(Some(thread::spawn(name, run)?)))
             }
         };
         Ok(Worker { sender: Mutex::new(Some(sender)), runner })
@@ -172,7 +171,7 @@ impl Host {
 type WorkerStep = Box<dyn FnMut() -> bool + Send>;
 
 enum Runner {
-    Thread(Mutex<Option<JoinHandle<()>>>),
+    Thread(Mutex<Option<JoinHandle>>),
     /// Uses the standard library's mutex, for its poisoning: after a job has panicked, [`Worker::stop`] does not
     /// drain the queue.
     Scheduled(Scheduler, Arc<std::sync::Mutex<Option<WorkerStep>>>),
@@ -191,7 +190,7 @@ impl<J> Worker<J> {
     /// The job, if the worker has stopped.
     pub fn send(&self, job: J) -> Result<(), J> {
         match &*self.sender.lock() {
-            Some(sender) => sender.send(job).map_err(|error| error.0)?,
+            Some(sender) => sender.send(job)?,
             None => return Err(job),
         }
         if let Runner::Scheduled(scheduler, step) = &self.runner {
@@ -222,8 +221,6 @@ impl<J> Worker<J> {
         self.stop();
         let Runner::Thread(thread) = &self.runner else { return true };
         let thread = thread.lock().take();
-        thread
-            .filter(|thread| thread.thread().id() != thread::current().id())
-            .is_none_or(|thread| thread.join().is_ok())
+        thread.is_none_or(JoinHandle::join)
     }
 }

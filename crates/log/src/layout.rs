@@ -5,7 +5,7 @@ use std::io::{self, Read, Seek, Write};
 use std::path::{Path, PathBuf};
 
 use chronik_base::DATA_FORMAT_VERSION;
-use chronik_files::FileError;
+use chronik_files::{FileError, Host};
 use rustix::fs::{FlockOperation, flock};
 
 /// The file that holds the format version.
@@ -93,14 +93,14 @@ impl DataDir {
     pub fn look(path: impl Into<PathBuf>) -> Result<Self, LayoutError> {
         let path = path.into();
         let lock = take_lock(&path)?;
-        format_of(&path)?;
+        format_of(&Host::default(), &path)?;
         Ok(Self { path, _lock: Some(lock) })
     }
 
     fn make(path: PathBuf, flush: bool) -> Result<Self, LayoutError> {
         chronik_files::make_folder(&path, flush)?;
         let lock = take_lock(&path)?;
-        Self::raise_format(&path, OLDEST_WRITTEN, flush)?;
+        Self::raise_format(&Host::default(), &path, OLDEST_WRITTEN, flush)?;
         Ok(Self { path, _lock: Some(lock) })
     }
 
@@ -109,11 +109,11 @@ impl DataDir {
     ///
     /// # Errors
     /// The format file cannot be read or written.
-    pub fn raise_format(path: &Path, needed: u32, flush: bool) -> Result<u32, LayoutError> {
-        let stored = format_of(path)?;
+    pub fn raise_format(host: &Host, path: &Path, needed: u32, flush: bool) -> Result<u32, LayoutError> {
+        let stored = format_of(host, path)?;
         let format = stored.unwrap_or(Self::INITIAL_FORMAT).max(needed);
         if stored != Some(format) {
-            chronik_files::replace(&path.join(FORMAT), format!("{format}\n").as_bytes(), flush)?;
+            host.replace(&path.join(FORMAT), format!("{format}\n").as_bytes(), flush)?;
             if let Some(from) = stored {
                 tracing::info!(path = %path.display(), from, to = format, "raised the data format");
             }
@@ -126,7 +126,7 @@ impl DataDir {
     /// # Errors
     /// The format file cannot be read.
     pub fn format(&self) -> Result<u32, LayoutError> {
-        Ok(format_of(&self.path)?.unwrap_or(Self::INITIAL_FORMAT))
+        Ok(format_of(&Host::default(), &self.path)?.unwrap_or(Self::INITIAL_FORMAT))
     }
 
     /// Wraps a directory on an in-memory disk, which needs no lock.
@@ -175,8 +175,8 @@ fn take_lock(dir: &Path) -> Result<File, LayoutError> {
 
 /// Reads the directory's format version. Returns `None` if the directory is new, or has format 1 and lost the file in a
 /// power loss. Later formats fsync the file before anything else.
-fn format_of(dir: &Path) -> Result<Option<u32>, LayoutError> {
-    let Some(bytes) = chronik_files::read(&dir.join(FORMAT))? else { return Ok(None) };
+fn format_of(host: &Host, dir: &Path) -> Result<Option<u32>, LayoutError> {
+    let Some(bytes) = host.read(&dir.join(FORMAT))? else { return Ok(None) };
     let text = String::from_utf8_lossy(&bytes);
     match text.trim() {
         "" => Ok(None),

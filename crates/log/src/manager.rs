@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::thread::JoinHandle;
 
 use chronik_base::Clock;
 use chronik_base::sync::Mutex;
+use chronik_base::thread::{self, JoinHandle};
 
 use crate::disk::Disk;
 use crate::error::LogError;
@@ -33,11 +33,11 @@ pub struct LogManager {
 
 #[derive(Default)]
 struct Threads {
-    writer: Option<JoinHandle<()>>,
+    writer: Option<JoinHandle>,
     /// The flushers and the watchdog.
-    flushers: Vec<JoinHandle<()>>,
+    flushers: Vec<JoinHandle>,
     /// The checkpointer, the cleaner and the scrubber.
-    background: Vec<JoinHandle<()>>,
+    background: Vec<JoinHandle>,
 }
 
 impl LogManager {
@@ -257,7 +257,7 @@ impl LogManager {
         self.scrubber.stop();
         let background = std::mem::take(&mut self.threads.lock().background);
         for thread in background {
-            let _ = thread.join();
+            thread.join();
         }
     }
 
@@ -270,13 +270,12 @@ impl LogManager {
         self.house.shared.queue.stop();
         // Stop the writer first, because the flushers may have to flush its last writes.
         if let Some(writer) = writer {
-            let _ = writer.join();
+            writer.join();
         }
         // This also releases threads waiting for a flush.
         self.house.journal.stop_flushers();
         for flusher in flushers {
-            flusher.thread().unpark();
-            let _ = flusher.join();
+            flusher.join();
         }
         self.stop_background();
     }
@@ -329,10 +328,9 @@ fn start<T: Send + Sync + 'static>(
     dir: &DataDir,
     part: &Arc<T>,
     run: fn(&T),
-) -> Result<JoinHandle<()>, LogError> {
+) -> Result<JoinHandle, LogError> {
     let part = part.clone();
-    let thread = std::thread::Builder::new().name(name.to_owned());
-    thread.spawn(move || run(&part)).map_err(LogError::io("start a thread for", dir.path()))
+    thread::spawn(name, move || run(&part)).map_err(LogError::io("start a thread for", dir.path()))
 }
 
 #[cfg(test)]

@@ -150,6 +150,14 @@ impl Disk for MonitoredDisk {
     fn free_inodes(&self, path: &Path) -> Option<u64> {
         self.monitor.small.run(|| self.disk.free_inodes(path))
     }
+
+    fn space(&self, path: &Path) -> Option<(u64, u64, u64)> {
+        self.disk.space(path)
+    }
+
+    fn created_ns(&self, path: &Path) -> Option<u128> {
+        self.disk.created_ns(path)
+    }
 }
 
 impl DiskFile for MonitoredFile {

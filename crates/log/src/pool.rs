@@ -1,10 +1,8 @@
 //! A few threads that write or fsync several segments at once.
 
 use std::sync::Arc;
-use std::sync::mpsc::{Sender, channel};
-use std::thread::Builder;
 
-use chronik_base::sync::Mutex;
+use chronik_base::sync::{Mutex, Sender, channel};
 
 type Job = Box<dyn FnOnce() + Send>;
 
@@ -33,11 +31,7 @@ impl IoPool {
         let mut threads = self.threads.lock();
         while threads.len() < wanted {
             let (thread, jobs) = channel::<Job>();
-            if Builder::new()
-                .name(self.name.to_owned())
-                .spawn(|| jobs.into_iter().for_each(|job| job()))
-                .is_err()
-            {
+            if chronik_base::thread::spawn(self.name, move || jobs.iter().for_each(|job| job())).is_err() {
                 break;
             }
             threads.push(thread);

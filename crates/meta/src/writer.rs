@@ -2,10 +2,10 @@
 //! fsync.
 
 use std::sync::Arc;
-use std::sync::mpsc::{self, Receiver};
 
 use chronik_base::Capacity;
 use chronik_base::sync::RwLock;
+use chronik_base::sync::{Receiver, channel};
 use chronik_files::Worker;
 
 use crate::command::{Command, Reply};
@@ -132,12 +132,12 @@ impl MetaHandle {
     /// A blocking [`MetaHandle::submit`]. Do not call it on threads that serve connections.
     pub fn commit(&self, commands: Vec<Command>) -> Results {
         let count = commands.len();
-        let (sender, receiver) = mpsc::sync_channel(1);
+        let (sender, receiver) = channel();
         self.submit(commands, move |results| {
             // The receiver is waiting below.
             let _ = sender.send(results);
         });
-        receiver.recv().unwrap_or_else(|_| vec![Err(MetaError::Closed); count])
+        receiver.recv().unwrap_or_else(|| vec![Err(MetaError::Closed); count])
     }
 
     /// Stops the writer after the commands submitted so far. Later ones are rejected with [`MetaError::Closed`].
@@ -204,12 +204,12 @@ fn run(
                 let mut submissions = vec![first];
                 while count < COMMIT_MAX.get() {
                     match receiver.try_recv() {
-                        Ok(WriterJob::Commit(more)) => {
+                        Some(WriterJob::Commit(more)) => {
                             count += more.commands.len();
                             submissions.push(more);
                         }
                         other => {
-                            next = other.ok();
+                            next = other;
                             break;
                         }
                     }

@@ -10,6 +10,7 @@ use chronik_broker::{Broker, BrokerOptions, BrokerPeerHandler, QuorumMembership}
 use chronik_config::{
     FeaturesUpgrade, Flush, NodeConfig, Protocol, SecurityMode, SettingSource, Settings, TopicConfig,
 };
+use chronik_files::Host;
 use chronik_log::disk::OsDisk;
 use chronik_log::{DataDir, FoundDirs, RecoverySummary};
 use chronik_meta::{Endpoint, NodeIdentity};
@@ -127,7 +128,7 @@ impl Node {
         not_kafkas(&path)?;
         let durable = !config.ephemeral;
         let data_dir = if durable { DataDir::open(&path)? } else { DataDir::open_ephemeral(&path)? };
-        chronik_broker::check_log_exists(&path).map_err(StartError::Unusable)?;
+        chronik_broker::check_log_exists(&Host::default(), &path).map_err(StartError::Unusable)?;
         for warning in settings.warnings() {
             tracing::warn!(%warning, "check the configuration");
         }
@@ -213,6 +214,8 @@ impl Node {
         let (broker, recovery) = Broker::start(BrokerOptions {
             settings: settings.clone(),
             log_dirs,
+            disk: Arc::new(OsDisk),
+            object_store: None,
             address,
             advertised,
             clock,
@@ -322,7 +325,7 @@ fn allow_several_dirs(first: &DataDir, config: &NodeConfig) -> Result<(), StartE
             first.path().display()
         )));
     }
-    DataDir::raise_format(first.path(), NEEDED, true)?;
+    DataDir::raise_format(&Host::default(), first.path(), NEEDED, true)?;
     Ok(())
 }
 

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use chronik_base::{Clock, Uuid};
+use chronik_files::Host;
 use chronik_log::{DataDir, FoundDirs};
 use chronik_meta::{IdentityRole, NodeIdentity};
 use chronik_quorum::{RecoveryOptions, StoredMetadata, read_metadata};
@@ -32,7 +33,7 @@ impl StoppedNode {
         FoundDirs::check_paths(&[path.to_owned()])?;
         // Checked first, because the lock would leave a file in a wrong directory.
         identity_of(path)?;
-        chronik_broker::check_log_exists(path).map_err(StartError::Unusable)?;
+        chronik_broker::check_log_exists(&Host::default(), path).map_err(StartError::Unusable)?;
         Self::read(DataDir::look(path)?)
     }
 
@@ -44,7 +45,7 @@ impl StoppedNode {
 
     /// Raises the data format to the first one whose release has these commands.
     fn for_writing(self) -> Result<Self, StartError> {
-        DataDir::raise_format(self.directory.path(), DataDir::INITIAL_FORMAT, true)?;
+        DataDir::raise_format(&Host::default(), self.directory.path(), DataDir::INITIAL_FORMAT, true)?;
         Ok(self)
     }
 

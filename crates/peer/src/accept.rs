@@ -3,15 +3,15 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_auth::{Binding, LinkTls};
 use chronik_base::NodeId;
 use chronik_identity::{AdmissionControl, Mismatch};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 use tokio::time::{timeout, timeout_at};
 
 use crate::admission::NotAdmitted;
@@ -26,7 +26,6 @@ use crate::peers::PeersShared;
 use crate::proof::{self, EncryptionOffer, PROOF_BYTES_MAX};
 use crate::reader::{FrameReadError, PeerFrameReader};
 use crate::secret::ClusterSecret;
-use crate::socket_options;
 
 /// How long a rejected connection stays open, so that the rejection is delivered: 1 s.
 const LINGER: Duration = Duration::from_secs(1);
@@ -53,13 +52,11 @@ impl HandshakeRejection {
 /// Serves a peer connection until it closes. `read` holds the bytes already read from it.
 pub(crate) async fn serve(
     peers: Arc<PeersShared>,
-    socket: TcpStream,
+    mut socket: LinkSocket,
     address: SocketAddr,
     read: Bytes,
     on_authenticated: impl FnOnce(),
 ) {
-    socket_options::set(&socket);
-    let mut socket = LinkSocket::new(socket);
     let mut reader = PeerFrameReader::new(GREETING_BYTES_MAX, &read);
     drop(read);
     let (greeting, proofs) = match admit(&peers, &mut socket, &mut reader).await {
@@ -130,7 +127,7 @@ async fn admit(
     reader: &mut PeerFrameReader,
 ) -> Result<(Greeting, Option<Bytes>), HandshakeRejection> {
     let time = peers.settings.greeting_timeout;
-    let deadline = tokio::time::Instant::now() + time;
+    let deadline = Instant::now() + time;
     let late =
         |what| HandshakeRejection::silently(format!("no {what} received within {} ms", time.as_millis()));
     let mut greeting = timeout_at(deadline, greeting(socket, reader)).await.map_err(|_| late("hello"))??;

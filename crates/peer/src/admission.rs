@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronik_base::NodeId;
 use chronik_base::sync::{Mutex, MutexGuard};
 use chronik_identity::{AdmissionControl, AdmissionDecision, Conflict, NodeRegistration, PeerConnectionId};
 use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
 
 use crate::error::LinkEnd;
 use crate::handler::PeerInfo;

@@ -40,7 +40,9 @@ impl Addresses {
         }
         *place = None;
         let greeting = peers.greeting(None);
-        let dialled = dial(address, &greeting, &peers.secret(), peers.settings.dial_times()).await;
+        let dialled =
+            dial(peers.network.as_deref(), address, &greeting, &peers.secret(), peers.settings.dial_times())
+                .await;
         if dialled.is_err() {
             // Tasks that wait for this entry still hold it. The map must not keep addresses that are never requested
             // again.

@@ -15,11 +15,11 @@ use crate::error::DialError;
 use crate::frame::{FrameError, FrameType, GREETING_BYTES_MAX, HEADER_BYTES, PAYLOAD_BYTES_MAX, PeerFrame};
 use crate::hello::{Greeting, Hello, RejectionCode, RejectionFrame};
 use crate::link_socket::LinkSocket;
+use crate::network::PeerNetwork;
 use crate::out_frame::Outgoing;
 use crate::proof;
 use crate::reader::{FrameReadError, PeerFrameReader};
 use crate::secret::{ClusterSecret, Dialler};
-use crate::socket_options;
 use crate::status::Rejection;
 
 /// The number of bytes of a foreign protocol's response to show in errors.
@@ -49,14 +49,13 @@ pub(crate) struct Dialled {
 /// Connects to `address` and exchanges hellos. `me` has this node's hello and the expected node. Both sides
 /// authenticate with `secret`, unless that is not required, and use TLS if both support it.
 pub(crate) async fn dial(
+    network: Option<&dyn PeerNetwork>,
     address: &str,
     me: &Greeting,
     secret: &ClusterSecret,
     times: DialTimes,
 ) -> Result<Dialled, DialError> {
-    let (socket, peer) = connect(address, times.connect).await?;
-    socket_options::set(&socket);
-    let mut socket = LinkSocket::new(socket);
+    let (mut socket, peer) = connect(network, address, times.connect).await?;
     let mut reader = PeerFrameReader::new(GREETING_BYTES_MAX, &[]);
     let greeted = timeout(times.greeting, greet(&mut socket, &mut reader, address, me, secret)).await;
     let hello = greeted.unwrap_or_else(|_| {
@@ -69,7 +68,11 @@ pub(crate) async fn dial(
 }
 
 /// Connects to the first of the host's addresses that accepts the connection.
-async fn connect(address: &str, time: Duration) -> Result<(TcpStream, SocketAddr), DialError> {
+async fn connect(
+    network: Option<&dyn PeerNetwork>,
+    address: &str,
+    time: Duration,
+) -> Result<(LinkSocket, SocketAddr), DialError> {
     let unresolved = |problem: String| DialError::Unresolved { address: address.to_owned(), problem };
     let waited = format!("no response within {} ms", time.as_millis());
     let candidates = match timeout(time, lookup_host(address)).await {
@@ -80,7 +83,13 @@ async fn connect(address: &str, time: Duration) -> Result<(TcpStream, SocketAddr
     let mut error = unresolved("the host has no address".to_owned());
     let (mut any_refused, mut any_timed_out) = (false, false);
     for candidate in candidates {
-        let problem = match timeout(time, TcpStream::connect(candidate)).await {
+        let connected = async {
+            match network {
+                Some(network) => network.connect(candidate).await.map(LinkSocket::Stream),
+                None => TcpStream::connect(candidate).await.map(LinkSocket::new),
+            }
+        };
+        let problem = match timeout(time, connected).await {
             Ok(Ok(socket)) => return Ok((socket, candidate)),
             Ok(Err(error)) => {
                 any_refused |= error.kind() == io::ErrorKind::ConnectionRefused;

@@ -31,6 +31,7 @@ mod link;
 mod link_shared;
 mod link_socket;
 mod log_limit;
+mod network;
 mod out_frame;
 mod output;
 mod peers;
@@ -55,6 +56,7 @@ pub use frame::{
 pub use handler::{BulkSource, PeerEvent, PeerHandler, PeerInfo};
 pub use hello::Hello;
 pub use inbound::InboundLink;
+pub use network::{PeerNetwork, PeerStream};
 pub use out_frame::OutFrame;
 pub use peers::{PeerSettings, Peers, PeersOptions};
 pub use read_ahead::ReadAhead;

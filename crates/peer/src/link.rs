@@ -11,10 +11,11 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_tasks::panics;
+use tokio::time::Instant;
 use tokio::time::{Interval, MissedTickBehavior};
 
 use crate::error::{LinkEnd, SendError};
@@ -113,8 +114,7 @@ impl PeerLink {
         me: Hello,
         settings: LinkTimeouts,
     ) -> Self {
-        let mut ticks =
-            tokio::time::interval_at(tokio::time::Instant::now() + settings.heartbeat, settings.heartbeat);
+        let mut ticks = tokio::time::interval_at(Instant::now() + settings.heartbeat, settings.heartbeat);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let now = Instant::now();
         let for_senders = match side {

@@ -6,12 +6,13 @@ use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::task::Waker;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use chronik_base::sync::{Mutex, MutexGuard};
 use chronik_base::{CallError, NodeId};
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 use crate::error::{LinkEnd, SendError};
 use crate::frame::FrameType;

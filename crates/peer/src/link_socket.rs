@@ -17,7 +17,9 @@ use tokio_rustls::{LazyConfigAcceptor, TlsConnector, TlsStream};
 
 use crate::file_copier::FileCopier;
 use crate::file_sender::FileSender;
+use crate::network::PeerStream;
 use crate::read_ahead::ReadAhead;
+use crate::socket_options;
 
 /// A socket between two nodes.
 pub(crate) enum LinkSocket {
@@ -25,12 +27,15 @@ pub(crate) enum LinkSocket {
     Plain(TcpStream, FileSender),
     /// TLS: file ranges are read and encrypted.
     Encrypted(Box<(TlsStream<ReadAhead<TcpStream>>, FileCopier)>),
+    /// A connection of a [`PeerNetwork`](crate::PeerNetwork).
+    Stream(Box<dyn PeerStream>),
     /// The TLS handshake failed, and the socket is unusable.
     Broken,
 }
 
 impl LinkSocket {
     pub(crate) fn new(stream: TcpStream) -> Self {
+        socket_options::set(&stream);
         Self::Plain(stream, FileSender::default())
     }
 
@@ -42,7 +47,7 @@ impl LinkSocket {
     pub(crate) fn second_handle(&self) -> Option<std::net::TcpStream> {
         match self {
             Self::Plain(stream, _) => Some(stream.as_fd().try_clone_to_owned().ok()?.into()),
-            Self::Encrypted(_) | Self::Broken => None,
+            Self::Encrypted(_) | Self::Stream(_) | Self::Broken => None,
         }
     }
 
@@ -80,7 +85,7 @@ impl LinkSocket {
     fn take_plain(&mut self) -> io::Result<TcpStream> {
         match std::mem::replace(self, Self::Broken) {
             Self::Plain(stream, _) => Ok(stream),
-            Self::Encrypted(_) | Self::Broken => Err(broken()),
+            Self::Encrypted(_) | Self::Stream(_) | Self::Broken => Err(broken()),
         }
     }
 
@@ -96,6 +101,7 @@ impl LinkSocket {
     ) -> Poll<io::Result<u64>> {
         match self {
             Self::Plain(stream, files) => files.poll_send(stream, cx, range),
+            Self::Stream(_) => Poll::Ready(Err(io::ErrorKind::Unsupported.into())),
             Self::Encrypted(encrypted) => {
                 let (stream, files) = &mut **encrypted;
                 files.poll_send(stream, cx, range)
@@ -113,6 +119,7 @@ impl AsyncRead for LinkSocket {
     ) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Self::Plain(stream, _) => Pin::new(stream).poll_read(cx, target),
+            Self::Stream(stream) => Pin::new(stream).poll_read(cx, target),
             Self::Encrypted(encrypted) => match Pin::new(&mut encrypted.0).poll_read(cx, target) {
                 // Nodes close without a TLS close_notify. Frames are length-prefixed, so truncation is always detected.
                 Poll::Ready(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
@@ -129,6 +136,7 @@ impl AsyncWrite for LinkSocket {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         match self.get_mut() {
             Self::Plain(stream, _) => Pin::new(stream).poll_write(cx, bytes),
+            Self::Stream(stream) => Pin::new(stream).poll_write(cx, bytes),
             Self::Encrypted(encrypted) => Pin::new(&mut encrypted.0).poll_write(cx, bytes),
             Self::Broken => Poll::Ready(Err(broken())),
         }
@@ -141,6 +149,7 @@ impl AsyncWrite for LinkSocket {
     ) -> Poll<io::Result<usize>> {
         match self.get_mut() {
             Self::Plain(stream, _) => Pin::new(stream).poll_write_vectored(cx, slices),
+            Self::Stream(stream) => Pin::new(stream).poll_write_vectored(cx, slices),
             Self::Encrypted(encrypted) => Pin::new(&mut encrypted.0).poll_write_vectored(cx, slices),
             Self::Broken => Poll::Ready(Err(broken())),
         }
@@ -153,6 +162,7 @@ impl AsyncWrite for LinkSocket {
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Self::Plain(stream, _) => Pin::new(stream).poll_flush(cx),
+            Self::Stream(stream) => Pin::new(stream).poll_flush(cx),
             Self::Encrypted(encrypted) => Pin::new(&mut encrypted.0).poll_flush(cx),
             Self::Broken => Poll::Ready(Err(broken())),
         }
@@ -161,6 +171,7 @@ impl AsyncWrite for LinkSocket {
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Self::Plain(stream, _) => Pin::new(stream).poll_shutdown(cx),
+            Self::Stream(stream) => Pin::new(stream).poll_shutdown(cx),
             Self::Encrypted(encrypted) => Pin::new(&mut encrypted.0).poll_shutdown(cx),
             Self::Broken => Poll::Ready(Err(broken())),
         }

@@ -1,8 +1,9 @@
 //! Rate-limits log lines about peers: one when the message changes, then one every 30 seconds while it stays the same.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronik_base::{KeyedLogLimiter, LogKeyOverflow};
+use tokio::time::Instant;
 
 /// How long a repeated line about the same subject is suppressed: 30 s.
 const INTERVAL: Duration = Duration::from_secs(30);

@@ -4,7 +4,7 @@ use std::collections::{HashMap, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::sync::Mutex;
@@ -13,6 +13,7 @@ use chronik_identity::{AddressBook, NodeRegistration};
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore, watch};
+use tokio::time::Instant;
 
 use crate::accept;
 use crate::admission::{NotAdmitted, PeerAdmission, Ticket};
@@ -24,7 +25,9 @@ use crate::hello::{Greeting, Hello, RejectionCode};
 use crate::inbound::InboundLink;
 use crate::link::LinkTimeouts;
 use crate::link_shared::LinkShared;
+use crate::link_socket::LinkSocket;
 use crate::log_limit::PeerLogLimiter;
+use crate::network::{PeerNetwork, PeerStream};
 use crate::out_frame::OutFrame;
 use crate::proof::AuthClaim;
 use crate::routes::{PeerRoutes, PersistAddresses};
@@ -123,6 +126,8 @@ pub struct Peers {
 pub(crate) struct PeersShared {
     pub(crate) handler: Arc<dyn PeerHandler>,
     pub(crate) runtime: Handle,
+    /// `None` for TCP.
+    pub(crate) network: Option<Box<dyn PeerNetwork>>,
     pub(crate) settings: PeerSettings,
     pub(crate) log: PeerLogLimiter,
     /// Notified when an inbound link is gone.
@@ -154,11 +159,17 @@ struct Inbound {
 impl Peers {
     /// Starts without any node to dial.
     pub fn start(options: PeersOptions) -> Self {
+        Self::start_on(None, options)
+    }
+
+    /// Like [`Peers::start`], but connects through `network` if there is one.
+    pub fn start_on(network: Option<Box<dyn PeerNetwork>>, options: PeersOptions) -> Self {
         let PeersOptions { me, handler, runtime, settings, secret } = options;
         Self {
             shared: Arc::new(PeersShared {
                 handler,
                 runtime,
+                network,
                 settings,
                 log: PeerLogLimiter::default(),
                 inbound_changed: Notify::new(),
@@ -227,8 +238,11 @@ impl Peers {
     pub async fn check_node_id(&self, address: &str) -> Result<(), DialError> {
         let shared = &self.shared;
         let (secret, times) = (shared.secret(), shared.settings.dial_times());
-        let node = dial(address, &shared.greeting(None), &secret, times).await?.hello.node_id;
-        dial(address, &shared.greeting(Some(node)), &secret, times).await.map(drop)
+        let node = dial(shared.network.as_deref(), address, &shared.greeting(None), &secret, times)
+            .await?
+            .hello
+            .node_id;
+        dial(shared.network.as_deref(), address, &shared.greeting(Some(node)), &secret, times).await.map(drop)
     }
 
     /// Sets the fallback addresses for nodes that do not respond at their own. If an entry has no id, the id is taken
@@ -293,6 +307,11 @@ impl Peers {
         self.serve_with(socket, address, read, || {}).await;
     }
 
+    /// Like [`Peers::serve`], for a connection of a [`PeerNetwork`].
+    pub async fn serve_stream(&self, stream: Box<dyn PeerStream>, from: SocketAddr) {
+        accept::serve(self.shared.clone(), LinkSocket::Stream(stream), from, Bytes::new(), || ()).await;
+    }
+
     /// Like [`Peers::serve`], and calls `on_authenticated` once the peer is accepted. `address` is the peer's source
     /// address, which differs from the socket's behind a proxy.
     pub async fn serve_with(
@@ -302,7 +321,7 @@ impl Peers {
         read: Bytes,
         on_authenticated: impl FnOnce(),
     ) {
-        accept::serve(self.shared.clone(), socket, address, read, on_authenticated).await;
+        accept::serve(self.shared.clone(), LinkSocket::new(socket), address, read, on_authenticated).await;
     }
 
     /// Sends a one-way message on the link that this node dials. Messages to one node keep their order.

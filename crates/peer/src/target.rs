@@ -1,13 +1,13 @@
 //! The outbound connection to one node, which is redialled until it is stopped.
 
-use std::hash::{BuildHasher, Hasher, RandomState};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronik_base::sync::{Mutex, MutexGuard};
 use chronik_base::{CallError, NodeId};
 use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
 
 use crate::admission::{NotAdmitted, Ticket};
 use crate::dial::{Dialled, dial};
@@ -324,7 +324,8 @@ async fn connect<'a>(
     if address.is_empty() {
         return Err(DialError::FormerAddress);
     }
-    let dialled = dial(address, greeting, &peers.secret(), peers.settings.dial_times()).await;
+    let dialled =
+        dial(peers.network.as_deref(), address, greeting, &peers.secret(), peers.settings.dial_times()).await;
     if let Err(DialError::Rejected(rejection)) = &dialled {
         peers.admission.rejection.send_replace(Some(rejection.clone()));
     }
@@ -345,7 +346,7 @@ fn problem(state: &DialTargetState) -> String {
 /// A random time between half of `delay` and all of it, so that two nodes don't dial each other at the same
 /// moment again.
 fn with_jitter(delay: Duration) -> Duration {
-    let random = RandomState::new().build_hasher().finish();
+    let random = chronik_base::random::u64();
     let thousandth = u32::try_from(random % 500).unwrap_or(0) + 500;
     delay * thousandth / 1000
 }

@@ -349,6 +349,6 @@ pub async fn blocking<T: Send + 'static>(
     if host.is_simulated() {
         Ok(work())
     } else {
-        tokio::task::spawn_blocking(work).await.map_err(io::Error::other)
+        chronik_tasks::spawn_blocking(work).await.map_err(io::Error::other)
     }
 }

@@ -1,12 +1,14 @@
 //! Keeps parts of segments in local files within a budget. A failure only costs a request to the store.
 
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use std::{fs, io};
 
 use bytes::Bytes;
 use chronik_base::sync::Mutex;
+use chronik_files::Host;
+use chronik_files::disk::OpenMode;
 use chronik_tasks::ThreadGroup;
 use lru::LruCache;
 use tokio::time::{Instant, timeout};
@@ -23,6 +25,7 @@ const BYPASS: Duration = Duration::from_secs(30);
 
 /// A directory of numbered files. It starts empty, so nothing is fsynced.
 pub struct DiskCache {
+    host: Host,
     directory: PathBuf,
     budget: u64,
     files: Mutex<CachedFiles>,
@@ -42,14 +45,15 @@ impl DiskCache {
     ///
     /// # Errors
     /// The directory cannot be removed or created.
-    pub fn open(directory: PathBuf, budget: u64) -> io::Result<Option<Self>> {
-        match fs::remove_dir_all(&directory) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ if budget == 0 => return Ok(None),
-            _ => fs::create_dir(&directory)?,
+    pub fn open(host: Host, directory: PathBuf, budget: u64) -> io::Result<Option<Self>> {
+        host.disk().remove_dir_all(&directory)?;
+        if budget == 0 {
+            return Ok(None);
         }
+        host.disk().create_dir_all(&directory)?;
         let files = CachedFiles { by_key: LruCache::unbounded(), bytes: 0, next_number: 0 };
         Ok(Some(Self {
+            host,
             directory,
             budget,
             files: Mutex::new(files),
@@ -65,7 +69,8 @@ impl DiskCache {
     /// Returns the contents of a part's file. The caller verifies them.
     pub(crate) async fn get(&self, key: &PartKey) -> Option<Bytes> {
         let path = self.path(self.files.lock().by_key.get(key)?.0);
-        self.on_disk(|| fs::read(path)).await?.ok().map(Bytes::from)
+        let host = self.host.clone();
+        self.on_disk(move || host.read_raw(&path)).await?.ok()?.map(Bytes::from)
     }
 
     pub(crate) async fn put(self: &Arc<Self>, key: PartKey, bytes: Bytes) {
@@ -102,16 +107,17 @@ impl DiskCache {
         files.next_number += 1;
         files.bytes += if fits { charge } else { 0 };
         drop(files);
-        evicted.into_iter().for_each(|number| drop(fs::remove_file(self.path(number))));
+        evicted.into_iter().for_each(|number| drop(self.host.disk().remove(&self.path(number))));
         if !fits {
             return;
         }
-        let unused = match fs::write(self.path(number), bytes) {
+        let file = self.host.disk().open(&self.path(number), OpenMode::Create);
+        let unused = match file.and_then(|file| file.write_all_at(bytes, 0)) {
             Ok(()) => self.files.lock().by_key.put(key, (number, charge)),
             Err(_) => Some((number, charge)),
         };
         if let Some((number, charge)) = unused {
-            let _ = fs::remove_file(self.path(number));
+            let _ = self.host.disk().remove(&self.path(number));
             self.files.lock().bytes -= charge;
         }
     }
@@ -129,7 +135,9 @@ mod tests {
     async fn the_least_recently_used_file_is_evicted_within_the_budget() {
         let parent = tempfile::tempdir().unwrap();
         let directory = parent.path().join("cache");
-        let cache = Arc::new(DiskCache::open(directory.clone(), 2 * FILE_BYTES_MIN).unwrap().unwrap());
+        let cache = Arc::new(
+            DiskCache::open(Host::default(), directory.clone(), 2 * FILE_BYTES_MIN).unwrap().unwrap(),
+        );
         let key = |name: &str| (name.to_owned(), Some(0..1));
         for name in ["a", "b", "b"] {
             cache.put(key(name), name.into()).await;
@@ -137,7 +145,9 @@ mod tests {
         assert_eq!(cache.get(&key("a")).await.unwrap(), "a");
         cache.put(key("c"), "c".into()).await;
         assert_eq!((cache.get(&key("a")).await.is_some(), cache.get(&key("b")).await), (true, None));
-        assert_eq!((cache.bytes(), fs::read_dir(&directory).unwrap().count()), (2 * FILE_BYTES_MIN, 2));
-        assert!(DiskCache::open(directory.clone(), 0).unwrap().is_none() && !directory.exists());
+        assert_eq!((cache.bytes(), std::fs::read_dir(&directory).unwrap().count()), (2 * FILE_BYTES_MIN, 2));
+        assert!(
+            DiskCache::open(Host::default(), directory.clone(), 0).unwrap().is_none() && !directory.exists()
+        );
     }
 }

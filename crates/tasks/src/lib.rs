@@ -12,5 +12,16 @@ use tokio::task::JoinHandle;
 ///
 /// The work must never wait for a future, which may need a thread of the same pool. Use a [`ThreadGroup`] for that.
 pub fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
-    tokio::task::spawn_blocking(panics::inherit(work))
+    let Some(scheduler) = chronik_base::scheduler::current() else {
+        return tokio::task::spawn_blocking(panics::inherit(work));
+    };
+    let (sender, result) = tokio::sync::oneshot::channel();
+    scheduler.spawn("blocking", Box::new(move || drop(sender.send(work()))));
+    tokio::spawn(async move {
+        match result.await {
+            Ok(result) => result,
+            // The simulated process has ended.
+            Err(_) => std::future::pending().await,
+        }
+    })
 }

@@ -1,7 +1,7 @@
 //! Threads for work that may block indefinitely, apart from tokio's blocking pool.
 
+use std::io;
 use std::sync::Arc;
-use std::{io, thread};
 
 use tokio::sync::{Semaphore, oneshot};
 
@@ -28,7 +28,7 @@ impl ThreadGroup {
     pub async fn run<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
         let permit = self.permits.clone().acquire_owned().await;
         let ((sender, result), work) = (oneshot::channel(), panics::inherit(work));
-        thread::Builder::new().name(self.name.to_owned()).spawn(move || {
+        chronik_base::thread::spawn(self.name, move || {
             let _permit = permit;
             let _ = sender.send(work());
         })?;

@@ -9,7 +9,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("chronik-access", &[]),
     ("chronik-auth", &["chronik-access", "chronik-base"]),
     ("chronik-platform", &[]),
-    ("chronik-tasks", &[]),
+    ("chronik-tasks", &["chronik-base"]),
     ("chronik-files", &["chronik-base", "chronik-platform"]),
     ("chronik-records", &["chronik-base"]),
     ("chronik-protocol", &["chronik-base"]),
@@ -31,7 +31,14 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ),
     (
         "chronik-remote",
-        &["chronik-base", "chronik-meta", "chronik-records", "chronik-store", "chronik-tasks"],
+        &[
+            "chronik-base",
+            "chronik-files",
+            "chronik-meta",
+            "chronik-records",
+            "chronik-store",
+            "chronik-tasks",
+        ],
     ),
     (
         "chronik-peer",
@@ -44,7 +51,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "chronik-tasks",
         ],
     ),
-    ("chronik-raft", &["chronik-base", "chronik-files", "chronik-meta"]),
+    ("chronik-raft", &["chronik-base", "chronik-tasks", "chronik-files", "chronik-meta"]),
     ("chronik-quorum", &["chronik-base", "chronik-files", "chronik-meta", "chronik-raft"]),
     (
         "chronik-quorum-simulator",

@@ -3,7 +3,7 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_access::{Principal, ScramCredential, ScramMechanism};
@@ -18,6 +18,7 @@ use chronik_metrics::MetricsPage;
 use chronik_peer::{ClusterSecret, Peers};
 use prometheus_client::metrics::counter::Counter;
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
 use super::ClientListener;
 use super::configured_users::{ListenerUsers, UserCredentials};

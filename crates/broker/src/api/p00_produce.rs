@@ -24,7 +24,6 @@
 //! - A batch with the sequence of an aborted batch is not a duplicate, and gets `UNKNOWN_PRODUCER_ID`.
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use bytes::Bytes;
 use chronik_access::{Operation, ResourceKind};
@@ -36,6 +35,7 @@ use chronik_protocol::messages::produce::{
 };
 use chronik_protocol::{ApiKey, Str};
 use chronik_records::{BatchHeader, Compression, RECORD_ISSUES_MAX, RecordError, validate_produce};
+use tokio::time::Instant;
 
 use super::transaction_requests::{may_write, producer};
 use crate::access::{ConnectionContext, RequestContext};

@@ -9,7 +9,6 @@
 
 use std::cell::Cell;
 use std::sync::Arc;
-use std::time::Instant;
 
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::ErrorCode;
@@ -22,6 +21,7 @@ use chronik_protocol::messages::streams_group_heartbeat::{
     StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, TopicInfo,
 };
 use chronik_protocol::{ApiKey, Str};
+use tokio::time::Instant;
 
 use super::modern_groups::{admit, failure, may_subscribe, sender, wire_error};
 use super::{p19_create_topics, recorded};

@@ -13,7 +13,6 @@ use crate::metric_families as families;
 use crate::node::Node;
 use crate::replicas::Replicas;
 use crate::settings::NodeSettings;
-use chronik_base::random;
 pub(crate) use fetch::{Fetch, FetchClient, FetchLimits, FetchPhase};
 use session::SessionCache;
 pub(crate) use session::{FINAL_EPOCH, FetchParams, FetchSession, INITIAL_EPOCH, PartitionRef, TopicRef};
@@ -37,7 +36,7 @@ impl Fetches {
         replicas: Arc<Replicas>,
     ) -> Self {
         let slots = settings.fixed.max_incremental_fetch_session_cache_slots;
-        let sessions = SessionCache::new(slots, random::u64());
+        let sessions = SessionCache::new(slots);
         Self { node, settings, sessions, cluster, replicas, failures: LogLimiter::default() }
     }
 

@@ -182,7 +182,6 @@ pub(crate) struct SessionCache {
 #[derive(Debug, Default)]
 struct OpenSessions {
     sessions: HashMap<i32, SessionSlot>,
-    seed: u64,
     /// The sum of the slots' bytes.
     bytes: usize,
 }
@@ -207,8 +206,8 @@ impl OpenSessions {
 
 impl SessionCache {
     /// Creates a cache for `slots` sessions (`max.incremental.fetch.session.cache.slots`).
-    pub(crate) fn new(slots: usize, seed: u64) -> Self {
-        Self { slots, open: Mutex::new(OpenSessions { seed, ..OpenSessions::default() }) }
+    pub(crate) fn new(slots: usize) -> Self {
+        Self { slots, open: Mutex::default() }
     }
 
     /// Caches a new session, evicting an idle one if necessary. If there is no room, returns the session, and the fetch
@@ -225,12 +224,7 @@ impl SessionCache {
             return Err(session);
         }
         let id = loop {
-            // splitmix64 suffices: ids only need to be unlikely to collide by accident.
-            open.seed = open.seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
-            let mut mixed = open.seed;
-            mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-            mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-            let id = ((mixed ^ (mixed >> 31)) & 0x7fff_ffff) as i32;
+            let id = (chronik_base::random::u64() & 0x7fff_ffff) as i32;
             if id != 0 && !open.sessions.contains_key(&id) {
                 break id;
             }
@@ -340,7 +334,7 @@ mod tests {
 
     #[test]
     fn epochs_follow_one_another() {
-        let cache = SessionCache::new(2, 42);
+        let cache = SessionCache::new(2);
         let (id, _) = cache.open(FetchSession::default(), true, 0).unwrap();
         assert!(cache.resume(id, 1, true, 0).is_ok());
         assert_eq!(cache.resume(id, 1, true, 0).unwrap_err(), ErrorCode::InvalidFetchSessionEpoch);
@@ -362,7 +356,7 @@ mod tests {
             };
             FetchSession { partitions: (0..count).map(partition).collect(), ..FetchSession::default() }
         };
-        let cache = SessionCache::new(10, 42);
+        let cache = SessionCache::new(10);
         let (first, _) = cache.open(of(2), false, 0).unwrap();
         assert!(cache.open(of(2), false, 0).is_err());
         assert_eq!(cache.resize(first, &of(1), 0), Ok(()));
@@ -377,7 +371,7 @@ mod tests {
 
     #[test]
     fn a_full_cache_evicts_only_what_is_unused() {
-        let cache = SessionCache::new(1, 42);
+        let cache = SessionCache::new(1);
         let (first, _) = cache.open(FetchSession::default(), true, 0).unwrap();
         assert!(cache.open(FetchSession::default(), true, EVICTION_MS - 1).is_err());
         let (second, _) = cache.open(FetchSession::default(), true, EVICTION_MS).unwrap();

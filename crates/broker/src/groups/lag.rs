@@ -4,8 +4,8 @@
 //! local replica from their leaders.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, mpsc};
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::{NodeId, Transport};
@@ -15,6 +15,7 @@ use chronik_protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic,
 };
 use chronik_protocol::{Str, decode_payload, encode_payload};
+use tokio::time::Instant;
 
 use super::Groups;
 use crate::metric_families as families;
@@ -84,7 +85,7 @@ impl Groups {
             }
         }
         let deadline = Instant::now() + LEADER_WAIT;
-        let (responses, receiver) = mpsc::channel();
+        let (responses, receiver) = chronik_base::sync::channel();
         for (leader, keys) in elsewhere {
             let (peers, responses) = (self.kind.peers.clone(), responses.clone());
             self.runtime.spawn(async move {

@@ -3,11 +3,12 @@
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use chronik_base::sync::Mutex;
 use chronik_base::{NodeId, Transport};
+use tokio::time::Instant;
 
 use super::Groups;
 use super::lag::positions;

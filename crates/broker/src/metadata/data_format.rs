@@ -6,9 +6,11 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use chronik_log::DataDir;
 use chronik_meta::Image;
+use chronik_quorum::Host;
 
 /// The format of this node's data directory.
 pub(super) struct DataFormat {
+    host: Host,
     directory: PathBuf,
     durable: bool,
     /// 0 until the file has been read.
@@ -16,8 +18,8 @@ pub(super) struct DataFormat {
 }
 
 impl DataFormat {
-    pub(super) fn new(directory: PathBuf, durable: bool) -> Self {
-        Self { directory, durable, stored: AtomicU32::new(0) }
+    pub(super) fn new(host: Host, directory: PathBuf, durable: bool) -> Self {
+        Self { host, directory, durable, stored: AtomicU32::new(0) }
     }
 
     pub(super) fn stored(&self) -> u32 {
@@ -30,7 +32,7 @@ impl DataFormat {
         if needed <= self.stored() {
             return;
         }
-        match DataDir::raise_format(&self.directory, needed, self.durable) {
+        match DataDir::raise_format(&self.host, &self.directory, needed, self.durable) {
             Ok(format) => self.stored.store(format, Ordering::Release),
             // The metadata keeps earlier versions out meanwhile.
             Err(error) => {

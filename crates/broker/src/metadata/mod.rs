@@ -121,7 +121,8 @@ impl Metadata {
     pub(crate) async fn open(options: MetadataOptions) -> Result<Self, QuorumError> {
         let followed: Arc<AppliedImage> = Arc::default();
         let follower = followed.clone();
-        let data_format = Arc::new(DataFormat::new(options.data_path.clone(), options.durable));
+        let data_format =
+            Arc::new(DataFormat::new(options.host.clone(), options.data_path.clone(), options.durable));
         let RegistrationOptions { node_id, incarnation, .. } = options.membership.registration;
         let quorum = Quorum::start(QuorumOptions {
             data_dir: options.data_path,

@@ -14,7 +14,7 @@ use std::future::poll_fn;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronik_access::{Principal, QuotaKey};
 use chronik_base::ErrorCode;
@@ -24,6 +24,7 @@ use chronik_meta::Image;
 use chronik_metrics::MetricsPage;
 use chronik_protocol::{ApiKey, Str, set_throttle_time};
 use prometheus_client::metrics::counter::Counter;
+use tokio::time::Instant;
 
 use crate::call::{Call, Responder};
 use crate::metric_families as families;

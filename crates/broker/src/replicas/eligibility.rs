@@ -15,6 +15,7 @@ use chronik_base::{NodeId, Uuid};
 use chronik_config::{Flush, NodeConfig};
 use chronik_log::{LogDirs, PartitionKey, RecoverySummary};
 use chronik_meta::{Command, Image, Partition, PartitionChange, ReplicaFault};
+use chronik_quorum::Host;
 use chronik_replica::most_complete;
 
 use super::Replicas;
@@ -42,7 +43,8 @@ pub(super) struct Eligibility {
 
 impl Eligibility {
     pub(super) fn open(node: &Node, config: &NodeConfig, log: &LogDirs, recovery: &RecoverySummary) -> Self {
-        let (file, found) = LastRunFile::open(&node.data_path, log.other_dirs(), !config.ephemeral);
+        let (file, found) =
+            LastRunFile::open(&node.host, &node.data_path, log.other_dirs(), !config.ephemeral);
         let is_incomplete = config.flush == Flush::Os && !recovery.clean;
         let previous =
             found.unwrap_or(LastRun { broker_epoch: i64::MAX, is_incomplete, ..LastRun::default() });
@@ -66,9 +68,9 @@ impl Eligibility {
     }
 
     /// Notices the markers of lost journals that an operator has removed. Blocks on disk I/O.
-    pub(super) fn check_lost_journals(&self) {
+    pub(super) fn check_lost_journals(&self, host: &Host) {
         let mut markers = self.lost_journals.lock().clone();
-        markers.retain(|marker| marker.try_exists().unwrap_or(true));
+        markers.retain(|marker| host.exists(marker).unwrap_or(true));
         *self.lost_journals.lock() = markers;
     }
 
@@ -134,9 +136,9 @@ impl Replicas {
             // Other replicas have every record that was in a lost journal.
             markers = std::mem::take(&mut *self.eligibility.lost_journals.lock());
         }
-        let begun = run.clone();
+        let (begun, host) = (run.clone(), self.node.host.clone());
         let begin = move || {
-            markers.iter().for_each(|marker| drop(std::fs::remove_file(marker)));
+            markers.iter().for_each(|marker| drop(host.remove(marker, false)));
             file.begin(begun)
         };
         chronik_tasks::spawn_blocking(begin).await.unwrap_or(run)

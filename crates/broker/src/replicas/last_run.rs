@@ -67,6 +67,7 @@ impl LastRun {
 
 /// The file of a running node. All methods block on disk I/O.
 pub(super) struct LastRunFile {
+    host: Host,
     /// The path and the contents, locked during a write. `None` on an ephemeral node, and after the shutdown.
     state: Mutex<Option<(PathBuf, Option<LastRun>)>>,
     /// The ids and paths of the other log directories.
@@ -76,28 +77,32 @@ pub(super) struct LastRunFile {
 impl LastRunFile {
     /// Also returns the contents, unless the file is missing or corrupt.
     pub(super) fn open(
+        host: &Host,
         directory: &Path,
         others: Vec<(Uuid, PathBuf)>,
         durable: bool,
     ) -> (Self, Option<LastRun>) {
         let path = directory.join(FILE);
-        let bytes = Host::default().read(&path).ok().flatten();
+        let bytes = host.read(&path).ok().flatten();
         let found = bytes.and_then(|bytes| LastRun::parse(str::from_utf8(&bytes).ok()?));
-        (Self { state: Mutex::new(durable.then(|| (path, found.clone()))), others }, found)
+        (
+            Self { host: host.clone(), state: Mutex::new(durable.then(|| (path, found.clone()))), others },
+            found,
+        )
     }
 
     /// Returns whether one of the other log directories is from before `run`.
     pub(super) fn has_older_dir(&self, run: &LastRun) -> bool {
-        self.others
-            .iter()
-            .any(|(id, dir)| run.generations.get(id).is_some_and(|last| generation_in(dir) < *last))
+        self.others.iter().any(|(id, dir)| {
+            run.generations.get(id).is_some_and(|last| generation_in(&self.host, dir) < *last)
+        })
     }
 
     /// Records the start of `run`, and returns it as it is stored.
     pub(super) fn begin(&self, mut run: LastRun) -> LastRun {
         if let Some((path, stored)) = &mut *self.state.lock() {
             self.raise_generations(&mut run);
-            replace(path, &run);
+            replace(&self.host, path, &run);
             *stored = Some(run.clone());
         }
         run
@@ -106,8 +111,9 @@ impl LastRunFile {
     /// A directory that cannot be written is not checked at the next start.
     fn raise_generations(&self, run: &mut LastRun) {
         for (id, dir) in &self.others {
-            let next = run.generations.remove(id).unwrap_or(0).max(generation_in(dir)).saturating_add(1);
-            if Host::default().replace(&dir.join(GENERATION), format!("{next}\n").as_bytes(), true).is_ok() {
+            let next =
+                run.generations.remove(id).unwrap_or(0).max(generation_in(&self.host, dir)).saturating_add(1);
+            if self.host.replace(&dir.join(GENERATION), format!("{next}\n").as_bytes(), true).is_ok() {
                 run.generations.insert(*id, next);
             }
         }
@@ -117,7 +123,7 @@ impl LastRunFile {
         if let Some((path, stored)) = &mut *self.state.lock()
             && stored.as_ref() != Some(&run)
         {
-            replace(path, &run);
+            replace(&self.host, path, &run);
             *stored = Some(run);
         }
     }
@@ -128,19 +134,18 @@ impl LastRunFile {
             && is_complete
         {
             self.raise_generations(&mut run);
-            replace(&path, &LastRun { is_incomplete: false, created: BTreeMap::new(), ..run });
+            replace(&self.host, &path, &LastRun { is_incomplete: false, created: BTreeMap::new(), ..run });
         }
     }
 }
 
-fn generation_in(directory: &Path) -> u128 {
-    let bytes = Host::default().read(&directory.join(GENERATION)).ok().flatten();
+fn generation_in(host: &Host, directory: &Path) -> u128 {
+    let bytes = host.read(&directory.join(GENERATION)).ok().flatten();
     bytes.and_then(|bytes| str::from_utf8(&bytes).ok()?.trim().parse().ok()).unwrap_or(0)
 }
 
 /// A full disk must not prevent startup. The outdated file is then removed, because it would look like a restored one.
-fn replace(path: &Path, run: &LastRun) {
-    let host = Host::default();
+fn replace(host: &Host, path: &Path, run: &LastRun) {
     if let Err(error) = host.replace(path, run.text().as_bytes(), true) {
         tracing::warn!(%error, "failed to record this run; the next start may not detect a restored disk");
         let _ = host.remove(path, true);

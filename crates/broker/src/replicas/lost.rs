@@ -5,7 +5,7 @@
 //! replicas. They can prevent a truncation (`truncation.rs`), but never cause one.
 
 use std::collections::BTreeMap;
-use std::io::{ErrorKind, Read, Write};
+use std::io::ErrorKind;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Weak;
@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use chronik_base::sync::Mutex;
 use chronik_base::{LogLimiter, NodeId};
+use chronik_log::disk::OpenMode;
 use chronik_log::{PartitionKey, PartitionLog};
 use chronik_quorum::Host;
 
@@ -58,6 +59,7 @@ pub(super) enum Loss {
 
 /// The checkpoint and the report.
 pub(super) struct LostRecords {
+    host: Host,
     directory: PathBuf,
     marks: Mutex<WatermarkEntries>,
     /// The current [`WatermarkEntry::unclean_elections`], where that is not 0.
@@ -73,19 +75,20 @@ pub(super) struct LostRecords {
 
 impl LostRecords {
     /// Reads the checkpoint. Missing or corrupt entries only shorten the report.
-    pub(super) fn open(directory: &Path) -> Self {
-        let (marks, damage) = read_checkpoint(directory);
+    pub(super) fn open(host: &Host, directory: &Path) -> Self {
+        let (marks, damage) = read_checkpoint(host, directory);
         if let Some(error) = damage {
             let file = directory.join(CHECKPOINT);
             tracing::warn!(%error, path = %file.display(), "ignoring corrupt high watermark checkpoint; a report of lost records may be incomplete");
         }
         Self {
+            host: host.clone(),
             directory: directory.to_owned(),
             unclean_elections: Mutex::new(unclean_elections_of(&marks)),
             written: Mutex::new(marks.clone()),
             marks: Mutex::new(marks),
             report: Mutex::default(),
-            has_report: directory.join(REPORT).exists().into(),
+            has_report: host.exists(&directory.join(REPORT)).unwrap_or(false).into(),
             log_lines: LogLimiter::with_burst(LOGGED),
         }
     }
@@ -135,25 +138,30 @@ impl LostRecords {
     /// Notices whether an operator has deleted the report. Blocks on disk I/O.
     fn check_report(&self) {
         let _one_at_a_time = self.report.lock();
-        self.has_report.fetch_and(self.directory.join(REPORT).exists(), Ordering::Relaxed);
+        self.has_report
+            .fetch_and(self.host.exists(&self.directory.join(REPORT)).unwrap_or(false), Ordering::Relaxed);
     }
 
     fn append(&self, line: &str) -> std::io::Result<()> {
         let _one_at_a_time = self.report.lock();
         self.has_report.store(true, Ordering::Relaxed);
         let path = self.directory.join(REPORT);
-        if std::fs::metadata(&path).is_ok_and(|file| file.len() >= REPORT_BYTES) {
-            std::fs::rename(&path, self.directory.join(OLD_REPORT))?;
+        let disk = self.host.disk();
+        if disk.file_len(&path).is_ok_and(|length| length >= REPORT_BYTES) {
+            disk.rename(&path, &self.directory.join(OLD_REPORT))?;
         }
-        std::fs::OpenOptions::new().create(true).append(true).open(path)?.write_all(line.as_bytes())
+        let file = disk.open(&path, OpenMode::Create)?;
+        file.write_all_at(line.as_bytes(), file.len()?)
     }
 }
 
 /// Returns the valid lines of the checkpoint, and the problem with the rest.
-fn read_checkpoint(directory: &Path) -> (WatermarkEntries, Option<String>) {
+fn read_checkpoint(host: &Host, directory: &Path) -> (WatermarkEntries, Option<String>) {
     let mut bytes = Vec::new();
-    let read = std::fs::File::open(directory.join(CHECKPOINT))
-        .and_then(|file| file.take(CHECKPOINT_BYTES).read_to_end(&mut bytes));
+    let read = host.disk().open(&directory.join(CHECKPOINT), OpenMode::Read).and_then(|file| {
+        bytes.resize(file.len()?.min(CHECKPOINT_BYTES) as usize, 0);
+        file.read_at(&mut bytes, 0).map(|length| bytes.truncate(length))
+    });
     let mut damage =
         read.err().filter(|error| error.kind() != ErrorKind::NotFound).map(|error| error.to_string());
     let mut marks = WatermarkEntries::new();
@@ -171,13 +179,12 @@ fn read_checkpoint(directory: &Path) -> (WatermarkEntries, Option<String>) {
 ///
 /// # Errors
 /// The cause and the remedy.
-pub fn check_log_exists(directory: &Path) -> Result<(), String> {
-    let is_empty =
-        |name| std::fs::read_dir(directory.join(name)).map_or(true, |mut all| all.next().is_none());
+pub fn check_log_exists(host: &Host, directory: &Path) -> Result<(), String> {
+    let is_empty = |name| host.disk().list(&directory.join(name)).unwrap_or_default().is_empty();
     // With the log's checkpoint, recovery knows what is missing, and takes those replicas offline.
-    let is_gone =
-        !directory.join("checkpoint").exists() && ["journal", "partitions"].into_iter().all(is_empty);
-    if !is_gone || read_checkpoint(directory).0.is_empty() {
+    let is_gone = !host.exists(&directory.join("checkpoint")).unwrap_or(false)
+        && ["journal", "partitions"].into_iter().all(is_empty);
+    if !is_gone || read_checkpoint(host, directory).0.is_empty() {
         return Ok(());
     }
     Err(format!(
@@ -284,7 +291,7 @@ impl Replicas {
             let fsync = next.values().any(|mark| mark.is_suspect);
             let (path, text) =
                 (self.lost.directory.join(CHECKPOINT), next.iter().map(format).collect::<String>());
-            Host::default().replace(&path, text.as_bytes(), fsync).map_err(|error| error.to_string())?;
+            self.node.host.replace(&path, text.as_bytes(), fsync).map_err(|error| error.to_string())?;
             *written = next;
         }
         Ok(())
@@ -298,7 +305,7 @@ impl Replicas {
                 return;
             };
             let checkpoint = move || {
-                replicas.eligibility.check_lost_journals();
+                replicas.eligibility.check_lost_journals(&replicas.node.host);
                 replicas.lost.check_report();
                 replicas.checkpoint_high_watermarks()
             };
@@ -328,13 +335,16 @@ mod tests {
         ]);
         let text = marks.iter().map(format).collect::<String>() + "BwcH 2\0\0";
         std::fs::write(directory.path().join(CHECKPOINT), text).unwrap();
-        assert_eq!(read_checkpoint(directory.path()), (marks, Some("line 3 is invalid".to_owned())));
+        assert_eq!(
+            read_checkpoint(&Host::default(), directory.path()),
+            (marks, Some("line 3 is invalid".to_owned()))
+        );
     }
 
     #[test]
     fn a_full_report_is_rotated() {
         let directory = tempfile::tempdir().unwrap();
-        let lost = LostRecords::open(directory.path());
+        let lost = LostRecords::open(&Host::default(), directory.path());
         let full = "x".repeat(usize::try_from(REPORT_BYTES).unwrap());
         for text in [&full, &full, "a\n", "b\n"] {
             lost.append(text).unwrap();

@@ -64,7 +64,7 @@ use std::time::Duration;
 use chronik_base::Clock;
 use chronik_base::sync::{Mutex, RwLock};
 use chronik_config::{Flush, NodeConfig};
-use chronik_log::disk::OsDisk;
+use chronik_log::disk::Disk;
 use chronik_log::{
     AppendError, CleanerOptions, DirError, DirOptions, DirOwner, FlushMode, FoundDirs, LogDirs, LogError,
     LogManager, LogOptions, ProducerInfo, RecoverySummary, ScrubberOptions, Shortage,
@@ -181,6 +181,7 @@ impl OpenLog {
     /// Opens and recovers the logs in all directories.
     pub(crate) fn open(
         dirs: FoundDirs,
+        disk: Arc<dyn Disk>,
         owner: DirOwner,
         config: &NodeConfig,
         clock: Arc<dyn Clock>,
@@ -206,14 +207,7 @@ impl OpenLog {
         };
         let (log, recovery) = LogDirs::open(
             dirs,
-            DirOptions {
-                disk: Arc::new(OsDisk),
-                clock,
-                log: options,
-                listener: storage.clone(),
-                owner,
-                new_id: &random::uuid,
-            },
+            DirOptions { disk, clock, log: options, listener: storage.clone(), owner, new_id: &random::uuid },
         )?;
         log.set_cleaner(&cleaner_options(config));
         log.set_max_producer_ids(config.max_producer_ids_per_node);
@@ -238,7 +232,7 @@ impl Replicas {
         let reader = tiering.as_ref().map(|tiering| tiering.store.reader.clone());
         let remote_reads = RemoteReads::new(reader, metadata.clone());
         let replicas = Arc::new(Self {
-            lost: LostRecords::open(&node.data_path),
+            lost: LostRecords::open(&node.host, &node.data_path),
             eligibility: Eligibility::open(&node, &settings.fixed, &opened.log, &opened.recovery),
             truncations: Truncations::default(),
             awaits_registration: is_replaying.into(),

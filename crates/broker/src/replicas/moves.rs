@@ -6,13 +6,14 @@
 use std::collections::HashMap;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronik_base::sync::{Mutex, MutexGuard};
 use chronik_base::{Capacity, ErrorCode};
 use chronik_log::{DirChoice, LogMove, MoveError, PartitionKey, StorageState};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use super::Replicas;
 use super::partition::Partition;
@@ -183,7 +184,7 @@ impl Replicas {
             self.log.begin_move(key).and_then(|copy| self.copy_and_switch(partition, &copy).map(|()| copy));
         partition.moved_to.store(i64::MAX, Ordering::Release);
         if moved.is_err() {
-            std::thread::sleep(SETTLE);
+            chronik_base::thread::sleep(SETTLE);
         }
         match moved {
             Ok(copy) => {
@@ -205,7 +206,7 @@ impl Replicas {
         let mut is_checkpointed = false;
         while !self.node.is_closing() {
             if let Some(wait) = self.moves.throttle.wait(self.node.now_ms()) {
-                std::thread::sleep(wait.min(SETTLE));
+                chronik_base::thread::sleep(wait.min(SETTLE));
                 // Notices a cancellation.
                 copy.copy(0)?;
                 continue;
@@ -231,7 +232,7 @@ impl Replicas {
             if switched? {
                 return Ok(());
             }
-            std::thread::sleep(SETTLE);
+            chronik_base::thread::sleep(SETTLE);
         }
         Err(MoveError::Outdated)
     }

@@ -6,7 +6,7 @@
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::sync::Mutex;
@@ -14,6 +14,7 @@ use chronik_base::{CallError, NodeId, Transport};
 use chronik_log::{DamagedRange, LogError, PartitionKey, Patch};
 use chronik_tasks::spawn_blocking;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use super::partition::Partition;
 use super::{Replicas, wire};

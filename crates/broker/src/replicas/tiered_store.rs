@@ -1,7 +1,6 @@
 //! The node's object store: opens it, decides whether this node may write to it, and deletes the objects of deleted
 //! topics.
 
-use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -17,6 +16,7 @@ use super::Replicas;
 use super::counted_store::CountedStore;
 use super::remote::prefix_of;
 use crate::metadata::Metadata;
+use crate::node::Node;
 use chronik_base::random;
 
 /// How long the start waits for the probe. An unavailable store must not stop local traffic.
@@ -39,19 +39,25 @@ pub(crate) struct TieredStore {
 
 impl TieredStore {
     /// Opens and probes the store, if `remote.storage.url` is set.
-    pub(super) async fn open(config: &NodeConfig, data_path: &Path) -> Result<Option<Self>, String> {
+    pub(super) async fn open(
+        config: &NodeConfig,
+        node: &Node,
+        objects: Option<Arc<dyn ObjectStore>>,
+    ) -> Result<Option<Self>, String> {
         let Some(url) = config.remote_storage_url.clone() else { return Ok(None) };
         let is_read_replica = config.remote_storage_follow.is_some();
-        let objects = chronik_store::open(&StoreOptions {
+        let options = StoreOptions {
             url,
             endpoint: config.remote_storage_endpoint.clone(),
             region: config.remote_storage_region.clone(),
             credentials_file: config.remote_storage_credentials_file.clone(),
             ca_file: config.remote_storage_ca_file.clone(),
             instance_role: config.remote_storage_instance_role,
-        })?;
-        let (objects, path) = (CountedStore::new(objects, is_read_replica), data_path.join("remote-cache"));
-        let disk = DiskCache::open(path.clone(), config.remote_cache_disk_bytes).unwrap_or_else(|error| {
+        };
+        let objects = objects.map_or_else(|| chronik_store::open(&options), Ok)?;
+        let (objects, path) =
+            (CountedStore::new(objects, is_read_replica), node.data_path.join("remote-cache"));
+        let disk = DiskCache::open(node.host.clone(), path.clone(), config.remote_cache_disk_bytes).unwrap_or_else(|error| {
             tracing::warn!(path = %path.display(), %error, "failed to create the remote read cache; using only memory");
             None
         });

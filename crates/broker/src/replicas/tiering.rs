@@ -1,7 +1,6 @@
 //! Runs tiered storage for the partitions that this node leads. A partition has a task only while a step is due.
 
 use std::collections::HashMap;
-use std::path::Path;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -22,6 +21,7 @@ use super::partition::Partition;
 use super::remote::{NOT_CONFIGURED, prefix_of};
 use super::{Replicas, TieredStore, copy_lag};
 use crate::metric_families as families;
+use crate::node::Node;
 use crate::util::chunks::join_chunks;
 
 /// The longest interval between checks for due steps.
@@ -73,8 +73,12 @@ struct LedRemoteLog {
 
 impl Tiering {
     /// Opens and probes the store, if `remote.storage.url` is set.
-    pub(crate) async fn open(config: &NodeConfig, data_path: &Path) -> Result<Option<Self>, String> {
-        Ok(TieredStore::open(config, data_path).await?.map(|store| Self {
+    pub(crate) async fn open(
+        config: &NodeConfig,
+        node: &Node,
+        objects: Option<Arc<dyn chronik_store::ObjectStore>>,
+    ) -> Result<Option<Self>, String> {
+        Ok(TieredStore::open(config, node, objects).await?.map(|store| Self {
             store,
             turns: Semaphore::new(WRITERS_MAX),
             led: Mutex::default(),

@@ -74,12 +74,7 @@ impl LogDir {
 
     /// Returns the file system's id, size and free bytes, unless they are unknown or the directory is offline.
     pub fn space(&self) -> Option<(u64, u64, u64)> {
-        use std::os::unix::fs::MetadataExt;
-        self.manager()?;
-        let (device, disk) =
-            (std::fs::metadata(&self.path).ok()?.dev(), rustix::fs::statvfs(&self.path).ok()?);
-        let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
-        Some((device, bytes(disk.f_blocks), bytes(disk.f_bavail)))
+        self.manager()?.disk().space(&self.path)
     }
 }
 
@@ -111,7 +106,7 @@ struct Placement {
     /// The first directory is no longer locked, so the table must not be written.
     is_closed: bool,
     /// A write that timed out. No other may begin before it ends.
-    abandoned_write: Option<std::thread::JoinHandle<()>>,
+    abandoned_write: Option<chronik_base::thread::JoinHandle>,
 }
 
 /// All log directories of a node.
@@ -142,11 +137,7 @@ impl LogDirs {
     /// Returns when each directory's `journal` was created, in nanoseconds since the Unix epoch, by directory id. It omits
     /// directories that are offline, and file systems that do not record it. Blocks on disk I/O.
     pub fn creation_times(&self) -> BTreeMap<Uuid, u128> {
-        let created = |dir: &LogDir| {
-            dir.manager()?;
-            let time = std::fs::metadata(dir.path.join("journal")).ok()?.created().ok()?;
-            Some((dir.id?, time.duration_since(std::time::UNIX_EPOCH).ok()?.as_nanos()))
-        };
+        let created = |dir: &LogDir| dir.id.zip(dir.manager()?.disk().created_ns(&dir.path.join("journal")));
         self.dirs.iter().filter_map(created).collect()
     }
 
@@ -348,7 +339,7 @@ impl LogDirs {
 
     /// Like [`PartitionLog::flush_log_starts`], for logs in any directories.
     pub fn flush_log_starts(mut logs: Vec<Arc<PartitionLog>>) -> Vec<PartitionKey> {
-        logs.sort_by_key(|log| Arc::as_ptr(log.shared()));
+        logs.sort_by(|a, b| a.shared().root.cmp(&b.shared().root));
         let by_dir = logs.chunk_by(|a, b| Arc::ptr_eq(a.shared(), b.shared()));
         by_dir.flat_map(PartitionLog::flush_log_starts).collect()
     }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use chronik_base::sync::Mutex;
+use chronik_base::thread;
 use chronik_base::{Clock, Uuid};
 
 use super::identity::{DirError, DirOwner, FoundDirs, absolute};
@@ -50,35 +51,24 @@ impl LogDirs {
                 table.write(&*disk, &first)?;
             }
         }
-        let shares = 1 + found.others.iter().filter(|dir| dir.locked.is_ok()).count();
-        log.has_other_dirs = shares > 1;
-        log.journal_memory_bytes /= shares as u64;
-        log.max_open_files = log.max_open_files.div_ceil(shares);
+        let online = 1 + found.others.iter().filter(|dir| dir.locked.is_ok()).count();
+        log.has_other_dirs = online > 1;
+        log.journal_memory_bytes /= online as u64;
+        log.max_open_files = log.max_open_files.div_ceil(online);
         let open =
             |dir: DataDir| LogManager::open(dir, disk.clone(), clock.clone(), log.clone(), listener.clone());
-        let (opened, others) = std::thread::scope(|scope| {
-            let started = found.others.into_iter().map(|dir| {
-                let thread = dir.locked.and_then(|locked| {
-                    let builder = std::thread::Builder::new().name("log-recovery".to_owned());
-                    builder.spawn_scoped(scope, || open(locked)).map_err(|error| error.to_string())
-                });
-                (dir.id, dir.path, thread)
-            });
-            let started: Vec<_> = started.collect();
-            let opened = open(found.first);
-            let joined = started.into_iter().map(|(id, path, thread)| {
-                (
-                    id,
-                    path,
-                    thread.and_then(|thread| thread.join().map_err(|_| "recovery panicked".to_owned())),
-                )
-            });
-            (opened, joined.collect::<Vec<_>>())
-        });
-        let (manager, mut summary) = opened?;
-        let mut dirs = vec![LogDir { id: Some(FIRST), path: absolute(&first), manager: Ok(manager) }];
-        for (id, path, opened) in others {
+        let others = found.others.into_iter().map(|dir| (dir.id, dir.path, dir.locked));
+        let all = [(Some(FIRST), absolute(&first), Ok(found.first))].into_iter().chain(others);
+        let opened =
+            thread::map_parallel("log-recovery", all, |(id, path, locked)| (id, path, locked.map(open)));
+        let (mut dirs, mut summary) = (Vec::new(), RecoverySummary::default());
+        for (id, path, opened) in opened {
             let manager = match opened {
+                Ok(opened) if dirs.is_empty() => {
+                    let manager;
+                    (manager, summary) = opened?;
+                    Ok(manager)
+                }
                 Ok(Ok((manager, recovered))) => {
                     summary.add(recovered);
                     Ok(manager)

@@ -3,9 +3,10 @@
 
 use std::io;
 use std::path::Path;
-use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::mpsc::RecvTimeoutError;
 use std::time::Duration;
 
+use chronik_base::{sync, thread};
 use chronik_files::FileError;
 
 use super::{LogDirs, Placement, table};
@@ -27,10 +28,10 @@ impl LogDirs {
         let first = self.managers.first().filter(|first| !first.is_stalled());
         let first =
             first.filter(|_| placement.abandoned_write.is_none()).ok_or_else(|| timed_out("write"))?;
-        let ((sender, result), disk, path) = (mpsc::channel(), first.disk(), self.first.clone());
-        let thread = std::thread::Builder::new().name("log-dir-table".to_owned());
-        let thread =
-            thread.spawn(move || drop(sender.send(write(&*disk, &path)))).map_err(|e| error("write", e))?;
+        let ((sender, result), disk, path) = (sync::channel(), first.disk(), self.first.clone());
+
+        let thread = thread::spawn("log-dir-table", move || drop(sender.send(write(&*disk, &path))))
+            .map_err(|e| error("write", e))?;
         loop {
             match result.recv_timeout(CHECK_INTERVAL) {
                 Ok(written) => return Ok(written),

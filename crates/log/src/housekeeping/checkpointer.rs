@@ -25,7 +25,7 @@ impl Housekeeping {
                 return;
             }
             self.shared.close_unused_files();
-            if !self.storage.is_full() && (work.spill || self.holds_much()) {
+            if !self.storage.is_full() && (work.spill || self.exceeds_spill_threshold()) {
                 self.spill_all();
             }
             let now = self.shared.clock.monotonic_ms();

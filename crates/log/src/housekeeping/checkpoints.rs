@@ -11,8 +11,8 @@ use crate::counters::count;
 use crate::error::LogError;
 use crate::fault::StorageFault;
 use crate::ids::PartitionKey;
+use crate::parallel::map_chunks;
 use crate::partition::PartitionLog;
-use crate::shares::in_shares;
 
 /// Number of threads that fsync segments for a checkpoint.
 const FLUSHERS: usize = 4;
@@ -103,7 +103,7 @@ impl Housekeeping {
     ) -> Result<(), LogError> {
         let mut records = Vec::with_capacity(partitions.len() + deleted.len());
         records.extend(deleted.iter().map(|key| (*key, None)));
-        let stored = in_shares(&partitions, FLUSHERS, |some| self.store_all(some));
+        let stored = map_chunks(&partitions, FLUSHERS, |some| self.store_all(some));
         let stored = stored.map_err(|e| self.not_stored(e))?;
         records.extend(stored.into_iter().flatten());
         let block = Block { replay_from, clean, records };

@@ -38,7 +38,7 @@ struct Outage {
 impl Housekeeping {
     /// Runs one iteration of the checkpointer while the disk is full.
     pub(super) fn handle_full_disk(&self, full: &mut FullDisk, wants_checkpoint: bool) {
-        let now = Instant::now();
+        let now = self.shared.clock.instant();
         let is_new = full.outage.is_none();
         let outage = full.outage.get_or_insert(Outage {
             needs_checkpoint: false,
@@ -68,7 +68,7 @@ impl Housekeeping {
                 self.shared.queue.set_reserve_budget(self.storage.reserve_budget());
             }
             self.storage.release_reserve();
-            outage.next_attempt = Instant::now() + outage.backoff;
+            outage.next_attempt = self.shared.clock.instant() + outage.backoff;
             outage.backoff = (outage.backoff * 2).min(BACKOFF_MAX);
         }
         self.journal.open_reserve();
@@ -86,7 +86,7 @@ impl Housekeeping {
         }
         if self.shared.options.keeps_reserve && now >= outage.next_retention {
             has_freed |= self.retain(self.shared.clock.wall_ms());
-            outage.next_retention = Instant::now() + RETENTION_INTERVAL;
+            outage.next_retention = self.shared.clock.instant() + RETENTION_INTERVAL;
         }
         has_freed
     }

@@ -13,7 +13,7 @@ pub(super) const BUSY_CHECK_INTERVAL: usize = 32;
 impl Housekeeping {
     /// Returns whether memory usage requires a spill. Batches that a checkpoint has already spilled count too, because
     /// they stay in the tails until evicted.
-    pub(super) fn holds_much(&self) -> bool {
+    pub(super) fn exceeds_spill_threshold(&self) -> bool {
         let (counters, limit) = (&self.shared.counters, self.journal.memory_limit());
         counters.unspilled.load(Ordering::Relaxed) > limit / 2
             || counters.tail_bytes.load(Ordering::Relaxed) > limit

@@ -8,7 +8,6 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::time::Instant;
 
 use super::Journal;
 use super::flusher::{DirtySegment, sync_names};
@@ -125,12 +124,12 @@ impl Journal {
     /// Fsyncs segments with bulk writes until stopped.
     pub(crate) fn run_bulk_flusher(&self) {
         while let Some(segments) = self.flush.take_bulk() {
-            let began = Instant::now();
+            let began = self.shared.clock.instant();
             if let Err(what) = self.sync_segments(segments) {
                 self.flush_failed(&what);
                 return;
             }
-            self.count_flush(began.elapsed());
+            self.count_flush(self.shared.clock.instant().duration_since(began));
             // More progress may be added to this flush while it is being reported.
             while let Some(progress) = self.flush.end_bulk() {
                 self.notify_flushed(&progress);

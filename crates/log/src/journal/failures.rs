@@ -52,7 +52,7 @@ impl Journal {
         let refusing = self.refusing.lock();
         // Runs while the state is locked: space may free up at any moment, and a new append must not follow batches
         // that are about to be rolled back.
-        let take_back = || {
+        let roll_back = || {
             let waiting = self.shared.queue.refuse(StorageFault::Full(reason.as_str().into()));
             for group in groups.drain(..).chain(waiting) {
                 last_sequence = last_sequence.max(group.last_sequence);
@@ -65,7 +65,7 @@ impl Journal {
             }
             self.shared.queue.refuse_new(StorageFault::Full(reason.as_str().into()));
         };
-        let Some((changed, ())) = self.storage.change(StorageState::Full, take_back) else {
+        let Some((changed, ())) = self.storage.change(StorageState::Full, roll_back) else {
             // Storage was poisoned concurrently, and that failure report did not include these groups.
             groups.into_iter().for_each(|group| self.fail_group(group));
             return;

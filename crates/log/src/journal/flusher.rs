@@ -93,6 +93,7 @@ pub(crate) struct FlushCoordinator {
     wake: Condvar,
     bulk_wake: Condvar,
     done: Condvar,
+    stopped: Condvar,
     requested: AtomicU64,
     /// The sequence number in `synced`, readable without the lock.
     synced: AtomicU64,
@@ -113,6 +114,7 @@ impl FlushCoordinator {
             wake: Condvar::default(),
             bulk_wake: Condvar::default(),
             done: Condvar::default(),
+            stopped: Condvar::default(),
             requested: AtomicU64::new(0),
             synced: AtomicU64::new(0),
             copied_bytes: AtomicU64::new(0),
@@ -144,7 +146,7 @@ impl FlushCoordinator {
         let requested = self.requested.load(Ordering::SeqCst);
         let synced = state.synced.0;
         let enough = state.written.saturating_sub(synced) >= state.enough.max(1) && requested > synced;
-        let is_due = state.waits && (enough || self.is_much(&state.unflushed));
+        let is_due = state.waits && (enough || self.exceeds_flush_threshold(&state.unflushed));
         state.waits &= !is_due;
         is_due
     }
@@ -167,7 +169,7 @@ impl FlushCoordinator {
     }
 
     /// Returns whether enough data is pending to start an fsync without a request.
-    fn is_much(&self, unflushed: &PendingFlush) -> bool {
+    fn exceeds_flush_threshold(&self, unflushed: &PendingFlush) -> bool {
         self.shared.policy.starts_early(unflushed.direct_bytes)
     }
 
@@ -307,8 +309,10 @@ impl FlushCoordinator {
         self.wake_waiters(self.state.lock());
     }
 
-    pub(super) fn is_stopped(&self) -> bool {
-        self.state.lock().stop
+    /// Sleeps unless the flushers are stopped. Returns whether they still run.
+    pub(super) fn sleep(&self, duration: Duration) -> bool {
+        let state = self.state.lock();
+        !state.stop && !self.stopped.wait_for(state, duration).stop
     }
 
     /// Stops the flusher threads.
@@ -318,6 +322,7 @@ impl FlushCoordinator {
         self.is_over.store(true, Ordering::Relaxed);
         state.waits = false;
         self.wake.notify_all();
+        self.stopped.notify_all();
         self.bulk_wake.notify_all();
         self.done.notify_all();
     }
@@ -334,9 +339,11 @@ impl FlushCoordinator {
             let now = self.shared.clock.monotonic_ms();
             let age = state.unflushed.since_ms.map(|since| now.saturating_sub(since));
             let overdue = age.is_some_and(|age| age >= flush_ms);
-            if something && (requested || overdue || self.is_much(&state.unflushed)) {
+            if something && (requested || overdue || self.exceeds_flush_threshold(&state.unflushed)) {
                 let entries = state.written - state.synced.0;
-                let since_last = state.began.map_or(Duration::MAX, |began| began.elapsed());
+                let since_last = state
+                    .began
+                    .map_or(Duration::MAX, |began| self.shared.clock.instant().duration_since(began));
                 if let Some(group_commit) = state.group_commit.wait(entries, since_last) {
                     (state.waits, state.enough) = (true, group_commit.entries);
                     state = self.wake.wait_for(state, group_commit.at_most);
@@ -344,7 +351,7 @@ impl FlushCoordinator {
                     continue;
                 }
                 state.group_commit.began(entries);
-                state.began = Some(Instant::now());
+                state.began = Some(self.shared.clock.instant());
                 state.generation += 1;
                 (state.waits, state.busy) = (false, true);
                 let mut unflushed = std::mem::take(&mut state.unflushed);
@@ -433,9 +440,9 @@ impl Journal {
                 self.flush.finish(&unflushed, None);
                 continue;
             }
-            let began = Instant::now();
+            let began = self.shared.clock.instant();
             let mut synced = self.sync(&unflushed);
-            let took = began.elapsed();
+            let took = self.shared.clock.instant().duration_since(began);
             if !self.flush.defer(&mut unflushed) {
                 synced = synced.and(Err(EARLIER.to_owned()));
             }
@@ -499,7 +506,7 @@ pub(super) fn sync_names(is_over: &AtomicBool, sync: impl Fn() -> io::Result<()>
     loop {
         match sync() {
             Err(e) if are_too_many_open(&e) && !is_over.load(Ordering::Relaxed) => {
-                std::thread::sleep(OPEN_AGAIN)
+                chronik_base::thread::sleep(OPEN_AGAIN)
             }
             synced => return synced,
         }

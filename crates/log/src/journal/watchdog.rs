@@ -12,12 +12,11 @@ const CONGESTED_AFTER_MS: u64 = 200;
 pub(super) const ISOLATED_AFTER_MS: u64 = 1_000;
 
 impl Journal {
-    /// Watches the disk until the flushers are stopped. Unpark the thread then.
+    /// Watches the disk until the flushers are stopped.
     pub(crate) fn run_watchdog(&self) {
         let Some(timeout_ms) = self.shared.options.io_timeout_ms else { return };
-        while !self.flush.is_stopped() {
+        while self.flush.sleep(Duration::from_millis(TICK_MS)) {
             self.check_disk(timeout_ms);
-            std::thread::park_timeout(Duration::from_millis(TICK_MS));
         }
     }
 

@@ -235,7 +235,7 @@ impl Journal {
             // Part of the group may be in the file. The group is failed, so recovery must not find it.
             if is_full(&e) {
                 (journal.allocated, journal.former) = (journal.at.position, 0);
-                self.take_back(&file, journal.at).map_err(failed)?;
+                self.roll_back(&file, journal.at).map_err(failed)?;
             }
             return Err(failed(e));
         }
@@ -251,7 +251,7 @@ impl Journal {
     }
 
     /// Durably truncates a journal file at `at`, so that a power loss cannot restore a partial write.
-    fn take_back(&self, file: &Arc<dyn DiskFile>, at: JournalPosition) -> io::Result<()> {
+    fn roll_back(&self, file: &Arc<dyn DiskFile>, at: JournalPosition) -> io::Result<()> {
         file.set_len(at.position)?;
         if self.shared.options.flush == FlushMode::Os {
             return Ok(());

@@ -318,7 +318,7 @@ impl PartitionLog {
             state.active.segment = segment;
             state.active.position = position;
             state.epochs.truncate(end);
-            state.producers.take_back(end, ErrorCode::KafkaStorageError, self.shared.clock.wall_ms());
+            state.producers.roll_back(end, ErrorCode::KafkaStorageError, self.shared.clock.wall_ms());
             state.producers.advance_start(self.log_start_offset());
             self.publish_unstable(&mut state);
             self.log_end.store(end, Ordering::Release);

@@ -500,7 +500,7 @@ impl PartitionProducers {
     }
 
     /// Rolls back the unwritten batches at or above `end`, whose producers get the error `code`.
-    pub(crate) fn take_back(&mut self, end: i64, code: ErrorCode, now_ms: i64) {
+    pub(crate) fn roll_back(&mut self, end: i64, code: ErrorCode, now_ms: i64) {
         let taken: Vec<_> = self
             .by_id
             .iter()

@@ -74,7 +74,7 @@ fn unknown_and_expired_producers_go_on() {
 }
 
 #[test]
-fn what_was_taken_back_can_be_sent_again() {
+fn a_rolled_back_batch_can_be_retried() {
     let mut p = PartitionProducers::default();
     p.note(&batch(0, 0, 5, 0), 0);
     p.note(&batch(0, 5, 5, 5), 0);
@@ -106,7 +106,7 @@ fn what_follows_a_refused_batch_has_its_fate_until_that_comes_again() {
     // Two appended batches could not be written: both are retried in order, whatever overtook them.
     p.note(&batch(0, 10, 10, 10), 8);
     p.note(&batch(0, 20, 10, 20), 8);
-    p.take_back(10, ErrorCode::KafkaStorageError, 9);
+    p.roll_back(10, ErrorCode::KafkaStorageError, 9);
     for early in [20, 30] {
         let error = p.check(&batch(0, early, 10, 10), 9, DAY).unwrap_err();
         assert_eq!(error.error_code(), ErrorCode::KafkaStorageError, "{error}");

@@ -9,7 +9,7 @@ use std::collections::HashMap;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronik_base::Clock;
 
@@ -23,8 +23,8 @@ use crate::journal::parse_journal_name;
 use crate::layout::DataDir;
 use crate::listener::LogListener;
 use crate::options::LogOptions;
+use crate::parallel::map_chunks;
 use crate::partition::{PartitionLog, SHORT_SEGMENT};
-use crate::shares::in_shares;
 use crate::summary::RecoverySummary;
 use replay::Replay;
 
@@ -79,7 +79,7 @@ fn recover(
     listener: Arc<dyn LogListener>,
     claims_reserve: bool,
 ) -> Result<(Arc<Housekeeping>, RecoverySummary), LogError> {
-    let began = Instant::now();
+    let began = clock.instant();
     let root = dir.path().to_owned();
     let journal_dir = root.join("journal");
     for folder in [&journal_dir, &root.join("partitions")] {
@@ -98,7 +98,7 @@ fn recover(
     // skip that many entries of the new file.
     let covered = loaded.records.values().map(|record| record.applied.file);
     let first_file = covered.chain(files.last().copied()).fold(loaded.replay_from, u64::max) + 1;
-    let house = Housekeeping::new(root, disk, clock, options, listener, first_file, checkpoint);
+    let house = Housekeeping::new(root, disk, clock.clone(), options, listener, first_file, checkpoint);
     let journal = &house.journal;
 
     journal.remove_old_spares(&names);
@@ -184,7 +184,7 @@ fn recover(
         // Spare the next recovery from replaying the same entries.
         house.shared.requests.request_checkpoint();
     }
-    summary.elapsed_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
+    summary.elapsed_ms = u64::try_from(clock.instant().duration_since(began).as_millis()).unwrap_or(u64::MAX);
     for cut in &summary.cut {
         tracing::warn!(detail = %cut, "recovery skipped or truncated unreadable data");
     }
@@ -282,7 +282,7 @@ fn flush_sources(house: &Housekeeping, has_checkpoint: bool, files: &[u64]) -> R
 /// checkpoint.
 fn settle(house: &Housekeeping, files: &[u64]) -> Result<(), LogError> {
     let dirty = house.partitions.changed();
-    settle_all(&dirty)?;
+    settle_all(&dirty, &*house.shared.clock)?;
     let progress = dirty
         .into_iter()
         .map(|p| {
@@ -297,17 +297,17 @@ fn settle(house: &Housekeeping, files: &[u64]) -> Result<(), LogError> {
 }
 
 /// Fsyncs the data that only the segments hold.
-fn settle_all(partitions: &[Arc<PartitionLog>]) -> Result<(), LogError> {
+fn settle_all(partitions: &[Arc<PartitionLog>], clock: &dyn Clock) -> Result<(), LogError> {
     let one = |partition: &Arc<PartitionLog>| {
         partition.flush_unsettled()?;
         partition.reindex()
     };
-    let began = Instant::now();
-    in_shares(partitions, FLUSHERS, |some| some.iter().try_for_each(one))?;
-    if began.elapsed() > LOG_AFTER {
+    let began = clock.instant();
+    map_chunks(partitions, FLUSHERS, |some| some.iter().try_for_each(one))?;
+    if clock.instant().duration_since(began) > LOG_AFTER {
         tracing::info!(
             partitions = partitions.len(),
-            elapsed_ms = began.elapsed().as_millis(),
+            elapsed_ms = clock.instant().duration_since(began).as_millis(),
             "recovery fsynced partitions"
         );
     }

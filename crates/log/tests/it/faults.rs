@@ -327,7 +327,7 @@ fn nothing_is_appended_behind_what_a_full_disk_is_about_to_refuse() {
 
 /// Retention has sealed the segment of the last records in memory.
 #[test]
-fn what_a_full_disk_refused_is_not_taken_back_into_a_segment_that_has_ended() {
+fn a_rollback_on_a_full_disk_leaves_a_rolled_segment_closed() {
     let disk = SimulatedDisk::new(13);
     let (manager, _, _) = open(&disk);
     let options = topic(PartitionOptions { retention_ms: 1_000, ..PartitionOptions::default() });

@@ -252,7 +252,7 @@ impl SnapshotFile {
                 tracing::error!(path = %self.options.directory.display(), reason, "cannot write the Raft snapshot; retrying");
                 logged = true;
             }
-            std::thread::sleep(PAUSE);
+            chronik_base::thread::sleep(PAUSE);
         }
     }
 

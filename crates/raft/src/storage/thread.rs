@@ -156,7 +156,7 @@ impl LogThread {
                 tracing::error!(path = %self.options.directory.display(), reason, "cannot write the Raft log; this node rejoins the quorum when writes succeed again");
                 logged = true;
             }
-            std::thread::sleep(PAUSE);
+            chronik_base::thread::sleep(PAUSE);
         }
     }
 }

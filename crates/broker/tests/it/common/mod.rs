@@ -90,6 +90,8 @@ impl TestBroker {
         let mut options = BrokerOptions {
             settings,
             log_dirs: DataDir::open(directory).unwrap().into(),
+            disk: Arc::new(chronik_log::disk::OsDisk),
+            object_store: None,
             address,
             advertised: None,
             administrator: None,

@@ -91,7 +91,7 @@ impl CleanerThrottle<'_> {
                 return false;
             }
             let due = Duration::from_secs_f64(self.bytes / signals.options.io_bytes_per_second.max(1024.0));
-            let ahead = due.saturating_sub(self.began.elapsed());
+            let ahead = due.saturating_sub(self.cleaner.shared.clock.instant() - self.began);
             // Accumulate short delays, for which a sleep is too expensive.
             if ahead < Duration::from_millis(20) {
                 return true;
@@ -187,7 +187,7 @@ impl Cleaner {
         now_ms: i64,
     ) -> Result<bool, LogError> {
         let segments = &cleanable_range.segments;
-        let mut throttle = CleanerThrottle { cleaner: self, began: Instant::now(), bytes: 0.0 };
+        let mut throttle = CleanerThrottle { cleaner: self, began: self.shared.clock.instant(), bytes: 0.0 };
         let end = segments.last().map_or(0, |s| s.end);
         let (cleaned_to, producers) = {
             let state = partition.lock();

@@ -65,8 +65,8 @@ impl ScrubberMailbox {
         self.wake.notify_all();
     }
 
-    fn defer(&self, partition: PartitionKey, segment: Option<i64>, pause: Duration) {
-        let (mut signals, at) = (self.signals.lock(), Instant::now() + pause);
+    fn defer(&self, partition: PartitionKey, segment: Option<i64>, at: Instant) {
+        let mut signals = self.signals.lock();
         signals.deferred.insert((partition, segment));
         signals.retry_at = Some(signals.retry_at.map_or(at, |earlier| earlier.min(at)));
         self.wake.notify_all();
@@ -119,10 +119,10 @@ impl Scrubber {
     /// Sleeps for a time that depends on the options, and for as long as the scrubber is off. Serves requests
     /// meanwhile. Returns false once stopped.
     fn sleep(&self, duration: impl Fn(ScrubberOptions) -> Duration) -> bool {
-        let began = Instant::now();
+        let began = self.shared.clock.instant();
         let mut signals = self.mailbox.signals.lock();
         while !signals.stop {
-            let is_due = signals.retry_at.take_if(|at| *at <= Instant::now()).is_some();
+            let is_due = signals.retry_at.take_if(|at| *at <= self.shared.clock.instant()).is_some();
             if is_due || !signals.requested.is_empty() {
                 let mut work = if is_due { std::mem::take(&mut signals.deferred) } else { BTreeSet::new() };
                 work.extend(std::mem::take(&mut signals.requested).into_iter().map(|key| (key, None)));
@@ -131,11 +131,13 @@ impl Scrubber {
                 signals = self.mailbox.signals.lock();
                 continue;
             }
-            let until_retry =
-                signals.retry_at.map_or(SLEEP_MAX, |at| at.saturating_duration_since(Instant::now()));
+            let until_retry = signals
+                .retry_at
+                .map_or(SLEEP_MAX, |at| at.saturating_duration_since(self.shared.clock.instant()));
             let left = match signals.options.io_bytes_per_second {
                 0 => SLEEP_MAX,
-                _ => duration(signals.options).saturating_sub(began.elapsed()),
+                _ => duration(signals.options)
+                    .saturating_sub(self.shared.clock.instant().duration_since(began)),
             };
             if left.is_zero() {
                 return true;
@@ -145,23 +147,35 @@ impl Scrubber {
         false
     }
 
+    fn defer(&self, partition: PartitionKey, segment: Option<i64>, pause: Duration) {
+        self.mailbox.defer(partition, segment, self.shared.clock.instant() + pause);
+    }
+
     /// Inspects one segment of a log, so that logs take turns.
     fn inspect(&self, key: PartitionKey, suspect: Option<i64>) {
         let Some(log) = self.partitions.get(&key) else { return };
         suspect.into_iter().for_each(|base| log.suspect(base));
         let step = || {
             let Some((segment, generation)) = log.segment_to_inspect()? else { return Ok(()) };
-            let began = Instant::now();
+            let began = self.shared.clock.instant();
             let Some(scan) = self.scan(&log, segment, &|_| !self.mailbox.signals.lock().stop)? else {
                 return Ok(());
             };
             if !self.record(&log, segment, generation, &scan) {
-                self.mailbox.defer(key, None, CHANGED_PAUSE.max(4 * began.elapsed()));
+                self.defer(
+                    key,
+                    None,
+                    CHANGED_PAUSE.max(4 * self.shared.clock.instant().duration_since(began)),
+                );
                 return Ok(());
             }
             log.finish_inspection(&segment, scan.found.is_empty());
             if scan.read_error.is_some() {
-                self.mailbox.defer(key, Some(segment.base), RETRY.max(20 * began.elapsed()));
+                self.defer(
+                    key,
+                    Some(segment.base),
+                    RETRY.max(20 * self.shared.clock.instant().duration_since(began)),
+                );
             }
             self.mailbox.inspect(key);
             Ok(())
@@ -170,7 +184,7 @@ impl Scrubber {
             Ok(()) | Err(LogError::Deleted) => {}
             Err(error) => {
                 log.damage(error);
-                self.mailbox.defer(key, None, RETRY);
+                self.defer(key, None, RETRY);
             }
         }
     }
@@ -208,7 +222,7 @@ impl Scrubber {
             }
             let Some(scan) = self.scan(log, segment, throttle)? else { return Ok(false) };
             if self.record(log, segment, generation, &scan) && scan.read_error.is_some() {
-                self.mailbox.defer(log.key(), Some(segment.base), RETRY);
+                self.defer(log.key(), Some(segment.base), RETRY);
             }
         }
         Ok(true)

@@ -37,7 +37,7 @@ impl<T: ?Sized> Mutex<T> {
 
 /// A lock for many readers or one writer.
 #[derive(Debug, Default)]
-pub struct RwLock<T>(sync::RwLock<T>);
+pub struct RwLock<T>(pub(super) sync::RwLock<T>);
 
 impl<T> RwLock<T> {
     /// Creates an unlocked lock.
