@@ -1,5 +1,6 @@
 //! `cargo xtask tidy`: checks the style guide.
 
+mod cycles;
 mod dependencies;
 mod licence;
 mod links;
@@ -54,6 +55,10 @@ pub fn run() -> Result<()> {
         Finding {
             rule: "modules have only allowed dependencies within their crate",
             violations: modules::check_dependencies(|name| files.modules_of(name)),
+        },
+        Finding {
+            rule: "modules form no import cycle",
+            violations: cycles::check(|name| files.modules_of(name)),
         },
         Finding { rule: "pure crates do no I/O and read no clock", violations: files.impure() },
         Finding {

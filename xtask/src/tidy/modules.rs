@@ -417,8 +417,8 @@ fn module_of(path: &str) -> &str {
     path.split('/').next().unwrap_or(path).trim_end_matches(".rs")
 }
 
-/// Finds a dependency cycle in the table.
-fn cycle<'a>(allowed: &BTreeMap<&'a str, &[&'a str]>) -> Option<Vec<&'a str>> {
+/// Finds a dependency cycle in a graph of modules.
+pub(super) fn cycle<'a>(allowed: &BTreeMap<&'a str, &[&'a str]>) -> Option<Vec<&'a str>> {
     fn walk<'a>(
         at: &'a str,
         allowed: &BTreeMap<&'a str, &[&'a str]>,
@@ -499,7 +499,7 @@ fn first_name(path: &str) -> Option<String> {
     (!name.is_empty()).then_some(name)
 }
 
-fn is_name(c: char) -> bool {
+pub(super) fn is_name(c: char) -> bool {
     c.is_alphanumeric() || c == '_'
 }
 
