@@ -9,11 +9,12 @@ use chronik_meta::{Command, MetaError};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
+use crate::address::address_of;
 use crate::authority::Authority;
-use crate::context::{ProblemCategory, QuorumContext, address_of};
+use crate::context::{ProblemCategory, QuorumContext};
 use crate::controller::Controller;
+use crate::error::QuorumError;
 use crate::message::{HeartbeatReply, kind};
-use crate::quorum::QuorumError;
 use crate::submit::Submitter;
 
 /// The pause after a heartbeat that reached no leader.

@@ -10,13 +10,14 @@ use chronik_base::{CallError, NodeId, Uuid};
 use chronik_meta::{Image, MetaHandle, MetaOffset};
 use chronik_raft::{Mutant, RaftNode, era_of};
 
-use crate::context::{QuorumContext, registered_at};
+use crate::address::registered_at;
+use crate::context::QuorumContext;
 use crate::divergence;
+use crate::lineage::HistoryClaim;
 use crate::message::{
     self, CheckedRequest, CheckedResponse, LeaderView, ProbeResponse, QuorumRole, RequestOrigin, kind,
 };
 use crate::options::Restart;
-use crate::state::lineage::HistoryClaim;
 use crate::state::promotion::{Deposed, Promotion};
 use crate::wire::{MessageReader, MessageWriter, WireError};
 

@@ -1,7 +1,6 @@
 //! State shared by all components of a [`Quorum`](crate::Quorum): the node's identity, its environment, and the image.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -9,35 +8,18 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_base::sync::Mutex;
 use chronik_base::{CallError, Clock, NodeId, Transport, Uuid};
-use chronik_files::Host;
 use chronik_meta::{Command, Image, MetaOffset};
 use tokio::runtime::Handle;
 use tokio::sync::{broadcast, watch};
 use tokio::task::JoinSet;
 
+use crate::address::address_of;
+use crate::counters::Counts;
+use crate::data_dir::QuorumDataDir;
 use crate::guard::cluster_of;
 use crate::message::HeartbeatMessage;
 use crate::options::{ConnectionEvent, OnRestart, QuorumTiming, RegistrationOptions};
 use crate::published::PublishedImage;
-use crate::status::Counts;
-
-/// A node's data directory.
-#[derive(Clone, Debug)]
-pub struct QuorumDataDir {
-    /// Its disk.
-    pub host: Host,
-    /// Its path.
-    pub path: PathBuf,
-    /// Whether writes are fsynced.
-    pub durable: bool,
-}
-
-impl QuorumDataDir {
-    /// Returns a durable directory on the OS file system.
-    pub fn at(path: &Path) -> Self {
-        Self { host: Host::default(), path: path.to_owned(), durable: true }
-    }
-}
 
 pub(crate) struct QuorumContext {
     pub(crate) registration: RegistrationOptions,
@@ -249,22 +231,4 @@ impl QuorumContext {
             ready: ready.load(Ordering::Acquire) && !is_repairing.load(Ordering::Acquire),
         }
     }
-}
-
-/// Returns a broker's registered inter-broker address.
-pub(crate) fn registered_at(image: &Image, node: NodeId) -> Option<String> {
-    let address = address_of(&image.broker(node)?.endpoints);
-    (!address.is_empty()).then_some(address)
-}
-
-/// The address at which nodes reach a broker: its `internal` endpoint, else its first one.
-pub(crate) fn address_of(endpoints: &[chronik_meta::Endpoint]) -> String {
-    let internal = endpoints.iter().find(|endpoint| endpoint.listener == "INTERNAL");
-    internal.or(endpoints.first()).map_or_else(String::new, |endpoint| {
-        if endpoint.host.contains(':') {
-            format!("[{}]:{}", endpoint.host, endpoint.port)
-        } else {
-            format!("{}:{}", endpoint.host, endpoint.port)
-        }
-    })
 }

@@ -7,17 +7,18 @@ use bytes::Bytes;
 use chronik_base::NodeId;
 use chronik_raft::RaftNode;
 
-use crate::context::{ProblemCategory, registered_at};
+use crate::address::registered_at;
+use crate::components::QuorumComponents;
+use crate::context::ProblemCategory;
 use crate::guard;
 use crate::join::{Invitation, JoinRequest};
+use crate::lineage::{HistoryClaim, HistoryComparison};
 use crate::message::{
     self, CheckedRequest, CheckedResponse, HeartbeatMessage, MetadataFetch, ProbeResponse, QuorumRole,
     RequestOrigin, Submit, VoterChange, kind,
 };
 use crate::options::{ConnectionEvent, Restart};
 use crate::promote;
-use crate::quorum::QuorumComponents;
-use crate::state::lineage::{HistoryClaim, HistoryComparison};
 use crate::wire::{MessageReader, WireError};
 
 /// The maximum number of probes sent to a newly connected node until it responds.

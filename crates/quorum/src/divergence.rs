@@ -5,36 +5,28 @@
 //! 3. It fetches the cluster's metadata and registers, but stays fenced. It reports the differences, makes the cluster
 //!    skip the epochs and producer ids of the old history, and has its broker mark its replicas as suspect.
 //! 4. It removes the file. After a crash it repeats the current step.
+//!
+//! [`crate::repair`] has steps 3 and 4.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use chronik_base::NodeId;
 use chronik_files::FileError;
-use chronik_meta::{Image, MetaError};
-use tokio::sync::watch;
-use tokio::time::sleep;
+use chronik_meta::Image;
 
-use crate::context::{QuorumContext, QuorumDataDir, registered_at};
-use crate::open::{open_store, set_aside};
-use crate::quorum::QuorumError;
-use crate::state::loss;
-use crate::submit::Submitter;
+use crate::address::registered_at;
+use crate::data_dir::QuorumDataDir;
+use crate::error::QuorumError;
+use crate::storage::{open_store, set_aside};
 
 const DIVERGED: &str = "metadata.diverged";
-const DISCARDED: &str = "metadata.discarded";
-
-/// The file in the data directory that lists what a node has discarded.
-pub const LOSS_REPORT: &str = "lost-metadata.txt";
-
-/// The maximum number of differences to log. The report file has all of them.
-const LOGGED: usize = 20;
+pub(crate) const DISCARDED: &str = "metadata.discarded";
 
 /// Discarded metadata.
 pub(crate) struct Discarded {
     /// The term of the leader whose history replaces it; `None` if this node must join like an empty one.
     pub(crate) term: Option<u64>,
-    image: Image,
+    pub(crate) image: Image,
 }
 
 impl Discarded {
@@ -45,14 +37,6 @@ impl Discarded {
             .filter_map(|broker| Some((broker.id, registered_at(&self.image, broker.id)?)))
             .collect()
     }
-}
-
-/// The steps that involve the broker.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RepairStep {
-    Idle,
-    /// The broker must mark its replicas as suspect.
-    DistrustReplicas,
 }
 
 fn read(data_dir: &QuorumDataDir, name: &str) -> Result<Option<Discarded>, FileError> {
@@ -95,56 +79,4 @@ pub(crate) fn forget(data_dir: &QuorumDataDir) -> Result<(), FileError> {
     [DIVERGED, DISCARDED]
         .iter()
         .try_for_each(|name| data_dir.host.remove(&data_dir.path.join(name), data_dir.durable))
-}
-
-/// Steps 3 and 4.
-pub(crate) async fn repair(
-    context: Arc<QuorumContext>,
-    submitter: Arc<Submitter>,
-    discarded: Discarded,
-    step: watch::Sender<RepairStep>,
-) {
-    let mut applied = context.published.watch();
-    while context.broker_epoch().is_none() && applied.changed().await.is_ok() {}
-    // An older node cannot raise epochs, and the cluster has no way to wait for its upgrade.
-    let is_final = |error: &MetaError| matches!(error.code(), chronik_base::ErrorCode::UnsupportedVersion);
-    loop {
-        let results = submitter.commit(loss::precautions(&discarded.image, &context.image())).await;
-        match results.into_iter().find_map(Result::err) {
-            Some(error) if is_final(&error) => {
-                break tracing::warn!(%error, "failed to raise the leader epochs");
-            }
-            Some(_) => sleep(context.timing.heartbeat).await,
-            None => break,
-        }
-    }
-    report(&context.data_dir, &discarded.image, &context.image());
-    step.send_replace(RepairStep::DistrustReplicas);
-    // The sender is in scope, so this cannot fail.
-    drop(step.subscribe().wait_for(|step| *step == RepairStep::Idle).await);
-    let QuorumDataDir { host, path, durable } = &context.data_dir;
-    while let Err(error) = host.remove(&path.join(DISCARDED), *durable) {
-        context.problems.set_blocked(&format!("this node stays fenced: {error}"));
-        sleep(context.timing.session).await;
-    }
-    context.presence.is_repairing.store(false, Ordering::Release);
-    context.turn();
-}
-
-fn report(data_dir: &QuorumDataDir, discarded: &Image, current: &Image) {
-    let (path, lines) = (data_dir.path.join(LOSS_REPORT), loss::differences(discarded, current));
-    tracing::warn!(differences = lines.len(), report = %path.display(), "discarded metadata that the cluster does not have");
-    for difference in lines.iter().take(LOGGED) {
-        tracing::warn!(difference, "cluster metadata differs from the discarded metadata");
-    }
-    let text = format!(
-        "This node discarded its metadata at offset {}, because the cluster continued with another history.\n\
-         Records that only this node had are lost. Compared with what this node had, the cluster now has {} differences:\n{}",
-        discarded.offset(),
-        lines.len(),
-        lines.iter().map(|line| format!("- {line}\n")).collect::<String>()
-    );
-    if let Err(error) = data_dir.host.replace(&path, text.as_bytes(), data_dir.durable) {
-        tracing::warn!(%error, "failed to write the lost metadata report");
-    }
 }

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use chronik_base::NodeId;
 use chronik_files::FileError;
 
-use crate::context::QuorumDataDir;
+use crate::data_dir::QuorumDataDir;
 
 const FILE: &str = "quorum.toml";
 

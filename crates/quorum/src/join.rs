@@ -7,7 +7,7 @@ use bytes::Bytes;
 use chronik_base::{NodeId, Uuid};
 use chronik_meta::{Endpoint, Image};
 
-use crate::context::address_of;
+use crate::address::address_of;
 use crate::message::{self, RequestOrigin};
 use crate::wire::{MessageReader, MessageWriter, WireError};
 

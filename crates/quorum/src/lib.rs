@@ -4,7 +4,8 @@
 //! node as a broker and sends its heartbeats. On the metadata leader it also tracks the other brokers. See
 //! [`QuorumMode`] for the three modes.
 //!
-//! The decisions are made by state machines without I/O, in `state`. Each has one owner, which executes them:
+//! The decisions are made by state machines without I/O, in `state` and `lineage`. Each has one owner, which
+//! executes them:
 //!
 //! | state machine | decides | owner |
 //! |---|---|---|
@@ -16,17 +17,23 @@
 //! | `Promotion` | which node is the voter of a single-voter cluster | `Authority` |
 //! | `lineage` | whether a caller's metadata is from this history | `Authority` |
 
+mod address;
 mod agent;
 mod authority;
+mod components;
 mod context;
 mod controller;
+mod counters;
+mod data_dir;
 mod dispatch;
 mod divergence;
+mod error;
 mod follow;
 mod generation;
 mod guard;
 mod history;
 mod join;
+mod lineage;
 mod lost_identity;
 mod lost_response;
 mod message;
@@ -42,9 +49,12 @@ mod published;
 mod publisher;
 mod quorum;
 mod registrar;
+mod repair;
+mod signals;
 mod start_voter;
 mod state;
 mod status;
+mod storage;
 mod submission_cache;
 mod submit;
 #[cfg(test)]
@@ -54,8 +64,9 @@ mod wire;
 
 pub use chronik_files::Host;
 pub use chronik_raft::{Mutant, Timing as RaftTiming};
-pub use context::QuorumDataDir;
-pub use divergence::LOSS_REPORT;
+pub use counters::QuorumCounters;
+pub use data_dir::QuorumDataDir;
+pub use error::QuorumError;
 pub use generation::{VoterStateError, has_voted};
 pub use join::{Invitation, InviteResponse, Invited, JoinRequest, Joined, decide_invitation};
 pub use lost_identity::{StartupHints, lost_identity};
@@ -66,6 +77,7 @@ pub use options::{
     Restart,
 };
 pub use plan::{is_cordoned, is_dir_cordoned, is_in_maintenance};
-pub use quorum::{Quorum, QuorumError};
-pub use status::{ObserverFetchStatus, QuorumCounters, QuorumStatus, RaftNumbers, VoterReplicationStatus};
+pub use quorum::Quorum;
+pub use repair::LOSS_REPORT;
+pub use status::{ObserverFetchStatus, QuorumStatus, RaftNumbers, VoterReplicationStatus};
 pub use wire::WireError;

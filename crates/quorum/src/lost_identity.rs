@@ -9,10 +9,11 @@ use std::sync::Arc;
 use chronik_base::{NodeId, Timestamp};
 use chronik_meta::{Broker, IdentityRole, Image, NodeIdentity, StoreError};
 
-use crate::context::{QuorumDataDir, address_of};
+use crate::address::address_of;
+use crate::data_dir::QuorumDataDir;
+use crate::error::QuorumError;
 use crate::generation::VoterState;
-use crate::open::open_store;
-use crate::quorum::QuorumError;
+use crate::storage::open_store;
 
 /// The startup parameters of a node without `node.toml`.
 #[derive(Clone, Copy, Debug)]

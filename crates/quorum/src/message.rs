@@ -4,6 +4,7 @@
 mod checked;
 mod fetch;
 mod members;
+mod view;
 
 use bytes::Bytes;
 use chronik_base::{NodeId, Uuid};
@@ -15,6 +16,7 @@ pub(crate) use checked::{CheckedRequest, CheckedResponse};
 pub(crate) use fetch::{FetchMode, FetchedContent, MetadataFetch, MetadataFetchResponse};
 pub use members::QuorumRole;
 pub(crate) use members::{ProbeResponse, VoterChange, VoterChangeResponse};
+pub(crate) use view::LeaderView;
 
 /// Kinds of calls (1 to 15 are Raft's).
 pub mod kind {
@@ -229,35 +231,6 @@ impl HeartbeatReply {
             1 => HeartbeatReply::Unknown,
             2 => HeartbeatReply::NotLeader(input.optional_node("a leader")?),
             _ => return Err(WireError::Malformed("a response")),
-        })
-    }
-}
-
-/// A node's view of the metadata leader.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct LeaderView {
-    pub(crate) leader: Option<NodeId>,
-    /// Raft's term, or the voter's generation.
-    pub(crate) term: u64,
-    /// Incremented when an operator promotes a follower; initially 0.
-    pub(crate) generation: u64,
-    pub(crate) voters: Vec<(NodeId, String)>,
-}
-
-impl LeaderView {
-    pub(crate) fn put(&self, out: &mut MessageWriter) {
-        out.optional_node(self.leader);
-        out.u64(self.term);
-        out.u64(self.generation);
-        out.addresses(&self.voters);
-    }
-
-    pub(crate) fn get(input: &mut MessageReader) -> Result<Self, WireError> {
-        Ok(Self {
-            leader: input.optional_node("a leader")?,
-            term: input.u64("a term")?,
-            generation: input.u64("a generation")?,
-            voters: input.addresses("voters")?,
         })
     }
 }

@@ -6,13 +6,15 @@ use chronik_base::{NodeId, Uuid};
 use chronik_meta::{Command, Image};
 use chronik_raft::{era_of, first_term_of};
 
-use crate::context::{QuorumDataDir, registered_at};
+use crate::address::registered_at;
+use crate::data_dir::QuorumDataDir;
 use crate::divergence;
+use crate::error::QuorumError;
 use crate::generation::{FormationPhase, VoterState};
-use crate::open::{RAFT, create_quorum, open_store};
+use crate::open::create_quorum;
 use crate::promote::PRODUCER_IDS;
-use crate::quorum::QuorumError;
 use crate::state::loss::EPOCH_MARGIN;
+use crate::storage::{RAFT, open_store};
 
 /// Eras count the seconds since 2020, so that the later of two recoveries wins, even if neither knew of the other.
 const ERA_ZERO_S: i64 = 1_577_836_800;

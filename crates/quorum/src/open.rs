@@ -4,22 +4,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_base::{NodeId, Uuid};
-use chronik_meta::{Image, MetaHandle, MetaStore, StoreOptions};
+use chronik_meta::{Image, MetaHandle};
 use chronik_raft::{RaftNode, RaftOptions, RaftStartError, blocking};
 use tokio::time::{Instant, sleep};
 
 use crate::authority::Store;
-use crate::context::{QuorumContext, QuorumDataDir};
+use crate::context::QuorumContext;
+use crate::data_dir::QuorumDataDir;
 use crate::divergence::{self, Discarded};
+use crate::error::QuorumError;
 use crate::generation::{FormationPhase, VoterState};
 use crate::guard::Marked;
 use crate::message::QuorumRole;
 use crate::options::QuorumMode;
 use crate::promote::complete_promotion;
-use crate::quorum::QuorumError;
 use crate::state::promotion::Promotion;
-
-pub(crate) const RAFT: &str = "raft";
+use crate::storage::{RAFT, open_store, set_aside};
 
 /// How long an earlier Raft node of the same process may take to release its directory.
 const DIRECTORY_FREE: Duration = Duration::from_secs(3);
@@ -243,24 +243,4 @@ fn leave_quorum(
     standing.write(data_dir)?;
     tracing::info!("left the single-voter Raft quorum; running standalone");
     Ok(())
-}
-
-/// Sets aside the files of a quorum that this node has left. If it becomes a voter again, it starts from the state that
-/// the voters have by then.
-pub(crate) fn set_aside(QuorumDataDir { host, path, durable }: &QuorumDataDir) -> Result<(), QuorumError> {
-    let (directory, aside) = (path.join(RAFT), path.join("raft.left"));
-    if host.exists(&directory)? {
-        host.remove_folder(&aside)?;
-        host.rename(&directory, &aside, *durable)?;
-    }
-    Ok(())
-}
-
-pub(crate) fn open_store(data_dir: &QuorumDataDir, existing: bool) -> Result<MetaStore, QuorumError> {
-    let options = StoreOptions { flush: data_dir.durable, existing, ..StoreOptions::default() };
-    let (store, recovery) = MetaStore::open_on(data_dir.host.clone(), &data_dir.path.join("meta"), options)?;
-    if let Some(truncation) = recovery.truncation {
-        tracing::warn!(path = %truncation.path.display(), position = truncation.position, bytes = truncation.bytes, reason = truncation.reason, "truncated an incomplete write at the end of the metadata log");
-    }
-    Ok(store)
 }

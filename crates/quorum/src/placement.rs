@@ -11,8 +11,8 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::authority::Authority;
 use crate::context::QuorumContext;
-use crate::controller::{BROKERS, ControllerSignals, LEADERSHIPS, PARTITIONS};
 use crate::plan;
+use crate::signals::{BROKERS, ControllerSignals, LEADERSHIPS, PARTITIONS};
 use crate::submit::Submitter;
 
 /// The pause between two steps.

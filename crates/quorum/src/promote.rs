@@ -11,10 +11,11 @@ use tokio::sync::oneshot;
 use tokio::time::sleep;
 
 use crate::authority::{Authority, Store};
-use crate::context::{QuorumContext, QuorumDataDir};
+use crate::context::QuorumContext;
+use crate::data_dir::QuorumDataDir;
+use crate::error::QuorumError;
 use crate::generation::VoterState;
 use crate::message::{self, QuorumRole, RequestOrigin, kind};
-use crate::quorum::QuorumError;
 
 /// The pause between attempts to notify nodes of the new voter.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);

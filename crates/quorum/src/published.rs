@@ -9,9 +9,9 @@ use chronik_base::{Capacity, invariant};
 use chronik_meta::{Image, ImageChange, MetaOffset};
 use tokio::sync::watch;
 
-use crate::controller::ControllerSignals;
 use crate::history::CommandHistory;
 use crate::options::OnChange;
+use crate::signals::ControllerSignals;
 
 /// How many bytes of commands are kept for observers.
 const HISTORY_BYTES: Capacity = Capacity::new(4 << 20, 512);

@@ -1,6 +1,5 @@
 //! [`Quorum`]: startup, public interface and shutdown.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -8,118 +7,39 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_base::sync::Mutex;
 use chronik_base::{BoxFuture, NodeId};
-use chronik_files::FileError;
-use chronik_meta::{Command, Image, MetaError, Results, StoreError};
+use chronik_meta::{Command, Image, MetaError, Results};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
 use crate::agent::Agent;
 use crate::authority::{Authority, Store};
-use crate::context::{Connections, Presence, QuorumContext, QuorumDataDir};
-use crate::controller::{Controller, ControllerSignals, LEADERSHIPS};
-use crate::divergence::{self, Discarded, RepairStep};
-use crate::generation::VoterStateError;
+use crate::components::QuorumComponents;
+use crate::context::{Connections, Presence, QuorumContext};
+use crate::controller::Controller;
+use crate::counters::QuorumCounters;
+use crate::data_dir::QuorumDataDir;
+use crate::divergence::Discarded;
+use crate::error::QuorumError;
 use crate::join::{JoinRequest, Joined};
-use crate::message::{QuorumRole, VoterChange};
+use crate::message::VoterChange;
 use crate::metadata_push::MetadataPush;
 use crate::open::{OpenedMetadata, open};
 use crate::options::{ConnectionEvent, QuorumMode, QuorumOptions};
 use crate::placement::PlacementTask;
+use crate::promote;
 use crate::published::PublishedImage;
 use crate::publisher::Publisher;
 use crate::registrar::Registrar;
-use crate::start_voter::VoterStartup;
-use crate::status::{QuorumCounters, QuorumStatus};
+use crate::repair::RepairStep;
+use crate::signals::{ControllerSignals, LEADERSHIPS};
+use crate::status::QuorumStatus;
 use crate::submit::Submitter;
 use crate::voters::Voters;
-use crate::{follow, promote};
-
-/// An error in opening or starting the metadata.
-#[derive(Debug, thiserror::Error)]
-pub enum QuorumError {
-    /// Its files cannot be read or written, or have unknown content.
-    #[error(transparent)]
-    Store(#[from] StoreError),
-    /// `quorum.toml` cannot be used.
-    #[error(transparent)]
-    Standing(#[from] VoterStateError),
-    /// The node cannot register.
-    #[error("failed to register the node: {0}")]
-    Register(#[from] MetaError),
-    /// The Raft log cannot be used.
-    #[error(transparent)]
-    Raft(#[from] chronik_raft::RaftStartError),
-    /// The directory belongs to a Raft quorum with other voters.
-    #[error(
-        "this data directory belongs to a voter of a Raft quorum (voters {voters:?}): start it with `raft-cluster`; to make it standalone again, first remove the \
-         other voters with `chronik cluster remove-voter`; if their disks are lost, run `chronik cluster recover`"
-    )]
-    InQuorum {
-        /// The voters.
-        voters: Vec<NodeId>,
-    },
-    /// An offline command finds no metadata.
-    #[error("{} contains no cluster metadata: use the data directory of a node that has run in the cluster", path.display())]
-    NoMetadata {
-        /// The directory.
-        path: PathBuf,
-    },
-    /// `node.toml` is missing, and several nodes in the metadata could be this one.
-    #[error(
-        "{} is missing or empty, and the metadata lists the nodes {known:?}: use --node-id to specify \
-         which of them this is",
-        path.display()
-    )]
-    IdentityLost {
-        /// The file.
-        path: PathBuf,
-        /// The nodes.
-        known: Vec<NodeId>,
-    },
-    /// No thread could be started.
-    #[error("failed to start the metadata thread: {0}; see ulimit -u")]
-    Thread(#[from] std::io::Error),
-    /// The mode needs other nodes, but there is no transport.
-    #[error("a node that shares metadata with other nodes requires a transport")]
-    NoTransport,
-}
-
-impl From<FileError> for QuorumError {
-    fn from(error: FileError) -> Self {
-        QuorumError::Store(error.into())
-    }
-}
-
-impl QuorumError {
-    /// Whether the unreadable data was written by a newer version of Chronik.
-    pub fn is_newer(&self) -> bool {
-        match self {
-            QuorumError::Store(error) => error.is_newer(),
-            QuorumError::Raft(error) => error.is_newer(),
-            _ => false,
-        }
-    }
-}
 
 /// The metadata interface for the rest of a node: reads the image, and submits changes from any node of the cluster.
 #[derive(Clone)]
 pub struct Quorum {
     pub(crate) parts: Arc<QuorumComponents>,
-}
-
-/// The components of a [`Quorum`]. Each owns its state, and uses only components above it in this list.
-pub(crate) struct QuorumComponents {
-    pub(crate) context: Arc<QuorumContext>,
-    pub(crate) authority: Arc<Authority>,
-    pub(crate) submitter: Arc<Submitter>,
-    pub(crate) publisher: Arc<Publisher>,
-    pub(crate) controller: Arc<Controller>,
-    agent: Arc<Agent>,
-    placement: Arc<PlacementTask>,
-    push: Arc<MetadataPush>,
-    pub(crate) voters: Arc<Voters>,
-    pub(crate) registrar: Arc<Registrar>,
-    repair: watch::Sender<RepairStep>,
 }
 
 impl std::fmt::Debug for Quorum {
@@ -435,46 +355,5 @@ impl Quorum {
             Store::Raft(raft) => raft.shutdown().await,
             Store::Local(handle) => handle.close(),
         }
-    }
-}
-
-impl QuorumComponents {
-    async fn start_tasks(&self, discarded: Option<Discarded>) -> Result<(), QuorumError> {
-        let Self { context, authority, submitter, .. } = self;
-        if authority.role() == QuorumRole::Voter {
-            self.agent.register_alone().await?;
-        }
-        if let Some(raft) = authority.raft().cloned() {
-            let has_min_term = discarded.as_ref().is_some_and(|discarded| discarded.term.is_some());
-            context.spawn(
-                VoterStartup {
-                    context: context.clone(),
-                    authority: authority.clone(),
-                    submitter: submitter.clone(),
-                    raft,
-                    has_min_term,
-                }
-                .run(),
-            );
-            context.spawn(authority.clone().watch_raft());
-            context.spawn(self.push.clone().run());
-            context.spawn(self.voters.clone().promote_learners());
-            context.spawn(self.voters.clone().recall_members());
-        } else if context.transport.is_some() {
-            context.spawn(follow::follow(context.clone(), authority.clone()));
-            context.spawn(promote::announce(context.clone(), authority.clone()));
-        }
-        if let Some(discarded) = discarded {
-            context.spawn(divergence::repair(
-                context.clone(),
-                submitter.clone(),
-                discarded,
-                self.repair.clone(),
-            ));
-        }
-        context.spawn(self.agent.clone().keep_registered());
-        context.spawn(self.controller.clone().watch_sessions());
-        context.spawn(self.placement.clone().keep_placement());
-        Ok(())
     }
 }

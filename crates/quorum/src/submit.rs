@@ -14,8 +14,9 @@ use chronik_raft::WriteError;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
+use crate::address::address_of;
 use crate::authority::{Authority, Store};
-use crate::context::{QuorumContext, address_of};
+use crate::context::QuorumContext;
 use crate::lost_response::{is_done_already, must_happen_once, results_in};
 use crate::message::{QuorumRole, Submit, Submitted, kind};
 use crate::precheck::Precheck;

@@ -7,8 +7,9 @@ use chronik_base::NodeId;
 use chronik_raft::{ChangeError, FollowerStatus, RaftNode};
 use tokio::time::{Instant, sleep};
 
+use crate::address::registered_at;
 use crate::authority::Authority;
-use crate::context::{QuorumContext, registered_at};
+use crate::context::QuorumContext;
 use crate::controller::Controller;
 use crate::message::{self, QuorumRole, VoterChange, VoterChangeResponse, kind};
 use crate::options::Restart;

@@ -40,7 +40,7 @@ fn random_histories_cover_all_scenarios() {
         ("elected from the eligible", seen.from_eligible),
         ("unclean", seen.unclean),
         ("moved", seen.moved),
-        ("moves taken back", seen.taken_back),
+        ("reassignments cancelled", seen.cancelled),
         ("proposals accepted", seen.accepted),
         ("proposals refused", seen.refused),
         ("wiped to nothing", seen.wiped_to_nothing),

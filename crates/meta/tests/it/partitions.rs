@@ -166,12 +166,12 @@ fn a_reassignment_is_cancelled() {
     let mut cluster = Cluster::with_topic(4, &[1, 2], &[]);
     let none = MetaError::NoReassignment { topic: TOPIC, partition: 0 };
     assert_eq!(none.code(), ErrorCode::NoReassignmentInProgress);
-    assert_eq!(cluster.take_back(), Err(none));
+    assert_eq!(cluster.cancel_reassignment(), Err(none));
     cluster.reassign(&[3, 4]).unwrap();
     cluster.alter(&[1, 2, 3]);
     cluster.fence(1);
     assert_eq!(cluster.state().0, 3, "replicas of the target come first");
-    cluster.take_back().unwrap();
+    cluster.cancel_reassignment().unwrap();
     assert_eq!(cluster.replicas(), (vec![1, 2], vec![], vec![]));
     assert_eq!(cluster.state(), (2, 2, vec![2], vec![]));
 }
@@ -194,7 +194,7 @@ fn a_reassignment_keeps_the_last_in_sync_replica() {
     cluster.alter(&[1, 2]);
     cluster.fence(1);
     assert_eq!(cluster.state(), (2, 1, vec![2], vec![]));
-    let error = cluster.take_back().unwrap_err();
+    let error = cluster.cancel_reassignment().unwrap_err();
     assert_eq!(error, MetaError::NoneInSync { topic: TOPIC, partition: 0, replicas: vec![1] });
     assert_eq!(error.code(), ErrorCode::InvalidReplicaAssignment);
     assert!(cluster.reassign(&[3]).is_err(), "2 was being added: it would go at once");

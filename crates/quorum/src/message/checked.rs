@@ -4,7 +4,7 @@ use bytes::Bytes;
 use chronik_base::NodeId;
 use chronik_meta::{HistoryPosition, MetaOffset};
 
-use crate::state::lineage::HistoryClaim;
+use crate::lineage::HistoryClaim;
 use crate::wire::{MessageReader, MessageWriter, WireError};
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use chronik_base::{NodeId, Uuid};
 use chronik_meta::Image;
 
-use crate::context::address_of;
+use crate::address::address_of;
 use crate::join::{JoinRequest, assign_id};
 
 /// The assigned ids that are not in the image yet, by data directory.

@@ -4,7 +4,6 @@ pub(crate) mod feed;
 pub(crate) mod following;
 pub(crate) mod formation;
 pub(crate) mod joining;
-pub(crate) mod lineage;
 pub(crate) mod loss;
 pub(crate) mod promotion;
 pub(crate) mod rejoin;

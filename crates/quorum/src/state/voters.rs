@@ -12,7 +12,7 @@ use chronik_base::NodeId;
 use chronik_meta::{Image, SessionStatus};
 use chronik_raft::{Mutant, RaftStatus};
 
-use crate::context::{address_of, registered_at};
+use crate::address::{address_of, registered_at};
 
 /// A learner that lacks no more entries than this may become a voter.
 const CAUGHT_UP: u64 = 100;

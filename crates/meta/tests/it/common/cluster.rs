@@ -98,7 +98,7 @@ impl Cluster {
         self.run(Command::Reassign { topic: TOPIC, partition: 0, target: Some(target.to_vec()) })
     }
 
-    pub fn take_back(&mut self) -> Result<Reply, MetaError> {
+    pub fn cancel_reassignment(&mut self) -> Result<Reply, MetaError> {
         self.run(Command::Reassign { topic: TOPIC, partition: 0, target: None })
     }
 

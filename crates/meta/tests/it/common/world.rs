@@ -20,7 +20,7 @@ pub struct Seen {
     pub from_eligible: u64,
     pub unclean: u64,
     pub moved: u64,
-    pub taken_back: u64,
+    pub cancelled: u64,
     pub accepted: u64,
     pub refused: u64,
     pub wiped_to_nothing: u64,
@@ -222,10 +222,10 @@ impl World {
             let mut all: Vec<i32> = (1..=BROKERS).collect();
             (0..1 + draw(r, 3)).map(|_| all.remove(draw(r, all.len()))).collect()
         });
-        let taken_back = target.is_none();
-        if self.run(Command::Reassign { topic: topic_id(topic), partition, target }) && taken_back {
+        let cancelled = target.is_none();
+        if self.run(Command::Reassign { topic: topic_id(topic), partition, target }) && cancelled {
             assert!(was_reassigned);
-            self.seen.taken_back += 1;
+            self.seen.cancelled += 1;
         }
     }
 
