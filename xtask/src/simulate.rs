@@ -7,6 +7,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Instant;
 
+const GROUP_SIMULATOR: &str = "chronik-group-simulator";
+const QUORUM_SIMULATOR: &str = "chronik-quorum-simulator";
+
 const SEEDS: u64 = 5_000;
 /// Each mutant must be detected within this many seeds.
 const MUTANT_SEEDS: u64 = 2_000;
@@ -49,19 +52,19 @@ pub struct Args {
 /// Runs all simulations for `cargo xtask test`, at the lowest CPU priority. The seeds are fixed, and each mutant must
 /// be detected within 2,000 of them.
 pub fn suite(binaries: &Path) -> Result<Vec<Outcome>> {
-    let (replication, quorum) = (binaries.join("chronik-replication-simulator"), build_quorum()?);
+    let (replication, built) = (binaries.join("chronik-replication-simulator"), build()?);
+    let (groups, quorum) = (built.join(GROUP_SIMULATOR), built.join(QUORUM_SIMULATOR));
     let seeds = |from: u64, count: u64| {
         vec!["--from".to_owned(), from.to_string(), "--seeds".to_owned(), count.to_string()]
     };
     let mutants = [vec!["--mutants".to_owned()], seeds(1, MUTANT_SEEDS)].concat();
-    let groups = |args: Vec<String>| [vec!["--groups".to_owned()], args].concat();
     let usual = QUORUM_SEEDS - TINY_QUORUM_SEEDS;
     let mut outcomes = Vec::new();
     for (name, binary, args, is_tiny) in [
         ("simulation", &replication, seeds(1, SEEDS), false),
         ("simulation mutants", &replication, mutants.clone(), false),
-        ("group simulation", &replication, groups(seeds(1, GROUP_SEEDS)), false),
-        ("group mutants", &replication, groups(mutants.clone()), false),
+        ("group simulation", &groups, seeds(1, GROUP_SEEDS), false),
+        ("group mutants", &groups, mutants.clone(), false),
         ("quorum simulation", &quorum, seeds(1, usual), false),
         ("quorum simulation, tiny", &quorum, seeds(usual + 1, TINY_QUORUM_SEEDS), true),
         ("quorum mutants", &quorum, mutants, false),
@@ -91,26 +94,19 @@ pub fn suite(binaries: &Path) -> Result<Vec<Outcome>> {
     Ok(outcomes)
 }
 
-/// Builds the quorum simulator. Its flags seed tokio and openraft and enable the mutants, so it has its own target
-/// directory.
-fn build_quorum() -> Result<PathBuf> {
-    shell::step("building the quorum simulator");
+/// Builds the quorum and group simulators, and returns their directory. The flags seed tokio and openraft and enable
+/// the mutants, so the build has its own target directory.
+fn build() -> Result<PathBuf> {
+    shell::step("building the quorum and group simulators");
     let target = shell::target_dir()?.join("quorum-sim");
     let mut cargo = shell::cargo()?;
     cargo
-        .args([
-            "build",
-            "--quiet",
-            "--profile",
-            "simulation",
-            "-p",
-            "chronik-quorum-simulator",
-            "--target-dir",
-        ])
+        .args(["build", "--quiet", "--profile", "simulation"])
+        .args(["-p", QUORUM_SIMULATOR, "-p", GROUP_SIMULATOR, "--target-dir"])
         .arg(&target);
     cargo.env_remove("CARGO_ENCODED_RUSTFLAGS").env("RUSTFLAGS", "--cfg simulation --cfg tokio_unstable");
     shell::run(&mut cargo)?;
-    Ok(target.join("simulation").join("chronik-quorum-simulator"))
+    Ok(target.join("simulation"))
 }
 
 /// Returns the number of seeds that passed, if `line` is the summary of a run.
@@ -129,7 +125,9 @@ fn passed_seeds(line: &str) -> u64 {
 /// Builds an optimised simulator and runs it.
 pub fn run(args: &Args) -> Result<()> {
     let mut command = Command::new(if args.quorum {
-        build_quorum()?
+        build()?.join(QUORUM_SIMULATOR)
+    } else if args.groups {
+        build()?.join(GROUP_SIMULATOR)
     } else {
         shell::step("building the replication simulator");
         shell::run(shell::cargo()?.args([
@@ -157,9 +155,6 @@ pub fn run(args: &Args) -> Result<()> {
             SEEDS
         });
         command.args(["--from", &args.from.to_string(), "--seeds", &seeds.to_string()]);
-    }
-    if args.groups {
-        command.arg("--groups");
     }
     if args.mutants {
         command.arg("--mutants");

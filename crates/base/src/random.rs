@@ -12,6 +12,13 @@ use crate::Uuid;
 #[derive(Clone, Debug)]
 pub struct Random(SplitMix64);
 
+/// The generator of seed 0.
+impl Default for Random {
+    fn default() -> Self {
+        Self::new(0)
+    }
+}
+
 impl Random {
     /// Creates the generator of a seed.
     pub fn new(seed: u64) -> Self {
@@ -40,6 +47,16 @@ impl Random {
         range.start + self.below(range.end.saturating_sub(range.start))
     }
 
+    /// Like [`Random::within`], for signed numbers.
+    pub fn within_signed(&mut self, range: Range<i64>) -> i64 {
+        range.start.wrapping_add_unsigned(self.below(range.end.max(range.start).abs_diff(range.start)))
+    }
+
+    /// Returns true in one of `times` calls.
+    pub fn one_in(&mut self, times: u64) -> bool {
+        self.below(times) == 0
+    }
+
     /// Returns true in `percent` of all calls.
     pub fn chance(&mut self, percent: u64) -> bool {
         self.below(100) < percent
@@ -48,6 +65,17 @@ impl Random {
     /// Returns one of the items, if there are any.
     pub fn choose<'a, T>(&mut self, items: &'a [T]) -> Option<&'a T> {
         items.get(self.index(items.len()))
+    }
+
+    /// Returns one item of an array, which cannot be empty.
+    pub fn pick<T: Copy, const N: usize>(&mut self, items: &[T; N]) -> T {
+        const { assert!(N > 0) };
+        items[self.index(N)]
+    }
+
+    /// Overwrites the bytes with random ones.
+    pub fn fill(&mut self, bytes: &mut [u8]) {
+        self.0.fill_bytes(bytes);
     }
 
     /// Puts the items in random order.
@@ -80,5 +108,14 @@ mod tests {
     fn a_seed_gives_the_reference_sequence() {
         let mut random = Random::new(0);
         assert_eq!([random.u64(), random.u64()], [0xe220_a839_7b1d_cdaf, 0x6e78_9e6a_a1b9_65f4]);
+    }
+
+    #[test]
+    fn signed_numbers_cover_their_range() {
+        let mut random = Random::new(0);
+        let seen: std::collections::BTreeSet<i64> = (0..100).map(|_| random.within_signed(-2..2)).collect();
+        assert_eq!(seen, (-2..2).collect());
+        assert_eq!(random.within_signed(-3..-3), -3);
+        assert!(random.within_signed(i64::MIN..i64::MAX) < i64::MAX);
     }
 }

@@ -1,7 +1,7 @@
 //! Two nodes that change the same resources, and leaders that fail after a change and before the response. Every change
 //! must be applied exactly once, and none may undo another.
 
-use chronik_base::{TopicId, Uuid};
+use chronik_base::{Random, TopicId, Uuid};
 use chronik_meta::MetaOffset;
 
 use super::*;
@@ -42,7 +42,7 @@ struct Node {
 
 struct Model {
     without: Without,
-    random: u64,
+    random: Random,
     nodes: [Node; 2],
     image: Image,
     history: CommandHistory,
@@ -51,7 +51,8 @@ struct Model {
 impl Model {
     fn new(seed: u64, without: Without) -> Self {
         let (image, history) = (Image::default(), CommandHistory::new(0, usize::MAX));
-        let mut model = Self { without, random: seed, nodes: Default::default(), image, history };
+        let mut model =
+            Self { without, random: Random::new(seed), nodes: Default::default(), image, history };
         let own = Uuid([7; 16]);
         let (rack, endpoints) = (None, Vec::new());
         let register = Command::RegisterBroker { id: 1, rack, endpoints, incarnation: own, directory: own };
@@ -60,12 +61,6 @@ impl Model {
         model.carry_out(&Command::UnfenceBroker { id: 1, epoch }).unwrap();
         model.carry_out(&create("settings", TOPIC)).unwrap();
         model
-    }
-
-    fn random(&mut self, below: u64) -> u64 {
-        self.random =
-            self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.random >> 33) % below
     }
 
     /// A leader's handling of a command.
@@ -102,7 +97,7 @@ impl Model {
 
     /// A node either chooses its next change or submits it.
     fn step(&mut self) -> Result<(), String> {
-        let at = self.random(2) as usize;
+        let at = self.random.index(2);
         if self.nodes[at].responded == CHANGES {
             return Ok(());
         }
@@ -128,7 +123,7 @@ impl Model {
             }
             _ => {}
         }
-        if self.random(3) == 0 {
+        if self.random.one_in(3) {
             (requested.may_be_done, requested.is_done) = (true, result.is_ok());
             self.nodes[at].requested = Some(requested);
         } else if result != Err(MetaError::SettingsChanged) {

@@ -4,6 +4,7 @@
 use std::hint::black_box;
 use std::time::Instant;
 
+use chronik_base::Random;
 use chronik_records::{BatchBuilder, BatchOptions, Compression, ProduceRules, validate_produce};
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -13,14 +14,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         for count in [1usize, 10, 1_000] {
             let options = BatchOptions { encoding: codec.into(), ..Default::default() };
             let mut builder = BatchBuilder::new(options);
-            let mut noise = 1u32;
+            let mut random = Random::new(1);
             for i in 0..count {
-                let value: Vec<u8> = (0..256)
-                    .map(|_| {
-                        noise = noise.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
-                        b"abcdefghijklmnop"[(noise >> 28) as usize]
-                    })
-                    .collect();
+                let value: Vec<u8> = (0..256).map(|_| random.pick(b"abcdefghijklmnop")).collect();
                 builder.append(i as i64, Some(b"key-0001"), Some(&value), &[])?;
             }
             let batch = builder.finish()?;

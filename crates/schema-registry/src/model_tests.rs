@@ -7,23 +7,13 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use chronik_base::Random;
+
 use crate::decide::{RegistryDecision, SchemaRequest, delete_subject, delete_version, register, set_config};
 use crate::error::RegistryError;
 use crate::parser::CachingParser;
 use crate::record::RegistryKey;
 use crate::state::{DeletedFilter, RegistryState};
-
-/// SplitMix64.
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, limit: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        ((mixed ^ (mixed >> 31)) % limit as u64) as usize
-    }
-}
 
 /// An injected bug that the test must detect.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -179,7 +169,7 @@ fn compact(log: &[Record], mutant: Mutant) -> Vec<Record> {
 }
 
 fn simulate(seed: u64, mutant: Mutant) -> Result<(), String> {
-    let mut random = Random(seed);
+    let mut random = Random::new(seed);
     let mut log: Vec<Record> = Vec::new();
     let none = serde_json::json!({"compatibility": "NONE"});
     let settings = set_config(&RegistryState::default(), "", none.as_object().cloned().unwrap_or_default());
@@ -190,8 +180,8 @@ fn simulate(seed: u64, mutant: Mutant) -> Result<(), String> {
     let (mut whole, mut known_to) = (RegistryState::default(), 0);
     let mut schema_of_id: HashMap<i32, usize> = HashMap::new();
     for step in 0..300 {
-        let node = &mut nodes[random.below(2)];
-        if random.below(40) == 0 {
+        let node = &mut nodes[random.index(2)];
+        if random.index(40) == 0 {
             // The node restarts, with no trace of hard-deleted schemas.
             let mut state = RegistryState::default();
             for (key, value) in compact(&log, mutant) {
@@ -202,10 +192,10 @@ fn simulate(seed: u64, mutant: Mutant) -> Result<(), String> {
             *node = Node { state, offset: log.len(), ..Node::default() };
         }
         let Some((request, records, response)) = node.decided.take() else {
-            let (subject, permanent) = (random.below(3), random.below(2) == 0);
-            let request = match random.below(8) {
-                0..=4 => Request::Register { subject, schema: random.below(6) },
-                5 | 6 => Request::DeleteVersion { subject, version: random.below(5) as i32 + 1, permanent },
+            let (subject, permanent) = (random.index(3), random.index(2) == 0);
+            let request = match random.index(8) {
+                0..=4 => Request::Register { subject, schema: random.index(6) },
+                5 | 6 => Request::DeleteVersion { subject, version: random.index(5) as i32 + 1, permanent },
                 _ => Request::DeleteSubject { subject, permanent },
             };
             node.decide(&log, request)?;

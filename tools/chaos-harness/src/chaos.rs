@@ -25,6 +25,7 @@ use crate::admin;
 use crate::crash::Target;
 use crate::crash::verify::{Findings, Verifier};
 use anyhow::{Context, Result, bail};
+use chronik_base::Random;
 use chronik_node_launcher::{Node, free_ports};
 use cluster::Cluster;
 use compacted::Compacted;
@@ -128,7 +129,7 @@ pub struct Event {
 /// Runs the test. Returns false if a guarantee was violated.
 pub fn run(args: &Args) -> Result<bool> {
     let refused = network::enter_namespaces();
-    let seed = args.seed.unwrap_or_else(|| fastrand::u64(..));
+    let seed = args.seed.unwrap_or_else(chronik_base::random::u64);
     eprintln!("chaos: seed {seed}, {} nodes, {:?}, {} minutes", args.nodes, args.mode, args.minutes);
     let home = tempfile::Builder::new()
         .prefix("chronik-chaos-")
@@ -288,7 +289,7 @@ impl<'a> Run<'a> {
             eprintln!("chaos: skipped: Java clients: no --java-class-path");
             summary.skipped.push("Java clients: no --java-class-path".to_owned());
         }
-        let mut random = fastrand::Rng::with_seed(self.seed);
+        let mut random = Random::new(self.seed);
         let skipped = faults::skipped(&self.cluster);
         let wanted = |kind: &FaultKind| self.args.faults.is_empty() || self.args.faults.contains(kind);
         for (kind, reason) in skipped.iter().filter(|(kind, _)| wanted(kind)) {
@@ -304,7 +305,7 @@ impl<'a> Run<'a> {
             let Some(fault) = Fault::draw(&mut random, &kinds, &self.cluster) else {
                 bail!("no fault is possible")
             };
-            let beside = (random.u8(..) < 64).then(|| fault.draw_beside(&mut random, &kinds, &self.cluster));
+            let beside = random.chance(25).then(|| fault.draw_beside(&mut random, &kinds, &self.cluster));
             let beside = beside.flatten();
             let outcome = self.one_fault(fault, beside, summary);
             if let Err(error) = outcome {
@@ -314,7 +315,7 @@ impl<'a> Run<'a> {
                 }
                 return Err(error);
             }
-            std::thread::sleep(Duration::from_millis(random.u64(500..2000)));
+            std::thread::sleep(Duration::from_millis(random.within(500..2000)));
         }
         Ok(())
     }

@@ -8,6 +8,7 @@ pub mod verify;
 use crate::admin::{self, Topic};
 use crate::progress;
 use anyhow::{Context, Result};
+use chronik_base::Random;
 use chronik_node_launcher::{Node, chronik, free_address};
 use load::Load;
 use serde::Serialize;
@@ -61,7 +62,7 @@ struct Summary {
 
 /// Runs the rounds. Returns false if a record was lost, invented, duplicated or reordered.
 pub fn run(args: &Args) -> Result<bool> {
-    let seed = args.seed.unwrap_or_else(|| fastrand::u64(..));
+    let seed = args.seed.unwrap_or_else(chronik_base::random::u64);
     eprintln!("crash: seed {seed}, {} rounds", args.rounds);
     let home = tempfile::Builder::new()
         .prefix("chronik-crash-")
@@ -91,7 +92,7 @@ pub fn run(args: &Args) -> Result<bool> {
 
 fn rounds(args: &Args, seed: u64, broker: &mut Node, summary: &mut Summary) -> Result<()> {
     let started = Instant::now();
-    let mut random = fastrand::Rng::with_seed(seed);
+    let mut random = Random::new(seed);
     let bar = progress::bar(args.rounds.into(), "{wide_bar} round {pos}/{len}  {msg}");
     broker.start()?;
     admin::create_topics(broker.address(), &TOPICS)?;
@@ -111,7 +112,7 @@ fn rounds(args: &Args, seed: u64, broker: &mut Node, summary: &mut Summary) -> R
         broker.kill()?;
         summary.kills += 1;
         // Recovery must also survive being killed, repeatedly.
-        while random.u8(..) < 90 {
+        while random.chance(35) {
             broker.spawn()?;
             sleep_ms(&mut random, 1..31);
             broker.kill()?;
@@ -142,8 +143,8 @@ fn rounds(args: &Args, seed: u64, broker: &mut Node, summary: &mut Summary) -> R
     Ok(())
 }
 
-fn sleep_ms(random: &mut fastrand::Rng, range: std::ops::Range<u64>) {
-    std::thread::sleep(Duration::from_millis(random.u64(range)));
+fn sleep_ms(random: &mut Random, range: std::ops::Range<u64>) {
+    std::thread::sleep(Duration::from_millis(random.within(range)));
 }
 
 fn print(summary: &Summary) {

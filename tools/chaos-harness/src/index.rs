@@ -7,6 +7,7 @@ use crate::keyed::poll_until;
 use crate::progress;
 use crate::search::{self, SearchResponse};
 use anyhow::{Context, Result, bail, ensure};
+use chronik_base::Random;
 use chronik_node_launcher::{Node, chronik, free_address};
 use parking_lot::Mutex;
 use rdkafka::ClientContext;
@@ -39,7 +40,7 @@ struct Summary {
 
 /// Runs the rounds. An error describes where the index and the log differ.
 pub fn run(args: &Args) -> Result<bool> {
-    let seed = args.seed.unwrap_or_else(|| fastrand::u64(..));
+    let seed = args.seed.unwrap_or_else(chronik_base::random::u64);
     eprintln!("index: seed {seed}, {} rounds", args.rounds);
     let home = tempfile::Builder::new()
         .prefix("chronik-index-")
@@ -68,7 +69,7 @@ pub fn run(args: &Args) -> Result<bool> {
 
 fn rounds(args: &Args, seed: u64, broker: &mut Node, summary: &mut Summary) -> Result<()> {
     let started = Instant::now();
-    let mut random = fastrand::Rng::with_seed(seed);
+    let mut random = Random::new(seed);
     let bar = progress::bar(args.rounds.into(), "{wide_bar} round {pos}/{len}  {msg}");
     broker.start()?;
     let settings = [("search.enabled", "true"), ("segment.bytes", "1048576")];
@@ -78,17 +79,17 @@ fn rounds(args: &Args, seed: u64, broker: &mut Node, summary: &mut Summary) -> R
     for round in 1..=args.rounds {
         summary.rounds = round;
         let before = load.sent;
-        load.send(round, Duration::from_millis(random.u64(50..800)));
+        load.send(round, Duration::from_millis(random.within(50..800)));
         broker.check_running()?;
         broker.kill()?;
         summary.kills += 1;
-        if random.u8(..) < 48 && damage(&broker.data_dir().join("search"), &mut random)? {
+        if random.chance(19) && damage(&broker.data_dir().join("search"), &mut random)? {
             summary.damaged_files += 1;
         }
         // Recovery must also survive a kill.
-        while random.u8(..) < 90 {
+        while random.chance(35) {
             broker.spawn()?;
-            std::thread::sleep(Duration::from_millis(random.u64(1..600)));
+            std::thread::sleep(Duration::from_millis(random.within(1..600)));
             broker.kill()?;
             summary.kills += 1;
         }
@@ -102,7 +103,7 @@ fn rounds(args: &Args, seed: u64, broker: &mut Node, summary: &mut Summary) -> R
         let places = load.producer.context().places.lock();
         for lookup in 0..LOOKUPS.min(load.sent) {
             let among = if lookup % 2 == 0 && before < load.sent { before..load.sent } else { 0..load.sent };
-            let record = random.usize(among);
+            let record = among.start + random.index(among.len());
             let Some(place) = places.get(record).copied().flatten() else {
                 bail!("record {record} was not acknowledged")
             };
@@ -119,7 +120,7 @@ fn rounds(args: &Args, seed: u64, broker: &mut Node, summary: &mut Summary) -> R
 }
 
 /// Corrupts a byte of a file under `folder`, or removes the file. Returns false if there is no file.
-fn damage(folder: &Path, random: &mut fastrand::Rng) -> Result<bool> {
+fn damage(folder: &Path, random: &mut Random) -> Result<bool> {
     let mut files = Vec::new();
     let mut folders = vec![folder.to_owned()];
     while let Some(folder) = folders.pop() {
@@ -133,13 +134,13 @@ fn damage(folder: &Path, random: &mut fastrand::Rng) -> Result<bool> {
     if files.is_empty() {
         return Ok(false);
     }
-    let file = files.swap_remove(random.usize(..files.len()));
+    let file = files.swap_remove(random.index(files.len()));
     let mut bytes = std::fs::read(&file).with_context(|| format!("reading {}", file.display()))?;
-    if bytes.is_empty() || random.bool() {
+    if bytes.is_empty() || random.one_in(2) {
         std::fs::remove_file(&file)
     } else {
-        let at = random.usize(..bytes.len());
-        bytes[at] ^= 1 << random.u8(..8);
+        let at = random.index(bytes.len());
+        bytes[at] ^= 1 << random.below(8);
         std::fs::write(&file, bytes)
     }
     .with_context(|| format!("corrupting {}", file.display()))?;

@@ -4,6 +4,7 @@
 //! the beginning must end up with the last acknowledged value of each key. The tests also include this file.
 
 use anyhow::{Context, Result, bail, ensure};
+use chronik_base::Random;
 use parking_lot::{Mutex, MutexGuard};
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
@@ -53,12 +54,9 @@ type Key = (i32, u32);
 
 /// Returns a record's value. `None` is a tombstone.
 fn value(seed: u64, key: Key, number: u32) -> Option<String> {
-    let mut random =
-        fastrand::Rng::with_seed(seed ^ (key.0 as u64) << 48 ^ u64::from(key.1) << 32 ^ u64::from(number));
-    // The first outputs of generators with adjacent seeds are similar.
-    random.u64(..);
-    let is_deleted = random.u8(..) < 80;
-    (!is_deleted).then(|| format!("{number}:{}", "x".repeat(random.usize(0..400))))
+    let mut random = Random::new(seed ^ (key.0 as u64) << 48 ^ u64::from(key.1) << 32 ^ u64::from(number));
+    let is_deleted = random.chance(31);
+    (!is_deleted).then(|| format!("{number}:{}", "x".repeat(random.index(400))))
 }
 
 /// The outcomes of a key's records.
@@ -233,7 +231,7 @@ fn write(
     seed: u64,
     stop: &AtomicBool,
 ) {
-    let mut random = fastrand::Rng::with_seed(seed);
+    let mut random = Random::new(seed);
     let (started, mut done) = (Instant::now(), 0.0);
     let (mut width, mut left) = (KEYS, RECORDS_OF_A_WIDTH);
     while !stop.load(Ordering::SeqCst) {
@@ -241,11 +239,16 @@ fn write(
         while done < due {
             done += 1.0;
             if left == 0 {
-                width = random.choice(WIDTHS).unwrap_or(KEYS);
-                left = random.u32(1..RECORDS_OF_A_WIDTH);
+                width = random.pick(&WIDTHS);
+                left = random.within(1..u64::from(RECORDS_OF_A_WIDTH)) as u32;
             }
             left -= 1;
-            write_one(producer, topic, (random.i32(0..partitions), random.u32(0..width)), seed);
+            write_one(
+                producer,
+                topic,
+                (random.below(partitions as u64) as i32, random.below(u64::from(width)) as u32),
+                seed,
+            );
         }
         poll_until(producer, Instant::now() + TICK);
     }

@@ -27,7 +27,7 @@ pub struct Arguments {
 impl Arguments {
     /// Returns the given seed, or a random one.
     pub fn seed(&self) -> u64 {
-        self.seed.unwrap_or_else(|| fastrand::u64(..1_000_000))
+        self.seed.unwrap_or_else(|| chronik_base::random::u64() % 1_000_000)
     }
 }
 

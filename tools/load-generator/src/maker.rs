@@ -1,8 +1,8 @@
 //! Builds the messages of one producer: key, partition, value and stamp.
 
 use crate::message::{Keys, Payloads, Sizes, Stamp};
-use crate::random::Random;
 use crate::window::Window;
+use chronik_base::Random;
 use rdkafka::error::KafkaError;
 use rdkafka::producer::{BaseProducer, BaseRecord, ProducerContext};
 
@@ -62,7 +62,7 @@ impl MessageBuilder {
         let key = self.content.keys.choose(&mut self.random).map(Keys::bytes);
         let partition = key.map_or(self.round, |key| Keys::partition(&key, partitions));
         let size = self.content.sizes.choose(&mut self.random);
-        let number = self.random.next();
+        let number = self.random.u64();
         self.content.payloads.write(number, size, &mut self.value);
         let sequence = self.next.get(partition as usize).copied().unwrap_or(0);
         if self.content.stamped {

@@ -63,8 +63,8 @@ impl Session {
         }
         Ok(Self {
             topic,
-            run: crate::random::Random::new(since_1970.as_nanos() as u64 ^ u64::from(std::process::id()))
-                .next(),
+            run: chronik_base::Random::new(since_1970.as_nanos() as u64 ^ u64::from(std::process::id()))
+                .u64(),
             server,
             client,
             target: target.clone(),

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_base::{Clock, NodeId, Timestamp, Uuid};
+use chronik_base::{Clock, NodeId, Random, Timestamp, Uuid};
 use chronik_identity::AddressRecord;
 use chronik_quorum::{Host, Quorum, QuorumDataDir};
 use chronik_simulated_disk::{Crash, SimulatedDisk};
@@ -93,7 +93,7 @@ impl State {
 #[derive(Clone)]
 pub struct World {
     state: Arc<Mutex<State>>,
-    random: Arc<Mutex<u64>>,
+    random: Arc<Mutex<Random>>,
     start: Instant,
 }
 
@@ -110,7 +110,11 @@ impl Clock for World {
 impl World {
     pub fn new(seed: u64) -> Self {
         let state = State { machines: Vec::new(), network: Network::default(), checker: Checker::default() };
-        Self { state: Arc::new(Mutex::new(state)), random: Arc::new(Mutex::new(seed)), start: Instant::now() }
+        Self {
+            state: Arc::new(Mutex::new(state)),
+            random: Arc::new(Mutex::new(Random::new(seed))),
+            start: Instant::now(),
+        }
     }
 
     pub fn state(&self) -> MutexGuard<'_, State> {
@@ -125,17 +129,12 @@ impl World {
         tracing::info!("{:>6} ms: {event}", self.now());
     }
 
-    /// SplitMix64.
     fn next(&self) -> u64 {
-        let mut state = self.random.lock();
-        *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (*state ^ (*state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
+        self.random.lock().u64()
     }
 
     pub fn within(&self, range: Range<u64>) -> u64 {
-        range.start + self.next() % (range.end - range.start).max(1)
+        self.random.lock().within(range)
     }
 
     pub fn chance(&self, percent: u64) -> bool {

@@ -12,7 +12,6 @@
 //! - [`run`] runs one seed, [`shorten`] looks for fewer faults that cause the same failure, and [`search`] runs many
 //!   seeds.
 //! - A [`Mutant`] is an injected bug. The simulation must catch each of them.
-//! - [`modern_groups`] is a second simulation, of consumer, share and Streams groups.
 
 pub mod checker;
 mod client;
@@ -23,7 +22,6 @@ mod following;
 mod groups;
 mod leading;
 pub mod log;
-pub mod modern_groups;
 mod mutant;
 mod net;
 mod node;
@@ -41,4 +39,4 @@ pub use checker::Violation;
 pub use mutant::Mutant;
 pub use plan::{Capacities, Fault, Plan};
 pub use rng::Rng;
-pub use runner::{Failure, Outcome, Search, run, run_plan, search, search_with, shorten};
+pub use runner::{Failure, Outcome, Search, run, run_plan, search, shorten};

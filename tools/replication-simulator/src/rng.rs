@@ -1,16 +1,18 @@
 //! The only source of random numbers: the same seed gives the same numbers on every machine.
 
-/// A small generator (splitmix64). Each part of a simulation has its own, so that a change in one part
+use chronik_base::Random;
+
+/// The distributions of the simulation. Each part has its own generator, so that a change in one part
 /// affects the others as little as possible.
 #[derive(Clone, Debug)]
 pub struct Rng {
-    state: u64,
+    random: Random,
 }
 
 impl Rng {
     /// Creates the generator of `seed` for the component `part`.
     pub fn new(seed: u64, part: u64) -> Self {
-        let mut rng = Self { state: seed ^ part.wrapping_mul(0xd6e8_feb8_6659_fd93) };
+        let mut rng = Self { random: Random::new(seed ^ part.wrapping_mul(0xd6e8_feb8_6659_fd93)) };
         rng.next();
         rng
     }
@@ -18,11 +20,7 @@ impl Rng {
     /// Returns the next 64 bits.
     #[allow(clippy::should_implement_trait, reason = "there is no end to iterate to")]
     pub fn next(&mut self) -> u64 {
-        self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.state;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
+        self.random.u64()
     }
 
     /// Returns a number in `0..end`, or 0 if `end` is 0.
@@ -53,9 +51,6 @@ impl Rng {
 
     /// Shuffles `items`.
     pub fn shuffle<T>(&mut self, items: &mut [T]) {
-        for end in (1..items.len()).rev() {
-            let other = usize::try_from(self.below(end as u64 + 1)).unwrap_or(0);
-            items.swap(end, other);
-        }
+        self.random.shuffle(items);
     }
 }

@@ -101,16 +101,6 @@ pub fn shorten(seed: u64, mutant: Option<Mutant>) -> Option<(Plan, Outcome)> {
 
 /// Runs `seeds` seeds from `first` on all CPUs. With `enough`, stops after that many failures.
 pub fn search(first: u64, seeds: u64, mutant: Option<Mutant>, enough: Option<usize>) -> Search {
-    search_with(first, seeds, enough, |seed| run(seed, mutant, false))
-}
-
-/// Like [`search`], for any simulation.
-pub fn search_with(
-    first: u64,
-    seeds: u64,
-    enough: Option<usize>,
-    run: impl Fn(u64) -> Outcome + Sync,
-) -> Search {
     let next = AtomicU64::new(first);
     let found = Mutex::new(Search::default());
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
@@ -120,7 +110,7 @@ pub fn search_with(
             if seed >= first.saturating_add(seeds) {
                 return;
             }
-            let outcome = run(seed);
+            let outcome = run(seed, mutant, false);
             let mut found = found.lock();
             found.seeds += 1;
             found.acknowledged += outcome.acknowledged;

@@ -2,7 +2,7 @@
 
 #![allow(clippy::expect_used, reason = "tests")]
 
-use chronik_replication_simulator::{Mutant, Plan, modern_groups, run, run_plan, search, shorten};
+use chronik_replication_simulator::{Mutant, Plan, run, run_plan, search, shorten};
 
 /// The first seed of this test. It differs from those that `cargo xtask simulate` begins with.
 const FIRST: u64 = 1_000_000;
@@ -49,21 +49,4 @@ fn a_mutant_is_caught_and_its_history_shortened() {
     assert!(outcome.trace.contains(&format!("VIOLATION {violation}")), "{violation}");
     let again = run_plan(failure.seed, plan, mutant, false).violation;
     assert_eq!(again, Some(violation));
-}
-
-#[test]
-fn group_histories_repeat_and_cover_every_protocol() {
-    let mut traces = String::new();
-    for seed in FIRST..FIRST + 8 {
-        let (first, second) = (modern_groups::run(seed, None, true), modern_groups::run(seed, None, true));
-        assert_eq!(first.violation, None, "seed {seed}");
-        assert!(first.trace == second.trace, "seed {seed} gave two histories");
-        assert!(first.acknowledged > 0 && first.reads > 0, "seed {seed} did no work");
-        traces += &first.trace;
-    }
-    for expected in
-        ["Classic to Consumer", "Consumer to Classic", "loaded Some((Share", "loaded Some((Streams"]
-    {
-        assert!(traces.contains(expected), "no history has {expected:?}");
-    }
 }

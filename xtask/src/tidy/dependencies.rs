@@ -51,6 +51,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "chronik-tasks",
         ],
     ),
+    ("chronik-group-simulator", &["chronik-base", "chronik-coordinator", "chronik-protocol"]),
     ("chronik-raft", &["chronik-base", "chronik-tasks", "chronik-files", "chronik-meta"]),
     ("chronik-quorum", &["chronik-base", "chronik-files", "chronik-meta", "chronik-raft"]),
     (
@@ -280,7 +281,10 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "chronik-records",
         ],
     ),
-    ("chronik-chaos-harness", &["chronik-client", "chronik-node-launcher", "chronik-records"]),
+    (
+        "chronik-chaos-harness",
+        &["chronik-base", "chronik-client", "chronik-node-launcher", "chronik-records"],
+    ),
     ("chronik-baseline-server", &["chronik-base", "chronik-protocol", "chronik-records"]),
     ("xtask", &["chronik-node-launcher"]),
 ];

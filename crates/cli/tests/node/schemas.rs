@@ -6,6 +6,7 @@ use std::io::{Read, Write};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use chronik_base::Random;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -270,12 +271,11 @@ fn aliases_and_contexts_are_listed() {
 fn a_schema_of_the_documented_size_is_registered() {
     let node = Node::start(&["--ephemeral"]);
     // Text that compresses badly, and in which quoting adds a lot.
-    let mut state = 38u64;
+    let mut random = Random::new(38);
     let mut schema = |bytes: usize| {
         let mut text = String::from(r#"{"type":"enum","name":"E","symbols":["A"],"doc":""#);
         while text.len() < bytes - 4 {
-            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            match char::from(b' ' + (state >> 33) as u8 % 95) {
+            match char::from(b' ' + random.below(95) as u8) {
                 '"' | '\\' => text.push_str("\\\""),
                 other => text.push(other),
             }

@@ -88,6 +88,8 @@ mod tests {
     use std::cmp::Reverse;
     use std::collections::BinaryHeap;
 
+    use chronik_base::Random;
+
     use super::*;
 
     /// Microseconds between a producer's response and its next write.
@@ -109,14 +111,10 @@ mod tests {
 
     /// Simulates synchronous producers, plus `per_second` independent entries at random times.
     fn load(mut group_commit: Option<GroupCommit>, producers: usize, per_second: u64) -> Outcome {
-        let mut seed = 7_u64;
-        let mut random = |below: u64| {
-            seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-            (seed >> 33) % below.max(1)
-        };
+        let mut random = Random::new(7);
         let mut coming: BinaryHeap<Reverse<(u64, bool)>> = BinaryHeap::new();
         coming.extend((0..producers as u64).map(|at| Reverse((at, true))));
-        coming.extend((0..per_second).map(|_| Reverse((random(SECOND), false))));
+        coming.extend((0..per_second).map(|_| Reverse((random.below(SECOND), false))));
         let mut outcome = Outcome { closed: 0, open: 0, flushes: 0, mean_latency: 0 };
         let (mut now, mut last, mut latency) = (0, 0, 0);
         let mut waiting: Vec<(u64, bool)> = Vec::new();
@@ -126,7 +124,7 @@ mod tests {
                 waiting.push(entry);
             }
             let next = coming.peek().map_or(u64::MAX, |entry| entry.0.0);
-            if now >= SECOND || (waiting.is_empty() && next == u64::MAX) {
+            if (now >= SECOND && outcome.open == per_second) || (waiting.is_empty() && next == u64::MAX) {
                 break;
             }
             if waiting.is_empty() {

@@ -209,7 +209,7 @@ impl History {
     fn new(seed: u64, mutant: Option<Mutant>) -> Self {
         let replica = |n| Replica::open(SimulatedDisk::new(seed * 31 + n), Standing::InSync);
         let mut new = Self {
-            random: Random(seed),
+            random: Random::new(seed),
             steps: if seed.is_multiple_of(2) { MIXED } else { COPIES },
             keys: if seed.is_multiple_of(2) { 6 } else { 40 },
             key_map: [1_000, 1, 3][seed as usize % 3],

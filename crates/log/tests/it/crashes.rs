@@ -239,7 +239,7 @@ impl Drop for Stories<'_> {
 }
 
 fn case(seed: u64) -> Result<(), TestCaseError> {
-    let mut random = Random(seed);
+    let mut random = Random::new(seed);
     let mut disk = SimulatedDisk::new(seed);
     let mut models = vec![Model::default(); PARTITIONS as usize];
     let stories = Stories(seed, &mut models);

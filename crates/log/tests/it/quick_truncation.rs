@@ -68,7 +68,7 @@ fn recovery_finds_the_result_of_repeated_truncations() {
         topic(PartitionOptions { segment_bytes: 64 << 10, retention_ms: -1, ..PartitionOptions::default() });
     for seed in 0..12 {
         println!("seed {seed}");
-        let (mut random, mut disk) = (Random(seed), SimulatedDisk::new(seed));
+        let (mut random, mut disk) = (Random::new(seed), SimulatedDisk::new(seed));
         for _ in 0..3 {
             let (manager, _) = open(&disk, options());
             let log = manager.create_partition(key(0), some.clone()).unwrap();

@@ -43,7 +43,7 @@ struct Promised {
 #[derive(Clone)]
 struct History {
     seed: u64,
-    random: u64,
+    random: Random,
     disk: SimulatedDisk,
     promised: Vec<Promised>,
     /// Whether this run may have a fault.
@@ -73,7 +73,7 @@ impl History {
         let promised = vec![Promised::default(); LOGS];
         Self {
             seed,
-            random: seed,
+            random: Random::new(seed),
             disk,
             promised,
             is_faulty: false,
@@ -84,10 +84,7 @@ impl History {
     }
 
     fn below(&mut self, n: u64) -> u64 {
-        let mut random = Random(self.random);
-        let number = random.below(n);
-        self.random = random.0;
-        number
+        self.random.below(n)
     }
 
     fn trace(&mut self, what: String) {
@@ -344,7 +341,7 @@ impl History {
     fn branch(&mut self) -> Self {
         let mut branch = self.clone();
         branch.disk = self.disk.crash(Crash::KillUnflushed);
-        branch.random = self.below(u64::MAX);
+        branch.random = Random::new(self.below(u64::MAX));
         branch
     }
 

@@ -119,7 +119,7 @@ impl History {
     fn new(seed: u64, is_urgent: bool, lie: Option<Lie>) -> Self {
         let disk = SimulatedDisk::new(seed);
         let mut new = Self {
-            random: Random(seed),
+            random: Random::new(seed),
             loses_power: seed % 2 == 1,
             is_urgent,
             lie,

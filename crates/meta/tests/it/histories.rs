@@ -3,6 +3,7 @@
 //! leader must have every acknowledged record, however late the nodes learned of changes.
 
 use crate::common::world::World;
+use chronik_base::Random;
 use proptest::prelude::*;
 
 proptest! {
@@ -25,12 +26,9 @@ proptest! {
 #[test]
 fn random_histories_cover_all_scenarios() {
     let mut world = World::default();
-    let mut random = 0x9E37_79B9_7F4A_7C15u64;
+    let mut random = Random::new(1);
     for _ in 0..60_000 {
-        random ^= random << 13;
-        random ^= random >> 7;
-        random ^= random << 17;
-        world.step((random >> 32) as u32 % 1000, random);
+        world.step(random.below(1000) as u32, random.u64());
     }
     println!("{:?}", world.seen);
     let seen = &world.seen;

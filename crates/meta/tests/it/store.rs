@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Barrier};
 
 use crate::common::commands;
-use chronik_base::Uuid;
+use chronik_base::{Random, Uuid};
 use chronik_meta::{Command, Image, MetaError, MetaHandle, MetaStore, Reply, StoreOptions};
 use proptest::prelude::*;
 
@@ -117,8 +117,9 @@ proptest! {
         }
         let last = lengths.iter().rev().find(|length| **length < lengths[lengths.len() - 1]).copied().unwrap_or(12);
         let log = log_of(directory.path());
+        let mut random = Random::new(seed);
         for step in 0..40u64 {
-            let at = (seed.wrapping_add(step.wrapping_mul(0x9E37_79B9_7F4A_7C15)) % log.len() as u64) as usize;
+            let at = random.index(log.len());
             let mut damaged = log.clone();
             damaged[at] ^= 1 << (step % 8);
             fs::write(directory.path().join("metadata.log"), &damaged).unwrap();

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use crate::common::*;
 use crate::secrets::{Encryption, encrypts};
 use bytes::Bytes;
-use chronik_base::{Chunk, FileRange, Transport};
+use chronik_base::{Chunk, FileRange, Random, Transport};
 use chronik_peer::{BULK_FRAME_BYTES, BulkSource, InboundLink, OutFrame, PeerSettings, SendError};
 
 /// A source with a list of frames, which counts its polls.
@@ -210,24 +210,18 @@ async fn frames_of_all_sizes_arrive_as_they_were_given() {
     let bytes: Vec<u8> = (0..1_000_000u32).map(|i| (i / 11) as u8).collect();
     file.write_all(&bytes).unwrap();
     let (file, memory) = (Arc::new(file), Bytes::from(bytes.clone()));
-    let mut random = 0x9e37_79b9_7f4a_7c15u64;
-    let mut draw = |below: u64| {
-        random ^= random << 13;
-        random ^= random >> 7;
-        random ^= random << 17;
-        random % below
-    };
+    let mut random = Random::new(1);
     let list = Arc::new(List::default());
     let mut expected = Vec::new();
     for _ in 0..300 {
         let (mut chunks, mut payload) = (Vec::new(), Vec::new());
-        for _ in 0..draw(6) {
+        for _ in 0..random.below(6) {
             // Around the sizes at which pieces are copied, sealed and read straight.
-            let most = [16, 2_100, 20_000, 140_000][draw(4) as usize];
-            let length = draw(most) as usize;
-            let position = draw((bytes.len() - length) as u64) as usize;
+            let most = [16, 2_100, 20_000, 140_000][random.below(4) as usize];
+            let length = random.below(most) as usize;
+            let position = random.below((bytes.len() - length) as u64) as usize;
             payload.extend_from_slice(&bytes[position..position + length]);
-            chunks.push(if draw(3) == 0 {
+            chunks.push(if random.below(3) == 0 {
                 Chunk::File(FileRange {
                     file: file.clone(),
                     position: position as u64,

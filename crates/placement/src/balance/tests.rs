@@ -1,5 +1,7 @@
 //! Known cases, and seeded random clusters that run the plans round after round while nodes fail and return.
 
+use chronik_base::Random;
+
 use super::*;
 
 const GIB: u64 = 1 << 30;
@@ -218,48 +220,37 @@ fn a_new_replica_that_is_in_sync_is_kept_when_another_replica_dies() {
     assert_eq!(targets(&plan(&snapshot, &policy())), [(BalanceKind::DeadNode, &[1, 5, 4][..])]);
 }
 
-/// SplitMix64.
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, bound: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (mixed ^ (mixed >> 31)) % bound
-    }
-
-    /// Picks `count` distinct nodes, biased toward low ids.
-    fn replicas(&mut self, nodes: u64, count: u64) -> Vec<NodeId> {
-        let mut replicas = Vec::new();
-        while (replicas.len() as u64) < count {
-            let id = self.below(nodes).min(self.below(nodes)) as NodeId + 1;
-            if !replicas.contains(&id) {
-                replicas.push(id);
-            }
+/// Picks `count` distinct nodes, biased toward low ids.
+fn random_replicas(random: &mut Random, nodes: u64, count: u64) -> Vec<NodeId> {
+    let mut replicas = Vec::new();
+    while (replicas.len() as u64) < count {
+        let id = random.below(nodes).min(random.below(nodes)) as NodeId + 1;
+        if !replicas.contains(&id) {
+            replicas.push(id);
         }
-        replicas
     }
+    replicas
+}
 
-    fn cluster(&mut self, nodes: u64, partitions: usize) -> BalanceSnapshot {
-        let mut snapshot = cluster(nodes as NodeId, &[]);
-        let racks = self.below(5);
-        for node in &mut snapshot.nodes {
-            node.rack = (racks > 0).then(|| self.below(racks).to_string());
-            node.disk_bytes = (1 + self.below(4)) * partitions as u64 * GIB;
-        }
-        for index in 0..partitions {
-            let count = 1 + self.below(3);
-            let (replicas, bytes) = (self.replicas(nodes, count), self.below(8 * GIB) >> self.below(4));
-            let (bytes_in, bytes_out) = (self.below(1 << 20) >> self.below(8), self.below(1 << 20));
-            snapshot.partitions.push(PartitionSnapshot {
-                bytes_in,
-                bytes_out,
-                ..partition(index, &replicas, bytes)
-            });
-        }
-        snapshot
+fn random_cluster(random: &mut Random, nodes: u64, partitions: usize) -> BalanceSnapshot {
+    let mut snapshot = cluster(nodes as NodeId, &[]);
+    let racks = random.below(5);
+    for node in &mut snapshot.nodes {
+        node.rack = (racks > 0).then(|| random.below(racks).to_string());
+        node.disk_bytes = (1 + random.below(4)) * partitions as u64 * GIB;
     }
+    for index in 0..partitions {
+        let count = 1 + random.below(3);
+        let (replicas, bytes) =
+            (random_replicas(random, nodes, count), random.below(8 * GIB) >> random.below(4));
+        let (bytes_in, bytes_out) = (random.below(1 << 20) >> random.below(8), random.below(1 << 20));
+        snapshot.partitions.push(PartitionSnapshot {
+            bytes_in,
+            bytes_out,
+            ..partition(index, &replicas, bytes)
+        });
+    }
+    snapshot
 }
 
 /// Asserts what must hold for every plan.
@@ -328,9 +319,9 @@ fn converge(snapshot: &mut BalanceSnapshot, policy: &Policy, seed: u64) {
 fn plans_are_safe_under_faults_and_converge_when_the_faults_end() {
     let mut kinds = BTreeSet::new();
     for seed in 0..200 {
-        let mut random = Random(seed);
+        let mut random = Random::new(seed);
         let nodes = 4 + random.below(6);
-        let mut snapshot = random.cluster(nodes, 30);
+        let mut snapshot = random_cluster(&mut random, nodes, 30);
         let policy = Policy { max_moves: 1 + random.below(5) as usize, ..policy() };
         for _ in 0..30 {
             let id = 1 + random.below(nodes) as NodeId;
@@ -340,7 +331,7 @@ fn plans_are_safe_under_faults_and_converge_when_the_faults_end() {
                 3 => snapshot.node(id).in_maintenance = true,
                 4 => snapshot.node(id).rejects_writes = true,
                 5 => {
-                    let (at, target) = (random.below(30) as usize, random.replicas(nodes, 2));
+                    let (at, target) = (random.below(30) as usize, random_replicas(&mut random, nodes, 2));
                     if !snapshot.partitions[at].is_reassigned() {
                         snapshot.reassign(at, &target, false);
                     }
@@ -365,8 +356,8 @@ fn plans_are_safe_under_faults_and_converge_when_the_faults_end() {
 #[test]
 fn disks_end_within_the_tolerance_and_noise_moves_nothing_back() {
     for seed in 0..20 {
-        let mut random = Random(seed);
-        let mut snapshot = random.cluster(8, 200);
+        let mut random = Random::new(seed);
+        let mut snapshot = random_cluster(&mut random, 8, 200);
         for node in &mut snapshot.nodes {
             (node.rack, node.disk_bytes) = (None, (3 + random.below(2)) * 500 * GIB);
         }
@@ -394,7 +385,7 @@ fn disks_end_within_the_tolerance_and_noise_moves_nothing_back() {
 #[test]
 fn a_dead_node_ends_without_replicas_if_there_is_room() {
     for seed in 0..50 {
-        let mut snapshot = Random(seed).cluster(6, 30);
+        let mut snapshot = random_cluster(&mut Random::new(seed), 6, 30);
         for node in &mut snapshot.nodes {
             (node.rack, node.disk_bytes) = (Some((node.id % 3).to_string()), 1_000 * GIB);
         }
@@ -410,7 +401,7 @@ fn a_dead_node_ends_without_replicas_if_there_is_room() {
 fn the_cost_is_linear_in_the_partitions() {
     const NODES: u64 = 12;
     for (is_blocked, has_dead_node) in [(false, false), (true, false), (true, true)] {
-        let mut snapshot = Random(7).cluster(NODES, 100_000);
+        let mut snapshot = random_cluster(&mut Random::new(7), NODES, 100_000);
         if is_blocked {
             snapshot.nodes.iter_mut().for_each(|node| node.disk_used_bytes = node.disk_bytes);
         }

@@ -16,12 +16,12 @@ use std::fmt::Debug;
 use std::path::Path;
 
 use bytes::{Bytes, BytesMut};
+use chronik_base::Random;
 use chronik_protocol::{Decode, DecodeError, Encode, Reader, Versioned, Writer, messages};
 use kafka_protocol::messages as theirs;
 use kafka_protocol::protocol::{Decodable, Encodable, Message};
 use proptest::prelude::*;
 use schema::{Block, Role, Schema};
-use wire::Random;
 
 /// Decodes a message at a version and re-encodes it. Also returns the number of unread bytes.
 type ReadAndWrite<E> = fn(Bytes, i16) -> Result<(Vec<u8>, usize), E>;
@@ -135,7 +135,7 @@ fn for_each(seed: u64, mut check: impl FnMut(&Case, i16, Vec<u8>, &mut Random)) 
     for case in cases() {
         let (schema, block) = find(&schemas, &case);
         for version in case.versions.clone() {
-            let mut random = Random(seed);
+            let mut random = Random::new(seed);
             let bytes = wire::message(schema, block, version, &mut random);
             check(&case, version, bytes, &mut random);
         }
@@ -211,7 +211,7 @@ proptest! {
                 }
                 let at = random.below(bytes.len() as u64) as usize;
                 match random.below(3) {
-                    0 => bytes[at] = random.next() as u8,
+                    0 => bytes[at] = random.u64() as u8,
                     1 => bytes[at] ^= 1 << random.below(8),
                     // A huge count or length, in both encodings.
                     _ => {
@@ -264,7 +264,7 @@ fn group_records_round_trip() {
             let is_used = |version: &i16| *version < 32 || *version >= 1000;
             for version in case.versions.clone().filter(is_used) {
                 for seed in 0..50 {
-                    let bytes = wire::message(schema, block, version, &mut Random(seed));
+                    let bytes = wire::message(schema, block, version, &mut Random::new(seed));
                     let result = (case.ours)(Bytes::from(bytes.clone()), version);
                     assert_eq!(result, Ok((bytes, 0)), "{name} version {version} of seed {seed}");
                 }

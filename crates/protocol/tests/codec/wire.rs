@@ -1,23 +1,8 @@
 //! Generates random encoded messages from the schema tables, without using the generated code.
 
+use chronik_base::Random;
+
 use super::schema::{Block, Field, Schema, Struct, Type, Versions};
-
-/// A deterministic random number generator (splitmix64). The same seed produces the same messages.
-pub struct Random(pub u64);
-
-impl Random {
-    pub fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    }
-
-    pub fn below(&mut self, limit: u64) -> u64 {
-        self.next() % limit
-    }
-}
 
 /// Generates one message of `block` at `version`.
 pub fn message(schema: &Schema, block: &Block, version: i16, random: &mut Random) -> Vec<u8> {
@@ -97,7 +82,7 @@ impl Wire<'_> {
             Type::I32 | Type::U32 => self.number(4, substantial),
             Type::I64 => self.number(8, substantial),
             Type::F64 => {
-                let number = f64::from(self.random.next() as u32);
+                let number = f64::from(self.random.u64() as u32);
                 self.out.extend_from_slice(&number.to_be_bytes());
             }
             Type::Uuid => {
@@ -146,7 +131,7 @@ impl Wire<'_> {
     }
 
     fn number(&mut self, width: usize, substantial: bool) {
-        let mut bytes = self.random.next().to_be_bytes();
+        let mut bytes = self.random.u64().to_be_bytes();
         if substantial {
             // Avoid 0, -1 and the maximum.
             bytes[8 - width] = 1 + (bytes[8 - width] & 0x3f);

@@ -1,7 +1,7 @@
 //! A follower is made the voter, and the earlier voter comes back.
 
 use crate::common::*;
-use chronik_base::NodeId;
+use chronik_base::{NodeId, Random};
 use chronik_meta::{Command, Reply};
 use chronik_quorum::{Invitation, InviteResponse, Quorum, QuorumMode, QuorumRole, kind};
 use std::time::{Duration, SystemTime};
@@ -203,11 +203,7 @@ async fn however_voters_are_replaced_all_nodes_come_to_the_same_metadata() {
 
 async fn replace_voters(seed: u64) {
     println!("seed {seed}");
-    let mut state = seed;
-    let mut random = |below: u64| {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (state >> 33) % below
-    };
+    let mut random = Random::new(seed);
     let net = Net::new();
     let mut nodes = vec![net.start(1, QuorumMode::Single).await];
     for node in [2, 3] {
@@ -216,7 +212,7 @@ async fn replace_voters(seed: u64) {
     all_ready(&nodes.iter().collect::<Vec<_>>()).await;
     let mut voter = 0;
     for round in 1..=5_u8 {
-        let next = (voter + 1 + random(2) as usize) % 3;
+        let next = (voter + 1 + random.below(2) as usize) % 3;
         net.isolate(voter as NodeId + 1);
         nodes[next].promote().await.unwrap();
         let (old, new) = (nodes[voter].clone(), nodes[next].clone());
@@ -235,13 +231,13 @@ async fn replace_voters(seed: u64) {
             }
         };
         tokio::time::timeout(LONG, taken).await.unwrap();
-        tokio::time::sleep(Duration::from_millis(random(20))).await;
+        tokio::time::sleep(Duration::from_millis(random.below(20))).await;
         net.heal();
         until("all have heard of it", || {
             nodes.iter().all(|node| node.status().generation >= u64::from(round))
         })
         .await;
-        tokio::time::sleep(Duration::from_millis(random(4))).await;
+        tokio::time::sleep(Duration::from_millis(random.below(4))).await;
         lost.await.unwrap();
         voter = next;
     }

@@ -13,7 +13,7 @@ pub struct Simulation {
 
 impl Simulation {
     pub fn new(seed: u64) -> Self {
-        let model = Arc::new(Mutex::new(Model { random: Random(seed), ..Model::default() }));
+        let model = Arc::new(Mutex::new(Model { random: Random::new(seed), ..Model::default() }));
         Self { model, policy: Arc::new(Mutex::new(KEEP)), tasks: Arc::default(), started: Instant::now() }
     }
 
@@ -80,7 +80,7 @@ impl Simulation {
     pub fn delete_records(&self) {
         let model = &mut *self.model.lock();
         let Some(remote) = model.remote else { return };
-        let start = model.random.within(remote.start..model.end().min(remote.start + 40) + 1);
+        let start = model.random.within_signed(remote.start..model.end().min(remote.start + 40) + 1);
         (model.deletable, model.local_start) = (model.deletable.max(start), model.local_start.max(start));
         let next = RemoteLog { version: remote.version + 1, start, ..remote };
         model.commit(model.leader_epoch, next, true).unwrap();

@@ -7,11 +7,11 @@ const EVENTS: usize = 200;
 
 fn random_policy(random: &mut Random) -> TieringPolicy {
     TieringPolicy {
-        is_enabled: random.percent(80),
-        copies: random.percent(90),
+        is_enabled: random.chance(80),
+        copies: random.chance(90),
         is_compacted: false,
-        retention_ms: if random.percent(40) { random.within(0..15_000) } else { -1 },
-        retention_bytes: if random.percent(40) { random.within(0..8_000) } else { -1 },
+        retention_ms: if random.chance(40) { random.within_signed(0..15_000) } else { -1 },
+        retention_bytes: if random.chance(40) { random.within_signed(0..8_000) } else { -1 },
         segment_bytes: 1 + random.below(700),
         interval_ms: random.below(100),
     }
@@ -49,11 +49,11 @@ async fn simulate(seed: u64) {
                 // Local retention.
                 let model = &mut *simulation.model.lock();
                 let uploaded = upload_start(model.remote.as_ref(), model.local_start);
-                model.local_start = model.random.within(model.local_start..uploaded + 1);
+                model.local_start = model.random.within_signed(model.local_start..uploaded + 1);
             }
             90..94 => {
                 let model = &mut *simulation.model.lock();
-                model.is_store_down = model.random.percent(25);
+                model.is_store_down = model.random.chance(25);
             }
             _ => simulation.check_remote_log().await,
         }

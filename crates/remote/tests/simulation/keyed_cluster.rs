@@ -109,7 +109,7 @@ impl KeyedCluster {
         self.change(|state, random| {
             state.depose();
             let (log, remote) = (&mut state.leader.log, state.leader.remote.unwrap_or_default());
-            log.truncate(remote.recovery_offset.max(remote.end - random.within(0..15)));
+            log.truncate(remote.recovery_offset.max(remote.end - random.within_signed(0..15)));
             while log.end < remote.uploaded_end() {
                 log.produce(random, state.leader_epoch, false);
             }
@@ -123,7 +123,7 @@ impl KeyedCluster {
 
     pub fn produce(&self) {
         self.change(|state, random| {
-            let is_transactional = random.percent(state.transactional_percent);
+            let is_transactional = random.chance(state.transactional_percent);
             state.leader.log.produce(random, state.leader_epoch, is_transactional);
         });
     }
@@ -144,8 +144,8 @@ impl KeyedCluster {
             if policy.is_compacted {
                 // The cleaner stops at a segment boundary.
                 let log = &mut state.leader.log;
-                let end = limit.min(random.within(log.cleaned.0..log.end + 10));
-                (0..random.within(1..3)).for_each(|_| log.compact(end));
+                let end = limit.min(random.within_signed(log.cleaned.0..log.end + 10));
+                (0..random.within_signed(1..3)).for_each(|_| log.compact(end));
             }
         });
     }
@@ -154,7 +154,7 @@ impl KeyedCluster {
     fn delete_records(&self) {
         self.change(|state, random| {
             let log = &mut state.leader.log;
-            log.start = random.within(log.start..log.stable().min(log.start + 25) + 1);
+            log.start = random.within_signed(log.start..log.stable().min(log.start + 25) + 1);
             log.local_start = log.local_start.max(log.start);
             if let Some(remote) =
                 state.leader.remote.as_mut().filter(|remote| remote.kind == RemoteLogKind::Tier)
@@ -168,14 +168,14 @@ impl KeyedCluster {
         self.change(|state, random| {
             let log = &mut state.leader.log;
             let uploaded = upload_start(state.leader.remote.as_ref(), log.local_start);
-            log.local_start = random.within(log.local_start..uploaded + 1);
+            log.local_start = random.within_signed(log.local_start..uploaded + 1);
         });
     }
 
     fn change_policy(&self) {
         let policy = &mut *self.simulation.policy.lock();
         self.change(|state, random| {
-            (policy.copies, policy.segment_bytes) = (random.percent(75), 100 + random.below(600));
+            (policy.copies, policy.segment_bytes) = (random.chance(75), 100 + random.below(600));
             (policy.interval_ms, state.attempt) = (random.below(100), None);
         });
     }
@@ -204,7 +204,7 @@ impl KeyedCluster {
             let is_ready = pending.is_none_or(|pending| !pending.is_awaited || uploaded >= pending.end);
             if let Some(cut) = state.attempt.take_if(|_| is_ready) {
                 state.points.push(Point { cut, remote });
-                if let Some(pending) = pending.filter(|_| random.percent(90)) {
+                if let Some(pending) = pending.filter(|_| random.chance(90)) {
                     state.leader.recovery_offset = pending.stable;
                 }
             }

@@ -51,7 +51,7 @@ pub struct KeyedLeader {
 impl LedPartition for KeyedLeader {
     fn remote(&self) -> Option<RemoteLog> {
         let (model, mut view) = (&mut *self.cluster.simulation.model.lock(), self.view.lock());
-        if !model.random.percent(model.fault_percent) {
+        if !model.random.chance(model.fault_percent) {
             *view = self.cluster.state.lock().replica(self.epoch).remote;
         }
         *view

@@ -181,14 +181,14 @@ impl KeyedLog {
     pub fn produce(&mut self, random: &mut Random, leader_epoch: i32, is_transactional: bool) {
         let mut options = BatchOptions::default();
         let transaction = is_transactional.then(|| {
-            let producer_id = self.first_producer_id + random.within(0..PRODUCERS);
+            let producer_id = self.first_producer_id + random.within_signed(0..PRODUCERS);
             options = BatchOptions { producer_id, producer_epoch: 0, transactional: true, ..options };
             (producer_id, *self.open.entry(producer_id).or_insert(self.end))
         });
         let mut builder = BatchBuilder::new(options);
-        for _ in 0..random.within(1..4) {
+        for _ in 0..random.within_signed(1..4) {
             let (key, value) = ([random.below(KEYS) as u8], [random.below(256) as u8; 8]);
-            builder.append(0, Some(&key), random.percent(70).then_some(&value), &[]).unwrap();
+            builder.append(0, Some(&key), random.chance(70).then_some(&value), &[]).unwrap();
         }
         self.append(&builder.finish().unwrap(), leader_epoch, transaction);
     }
@@ -198,7 +198,7 @@ impl KeyedLog {
         let index = random.below(self.open.len().max(1) as u64) as usize;
         let Some((&producer_id, &first)) = self.open.iter().nth(index) else { return };
         self.open.remove(&producer_id);
-        let marker = EndTransaction { commit: random.percent(65), coordinator_epoch: 0 };
+        let marker = EndTransaction { commit: random.chance(65), coordinator_epoch: 0 };
         self.aborted.extend((!marker.commit).then_some((producer_id, first)));
         let bytes = marker.to_batch(producer_id, 0, 0, TimestampType::CreateTime).unwrap();
         self.append(&bytes, leader_epoch, Some((producer_id, first)));

@@ -16,7 +16,7 @@ pub struct LeaderView {
 impl LedPartition for LeaderView {
     fn remote(&self) -> Option<RemoteLog> {
         let (model, mut view) = (&mut *self.simulation.model.lock(), self.view.lock());
-        if !model.random.percent(model.fault_percent) {
+        if !model.random.chance(model.fault_percent) {
             *view = model.remote;
         }
         match self.planned_start.filter(|_| Mutant::DeleteRecordsLost.is_planted()) {

@@ -13,7 +13,6 @@ mod keyed_leader;
 mod keyed_log;
 mod leader;
 mod model;
-mod random;
 mod reads;
 mod restore_histories;
 mod scenarios;
@@ -29,7 +28,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::sync::Mutex;
-use chronik_base::{BoxFuture, Uuid};
+use chronik_base::{BoxFuture, Random, Uuid};
 use chronik_meta::{RemoteLog, RemoteLogKind};
 use chronik_records::{BatchBuilder, BatchOptions};
 use chronik_store::{ObjectStore, StoreError};
@@ -43,7 +42,6 @@ use self::keyed_cluster::{ClusterState, KeyedCluster};
 use self::keyed_log::{KeyedLog, KeyedRecord};
 use self::leader::{Leader, LeaderView};
 use self::model::Model;
-use self::random::Random;
 use self::store::StoreSnapshot;
 use crate::mutant::Mutant;
 use crate::{

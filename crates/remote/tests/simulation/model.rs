@@ -69,8 +69,9 @@ impl Model {
                 ..Default::default()
             };
             let mut builder = BatchBuilder::new(options);
-            let count = self.random.within(1..4);
-            let timestamps: Vec<_> = (0..count).map(|_| wall_ms + self.random.within(-900..300)).collect();
+            let count = self.random.within_signed(1..4);
+            let timestamps: Vec<_> =
+                (0..count).map(|_| wall_ms + self.random.within_signed(-900..300)).collect();
             for timestamp in &timestamps {
                 let value = vec![self.random.below(256) as u8; self.random.below(40) as usize];
                 builder.append(*timestamp, None, Some(&value), &[]).unwrap();
@@ -78,7 +79,7 @@ impl Model {
             let bytes = builder.finish().unwrap();
             self.batches.push(ModelBatch { base, end: base + count, leader_epoch, timestamps, bytes });
         }
-        if self.random.percent(30) {
+        if self.random.chance(30) {
             self.aborted.push(AbortedRange { producer_id: first % 3, first, marker: self.end() - 1 });
         }
     }

@@ -34,9 +34,9 @@ impl Simulation {
     async fn check_lookup(&self, reader: &RemoteReader, remote: &RemoteLog) -> Result<(), RemoteError> {
         let timestamp = {
             let model = &mut *self.model.lock();
-            let offset = model.random.within(remote.start.min(remote.end) - 10..remote.end + 1);
+            let offset = model.random.within_signed(remote.start.min(remote.end) - 10..remote.end + 1);
             let near = model.batches_from(offset).first().map_or(0, |batch| batch.timestamps[0]);
-            near + model.random.within(-1..2)
+            near + model.random.within_signed(-1..2)
         };
         let start = if Mutant::LookupBelowLogStart.is_planted() { 0 } else { remote.start };
         let found = reader
@@ -76,9 +76,10 @@ impl Simulation {
             }
             let read = {
                 let random = &mut self.model.lock().random;
-                let offset = random.within(remote.start..remote.end);
-                let (upper_bound, max_bytes) = (offset + random.within(1..20), random.below(600) as usize);
-                RemoteRead { offset, upper_bound, max_bytes, at_least_one: random.percent(50) }
+                let offset = random.within_signed(remote.start..remote.end);
+                let (upper_bound, max_bytes) =
+                    (offset + random.within_signed(1..20), random.below(600) as usize);
+                RemoteRead { offset, upper_bound, max_bytes, at_least_one: random.chance(50) }
             };
             let read = self.check_read(&reader, &remote, read).await.map(drop);
             for outcome in [read, self.check_lookup(&reader, &remote).await] {

@@ -43,7 +43,7 @@ impl Simulation {
     ) -> BoxFuture<Option<T>> {
         let (ticks, fault) = {
             let model = &mut *self.model.lock();
-            let fault = model.random.percent(model.fault_percent).then(|| model.random.below(5));
+            let fault = model.random.chance(model.fault_percent).then(|| model.random.below(5));
             (1 + model.random.below(3), fault)
         };
         let (hang, simulation) = (10 + self.below(200), self.clone());
@@ -107,7 +107,7 @@ impl ObjectStore for Simulation {
     fn delete(&self, mut keys: Vec<String>) -> BoxFuture<StoreResult<()>> {
         keys.sort();
         self.store_request(move |model| {
-            let is_partial = model.random.percent(model.fault_percent);
+            let is_partial = model.random.chance(model.fault_percent);
             for key in keys.iter().step_by(if is_partial { 2 } else { 1 }) {
                 model.deleted.extend(model.objects.remove_entry(key));
             }

@@ -655,6 +655,8 @@ fn list<'a>(value: &'a Value, path: &str) -> Result<&'a Vec<Value>, EsError> {
 
 #[cfg(test)]
 mod tests {
+    use chronik_base::Random;
+
     use serde_json::json;
 
     use super::*;
@@ -748,7 +750,7 @@ mod tests {
     }
 
     /// Random JSON built from the keywords of the query DSL.
-    fn made_up(seed: &mut u64, depth: usize) -> Value {
+    fn made_up(random: &mut Random, depth: usize) -> Value {
         let names = [
             "bool",
             "must",
@@ -764,23 +766,18 @@ mod tests {
             "query_string",
             "prefix",
         ];
-        let mut next = |below: u64| {
-            *seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-            (*seed >> 33) % below
-        };
-        match next(if depth > 5 { 4 } else { 10 }) {
+        match random.below(if depth > 5 { 4 } else { 10 }) {
             0 => Value::Null,
-            1 => json!(next(5)),
-            2 => json!(names[next(names.len() as u64) as usize]),
-            3 => json!(["a*", "(", "~", "x:1"][next(4) as usize]),
-            4 | 5 => (0..next(3)).map(|_| made_up(seed, depth + 1)).collect::<Vec<_>>().into(),
+            1 => json!(random.below(5)),
+            2 => json!(random.pick(&names)),
+            3 => json!(random.pick(&["a*", "(", "~", "x:1"])),
+            4 | 5 => (0..random.below(3)).map(|_| made_up(random, depth + 1)).collect::<Vec<_>>().into(),
             _ => {
-                let count = 1 + next(2);
+                let count = 1 + random.below(2);
                 let mut entries = Map::new();
                 for _ in 0..count {
-                    *seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-                    let name = names[(*seed >> 33) as usize % names.len()];
-                    entries.insert(name.to_owned(), made_up(seed, depth + 1));
+                    let name = random.pick(&names);
+                    entries.insert(name.to_owned(), made_up(random, depth + 1));
                 }
                 Value::Object(entries)
             }
@@ -789,10 +786,10 @@ mod tests {
 
     #[test]
     fn arbitrary_json_is_parsed_or_rejected() {
-        let mut seed = 7;
+        let mut random = Random::new(7);
         let mut read_ones = 0;
         for _ in 0..50_000 {
-            read_ones += usize::from(read(&made_up(&mut seed, 0), "query", 0).is_ok());
+            read_ones += usize::from(read(&made_up(&mut random, 0), "query", 0).is_ok());
         }
         assert!(read_ones > 10, "{read_ones}");
     }

@@ -567,6 +567,8 @@ impl QueryStringParser {
 
 #[cfg(test)]
 mod tests {
+    use chronik_base::Random;
+
     use super::*;
 
     fn json(name: &str) -> QueryTarget {
@@ -735,16 +737,13 @@ mod tests {
             "\0",
             "now-1h",
         ];
-        let mut seed = 1_u64;
+        let mut random = Random::new(1);
         for _ in 0..20_000 {
             let mut text = String::new();
-            seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-            let mut bits = seed;
-            for _ in 0..(seed >> 60) {
-                bits = bits.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-                text.push_str(pieces[(bits >> 33) as usize % pieces.len()]);
+            for _ in 0..random.below(16) {
+                text.push_str(random.pick(&pieces));
             }
-            for read in [parse(&text), parse_lucene(&text, Lucene { all: bits & 1 == 0 })] {
+            for read in [parse(&text), parse_lucene(&text, Lucene { all: random.one_in(2) })] {
                 if let Err(error) = read {
                     assert!(error.position <= text.chars().count(), "{text:?}: {error}");
                 }

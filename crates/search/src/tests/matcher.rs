@@ -1,10 +1,10 @@
 //! Compares the matcher with the index, on random records and queries. A failure names its seed.
 
-use chronik_base::SchemaName;
+use chronik_base::{Random, SchemaName};
 use chronik_records::{Batches, RecordPart};
 use chronik_schemas::{ParsedSchema, SchemaType, frame};
 
-use super::model::{Random, seeds};
+use super::model::seeds;
 use super::*;
 use crate::{Coverage, LocateRequest, RecordMatcher, SearchHost, TypedParts, searchable_value};
 
@@ -70,45 +70,45 @@ const WORDS: [&str; 16] = [
 ];
 
 fn text(random: &mut Random) -> String {
-    match random.below(12) {
-        0 | 1 => random.one(&NUMBERS).to_owned(),
-        2 | 3 => random.one(&TIMES).to_owned(),
-        4..=7 => random.one(&WORDS).to_owned(),
-        8 => format!("disk {} full", "x".repeat(random.one(&[60, 255, 256, 600]))),
+    match random.index(12) {
+        0 | 1 => random.pick(&NUMBERS).to_owned(),
+        2 | 3 => random.pick(&TIMES).to_owned(),
+        4..=7 => random.pick(&WORDS).to_owned(),
+        8 => format!("disk {} full", "x".repeat(random.pick(&[60, 255, 256, 600]))),
         _ => {
-            let count = random.one(&[2, 3, 3, 4, 12]);
-            (0..count).map(|_| random.one(&WORDS[..7])).collect::<Vec<_>>().join(" ")
+            let count = random.pick(&[2, 3, 3, 4, 12]);
+            (0..count).map(|_| WORDS[random.index(7)]).collect::<Vec<_>>().join(" ")
         }
     }
 }
 
 fn json_text(random: &mut Random, depth: usize) -> String {
-    match random.below(if depth > 2 { 8 } else { 11 }) {
-        0..=2 => random.one(&NUMBERS).to_owned(),
+    match random.index(if depth > 2 { 8 } else { 11 }) {
+        0..=2 => random.pick(&NUMBERS).to_owned(),
         3..=6 => json!(text(random)).to_string(),
-        7 => random.one(&["true", "false", "null"]).to_owned(),
+        7 => random.pick(&["true", "false", "null"]).to_owned(),
         8 | 9 => format!("[{},{}]", json_text(random, depth + 1), json_text(random, depth + 1)),
         _ => object(random, depth + 1),
     }
 }
 
 fn object(random: &mut Random, depth: usize) -> String {
-    let count = random.below(5);
-    let entries = (0..count).map(|_| format!("{}:{}", json!(random.one(&NAMES)), json_text(random, depth)));
+    let count = random.index(5);
+    let entries = (0..count).map(|_| format!("{}:{}", json!(random.pick(&NAMES)), json_text(random, depth)));
     format!("{{{}}}", entries.collect::<Vec<_>>().join(","))
 }
 
 fn bytes(random: &mut Random, avro: &ParsedSchema, objects: usize) -> Option<Vec<u8>> {
-    Some(match random.below(6 + objects) {
+    Some(match random.index(6 + objects) {
         0 => return None,
         1 => vec![0xff, b'a'],
         2..=4 => text(random).into_bytes(),
         5 => {
             let a = [json!(null), json!({"long": 4711}), json!({"int": 60}), json!("disk")];
             let value = json!({
-                "a": a[random.below(4)],
-                "b": random.one(&["60.00", "0.10", "-1.50", "9007199254740993.00"]),
-                "c": random.one(&["2026-12-18", "9999-12-31"]),
+                "a": a[random.index(4)],
+                "b": random.pick(&["60.00", "0.10", "-1.50", "9007199254740993.00"]),
+                "c": random.pick(&["2026-12-18", "9999-12-31"]),
             });
             frame(1, &avro.encode(&value).unwrap())
         }
@@ -117,32 +117,32 @@ fn bytes(random: &mut Random, avro: &ParsedSchema, objects: usize) -> Option<Vec
 }
 
 fn clause(random: &mut Random, depth: usize) -> String {
-    let target = random.one(&TARGETS);
+    let target = random.pick(&TARGETS);
     let escaped = |text: &str| text.chars().flat_map(|letter| ['\\', letter]).collect::<String>();
-    let (one, other) = match random.below(3) {
+    let (one, other) = match random.index(3) {
         0 => (json!(text(random)), json!(text(random))),
-        1 => (json!(random.one(&NUMBERS)), json!(random.one(&NUMBERS))),
-        _ => (json!(random.one(&TIMES)), json!(random.one(&TIMES))),
+        1 => (json!(random.pick(&NUMBERS)), json!(random.pick(&NUMBERS))),
+        _ => (json!(random.pick(&TIMES)), json!(random.pick(&TIMES))),
     };
-    let field = random.one(&["a:", "b:", "c:", "o.a:", "key:", "headers.a:"]);
-    match random.below(if depth > 1 { 13 } else { 17 }) {
+    let field = random.pick(&["a:", "b:", "c:", "o.a:", "key:", "headers.a:"]);
+    match random.index(if depth > 1 { 13 } else { 17 }) {
         0..=2 => format!("{target}{one}"),
         3 => format!("{target}{}", json!(text(random))),
         4 => {
-            let count = 2 + random.below(3);
-            let words: Vec<_> = (0..count).map(|_| random.one(&WORDS[..7])).collect();
-            format!("{target}\"{}\"~{}", words.join(" "), random.one(&[1, 2, 3, 100]))
+            let count = 2 + random.index(3);
+            let words: Vec<_> = (0..count).map(|_| WORDS[random.index(7)]).collect();
+            format!("{target}\"{}\"~{}", words.join(" "), random.pick(&[1, 2, 3, 100]))
         }
         5 => {
-            let start: String = text(random).chars().take(1 + random.below(6)).collect();
+            let start: String = text(random).chars().take(1 + random.index(6)).collect();
             format!("{target}{}*", escaped(&start))
         }
-        6 => format!("{target}{}~{}", escaped(random.one(&WORDS[..15])), 1 + random.below(2)),
-        7 | 8 => format!("{field}{}{one}", random.one(&[">", ">=", "<", "<="])),
-        9 | 10 => format!("{field}{}{one} TO {other}{}", random.one(&["[", "{"]), random.one(&["]", "}"])),
+        6 => format!("{target}{}~{}", escaped(WORDS[random.index(15)]), 1 + random.index(2)),
+        7 | 8 => format!("{field}{}{one}", random.pick(&[">", ">=", "<", "<="])),
+        9 | 10 => format!("{field}{}{one} TO {other}{}", random.pick(&["[", "{"]), random.pick(&["]", "}"])),
         11 => format!("{target}*"),
         12 => random
-            .one(&["partition:1", "offset:{3 TO 20]", "timestamp:>2026-12-18T01", "timestamp:2026-12-18T02"])
+            .pick(&["partition:1", "offset:{3 TO 20]", "timestamp:>2026-12-18T01", "timestamp:2026-12-18T02"])
             .to_owned(),
         13 => format!("({} OR {})", clause(random, depth + 1), clause(random, depth + 1)),
         14 => format!("({} {})", clause(random, depth + 1), clause(random, depth + 1)),
@@ -174,7 +174,7 @@ fn scan(fake: &Fake, avro: &ParsedSchema, matcher: &RecordMatcher) -> Vec<(i32, 
 async fn the_matcher_agrees_with_the_index() {
     let avro = Arc::new(ParsedSchema::parse(SchemaType::Avro, AVRO, &[]).unwrap());
     for seed in seeds().take(3) {
-        let mut random = Random(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15));
+        let mut random = Random::new(seed);
         let fake = Fake::new(2, SCHEMAS[seed as usize % SCHEMAS.len()]);
         fake.schemas.lock().get_or_insert_default().insert(SchemaName::Id(1), avro.clone());
         for index in 0..120 {
@@ -187,7 +187,7 @@ async fn the_matcher_agrees_with_the_index() {
                 key.as_deref(),
                 value.as_deref(),
                 timestamp,
-                &headers[..random.below(2)],
+                &headers[..random.index(2)],
             );
         }
         let node = Node::start(&fake);

@@ -5,6 +5,8 @@
 
 use std::ops::Bound;
 
+use chronik_base::Random;
+
 use super::*;
 use crate::model::Sort;
 use crate::query::{Ast, QueryTarget, parse};
@@ -17,22 +19,9 @@ const BEGIN: i64 = 1_797_552_000_000;
 const WORDS: [&str; 12] =
     ["disk", "full", "fall", "net", "reset", "by", "peer", "A", "connection", "connected", "Zürich", "x9"];
 
-pub(super) struct Random(pub(super) u64);
-
-impl Random {
-    pub(super) fn below(&mut self, end: usize) -> usize {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        ((self.0 >> 33) % end as u64) as usize
-    }
-
-    pub(super) fn one<T: Copy>(&mut self, of: &[T]) -> T {
-        of[self.below(of.len())]
-    }
-
-    fn words(&mut self, most: usize) -> String {
-        let count = 1 + self.below(most);
-        (0..count).map(|_| self.one(&WORDS)).collect::<Vec<_>>().join(" ")
-    }
+fn random_words(random: &mut Random, most: usize) -> String {
+    let count = 1 + random.index(most);
+    (0..count).map(|_| random.pick(&WORDS)).collect::<Vec<_>>().join(" ")
 }
 
 struct Doc {
@@ -46,48 +35,48 @@ struct Doc {
 fn record(random: &mut Random, index: i64) -> Doc {
     let mut fields = serde_json::Map::new();
     let mut put = |name: &str, value: Value| fields.insert(name.to_owned(), value);
-    if random.below(3) > 0 {
-        put("level", json!(random.one(&["info", "error", "ERROR", "warn"])));
+    if random.index(3) > 0 {
+        put("level", json!(random.pick(&["info", "error", "ERROR", "warn"])));
     }
-    match random.below(6) {
+    match random.index(6) {
         0 => {}
-        1 => drop(put("n", json!(random.below(40) as f64 / 4.0))),
-        2 => drop(put("n", json!(random.below(10).to_string()))),
-        _ => drop(put("n", json!(random.below(10) as i64 - 3))),
+        1 => drop(put("n", json!(random.index(40) as f64 / 4.0))),
+        2 => drop(put("n", json!(random.index(10).to_string()))),
+        _ => drop(put("n", json!(random.index(10) as i64 - 3))),
     }
-    if random.below(2) == 0 {
-        put("msg", json!(random.words(12)));
+    if random.index(2) == 0 {
+        put("msg", json!(random_words(random, 12)));
     }
-    if random.below(3) == 0 {
-        put("tags", json!([random.one(&WORDS), random.one(&WORDS), random.below(3)]));
+    if random.index(3) == 0 {
+        put("tags", json!([random.pick(&WORDS), random.pick(&WORDS), random.index(3)]));
     }
-    if random.below(3) == 0 {
-        put("user", json!({"id": random.below(5), "name": random.words(2), "none": null}));
+    if random.index(3) == 0 {
+        put("user", json!({"id": random.index(5), "name": random_words(random, 2), "none": null}));
     }
-    if random.below(4) == 0 {
-        put("ok", json!(random.below(2) == 0));
+    if random.index(4) == 0 {
+        put("ok", json!(random.index(2) == 0));
     }
-    if random.below(3) == 0 {
-        put("at", json!(crate::es::iso_text(BEGIN + random.below(96) as i64 * 3_600_000)));
+    if random.index(3) == 0 {
+        put("at", json!(crate::es::iso_text(BEGIN + random.index(96) as i64 * 3_600_000)));
     }
-    let value = match random.below(10) {
+    let value = match random.index(10) {
         0 => None,
-        1 => Some(random.words(6)),
+        1 => Some(random_words(random, 6)),
         _ => Some(Value::Object(fields).to_string()),
     };
     Doc {
-        partition: random.below(3) as i32,
+        partition: random.index(3) as i32,
         offset: 0,
         // Many records have the same timestamp.
         timestamp: BEGIN + (index * 7 % 40) * 3_600_000,
-        key: (random.below(4) > 0).then(|| format!("k{}", random.below(12))),
+        key: (random.index(4) > 0).then(|| format!("k{}", random.index(12))),
         value,
     }
 }
 
 /// Generates a query in the text syntax.
 fn typed(random: &mut Random, depth: usize) -> String {
-    let field = random.one(&[
+    let field = random.pick(&[
         "level",
         "n",
         "msg",
@@ -100,29 +89,29 @@ fn typed(random: &mut Random, depth: usize) -> String {
         "none",
         "value",
     ]);
-    let word = random.one(&WORDS);
-    let number = random.below(12) as i64 - 3;
-    let day = ["2026-12-18", "2026-12-19T06", "2026-12-20", "2026-12-21T12:00:00Z"][random.below(4)];
-    match random.below(if depth > 2 { 14 } else { 20 }) {
+    let word = random.pick(&WORDS);
+    let number = random.index(12) as i64 - 3;
+    let day = ["2026-12-18", "2026-12-19T06", "2026-12-20", "2026-12-21T12:00:00Z"][random.index(4)];
+    match random.index(if depth > 2 { 14 } else { 20 }) {
         0 => word.to_owned(),
         1 => format!("{field}:{word}"),
         2 => format!("{field}:{number}"),
-        3 => format!("level:{}", random.one(&["info", "Error", "warn", "none"])),
-        4 => format!("\"{}\"", random.words(3)),
-        5 => format!("msg:\"{}\"", random.words(2)),
-        6 => format!("{field}:{}*", random.one(&["d", "con", "CONN", "1", "e", "f"])),
-        7 => format!("n:[{number} TO {}]", number + random.below(6) as i64),
+        3 => format!("level:{}", random.pick(&["info", "Error", "warn", "none"])),
+        4 => format!("\"{}\"", random_words(random, 3)),
+        5 => format!("msg:\"{}\"", random_words(random, 2)),
+        6 => format!("{field}:{}*", random.pick(&["d", "con", "CONN", "1", "e", "f"])),
+        7 => format!("n:[{number} TO {}]", number + random.index(6) as i64),
         8 => format!(
             "{}:{}{}",
-            random.one(&["n", "user.id", "tags"]),
-            random.one(&[">", ">=", "<", "<="]),
+            random.pick(&["n", "user.id", "tags"]),
+            random.pick(&[">", ">=", "<", "<="]),
             number.abs()
         ),
-        9 => format!("{}:{}{day}", random.one(&["at", "timestamp"]), random.one(&[">", ">=", "<", "<="])),
+        9 => format!("{}:{}{day}", random.pick(&["at", "timestamp"]), random.pick(&[">", ">=", "<", "<="])),
         10 => format!("{field}:*"),
-        11 => format!("key:k{}", random.below(14)),
-        12 => format!("{}~1", random.one(&["fill", "disc", "pear", "level"])),
-        13 => format!("partition:{} AND offset:>{}", random.below(3), random.below(40)),
+        11 => format!("key:k{}", random.index(14)),
+        12 => format!("{}~1", random.pick(&["fill", "disc", "pear", "level"])),
+        13 => format!("partition:{} AND offset:>{}", random.index(3), random.index(40)),
         14 | 15 => format!("({} OR {})", typed(random, depth + 1), typed(random, depth + 1)),
         16 | 17 => format!("({} AND {})", typed(random, depth + 1), typed(random, depth + 1)),
         18 => format!("(NOT {})", typed(random, depth + 1)),
@@ -358,31 +347,33 @@ pub(super) fn seeds() -> std::ops::Range<u64> {
 
 /// Generates a query in Elasticsearch's DSL.
 fn written(random: &mut Random, depth: usize) -> Value {
-    let field = random.one(&["level", "n", "msg", "tags", "user.id", "user.name", "ok", "none"]);
-    let word = random.one(&WORDS);
-    let number = random.below(12) as i64 - 3;
-    match random.below(if depth > 2 { 9 } else { 15 }) {
+    let field = random.pick(&["level", "n", "msg", "tags", "user.id", "user.name", "ok", "none"]);
+    let word = random.pick(&WORDS);
+    let number = random.index(12) as i64 - 3;
+    match random.index(if depth > 2 { 9 } else { 15 }) {
         0 => json!({"match_all": {}}),
         1 => json!({"term": {field: word}}),
-        2 => json!({"terms": {"level": ["warn", random.one(&["info", "none"])]}}),
-        3 => json!({"match": {"msg": {"query": random.words(3), "operator": random.one(&["and", "or"])}}}),
+        2 => json!({"terms": {"level": ["warn", random.pick(&["info", "none"])]}}),
+        3 => {
+            json!({"match": {"msg": {"query": random_words(random, 3), "operator": random.pick(&["and", "or"])}}})
+        }
         4 => json!({"range": {"n": {"gte": number, "lt": number + 5}}}),
         5 => {
-            json!({"range": {"@timestamp": {"gt": "2026-12-18", "lte": random.one(&["2026-12-18T12:00", "2026-12-19"])}}})
+            json!({"range": {"@timestamp": {"gt": "2026-12-18", "lte": random.pick(&["2026-12-18T12:00", "2026-12-19"])}}})
         }
         6 => json!({"exists": {"field": field}}),
-        7 => json!({"prefix": {field: {"value": random.one(&["d", "con", "e"])}}}),
+        7 => json!({"prefix": {field: {"value": random.pick(&["d", "con", "e"])}}}),
         8 => json!({"ids": {"values": ["0-3", "1-5", "2-9", "x"]}}),
         _ => {
             let mut clauses = serde_json::Map::new();
             for name in ["must", "filter", "should", "must_not"] {
-                let count = random.below(4);
-                if count > 0 && random.below(2) == 0 {
+                let count = random.index(4);
+                if count > 0 && random.index(2) == 0 {
                     clauses.insert(name.to_owned(), (0..count).map(|_| written(random, depth + 1)).collect());
                 }
             }
-            if clauses.contains_key("should") && random.below(3) == 0 {
-                clauses.insert("minimum_should_match".to_owned(), json!(random.one(&[1, 2])));
+            if clauses.contains_key("should") && random.index(3) == 0 {
+                clauses.insert("minimum_should_match".to_owned(), json!(random.pick(&[1, 2])));
             }
             json!({"bool": clauses})
         }
@@ -453,7 +444,7 @@ async fn random_bodies_find_what_a_model_finds() {
             let query = written(&mut random, 0);
             let mut expected: Vec<&Doc> = docs.iter().filter(|doc| doc.fits_written(&query)).collect();
             expected.sort_by_key(|doc| (-doc.timestamp, doc.partition, -doc.offset));
-            let (from, size) = (random.below(20), random.below(60));
+            let (from, size) = (random.index(20), random.index(60));
             let body = json!({"query": query, "sort": {"@timestamp": "desc"}, "from": from, "size": size, "_source": false, "aggs": {
                 "days": {"date_histogram": {"field": "@timestamp", "calendar_interval": "day", "min_doc_count": 1}},
                 "n": {"value_count": {"field": "user.id"}}}});
@@ -484,7 +475,7 @@ async fn random_bodies_find_what_a_model_finds() {
 
 /// Starts a node with random records.
 async fn filled(seed: u64) -> (Random, Vec<Doc>, Node) {
-    let mut random = Random(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15));
+    let mut random = Random::new(seed);
     let fake = Fake::new(3, "");
     let mut docs: Vec<Doc> = Vec::new();
     for index in 0..RECORDS {
@@ -504,7 +495,7 @@ async fn random_queries_find_what_a_model_finds() {
         for _ in 0..QUERIES {
             let q = typed(&mut random, 0);
             let ast = parse(&q).unwrap_or_else(|error| panic!("seed {seed}: {q}: {error}"));
-            let sort = random.one(&[Sort::Newest, Sort::Oldest]);
+            let sort = random.pick(&[Sort::Newest, Sort::Oldest]);
             let mut expected: Vec<&Doc> = docs.iter().filter(|doc| doc.fits(&ast)).collect();
             expected.sort_by_key(|doc| match sort {
                 Sort::Newest => (-doc.timestamp, doc.partition, -doc.offset),
@@ -512,7 +503,7 @@ async fn random_queries_find_what_a_model_finds() {
             });
             let expected: Vec<(u32, i64)> =
                 expected.iter().map(|doc| (doc.partition as u32, doc.offset)).collect();
-            let mut request = SearchRequest { limit: Some(1 + random.below(200) as u32), sort, ..query(&q) };
+            let mut request = SearchRequest { limit: Some(1 + random.index(200) as u32), sort, ..query(&q) };
             let mut found = Vec::new();
             loop {
                 let response = node.search.search("logs", request.clone()).await;

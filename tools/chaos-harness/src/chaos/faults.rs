@@ -4,6 +4,7 @@ use super::cluster::Cluster;
 use super::network::Network;
 use super::{Mode, PARTITIONS, TOPIC, compacted, leaders};
 use anyhow::Result;
+use chronik_base::Random;
 use chronik_node_launcher::Signal;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -166,25 +167,20 @@ pub struct Fault {
 
 impl Fault {
     /// Draws a random fault of one of these kinds.
-    pub fn draw(random: &mut fastrand::Rng, kinds: &[FaultKind], cluster: &Cluster) -> Option<Self> {
-        let kind = *random.choice(kinds)?;
+    pub fn draw(random: &mut Random, kinds: &[FaultKind], cluster: &Cluster) -> Option<Self> {
+        let kind = *random.choose(kinds)?;
         let nodes = cluster.nodes.len();
         // The only voter's disk must survive, because the metadata depends on it. Only the follower that uses `--join`
         // may be wiped: the others would serve clients as a separate cluster until invited.
         let first = if kind == FaultKind::Wipe && cluster.mode == Mode::Followers { nodes } else { 1 };
-        let node = random.usize(first..=nodes);
-        let other = (node + random.usize(1..nodes) - 1) % nodes + 1;
-        let amount = random.u32(500..8000);
-        Some(Self { kind, node, other, amount, lasts: Duration::from_millis(random.u64(kind.lasts())) })
+        let node = first + random.index(nodes + 1 - first);
+        let other = (node + random.index(nodes - 1)) % nodes + 1;
+        let amount = random.within(500..8000) as u32;
+        Some(Self { kind, node, other, amount, lasts: Duration::from_millis(random.within(kind.lasts())) })
     }
 
     /// Draws a fault that may overlap with this one.
-    pub fn draw_beside(
-        &self,
-        random: &mut fastrand::Rng,
-        kinds: &[FaultKind],
-        cluster: &Cluster,
-    ) -> Option<Self> {
+    pub fn draw_beside(&self, random: &mut Random, kinds: &[FaultKind], cluster: &Cluster) -> Option<Self> {
         let kinds: Vec<FaultKind> =
             kinds.iter().copied().filter(|kind| kind.goes_along() && *kind != self.kind).collect();
         // A wiped node counts as failed, so the remaining nodes must stay healthy.

@@ -6,6 +6,7 @@ use super::record::{self, Identity};
 use crate::admin;
 use crate::keyed::poll_until;
 use anyhow::{Context, Result, bail};
+use chronik_base::Random;
 use parking_lot::{Mutex, MutexGuard};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::{DeliveryResult, Message};
@@ -162,19 +163,19 @@ fn send(
     seed: u64,
     state: &State,
 ) {
-    let mut random = fastrand::Rng::with_seed(seed.wrapping_add(u64::from(index) + 1));
+    let mut random = Random::new(seed.wrapping_add(u64::from(index) + 1));
     while !state.stop.load(Ordering::SeqCst) {
         if state.paused.load(Ordering::SeqCst) {
             poll_until(producer, Instant::now() + Duration::from_millis(1));
             continue;
         }
-        for _ in 0..random.u8(1..40) {
-            let target = random.usize(..targets.len());
+        for _ in 0..random.within(1..40) {
+            let target = random.index(targets.len());
             if !send_one(producer, index, targets, target, seed) {
                 break;
             }
         }
-        poll_until(producer, Instant::now() + Duration::from_micros(random.u64(..4000)));
+        poll_until(producer, Instant::now() + Duration::from_micros(random.below(4000)));
     }
 }
 

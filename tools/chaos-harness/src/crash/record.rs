@@ -1,5 +1,6 @@
 //! Self-describing records, which can be verified without storing them.
 
+use chronik_base::Random;
 /// Identifies a record: the producer, the target index, and a sequence number per producer and partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Identity {
@@ -20,13 +21,12 @@ pub fn encode(seed: u64, identity: Identity) -> Vec<u8> {
     bytes.extend_from_slice(&identity.target.to_be_bytes());
     bytes.extend_from_slice(&identity.sequence.to_be_bytes());
     let who = u64::from(identity.producer) << 48 | u64::from(identity.target) << 32;
-    let mut random =
-        fastrand::Rng::with_seed(seed ^ who ^ identity.sequence.wrapping_mul(0x9E37_79B9_7F4A_7C15));
-    let filler = match random.u16(..1000) {
+    let mut random = Random::new(seed ^ who ^ identity.sequence);
+    let filler = match random.below(1000) {
         // Occasionally exceed a disk block, a socket read and a small segment's index interval.
-        0..2 => random.usize(20_000..200_000),
+        0..2 => random.within(20_000..200_000) as usize,
         2..50 => 0,
-        _ => random.usize(1..800),
+        _ => random.within(1..800) as usize,
     };
     bytes.resize(HEADER + filler, 0);
     random.fill(&mut bytes[HEADER..]);

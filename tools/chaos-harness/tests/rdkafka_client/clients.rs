@@ -1,6 +1,7 @@
 //! Helpers for this suite: clients with short timeouts, and bounded loops.
 
 use crate::chronik::bootstrap;
+use chronik_base::Random;
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
 use rdkafka::client::DefaultClientContext;
 use rdkafka::consumer::{Consumer, StreamConsumer};
@@ -141,6 +142,8 @@ pub fn numbered(range: Range<u32>) -> Vec<Vec<u8>> {
 
 /// Returns deterministic incompressible bytes.
 pub fn noise(length: usize, seed: u64) -> Vec<u8> {
-    let mut random = fastrand::Rng::with_seed(seed);
-    std::iter::repeat_with(|| random.u8(..)).take(length).collect()
+    let mut random = Random::new(seed);
+    let mut bytes = vec![0; length];
+    random.fill(&mut bytes);
+    bytes
 }

@@ -3,11 +3,11 @@
 use std::fmt;
 
 use chronik_access::{CLUSTER_NAME, Operation, ResourceKind};
+use chronik_base::Random;
 use chronik_protocol::Str;
 use chronik_protocol::messages::create_acls::{AclCreation, CreateAclsRequest};
 use chronik_protocol::messages::delete_acls::{DeleteAclsFilter, DeleteAclsRequest};
 use chronik_protocol::messages::describe_acls::{DescribeAclsRequest, DescribeAclsResponse};
-use fastrand::Rng;
 
 use crate::cases::{NEW, VICTIM};
 
@@ -26,11 +26,11 @@ pub struct AclSet(Vec<AclCreation>);
 
 impl AclSet {
     /// Generates random ACLs, mostly for the resources that the cases use.
-    pub fn random(random: &mut Rng) -> Self {
+    pub fn random(random: &mut Random) -> Self {
         let mut all: Vec<AclCreation> = Vec::new();
         // Random ACLs rarely allow both a group and its topics, which many requests need.
         for kind in [ResourceKind::Group, ResourceKind::Topic] {
-            if random.u8(..4) == 0 {
+            if random.one_in(4) {
                 all.push(AclCreation {
                     resource_type: kind.code(),
                     resource_name: Str::from_static("*"),
@@ -43,7 +43,7 @@ impl AclSet {
                 });
             }
         }
-        for _ in 0..random.usize(0..=MAX_ACLS) {
+        for _ in 0..random.index(MAX_ACLS + 1) {
             let acl = acl(random);
             if !all.contains(&acl) {
                 all.push(acl);
@@ -91,15 +91,15 @@ impl fmt::Display for AclSet {
     }
 }
 
-fn pick<T: Copy>(random: &mut Rng, all: &[T], otherwise: T) -> T {
-    random.choice(all).copied().unwrap_or(otherwise)
+fn pick<T: Copy>(random: &mut Random, all: &[T], otherwise: T) -> T {
+    random.choose(all).copied().unwrap_or(otherwise)
 }
 
-fn acl(random: &mut Rng) -> AclCreation {
+fn acl(random: &mut Random) -> AclCreation {
     use ResourceKind::{Cluster, Group, Topic, TransactionalId, User};
     let kinds = [Topic, Topic, Topic, Topic, Group, Group, Group, Cluster, Cluster, TransactionalId, User];
     let kind = pick(random, &kinds, Topic);
-    let is_prefixed = kind != Cluster && random.u8(0..10) < 3;
+    let is_prefixed = kind != Cluster && random.below(10) < 3;
     let name = match is_prefixed {
         _ if kind == Cluster => CLUSTER_NAME,
         true if kind == User => "User:",
@@ -109,7 +109,7 @@ fn acl(random: &mut Rng) -> AclCreation {
     };
     // Half of the operations imply no others. Bugs are more likely in the rest.
     let operations = kind.operations();
-    let operation = match random.u8(0..10) {
+    let operation = match random.below(10) {
         0 => Operation::Everything,
         1 => pick(random, Operation::ALL, Operation::Read),
         _ => pick(random, operations, Operation::Read),
@@ -125,7 +125,7 @@ fn acl(random: &mut Rng) -> AclCreation {
         )),
         host: Str::from_static(pick(random, &["*", "*", "*", "*", "*", "127.0.0.1", "10.9.8.7"], "*")),
         operation: operation.code(),
-        permission_type: if random.u8(0..4) == 0 { DENY } else { ALLOW },
+        permission_type: if random.one_in(4) { DENY } else { ALLOW },
     }
 }
 

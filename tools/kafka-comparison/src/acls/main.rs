@@ -15,9 +15,9 @@ use anyhow::Result;
 use case::{Case, Outcome};
 use chronik_access::ScramMechanism;
 use chronik_auth::{Mechanism, Secret};
+use chronik_base::Random;
 use chronik_kafka_comparison::{Arguments, exit_code};
 use clap::Parser;
-use fastrand::Rng;
 use findings::{AclDifference, AclExample, Findings, compare};
 use server::{ADMIN, Endpoint, Server, USERS};
 
@@ -72,7 +72,7 @@ async fn run(Args { common: args, password }: &Args) -> Result<usize> {
         cases::all().into_iter().filter(|case| case.key.name().contains(&args.api)).collect();
     let (mut findings, mut sent, started) = (Findings::default(), 0_u64, Instant::now());
     for round in 0..args.rounds {
-        let mut random = Rng::with_seed(seed.wrapping_add(round));
+        let mut random = Random::new(seed.wrapping_add(round));
         let acls = AclSet::random(&mut random);
         servers.apply(&acls).await?;
         // The superuser's permissions do not depend on ACLs.
@@ -81,7 +81,7 @@ async fn run(Args { common: args, password }: &Args) -> Result<usize> {
             for case in cases.iter().filter(|case| round == 0 || !case.is_once) {
                 sent += 1;
                 let versions = (&servers.kafka.versions, &servers.chronik.versions);
-                let version = versions.0.common(versions.1, case.key, &case.versions, random.u64(..))?;
+                let version = versions.0.common(versions.1, case.key, &case.versions, random.u64())?;
                 let probe = Probe { user, case, version };
                 let Some(kind) = servers.differ(probe).await? else { continue };
                 if findings.count(&kind) {

@@ -15,9 +15,9 @@ mod template;
 use std::process::ExitCode;
 
 use anyhow::Result;
+use chronik_base::Random;
 use chronik_kafka_comparison::{Arguments, exit_code};
 use clap::Parser;
-use fastrand::Rng;
 use replay::Replayer;
 use report::{Example, Report};
 use template::RequestTemplate;
@@ -58,7 +58,7 @@ async fn compare(args: &Arguments, report: &mut Report) -> Result<()> {
     let mut replayer = Replayer::open(&args.kafka, &args.chronik).await?;
     for round in 0..args.rounds {
         let seed = report.seed.wrapping_add(round);
-        let history = requests::history(&mut Rng::with_seed(seed), LENGTH, &args.api);
+        let history = requests::history(&mut Random::new(seed), LENGTH, &args.api);
         let history: Vec<&RequestTemplate> = history.iter().collect();
         let replayed = replayer.replay(&history).await?;
         report.histories += 1;

@@ -1,6 +1,7 @@
 //! Key generation: no keys, or a uniform or Zipf distribution.
 
-use crate::random::Random;
+use crate::random;
+use chronik_base::Random;
 use serde::{Serialize, Serializer};
 use std::fmt;
 use std::str::FromStr;
@@ -97,9 +98,9 @@ impl Keys {
     pub fn choose(&self, random: &mut Random) -> Option<u64> {
         match self {
             Keys::None => None,
-            Keys::Uniform(count) => Some(random.below(*count)),
+            Keys::Uniform(count) => Some(random::below(random, *count)),
             Keys::Zipf(shares) => {
-                let point = random.unit();
+                let point = random::unit(random);
                 Some(shares.partition_point(|share| *share <= point) as u64)
             }
         }

@@ -4,9 +4,9 @@
 //! batch contained the same value twice.
 
 use crate::message::stamp::STAMP_LEN;
-use crate::random::Random;
+use crate::random;
 use anyhow::{Context, Result, bail};
-use chronik_base::text;
+use chronik_base::{Random, text};
 use serde::{Serialize, Serializer};
 use std::fmt;
 use std::path::PathBuf;
@@ -128,7 +128,7 @@ impl Payloads {
         match self {
             Payloads::Bytes { ratio } => {
                 let random = (size as f64 / ratio) as usize;
-                Random::new(number).append(random, out);
+                random::append(&mut Random::new(number), random, out);
                 out.extend(WORDS.iter().cycle().take(size - random));
             }
             Payloads::Lines { text, lines } => {

@@ -1,7 +1,8 @@
 //! Value sizes: fixed, uniform within a range, or from a weighted list.
 
-use crate::random::Random;
+use crate::random;
 use crate::units::Bytes;
+use chronik_base::Random;
 use serde::{Serialize, Serializer};
 use std::fmt;
 use std::str::FromStr;
@@ -113,9 +114,11 @@ impl Sizes {
     pub fn choose(&self, random: &mut Random) -> usize {
         match &self.spec {
             SizeSpec::Fixed(size) => size.0,
-            SizeSpec::Uniform(low, high) => low.0 + random.below((high.0 - low.0) as u64 + 1) as usize,
+            SizeSpec::Uniform(low, high) => {
+                low.0 + random::below(random, (high.0 - low.0) as u64 + 1) as usize
+            }
             SizeSpec::Weighted(sizes) => {
-                let mut point = random.below(self.weights);
+                let mut point = random::below(random, self.weights);
                 for (size, weight) in sizes {
                     match point.checked_sub(u64::from(*weight)) {
                         Some(rest) => point = rest,

@@ -1,9 +1,10 @@
 //! The record batches of a replay: JSON events that compress about as well as application events do.
 
 use crate::args::Compression;
-use crate::random::Random;
+use crate::random;
 use anyhow::{Context, Result};
 use bytes::Bytes;
+use chronik_base::Random;
 use chronik_records::{BatchBuilder, BatchOptions};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -54,7 +55,7 @@ fn event(random: &mut Random, now_ms: i64) -> String {
     const AGENT: &str = "Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/126.0.0.0 \
         Safari/537.36";
     let mut pick = |values: &[&'static str]| {
-        values.get(random.below(values.len() as u64) as usize).copied().unwrap_or_default()
+        values.get(random::below(random, values.len() as u64) as usize).copied().unwrap_or_default()
     };
     let kind = pick(&["page_view", "click", "search", "add_to_cart", "checkout"]);
     let country = pick(&["US", "DE", "BR", "IN", "JP", "FR", "GB", "CA"]);
@@ -62,11 +63,11 @@ fn event(random: &mut Random, now_ms: i64) -> String {
     let mut event = format!(
         "{{\"id\":\"{:016x}\",\"time\":{},\"type\":\"{kind}\",\"user\":{},\"country\":\"{country}\",\
          \"device\":\"{device}\",\"path\":\"/products/{}\",\"duration_ms\":{},\"agent\":\"{AGENT}",
-        random.next(),
-        now_ms - random.below(1000) as i64,
-        random.below(1_000_000),
-        random.below(10_000),
-        random.below(2_000),
+        random.u64(),
+        now_ms - random::below(random, 1000) as i64,
+        random::below(random, 1_000_000),
+        random::below(random, 10_000),
+        random::below(random, 2_000),
     );
     // The last field is long enough to fill any event.
     event.truncate(EVENT_BYTES - 2);

@@ -1,8 +1,9 @@
 //! Measures the rate at which a disk makes sequential writes durable.
 
 use crate::interrupt;
-use crate::random::Random;
+use crate::random;
 use anyhow::{Context, Result};
+use chronik_base::Random;
 use serde::Serialize;
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
@@ -36,7 +37,7 @@ pub fn measure(directory: &Path) -> Result<DiskRate> {
     let what = || format!("measuring the disk's rate in {}", directory.display());
     let mut buffer = Vec::new();
     // Random data, because storage may compress or skip zeros.
-    Random::new(0).append(WRITE_BYTES + ALIGNMENT, &mut buffer);
+    random::append(&mut Random::new(0), WRITE_BYTES + ALIGNMENT, &mut buffer);
     let aligned = buffer.get(buffer.as_ptr().addr().wrapping_neg() % ALIGNMENT..);
     let data = aligned.and_then(|aligned| aligned.get(..WRITE_BYTES)).with_context(what)?;
     let path = directory.join(format!(".chronik-bench-disk-rate-{}", std::process::id()));

@@ -2,21 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use chronik_base::Random;
+
 use super::super::cursor::Cursor;
 use super::*;
-
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, end: i64) -> i64 {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.0 >> 33) as i64 % end
-    }
-
-    fn choose<T: Copy>(&mut self, choices: &[T]) -> T {
-        choices[self.below(choices.len() as i64) as usize]
-    }
-}
 
 /// A timestamp, a partition and an offset.
 type Entry = (i64, i32, i64);
@@ -47,26 +36,26 @@ struct ModelPage {
 
 impl Model {
     fn new(seed: u64, partitions: i64, records_max: i64) -> Self {
-        let mut random = Random(seed);
-        let (is_ordered, rarity) = (random.below(2) == 0, random.choose(&[1, 1, 3, 40]));
-        let pace = random.choose(&[1, 2, 50]);
+        let mut random = Random::new(seed);
+        let (is_ordered, rarity) = (random.one_in(2), random.pick(&[1, 1, 3, 40]));
+        let pace = random.pick(&[1, 2, 50]);
         let mut log = |_| {
-            let start = random.choose(&[0, 17, 1 << 40]);
+            let start = random.pick(&[0, 17, 1 << 40]);
             let (mut offset, mut time, mut records) = (start, 0, Vec::new());
-            for _ in 0..random.below(records_max) {
+            for _ in 0..random.within_signed(0..records_max) {
                 // Transaction markers, aborted transactions and compaction leave gaps.
-                offset += random.choose(&[0, 0, 0, 0, 0, 0, 1, 1, 30, 100_000]);
-                time += random.below(pace);
-                let odd = random.choose(&[time, time, time - 40, time + 40, -1, i64::MAX, i64::MIN]);
+                offset += random.pick(&[0, 0, 0, 0, 0, 0, 1, 1, 30, 100_000]);
+                time += random.within_signed(0..pace);
+                let odd = random.pick(&[time, time, time - 40, time + 40, -1, i64::MAX, i64::MIN]);
                 let timestamp = if is_ordered { time } else { odd };
-                records.push((Hit { offset, timestamp }, random.below(rarity) == 0));
+                records.push((Hit { offset, timestamp }, random.one_in(rarity)));
                 offset += 1;
             }
-            ModelLog { offsets: start..offset + random.choose(&[0, 1, 500]), records }
+            ModelLog { offsets: start..offset + random.pick(&[0, 1, 500]), records }
         };
         let logs = (0..partitions).map(&mut log).collect();
-        let limit = if partitions > 100 { 500 } else { random.choose(&[1, 7, 50]) };
-        let has_outages = random.below(4) == 0;
+        let limit = if partitions > 100 { 500 } else { random.pick(&[1, 7, 50]) };
+        let has_outages = random.one_in(4);
         Self { random, logs, is_ordered, has_outages, limit, paused: 0 }
     }
 
@@ -84,16 +73,16 @@ impl Model {
 
     /// Responds like a scan with a small response limit, or like the index.
     fn read(&mut self, direction: Direction, request: &RangeRequest) -> RangeResult {
-        if self.has_outages && self.random.below(20) == 0 {
+        if self.has_outages && self.random.one_in(20) {
             return RangeResult::Failed("offline".to_owned());
         }
-        let is_index = self.random.below(8) == 0;
-        let span = self.random.choose(&[1, 100, i64::MAX]);
+        let is_index = self.random.one_in(8);
+        let span = self.random.pick(&[1, 100, i64::MAX]);
         let mut offsets =
             if is_index { direction.first(&request.unread, span) } else { request.window.clone() };
         let records = &self.logs[request.partition as usize].records;
         let mut within: Vec<_> = records.iter().filter(|(hit, _)| offsets.contains(&hit.offset)).collect();
-        let fit = self.random.choose(&[1, 9, 1_000, 1_000]);
+        let fit = self.random.pick(&[1, 9, 1_000, 1_000]);
         if let Some((surplus, _)) = within.get(fit).filter(|_| !is_index) {
             if direction == Direction::Older {
                 return RangeResult::TooLarge(surplus.offset - offsets.start);
@@ -121,10 +110,10 @@ impl Model {
             let before = merge.remaining();
             loop {
                 let requests = merge.advance();
-                if requests.is_empty() || merge.unvisited().is_empty() && self.random.below(12) == 0 {
+                if requests.is_empty() || merge.unvisited().is_empty() && self.random.one_in(12) {
                     break;
                 }
-                let served = 1 + self.random.below(requests.len() as i64) as usize;
+                let served = 1 + self.random.index(requests.len());
                 for request in &requests[..served] {
                     merge.apply(request.partition, self.read(direction, request));
                 }
@@ -166,20 +155,20 @@ impl Model {
     }
 
     fn check(&mut self) {
-        let direction = self.random.choose(&[Direction::Older, Direction::Newer]);
+        let direction = self.random.pick(&[Direction::Older, Direction::Newer]);
         let edge =
             |log: &ModelLog| if direction == Direction::Older { log.offsets.end } else { log.offsets.start };
         let start = Cursor(self.logs.iter().map(|log| Some(edge(log))).collect());
         let pages = self.walk(&start, direction);
         // Turning around on any page yields exactly the records of the pages before it.
-        let turn = self.random.below(pages.len() as i64) as usize;
+        let turn = self.random.index(pages.len());
         let entries = |pages: &[ModelPage]| -> BTreeSet<Entry> {
             pages.iter().flat_map(|page| page.entries.clone()).collect()
         };
         assert_eq!(entries(&self.walk(&pages[turn].back, direction.reversed())), entries(&pages[..turn]));
         // Compaction between two pages removes only what it deletes.
         for log in &mut self.logs {
-            log.records.retain(|_| self.random.below(2) == 0);
+            log.records.retain(|_| self.random.one_in(2));
         }
         self.walk(&pages[turn].next, direction);
     }

@@ -13,6 +13,7 @@ use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+pub use chronik_base::Random;
 use chronik_base::{Chunk, Clock, Uuid};
 use chronik_log::disk::Disk;
 use chronik_log::{
@@ -193,20 +194,6 @@ pub fn hold_writer(disk: &SimulatedDisk) -> Sender<()> {
         let _ = let_go.recv();
     });
     held
-}
-
-/// A seeded random number generator.
-pub struct Random(pub u64);
-
-impl Random {
-    /// Returns a number below `n`.
-    pub fn below(&mut self, n: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (z ^ (z >> 31)) % n.max(1)
-    }
 }
 
 /// The seeds that `SEEDS` names, as `from..to` or a single one.

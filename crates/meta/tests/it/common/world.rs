@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use chronik_base::Uuid;
+use chronik_base::{Random, Uuid};
 use chronik_meta::{AlterPartition, Command, Image, Partition, TopicChange};
 
 const BROKERS: i32 = 5;
@@ -52,18 +52,11 @@ fn topic_id(number: u8) -> Uuid {
     Uuid([number; 16])
 }
 
-/// A number below `below`, taken from `random`.
-fn draw(random: &mut u64, below: usize) -> usize {
-    let drawn = *random % below as u64;
-    *random = (*random / below as u64) ^ random.wrapping_mul(0x2545_F491_4F6C_DD1D).rotate_left(17);
-    drawn as usize
-}
-
 impl World {
-    /// One event: `kind` (below 1000) chooses what happens, `random` to which broker or partition.
-    pub fn step(&mut self, kind: u32, mut random: u64) {
-        let r = &mut random;
-        let broker = 1 + draw(r, BROKERS as usize) as i32;
+    /// One event: `kind` (below 1000) chooses what happens, `seed` to which broker or partition.
+    pub fn step(&mut self, kind: u32, seed: u64) {
+        let r = &mut Random::new(seed);
+        let broker = 1 + r.index(BROKERS as usize) as i32;
         match kind {
             0..20 => self.register(broker, false),
             20..24 => self.register(broker, true),
@@ -152,15 +145,15 @@ impl World {
         assert!(self.run(command(id, epoch)));
     }
 
-    fn create(&mut self, r: &mut u64) {
+    fn create(&mut self, r: &mut Random) {
         let mut replicas = || -> Vec<i32> {
-            let count = 1 + draw(r, 4);
+            let count = 1 + r.index(4);
             let mut all: Vec<i32> = (1..=BROKERS).collect();
-            (0..count).map(|_| all.remove(draw(r, all.len()))).collect()
+            (0..count).map(|_| all.remove(r.index(all.len()))).collect()
         };
         let assignments: Vec<Vec<i32>> = (0..3).map(|_| replicas()).collect();
         if self.image.topic_count() >= 3 {
-            let topic = topic_id(1 + draw(r, usize::from(self.made)) as u8);
+            let topic = topic_id(1 + r.index(usize::from(self.made)) as u8);
             if let Some(known) = self.image.topic_by_id(&topic)
                 && known.partitions.len() < 40
             {
@@ -169,7 +162,7 @@ impl World {
             }
             return;
         }
-        let min = 1 + draw(r, 3);
+        let min = 1 + r.index(3);
         let configs = BTreeMap::from([("min.insync.replicas".to_owned(), min.to_string())]);
         self.made = self.made.checked_add(1).unwrap();
         let (id, name) = (topic_id(self.made), format!("t{}", self.made));
@@ -178,18 +171,18 @@ impl World {
         }
     }
 
-    fn configure(&mut self, r: &mut u64) {
-        let change = match draw(r, 30) {
+    fn configure(&mut self, r: &mut Random) {
+        let change = match r.index(30) {
             0 => ("unclean.leader.election.enable", Some("true".to_owned())),
             1 => ("unclean.leader.election.enable", None),
             2..8 => ("min.insync.replicas", None),
-            _ => ("min.insync.replicas", Some((1 + draw(r, 4)).to_string())),
+            _ => ("min.insync.replicas", Some((1 + r.index(4)).to_string())),
         };
         let changes = vec![(change.0.to_owned(), change.1)];
         match self.a_partition(r) {
             // An unclean election spoils the partition for this check. So they stay rare: for single
             // topics, and switched off again at once.
-            Some(((topic, _), _)) if draw(r, 3) > 0 || change.0.starts_with("unclean") => {
+            Some(((topic, _), _)) if r.index(3) > 0 || change.0.starts_with("unclean") => {
                 let topic = topic_id(topic);
                 let off = vec![("unclean.leader.election.enable".to_owned(), None)];
                 self.run(Command::AlterTopicConfigs { topic, changes });
@@ -202,25 +195,25 @@ impl World {
         }
     }
 
-    fn forget(&mut self, r: &mut u64) {
+    fn forget(&mut self, r: &mut Random) {
         let Some(((topic, _), _)) = self.a_partition(r) else { return };
         if self.made < 200 {
             assert!(self.run(Command::DeleteTopic { id: topic_id(topic) }));
         }
     }
 
-    fn elect(&mut self, r: &mut u64) {
+    fn elect(&mut self, r: &mut Random) {
         let Some(((topic, partition), _)) = self.a_partition(r) else { return };
-        let unclean = draw(r, 12) == 0;
+        let unclean = r.index(12) == 0;
         self.run(Command::ElectLeader { topic: topic_id(topic), partition, unclean });
     }
 
-    fn reassign(&mut self, r: &mut u64) {
+    fn reassign(&mut self, r: &mut Random) {
         let Some(((topic, partition), known)) = self.a_partition(r) else { return };
         let was_reassigned = known.is_reassigned();
-        let target = (draw(r, 5) > 0).then(|| {
+        let target = (r.index(5) > 0).then(|| {
             let mut all: Vec<i32> = (1..=BROKERS).collect();
-            (0..1 + draw(r, 3)).map(|_| all.remove(draw(r, all.len()))).collect()
+            (0..1 + r.index(3)).map(|_| all.remove(r.index(all.len()))).collect()
         });
         let cancelled = target.is_none();
         if self.run(Command::Reassign { topic: topic_id(topic), partition, target }) && cancelled {
@@ -229,16 +222,16 @@ impl World {
         }
     }
 
-    fn a_partition(&self, r: &mut u64) -> Option<(Key, Partition)> {
+    fn a_partition(&self, r: &mut Random) -> Option<(Key, Partition)> {
         let all = partitions(&self.image);
-        (!all.is_empty()).then(|| all[draw(r, all.len())].clone())
+        (!all.is_empty()).then(|| all[r.index(all.len())].clone())
     }
 
     /// One of the partitions that `leader` thinks it leads.
-    fn led_by(&self, leader: i32, r: &mut u64) -> Option<(Key, Partition)> {
+    fn led_by(&self, leader: i32, r: &mut Random) -> Option<(Key, Partition)> {
         let mut led = partitions(self.views.get(&leader)?);
         led.retain(|(_, partition)| partition.leader == leader);
-        (!led.is_empty()).then(|| led.swap_remove(draw(r, led.len())))
+        (!led.is_empty()).then(|| led.swap_remove(r.index(led.len())))
     }
 
     /// Whether `follower`, in its own view, follows the leader of that epoch.
@@ -248,15 +241,15 @@ impl World {
     }
 
     /// A leader proposes an ISR, based on the image that it knows. New members have caught up before.
-    fn propose(&mut self, leader: i32, r: &mut u64) {
+    fn propose(&mut self, leader: i32, r: &mut Random) {
         let Some((key, known)) = self.led_by(leader, r) else { return };
         if self.pending.contains_key(&(key, leader)) {
             return;
         }
         let mut isr = Vec::new();
         for id in known.replicas.iter().copied() {
-            let joins = self.follows(id, key, known.leader_epoch) && draw(r, 4) > 0;
-            let stays = known.isr.contains(&id) && draw(r, 4) > 0;
+            let joins = self.follows(id, key, known.leader_epoch) && r.index(4) > 0;
+            let stays = known.isr.contains(&id) && r.index(4) > 0;
             if id != leader && !joins && !stays {
                 continue;
             }
@@ -276,11 +269,11 @@ impl World {
     }
 
     /// A proposal arrives.
-    fn decide(&mut self, r: &mut u64) {
+    fn decide(&mut self, r: &mut Random) {
         if self.proposals.is_empty() {
             return;
         }
-        let proposal = self.proposals.swap_remove(draw(r, self.proposals.len()));
+        let proposal = self.proposals.swap_remove(r.index(self.proposals.len()));
         let (key, leader) = ((proposal.topic.0[0], proposal.partition), proposal.leader);
         let epochs = (proposal.leader_epoch, proposal.partition_epoch);
         if self.run(Command::AlterPartition(proposal)) {
@@ -297,7 +290,7 @@ impl World {
 
     /// A leader gets a record acknowledged by every replica that it has to count: the ISR that it knows and
     /// the one that it proposed.
-    fn acknowledge(&mut self, leader: i32, r: &mut u64) {
+    fn acknowledge(&mut self, leader: i32, r: &mut Random) {
         let Some((key, known)) = self.led_by(leader, r) else { return };
         let view = &self.views[&leader];
         let needed = known.needed_in_sync(view.min_in_sync(view.topic_by_id(&topic_id(key.0)).unwrap()));

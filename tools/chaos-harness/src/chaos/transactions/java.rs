@@ -4,6 +4,7 @@ use super::history::Topic;
 use super::{BANK, JavaEnvironment, panicked};
 use crate::chaos::java;
 use anyhow::{Context, Result, bail, ensure};
+use chronik_base::Random;
 use std::fs::File;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
@@ -59,13 +60,13 @@ impl Java {
             .stdout(Stdio::null());
         let state = Arc::<State>::default();
         let thread = std::thread::spawn({
-            let (state, mut random) = (state.clone(), fastrand::Rng::with_seed(seed));
+            let (state, mut random) = (state.clone(), Random::new(seed));
             move || {
                 while !state.stop.load(Ordering::SeqCst) {
                     command.stderr(log.try_clone().context("the log of the Java processors")?);
                     let process = command.spawn().context("starting java")?;
                     state.starts.fetch_add(1, Ordering::Relaxed);
-                    watch(process, Duration::from_secs(random.u64(STAYS)), &state)?;
+                    watch(process, Duration::from_secs(random.within(STAYS)), &state)?;
                 }
                 Ok(())
             }

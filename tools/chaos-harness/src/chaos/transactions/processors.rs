@@ -5,6 +5,7 @@ use super::client::Client;
 use super::history::Topic;
 use super::{BANK, once, panicked};
 use anyhow::{Context, Result};
+use chronik_base::Random;
 use rdkafka::consumer::{BaseConsumer, Consumer, ConsumerContext, Rebalance};
 use rdkafka::error::KafkaError;
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
@@ -41,11 +42,11 @@ impl Processors {
         let state = Arc::<State>::default();
         let threads = (0..MEMBERS).map(|number| {
             let (clients, state) = (clients.clone(), state.clone());
-            let mut random = fastrand::Rng::with_seed(seed ^ (number + 100) << 32);
+            let mut random = Random::new(seed ^ (number + 100) << 32);
             std::thread::spawn(move || {
                 while !state.stop.load(Ordering::SeqCst) {
                     state.starts.fetch_add(1, Ordering::Relaxed);
-                    let until = Instant::now() + Duration::from_millis(random.u64(STAYS));
+                    let until = Instant::now() + Duration::from_millis(random.within(STAYS));
                     let mut member = Member::start(&clients, number)?;
                     while Instant::now() < until && !state.stop.load(Ordering::SeqCst) {
                         if !member.step(&mut random)? {
@@ -125,23 +126,23 @@ impl Member {
     }
 
     /// Processes the available records. Returns false if the member must be restarted.
-    fn step(&mut self, random: &mut fastrand::Rng) -> Result<bool> {
+    fn step(&mut self, random: &mut Random) -> Result<bool> {
         let batch = self.read();
         if batch.is_empty() {
             return Ok(true);
         }
         let Some(client) = self.client.take() else { return Ok(false) };
         client.begin()?;
-        if random.u8(0..100) < 3 {
+        if random.chance(3) {
             // Drop the client with the batch partly written.
-            let _ = write(&client, &batch[..random.usize(0..batch.len())]);
-            client.flush(Duration::from_millis(random.u64(0..50)));
+            let _ = write(&client, &batch[..random.index(batch.len())]);
+            client.flush(Duration::from_millis(random.below(50)));
             return Ok(false);
         }
         let group = self.consumer.group_metadata().context("the consumer has no group")?;
         let is_whole =
             write(&client, &batch).is_ok() && client.send_offsets(&next_offsets(&batch)?, &group)?;
-        let ended = if is_whole && random.u8(0..100) >= 3 { client.commit()? } else { client.abort()? };
+        let ended = if is_whole && !random.chance(3) { client.commit()? } else { client.abort()? };
         self.client = ended.client;
         Ok((ended.is_committed || self.go_back(&batch)) && self.client.is_some())
     }

@@ -8,6 +8,7 @@ use super::bank::{Id, Ledger, Leg, Outcome};
 use super::client::Client;
 use crate::chaos::load::Pace;
 use anyhow::{Result, bail};
+use chronik_base::Random;
 use rdkafka::ClientConfig;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,7 +19,7 @@ const PRODUCERS: u16 = 2;
 /// Transfers per second for each producer.
 const RATE: f64 = 15.0;
 const ACCOUNTS: u32 = 60;
-const LEGS: std::ops::RangeInclusive<usize> = 2..=5;
+const LEGS: std::ops::Range<u64> = 2..6;
 const AMOUNT: i64 = 1000;
 /// Slower transfers are printed, for correlation with the node logs.
 const WORTH_A_LINE: Duration = Duration::from_secs(5);
@@ -36,7 +37,7 @@ impl TransferProducers {
             let producer = TransferProducer {
                 number,
                 clients: clients.clone(),
-                random: fastrand::Rng::with_seed(seed ^ u64::from(number) << 32),
+                random: Random::new(seed ^ u64::from(number) << 32),
                 ledger: Ledger::default(),
             };
             let stop = stop.clone();
@@ -68,7 +69,7 @@ impl Drop for TransferProducers {
 struct TransferProducer {
     number: u16,
     clients: ClientConfig,
-    random: fastrand::Rng,
+    random: Random,
     ledger: Ledger,
 }
 
@@ -119,14 +120,14 @@ impl TransferProducer {
             None => self.client()?,
         };
         producer.begin()?;
-        let (before, after) = legs.split_at(self.random.usize(0..=legs.len()));
+        let (before, after) = legs.split_at(self.random.index(legs.len() + 1));
         let is_sent = send(&producer, before).is_ok();
-        let (outcome, stays) = match self.random.u8(0..100) {
+        let (outcome, stays) = match self.random.below(100) {
             // Drop the client with an open transaction.
             0..4 => (Outcome::Aborted, None),
             // A new producer with the same id fences this one before it continues.
             4..8 => {
-                producer.flush(Duration::from_millis(self.random.u64(0..50)));
+                producer.flush(Duration::from_millis(self.random.below(50)));
                 let successor = self.client()?;
                 // Writes of the fenced producer must not be visible either.
                 let _ = send(&producer, after);
@@ -137,7 +138,7 @@ impl TransferProducer {
             }
             // Drop the client during the commit.
             8..12 if is_sent && send(&producer, after).is_ok() => {
-                match producer.commit_in_vain(Duration::from_millis(self.random.u64(0..20))) {
+                match producer.commit_in_vain(Duration::from_millis(self.random.below(20))) {
                     true => (Outcome::Committed, Some(producer)),
                     false => (Outcome::Unknown, None),
                 }
@@ -148,7 +149,7 @@ impl TransferProducer {
             }
             // Abort on purpose, or because the client rejects further records in this transaction.
             _ => {
-                producer.flush(Duration::from_millis(self.random.u64(0..50)));
+                producer.flush(Duration::from_millis(self.random.below(50)));
                 (Outcome::Aborted, producer.abort()?.client)
             }
         };
@@ -160,15 +161,18 @@ impl TransferProducer {
     /// Draws a transfer between accounts on different partitions, sorted by account. The amounts sum to zero.
     fn draw(&mut self, id: Id) -> Vec<Leg> {
         let (_, partitions) = BANK;
-        let count = self.random.usize(LEGS);
-        let mut places = self.random.choose_multiple(0..partitions as u32, count);
+        let count = self.random.within(LEGS) as usize;
+        let mut places: Vec<u32> = (0..partitions as u32).collect();
+        self.random.shuffle(&mut places);
+        places.truncate(count);
         places.sort_unstable();
         let mut left = 0;
         let mut legs: Vec<Leg> = places
             .into_iter()
             .map(|place| {
-                let account = place + partitions as u32 * self.random.u32(0..ACCOUNTS / partitions as u32);
-                let amount = self.random.i64(-AMOUNT..=AMOUNT);
+                let account = place
+                    + partitions as u32 * self.random.below(u64::from(ACCOUNTS / partitions as u32)) as u32;
+                let amount = self.random.within_signed(-AMOUNT..AMOUNT + 1);
                 left += amount;
                 Leg { id, account, amount }
             })

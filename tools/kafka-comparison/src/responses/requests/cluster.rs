@@ -1,5 +1,6 @@
 //! Requests for quotas, reassignments and leader elections.
 
+use chronik_base::Random;
 use chronik_kafka_comparison::ANY_VERSION;
 use chronik_protocol::Str;
 use chronik_protocol::messages::alter_client_quotas::{
@@ -13,7 +14,6 @@ use chronik_protocol::messages::elect_leaders::{ElectLeadersRequest, TopicPartit
 use chronik_protocol::messages::list_partition_reassignments::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsTopics,
 };
-use fastrand::Rng;
 
 use super::{TOPICS, name, pick, several, some};
 use crate::namespace::Namespace;
@@ -29,7 +29,7 @@ fn entity_name(namespace: &Namespace, kind: &str, name: &str) -> Str {
     if kind == "ip" { namespace.quota_address() } else { namespace.name(name) }
 }
 
-pub fn alter_quotas(random: &mut Rng) -> RequestTemplate {
+pub fn alter_quotas(random: &mut Random) -> RequestTemplate {
     let entries = several(random, 2, |random| {
         let entity = several(random, 2, |random| (pick(random, &KINDS), pick(random, &NAMES)));
         let changes = several(random, 2, |random| QuotaChange {
@@ -46,11 +46,11 @@ pub fn alter_quotas(random: &mut Rng) -> RequestTemplate {
             )
             .into(),
             value: pick(random, &[1e9, 1e9, 1e9, 1.5e9, 0.0, -1.0]),
-            remove: random.u8(..4) == 0,
+            remove: random.one_in(4),
         });
         (entity, changes)
     });
-    let validate_only = random.u8(..5) == 0;
+    let validate_only = random.one_in(5);
     let make = move |namespace: &Namespace| AlterClientQuotasRequest {
         entries: entries
             .iter()
@@ -70,11 +70,11 @@ pub fn alter_quotas(random: &mut Rng) -> RequestTemplate {
     RequestTemplate::new(ANY_VERSION, make, |_, _| {})
 }
 
-pub fn describe_quotas(random: &mut Rng) -> RequestTemplate {
+pub fn describe_quotas(random: &mut Random) -> RequestTemplate {
     const EXACT: i8 = 0;
     // An empty filter would match the quotas of all histories.
     let components = some(random, 2, |random| (pick(random, &KINDS), pick(random, &NAMES)));
-    let strict = random.bool();
+    let strict = random.one_in(2);
     let make = move |namespace: &Namespace| DescribeClientQuotasRequest {
         components: components
             .iter()
@@ -89,7 +89,7 @@ pub fn describe_quotas(random: &mut Rng) -> RequestTemplate {
     RequestTemplate::new(ANY_VERSION, make, |_, _| {})
 }
 
-pub fn reassign(random: &mut Rng) -> RequestTemplate {
+pub fn reassign(random: &mut Random) -> RequestTemplate {
     let topics = several(random, 2, |random| {
         let partitions = several(random, 2, |random| ReassignablePartition {
             partition_index: pick(random, &PARTITIONS),
@@ -100,7 +100,7 @@ pub fn reassign(random: &mut Rng) -> RequestTemplate {
         });
         (name(random, &TOPICS), partitions)
     });
-    let allow_replication_factor_change = random.bool();
+    let allow_replication_factor_change = random.one_in(2);
     let make = move |namespace: &Namespace| AlterPartitionReassignmentsRequest {
         allow_replication_factor_change,
         topics: topics
@@ -115,8 +115,8 @@ pub fn reassign(random: &mut Rng) -> RequestTemplate {
     RequestTemplate::new(ANY_VERSION, make, |_, _| {})
 }
 
-pub fn reassignments(random: &mut Rng) -> RequestTemplate {
-    let topics = (random.u8(..4) > 0).then(|| {
+pub fn reassignments(random: &mut Random) -> RequestTemplate {
+    let topics = (!random.one_in(4)).then(|| {
         several(random, 2, |random| {
             (name(random, &TOPICS), several(random, 2, |random| pick(random, &PARTITIONS)))
         })
@@ -131,7 +131,7 @@ pub fn reassignments(random: &mut Rng) -> RequestTemplate {
     RequestTemplate::new(ANY_VERSION, make, |_, _| {})
 }
 
-pub fn elect(random: &mut Rng) -> RequestTemplate {
+pub fn elect(random: &mut Random) -> RequestTemplate {
     let topics = several(random, 2, |random| {
         (name(random, &TOPICS), several(random, 2, |random| pick(random, &PARTITIONS)))
     });

@@ -1,5 +1,6 @@
 //! Requests for groups of the consumer protocol (KIP-848).
 
+use chronik_base::Random;
 use chronik_kafka_comparison::ANY_VERSION;
 use chronik_protocol::Str;
 use chronik_protocol::messages::consumer_group_describe::ConsumerGroupDescribeRequest;
@@ -10,7 +11,6 @@ use chronik_protocol::messages::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
 use chronik_protocol::messages::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestGroup};
-use fastrand::Rng;
 
 use super::members::{Epoch, Sender, TOPIC_SIZES, rarely};
 use super::{GROUPS, name, pick, several};
@@ -26,19 +26,19 @@ const REBALANCE_TIMEOUT_MS: i32 = 60_000;
 const SUBSCRIPTIONS: [&[&str]; 8] =
     [&["a"], &["a"], &["a"], &["b"], &["a", "b"], &["c"], &["a", "a"], &["nothere"]];
 
-pub fn heartbeat(random: &mut Rng) -> RequestTemplate {
+pub fn heartbeat(random: &mut Random) -> RequestTemplate {
     let sender = Sender::random(random);
     // A client sends every field when it joins and after an error, and otherwise only what has changed.
-    let is_full = random.u8(..4) == 0;
+    let is_full = random.one_in(4);
     let (omitted, topics) =
-        (random.u8(..30), rarely(random, 30, &[&[][..]]).unwrap_or_else(|| pick(random, &SUBSCRIPTIONS)));
-    let (resubscribes, reports) = (random.u8(..6) == 0, random.u8(..3) > 0);
+        (random.below(30), rarely(random, 30, &[&[][..]]).unwrap_or_else(|| pick(random, &SUBSCRIPTIONS)));
+    let (resubscribes, reports) = (random.one_in(6), !random.one_in(3));
     // The rack never changes, because only Chronik would rebalance.
     let rack = rarely(random, 30, &[""]).unwrap_or("rack");
     let server_assignor = rarely(random, 12, &["uniform", "range", "range", "none"]).map(Str::from_static);
     let make = move |namespace: &Namespace| {
         let member_epoch = sender.epoch(namespace);
-        let has = |field: u8| (is_full || member_epoch == 0) && omitted != field;
+        let has = |field: u64| (is_full || member_epoch == 0) && omitted != field;
         let owned = if member_epoch == 0 { Vec::new() } else { sender.state(namespace).partitions };
         ConsumerGroupHeartbeatRequest {
             group_id: namespace.name(sender.group),
@@ -70,7 +70,7 @@ fn learn(sender: Sender, response: &mut ConsumerGroupHeartbeatResponse, namespac
 
 /// Subscribes by regex. Kafka resolves it in the background, at most every 10 s per group, and with an epoch of its own.
 /// So each regex has its own group, the heartbeat is repeated until it has an assignment, and epochs are not compared.
-pub fn heartbeat_with_regex(random: &mut Rng) -> RequestTemplate {
+pub fn heartbeat_with_regex(random: &mut Random) -> RequestTemplate {
     // Each with its group, and whether it matches a topic.
     let (pattern, group, matches) = pick(
         random,
@@ -103,9 +103,9 @@ pub fn heartbeat_with_regex(random: &mut Rng) -> RequestTemplate {
     template.until(move |exchange: &Exchange| !matches || exchange.count("topic_id") > 0)
 }
 
-pub fn describe(random: &mut Rng) -> RequestTemplate {
+pub fn describe(random: &mut Random) -> RequestTemplate {
     let groups = several(random, 2, |random| name(random, &GROUPS));
-    let include_authorized_operations = random.bool();
+    let include_authorized_operations = random.one_in(2);
     let make = move |namespace: &Namespace| ConsumerGroupDescribeRequest {
         group_ids: namespace.names(&groups),
         include_authorized_operations,
@@ -120,11 +120,11 @@ pub fn describe(random: &mut Rng) -> RequestTemplate {
 }
 
 /// Commits for all partitions of a topic, so that the result does not depend on which of them the member has.
-pub fn commit(random: &mut Rng) -> RequestTemplate {
+pub fn commit(random: &mut Random) -> RequestTemplate {
     let sender =
         Sender { epoch: Epoch::Current(pick(random, &[0, 0, 0, -1, -1, -2, 1])), ..Sender::random(random) };
     let (topic, size) = pick(random, &TOPIC_SIZES);
-    let committed_offset = random.i64(0..100);
+    let committed_offset = random.within_signed(0..100);
     let partition = move |partition_index| OffsetCommitRequestPartition {
         partition_index,
         committed_offset,
@@ -145,11 +145,11 @@ pub fn commit(random: &mut Rng) -> RequestTemplate {
     RequestTemplate::new(ANY_VERSION, make, |_, _| {})
 }
 
-pub fn offsets(random: &mut Rng) -> RequestTemplate {
+pub fn offsets(random: &mut Random) -> RequestTemplate {
     let epoch = pick(random, &[Epoch::Current(0), Epoch::Current(0), Epoch::Current(-1), Epoch::Fixed(-1)]);
     let sender = Sender { epoch, ..Sender::random(random) };
     // Kafka throws on an epoch without a member id.
-    let has_id = matches!(epoch, Epoch::Current(_)) || random.bool();
+    let has_id = matches!(epoch, Epoch::Current(_)) || random.one_in(2);
     let make = move |namespace: &Namespace| OffsetFetchRequest {
         groups: vec![OffsetFetchRequestGroup {
             group_id: namespace.name(sender.group),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use chronik_base::{ErrorCode, Uuid};
+use chronik_base::{ErrorCode, Random, Uuid};
 use chronik_kafka_comparison::ANY_VERSION;
 use chronik_protocol::Str;
 use chronik_protocol::messages::delete_groups::DeleteGroupsRequest;
@@ -22,7 +22,6 @@ use chronik_protocol::messages::offset_fetch::{
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
 };
 use chronik_protocol::messages::sync_group::{SyncGroupRequest, SyncGroupRequestAssignment};
-use fastrand::Rng;
 
 use super::{GROUPS, TOPICS, TRANSACTIONS, any_topic, name, pick, several};
 use crate::namespace::Namespace;
@@ -40,8 +39,8 @@ const PARTITIONS: [i32; 6] = [0, 0, 0, 1, 2, -1];
 /// The sender of a request: a member's index and an offset to its generation, or `None` for a non-member.
 pub type Sender = Option<(usize, i32)>;
 
-pub fn sender(random: &mut Rng) -> Sender {
-    (random.u8(..3) > 0).then(|| (random.usize(..3), pick(random, &[0, 0, 0, 0, 1, -1])))
+pub fn sender(random: &mut Random) -> Sender {
+    (!random.one_in(3)).then(|| (random.index(3), pick(random, &[0, 0, 0, 0, 1, -1])))
 }
 
 /// Returns a member's id and generation, or the values that a client outside any group sends.
@@ -52,11 +51,11 @@ pub fn identity(namespace: &Namespace, sender: Sender) -> (Str, i32) {
 }
 
 /// Occasionally returns the instance id of a static member.
-fn instance(random: &mut Rng) -> Option<Str> {
-    (random.u8(..5) == 0).then(|| Str::from_static("instance"))
+fn instance(random: &mut Random) -> Option<Str> {
+    random.one_in(5).then(|| Str::from_static("instance"))
 }
 
-pub fn commit(random: &mut Rng) -> RequestTemplate {
+pub fn commit(random: &mut Random) -> RequestTemplate {
     let group = name(random, &GROUPS);
     let sender = sender(random);
     let group_instance_id = instance(random);
@@ -72,7 +71,7 @@ pub fn commit(random: &mut Rng) -> RequestTemplate {
         });
         (any_topic(random), partitions)
     });
-    let by_id = random.u8(..4) == 0;
+    let by_id = random.one_in(4);
     let versions = if by_id { COMMIT_BY_NAME + 1..=i16::MAX } else { 0..=COMMIT_BY_NAME };
     let make = move |namespace: &Namespace| {
         let (member_id, generation) = identity(namespace, sender);
@@ -95,17 +94,17 @@ pub fn commit(random: &mut Rng) -> RequestTemplate {
     RequestTemplate::new(versions, make, |_, _| {})
 }
 
-pub fn offsets(random: &mut Rng) -> RequestTemplate {
+pub fn offsets(random: &mut Random) -> RequestTemplate {
     let groups = several(random, 2, |random| {
-        let topics = (random.u8(..3) > 0).then(|| {
+        let topics = (!random.one_in(3)).then(|| {
             several(random, 2, |random| {
                 (name(random, &TOPICS), several(random, 2, |random| pick(random, &PARTITIONS)))
             })
         });
         (name(random, &GROUPS), topics)
     });
-    let by_id = random.u8(..4) == 0;
-    let require_stable = random.bool();
+    let by_id = random.one_in(4);
+    let require_stable = random.one_in(2);
     let first = if groups.len() == 1 { 2 } else { OFFSETS_OF_GROUPS_FROM };
     let versions = if by_id { OFFSETS_BY_NAME + 1..=i16::MAX } else { first..=OFFSETS_BY_NAME };
     let make = move |namespace: &Namespace| {
@@ -137,7 +136,7 @@ pub fn offsets(random: &mut Rng) -> RequestTemplate {
     RequestTemplate::new(versions, make, |_, _| {})
 }
 
-pub fn delete_offsets(random: &mut Rng) -> RequestTemplate {
+pub fn delete_offsets(random: &mut Random) -> RequestTemplate {
     let group = name(random, &GROUPS);
     let topics = several(random, 2, |random| {
         let partitions = several(random, 2, |random| OffsetDeleteRequestPartition {
@@ -158,7 +157,7 @@ pub fn delete_offsets(random: &mut Rng) -> RequestTemplate {
     RequestTemplate::new(ANY_VERSION, make, |_, _| {})
 }
 
-pub fn delete(random: &mut Rng) -> RequestTemplate {
+pub fn delete(random: &mut Random) -> RequestTemplate {
     let groups = several(random, 2, |random| name(random, &GROUPS));
     let make = move |namespace: &Namespace| DeleteGroupsRequest {
         groups_names: groups.iter().map(|name| namespace.name(name)).collect(),
@@ -166,9 +165,9 @@ pub fn delete(random: &mut Rng) -> RequestTemplate {
     RequestTemplate::new(ANY_VERSION, make, |_, _| {})
 }
 
-pub fn describe(random: &mut Rng) -> RequestTemplate {
+pub fn describe(random: &mut Random) -> RequestTemplate {
     let groups = several(random, 3, |random| name(random, &GROUPS));
-    let include_authorized_operations = random.bool();
+    let include_authorized_operations = random.one_in(2);
     let make = move |namespace: &Namespace| DescribeGroupsRequest {
         groups: groups.iter().map(|name| namespace.name(name)).collect(),
         include_authorized_operations,
@@ -176,7 +175,7 @@ pub fn describe(random: &mut Rng) -> RequestTemplate {
     RequestTemplate::new(ANY_VERSION, make, |_, _| {})
 }
 
-pub fn list(random: &mut Rng) -> RequestTemplate {
+pub fn list(random: &mut Random) -> RequestTemplate {
     let states = [
         "Empty",
         "stable",
@@ -190,7 +189,8 @@ pub fn list(random: &mut Rng) -> RequestTemplate {
     ];
     let types = ["classic", "Classic", "consumer", "share", "Streams", "none"];
     let mut filter = |some: &[&'static str]| {
-        let words = if random.bool() { Vec::new() } else { several(random, 2, |random| pick(random, some)) };
+        let words =
+            if random.one_in(2) { Vec::new() } else { several(random, 2, |random| pick(random, some)) };
         words.into_iter().map(Str::from_static).collect()
     };
     let request = ListGroupsRequest { states_filter: filter(&states), types_filter: filter(&types) };
@@ -201,7 +201,7 @@ pub fn list(random: &mut Rng) -> RequestTemplate {
     )
 }
 
-pub fn find_coordinators(random: &mut Rng) -> RequestTemplate {
+pub fn find_coordinators(random: &mut Random) -> RequestTemplate {
     // Type 2 is the share coordinator, which only Kafka's brokers call.
     let key_type = pick(random, &[0, 0, 0, 1, 1, 3, -1]);
     let keys = several(random, 2, |random| name(random, if key_type == 1 { &TRANSACTIONS } else { &GROUPS }));
@@ -214,9 +214,9 @@ pub fn find_coordinators(random: &mut Rng) -> RequestTemplate {
     RequestTemplate::new(first..=i16::MAX, make, |_, _| {})
 }
 
-pub fn join(random: &mut Rng) -> RequestTemplate {
+pub fn join(random: &mut Random) -> RequestTemplate {
     let group = name(random, &GROUPS);
-    let member = (random.u8(..3) > 0).then(|| random.usize(..3));
+    let member = (!random.one_in(3)).then(|| random.index(3));
     let group_instance_id = instance(random);
     let mut protocols = several(random, 2, |random| JoinGroupRequestProtocol {
         name: pick(random, &["range", "range", "range", "sticky"]).into(),
@@ -245,11 +245,11 @@ pub fn join(random: &mut Rng) -> RequestTemplate {
     })
 }
 
-pub fn sync(random: &mut Rng) -> RequestTemplate {
+pub fn sync(random: &mut Random) -> RequestTemplate {
     let group = name(random, &GROUPS);
     let sender = sender(random);
-    let assigned = several(random, 2, |random| (random.usize(..3), pick(random, &[&b"this"[..], b"that"])));
-    let names = random.u8(..8) > 0;
+    let assigned = several(random, 2, |random| (random.index(3), pick(random, &[&b"this"[..], b"that"])));
+    let names = !random.one_in(8);
     let make = move |namespace: &Namespace| {
         let (member_id, generation_id) = identity(namespace, sender);
         SyncGroupRequest {
@@ -271,7 +271,7 @@ pub fn sync(random: &mut Rng) -> RequestTemplate {
     RequestTemplate::new(ANY_VERSION, make, |_, _| {})
 }
 
-pub fn heartbeat(random: &mut Rng) -> RequestTemplate {
+pub fn heartbeat(random: &mut Random) -> RequestTemplate {
     let group = name(random, &GROUPS);
     let sender = sender(random);
     let group_instance_id = instance(random);
@@ -283,9 +283,9 @@ pub fn heartbeat(random: &mut Rng) -> RequestTemplate {
     RequestTemplate::new(ANY_VERSION, make, |_, _| {})
 }
 
-pub fn leave(random: &mut Rng) -> RequestTemplate {
+pub fn leave(random: &mut Random) -> RequestTemplate {
     let group = name(random, &GROUPS);
-    let members = several(random, 2, |random| (random.usize(..4), instance(random)));
+    let members = several(random, 2, |random| (random.index(4), instance(random)));
     let make = move |namespace: &Namespace| LeaveGroupRequest {
         group_id: namespace.name(group),
         member_id: members.first().map_or(Str::EMPTY, |(n, _)| namespace.member(*n).0),

@@ -1,6 +1,6 @@
 //! What the histories of consumer, share and Streams groups have in common: members, topics and group configs.
 
-use chronik_base::ErrorCode;
+use chronik_base::{ErrorCode, Random};
 use chronik_kafka_comparison::ANY_VERSION;
 use chronik_protocol::Str;
 use chronik_protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
@@ -8,7 +8,6 @@ use chronik_protocol::messages::describe_configs::{DescribeConfigsRequest, Descr
 use chronik_protocol::messages::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
-use fastrand::Rng;
 
 use super::{GROUPS, name, pick, some};
 use crate::namespace::{MemberState, Namespace};
@@ -72,7 +71,7 @@ pub struct Sender {
 }
 
 impl Sender {
-    pub fn random(random: &mut Rng) -> Self {
+    pub fn random(random: &mut Random) -> Self {
         let member =
             rarely(random, 40, &[""]).unwrap_or_else(|| pick(random, &["m0", "m0", "m1", "m1", "m2"]));
         // The last member is static. Others occasionally replace it, or try to.
@@ -80,7 +79,7 @@ impl Sender {
             Some(unusual) => unusual,
             None => (member == "m2").then_some("i"),
         };
-        let epoch = match random.u8(..20) {
+        let epoch = match random.below(20) {
             0 | 1 => Epoch::Current(-1),
             2 => Epoch::Current(5),
             3..=6 => Epoch::Fixed(pick(random, &[0, 0, -1, -1, -1, -2, -2, -3])),
@@ -131,17 +130,17 @@ impl Sender {
 }
 
 /// Picks a group, usually the first.
-pub fn group(random: &mut Rng) -> &'static str {
+pub fn group(random: &mut Random) -> &'static str {
     rarely(random, 15, &["h", "h", ""]).unwrap_or(GROUPS[0])
 }
 
 /// Picks one of `some` once in `times`.
-pub fn rarely<T: Clone>(random: &mut Rng, times: u8, some: &[T]) -> Option<T> {
-    (random.u8(..times) == 0).then(|| pick(random, some))
+pub fn rarely<T: Clone>(random: &mut Random, times: u64, some: &[T]) -> Option<T> {
+    random.one_in(times).then(|| pick(random, some))
 }
 
 /// Creates the topics of [`TOPIC_SIZES`].
-pub fn create_topics(_: &mut Rng) -> RequestTemplate {
+pub fn create_topics(_: &mut Random) -> RequestTemplate {
     // Records have old timestamps and must not expire.
     let retention = CreatableTopicConfig { name: "retention.ms".into(), value: Some("-1".into()) };
     let make = move |namespace: &Namespace| {
@@ -191,14 +190,14 @@ pub fn describe_configs_of(resource_type: i8, name: &'static str) -> RequestTemp
     RequestTemplate::new(ANY_VERSION, make, |_, _| {})
 }
 
-pub fn alter_configs(random: &mut Rng) -> RequestTemplate {
+pub fn alter_configs(random: &mut Random) -> RequestTemplate {
     let configs = some(random, 2, |random| {
         let (name, value) = pick(random, SETTINGS);
-        (name, (random.u8(..8) > 0).then(|| value.into()))
+        (name, (!random.one_in(8)).then(|| value.into()))
     });
     set_configs(GROUP, group(random), move |_| configs.clone())
 }
 
-pub fn describe_configs(random: &mut Rng) -> RequestTemplate {
+pub fn describe_configs(random: &mut Random) -> RequestTemplate {
     describe_configs_of(GROUP, name(random, &GROUPS))
 }

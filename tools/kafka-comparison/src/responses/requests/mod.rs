@@ -11,11 +11,10 @@ mod telemetry;
 mod topics;
 mod transactions;
 
-use fastrand::Rng;
-
 pub use records::{BatchSpec, Flaw};
 
 use crate::template::RequestTemplate;
+use chronik_base::Random;
 
 /// The topics that histories use.
 pub const TOPICS: [&str; 3] = ["a", "b", "c"];
@@ -32,7 +31,7 @@ const ODD: [&str; 5] = ["nothere", "", ".", "bad/name", "Über"];
 /// in later histories, and its contents differ between the servers.
 const INTERNAL: &str = "__consumer_offsets";
 
-type Make = fn(&mut Rng) -> RequestTemplate;
+type Make = fn(&mut Random) -> RequestTemplate;
 
 /// A kind of history.
 struct Theme {
@@ -155,7 +154,7 @@ const GENERAL: &[(u32, Make)] = &[
 ];
 
 /// Generates a history. If `only` is not empty, most requests are for APIs whose names contain it.
-pub fn history(random: &mut Rng, length: usize, only: &str) -> Vec<RequestTemplate> {
+pub fn history(random: &mut Random, length: usize, only: &str) -> Vec<RequestTemplate> {
     let is_wanted = |template: &RequestTemplate| template.key.name().contains(only);
     // A theme counts with the percentage of its requests that are wanted.
     let weigh = |theme: &'static Theme| {
@@ -170,9 +169,9 @@ pub fn history(random: &mut Rng, length: usize, only: &str) -> Vec<RequestTempla
     let mut history: Vec<_> = theme.opening.iter().map(|make| make(random)).collect();
     while history.len() < length {
         let template = weighted(random, &generators).map(|make| make(random));
-        history.extend(template.filter(|template| is_wanted(template) || random.u8(..4) == 0));
+        history.extend(template.filter(|template| is_wanted(template) || random.one_in(4)));
     }
-    history.iter_mut().for_each(|template| template.choice = random.u64(..));
+    history.iter_mut().for_each(|template| template.choice = random.u64());
     history
 }
 
@@ -183,8 +182,8 @@ impl Theme {
 }
 
 /// Picks an element by its weight.
-fn weighted<T: Copy>(random: &mut Rng, all: &[(u32, T)]) -> Option<T> {
-    let mut drawn = random.u32(..all.iter().map(|(weight, _)| weight).sum::<u32>().max(1));
+fn weighted<T: Copy>(random: &mut Random, all: &[(u32, T)]) -> Option<T> {
+    let mut drawn = random.below(u64::from(all.iter().map(|(weight, _)| weight).sum::<u32>().max(1))) as u32;
     all.iter().find_map(|(weight, element)| {
         let is_it = drawn < *weight;
         drawn = drawn.saturating_sub(*weight);
@@ -193,31 +192,31 @@ fn weighted<T: Copy>(random: &mut Rng, all: &[(u32, T)]) -> Option<T> {
 }
 
 /// Picks a random element.
-fn pick<T: Clone>(random: &mut Rng, some: &[T]) -> T {
-    some[random.usize(..some.len())].clone()
+fn pick<T: Clone>(random: &mut Random, some: &[T]) -> T {
+    some[random.index(some.len())].clone()
 }
 
 /// Picks one of these names, or occasionally an unknown or invalid one.
-fn name(random: &mut Rng, some: &[&'static str]) -> &'static str {
-    let name = if random.u8(..12) == 0 { pick(random, &ODD) } else { pick(random, some) };
+fn name(random: &mut Random, some: &[&'static str]) -> &'static str {
+    let name = if random.one_in(12) { pick(random, &ODD) } else { pick(random, some) };
     // "." is a valid group or transactional id, which all histories would share.
     if name == "." && some != TOPICS { "nothere" } else { name }
 }
 
 /// Picks a topic like [`name`], or occasionally the internal topic.
-fn any_topic(random: &mut Rng) -> &'static str {
-    if random.u8(..40) == 0 { INTERNAL } else { name(random, &TOPICS) }
+fn any_topic(random: &mut Random) -> &'static str {
+    if random.one_in(40) { INTERNAL } else { name(random, &TOPICS) }
 }
 
 /// Generates between one and `most` values.
-fn some<T>(random: &mut Rng, most: usize, mut make: impl FnMut(&mut Rng) -> T) -> Vec<T> {
-    (0..random.usize(1..=most)).map(|_| make(random)).collect()
+fn some<T>(random: &mut Random, most: usize, mut make: impl FnMut(&mut Random) -> T) -> Vec<T> {
+    (0..=random.index(most)).map(|_| make(random)).collect()
 }
 
 /// Like [`some`], but occasionally returns no values or repeats the first.
-fn several<T: Clone>(random: &mut Rng, most: usize, make: impl FnMut(&mut Rng) -> T) -> Vec<T> {
+fn several<T: Clone>(random: &mut Random, most: usize, make: impl FnMut(&mut Random) -> T) -> Vec<T> {
     let mut all = some(random, most, make);
-    match random.u8(..20) {
+    match random.below(20) {
         0 => all.clear(),
         1 => all.extend_from_within(..1),
         _ => {}
@@ -234,15 +233,15 @@ mod tests {
 
     #[test]
     fn histories_are_reproducible_and_cover_every_api() {
-        let seed = fastrand::u64(..);
+        let seed = chronik_base::random::u64();
         let sent = |seed| -> Vec<&'static str> {
-            let history = history(&mut Rng::with_seed(seed), 30, "");
+            let history = history(&mut Random::new(seed), 30, "");
             history.iter().map(|template| template.key.name()).collect()
         };
         assert_eq!(sent(seed), sent(seed), "seed {seed}");
         let all: BTreeSet<&str> = (0..200).flat_map(sent).collect();
         let generators = THEMES.iter().flat_map(Theme::generators);
-        assert_eq!(all, generators.map(|(_, make)| make(&mut Rng::new()).key.name()).collect());
+        assert_eq!(all, generators.map(|(_, make)| make(&mut Random::new(0)).key.name()).collect());
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use chronik_base::{Chunk, Uuid};
+use chronik_base::{Chunk, Random, Uuid};
 use chronik_kafka_comparison::ANY_VERSION;
 use chronik_protocol::messages::delete_records::{
     DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
@@ -16,7 +16,6 @@ use chronik_protocol::messages::offset_for_leader_epoch::{
 };
 use chronik_protocol::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use chronik_records::{Batch, BatchBuilder, BatchOptions, Batches, Compression};
-use fastrand::Rng;
 
 use super::{TOPICS, TRANSACTIONS, any_topic, name, pick, several, some};
 use crate::namespace::Namespace;
@@ -93,9 +92,9 @@ pub struct BatchSpec {
 }
 
 impl BatchSpec {
-    fn random(random: &mut Rng, transactional: bool) -> Self {
+    fn random(random: &mut Random, transactional: bool) -> Self {
         const TEXTS: [Text; 5] = [None, Some(""), Some("x"), Some("key"), Some(LONG)];
-        let is_idempotent = transactional || random.u8(..3) == 0;
+        let is_idempotent = transactional || random.one_in(3);
         Self {
             records: some(random, 3, |random| {
                 (pick(random, &TIMES), pick(random, &TEXTS[..4]), pick(random, &TEXTS))
@@ -111,14 +110,10 @@ impl BatchSpec {
                 ],
             ),
             producer: is_idempotent.then(|| {
-                (
-                    random.usize(..3),
-                    pick(random, &[0, 0, 0, 0, 0, 1, -1]),
-                    pick(random, &[0, 0, 0, 1, 2, 3, 4]),
-                )
+                (random.index(3), pick(random, &[0, 0, 0, 0, 0, 1, -1]), pick(random, &[0, 0, 0, 1, 2, 3, 4]))
             }),
             transactional,
-            flaw: if random.u8(..6) == 0 { pick(random, &FLAWS) } else { Flaw::None },
+            flaw: if random.one_in(6) { pick(random, &FLAWS) } else { Flaw::None },
         }
     }
 
@@ -170,11 +165,11 @@ impl BatchSpec {
     }
 }
 
-pub fn produce(random: &mut Rng) -> RequestTemplate {
-    let transactional_id = (random.u8(..4) == 0).then(|| pick(random, &TRANSACTIONS));
+pub fn produce(random: &mut Random) -> RequestTemplate {
+    let transactional_id = random.one_in(4).then(|| pick(random, &TRANSACTIONS));
     let mut topics = several(random, 2, |random| {
         let partitions = several(random, 2, |random| {
-            let transactional = transactional_id.is_some() != (random.u8(..15) == 0);
+            let transactional = transactional_id.is_some() != random.one_in(15);
             (pick(random, &PARTITIONS), BatchSpec::random(random, transactional))
         });
         (any_topic(random), partitions)
@@ -188,7 +183,7 @@ pub fn produce(random: &mut Rng) -> RequestTemplate {
         topics.iter().flat_map(|(_, partitions)| partitions).map(|(_, spec)| spec.clone()).collect();
     let records = format!(", records {topics:?}");
     let acks = pick(random, &[-1, -1, -1, 1, 1, 2]);
-    let by_id = random.u8(..4) == 0;
+    let by_id = random.one_in(4);
     let versions = if by_id { PRODUCE_BY_NAME + 1..=i16::MAX } else { 0..=PRODUCE_BY_NAME };
     let make = move |namespace: &Namespace| ProduceRequest {
         transactional_id: transactional_id.map(|id| namespace.name(id)),
@@ -214,8 +209,8 @@ pub fn produce(random: &mut Rng) -> RequestTemplate {
     template
 }
 
-pub fn fetch(random: &mut Rng) -> RequestTemplate {
-    let by_id = random.u8(..4) == 0;
+pub fn fetch(random: &mut Random) -> RequestTemplate {
+    let by_id = random.one_in(4);
     let versions = if by_id { FETCH_BY_NAME + 1..=i16::MAX } else { 0..=FETCH_BY_NAME };
     let topics = several(random, 2, |random| {
         let partitions = several(random, 2, |random| FetchPartition {
@@ -227,7 +222,7 @@ pub fn fetch(random: &mut Rng) -> RequestTemplate {
         });
         (name(random, &TOPICS), partitions)
     });
-    let isolation_level = random.i8(0..2);
+    let isolation_level = random.below(2) as i8;
     let max_bytes = pick(random, &[1 << 20, 1 << 20, 1]);
     let make = move |namespace: &Namespace| FetchRequest {
         max_wait_ms: 0,
@@ -284,7 +279,7 @@ fn describe_batch(batch: &Batch<'_>, namespace: &Namespace) -> String {
     )
 }
 
-pub fn list_offsets(random: &mut Rng) -> RequestTemplate {
+pub fn list_offsets(random: &mut Random) -> RequestTemplate {
     let topics = several(random, 2, |random| {
         let partitions = several(random, 2, |random| ListOffsetsPartition {
             partition_index: pick(random, &PARTITIONS),
@@ -296,7 +291,7 @@ pub fn list_offsets(random: &mut Rng) -> RequestTemplate {
         });
         (name(random, &TOPICS), partitions)
     });
-    let isolation_level = random.i8(0..2);
+    let isolation_level = random.below(2) as i8;
     let make = move |namespace: &Namespace| ListOffsetsRequest {
         replica_id: -1,
         isolation_level,
@@ -312,7 +307,7 @@ pub fn list_offsets(random: &mut Rng) -> RequestTemplate {
     RequestTemplate::new(ANY_VERSION, make, |_, _| {})
 }
 
-pub fn offsets_of_epochs(random: &mut Rng) -> RequestTemplate {
+pub fn offsets_of_epochs(random: &mut Random) -> RequestTemplate {
     let topics = several(random, 2, |random| {
         let partitions = several(random, 3, |random| OffsetForLeaderPartition {
             partition: pick(random, &PARTITIONS),
@@ -334,7 +329,7 @@ pub fn offsets_of_epochs(random: &mut Rng) -> RequestTemplate {
     RequestTemplate::new(ANY_VERSION, make, |_, _| {})
 }
 
-pub fn delete(random: &mut Rng) -> RequestTemplate {
+pub fn delete(random: &mut Random) -> RequestTemplate {
     let topics = several(random, 2, |random| {
         let partitions = several(random, 2, |random| DeleteRecordsPartition {
             partition_index: pick(random, &PARTITIONS),
@@ -355,7 +350,7 @@ pub fn delete(random: &mut Rng) -> RequestTemplate {
     RequestTemplate::new(ANY_VERSION, make, |_, _| {})
 }
 
-pub fn describe_producers(random: &mut Rng) -> RequestTemplate {
+pub fn describe_producers(random: &mut Random) -> RequestTemplate {
     let topics = several(random, 2, |random| {
         (name(random, &TOPICS), several(random, 3, |random| pick(random, &PARTITIONS)))
     });

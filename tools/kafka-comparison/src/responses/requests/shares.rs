@@ -2,7 +2,7 @@
 //!
 //! Records are fetched from one partition only: with several, timing decides which of them a response covers.
 
-use chronik_base::ErrorCode;
+use chronik_base::{ErrorCode, Random};
 use chronik_kafka_comparison::ANY_VERSION;
 use chronik_protocol::Str;
 use chronik_protocol::messages::alter_share_group_offsets::{
@@ -25,7 +25,6 @@ use chronik_protocol::messages::share_fetch::{
 use chronik_protocol::messages::share_group_describe::ShareGroupDescribeRequest;
 use chronik_protocol::messages::share_group_heartbeat::ShareGroupHeartbeatRequest;
 use chronik_records::{BatchBuilder, BatchOptions};
-use fastrand::Rng;
 
 use super::members::{Epoch, GROUP, Sender, TOPIC_SIZES, group, rarely, set_configs};
 use super::records::{TIME, describe_batches};
@@ -49,14 +48,14 @@ const CLOSE: i32 = -1;
 /// Kafka needs time to load a share-partition, even if it has records.
 const MAX_WAIT_MS: i32 = 150;
 
-pub fn start_at_earliest(_: &mut Rng) -> RequestTemplate {
+pub fn start_at_earliest(_: &mut Random) -> RequestTemplate {
     set_configs(GROUP, GROUPS[0], |_| vec![("share.auto.offset.reset", Some("earliest".into()))])
 }
 
-pub fn produce(random: &mut Rng) -> RequestTemplate {
+pub fn produce(random: &mut Random) -> RequestTemplate {
     let mut batch = BatchBuilder::new(BatchOptions::default());
     let appended =
-        (0..random.u8(1..=4)).try_for_each(|_| batch.append(TIME, None, Some(b"x"), &[]).map(drop));
+        (0..random.within(1..5)).try_for_each(|_| batch.append(TIME, None, Some(b"x"), &[]).map(drop));
     let records = appended.and_then(|()| batch.finish()).ok();
     let make = move |namespace: &Namespace| ProduceRequest {
         transactional_id: None,
@@ -72,13 +71,13 @@ pub fn produce(random: &mut Rng) -> RequestTemplate {
 }
 
 /// Joins with the member that subscribes to the fetched topic.
-pub fn join(_: &mut Rng) -> RequestTemplate {
+pub fn join(_: &mut Random) -> RequestTemplate {
     let sender = Sender { group: GROUPS[0], member: "m0", instance: None, epoch: Epoch::Fixed(0) };
     heartbeat_of(sender, Some(&[QUEUE]), None)
 }
 
 /// Members subscribe to different topics, which leaves the assignor no choice.
-pub fn heartbeat(random: &mut Rng) -> RequestTemplate {
+pub fn heartbeat(random: &mut Random) -> RequestTemplate {
     let mut sender = Sender::random(random);
     // The servers' epochs differ, so an offset to the current one may be valid on only one.
     sender.epoch = match sender.epoch {
@@ -118,9 +117,9 @@ fn heartbeat_of(
     })
 }
 
-pub fn describe(random: &mut Rng) -> RequestTemplate {
+pub fn describe(random: &mut Random) -> RequestTemplate {
     let groups = several(random, 2, |random| name(random, &GROUPS));
-    let include_authorized_operations = random.bool();
+    let include_authorized_operations = random.one_in(2);
     let make = move |namespace: &Namespace| ShareGroupDescribeRequest {
         group_ids: namespace.names(&groups),
         include_authorized_operations,
@@ -143,7 +142,7 @@ struct Acknowledgements {
 }
 
 impl Acknowledgements {
-    fn random(random: &mut Rng) -> Self {
+    fn random(random: &mut Random) -> Self {
         let ranges: [&[_]; 7] =
             [&[(0, 0)], &[(1, 2)], &[(0, 0), (2, 2)], &[(0, 1), (1, 2)], &[(2, 1)], &[(0, 90)], &[(90, 91)]];
         let usual: [&[_]; 7] =
@@ -171,7 +170,7 @@ impl Acknowledgements {
 }
 
 /// Picks the member of a share session. Its epoch is that of the session.
-fn session(random: &mut Rng) -> Sender {
+fn session(random: &mut Random) -> Sender {
     let unusual = [Epoch::Fixed(OPEN), Epoch::Fixed(CLOSE), Epoch::Fixed(CLOSE), Epoch::Current(1)];
     Sender {
         group: GROUPS[0],
@@ -194,16 +193,16 @@ fn advance_session(sender: Sender, namespace: &mut Namespace, error_code: i16) {
     sender.state_mut(namespace).session_epoch = next;
 }
 
-pub fn fetch(random: &mut Rng) -> RequestTemplate {
+pub fn fetch(random: &mut Random) -> RequestTemplate {
     let sender = session(random);
     // Kafka fetches while it releases, so timing would decide whether released records are returned.
     let acknowledgements = Some(Acknowledgements::random(random))
-        .filter(|all| random.u8(..3) > 0 && !all.types.contains(&RELEASE));
+        .filter(|all| !random.one_in(3) && !all.types.contains(&RELEASE));
     let has_acknowledgements = acknowledgements.is_some();
-    let acknowledges_on_opening = random.u8(..10) == 0;
+    let acknowledges_on_opening = random.one_in(10);
     let renews = acknowledgements.as_ref().is_some_and(Acknowledgements::renews);
     let (max_records, batch_size) = (pick(random, &[1, 2, 3, 500]), pick(random, &[1, 2, 500, 500]));
-    let share_acquire_mode = i8::from(random.u8(..3) == 0);
+    let share_acquire_mode = i8::from(random.one_in(3));
     let unknown = rarely(random, 20, &[("nothere", 0), (QUEUE, 7)]);
     let make = move |namespace: &Namespace| {
         let share_session_epoch = session_epoch(sender, namespace);
@@ -263,9 +262,9 @@ pub fn fetch(random: &mut Rng) -> RequestTemplate {
     })
 }
 
-pub fn acknowledge(random: &mut Rng) -> RequestTemplate {
+pub fn acknowledge(random: &mut Random) -> RequestTemplate {
     let (sender, acknowledgements) = (session(random), Acknowledgements::random(random));
-    let is_renew_ack = acknowledgements.renews() && random.u8(..8) > 0;
+    let is_renew_ack = acknowledgements.renews() && !random.one_in(8);
     let (topic, partition_index) = rarely(random, 20, &[("nothere", 0), (QUEUE, 7)]).unwrap_or((QUEUE, 0));
     let make = move |namespace: &Namespace| {
         let batches = acknowledgements.batches(sender, namespace).into_iter();
@@ -289,14 +288,14 @@ pub fn acknowledge(random: &mut Rng) -> RequestTemplate {
 }
 
 /// Picks a topic and a partition, which usually exist.
-fn partition(random: &mut Rng) -> (&'static str, i32) {
+fn partition(random: &mut Random) -> (&'static str, i32) {
     let (topic, size) = pick(random, &TOPIC_SIZES);
     rarely(random, 6, &[("nothere", 0), (topic, size), (topic, -1)]).unwrap_or((topic, 0))
 }
 
-pub fn offsets(random: &mut Rng) -> RequestTemplate {
+pub fn offsets(random: &mut Random) -> RequestTemplate {
     // Kafka never responds if a partition of an existing topic does not exist.
-    let (group, topic) = (group(random), random.bool().then(|| name(random, &TOPICS)));
+    let (group, topic) = (group(random), random.one_in(2).then(|| name(random, &TOPICS)));
     let make = move |namespace: &Namespace| {
         let topics = topic.map(|name| {
             vec![DescribeShareGroupOffsetsRequestTopic {
@@ -311,7 +310,7 @@ pub fn offsets(random: &mut Rng) -> RequestTemplate {
 }
 
 /// Changes offsets, often in the second group, which usually has no members.
-pub fn alter_offsets(random: &mut Rng) -> RequestTemplate {
+pub fn alter_offsets(random: &mut Random) -> RequestTemplate {
     let (group, (topic, partition_index)) = (name(random, &GROUPS), partition(random));
     let partition =
         AlterShareGroupOffsetsRequestPartition { partition_index, start_offset: pick(random, &[0, 0, 1]) };
@@ -325,7 +324,7 @@ pub fn alter_offsets(random: &mut Rng) -> RequestTemplate {
     RequestTemplate::new(ANY_VERSION, make, |_, _| {})
 }
 
-pub fn delete_offsets(random: &mut Rng) -> RequestTemplate {
+pub fn delete_offsets(random: &mut Random) -> RequestTemplate {
     let (group, topics) = (name(random, &GROUPS), several(random, 2, |random| name(random, &TOPICS)));
     let make = move |namespace: &Namespace| DeleteShareGroupOffsetsRequest {
         group_id: namespace.name(group),

@@ -1,12 +1,12 @@
 //! Requests for Streams groups (KIP-1071).
 
+use chronik_base::Random;
 use chronik_kafka_comparison::ANY_VERSION;
 use chronik_protocol::Str;
 use chronik_protocol::messages::streams_group_describe::StreamsGroupDescribeRequest;
 use chronik_protocol::messages::streams_group_heartbeat::{
     CopartitionGroup, Endpoint, StreamsGroupHeartbeatRequest, Subtopology, TaskIds, TopicInfo, Topology,
 };
-use fastrand::Rng;
 
 use super::members::{Epoch, Sender, rarely};
 use super::{GROUPS, STREAMS_TOPIC, name, several};
@@ -93,13 +93,13 @@ fn subtopologies(shape: TopologyShape, namespace: &Namespace) -> Vec<Subtopology
     }
 }
 
-pub fn heartbeat(random: &mut Rng) -> RequestTemplate {
+pub fn heartbeat(random: &mut Random) -> RequestTemplate {
     let sender = Sender::random(random);
-    let (shape, has_own_shape) = (random.usize(..SHAPES.len()), random.u8(..12) == 0);
+    let (shape, has_own_shape) = (random.index(SHAPES.len()), random.one_in(12));
     let epoch = rarely(random, 15, &[1]).unwrap_or(0);
     // Selects a field that is sent when it must not be, or the reverse.
-    let flipped = random.u8(..50);
-    let (reports, shutdown_application) = (random.u8(..3) > 0, random.u8(..25) == 0);
+    let flipped = random.below(50);
+    let (reports, shutdown_application) = (!random.one_in(3), random.one_in(25));
     let unknown_task = rarely(random, 30, &[("none", 0), ("0", 9)]);
     let make = move |namespace: &Namespace| {
         let member_epoch = sender.epoch(namespace);
@@ -154,9 +154,9 @@ pub fn heartbeat(random: &mut Rng) -> RequestTemplate {
     })
 }
 
-pub fn describe(random: &mut Rng) -> RequestTemplate {
+pub fn describe(random: &mut Random) -> RequestTemplate {
     let groups = several(random, 2, |random| name(random, &GROUPS));
-    let include_authorized_operations = random.bool();
+    let include_authorized_operations = random.one_in(2);
     let make = move |namespace: &Namespace| StreamsGroupDescribeRequest {
         group_ids: namespace.names(&groups),
         include_authorized_operations,

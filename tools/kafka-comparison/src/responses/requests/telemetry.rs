@@ -1,13 +1,12 @@
 //! Requests for client metrics (KIP-714).
 
 use bytes::Bytes;
-use chronik_base::Uuid;
+use chronik_base::{Random, Uuid};
 use chronik_kafka_comparison::ANY_VERSION;
 use chronik_protocol::Str;
 use chronik_protocol::messages::get_telemetry_subscriptions::GetTelemetrySubscriptionsRequest;
 use chronik_protocol::messages::list_config_resources::ListConfigResourcesRequest;
 use chronik_protocol::messages::push_telemetry::PushTelemetryRequest;
-use fastrand::Rng;
 
 use super::members::{GROUP, describe_configs_of, rarely, set_configs};
 use super::{name, pick, several, some};
@@ -32,9 +31,9 @@ const SETTINGS: &[(&str, &str)] = &[
 ];
 
 /// Changes a subscription. It always matches one of the history's own instances, or none.
-pub fn alter_subscription(random: &mut Rng) -> RequestTemplate {
+pub fn alter_subscription(random: &mut Random) -> RequestTemplate {
     let configs = some(random, 2, |random| pick(random, SETTINGS));
-    let instance = random.u8(..2);
+    let instance = random.below(2) as u8;
     let selector =
         rarely(random, 4, &[",client_id=.*", ",client_id=other", ",client_id=(", ",none=1", ",client_id"]);
     set_configs(CLIENT_METRICS, name(random, &SUBSCRIPTIONS), move |namespace| {
@@ -45,11 +44,11 @@ pub fn alter_subscription(random: &mut Rng) -> RequestTemplate {
     })
 }
 
-pub fn describe_subscription(random: &mut Rng) -> RequestTemplate {
+pub fn describe_subscription(random: &mut Random) -> RequestTemplate {
     describe_configs_of(CLIENT_METRICS, name(random, &SUBSCRIPTIONS))
 }
 
-pub fn list_resources(random: &mut Rng) -> RequestTemplate {
+pub fn list_resources(random: &mut Random) -> RequestTemplate {
     let resource_types =
         several(random, 2, |random| pick(random, &[CLIENT_METRICS, CLIENT_METRICS, GROUP, 3]));
     RequestTemplate::new(
@@ -59,8 +58,8 @@ pub fn list_resources(random: &mut Rng) -> RequestTemplate {
     )
 }
 
-pub fn get_subscriptions(random: &mut Rng) -> RequestTemplate {
-    let instance = (random.u8(..8) > 0).then(|| random.u8(..INSTANCES));
+pub fn get_subscriptions(random: &mut Random) -> RequestTemplate {
+    let instance = (!random.one_in(8)).then(|| random.below(u64::from(INSTANCES)) as u8);
     let make = move |namespace: &Namespace| GetTelemetrySubscriptionsRequest {
         client_instance_id: instance.map_or(Uuid::ZERO, |n| namespace.client_instance_id(n)),
     };
@@ -77,9 +76,9 @@ pub fn get_subscriptions(random: &mut Rng) -> RequestTemplate {
     })
 }
 
-pub fn push(random: &mut Rng) -> RequestTemplate {
-    let instance = (random.u8(..20) > 0).then(|| random.u8(..INSTANCES));
-    let (is_stale, terminating) = (random.u8(..8) == 0, random.u8(..5) == 0);
+pub fn push(random: &mut Random) -> RequestTemplate {
+    let instance = (!random.one_in(20)).then(|| random.below(u64::from(INSTANCES)) as u8);
+    let (is_stale, terminating) = (random.one_in(8), random.one_in(5));
     let compression_type = rarely(random, 8, &[9]).unwrap_or(0);
     // An empty payload is a valid message. The other exceeds `telemetry.max.bytes`.
     let metrics = Bytes::from(vec![0; rarely(random, 12, &[(1 << 20) + 1]).unwrap_or(0)]);

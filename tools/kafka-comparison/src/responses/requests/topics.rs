@@ -1,5 +1,6 @@
 //! Requests for topics and their configs.
 
+use chronik_base::Random;
 use chronik_kafka_comparison::ANY_VERSION;
 use chronik_protocol::messages::alter_configs::{self, AlterConfigsRequest};
 use chronik_protocol::messages::create_partitions::{
@@ -15,7 +16,6 @@ use chronik_protocol::messages::describe_topic_partitions::{
 };
 use chronik_protocol::messages::incremental_alter_configs::{self, IncrementalAlterConfigsRequest};
 use chronik_protocol::messages::metadata::{MetadataRequest, MetadataRequestTopic};
-use fastrand::Rng;
 
 use super::{TOPICS, any_topic, name, pick, several, some};
 use crate::namespace::Namespace;
@@ -68,25 +68,27 @@ const SETTINGS: &[(&str, &str)] = &[
     ("", "1"),
 ];
 
-fn setting(random: &mut Rng) -> (&'static str, Option<&'static str>) {
+fn setting(random: &mut Random) -> (&'static str, Option<&'static str>) {
     let (name, value) = pick(random, SETTINGS);
-    (name, (random.u8(..15) > 0).then_some(value))
+    (name, (!random.one_in(15)).then_some(value))
 }
 
-pub fn create(random: &mut Rng) -> RequestTemplate {
+pub fn create(random: &mut Random) -> RequestTemplate {
     let topics = several(random, 2, |random| {
-        let assignments = if random.u8(..6) == 0 {
-            several(random, 2, |random| (random.i32(0..2), several(random, 2, |random| pick(random, &NODES))))
+        let assignments = if random.one_in(6) {
+            several(random, 2, |random| {
+                (random.below(2) as i32, several(random, 2, |random| pick(random, &NODES)))
+            })
         } else {
             Vec::new()
         };
-        let is_assigned = !assignments.is_empty() && random.u8(..5) > 0;
+        let is_assigned = !assignments.is_empty() && !random.one_in(5);
         let partitions = if is_assigned { -1 } else { pick(random, &[1, 1, 2, 2, 3, -1, 0, -2]) };
         let replicas = if is_assigned { -1 } else { pick(random, &[1, 1, 1, 1, 1, -1, 0, 2]) };
-        let settings = if random.bool() { Vec::new() } else { several(random, 2, setting) };
+        let settings = if random.one_in(2) { Vec::new() } else { several(random, 2, setting) };
         (any_topic(random), partitions, replicas, assignments, settings)
     });
-    let validate_only = random.u8(..8) == 0;
+    let validate_only = random.one_in(8);
     let make = move |namespace: &Namespace| CreateTopicsRequest {
         topics: topics
             .iter()
@@ -118,10 +120,10 @@ pub fn create(random: &mut Rng) -> RequestTemplate {
     })
 }
 
-pub fn delete(random: &mut Rng) -> RequestTemplate {
+pub fn delete(random: &mut Random) -> RequestTemplate {
     let names = several(random, 2, |random| name(random, &TOPICS));
-    let by_id = random.u8(..3) == 0;
-    let both = random.u8(..10) == 0;
+    let by_id = random.one_in(3);
+    let both = random.one_in(10);
     let versions = if by_id || both { DELETE_BY_ID_FROM..=i16::MAX } else { ANY_VERSION };
     let make = move |namespace: &Namespace| DeleteTopicsRequest {
         topics: names
@@ -137,13 +139,14 @@ pub fn delete(random: &mut Rng) -> RequestTemplate {
     RequestTemplate::new(versions, make, |_, _| {})
 }
 
-pub fn create_partitions(random: &mut Rng) -> RequestTemplate {
+pub fn create_partitions(random: &mut Random) -> RequestTemplate {
     let topics = several(random, 2, |random| {
-        let assignments = (random.u8(..4) == 0)
+        let assignments = random
+            .one_in(4)
             .then(|| several(random, 2, |random| several(random, 2, |random| pick(random, &NODES))));
         (name(random, &TOPICS), pick(random, &[1, 2, 3, 3, 4, 0, -1]), assignments)
     });
-    let validate_only = random.u8(..5) == 0;
+    let validate_only = random.one_in(5);
     let make = move |namespace: &Namespace| CreatePartitionsRequest {
         topics: topics
             .iter()
@@ -163,10 +166,10 @@ pub fn create_partitions(random: &mut Rng) -> RequestTemplate {
     RequestTemplate::new(ANY_VERSION, make, |_, _| {})
 }
 
-pub fn metadata(random: &mut Rng) -> RequestTemplate {
+pub fn metadata(random: &mut Random) -> RequestTemplate {
     let names = several(random, 3, any_topic);
-    let by_id = random.u8(..3) == 0;
-    let operations = random.bool();
+    let by_id = random.one_in(3);
+    let operations = random.one_in(2);
     let make = move |namespace: &Namespace| MetadataRequest {
         topics: Some(
             names
@@ -185,11 +188,11 @@ pub fn metadata(random: &mut Rng) -> RequestTemplate {
     RequestTemplate::new(first..=i16::MAX, make, |_, _| {})
 }
 
-pub fn describe_partitions(random: &mut Rng) -> RequestTemplate {
+pub fn describe_partitions(random: &mut Random) -> RequestTemplate {
     // An empty list would match all topics, including those of other histories.
     let names = some(random, 3, any_topic);
     let limit = pick(random, &[2000, 2000, 1, 2, 0, -1]);
-    let cursor = (random.u8(..4) == 0).then(|| (name(random, &TOPICS), pick(random, &[0, 0, 1, 5, -1])));
+    let cursor = random.one_in(4).then(|| (name(random, &TOPICS), pick(random, &[0, 0, 1, 5, -1])));
     let make = move |namespace: &Namespace| DescribeTopicPartitionsRequest {
         topics: names.iter().map(|topic| TopicRequest { name: namespace.name(topic) }).collect(),
         response_partition_limit: limit,
@@ -199,12 +202,12 @@ pub fn describe_partitions(random: &mut Rng) -> RequestTemplate {
     RequestTemplate::new(ANY_VERSION, make, |_, _| {})
 }
 
-pub fn incremental_alter_configs(random: &mut Rng) -> RequestTemplate {
+pub fn incremental_alter_configs(random: &mut Random) -> RequestTemplate {
     let resources = several(random, 2, |random| {
         let changes = several(random, 3, |random| (setting(random), pick(random, &[0, 0, 0, 1, 2, 3, 4])));
         (pick(random, &[TOPIC, TOPIC, TOPIC, TOPIC, NO_TYPE]), name(random, &TOPICS), changes)
     });
-    let validate_only = random.u8(..6) == 0;
+    let validate_only = random.one_in(6);
     let make = move |namespace: &Namespace| IncrementalAlterConfigsRequest {
         resources: resources
             .iter()
@@ -226,12 +229,12 @@ pub fn incremental_alter_configs(random: &mut Rng) -> RequestTemplate {
     RequestTemplate::new(ANY_VERSION, make, |_, _| {})
 }
 
-pub fn alter_configs(random: &mut Rng) -> RequestTemplate {
+pub fn alter_configs(random: &mut Random) -> RequestTemplate {
     let mut topics = several(random, 2, |random| (name(random, &TOPICS), several(random, 3, setting)));
     // Kafka never responds if a resource is listed twice.
     topics.sort_by_key(|(topic, _)| *topic);
     topics.dedup_by_key(|(topic, _)| *topic);
-    let validate_only = random.u8(..6) == 0;
+    let validate_only = random.one_in(6);
     let make = move |namespace: &Namespace| AlterConfigsRequest {
         resources: topics
             .iter()
@@ -252,12 +255,12 @@ pub fn alter_configs(random: &mut Rng) -> RequestTemplate {
     RequestTemplate::new(ANY_VERSION, make, |_, _| {})
 }
 
-pub fn describe_configs(random: &mut Rng) -> RequestTemplate {
+pub fn describe_configs(random: &mut Random) -> RequestTemplate {
     let resources = several(random, 2, |random| {
         (pick(random, &[TOPIC, TOPIC, TOPIC, TOPIC, TOPIC, TOPIC, NO_TYPE]), name(random, &TOPICS))
     });
-    let keys = (random.u8(..4) > 0).then(|| several(random, 4, |random| setting(random).0));
-    let include_synonyms = random.bool();
+    let keys = (!random.one_in(4)).then(|| several(random, 4, |random| setting(random).0));
+    let include_synonyms = random.one_in(2);
     let make = move |namespace: &Namespace| DescribeConfigsRequest {
         resources: resources
             .iter()

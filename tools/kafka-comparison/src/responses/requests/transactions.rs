@@ -1,6 +1,6 @@
 //! Requests for producers and transactions.
 
-use chronik_base::Uuid;
+use chronik_base::{Random, Uuid};
 use chronik_kafka_comparison::ANY_VERSION;
 use chronik_protocol::Str;
 use chronik_protocol::messages::add_offsets_to_txn::AddOffsetsToTxnRequest;
@@ -12,7 +12,6 @@ use chronik_protocol::messages::list_transactions::ListTransactionsRequest;
 use chronik_protocol::messages::txn_offset_commit::{
     TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
-use fastrand::Rng;
 
 use super::groups::{identity, sender};
 use super::{GROUPS, TOPICS, TRANSACTIONS, any_topic, name, pick, several};
@@ -27,8 +26,8 @@ const BY_NAME: i16 = 5;
 const WITH_PRODUCER_FROM: i16 = 3;
 
 /// Picks a producer's index and an offset to its epoch.
-fn producer(random: &mut Rng) -> (usize, i16) {
-    (random.usize(..3), pick(random, &[0, 0, 0, 0, 0, 0, 1, -1]))
+fn producer(random: &mut Random) -> (usize, i16) {
+    (random.index(3), pick(random, &[0, 0, 0, 0, 0, 0, 1, -1]))
 }
 
 fn known(namespace: &Namespace, (n, off): (usize, i16)) -> (i64, i16) {
@@ -36,10 +35,10 @@ fn known(namespace: &Namespace, (n, off): (usize, i16)) -> (i64, i16) {
     (id, epoch.saturating_add(off))
 }
 
-pub fn init_producer_id(random: &mut Rng) -> RequestTemplate {
-    let id = (random.u8(..4) > 0).then(|| name(random, &TRANSACTIONS));
+pub fn init_producer_id(random: &mut Random) -> RequestTemplate {
+    let id = (!random.one_in(4)).then(|| name(random, &TRANSACTIONS));
     let transaction_timeout_ms = pick(random, &[60_000, 60_000, 60_000, 60_000, 0, -1, i32::MAX]);
-    let own = (random.u8(..4) == 0).then(|| producer(random));
+    let own = random.one_in(4).then(|| producer(random));
     let first = if own.is_some() { WITH_PRODUCER_FROM } else { 0 };
     let make = move |namespace: &Namespace| {
         let (producer_id, producer_epoch) = own.map_or((-1, -1), |own| known(namespace, own));
@@ -58,7 +57,7 @@ pub fn init_producer_id(random: &mut Rng) -> RequestTemplate {
     })
 }
 
-pub fn add_partitions(random: &mut Rng) -> RequestTemplate {
+pub fn add_partitions(random: &mut Random) -> RequestTemplate {
     let (id, producer) = (name(random, &TRANSACTIONS), producer(random));
     let topics = several(random, 2, |random| {
         (name(random, &TOPICS), several(random, 2, |random| pick(random, &[0, 0, 0, 1, 2, -1])))
@@ -82,7 +81,7 @@ pub fn add_partitions(random: &mut Rng) -> RequestTemplate {
     RequestTemplate::new(0..=FOR_CLIENTS, make, |_, _| {})
 }
 
-pub fn add_offsets(random: &mut Rng) -> RequestTemplate {
+pub fn add_offsets(random: &mut Random) -> RequestTemplate {
     let (id, producer, group) = (name(random, &TRANSACTIONS), producer(random), name(random, &GROUPS));
     let make = move |namespace: &Namespace| {
         let (producer_id, producer_epoch) = known(namespace, producer);
@@ -96,7 +95,7 @@ pub fn add_offsets(random: &mut Rng) -> RequestTemplate {
     RequestTemplate::new(ANY_VERSION, make, |_, _| {})
 }
 
-pub fn commit_offsets(random: &mut Rng) -> RequestTemplate {
+pub fn commit_offsets(random: &mut Random) -> RequestTemplate {
     let (id, producer, group) = (name(random, &TRANSACTIONS), producer(random), name(random, &GROUPS));
     let sender = sender(random);
     let topics = several(random, 2, |random| {
@@ -108,7 +107,7 @@ pub fn commit_offsets(random: &mut Rng) -> RequestTemplate {
         });
         (any_topic(random), partitions)
     });
-    let by_id = random.u8(..4) == 0;
+    let by_id = random.one_in(4);
     let versions = if by_id { BY_NAME + 1..=i16::MAX } else { 0..=BY_NAME };
     let make = move |namespace: &Namespace| {
         let (producer_id, producer_epoch) = known(namespace, producer);
@@ -134,8 +133,8 @@ pub fn commit_offsets(random: &mut Rng) -> RequestTemplate {
     RequestTemplate::new(versions, make, |_, _| {})
 }
 
-pub fn end(random: &mut Rng) -> RequestTemplate {
-    let (id, producer, committed) = (name(random, &TRANSACTIONS), producer(random), random.bool());
+pub fn end(random: &mut Random) -> RequestTemplate {
+    let (id, producer, committed) = (name(random, &TRANSACTIONS), producer(random), random.one_in(2));
     let make = move |namespace: &Namespace| {
         let (producer_id, producer_epoch) = known(namespace, producer);
         EndTxnRequest { transactional_id: namespace.name(id), producer_id, producer_epoch, committed }
@@ -148,7 +147,7 @@ pub fn end(random: &mut Rng) -> RequestTemplate {
     })
 }
 
-pub fn describe(random: &mut Rng) -> RequestTemplate {
+pub fn describe(random: &mut Random) -> RequestTemplate {
     let ids = several(random, 2, |random| name(random, &TRANSACTIONS));
     let make = move |namespace: &Namespace| DescribeTransactionsRequest {
         transactional_ids: ids.iter().map(|id| namespace.name(id)).collect(),
@@ -156,9 +155,9 @@ pub fn describe(random: &mut Rng) -> RequestTemplate {
     RequestTemplate::new(ANY_VERSION, make, |_, _| {})
 }
 
-pub fn list(random: &mut Rng) -> RequestTemplate {
+pub fn list(random: &mut Random) -> RequestTemplate {
     let states = ["Ongoing", "Empty", "CompleteCommit", "CompleteAbort", "ongoing", "none"];
-    let state_filters = if random.bool() {
+    let state_filters = if random.one_in(2) {
         Vec::new()
     } else {
         several(random, 2, |random| Str::from(pick(random, &states)))

@@ -13,39 +13,40 @@ use chronik_protocol::messages::consumer_group_heartbeat::{self, ConsumerGroupHe
 use chronik_protocol::messages::share_group_heartbeat::ShareGroupHeartbeatRequest;
 use chronik_protocol::messages::streams_group_heartbeat::{StreamsGroupHeartbeatRequest, TaskIds};
 
-use super::classic::ClassicClient;
-use super::coordinator::modern;
-use super::metadata::{
+use crate::classic::ClassicClient;
+use crate::coordinator::modern;
+use crate::distributions::Distributions;
+use crate::metadata::{
     GROUP, GroupPartition, PartitionSet, SESSION_MS, TOPICS, by_topic, flatten, topic_id, topic_named,
     topic_with, topology,
 };
-use super::shares::ShareClient;
-use super::world::{GroupCaller, GroupWorld, GroupWorldEvent};
+use crate::shares::ShareClient;
+use crate::world::{GroupCaller, GroupWorld, GroupWorldEvent};
 
-pub(super) const REQUEST_TIMEOUT_MS: u64 = 400;
+pub(crate) const REQUEST_TIMEOUT_MS: u64 = 400;
 const REBALANCE_TIMEOUT_MS: i32 = 900;
 const POLL_MS: u64 = 100;
 
 /// One run of an application instance.
 #[derive(Default)]
-pub(super) struct MemberProcess {
-    pub(super) instance: usize,
-    pub(super) is_running: bool,
-    pub(super) paused_until: u64,
+pub(crate) struct MemberProcess {
+    pub(crate) instance: usize,
+    pub(crate) is_running: bool,
+    pub(crate) paused_until: u64,
     /// The number of its last request that reached a node.
-    pub(super) last_arrived: u64,
-    pub(super) id: Arc<str>,
-    pub(super) instance_id: Option<Arc<str>>,
-    pub(super) epoch: i32,
+    pub(crate) last_arrived: u64,
+    pub(crate) id: Arc<str>,
+    pub(crate) instance_id: Option<Arc<str>>,
+    pub(crate) epoch: i32,
     /// It subscribes to this many of the first topics.
-    pub(super) topics: usize,
+    pub(crate) topics: usize,
     /// The partitions or active tasks that it works on.
-    pub(super) owned: PartitionSet,
-    pub(super) standby: PartitionSet,
-    pub(super) positions: BTreeMap<GroupPartition, i64>,
-    pub(super) next_heartbeat_ms: u64,
-    pub(super) classic: Option<ClassicClient>,
-    pub(super) share: ShareClient,
+    pub(crate) owned: PartitionSet,
+    pub(crate) standby: PartitionSet,
+    pub(crate) positions: BTreeMap<GroupPartition, i64>,
+    pub(crate) next_heartbeat_ms: u64,
+    pub(crate) classic: Option<ClassicClient>,
+    pub(crate) share: ShareClient,
     /// When it will have given up everything except these partitions and standby tasks.
     revocation: Option<(u64, [PartitionSet; 2])>,
     /// What it last reported to own. `None` makes it send all fields.
@@ -58,20 +59,20 @@ pub(super) struct MemberProcess {
 
 impl MemberProcess {
     /// Ends the request in flight, if it has this number.
-    pub(super) fn complete(&mut self, number: u64) -> bool {
+    pub(crate) fn complete(&mut self, number: u64) -> bool {
         self.in_flight.take_if(|sent| *sent == number).is_some()
     }
 
     /// Two instances are threads of one Streams process.
-    pub(super) fn process_id(&self) -> usize {
+    pub(crate) fn process_id(&self) -> usize {
         self.instance / 2
     }
 
-    pub(super) fn topic_names(&self) -> Vec<Str> {
+    pub(crate) fn topic_names(&self) -> Vec<Str> {
         TOPICS[..self.topics].iter().map(|name| Str::from_static(name)).collect()
     }
 
-    pub(super) fn keep_only(&mut self, [owned, standby]: &[PartitionSet; 2]) {
+    pub(crate) fn keep_only(&mut self, [owned, standby]: &[PartitionSet; 2]) {
         self.owned.retain(|partition| owned.contains(partition));
         self.standby.retain(|task| standby.contains(task));
         self.positions.retain(|partition, _| owned.contains(partition));
@@ -186,9 +187,9 @@ impl MemberProcess {
 }
 
 impl GroupWorld {
-    pub(super) fn start_member(&mut self, instance: usize) {
+    pub(crate) fn start_member(&mut self, instance: usize) {
         let member = self.members.len();
-        let classic = self.rng.chance(self.classic_share).then(|| ClassicClient::new(&mut self.rng));
+        let classic = self.random.per_mille(self.classic_share).then(|| ClassicClient::new(&mut self.random));
         let is_static = instance % 3 == 1 && self.group_type != GroupType::Share;
         self.note(|| format!("m{member} starts as instance {instance}, static: {is_static}, {classic:?}"));
         self.members.push(MemberProcess {
@@ -197,12 +198,12 @@ impl GroupWorld {
             id: if classic.is_some() {
                 Arc::default()
             } else {
-                format!("{}-m{member}", self.rng.below(10)).into()
+                format!("{}-m{member}", self.random.below(10)).into()
             },
             instance_id: is_static.then(|| format!("i{instance}").into()),
-            topics: if self.group_type == GroupType::Streams || self.rng.chance(700) { 2 } else { 1 },
-            uses_regex: self.rng.chance(200),
-            assignor: self.rng.chance(200).then_some("range"),
+            topics: if self.group_type == GroupType::Streams || self.random.per_mille(700) { 2 } else { 1 },
+            uses_regex: self.random.per_mille(200),
+            assignor: self.random.per_mille(200).then_some("range"),
             coordinator_epoch: self.coordinator_epoch(),
             classic,
             ..MemberProcess::default()
@@ -211,7 +212,7 @@ impl GroupWorld {
     }
 
     /// Ends a process. Its instance usually starts again, and the first instance always does.
-    pub(super) fn stop_member(&mut self, member: usize) {
+    pub(crate) fn stop_member(&mut self, member: usize) {
         let process = &mut self.members[member];
         process.is_running = false;
         let instance = process.instance;
@@ -221,7 +222,7 @@ impl GroupWorld {
         }
     }
 
-    pub(super) fn close_member(&mut self, member: usize) {
+    pub(crate) fn close_member(&mut self, member: usize) {
         self.note(|| format!("FAULT m{member} closes"));
         let process = &mut self.members[member];
         process.keep_only(&Default::default());
@@ -237,7 +238,7 @@ impl GroupWorld {
         self.stop_member(member);
     }
 
-    pub(super) fn resubscribe(&mut self, member: usize) {
+    pub(crate) fn resubscribe(&mut self, member: usize) {
         if self.group_type != GroupType::Streams && self.members[member].classic.is_none() {
             self.note(|| format!("FAULT m{member} changes its subscription"));
             let process = &mut self.members[member];
@@ -246,7 +247,7 @@ impl GroupWorld {
     }
 
     /// Starts a request of a member, and returns its sender.
-    pub(super) fn begin_request(&mut self, member: usize, timeout_ms: u64) -> GroupCaller {
+    pub(crate) fn begin_request(&mut self, member: usize, timeout_ms: u64) -> GroupCaller {
         let number = self.next_number();
         self.members[member].in_flight = Some(number);
         let caller = GroupCaller::Member(member, number);
@@ -254,13 +255,13 @@ impl GroupWorld {
         caller
     }
 
-    pub(super) fn send_request(&mut self, member: usize, request: GroupRequest) {
+    pub(crate) fn send_request(&mut self, member: usize, request: GroupRequest) {
         let is_join = matches!(request, GroupRequest::JoinGroup(_));
         let caller = self.begin_request(member, if is_join { SESSION_MS - 200 } else { REQUEST_TIMEOUT_MS });
         self.transmit(GroupWorldEvent::Request(self.members[member].coordinator_epoch, caller, request));
     }
 
-    pub(super) fn poll(&mut self, member: usize) {
+    pub(crate) fn poll(&mut self, member: usize) {
         self.within(POLL_MS, GroupWorldEvent::Poll(member));
         let process = &mut self.members[member];
         if let Some((_, kept)) = process.revocation.take_if(|(at, _)| *at <= self.now) {
@@ -272,7 +273,7 @@ impl GroupWorld {
         }
         // After a pause, a client may commit before it sends its next heartbeat.
         let is_due =
-            process.next_heartbeat_ms <= self.now && (process.owned.is_empty() || self.rng.chance(800));
+            process.next_heartbeat_ms <= self.now && (process.owned.is_empty() || self.random.per_mille(800));
         if process.classic.is_some() && (is_due || self.must_rejoin(member)) {
             return self.poll_classic(member);
         }
@@ -281,7 +282,7 @@ impl GroupWorld {
             process.heartbeat(self.group_type)
         } else if self.group_type == GroupType::Share {
             return self.poll_share(member);
-        } else if !process.owned.is_empty() && self.rng.chance(400) {
+        } else if !process.owned.is_empty() && self.random.per_mille(400) {
             process.offset_request()
         } else {
             return;
@@ -289,7 +290,7 @@ impl GroupWorld {
         self.send_request(member, request);
     }
 
-    pub(super) fn on_member_response(&mut self, member: usize, response: GroupResponse) {
+    pub(crate) fn on_member_response(&mut self, member: usize, response: GroupResponse) {
         let error = match response {
             GroupResponse::Modern(Ok(response)) => return self.on_heartbeat_response(member, *response),
             GroupResponse::Modern(Err(error)) => error.code,
@@ -336,7 +337,7 @@ impl GroupWorld {
             other => return self.fail(format!("a heartbeat got {other:?}")),
         };
         let most = if self.misfortune(200) { 1_500 } else { 100 };
-        let revoked_at = self.now + self.rng.below(most);
+        let revoked_at = self.now + self.random.below(most);
         let process = &mut self.members[member];
         (process.epoch, process.next_heartbeat_ms) =
             (epoch, self.now + u64::from(interval_ms.unsigned_abs()));
@@ -353,7 +354,7 @@ impl GroupWorld {
         self.on_assigned(member);
     }
 
-    pub(super) fn on_member_error(&mut self, member: usize, error: ErrorCode) {
+    pub(crate) fn on_member_error(&mut self, member: usize, error: ErrorCode) {
         self.note(|| format!("m{member} gets {error:?}"));
         let coordinator_epoch = self.coordinator_epoch();
         let process = &mut self.members[member];

@@ -4,27 +4,27 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_base::ErrorCode;
+use chronik_base::{ErrorCode, Random};
 use chronik_coordinator::share_partition::{
     AcknowledgeType, DeliveryRange, DeliveryRules, RangeAcknowledgement, RecordAcquisition, SharePartition,
 };
 use chronik_coordinator::{ModernOperation, ModernResponse};
 use chronik_protocol::messages::share_group_records::{ShareStateCall, ShareStateValue};
 
-use super::coordinator::modern;
-use super::member::REQUEST_TIMEOUT_MS;
-use super::metadata::{GROUP, GroupPartition, topic_id, topic_with};
-use super::mutant::GroupMutant;
-use super::records::{RecordHistory, RecordLock};
-use super::world::{GroupCaller, GroupWorld, GroupWorldEvent};
-use crate::rng::Rng;
+use crate::coordinator::modern;
+use crate::distributions::Distributions;
+use crate::member::REQUEST_TIMEOUT_MS;
+use crate::metadata::{GROUP, GroupPartition, topic_id, topic_with};
+use crate::mutant::GroupMutant;
+use crate::records::{RecordHistory, RecordLock};
+use crate::world::{GroupCaller, GroupWorld, GroupWorldEvent};
 
 /// How long a response waits for the coordinator to store the state.
 const STORE_TIMEOUT_MS: u64 = 600;
 const DRIVE_MS: u64 = 50;
 
 #[derive(Debug)]
-pub(super) enum ShareCall {
+pub(crate) enum ShareCall {
     /// A new session releases the records of the member's previous one.
     Fetch {
         is_new_session: bool,
@@ -33,11 +33,11 @@ pub(super) enum ShareCall {
 }
 
 /// A leader, and the records that it delivers.
-pub(super) type ShareReply = (usize, Vec<DeliveryRange>);
+pub(crate) type ShareReply = (usize, Vec<DeliveryRange>);
 
 /// The part of a member that only share groups have.
 #[derive(Default)]
-pub(super) struct ShareClient {
+pub(crate) struct ShareClient {
     /// The leaders that it has a session with.
     sessions: BTreeSet<usize>,
     /// The records that it has not acknowledged, by leader.
@@ -45,7 +45,7 @@ pub(super) struct ShareClient {
 }
 
 impl ShareClient {
-    pub(super) fn end_sessions(&mut self) {
+    pub(crate) fn end_sessions(&mut self) {
         self.sessions.clear();
     }
 }
@@ -79,7 +79,7 @@ struct OpenedShareState {
 }
 
 /// The leader of one partition in one leader epoch.
-pub(super) struct ShareLeader {
+pub(crate) struct ShareLeader {
     partition: GroupPartition,
     /// When it learns that it was replaced.
     until_ms: u64,
@@ -89,26 +89,26 @@ pub(super) struct ShareLeader {
     in_flight: Option<u64>,
 }
 
-pub(super) struct SharedTopics {
+pub(crate) struct SharedTopics {
     rules: DeliveryRules,
     logs: BTreeMap<GroupPartition, SharedLog>,
     /// A leader's index is also its epoch.
-    pub(super) leaders: Vec<ShareLeader>,
+    pub(crate) leaders: Vec<ShareLeader>,
 }
 
 impl SharedTopics {
-    pub(super) fn new(rng: &mut Rng) -> Self {
+    pub(crate) fn new(random: &mut Random) -> Self {
         let rules = DeliveryRules {
-            lock_duration_ms: rng.between(300, 1_000),
-            delivery_limit: rng.between(2, 5) as i16,
-            max_locks: rng.between(4, 30).cast_signed(),
-            has_dead_letters: rng.chance(500),
+            lock_duration_ms: random.between(300, 1_000),
+            delivery_limit: random.between(2, 5) as i16,
+            max_locks: random.between(4, 30).cast_signed(),
+            has_dead_letters: random.per_mille(500),
         };
         Self { rules, logs: BTreeMap::new(), leaders: Vec::new() }
     }
 
     /// Returns the highest state epoch that any leader of the call's partition has.
-    pub(super) fn last_state_epoch(&self, call: &ShareStateCall) -> i32 {
+    pub(crate) fn last_state_epoch(&self, call: &ShareStateCall) -> i32 {
         let partition = (topic_with(call.topic_id), call.partition);
         let leaders = self.leaders.iter().filter(|leader| leader.partition == partition);
         leaders.filter_map(|leader| Some(leader.opened.as_ref()?.state.state_epoch)).max().unwrap_or(0)
@@ -118,19 +118,20 @@ impl SharedTopics {
 impl GroupWorld {
     // Members.
 
-    pub(super) fn poll_share(&mut self, member: usize) {
-        let (leader, call) = if !self.members[member].share.unacknowledged.is_empty() && self.rng.chance(750)
+    pub(crate) fn poll_share(&mut self, member: usize) {
+        let (leader, call) = if !self.members[member].share.unacknowledged.is_empty()
+            && self.random.per_mille(750)
         {
             let action = if self.misfortune(400) {
                 use AcknowledgeType::{Reject, Release, Renew};
-                [Release, Release, Release, Reject, Renew][self.rng.below(5) as usize]
+                [Release, Release, Release, Reject, Renew][self.random.below(5) as usize]
             } else {
                 AcknowledgeType::Accept
             };
             let splits = self.misfortune(300);
             let held = &mut self.members[member].share.unacknowledged;
-            let (leader, range) = held.swap_remove(self.rng.below(held.len() as u64) as usize);
-            let skipped = if splits { self.rng.between(0, range.last.abs_diff(range.first)) } else { 0 };
+            let (leader, range) = held.swap_remove(self.random.below(held.len() as u64) as usize);
+            let skipped = if splits { self.random.between(0, range.last.abs_diff(range.first)) } else { 0 };
             let first = range.first + skipped.cast_signed();
             if action == AcknowledgeType::Renew {
                 held.push((leader, range));
@@ -144,14 +145,14 @@ impl GroupWorld {
                 leaders[*at].until_ms > self.now && process.owned.contains(&leaders[*at].partition)
             };
             let serving: Vec<usize> = (0..leaders.len()).filter(serves).collect();
-            let Some(&leader) = self.rng.pick(&serving) else { return };
+            let Some(&leader) = self.random.any_of(&serving) else { return };
             (leader, ShareCall::Fetch { is_new_session: process.share.sessions.insert(leader) })
         };
         let caller = self.begin_request(member, REQUEST_TIMEOUT_MS);
         self.transmit(GroupWorldEvent::ShareRequest(leader, caller, call));
     }
 
-    pub(super) fn on_share_response(&mut self, member: usize, reply: Result<ShareReply, ErrorCode>) {
+    pub(crate) fn on_share_response(&mut self, member: usize, reply: Result<ShareReply, ErrorCode>) {
         if let Ok((leader, ranges)) = reply {
             self.members[member].share.unacknowledged.extend(ranges.into_iter().map(|range| (leader, range)));
         }
@@ -170,11 +171,11 @@ impl GroupWorld {
         });
     }
 
-    pub(super) fn replace_leader(&mut self) {
+    pub(crate) fn replace_leader(&mut self) {
         let leaders = &mut self.shares.leaders;
         let current: Vec<usize> = (0..leaders.len()).filter(|at| leaders[*at].until_ms == u64::MAX).collect();
-        let Some(&old) = self.rng.pick(&current) else { return };
-        leaders[old].until_ms = self.now + self.rng.below(2) * self.rng.below(2_000);
+        let Some(&old) = self.random.any_of(&current) else { return };
+        leaders[old].until_ms = self.now + self.random.below(2) * self.random.below(2_000);
         let (partition, new) = (leaders[old].partition, leaders.len());
         self.note(|| format!("FAULT l{new} replaces l{old} as the leader of {partition:?}"));
         self.elect(partition);
@@ -182,7 +183,7 @@ impl GroupWorld {
     }
 
     /// Produces records, and runs the leaders' timers and retries.
-    pub(super) fn drive_leaders(&mut self) {
+    pub(crate) fn drive_leaders(&mut self) {
         self.after(DRIVE_MS, GroupWorldEvent::DriveLeaders);
         let partitions: Vec<GroupPartition> = self.metadata.partitions_of(2).collect();
         for &partition in &partitions {
@@ -193,10 +194,10 @@ impl GroupWorld {
         }
         if self.misfortune(300)
             && let Some(log) =
-                self.rng.pick(&partitions).and_then(|partition| self.shares.logs.get_mut(partition))
+                self.random.any_of(&partitions).and_then(|partition| self.shares.logs.get_mut(partition))
         {
-            let (first, is_gap) = (log.records.len() as i64, self.rng.chance(150));
-            let count = if is_gap { 1 } else { self.rng.between(1, 5) };
+            let (first, is_gap) = (log.records.len() as i64, self.random.per_mille(150));
+            let count = if is_gap { 1 } else { self.random.between(1, 5) };
             log.records.extend((0..count).map(|_| RecordHistory::new(is_gap)));
             log.batches.push((first, log.records.len() as i64 - 1));
         }
@@ -258,7 +259,7 @@ impl GroupWorld {
         self.transmit(GroupWorldEvent::Request(epoch, caller, modern(ModernOperation::ShareState(call))));
     }
 
-    pub(super) fn on_state_response(
+    pub(crate) fn on_state_response(
         &mut self,
         leader: usize,
         number: u64,
@@ -310,7 +311,7 @@ impl GroupWorld {
 
     // Serving members.
 
-    pub(super) fn on_share_request(&mut self, leader: usize, caller: GroupCaller, call: ShareCall) {
+    pub(crate) fn on_share_request(&mut self, leader: usize, caller: GroupCaller, call: ShareCall) {
         let GroupCaller::Member(member, _) = caller else { return };
         if !self.arrives_in_order(caller) {
             return;
@@ -370,8 +371,9 @@ impl GroupWorld {
                     machine.touch();
                     log.records.iter_mut().for_each(|record| record.on_released(load, member));
                 }
-                let wanted = self.rng.between(1, 10).cast_signed();
-                let mut acquisition = RecordAcquisition::new(id.clone(), wanted, self.rng.chance(500), now);
+                let wanted = self.random.between(1, 10).cast_signed();
+                let mut acquisition =
+                    RecordAcquisition::new(id.clone(), wanted, self.random.per_mille(500), now);
                 log.offer(machine, &mut acquisition);
                 reply.revision = if acquisition.acquired.is_empty() { 0 } else { machine.revision() };
                 reply.acquired = acquisition.acquired;
@@ -446,7 +448,7 @@ impl GroupWorld {
     }
 
     /// Returns which subscribed partition has incomplete records, and checks that no complete record was lost.
-    pub(super) fn unconsumed(&mut self) -> Option<String> {
+    pub(crate) fn unconsumed(&mut self) -> Option<String> {
         let progress = self.coordinator()?.share_progress().map(|(_, progress)| progress);
         let starts: BTreeMap<GroupPartition, i64> = progress
             .map(|one| ((topic_with(one.topic.id), one.partition), one.start_offset.max(0)))

@@ -11,9 +11,10 @@ use chronik_coordinator::{
 };
 use chronik_protocol::payload_version;
 
-use super::metadata::{GROUP, TOPICS, topic_named};
-use super::mutant::GroupMutant;
-use super::world::{GroupCaller, GroupWorld, GroupWorldEvent};
+use crate::distributions::Distributions;
+use crate::metadata::{GROUP, TOPICS, topic_named};
+use crate::mutant::GroupMutant;
+use crate::world::{GroupCaller, GroupWorld, GroupWorldEvent};
 
 const WRITE_TIMEOUT_MS: u64 = 300;
 /// The key versions of a consumer's current assignment and of a Streams member.
@@ -22,14 +23,14 @@ const STREAMS_MEMBER_KEY: i16 = 19;
 
 /// The group's partition of `__consumer_offsets`, as its current leader has it.
 #[derive(Default)]
-pub(super) struct OffsetsLog {
+pub(crate) struct OffsetsLog {
     batches: Vec<Vec<GroupRecord>>,
     /// The number of committed batches.
     committed: usize,
     /// No batch commits before this time.
-    pub(super) stalled_until: u64,
+    pub(crate) stalled_until: u64,
     /// Appends are rejected until this time.
-    pub(super) failing_until: u64,
+    pub(crate) failing_until: u64,
     last_commit_ms: u64,
 }
 
@@ -54,7 +55,7 @@ impl OffsetsLog {
 
 /// The coordinator of one epoch.
 #[derive(Default)]
-pub(super) struct CoordinatorProcess {
+pub(crate) struct CoordinatorProcess {
     /// `None` before it has loaded, and after it has resigned.
     machine: Option<GroupCoordinator>,
     waiting: BTreeMap<RequestId, (GroupCaller, GroupRequest)>,
@@ -62,16 +63,16 @@ pub(super) struct CoordinatorProcess {
     writes: BTreeMap<WriteToken, usize>,
 }
 
-pub(super) fn modern(operation: ModernOperation) -> GroupRequest {
+pub(crate) fn modern(operation: ModernOperation) -> GroupRequest {
     GroupRequest::Modern(Box::new(ModernRequest { group_id: GROUP.into(), operation }))
 }
 
 impl GroupWorld {
-    pub(super) fn coordinator_epoch(&self) -> usize {
+    pub(crate) fn coordinator_epoch(&self) -> usize {
         self.coordinators.len() - 1
     }
 
-    pub(super) fn coordinator(&self) -> Option<&GroupCoordinator> {
+    pub(crate) fn coordinator(&self) -> Option<&GroupCoordinator> {
         self.coordinators.last()?.machine.as_ref()
     }
 
@@ -81,17 +82,18 @@ impl GroupWorld {
 
     // Failover.
 
-    pub(super) fn replace_coordinator(&mut self) {
+    pub(crate) fn replace_coordinator(&mut self) {
         let (epoch, log) = (self.coordinators.len(), &mut self.log);
-        let kept = self.rng.between(log.committed as u64, log.batches.len() as u64) as usize;
+        let kept = self.random.between(log.committed as u64, log.batches.len() as u64) as usize;
         let lost = log.batches.len() - kept;
         log.batches.truncate(kept);
         (log.committed, log.stalled_until, log.last_commit_ms) = (kept, 0, 0);
-        let compacted = [0, self.rng.between(0, kept as u64) as usize, kept][self.rng.below(3) as usize];
-        log.compact(compacted, self.rng.chance(500));
+        let compacted =
+            [0, self.random.between(0, kept as u64) as usize, kept][self.random.below(3) as usize];
+        log.compact(compacted, self.random.per_mille(500));
         self.note(|| format!("FAULT c{epoch} takes over {kept} batches, {compacted} compacted, {lost} lost"));
         if let Some(old) = epoch.checked_sub(1) {
-            let most = if self.rng.chance(500) { 1 } else { 2_000 };
+            let most = if self.random.per_mille(500) { 1 } else { 2_000 };
             self.within(most, GroupWorldEvent::Resign(old));
             self.failovers += 1;
         }
@@ -99,7 +101,7 @@ impl GroupWorld {
         self.within(200, GroupWorldEvent::Load(epoch));
     }
 
-    pub(super) fn load(&mut self, epoch: usize) {
+    pub(crate) fn load(&mut self, epoch: usize) {
         if epoch != self.coordinator_epoch() {
             return;
         }
@@ -117,7 +119,7 @@ impl GroupWorld {
         self.check_after_loading();
     }
 
-    pub(super) fn resign(&mut self, epoch: usize) {
+    pub(crate) fn resign(&mut self, epoch: usize) {
         let Some(mut machine) = self.coordinators[epoch].machine.take() else { return };
         self.perform(epoch, machine.resign());
         if let Some((_, (_, request))) = self.coordinators[epoch].waiting.pop_first() {
@@ -140,7 +142,7 @@ impl GroupWorld {
         }
     }
 
-    pub(super) fn tick_coordinators(&mut self) {
+    pub(crate) fn tick_coordinators(&mut self) {
         for epoch in 0..self.coordinators.len() {
             let deadline =
                 self.coordinators[epoch].machine.as_ref().and_then(GroupCoordinator::next_deadline);
@@ -150,13 +152,13 @@ impl GroupWorld {
         }
     }
 
-    pub(super) fn send_metadata(&mut self) {
+    pub(crate) fn send_metadata(&mut self) {
         if !self.has(GroupMutant::AddedPartitionsIgnored) {
             self.notify(self.coordinator_epoch(), Event::MetadataChanged(Arc::new(self.metadata.clone())));
         }
     }
 
-    pub(super) fn on_request(&mut self, epoch: usize, caller: GroupCaller, mut request: GroupRequest) {
+    pub(crate) fn on_request(&mut self, epoch: usize, caller: GroupCaller, mut request: GroupRequest) {
         if !self.arrives_in_order(caller) {
             return;
         }
@@ -175,7 +177,7 @@ impl GroupWorld {
     }
 
     /// Returns the current coordinator's immediate response to a read-only request.
-    pub(super) fn inspect(&mut self, request: GroupRequest) -> Option<GroupResponse> {
+    pub(crate) fn inspect(&mut self, request: GroupRequest) -> Option<GroupResponse> {
         let (epoch, now, id) = (self.coordinator_epoch(), self.clock(), RequestId(self.next_number()));
         let mut actions =
             self.coordinators[epoch].machine.as_mut()?.handle(now, Event::Request { id, request });
@@ -266,13 +268,13 @@ impl GroupWorld {
         }
         let log = &mut self.log;
         log.batches.push(records);
-        log.last_commit_ms = (self.now + self.rng.about(4)).max(log.stalled_until).max(log.last_commit_ms);
+        log.last_commit_ms = (self.now + self.random.about(4)).max(log.stalled_until).max(log.last_commit_ms);
         let (delay, length) = (log.last_commit_ms - self.now, log.batches.len());
         self.after(delay, GroupWorldEvent::Committed(epoch, length));
         length
     }
 
-    pub(super) fn on_committed(&mut self, epoch: usize, length: usize) {
+    pub(crate) fn on_committed(&mut self, epoch: usize, length: usize) {
         if epoch == self.coordinator_epoch() {
             self.log.committed = length;
             if let Some((token, _)) = self.coordinators[epoch].writes.iter().find(|(_, end)| **end == length)
@@ -282,7 +284,7 @@ impl GroupWorld {
         }
     }
 
-    pub(super) fn on_written(&mut self, epoch: usize, token: WriteToken, result: Result<(), ErrorCode>) {
+    pub(crate) fn on_written(&mut self, epoch: usize, token: WriteToken, result: Result<(), ErrorCode>) {
         if self.coordinators[epoch].writes.remove(&token).is_some() {
             self.note(|| format!("c{epoch} {token:?} {result:?}"));
             self.notify(epoch, Event::Persisted { token, result });

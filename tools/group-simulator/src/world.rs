@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use chronik_base::ErrorCode;
+use chronik_base::{ErrorCode, Random};
 use chronik_coordinator::{GroupRequest, GroupResponse, GroupSettings, GroupType, WriteToken};
 
-use super::coordinator::{CoordinatorProcess, OffsetsLog};
-use super::member::MemberProcess;
-use super::metadata::{GroupPartition, HEARTBEAT_MS, SESSION_MS, SimulatedMetadata};
-use super::mutant::GroupMutant;
-use super::shares::{ShareCall, ShareReply, SharedTopics};
-use crate::rng::Rng;
+use crate::coordinator::{CoordinatorProcess, OffsetsLog};
+use crate::distributions::Distributions;
+use crate::member::MemberProcess;
+use crate::metadata::{GroupPartition, HEARTBEAT_MS, SESSION_MS, SimulatedMetadata};
+use crate::mutant::GroupMutant;
+use crate::shares::{ShareCall, ShareReply, SharedTopics};
 use crate::trace::Trace;
 
 const FAULTS_END_MS: u64 = 8_000;
@@ -21,7 +21,7 @@ const SETTLED_CHECKS: u32 = 3;
 
 /// The sender of a request, and the request's number, which is unique in the history.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum GroupCaller {
+pub(crate) enum GroupCaller {
     /// An index into [`GroupWorld::members`].
     Member(usize, u64),
     /// An index into [`SharedTopics::leaders`].
@@ -29,7 +29,7 @@ pub(super) enum GroupCaller {
 }
 
 #[derive(Debug)]
-pub(super) enum GroupWorldEvent {
+pub(crate) enum GroupWorldEvent {
     Fault,
     CheckSettled,
     /// A request reaches the coordinator with this epoch.
@@ -52,26 +52,26 @@ pub(super) enum GroupWorldEvent {
     DriveLeaders,
 }
 
-pub(super) struct GroupWorld {
-    pub(super) now: u64,
-    pub(super) rng: Rng,
-    pub(super) trace: Trace,
-    pub(super) group_type: GroupType,
+pub(crate) struct GroupWorld {
+    pub(crate) now: u64,
+    pub(crate) random: Random,
+    pub(crate) trace: Trace,
+    pub(crate) group_type: GroupType,
     /// Of 1,000 starting members, how many use the classic protocol.
-    pub(super) classic_share: u64,
-    pub(super) metadata: SimulatedMetadata,
-    pub(super) log: OffsetsLog,
+    pub(crate) classic_share: u64,
+    pub(crate) metadata: SimulatedMetadata,
+    pub(crate) log: OffsetsLog,
     /// Indexed by coordinator epoch.
-    pub(super) coordinators: Vec<CoordinatorProcess>,
+    pub(crate) coordinators: Vec<CoordinatorProcess>,
     /// Every process that ever ran.
-    pub(super) members: Vec<MemberProcess>,
-    pub(super) shares: SharedTopics,
+    pub(crate) members: Vec<MemberProcess>,
+    pub(crate) shares: SharedTopics,
     /// The highest offsets whose commit was acknowledged.
-    pub(super) offsets: BTreeMap<GroupPartition, i64>,
-    pub(super) violation: Option<String>,
-    pub(super) acknowledged: u64,
-    pub(super) reads: u64,
-    pub(super) failovers: u64,
+    pub(crate) offsets: BTreeMap<GroupPartition, i64>,
+    pub(crate) violation: Option<String>,
+    pub(crate) acknowledged: u64,
+    pub(crate) reads: u64,
+    pub(crate) failovers: u64,
     mutant: Option<GroupMutant>,
     events: BTreeMap<(u64, u64), GroupWorldEvent>,
     numbers: u64,
@@ -82,31 +82,33 @@ pub(super) struct GroupWorld {
 }
 
 impl GroupWorld {
-    pub(super) fn new(seed: u64, mutant: Option<GroupMutant>, trace: bool) -> Self {
-        let mut rng = Rng::new(seed, 0);
+    pub(crate) fn new(seed: u64, mutant: Option<GroupMutant>, trace: bool) -> Self {
+        let mut random = Random::new(seed);
+        // The fixed seeds and the mutants were checked with histories that start at the second number.
+        random.u64();
         let types = [GroupType::Consumer, GroupType::Consumer, GroupType::Share, GroupType::Streams];
         let group_type = mutant.map_or(types[(seed % 4) as usize], GroupMutant::group_type);
         let is_migrating = group_type == GroupType::Consumer && seed % 4 == 1;
         let settings = GroupSettings {
             session_timeout_ms: SESSION_MS,
             heartbeat_interval_ms: HEARTBEAT_MS as i32,
-            assignment_interval_ms: rng.below(3) * 100,
-            initial_delay_ms: rng.below(2) * 50,
-            standby_replicas: rng.below(3) as usize,
+            assignment_interval_ms: random.below(3) * 100,
+            initial_delay_ms: random.below(2) * 50,
+            standby_replicas: random.below(3) as usize,
             ..GroupSettings::default()
         };
-        let second = if group_type == GroupType::Streams { 0 } else { rng.below(3) as i32 };
+        let second = if group_type == GroupType::Streams { 0 } else { random.below(3) as i32 };
         let most = if group_type == GroupType::Share { 2 } else { 6 };
         Self {
             now: 0,
             trace: Trace::new(trace),
             group_type,
-            classic_share: if is_migrating { rng.between(400, 850) } else { 0 },
-            metadata: SimulatedMetadata { partitions: [rng.between(1, most) as i32, second, 0], settings },
+            classic_share: if is_migrating { random.between(400, 850) } else { 0 },
+            metadata: SimulatedMetadata { partitions: [random.between(1, most) as i32, second, 0], settings },
             log: OffsetsLog::default(),
             coordinators: Vec::new(),
             members: Vec::new(),
-            shares: SharedTopics::new(&mut rng),
+            shares: SharedTopics::new(&mut random),
             offsets: BTreeMap::new(),
             violation: None,
             acknowledged: 0,
@@ -115,16 +117,16 @@ impl GroupWorld {
             mutant,
             events: BTreeMap::new(),
             numbers: 0,
-            loss: rng.below(4) * 20,
-            fault_interval_ms: rng.between(150, 700),
+            loss: random.below(4) * 20,
+            fault_interval_ms: random.between(150, 700),
             settled_checks: 0,
-            rng,
+            random,
         }
     }
 
-    pub(super) fn run(&mut self) {
+    pub(crate) fn run(&mut self) {
         self.replace_coordinator();
-        for instance in 0..self.rng.between(2, 5) as usize {
+        for instance in 0..self.random.between(2, 5) as usize {
             self.within(1_000, GroupWorldEvent::Start(instance));
         }
         if self.group_type == GroupType::Share {
@@ -192,46 +194,46 @@ impl GroupWorld {
         }
     }
 
-    pub(super) fn has(&self, mutant: GroupMutant) -> bool {
+    pub(crate) fn has(&self, mutant: GroupMutant) -> bool {
         self.mutant == Some(mutant)
     }
 
-    pub(super) fn has_faults(&self) -> bool {
+    pub(crate) fn has_faults(&self) -> bool {
         self.now < FAULTS_END_MS
     }
 
     /// Returns true in `of_1000` of 1,000 cases, and never after the faults have ended.
-    pub(super) fn misfortune(&mut self, of_1000: u64) -> bool {
-        self.has_faults() && self.rng.chance(of_1000)
+    pub(crate) fn misfortune(&mut self, of_1000: u64) -> bool {
+        self.has_faults() && self.random.per_mille(of_1000)
     }
 
-    pub(super) fn fail(&mut self, text: String) {
+    pub(crate) fn fail(&mut self, text: String) {
         self.trace.line(self.now * 1000, || format!("VIOLATION {text}"));
         self.violation.get_or_insert(text);
     }
 
-    pub(super) fn note(&mut self, line: impl FnOnce() -> String) {
+    pub(crate) fn note(&mut self, line: impl FnOnce() -> String) {
         self.trace.line(self.now * 1000, line);
     }
 
     /// Returns a number that is higher than all earlier ones.
-    pub(super) fn next_number(&mut self) -> u64 {
+    pub(crate) fn next_number(&mut self) -> u64 {
         self.numbers += 1;
         self.numbers
     }
 
-    pub(super) fn after(&mut self, ms: u64, event: GroupWorldEvent) {
+    pub(crate) fn after(&mut self, ms: u64, event: GroupWorldEvent) {
         let key = (self.now + ms, self.next_number());
         self.events.insert(key, event);
     }
 
-    pub(super) fn within(&mut self, ms: u64, event: GroupWorldEvent) {
-        let ms = self.rng.below(ms);
+    pub(crate) fn within(&mut self, ms: u64, event: GroupWorldEvent) {
+        let ms = self.random.below(ms);
         self.after(ms, event);
     }
 
     /// Sends a message, which may be lost or delayed.
-    pub(super) fn transmit(&mut self, message: GroupWorldEvent) {
+    pub(crate) fn transmit(&mut self, message: GroupWorldEvent) {
         if !self.misfortune(self.loss) {
             let most = if self.misfortune(self.loss) { 1_500 } else { 8 };
             self.within(most, message);
@@ -240,14 +242,14 @@ impl GroupWorld {
 
     /// Returns false if a later request of the same member has arrived. A member's connection preserves order, and it
     /// is closed before the next one is used.
-    pub(super) fn arrives_in_order(&mut self, caller: GroupCaller) -> bool {
+    pub(crate) fn arrives_in_order(&mut self, caller: GroupCaller) -> bool {
         let GroupCaller::Member(member, number) = caller else { return true };
         let last = &mut self.members[member].last_arrived;
         *last = number.max(*last);
         *last == number
     }
 
-    pub(super) fn running_members(&self) -> impl Iterator<Item = (usize, &MemberProcess)> {
+    pub(crate) fn running_members(&self) -> impl Iterator<Item = (usize, &MemberProcess)> {
         self.members.iter().enumerate().filter(|(_, process)| process.is_running)
     }
 
@@ -257,8 +259,8 @@ impl GroupWorld {
         }
         self.within(2 * self.fault_interval_ms, GroupWorldEvent::Fault);
         let running: Vec<usize> = self.running_members().map(|(member, _)| member).collect();
-        let (member, ms) = (self.rng.pick(&running).copied(), self.rng.below(2 * SESSION_MS));
-        match (self.rng.below(13), member) {
+        let (member, ms) = (self.random.any_of(&running).copied(), self.random.below(2 * SESSION_MS));
+        match (self.random.below(13), member) {
             (0 | 1, _) => self.replace_coordinator(),
             (2, _) => {
                 self.note(|| format!("FAULT replication stalls for {} ms", ms / 2));
@@ -270,7 +272,7 @@ impl GroupWorld {
             }
             (4, _) => {
                 let topic =
-                    if self.group_type == GroupType::Streams { 0 } else { self.rng.below(2) as usize };
+                    if self.group_type == GroupType::Streams { 0 } else { self.random.below(2) as usize };
                 self.note(|| format!("FAULT topic {topic} gets a partition"));
                 self.metadata.partitions[topic] += 1;
                 self.within(300, GroupWorldEvent::MetadataArrives);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_base::ErrorCode;
+use chronik_base::{ErrorCode, Random};
 use chronik_coordinator::{
     GroupRequest, GroupResponse, HeartbeatRequest, JoinGroupMember, JoinGroupRequest, JoinGroupResponse,
     LeaveGroupRequest, MemberIdentity, SyncGroupRequest,
@@ -13,12 +13,12 @@ use chronik_protocol::messages::consumer_protocol::{
 };
 use chronik_protocol::{decode_member_payload, encode_payload};
 
-use super::member::MemberProcess;
-use super::metadata::{
+use crate::distributions::Distributions;
+use crate::member::MemberProcess;
+use crate::metadata::{
     GROUP, HEARTBEAT_MS, PartitionSet, SESSION_MS, TOPICS, by_topic, flatten, topic_named,
 };
-use super::world::GroupWorld;
-use crate::rng::Rng;
+use crate::world::GroupWorld;
 
 const PAYLOAD_VERSION: i16 = 3;
 const REBALANCE_TIMEOUT_MS: i32 = 2_000;
@@ -27,28 +27,28 @@ const REBALANCE_TIMEOUT_MS: i32 = 2_000;
 const STATIC_REBALANCE_TIMEOUT_MS: i32 = 60_000;
 
 #[derive(Debug)]
-pub(super) struct ClassicClient {
+pub(crate) struct ClassicClient {
     is_cooperative: bool,
     must_join: bool,
     /// For the leader, the partition counts that its assignment covers.
     covered: Option<[i32; 3]>,
     /// It joined with partitions after it had been removed. As in Kafka, a consumer group accepts the old member id.
-    pub(super) was_removed: bool,
+    pub(crate) was_removed: bool,
 }
 
 impl ClassicClient {
-    pub(super) fn new(rng: &mut Rng) -> Self {
-        Self { is_cooperative: rng.chance(500), must_join: true, covered: None, was_removed: false }
+    pub(crate) fn new(random: &mut Random) -> Self {
+        Self { is_cooperative: random.per_mille(500), must_join: true, covered: None, was_removed: false }
     }
 }
 
 impl MemberProcess {
-    pub(super) fn rejoin_classic(&mut self) {
+    pub(crate) fn rejoin_classic(&mut self) {
         self.classic.iter_mut().for_each(|classic| classic.must_join = true);
     }
 
     /// Returns the request of a closing member. A static member sends none.
-    pub(super) fn classic_leave(&self) -> Option<GroupRequest> {
+    pub(crate) fn classic_leave(&self) -> Option<GroupRequest> {
         let members = vec![MemberIdentity { member_id: self.id.clone(), ..Default::default() }];
         (self.instance_id.is_none() && !self.id.is_empty())
             .then(|| GroupRequest::LeaveGroup(LeaveGroupRequest { group_id: GROUP.into(), members }))
@@ -56,13 +56,13 @@ impl MemberProcess {
 }
 
 impl GroupWorld {
-    pub(super) fn must_rejoin(&self, member: usize) -> bool {
+    pub(crate) fn must_rejoin(&self, member: usize) -> bool {
         self.members[member].classic.as_ref().is_some_and(|classic| {
             classic.must_join || classic.covered.is_some_and(|covered| covered != self.metadata.partitions)
         })
     }
 
-    pub(super) fn poll_classic(&mut self, member: usize) {
+    pub(crate) fn poll_classic(&mut self, member: usize) {
         let must_rejoin = self.must_rejoin(member);
         let process = &mut self.members[member];
         let (group_id, member_id) = (GROUP.into(), process.id.clone());
@@ -98,13 +98,13 @@ impl GroupWorld {
             session_timeout_ms: SESSION_MS as i32,
             protocol_type: "consumer".into(),
             protocols: vec![("sticky".into(), encode_payload(&subscription, PAYLOAD_VERSION))],
-            random: u128::from(self.rng.next()).to_le_bytes(),
+            random: u128::from(self.random.u64()).to_le_bytes(),
         };
         self.send_request(member, GroupRequest::JoinGroup(request));
     }
 
     /// Called when a JoinGroup request reaches a coordinator.
-    pub(super) fn note_classic_join(&mut self, member: usize) {
+    pub(crate) fn note_classic_join(&mut self, member: usize) {
         if !self.members[member].owned.is_empty()
             && self.known_members().is_some_and(|known| !known.contains_key(&*self.members[member].id))
         {
@@ -113,7 +113,7 @@ impl GroupWorld {
     }
 
     /// Returns the response's error.
-    pub(super) fn on_classic_response(&mut self, member: usize, response: GroupResponse) -> ErrorCode {
+    pub(crate) fn on_classic_response(&mut self, member: usize, response: GroupResponse) -> ErrorCode {
         match response {
             GroupResponse::JoinGroup(response) => {
                 match response.error {

@@ -6,26 +6,26 @@ use chronik_base::{TopicId, Uuid};
 use chronik_coordinator::{GroupSettings, GroupType, MetadataView, TopicView};
 use chronik_protocol::messages::streams_group_heartbeat::{Subtopology, TopicInfo, Topology};
 
-pub(super) const GROUP: &str = "g";
+pub(crate) const GROUP: &str = "g";
 /// For a Streams group, `b` is a repartition topic and `c` a changelog.
-pub(super) const TOPICS: [&str; 3] = ["a", "b", "c"];
-pub(super) const SESSION_MS: u64 = 1_200;
-pub(super) const HEARTBEAT_MS: u64 = 200;
+pub(crate) const TOPICS: [&str; 3] = ["a", "b", "c"];
+pub(crate) const SESSION_MS: u64 = 1_200;
+pub(crate) const HEARTBEAT_MS: u64 = 200;
 
 /// An index into [`TOPICS`] and a partition. It also names the task that reads the partition.
-pub(super) type GroupPartition = (usize, i32);
-pub(super) type PartitionSet = BTreeSet<GroupPartition>;
+pub(crate) type GroupPartition = (usize, i32);
+pub(crate) type PartitionSet = BTreeSet<GroupPartition>;
 
 #[derive(Clone, Debug)]
-pub(super) struct SimulatedMetadata {
+pub(crate) struct SimulatedMetadata {
     /// The partition count of each topic; 0 until the topic is created.
-    pub(super) partitions: [i32; 3],
-    pub(super) settings: GroupSettings,
+    pub(crate) partitions: [i32; 3],
+    pub(crate) settings: GroupSettings,
 }
 
 impl SimulatedMetadata {
     /// Returns the partitions of the first `topics` topics.
-    pub(super) fn partitions_of(&self, topics: usize) -> impl Iterator<Item = GroupPartition> + '_ {
+    pub(crate) fn partitions_of(&self, topics: usize) -> impl Iterator<Item = GroupPartition> + '_ {
         (0..topics).flat_map(|topic| (0..self.partitions[topic]).map(move |index| (topic, index)))
     }
 }
@@ -54,33 +54,33 @@ impl MetadataView for SimulatedMetadata {
     }
 }
 
-pub(super) fn topic_id(topic: usize) -> TopicId {
+pub(crate) fn topic_id(topic: usize) -> TopicId {
     Uuid([topic as u8 + 1; 16])
 }
 
-pub(super) fn topic_with(id: TopicId) -> usize {
+pub(crate) fn topic_with(id: TopicId) -> usize {
     usize::from(id.0[0] - 1)
 }
 
-pub(super) fn topic_named(name: &str) -> usize {
+pub(crate) fn topic_named(name: &str) -> usize {
     usize::from(name.as_bytes()[0] - b'a')
 }
 
 /// Builds one list entry for each topic among the partitions.
-pub(super) fn by_topic<T>(partitions: &PartitionSet, build: impl Fn(usize, Vec<i32>) -> T) -> Vec<T> {
+pub(crate) fn by_topic<T>(partitions: &PartitionSet, build: impl Fn(usize, Vec<i32>) -> T) -> Vec<T> {
     let indexes = |topic| partitions.range((topic, 0)..(topic + 1, 0)).map(|(_, index)| *index).collect();
     let topics = (0..TOPICS.len()).map(|topic| -> (usize, Vec<i32>) { (topic, indexes(topic)) });
     topics.filter(|(_, indexes)| !indexes.is_empty()).map(|(topic, indexes)| build(topic, indexes)).collect()
 }
 
 /// The reverse of [`by_topic`].
-pub(super) fn flatten<T>(topics: Vec<T>, split: impl Fn(T) -> (usize, Vec<i32>)) -> PartitionSet {
+pub(crate) fn flatten<T>(topics: Vec<T>, split: impl Fn(T) -> (usize, Vec<i32>)) -> PartitionSet {
     let topics = topics.into_iter().map(split);
     topics.flat_map(|(topic, indexes)| indexes.into_iter().map(move |index| (topic, index))).collect()
 }
 
 /// Returns a stateless subtopology that feeds a stateful one. Each is named after the topic that it reads.
-pub(super) fn topology() -> Topology {
+pub(crate) fn topology() -> Topology {
     let internal = |name: &str, partitions| TopicInfo { name: name.into(), partitions, ..Default::default() };
     let stateless = Subtopology {
         subtopology_id: "a".into(),

@@ -4,20 +4,20 @@ use chronik_coordinator::share_partition::{AcknowledgeType, DeliveryRules};
 
 /// One acquisition of a record.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct RecordLock {
+pub(crate) struct RecordLock {
     /// Identifies the acquisition. Later acquisitions and confirmations have higher numbers.
-    pub(super) number: u64,
+    pub(crate) number: u64,
     /// Identifies the loaded state of a leader. Locks do not survive a reload.
-    pub(super) load: u64,
-    pub(super) member: usize,
-    pub(super) until_ms: u64,
+    pub(crate) load: u64,
+    pub(crate) member: usize,
+    pub(crate) until_ms: u64,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct RecordHistory {
+pub(crate) struct RecordHistory {
     /// The offset belongs to a transaction marker.
-    pub(super) is_gap: bool,
-    pub(super) is_dead_letter: bool,
+    pub(crate) is_gap: bool,
+    pub(crate) is_dead_letter: bool,
     locks: Vec<RecordLock>,
     /// The acquisitions that were not reverted.
     attempts: i16,
@@ -30,15 +30,15 @@ pub(super) struct RecordHistory {
 }
 
 impl RecordHistory {
-    pub(super) fn new(is_gap: bool) -> Self {
+    pub(crate) fn new(is_gap: bool) -> Self {
         Self { is_gap, ..Self::default() }
     }
 
-    pub(super) fn holder(&self, load: u64, now: u64) -> Option<usize> {
+    pub(crate) fn holder(&self, load: u64, now: u64) -> Option<usize> {
         self.locks.iter().find(|lock| lock.load == load && lock.until_ms > now).map(|lock| lock.member)
     }
 
-    pub(super) fn on_acquired(&mut self, lock: RecordLock, now: u64) -> Result<(), String> {
+    pub(crate) fn on_acquired(&mut self, lock: RecordLock, now: u64) -> Result<(), String> {
         if let Some(holder) = self.holder(lock.load, now) {
             return Err(format!("is acquired by m{} while m{holder} holds it", lock.member));
         }
@@ -48,21 +48,21 @@ impl RecordHistory {
     }
 
     /// Returns false if the lock has ended in the meantime. The acquisition then counts as a failed delivery.
-    pub(super) fn on_reverted(&mut self, lock: RecordLock, now: u64) -> bool {
+    pub(crate) fn on_reverted(&mut self, lock: RecordLock, now: u64) -> bool {
         self.locks.extract_if(.., |held| held.number == lock.number && held.until_ms > now).count() > 0
     }
 
     /// Until then, the next leader cannot distinguish the acquisition from a failed delivery.
-    pub(super) fn on_revert_stored(&mut self) {
+    pub(crate) fn on_revert_stored(&mut self) {
         self.attempts -= 1;
     }
 
-    pub(super) fn on_released(&mut self, load: u64, member: usize) {
+    pub(crate) fn on_released(&mut self, load: u64, member: usize) {
         self.locks.retain(|lock| (lock.load, lock.member) != (load, member));
     }
 
     /// Records an acknowledgement that a leader applied. `renewed` identifies its sender.
-    pub(super) fn on_acknowledged(&mut self, action: AcknowledgeType, renewed: RecordLock) {
+    pub(crate) fn on_acknowledged(&mut self, action: AcknowledgeType, renewed: RecordLock) {
         self.was_accepted |= action == AcknowledgeType::Accept;
         self.was_rejected |= action == AcknowledgeType::Reject;
         if action != AcknowledgeType::Renew {
@@ -74,12 +74,12 @@ impl RecordHistory {
         }
     }
 
-    pub(super) fn on_confirmed(&mut self, number: u64) {
+    pub(crate) fn on_confirmed(&mut self, number: u64) {
         self.confirmed.get_or_insert(number);
     }
 
     /// A delivery that was acquired before the confirmation may arrive after it, like any delayed response.
-    pub(super) fn on_delivered(&mut self, lock: RecordLock, count: i16, limit: i16) -> Result<(), String> {
+    pub(crate) fn on_delivered(&mut self, lock: RecordLock, count: i16, limit: i16) -> Result<(), String> {
         // A reload grants one more delivery to a record whose last one had no outcome.
         let repeats =
             |(earlier, load): &(i16, u64)| *earlier == count && (count < limit || *load == lock.load);
@@ -98,7 +98,7 @@ impl RecordHistory {
     }
 
     /// Returns whether the group may have completed the record.
-    pub(super) fn is_accounted_for(&self, rules: &DeliveryRules) -> bool {
+    pub(crate) fn is_accounted_for(&self, rules: &DeliveryRules) -> bool {
         let has_failed = self.was_rejected || self.attempts >= rules.delivery_limit;
         self.is_gap || self.was_accepted || (has_failed && self.is_dead_letter == rules.has_dead_letters)
     }

@@ -1,5 +1,4 @@
-//! Bugs that are injected one at a time. Like a [`Mutant`](crate::Mutant), each changes only the simulated node around
-//! the state machines.
+//! Bugs that are injected one at a time. Each changes only the simulated node around the state machines.
 
 /// An injected bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

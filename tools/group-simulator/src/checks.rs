@@ -9,10 +9,10 @@ use chronik_coordinator::{
     TopicPartitions,
 };
 
-use super::coordinator::modern;
-use super::member::MemberProcess;
-use super::metadata::{GROUP, GroupPartition, TOPICS, by_topic, topic_id, topic_named};
-use super::world::GroupWorld;
+use crate::coordinator::modern;
+use crate::member::MemberProcess;
+use crate::metadata::{GROUP, GroupPartition, TOPICS, by_topic, topic_id, topic_named};
+use crate::world::GroupWorld;
 
 /// Returns a partition or task that two members must not both have.
 fn conflict(one: &MemberProcess, other: &MemberProcess) -> Option<GroupPartition> {
@@ -26,7 +26,7 @@ fn conflict(one: &MemberProcess, other: &MemberProcess) -> Option<GroupPartition
 
 impl GroupWorld {
     /// Returns the members that the current coordinator knows, with their epochs, or `None` while it loads.
-    pub(super) fn known_members(&mut self) -> Option<BTreeMap<String, i32>> {
+    pub(crate) fn known_members(&mut self) -> Option<BTreeMap<String, i32>> {
         let request = match self.coordinator()?.group_states().next().map(|(group_type, _)| group_type) {
             Some(GroupType::Consumer) => modern(ModernOperation::DescribeConsumer),
             Some(GroupType::Share) => modern(ModernOperation::DescribeShare),
@@ -56,7 +56,7 @@ impl GroupWorld {
         })
     }
 
-    pub(super) fn on_assigned(&mut self, member: usize) {
+    pub(crate) fn on_assigned(&mut self, member: usize) {
         self.reads += 1;
         let process = &self.members[member];
         self.trace.line(self.now * 1000, || {
@@ -87,7 +87,7 @@ impl GroupWorld {
         }
     }
 
-    pub(super) fn check_after_loading(&mut self) {
+    pub(crate) fn check_after_loading(&mut self) {
         self.check_owners();
         let entry = |topic: usize, partitions| TopicPartitions {
             topic: TOPICS[topic].into(),
@@ -104,7 +104,7 @@ impl GroupWorld {
         }
     }
 
-    pub(super) fn check_commit(&mut self, request: &OffsetCommitRequest, response: &OffsetCommitResponse) {
+    pub(crate) fn check_commit(&mut self, request: &OffsetCommitRequest, response: &OffsetCommitResponse) {
         for (topic, errors) in request.topics.iter().zip(&response.topics) {
             for (one, (_, error)) in topic.partitions.iter().zip(&errors.partitions) {
                 if *error == ErrorCode::None {
@@ -117,7 +117,7 @@ impl GroupWorld {
         }
     }
 
-    pub(super) fn check_fetch(&mut self, response: &OffsetFetchResponse) {
+    pub(crate) fn check_fetch(&mut self, response: &OffsetFetchResponse) {
         for topic in &response.topics {
             for (index, found) in &topic.partitions {
                 let offset = found.as_ref().map_or(-1, |found| found.offset);
@@ -135,7 +135,7 @@ impl GroupWorld {
     }
 
     /// Returns why the group has not settled.
-    pub(super) fn unsettled(&mut self) -> Option<String> {
+    pub(crate) fn unsettled(&mut self) -> Option<String> {
         let state = self.coordinator().and_then(|coordinator| coordinator.group_state(GROUP));
         if state != Some(GroupState::Stable) {
             return Some(format!("its state is {state:?}"));
