@@ -66,7 +66,7 @@ pub fn run() -> Result<()> {
             violations: files.product().flat_map(portability::system_specific).collect(),
         },
         Finding {
-            rule: "protocol, log, auth, broker and node have no explicit panics",
+            rule: "crates that handle input or I/O have no explicit panics",
             violations: files.panics(),
         },
         Finding { rule: "hand-written files stay below 800 lines", violations: files.too_long() },

@@ -9,7 +9,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::{CallError, ErrorCode, LogLimiter, NodeId, Transport};
+use chronik_context::node_calls::APPEND_AUDIT;
+use chronik_context::{Metadata, Node, NodeSettings};
 use chronik_meta::Command;
+use chronik_partitions::{Acks, ProduceCompletion, ProduceWait, Replicas};
 use chronik_peer::Peers;
 use chronik_protocol::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use chronik_protocol::{Str, decode_payload, encode_payload};
@@ -18,11 +21,6 @@ use tokio::task::JoinHandle;
 
 use crate::administration::automatic;
 use crate::audit::{Audit, AuditEntry, EncodedAuditRecord};
-use crate::metadata::Metadata;
-use crate::node::Node;
-use crate::node_calls::APPEND_AUDIT;
-use crate::replicas::{Acks, ProduceCompletion, ProduceWait, Replicas};
-use crate::settings::NodeSettings;
 use chronik_base::random;
 
 /// The timeout of one write.
@@ -206,7 +204,7 @@ pub(crate) async fn append_of_node(replicas: Arc<Replicas>, payload: Bytes) -> R
 /// Appends a batch to a partition that this node leads. On success, every in-sync replica has it.
 async fn append(replicas: &Replicas, name: &str, index: i32, batch: Bytes) -> Result<(), String> {
     let refused = |error: ErrorCode| format!("{name}-{index} rejected the batch with {}", error.name());
-    let topic = replicas.topics.by_name(name).ok_or_else(|| refused(ErrorCode::UnknownTopicOrPartition))?;
+    let topic = replicas.topics().by_name(name).ok_or_else(|| refused(ErrorCode::UnknownTopicOrPartition))?;
     if topic.is_internal() {
         return Err(refused(ErrorCode::InvalidTopicException));
     }
@@ -219,12 +217,12 @@ async fn append(replicas: &Replicas, name: &str, index: i32, batch: Bytes) -> Re
     let batch = if checked.rewritten { checked.to_bytes(0, 0) } else { batch };
     let wait = ProduceWait::new(1);
     partition
-        .append(batch, Acks::All, None, wait.share(0), time)
+        .append(batch, Acks::All, None, wait.waiter(0), time)
         .map_err(|error| format!("{name}-{index} rejected the batch: {error}"))?;
     replicas.on_appended(partition, Acks::All, size, count);
-    replicas.request_flush();
-    replicas.write();
-    if !wait.opened() {
+    replicas.storage().request_flush();
+    replicas.storage().write();
+    if !wait.finish_submitting() {
         ProduceCompletion(wait.clone()).await;
     }
     let error = wait.error(0);

@@ -10,10 +10,12 @@ use chronik_access::{Operation, RequiredPermission};
 use chronik_auth::{Bearers, Mechanism, SaslServer, SaslStep, Secret};
 use chronik_base::{Clock, NodeId, SchemaLookup};
 use chronik_config::{FeaturesUpgrade, NodeConfig, Settings};
+use chronik_context::{Metadata, MetadataOptions, Node, NodeSettings, QuorumMembership};
 use chronik_log::disk::Disk;
 use chronik_log::{DirOwner, FoundDirs, RecoverySummary};
 use chronik_meta::Image;
 use chronik_metrics::MetricsPage;
+use chronik_partitions::{OpenLog, Replicas, Traffic};
 use chronik_peer::Peers;
 use chronik_quorum::{Quorum, QuorumError, QuorumTiming, RaftTiming};
 use chronik_status::{
@@ -21,6 +23,7 @@ use chronik_status::{
     TopicSummary,
 };
 use chronik_store::ObjectStore;
+use chronik_tiering::{RemoteStorage, TieredStore, TieringContext};
 
 use crate::access::{
     Access, Administrator, AdmittedClient, ClientListener, ConnectionContext, CredentialSources,
@@ -34,21 +37,17 @@ use crate::client_metrics::ClientMetrics;
 use crate::cluster::{Cluster, ClusterOptions};
 use crate::fetches::Fetches;
 use crate::groups::{ConsumerGroups, Groups};
-use crate::metadata::{Metadata, MetadataOptions, QuorumMembership};
-use crate::node::Node;
 use crate::on_behalf::OnBehalf;
 use crate::outcome::Outcome;
 use crate::parts::Parts;
 use crate::peer_handler::BrokerPeerHandler;
 use crate::producers::ProducerIdAllocator;
 use crate::quotas::QuotaManager;
-use crate::remote_storage::RemoteStorage;
-use crate::replicas::{OpenLog, Replicas, Tiering, Traffic};
 use crate::requests::{Requests, TraceSink};
-use crate::settings::NodeSettings;
 use crate::shared_topic::SharedTopic;
 use crate::shares::ShareGroups;
 use crate::status::StatusReporter;
+use crate::tiering::TieringAdapter;
 use crate::tokens::Tokens;
 use crate::transactions::{TransactionalIds, Transactions};
 use crate::{api, dispatch};
@@ -125,7 +124,7 @@ impl Broker {
             (registration.node_id, registration.incarnation, log_dirs.first_path().to_owned());
         let host = chronik_quorum::Host::on(options.disk.clone());
         let node = Arc::new(Node::new(id, incarnation, options.address, data_path, host, clock.clone()));
-        let tiering = Tiering::open(&settings.fixed, &node, options.object_store)
+        let store = TieredStore::open(&settings.fixed, &node, options.object_store)
             .await
             .map_err(BrokerError::RemoteStorage)?;
         let owner = DirOwner { node: id, cluster: membership.cluster_id.unwrap_or_default() };
@@ -151,8 +150,14 @@ impl Broker {
             ))
             .await?,
         );
-        let replicas =
-            Replicas::new(log, tiering, node.clone(), settings.clone(), metadata.clone(), peers.clone());
+        let replicas = Replicas::new(
+            log,
+            store.as_ref().map(TieredStore::reader),
+            node.clone(),
+            settings.clone(),
+            metadata.clone(),
+            peers.clone(),
+        );
         let cluster = Cluster::new(node.clone(), metadata.clone(), peers.clone(), cluster_options);
         let served = api::TABLE.iter().map(|row| row.key);
         let audit = Audit::new(node.clone(), settings.fixed.audit_topic.is_some());
@@ -185,6 +190,15 @@ impl Broker {
         );
         let administration =
             Arc::new(Administration::new(node.clone(), settings.clone(), metadata.clone(), peers.clone()));
+        let tiering = TieringContext {
+            node: node.clone(),
+            settings: settings.clone(),
+            metadata: metadata.clone(),
+            replicas: replicas.clone(),
+            peers: peers.clone(),
+            broker: Box::new(TieringAdapter(transactions.clone())),
+        };
+        let remote_storage = RemoteStorage::new(tiering, store);
         let parts = Arc::new(Parts {
             shares: ShareGroups::new(groups.clone(), administration.clone(), audit.clone(), peers.clone()),
             access: Access::new(node.clone(), &settings, metadata.clone(), audit.clone(), proofs),
@@ -198,7 +212,7 @@ impl Broker {
                 cluster.clone(),
                 replicas.clone(),
             )),
-            remote_storage: RemoteStorage::new(transactions.clone(), peers.clone()),
+            remote_storage: remote_storage.clone(),
             transactions,
             balancer: Balancer::new(BalancerParts {
                 node: node.clone(),
@@ -218,6 +232,7 @@ impl Broker {
                 settings.clone(),
                 metadata.clone(),
                 replicas.clone(),
+                remote_storage,
                 peers.clone(),
             ),
             tokens,
@@ -230,14 +245,14 @@ impl Broker {
         });
         peer_handler.set(&parts);
         parts.replicas.start();
+        parts.remote_storage.start();
         let followers = parts.clone();
         // This blocks: it opens logs and may create some.
         let followed = chronik_tasks::spawn_blocking(move || followers.follow_metadata());
         followed.await.map_err(|error| BrokerError::Topics(error.to_string()))?;
         parts.groups.start();
         parts.transactions.start();
-        tokio::spawn(parts.replicas.clone().become_ready());
-        tokio::spawn(parts.replicas.clone().remove_strays());
+        parts.replicas.finish_startup();
         tokio::spawn(parts.balancer.clone().run());
         tokio::spawn(parts.remote_storage.clone().run());
         let audit_writer = AuditWriter::start(AuditTopic {
@@ -252,7 +267,7 @@ impl Broker {
     }
 
     /// Handles one frame, without its length prefix. Everything that determines request order happens before this
-    /// returns, or before an [`Outcome::Later`] completes. Any waiting is in the outcome.
+    /// returns, or before an [`Outcome::Deferred`] completes. Any waiting is in the outcome.
     pub fn handle(&self, connection: &Arc<ConnectionContext>, frame: Bytes) -> Outcome {
         dispatch::dispatch(&self.parts, connection, frame)
     }
@@ -343,28 +358,28 @@ impl Broker {
 
     /// Starts writing the appends of one socket read. Call it after handling all frames of that read.
     pub fn end_of_read(&self) {
-        self.parts.replicas.write();
+        self.parts.replicas.storage().write();
     }
 
     /// Returns true while unwritten data fills the memory budget. Connections then stop reading, as backpressure.
     pub fn pressured(&self) -> bool {
-        self.parts.replicas.pressured()
+        self.parts.replicas.storage().pressured()
     }
 
     /// Completes when [`Broker::pressured`] may have become false.
     pub async fn pressure_relieved(&self) {
-        self.parts.replicas.pressure_relieved().await;
+        self.parts.replicas.storage().pressure_relieved().await;
     }
 
     /// Returns true while the write backlog is large. A bulk producer's connection then waits for
     /// [`Broker::backlog_shrunk`] after each read, so that other clients' records do not queue behind many of its own.
     pub fn has_backlog(&self) -> bool {
-        self.parts.replicas.has_backlog()
+        self.parts.replicas.storage().has_backlog()
     }
 
     /// Completes when part of the backlog is written.
     pub async fn backlog_shrunk(&self) {
-        self.parts.replicas.backlog_shrunk().await;
+        self.parts.replicas.storage().backlog_shrunk().await;
     }
 
     /// Returns this node's replicas, for readers outside the broker, such as search.

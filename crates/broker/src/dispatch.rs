@@ -99,9 +99,9 @@ fn timed(parts: &Parts, call: &Call<'_>, outcome: Outcome) -> Outcome {
                 response
             }))
         }
-        Outcome::Later(work) if responder.key != ApiKey::Produce => {
+        Outcome::Deferred(work) if responder.key != ApiKey::Produce => {
             let (requests, connection) = (parts.requests.clone(), call.requester.connection().clone());
-            Outcome::Later(Box::pin(async move {
+            Outcome::Deferred(Box::pin(async move {
                 let outcome = work.await;
                 requests.record_response(responder, began, &connection);
                 outcome
@@ -112,7 +112,7 @@ fn timed(parts: &Parts, call: &Call<'_>, outcome: Outcome) -> Outcome {
             outcome
         }
         // Waiting produce requests record their own latency. A request that closes its connection has no response.
-        Outcome::Pending(_) | Outcome::Later(_) | Outcome::Close(_) => outcome,
+        Outcome::Pending(_) | Outcome::Deferred(_) | Outcome::Close(_) => outcome,
     }
 }
 

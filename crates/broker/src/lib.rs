@@ -21,10 +21,6 @@ mod coordinators;
 mod dispatch;
 mod fetches;
 mod groups;
-mod metadata;
-mod metric_families;
-mod node;
-mod node_calls;
 mod old_errors;
 mod on_behalf;
 mod outcome;
@@ -33,16 +29,13 @@ mod peer_handler;
 mod producers;
 mod quotas;
 mod refusal;
-mod remote_storage;
-mod replicas;
 mod requests;
 mod schemas;
-mod settings;
 mod shared_topic;
 mod shares;
 mod status;
+mod tiering;
 mod tokens;
-mod topic_names;
 mod transactions;
 mod util;
 
@@ -54,15 +47,15 @@ pub use api::served_apis;
 pub use audit::HttpChange;
 pub use broker::{Broker, BrokerError, BrokerOptions};
 pub use chronik_base::random::uuid as random_uuid;
-pub use metadata::{INTERNAL_LISTENER, KAFKA_LISTENER, QuorumMembership, endpoint_name};
-pub use metric_families::{CLIENT_FAMILIES, METRIC_SECTIONS};
-pub use node_calls::BESIDE_BROKER;
+pub use chronik_context::metric_families::{CLIENT_FAMILIES, METRIC_SECTIONS};
+pub use chronik_context::node_calls::BESIDE_BROKER;
+pub use chronik_context::{INTERNAL_LISTENER, KAFKA_LISTENER, QuorumMembership, endpoint_name};
+pub use chronik_partitions::{
+    CommittedBounds, CommittedError, Replicas, STAGES, Traffic, check_log_exists, forget_last_run,
+};
+pub use chronik_tiering::RemoteStorage;
 pub use on_behalf::OnBehalf;
 pub use outcome::{CloseReason, Outcome, Response};
 pub use peer_handler::{BrokerPeerHandler, ExternalCallHandler};
-pub use remote_storage::RemoteStorage;
-pub use replicas::{
-    CommittedBounds, CommittedError, Replicas, STAGES, Traffic, check_log_exists, forget_last_run,
-};
 pub use requests::{ProduceTrace, TraceSink};
 pub use shared_topic::{Bookmark, SharedRead, SharedTopic, SharedTopicError};

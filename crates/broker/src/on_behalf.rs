@@ -10,15 +10,15 @@ use std::time::Duration;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use chronik_access::{Operation, Principal, ResourceKind};
 use chronik_base::{BoxFuture, Chunk, KafkaApi, NodeId, Transport};
+use chronik_context::node_calls::FORWARD_REQUEST;
+use chronik_partitions::join_chunks;
 use chronik_protocol::ApiKey;
 
 use crate::access::{AdmittedClient, ConnectionContext};
 use crate::audit::AuditOrigin;
 use crate::dispatch::dispatch;
-use crate::node_calls::FORWARD_REQUEST;
 use crate::outcome::{Outcome, Response};
 use crate::parts::Parts;
-use crate::util::chunks::join_chunks;
 
 /// The size of a Kafka response's length prefix.
 const LENGTH_BYTES: usize = 4;
@@ -135,20 +135,20 @@ async fn execute(
     connection: Arc<ConnectionContext>,
     request: Bytes,
 ) -> Result<Bytes, String> {
-    while parts.replicas.pressured() {
-        parts.replicas.pressure_relieved().await;
+    while parts.replicas.storage().pressured() {
+        parts.replicas.storage().pressure_relieved().await;
     }
     let mut outcome = dispatch(&parts, &connection, request);
     // Write the pending appends first, since the wait may be for their response.
-    parts.replicas.write();
-    while let Outcome::Later(work) = outcome {
+    parts.replicas.storage().write();
+    while let Outcome::Deferred(work) = outcome {
         outcome = work.await;
-        parts.replicas.write();
+        parts.replicas.storage().write();
     }
     let response = match outcome {
         Outcome::Ready(response) => response,
         Outcome::Pending(work) => work.await,
-        Outcome::NoResponse | Outcome::Later(_) => Response::default(),
+        Outcome::NoResponse | Outcome::Deferred(_) => Response::default(),
         Outcome::Close(reason) => return Err(reason.to_string()),
     };
     if response.throttle_ms > 0 {

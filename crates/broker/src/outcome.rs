@@ -14,7 +14,7 @@ pub enum Outcome {
     /// wait: the work must progress without it being polled.
     Pending(Pin<Box<dyn Future<Output = Response> + Send>>),
     /// The request is not ordered yet. The connection processes no other request until the future yields the outcome.
-    Later(Pin<Box<dyn Future<Output = Outcome> + Send>>),
+    Deferred(Pin<Box<dyn Future<Output = Outcome> + Send>>),
     /// The request has no response (`acks=0`).
     NoResponse,
     /// The frame is malformed, or there is no other way to signal an error. Close the connection after sending all

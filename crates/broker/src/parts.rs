@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
+use chronik_context::{Metadata, Node, NodeSettings};
+use chronik_partitions::Replicas;
 use chronik_peer::Peers;
+use chronik_tiering::RemoteStorage;
 
 use crate::access::Access;
 use crate::administration::Administration;
@@ -12,15 +15,10 @@ use crate::client_metrics::ClientMetrics;
 use crate::cluster::Cluster;
 use crate::fetches::Fetches;
 use crate::groups::Groups;
-use crate::metadata::Metadata;
-use crate::node::Node;
 use crate::producers::ProducerIdAllocator;
 use crate::quotas::QuotaManager;
-use crate::remote_storage::RemoteStorage;
-use crate::replicas::Replicas;
 use crate::requests::Requests;
 use crate::schemas::SchemaChecks;
-use crate::settings::NodeSettings;
 use crate::shares::ShareGroups;
 use crate::status::StatusReporter;
 use crate::tokens::Tokens;

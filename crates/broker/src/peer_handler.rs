@@ -5,18 +5,18 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use chronik_base::{BoxFuture, NodeId};
-use chronik_peer::{InboundLink, PeerEvent, PeerHandler, PeerInfo};
-
-use crate::api::{p02_list_offsets, p24_add_partitions_to_txn, p27_write_txn_markers, p55_describe_quorum};
-use crate::audit_topic;
-use crate::node_calls::{
+use chronik_context::node_calls::{
     APPEND_AUDIT, APPEND_SHARED, BALANCE, BESIDE_BROKER, CHECK_TRUNCATIONS, DESCRIBE_QUORUM, FORWARD_REQUEST,
     GET_END_OFFSETS, GET_LAG_HISTORY, GET_LOG_POSITIONS, GET_PRODUCERS, JOIN_TRANSACTION, READ_FOR_REPAIR,
     READ_SHARED, REMOTE_STORAGE, SHARE_STATE, WRITE_MARKERS,
 };
+use chronik_partitions::{FIRST_REPLICATION_KIND, carries_records};
+use chronik_peer::{InboundLink, PeerEvent, PeerHandler, PeerInfo};
+
+use crate::api::{p02_list_offsets, p24_add_partitions_to_txn, p27_write_txn_markers, p55_describe_quorum};
+use crate::audit_topic;
 use crate::on_behalf;
 use crate::parts::Parts;
-use crate::replicas;
 use crate::shared_topic;
 
 /// The broker's handler for peer connections. It is created first, and bound to the broker once that exists.
@@ -49,7 +49,7 @@ impl PeerHandler for BrokerPeerHandler {
     fn call(&self, from: &PeerInfo, kind: u8, payload: Bytes) -> BoxFuture<Result<Bytes, String>> {
         let Some(parts) = self.parts() else { return at_once(Err("the node is starting".to_owned())) };
         match kind {
-            ..replicas::FIRST_KIND => parts.metadata.handle(from.node(), kind, payload),
+            ..FIRST_REPLICATION_KIND => parts.metadata.handle(from.node(), kind, payload),
             DESCRIBE_QUORUM => {
                 at_once(p55_describe_quorum::handle_peer_call(&parts.node, &parts.metadata, payload))
             }
@@ -61,10 +61,9 @@ impl PeerHandler for BrokerPeerHandler {
             FORWARD_REQUEST => on_behalf::handle_peer_call(&parts, payload),
             READ_SHARED => Box::pin(shared_topic::read_for_node(parts.replicas.clone(), payload)),
             APPEND_SHARED => Box::pin(shared_topic::append_for_node(parts.replicas.clone(), payload)),
-            READ_FOR_REPAIR => Box::pin(parts.replicas.clone().read_for_repair(payload)),
-            GET_PRODUCERS => Box::pin(parts.replicas.clone().export_producers(payload)),
-            GET_LOG_POSITIONS => at_once(parts.replicas.report_positions(payload)),
-            CHECK_TRUNCATIONS => Box::pin(parts.replicas.clone().check_truncations(from.node(), payload)),
+            READ_FOR_REPAIR | GET_PRODUCERS | GET_LOG_POSITIONS | CHECK_TRUNCATIONS => {
+                Box::pin(parts.replicas.clone().handle_peer_call(from.node(), kind, payload))
+            }
             SHARE_STATE => Box::pin(parts.shares.clone().handle_peer_call(payload)),
             BALANCE => Box::pin(parts.balancer.clone().respond_to_node(payload)),
             REMOTE_STORAGE => Box::pin(parts.remote_storage.clone().handle_peer_call(payload)),
@@ -90,14 +89,14 @@ impl PeerHandler for BrokerPeerHandler {
 
     fn poll_ready(&self, _from: &PeerInfo, kind: u8, cx: &mut Context<'_>) -> Poll<()> {
         match self.parts() {
-            Some(parts) if replicas::brings_records(kind) => parts.replicas.poll_unpressured(cx),
+            Some(parts) if carries_records(kind) => parts.replicas.storage().poll_unpressured(cx),
             _ => Poll::Ready(()),
         }
     }
 
     fn end_of_read(&self, _from: &PeerInfo) {
         if let Some(parts) = self.parts() {
-            parts.replicas.write();
+            parts.replicas.storage().write();
         }
     }
 

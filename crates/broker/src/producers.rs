@@ -4,10 +4,9 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use chronik_base::ErrorCode;
+use chronik_context::Metadata;
 use chronik_meta::{Command, Reply};
 use tokio::sync::Mutex;
-
-use crate::metadata::Metadata;
 
 /// The number of ids per block. Ids that remain at shutdown are never used.
 const BLOCK: u32 = 1000;

@@ -10,16 +10,15 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use chronik_base::LogLimiter;
+use chronik_context::{Node, metric_families as families};
 use chronik_metrics::{BusyCounter, Histogram, MetricsPage};
+use chronik_partitions::{STAGES, Stages};
 use chronik_protocol::ApiKey;
 use prometheus_client::metrics::counter::Counter;
 use tokio::time::Instant;
 
 use crate::access::ConnectionContext;
 use crate::call::Responder;
-use crate::metric_families as families;
-use crate::node::Node;
-use crate::replicas::{STAGES, Stages};
 
 /// Receives traces of produce requests.
 pub trait TraceSink: Send + Sync + 'static {
@@ -227,7 +226,7 @@ mod tests {
     #[test]
     fn nothing_is_timed_without_slow_logging_or_tracing() {
         let requests =
-            |slow_ms| Requests::new(crate::node::tests::node(), [ApiKey::Produce].into_iter(), slow_ms);
+            |slow_ms| Requests::new(chronik_context::testing::node(), [ApiKey::Produce].into_iter(), slow_ms);
         assert!(requests(0).stages(Instant::now()).is_none());
         assert!(requests(5).stages(Instant::now()).is_some_and(|stages| !stages.is_traced()));
     }

@@ -12,11 +12,10 @@ use chronik_auth::{DelegationToken as TokenLogin, MockCredentials, TokenKey, cre
 use chronik_base::sync::Mutex;
 use chronik_base::{ErrorCode, Timestamp, Uuid};
 use chronik_config::NodeConfig;
+use chronik_context::{Metadata, Node};
 use chronik_meta::{Command, DelegationToken, Image};
 use chronik_peer::Peers;
 
-use crate::metadata::Metadata;
-use crate::node::Node;
 use chronik_base::random;
 
 /// The maximum number of tokens per requester. Any authenticated user may create tokens, and all nodes store them.

@@ -59,7 +59,7 @@ impl ConsoleBackend for ConsoleNode {
         let led = image.topics().filter(|topic| is_selected(&topic.name)).filter_map(|topic| {
             let led = topic.partitions.iter().filter(|(_, partition)| partition.leader == node);
             let offsets = led.filter_map(|(index, _)| {
-                let bounds = self.0.replicas().committed_bounds(&topic.id, index)?;
+                let bounds = self.0.replicas().committed().bounds(&topic.id, index)?;
                 Some((index, bounds.log_start..bounds.high_watermark))
             });
             let partitions: Vec<_> = offsets.collect();
@@ -149,6 +149,6 @@ pub(crate) fn spawn_lags(broker: Arc<Broker>, history: Arc<MetricsHistory>) -> J
 
 fn figures(broker: &Broker) -> MetricsSample {
     let Traffic { records_in, bytes_in, bytes_out, acknowledged, acknowledged_us } = broker.traffic();
-    let disk = broker.replicas().disk_usage();
+    let disk = broker.replicas().storage().disk_usage();
     MetricsSample { records_in, bytes_in, bytes_out, acknowledged, acknowledged_us, disk }
 }

@@ -125,7 +125,7 @@ impl Node {
         let others = settings.log_dirs().into_iter().skip(1).filter(|_| temp_dir.is_none());
         let paths: Vec<PathBuf> = [path.clone()].into_iter().chain(others.map(PathBuf::from)).collect();
         FoundDirs::check_paths(&paths)?;
-        not_kafkas(&path)?;
+        reject_kafka_data_dir(&path)?;
         let durable = !config.ephemeral;
         let data_dir = if durable { DataDir::open(&path)? } else { DataDir::open_ephemeral(&path)? };
         chronik_broker::check_log_exists(&Host::default(), &path).map_err(StartError::Unusable)?;
@@ -463,7 +463,7 @@ fn enough_descriptors(config: &NodeConfig) -> Result<u64, StartError> {
 
 /// Rejects a Kafka data directory: Chronik cannot read its files, and Kafka would no longer start with foreign files in
 /// it.
-pub(crate) fn not_kafkas(path: &Path) -> Result<(), StartError> {
+pub(crate) fn reject_kafka_data_dir(path: &Path) -> Result<(), StartError> {
     if path.join("meta.properties").is_file()
         && !["format", "journal"].iter().any(|own| path.join(own).exists())
     {

@@ -11,7 +11,7 @@ use chronik_quorum::{RecoveryOptions, StoredMetadata, read_metadata};
 use crate::addresses::mark_addresses_former;
 use crate::clock::SystemClock;
 use crate::membership::random_uuid;
-use crate::node::not_kafkas;
+use crate::node::reject_kafka_data_dir;
 use crate::start_error::StartError;
 
 /// The locked data directory of a node that is not running.
@@ -29,7 +29,7 @@ impl StoppedNode {
     /// # Errors
     /// A node runs on it, a newer version or Apache Kafka wrote it, or it has no identity or no metadata.
     pub fn open(path: &Path) -> Result<Self, StartError> {
-        not_kafkas(path)?;
+        reject_kafka_data_dir(path)?;
         FoundDirs::check_paths(&[path.to_owned()])?;
         // Checked first, because the lock would leave a file in a wrong directory.
         identity_of(path)?;

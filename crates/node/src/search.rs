@@ -56,7 +56,7 @@ impl SearchHost for BrokerHost {
     }
 
     fn bounds(&self, topic: &TopicId, partition: i32) -> Option<Bounds> {
-        let bounds = self.broker.replicas().committed_bounds(topic, partition)?;
+        let bounds = self.broker.replicas().committed().bounds(topic, partition)?;
         Some(Bounds {
             log_start: bounds.log_start,
             high_watermark: bounds.high_watermark,
@@ -71,7 +71,7 @@ impl SearchHost for BrokerHost {
         offset: i64,
         max_bytes: usize,
     ) -> Result<CommittedBatches, HostError> {
-        let read = self.broker.replicas().read_committed(topic, partition, offset, max_bytes);
+        let read = self.broker.replicas().committed().read_committed(topic, partition, offset, max_bytes);
         self.runtime
             .block_on(read)
             .map(|(bytes, next_offset)| CommittedBatches { bytes, next_offset })
@@ -79,7 +79,7 @@ impl SearchHost for BrokerHost {
     }
 
     fn end_of_epoch(&self, topic: &TopicId, partition: i32, epoch: i32) -> Option<i64> {
-        self.broker.replicas().end_of_epoch(topic, partition, epoch)
+        self.broker.replicas().committed().end_of_epoch(topic, partition, epoch)
     }
 
     fn offset_for_time(
@@ -88,7 +88,7 @@ impl SearchHost for BrokerHost {
         partition: i32,
         timestamp: i64,
     ) -> Result<Option<i64>, HostError> {
-        let found = self.broker.replicas().committed_offset_for_time(topic, partition, timestamp);
+        let found = self.broker.replicas().committed().offset_for_time(topic, partition, timestamp);
         self.runtime.block_on(found).map_err(host_error)
     }
 

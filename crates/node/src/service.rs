@@ -14,7 +14,7 @@ use crate::registry::RegisteredConnection;
 /// Handles the request frames of one connection, in order.
 pub trait Service: Send + Unpin + 'static {
     /// Handles one frame, without its length prefix. The request is sequenced before this returns, or before an
-    /// [`Outcome::Later`] completes.
+    /// [`Outcome::Deferred`] completes.
     fn handle(&self, frame: Bytes) -> Outcome;
 
     /// Returns whether the client is served, which is after authentication if that is required. Once true, it stays
@@ -72,7 +72,7 @@ impl BrokerService {
     fn handle_large(&self, frame: Bytes) -> Outcome {
         let (broker, context, permits) =
             (self.broker.clone(), self.context.clone(), self.large_requests.clone());
-        Outcome::Later(Box::pin(async move {
+        Outcome::Deferred(Box::pin(async move {
             let permit = permits.acquire_owned().await;
             let handled = chronik_tasks::spawn_blocking(move || {
                 let _permit = permit;

@@ -23,7 +23,8 @@ const IMPURE: &[&str] = &[
 ];
 
 /// Crates that handle untrusted input, disk or network I/O.
-const NO_PANIC: &[&str] = &["protocol", "log", "auth", "broker", "node", "store", "remote"];
+const NO_PANIC: &[&str] =
+    &["protocol", "log", "auth", "context", "partitions", "tiering", "broker", "node", "store", "remote"];
 
 const PANICS: &[&str] = &[".unwrap()", ".expect(", "todo!(", "unimplemented!("];
 

@@ -59,7 +59,7 @@ const EXEMPT: &[&str] = &[
 /// Text that may contain a retired word in one file, as (path, text).
 const EXEMPT_IN_FILE: &[(&str, &str)] = &[
     // The last stage of a Produce request, a released name in OTLP traces and the slow request log.
-    ("crates/broker/src/replicas/stages.rs", "\"answer\""),
+    ("crates/partitions/src/delayed/stages.rs", "\"answer\""),
     ("crates/broker/src/requests.rs", "answer 0.1 ms"),
     // Earlier versions match on this text.
     ("crates/search/src/problem.rs", "\"aggregations were left out\""),

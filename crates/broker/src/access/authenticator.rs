@@ -13,6 +13,7 @@ use chronik_auth::{
 };
 use chronik_base::{ErrorCode, LogLimiter};
 use chronik_config::{NodeConfig, SecurityMode};
+use chronik_context::{Metadata, Node, NodeSettings, metric_families as families};
 use chronik_meta::Image;
 use chronik_metrics::MetricsPage;
 use chronik_peer::{ClusterSecret, Peers};
@@ -23,10 +24,6 @@ use tokio::time::Instant;
 use super::ClientListener;
 use super::configured_users::{ListenerUsers, UserCredentials};
 use super::connection::{ConnectionContext, Exchange};
-use crate::metadata::Metadata;
-use crate::metric_families as families;
-use crate::node::Node;
-use crate::settings::NodeSettings;
 use crate::tokens::Tokens;
 
 /// The error from a node that is shutting down.

@@ -2,9 +2,8 @@
 
 use chronik_auth::Mechanism;
 use chronik_config::{ListenerConfig as ListenerSettings, NodeConfig, Protocol};
+use chronik_context::{KAFKA_LISTENER, NAMED_LISTENER, endpoint_name};
 use chronik_meta::{Broker as RegisteredBroker, Endpoint};
-
-use crate::metadata::{KAFKA_LISTENER, NAMED_LISTENER, endpoint_name};
 
 /// The settings shared by the connections of a named listener. Connections to `listen` have no such state and use the
 /// node's settings.

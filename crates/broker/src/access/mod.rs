@@ -16,14 +16,12 @@ use std::sync::Arc;
 use chronik_access::{AuthorizerRules, CLUSTER_NAME, Operation, Principal, ResourceKind};
 use chronik_base::LogLimiter;
 use chronik_config::{Protocol, SecurityMode};
+use chronik_context::{Metadata, Node, NodeSettings};
 use chronik_metrics::MetricsPage;
 use chronik_protocol::ApiKey;
 
 use crate::audit::{Audit, AuditEntry, AuditOrigin};
-use crate::metadata::Metadata;
-use crate::node::Node;
 use crate::outcome::CloseReason;
-use crate::settings::NodeSettings;
 
 pub use authenticator::{Administrator, Passwords, mock_credentials};
 pub(crate) use authenticator::{Authenticator, CredentialSources};

@@ -10,13 +10,13 @@ use chronik_config::{
     AlterScope, ConfigChange, ConfigError, changed, kept, validate_dynamic, validate_group, validate_topic,
     validate_topic_change,
 };
+use chronik_context::topic_names::{TRANSACTIONS_TOPIC, is_tiered};
 use chronik_meta::{Command, ConfigResourceKind, Configs, Image, topic_name_problem};
 use chronik_quorum::is_in_maintenance;
 
 use super::Administration;
 use crate::client_metrics::Subscription;
 use crate::refusal::RequestError;
-use crate::topic_names::{TRANSACTIONS_TOPIC, is_tiered};
 
 pub(crate) const TOPIC: i8 = 2;
 pub(crate) const BROKER: i8 = 4;

@@ -12,16 +12,14 @@ use std::time::Duration;
 
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::{NodeId, Timestamp};
+use chronik_context::topic_names::is_reserved;
+use chronik_context::{Metadata, Node, NodeSettings, SettingsSnapshot};
 use chronik_meta::{Command, Image, MetaError, Results};
 use chronik_peer::Peers;
 use chronik_protocol::Str;
 
 use crate::audit::AuditEntry;
-use crate::metadata::Metadata;
-use crate::node::Node;
 use crate::refusal::RequestError;
-use crate::settings::{Dynamic, NodeSettings};
-use crate::topic_names::is_reserved;
 use chronik_base::random;
 
 pub(crate) use assignment::{
@@ -75,7 +73,7 @@ impl Administration {
     }
 
     /// Returns the node's current settings.
-    pub(crate) fn settings(&self) -> Arc<Dynamic> {
+    pub(crate) fn settings(&self) -> Arc<SettingsSnapshot> {
         self.settings.now()
     }
 

@@ -174,8 +174,8 @@ fn foresee(image: &Image, node: NodeId, former: &[NodeId], unclean: bool) -> Pro
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::tests::image;
     use chronik_base::Uuid;
+    use chronik_context::testing::image;
 
     #[test]
     fn a_dry_run_reports_led_and_lost_partitions() {

@@ -4,10 +4,10 @@
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::{ErrorCode, TopicId};
 use chronik_coordinator::{OffsetCommitPartition, OffsetCommitTopic, TopicErrors};
+use chronik_partitions::Replicas;
 use chronik_protocol::Str;
 
 use crate::access::RequestContext;
-use crate::replicas::Replicas;
 use crate::util::text::arc;
 
 /// A topic of the request.
@@ -42,9 +42,9 @@ pub(super) fn sort(
     refused: Option<ErrorCode>,
 ) -> (Option<OffsetCommitTopic>, PendingTopicResult) {
     let (found, missing) = if by_id {
-        (replicas.topics.by_id(topic.topic_id), ErrorCode::UnknownTopicId)
+        (replicas.topics().by_id(topic.topic_id), ErrorCode::UnknownTopicId)
     } else {
-        (replicas.topics.by_name(&topic.name), ErrorCode::UnknownTopicOrPartition)
+        (replicas.topics().by_name(&topic.name), ErrorCode::UnknownTopicOrPartition)
     };
     let name = found.as_ref().map_or(&topic.name, |found| &found.name);
     let refused = match refused {

@@ -31,7 +31,7 @@ pub(super) fn respond<K: CoordinatorKind, B: Encode + Send + 'static>(
 ) -> Outcome {
     let responses = match replies {
         CoordinatorResponses::Ready(responses) => return call.ready(&into(responses)),
-        CoordinatorResponses::Later(responses) => responses,
+        CoordinatorResponses::Deferred(responses) => responses,
     };
     let responder = call.responder;
     Outcome::Pending(Box::pin(async move {

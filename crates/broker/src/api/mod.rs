@@ -196,7 +196,7 @@ serve! {
     ApiVersions 0..=5, p18_api_versions(node, cluster), anyone, unrecorded;
     CreateTopics 2..=7, p19_create_topics(administration, replicas, quotas), each, recorded;
     DeleteTopics 1..=6, p20_delete_topics(administration, quotas), each, recorded;
-    DeleteRecords 0..=2, p21_delete_records(replicas), each, recorded;
+    DeleteRecords 0..=2, p21_delete_records(replicas, remote_storage), each, recorded;
     InitProducerId 0..=5, p22_init_producer_id(producers, transactions), each, unrecorded;
     OffsetForLeaderEpoch 2..=4, p23_offset_for_leader_epoch(replicas, cluster), each, unrecorded;
     AddPartitionsToTxn 0..=5, p24_add_partitions_to_txn(replicas, transactions), each, unrecorded;

@@ -29,6 +29,10 @@ use bytes::Bytes;
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::ErrorCode;
 use chronik_log::LogAppendInfo;
+use chronik_partitions::{
+    Acks, AppendTime, Partition, PartitionAppendError, ProduceCompletion, ProduceWait, ProduceWaiter,
+    Replicas, Topic,
+};
 use chronik_protocol::messages::produce::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, ProduceRequest,
     ProduceResponse, TopicProduceData, TopicProduceResponse,
@@ -44,8 +48,6 @@ use crate::cluster::Cluster;
 use crate::cluster::{Address, LeaderHints};
 use crate::old_errors::code_in;
 use crate::outcome::{CloseReason, Outcome};
-use crate::replicas::{Acks, AppendTime, Partition, PartitionAppendError, Replicas, Topic};
-use crate::replicas::{ProduceCompletion, ProduceShare, ProduceWait};
 use crate::requests::Requests;
 use crate::schemas::{SchemaChecks, SchemaReferences, SchemaRejections, SchemaValidation};
 use crate::transactions::{AppendResultSlot, TransactionalAppend, Transactions};
@@ -94,11 +96,11 @@ pub(crate) fn handle(
     }
     match schemas.check(named_schemas(&request, &topics)) {
         SchemaValidation::Now(refusals) => producing.append_all(request, acks, topics, refusals),
-        SchemaValidation::Later(refusals) => {
+        SchemaValidation::Deferred(refusals) => {
             let (responder, began, connection) = (call.responder, call.began, producing.connection.clone());
             let (requests, replicas, cluster) = (requests.clone(), replicas.clone(), cluster.clone());
             let transactions = transactions.clone();
-            Outcome::Later(Box::pin(async move {
+            Outcome::Deferred(Box::pin(async move {
                 let refusals = refusals.await;
                 let producing = ProduceContext {
                     responder,
@@ -110,7 +112,7 @@ pub(crate) fn handle(
                     transactions: &transactions,
                 };
                 let outcome = producing.append_all(request, acks, topics, refusals);
-                replicas.write();
+                replicas.storage().write();
                 outcome
             }))
         }
@@ -130,8 +132,12 @@ fn named_schemas(request: &ProduceRequest, topics: &ResolvedTopics) -> Vec<(usiz
         let partition = topic.and_then(|topic| Some((topic, topic.led(data.index).ok()?)));
         if let Some((topic, partition)) = partition
             && let Some(records) = &data.records
+            && let settings = partition.settings()
+            && let Some(rule) = settings.schema_rule
         {
-            named.extend(partition.settings().schemas_of(&topic.name, records).map(|named| (slot, named)));
+            let limit = settings.max_decompressed_bytes();
+            named
+                .extend(SchemaReferences::read(rule, &topic.name, records, limit).map(|named| (slot, named)));
         }
     }
     named
@@ -161,10 +167,10 @@ impl ProduceContext<'_> {
         request: ProduceRequest,
         acks: Acks,
         topics: ResolvedTopics,
-        mut refusals: SchemaRejections,
+        refusals: SchemaRejections,
     ) -> Outcome {
         let (version, replicas) = (self.responder.version, self.replicas);
-        let mut transaction = request.transactional_id.as_ref().map(|id| TransactionalProduce {
+        let transaction = request.transactional_id.as_ref().map(|id| TransactionalProduce {
             id: arc(id),
             joins: version >= JOINS_FROM,
             transactions: self.transactions,
@@ -176,7 +182,15 @@ impl ProduceContext<'_> {
         let mut slot = 0;
         // The limit applies per batch, and a request can have any number of batches.
         let mut record_errors_left = RECORD_ISSUES_MAX;
-        let mut expansion = Expansion::default();
+        let mut appender = BatchAppender {
+            version,
+            replicas,
+            acks,
+            time,
+            transaction,
+            refusals,
+            expansion: Expansion::default(),
+        };
         let mut response = ProduceResponse {
             responses: Vec::with_capacity(request.topic_data.len()),
             ..ProduceResponse::default()
@@ -188,32 +202,21 @@ impl ProduceContext<'_> {
                 partition_responses: Vec::with_capacity(topic.partition_data.len()),
             };
             for data in topic.partition_data {
-                let share = wait.share(slot);
+                let waiter = wait.waiter(slot);
                 let partition = match &found {
                     Ok(topic) => topic.led(data.index),
                     Err(error) => Err(*error),
                 };
                 let records = data.records.unwrap_or_default();
                 let mut result = match partition {
-                    Ok(partition) => append(
-                        version,
-                        replicas,
-                        partition,
-                        records,
-                        acks,
-                        (share, slot),
-                        time,
-                        transaction.as_mut(),
-                        if refusals.is_empty() { None } else { refusals.remove(&slot) },
-                        &mut expansion,
-                    ),
+                    Ok(partition) => appender.append(partition, records, waiter, slot),
                     Err(error) => {
                         // This node may be the leader by the time the producer's next batch arrives.
                         if let Some(replica) = found.as_ref().ok().and_then(|topic| topic.hosted(data.index))
                         {
-                            replica.log.note_refused(&records, error, time.wall_ms);
+                            replica.note_rejected(&records, error, time.wall_ms);
                         }
-                        share.settle(error);
+                        waiter.settle(error);
                         refused(data.index, error, None)
                     }
                 };
@@ -228,10 +231,10 @@ impl ProduceContext<'_> {
             response.responses.push(reply);
         }
         if acks == Acks::All {
-            replicas.request_flush();
+            replicas.storage().request_flush();
         }
         wait.stages().inspect(|stages| stages.queued());
-        let opened = transaction.map(|transaction| transaction.opened).unwrap_or_default();
+        let opened = appender.transaction.map(|transaction| transaction.opened).unwrap_or_default();
         if acks == Acks::None {
             without_response(&response)
         } else {
@@ -248,7 +251,7 @@ impl ProduceContext<'_> {
         opened: Vec<(usize, AppendResultSlot)>,
     ) -> Outcome {
         let (responder, version, arrived) = (self.responder, self.responder.version, self.began);
-        if wait.opened() {
+        if wait.finish_submitting() {
             fill_verified_results(&mut response, opened);
             settle_errors(&mut response, &wait, version);
             redirect(self.cluster, self.replicas, self.connection, &mut response, version);
@@ -269,7 +272,7 @@ impl ProduceContext<'_> {
             let Some(node) = connection.kept::<Handles>() else { return responder.frame(&response) };
             if let Some(began) = began {
                 let waited_us = u64::try_from(began.elapsed().as_micros()).unwrap_or(u64::MAX);
-                node.replicas.counters.ack_wait.observe_us(waited_us);
+                node.replicas.counters().ack_wait.observe_us(waited_us);
             }
             redirect(&node.cluster, &node.replicas, &connection, &mut response, version);
             let reply = responder.frame(&response);
@@ -303,13 +306,13 @@ fn find_topic(
 ) -> Result<Arc<Topic>, ErrorCode> {
     let may_write = |name: &str| requester.may(Operation::Write, ResourceKind::Topic, name);
     let found = if version >= BY_ID_FROM {
-        let found = replicas.topics.by_id(topic.topic_id).ok_or(ErrorCode::UnknownTopicId)?;
+        let found = replicas.topics().by_id(topic.topic_id).ok_or(ErrorCode::UnknownTopicId)?;
         if !may_write(&found.name) {
             return Err(ErrorCode::TopicAuthorizationFailed);
         }
         found
     } else if may_write(&topic.name) {
-        replicas.topics.by_name(&topic.name).ok_or(ErrorCode::UnknownTopicOrPartition)?
+        replicas.topics().by_name(&topic.name).ok_or(ErrorCode::UnknownTopicOrPartition)?
     } else {
         return Err(ErrorCode::TopicAuthorizationFailed);
     };
@@ -357,84 +360,96 @@ impl Expansion {
     }
 }
 
-#[allow(clippy::too_many_arguments, reason = "one call for each partition of a request")]
-fn append(
+/// Validates and appends the batches of one request.
+struct BatchAppender<'a> {
     version: i16,
-    replicas: &Replicas,
-    partition: &Arc<Partition>,
-    records: Bytes,
+    replicas: &'a Replicas,
     acks: Acks,
-    (share, slot): (ProduceShare, usize),
     time: AppendTime,
-    transaction: Option<&mut TransactionalProduce<'_>>,
-    refusal: Option<RecordError>,
-    expansion: &mut Expansion,
-) -> PartitionProduceResponse {
-    let index = partition.index;
-    let settings = partition.settings();
-    let checked = match refusal {
-        Some(refusal) => Err(refusal),
-        None if expansion.bytes > Expansion::MAX => Err(Expansion::refusal()),
-        None => validate_produce(records.clone(), &settings.produce_rules(version), time.wall_ms),
-    };
-    let batch = match checked {
-        Ok(batch) => batch,
-        Err(error) => {
-            // The batch cannot be validated now, and the producer will retry.
-            if error.code == ErrorCode::NotEnoughReplicas {
-                partition.log.note_refused(&records, error.code, time.wall_ms);
-            } else {
-                expansion.add_rejected(&records, settings.produce_rules(version).max_decompressed_bytes);
-            }
-            share.settle(error.code);
-            replicas.counters.rejected_batches.inc();
-            return PartitionProduceResponse {
-                record_errors: error
-                    .records
-                    .into_iter()
-                    .map(|issue| BatchIndexAndErrorMessage {
-                        batch_index: issue.batch_index,
-                        batch_index_error_message: Some(Str::from(issue.message)),
-                    })
-                    .collect(),
-                ..refused(index, error.code, Some(error.message))
-            };
-        }
-    };
-    expansion.bytes += batch.uncompressed_size.saturating_sub(records.len() as u64);
-    let (size, count) = (batch.size(), batch.count());
-    let bytes = if batch.rewritten { batch.to_bytes(0, 0) } else { records };
-    if batch.header.attributes.is_transactional() {
-        let Some(transaction) = transaction else {
-            // No transactional id was authorized. If the batch's producer has an open transaction, the batch would
-            // become part of it.
-            let error = ErrorCode::TransactionalIdAuthorizationFailed;
-            share.settle(error);
-            replicas.counters.rejected_batches.inc();
-            let message = "A transactional batch requires a transactional id in the request.";
-            return refused(index, error, Some(message.to_owned()));
+    transaction: Option<TransactionalProduce<'a>>,
+    /// The batches that failed schema validation, by index in the request.
+    refusals: SchemaRejections,
+    expansion: Expansion,
+}
+
+impl BatchAppender<'_> {
+    /// Appends the batch at index `slot` of the request.
+    fn append(
+        &mut self,
+        partition: &Arc<Partition>,
+        records: Bytes,
+        waiter: ProduceWaiter,
+        slot: usize,
+    ) -> PartitionProduceResponse {
+        let Self { version, replicas, acks, time, .. } = *self;
+        let Self { transaction, refusals, expansion, .. } = self;
+        let refusal = if refusals.is_empty() { None } else { refusals.remove(&slot) };
+        let index = partition.index;
+        let settings = partition.settings();
+        let checked = match refusal {
+            Some(refusal) => Err(refusal),
+            None if expansion.bytes > Expansion::MAX => Err(Expansion::refusal()),
+            None => validate_produce(records.clone(), &settings.produce_rules(version), time.wall_ms),
         };
-        let opened = AppendResultSlot::default();
-        transaction.opened.push((slot, opened.clone()));
-        transaction.transactions.open(TransactionalAppend {
-            transactional_id: transaction.id.clone(),
-            joins: transaction.joins,
-            producer: producer(batch.header.producer_id, batch.header.producer_epoch),
-            partition: partition.clone(),
-            batch: bytes,
-            count,
-            acks,
-            share,
-            time,
-            opened,
-        });
-        return PartitionProduceResponse { index, ..PartitionProduceResponse::default() };
+        let batch = match checked {
+            Ok(batch) => batch,
+            Err(error) => {
+                // The batch cannot be validated now, and the producer will retry.
+                if error.code == ErrorCode::NotEnoughReplicas {
+                    partition.note_rejected(&records, error.code, time.wall_ms);
+                } else {
+                    expansion.add_rejected(&records, settings.produce_rules(version).max_decompressed_bytes);
+                }
+                waiter.settle(error.code);
+                replicas.counters().rejected_batches.inc();
+                return PartitionProduceResponse {
+                    record_errors: error
+                        .records
+                        .into_iter()
+                        .map(|issue| BatchIndexAndErrorMessage {
+                            batch_index: issue.batch_index,
+                            batch_index_error_message: Some(Str::from(issue.message)),
+                        })
+                        .collect(),
+                    ..refused(index, error.code, Some(error.message))
+                };
+            }
+        };
+        expansion.bytes += batch.uncompressed_size.saturating_sub(records.len() as u64);
+        let (size, count) = (batch.size(), batch.count());
+        let bytes = if batch.rewritten { batch.to_bytes(0, 0) } else { records };
+        if batch.header.attributes.is_transactional() {
+            let Some(transaction) = transaction else {
+                // No transactional id was authorized. If the batch's producer has an open transaction, the batch would
+                // become part of it.
+                let error = ErrorCode::TransactionalIdAuthorizationFailed;
+                waiter.settle(error);
+                replicas.counters().rejected_batches.inc();
+                let message = "A transactional batch requires a transactional id in the request.";
+                return refused(index, error, Some(message.to_owned()));
+            };
+            let opened = AppendResultSlot::default();
+            transaction.opened.push((slot, opened.clone()));
+            transaction.transactions.open(TransactionalAppend {
+                transactional_id: transaction.id.clone(),
+                joins: transaction.joins,
+                producer: producer(batch.header.producer_id, batch.header.producer_epoch),
+                partition: partition.clone(),
+                batch: bytes,
+                count,
+                acks,
+                waiter,
+                time,
+                opened,
+            });
+            return PartitionProduceResponse { index, ..PartitionProduceResponse::default() };
+        }
+        let appended = partition.append(bytes, acks, None, waiter, time);
+        if appended.is_ok() {
+            replicas.on_appended(partition, acks, size, count);
+        }
+        partition_response(index, appended)
     }
-    let appended = partition.append(bytes, acks, None, share, time);
-    if appended.is_ok() {
-        replicas.on_appended(partition, acks, size, count);
-    }
-    partition_response(index, appended)
 }
 
 fn partition_response(
@@ -454,7 +469,7 @@ fn partition_response(
 }
 
 /// Fills in the results of batches that waited for transaction verification. Batches that were never appended are
-/// reported through their share of the wait.
+/// reported through their waiters.
 fn fill_verified_results(response: &mut ProduceResponse, opened: Vec<(usize, AppendResultSlot)>) {
     if opened.is_empty() {
         return;
@@ -536,12 +551,12 @@ fn disclaim_leadership(cluster: &Cluster, replicas: &Replicas, response: &mut Pr
     let (is_isolated, now_ms) = (cluster.is_isolated(), cluster.now_ms());
     for topic in &mut response.responses {
         let known = match version >= BY_ID_FROM {
-            true => replicas.topics.by_id(topic.topic_id),
-            false => replicas.topics.by_name(&topic.name),
+            true => replicas.topics().by_id(topic.topic_id),
+            false => replicas.topics().by_name(&topic.name),
         };
         for failed in topic.partition_responses.iter_mut().filter(|one| is_shortage(one.error_code)) {
             let hosted = known.as_ref().and_then(|topic| topic.hosted(failed.index));
-            if is_isolated || hosted.is_none_or(|partition| partition.has_rival(now_ms)) {
+            if is_isolated || hosted.is_none_or(|partition| partition.may_be_deposed(now_ms)) {
                 *failed = refused(failed.index, ErrorCode::NotLeaderOrFollower, None);
             }
         }

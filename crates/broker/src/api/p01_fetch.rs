@@ -22,15 +22,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_base::{ErrorCode, Uuid};
+use chronik_context::Node;
+use chronik_partitions::{FetchWait, WatermarkAdvanced};
 use chronik_protocol::messages::fetch::{FetchRequest, FetchResponse};
 
 use crate::call::{Call, Responder};
 use crate::fetches::{FINAL_EPOCH, FetchParams, FetchSession, INITIAL_EPOCH, PartitionRef, TopicRef};
 use crate::fetches::{Fetch, FetchClient, FetchLimits, FetchPhase, Fetches};
-use crate::node::Node;
 use crate::outcome::{Outcome, Response};
 use crate::quotas::QuotaManager;
-use crate::replicas::{FetchWait, WatermarkAdvanced};
 
 /// How long a fetch without records waits for the disk after the client's maximum wait. Clients time out after 30 s.
 const LOAD_WAIT: Duration = Duration::from_secs(10);

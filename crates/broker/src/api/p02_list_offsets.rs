@@ -25,6 +25,7 @@ use bytes::Bytes;
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::ErrorCode;
 use chronik_log::{PartitionKey, TimestampAndOffset};
+use chronik_partitions::{Partition, RemoteEpochs, Replicas};
 use chronik_protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse,
     ListOffsetsTopicResponse,
@@ -36,7 +37,6 @@ use crate::access::RequestContext;
 use crate::call::Call;
 use crate::old_errors::code_in;
 use crate::outcome::Outcome;
-use crate::replicas::{Partition, RemoteEpochs, Replicas};
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
@@ -94,8 +94,8 @@ pub(crate) fn handle(call: &Call<'_>, request: ListOffsetsRequest, replicas: &Ar
         return call.ready(&build_response(&replicas, &request, version, &hidden, &OffsetLookups::default()));
     }
     call.spawn(async move {
-        replicas.wait_until_flushed(&unflushed, FLUSH_WAIT).await;
-        let epochs = RemoteEpochs::load(&replicas, remote).await;
+        replicas.storage().wait_until_flushed(&unflushed, FLUSH_WAIT).await;
+        let epochs = replicas.reader().remote_epochs(remote).await;
         let lookups = OffsetLookups { epochs, by_time: look_up_times(&replicas, &request, &hidden).await };
         let work = move || build_response(&replicas, &request, version, &hidden, &lookups);
         chronik_tasks::spawn_blocking(work).await.unwrap_or_default()
@@ -112,7 +112,7 @@ async fn look_up_times(
     let deadline = Instant::now() + Duration::from_millis(timeout_ms.unwrap_or(REMOTE_TIMEOUT_MS));
     let mut results = TimeLookups::new();
     for topic in &request.topics {
-        let known = replicas.topics.by_name(&topic.name).filter(|_| !hidden.contains(&topic.name));
+        let known = replicas.topics().by_name(&topic.name).filter(|_| !hidden.contains(&topic.name));
         let Some(known) = known else { continue };
         for requested in &topic.partitions {
             let Ok(partition) = known.led(requested.partition_index) else { continue };
@@ -138,8 +138,8 @@ async fn look_up_time(
     timestamp: i64,
 ) -> Result<Option<TimestampAndOffset>, ErrorCode> {
     let found = match timestamp {
-        MAX_TIMESTAMP => replicas.max_timestamp(partition).await,
-        _ => replicas.offset_for_timestamp(partition, timestamp).await,
+        MAX_TIMESTAMP => replicas.reader().max_timestamp(partition).await,
+        _ => replicas.reader().offset_for_timestamp(partition, timestamp).await,
     };
     found.map_err(|error| {
         tracing::warn!(topic = %partition.topic, partition = partition.index, %error, "offset lookup by timestamp failed");
@@ -160,7 +160,7 @@ fn remote_starts(
     for topic in
         request.topics.iter().filter(|topic| version >= EPOCH_VERSION && !hidden.contains(&topic.name))
     {
-        let Some(known) = replicas.topics.by_name(&topic.name) else { continue };
+        let Some(known) = replicas.topics().by_name(&topic.name) else { continue };
         let earliest = topic.partitions.iter().filter(|requested| requested.timestamp == EARLIEST);
         let led = earliest.filter_map(|requested| known.led(requested.partition_index).ok());
         found.extend(led.filter(|partition| RemoteEpochs::are_needed(partition)).cloned());
@@ -172,21 +172,21 @@ fn remote_starts(
 fn unflushed(replicas: &Replicas, request: &ListOffsetsRequest) -> Vec<(Arc<Partition>, i64)> {
     let mut waiting = Vec::new();
     for topic in &request.topics {
-        let Some(found) = replicas.topics.by_name(&topic.name) else { continue };
+        let Some(found) = replicas.topics().by_name(&topic.name) else { continue };
         let at_end = |requested: &&ListOffsetsPartition| {
             requested.timestamp == LATEST || is_by_time(requested.timestamp)
         };
         let partitions = topic.partitions.iter().filter(at_end);
         for partition in partitions.filter_map(|requested| found.led(requested.partition_index).ok()) {
             if partition.has_unflushed() {
-                waiting.push((partition.clone(), partition.log.written_offset()));
+                waiting.push((partition.clone(), partition.local_log().written_offset()));
             }
         }
     }
     waiting
 }
 
-/// Handles another node's [`GET_END_OFFSETS`](crate::node_calls::GET_END_OFFSETS) call.
+/// Handles another node's [`GET_END_OFFSETS`](chronik_context::node_calls::GET_END_OFFSETS) call.
 ///
 /// # Errors
 /// The payload is malformed.
@@ -227,7 +227,7 @@ fn build_response(
         *named.entry((&topic.name, requested.partition_index)).or_default() += 1;
     }
     let topics = request.topics.iter().map(|topic| {
-        let found = replicas.topics.by_name(&topic.name);
+        let found = replicas.topics().by_name(&topic.name);
         let partitions = topic.partitions.iter().filter_map(|requested| {
             let times = std::mem::take(named.get_mut(&(&*topic.name, requested.partition_index))?);
             let partition = match times {
@@ -285,7 +285,7 @@ fn look_up(
     match requested.timestamp {
         LATEST => latest.map(|_| at(end, partition.leader_epoch())),
         EARLIEST | EARLIEST_LOCAL => {
-            let (local, epoch) = partition.log.log_start();
+            let (local, epoch) = partition.local_log().log_start();
             let first = partition.log_start();
             let start =
                 if requested.timestamp == EARLIEST { first } else { first.max(partition.local_start()) };
@@ -301,7 +301,7 @@ fn look_up(
         }
         EARLIEST_PENDING_UPLOAD if partition.settings().tiering.is_enabled => {
             let from = chronik_remote::upload_start(partition.remote().as_ref(), partition.local_start());
-            Ok(at(from, partition.log.epoch_at(from).unwrap_or(-1)))
+            Ok(at(from, partition.local_log().epoch_at(from).unwrap_or(-1)))
         }
         EARLIEST_PENDING_UPLOAD => Ok(nothing),
         // Without a result, this node was elected during the request.

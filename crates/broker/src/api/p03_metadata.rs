@@ -32,6 +32,7 @@ use std::time::Duration;
 
 use chronik_access::{CLUSTER_NAME, Operation, ResourceKind};
 use chronik_base::{ErrorCode, NodeId, TopicId, Uuid};
+use chronik_context::topic_names::{OFFSETS_TOPIC, is_internal, is_reserved};
 use chronik_meta::{Image, Partition, Topic};
 use chronik_protocol::Str;
 use chronik_protocol::messages::metadata::{
@@ -47,7 +48,6 @@ use crate::cluster::{Address, is_alive, is_shown, offline_replicas};
 use crate::groups::Groups;
 use crate::outcome::Outcome;
 use crate::quotas::QuotaManager;
-use crate::topic_names::{OFFSETS_TOPIC, is_internal, is_reserved};
 use crate::transactions::Transactions;
 
 /// The first version whose clients know `LISTENER_NOT_FOUND`.
@@ -340,7 +340,7 @@ impl TopicDescriber<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::tests::image;
+    use chronik_context::testing::image;
 
     fn partition(image: &Image, version: i16) -> MetadataResponsePartition {
         partition_without(image, &[], version)

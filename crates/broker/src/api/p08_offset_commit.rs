@@ -14,6 +14,7 @@ use std::sync::Arc;
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::ErrorCode;
 use chronik_coordinator as coordinator;
+use chronik_partitions::Replicas;
 use chronik_protocol::messages::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestTopic, OffsetCommitResponse, OffsetCommitResponsePartition,
     OffsetCommitResponseTopic,
@@ -26,7 +27,6 @@ use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::groups::Groups;
 use crate::outcome::Outcome;
-use crate::replicas::Replicas;
 use crate::util::text::arc;
 
 const BY_ID_FROM: i16 = 10;

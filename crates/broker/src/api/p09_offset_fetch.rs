@@ -20,6 +20,7 @@ use std::sync::Arc;
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::{ErrorCode, TopicId};
 use chronik_coordinator as coordinator;
+use chronik_partitions::Replicas;
 use chronik_protocol::Str;
 use chronik_protocol::messages::offset_fetch::{
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics, OffsetFetchResponse,
@@ -33,7 +34,6 @@ use crate::access::RequestContext;
 use crate::call::Call;
 use crate::groups::Groups;
 use crate::outcome::{Outcome, Response};
-use crate::replicas::Replicas;
 use crate::util::text::{arc, text};
 
 const GROUPS_FROM: i16 = 8;
@@ -175,12 +175,12 @@ fn requested(
     version: i16,
 ) -> coordinator::TopicPartitions {
     let (name, topic_id) = if version >= BY_ID_FROM {
-        let Some(found) = replicas.topics.by_id(topic.topic_id) else {
+        let Some(found) = replicas.topics().by_id(topic.topic_id) else {
             return coordinator::TopicPartitions::default();
         };
         (arc(&found.name), found.id)
     } else {
-        let id = replicas.topics.by_name(&topic.name).map_or(TopicId::ZERO, |found| found.id);
+        let id = replicas.topics().by_name(&topic.name).map_or(TopicId::ZERO, |found| found.id);
         (arc(&topic.name), id)
     };
     coordinator::TopicPartitions { topic: name, topic_id, partitions: topic.partition_indexes.clone() }
@@ -238,7 +238,7 @@ fn one_of_all(
     topic: coordinator::OffsetFetchTopic,
     by_id: bool,
 ) -> Option<OffsetFetchResponseTopics> {
-    let topic_id = match replicas.topics.by_name(&topic.topic) {
+    let topic_id = match replicas.topics().by_name(&topic.topic) {
         Some(found) => found.id,
         None if by_id => return None,
         None => TopicId::ZERO,

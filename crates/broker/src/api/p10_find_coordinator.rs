@@ -17,6 +17,7 @@ use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::ErrorCode;
+use chronik_context::topic_names::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use chronik_protocol::Str;
 use chronik_protocol::messages::find_coordinator::{
     Coordinator, FindCoordinatorRequest, FindCoordinatorResponse,
@@ -27,7 +28,6 @@ use crate::call::{Call, MaybeLastResponse};
 use crate::cluster::{Address, Cluster};
 use crate::groups::Groups;
 use crate::outcome::Outcome;
-use crate::topic_names::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::transactions::Transactions;
 
 /// The key type of a group id.

@@ -10,6 +10,7 @@
 use std::sync::Arc;
 
 use chronik_base::ErrorCode;
+use chronik_context::Node;
 use chronik_meta::{FEATURES, FeatureLevel};
 use chronik_protocol::Str;
 use chronik_protocol::messages::api_versions::{
@@ -19,7 +20,6 @@ use chronik_protocol::messages::api_versions::{
 use crate::access::ClientSoftware;
 use crate::call::Call;
 use crate::cluster::Cluster;
-use crate::node::Node;
 use crate::outcome::Outcome;
 
 pub(crate) fn handle(

@@ -18,7 +18,10 @@ use std::sync::Arc;
 use chronik_access::{CLUSTER_NAME, Operation, ResourceKind};
 use chronik_base::{ErrorCode, NodeId, Timestamp, TopicId, Uuid};
 use chronik_config::{describe_topic, kept, validate_topic};
+use chronik_context::SettingsSnapshot;
+use chronik_context::topic_names::{is_internal, is_reserved};
 use chronik_meta::{Assignments, Command, Configs, Image, topic_name_problem};
+use chronik_partitions::Replicas;
 use chronik_protocol::Str;
 use chronik_protocol::messages::create_topics::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfigs, CreatableTopicResult,
@@ -37,9 +40,6 @@ use crate::call::Call;
 use crate::outcome::Outcome;
 use crate::quotas::QuotaManager;
 use crate::refusal::RequestError;
-use crate::replicas::Replicas;
-use crate::settings::Dynamic;
-use crate::topic_names::{is_internal, is_reserved};
 use chronik_base::random;
 
 /// The most topics in one request. The response lists every setting of each, which takes 10 KB of memory. Kafka
@@ -173,7 +173,7 @@ fn plan_all(
 
 fn plan(
     image: &Image,
-    dynamic: &Dynamic,
+    dynamic: &SettingsSnapshot,
     topic: &CreatableTopic,
     promised: usize,
 ) -> Result<TopicPlan, RequestError> {
@@ -216,7 +216,7 @@ fn plan(
 
 /// Returns the topic's configs in stored form, and as the client wrote them.
 fn settings(
-    dynamic: &Dynamic,
+    dynamic: &SettingsSnapshot,
     topic: &CreatableTopic,
 ) -> Result<(Configs, BTreeMap<Str, Str>), RequestError> {
     let missing = topic.configs.iter().filter(|config| config.value.is_none());
@@ -292,7 +292,7 @@ async fn create(
     let outcomes = planned.into_iter().map(|(name, plan)| match plan {
         Err(refusal) => build_response(requester.now(), administration, name, Err(refusal), Uuid::ZERO),
         Ok(plan) => match done.next() {
-            Some((id, Ok(_))) if replicas.topics.by_id(id).is_some() => {
+            Some((id, Ok(_))) if replicas.topics().by_id(id).is_some() => {
                 build_response(requester.now(), administration, name, Ok(plan), id)
             }
             Some((_, Err(error))) => {

@@ -17,6 +17,7 @@ use std::sync::Arc;
 
 use chronik_access::{CLUSTER_NAME, Operation, ResourceKind};
 use chronik_base::{ErrorCode, TopicId, Uuid};
+use chronik_context::topic_names::is_internal;
 use chronik_meta::{Command, Image, Topic};
 use chronik_protocol::messages::delete_topics::{
     DeletableTopicResult, DeleteTopicState, DeleteTopicsRequest, DeleteTopicsResponse,
@@ -31,7 +32,6 @@ use crate::old_errors::code_in;
 use crate::outcome::Outcome;
 use crate::quotas::QuotaManager;
 use crate::refusal::{RequestError, outcome_of};
-use crate::topic_names::is_internal;
 
 /// Returns the audit entries.
 pub(crate) fn changes(_request: &DeleteTopicsRequest) -> Option<AuditExtractor<DeleteTopicsResponse>> {

@@ -18,19 +18,19 @@ use std::time::Duration;
 
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::ErrorCode;
-use chronik_log::{AppendError, LogDirs};
+use chronik_context::topic_names::is_internal;
+use chronik_log::AppendError;
+use chronik_partitions::{Partition, Replicas, Storage};
 use chronik_protocol::Str;
 use chronik_protocol::messages::delete_records::{
     DeleteRecordsPartition, DeleteRecordsPartitionResult, DeleteRecordsRequest, DeleteRecordsResponse,
     DeleteRecordsTopic, DeleteRecordsTopicResult,
 };
+use chronik_tiering::RemoteStorage;
 
 use super::recorded::{AuditExtractor, by_error};
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::replicas::Partition;
-use crate::replicas::Replicas;
-use crate::topic_names::is_internal;
 
 /// The offset that means the high watermark.
 const HIGH_WATERMARK: i64 = -1;
@@ -64,6 +64,7 @@ pub(crate) fn handle(
     call: &Call<'_>,
     mut request: DeleteRecordsRequest,
     replicas: &Arc<Replicas>,
+    remote_storage: &Arc<RemoteStorage>,
 ) -> Outcome {
     request.topics = each_once(request.topics);
     let names = request.topics.iter().map(|topic| &topic.name);
@@ -75,27 +76,27 @@ pub(crate) fn handle(
         if deleted.is_empty() {
             return call.ready(&response);
         }
-        return call.spawn(once_durable(replicas.clone(), response, deleted));
+        return call.spawn(once_durable(remote_storage.clone(), response, deleted));
     }
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0)).min(FLUSH_WAIT_MAX);
-    let replicas = replicas.clone();
+    let (replicas, remote_storage) = (replicas.clone(), remote_storage.clone());
     call.spawn(async move {
-        replicas.wait_until_flushed(&waiting, timeout).await;
+        replicas.storage().wait_until_flushed(&waiting, timeout).await;
         let (response, deleted) = build_response(&replicas, &request, &denied);
-        once_durable(replicas, response, deleted).await
+        once_durable(remote_storage, response, deleted).await
     })
 }
 
 /// Waits until the new log start offsets are durable, and turns the results of those that are not into errors.
 /// `deleted` has the partition and offset of each successful result, in the order of the response.
 async fn once_durable(
-    replicas: Arc<Replicas>,
+    remote_storage: Arc<RemoteStorage>,
     mut response: DeleteRecordsResponse,
     deleted: Vec<(Arc<Partition>, i64)>,
 ) -> DeleteRecordsResponse {
     let keys: Vec<_> = deleted.iter().map(|(partition, _)| partition.key()).collect();
-    let logs: Vec<_> = deleted.iter().map(|(partition, _)| partition.log.clone()).collect();
-    let flush = chronik_tasks::spawn_blocking(move || LogDirs::flush_log_starts(logs));
+    let partitions: Vec<_> = deleted.iter().map(|(partition, _)| partition.clone()).collect();
+    let flush = chronik_tasks::spawn_blocking(move || Storage::flush_log_starts(&partitions));
     let (failed, error): (HashSet<_>, _) = match tokio::time::timeout(FLUSH_WAIT_MAX, flush).await {
         Ok(Ok(failed)) => (failed.into_iter().collect(), ErrorCode::KafkaStorageError),
         _ => (keys.iter().copied().collect(), ErrorCode::RequestTimedOut),
@@ -104,7 +105,7 @@ async fn once_durable(
     for (result, (partition, before)) in results.filter(|result| result.error_code == 0).zip(deleted) {
         let outcome = match failed.contains(&partition.key()) {
             true => Err(error),
-            false => replicas.delete_remote_records(&partition, before).await,
+            false => remote_storage.delete_remote_records(&partition, before).await,
         };
         match outcome {
             Ok(()) if partition.remote().is_some() => result.low_watermark = partition.log_start(),
@@ -134,10 +135,10 @@ fn each_once(topics: Vec<DeleteRecordsTopic>) -> Vec<DeleteRecordsTopic> {
 fn unflushed(replicas: &Replicas, request: &DeleteRecordsRequest) -> Vec<(Arc<Partition>, i64)> {
     let mut waiting = Vec::new();
     for topic in &request.topics {
-        let Some(found) = replicas.topics.by_name(&topic.name) else { continue };
+        let Some(found) = replicas.topics().by_name(&topic.name) else { continue };
         for requested in &topic.partitions {
             let Ok(partition) = found.led(requested.partition_index) else { continue };
-            let written = partition.log.written_offset();
+            let written = partition.local_log().written_offset();
             let needed =
                 if requested.offset == HIGH_WATERMARK { written } else { requested.offset.min(written) };
             if partition.has_unflushed() && partition.high_watermark() < needed {
@@ -156,7 +157,7 @@ fn build_response(
 ) -> (DeleteRecordsResponse, Vec<(Arc<Partition>, i64)>) {
     let mut deleted = Vec::new();
     let topics = request.topics.iter().map(|topic| {
-        let found = replicas.topics.by_name(&topic.name);
+        let found = replicas.topics().by_name(&topic.name);
         let partitions = topic.partitions.iter().map(|requested| {
             let partition = found
                 .as_ref()
@@ -180,7 +181,7 @@ fn build_response(
         DeleteRecordsTopicResult { name: topic.name.clone(), partitions: partitions.collect() }
     });
     let topics = topics.collect();
-    replicas.write();
+    replicas.storage().write();
     (DeleteRecordsResponse { topics, ..DeleteRecordsResponse::default() }, deleted)
 }
 
@@ -191,7 +192,7 @@ fn delete(
     requested: &DeleteRecordsPartition,
 ) -> Result<(i64, i64), ErrorCode> {
     let cleanup = partition.settings().log_options.cleanup;
-    if (cleanup.compact && !cleanup.delete) || partition.is_mirror() {
+    if (cleanup.compact && !cleanup.delete) || !partition.write_source().accepts_writes() {
         return Err(ErrorCode::PolicyViolation);
     }
     let end = partition.high_watermark();

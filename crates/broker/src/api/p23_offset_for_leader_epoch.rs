@@ -13,6 +13,7 @@ use std::sync::Arc;
 use chronik_access::{CLUSTER_NAME, Operation, ResourceKind};
 use chronik_base::ErrorCode;
 use chronik_log::PartitionKey;
+use chronik_partitions::{Partition, RemoteEpochs, Replicas};
 use chronik_protocol::messages::offset_for_leader_epoch::{
     EpochEndOffset, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse, OffsetForLeaderPartition,
     OffsetForLeaderTopicResult,
@@ -22,7 +23,6 @@ use crate::access::RequestContext;
 use crate::call::Call;
 use crate::cluster::Cluster;
 use crate::outcome::Outcome;
-use crate::replicas::{Partition, RemoteEpochs, Replicas};
 
 pub(crate) fn handle(
     call: &Call<'_>,
@@ -38,7 +38,7 @@ pub(crate) fn handle(
     }
     let (requester, replicas, cluster) = (call.requester.later(), replicas.clone(), cluster.clone());
     call.spawn(async move {
-        let epochs = RemoteEpochs::load(&replicas, remote).await;
+        let epochs = replicas.reader().remote_epochs(remote).await;
         let led = cluster.still_led(&not_reached).await;
         let replaced = not_reached.iter().filter(|about| !led.contains(about)).map(|(key, _)| *key);
         let replaced: BTreeSet<PartitionKey> = replaced.collect();
@@ -54,7 +54,7 @@ fn ended_remotely(
 ) -> Vec<Arc<Partition>> {
     let mut found = Vec::new();
     for topic in &request.topics {
-        let Some(known) = replicas.topics.by_name(&topic.topic) else { continue };
+        let Some(known) = replicas.topics().by_name(&topic.topic) else { continue };
         for requested in &topic.partitions {
             if let Ok(partition) = known.led(requested.partition)
                 && RemoteEpochs::are_needed(partition)
@@ -73,7 +73,7 @@ fn ended_remotely(
 fn not_reached(request: &OffsetForLeaderEpochRequest, replicas: &Replicas) -> Vec<(PartitionKey, i32)> {
     let mut found = Vec::new();
     for topic in &request.topics {
-        let Some(known) = replicas.topics.by_name(&topic.topic) else { continue };
+        let Some(known) = replicas.topics().by_name(&topic.topic) else { continue };
         let led = topic
             .partitions
             .iter()
@@ -93,7 +93,7 @@ fn build_response(
 ) -> OffsetForLeaderEpochResponse {
     let sees_all = requester.sees(Operation::ClusterAction, ResourceKind::Cluster, CLUSTER_NAME);
     let topics = request.topics.into_iter().map(|topic| {
-        let found = replicas.topics.by_name(&topic.topic);
+        let found = replicas.topics().by_name(&topic.topic);
         let may_see = sees_all || requester.may(Operation::Describe, ResourceKind::Topic, &topic.topic);
         let partitions = topic.partitions.iter().map(|requested| {
             let partition = found
@@ -140,7 +140,7 @@ fn local_end(partition: &Partition, epoch: i32) -> Option<(i32, i64)> {
     } else {
         let (start, local_start) = (partition.log_start(), partition.local_start());
         partition
-            .log
+            .local_log()
             .end_offset_for_epoch(epoch)
             .filter(|(_, end)| *end > local_start || start >= local_start)
     }

@@ -11,7 +11,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::{BoxFuture, ErrorCode, TopicPartition};
+use chronik_context::topic_names::is_internal;
 use chronik_coordinator::transactions::{AddPartitionsRequest, TransactionRequest, TransactionResponse};
+use chronik_partitions::Replicas;
 use chronik_protocol::messages::add_partitions_to_txn::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse,
     AddPartitionsToTxnResult, AddPartitionsToTxnTopic, AddPartitionsToTxnTopicResult,
@@ -25,8 +27,6 @@ use crate::call::Call;
 use crate::coordinators::CoordinatorResponses;
 use crate::old_errors::code_in;
 use crate::outcome::Outcome;
-use crate::replicas::Replicas;
-use crate::topic_names::is_internal;
 use crate::transactions::Transactions;
 use crate::util::text::{arc, text};
 
@@ -69,7 +69,7 @@ pub(crate) fn handle(
         if is_internal(name) || !call.requester.may(Operation::Write, ResourceKind::Topic, name) {
             return ErrorCode::TopicAuthorizationFailed;
         }
-        let is_there = replicas.topics.by_name(name).is_some_and(|topic| topic.has_partition(index));
+        let is_there = replicas.topics().by_name(name).is_some_and(|topic| topic.has_partition(index));
         if is_there { ErrorCode::None } else { ErrorCode::UnknownTopicOrPartition }
     };
     let is_wrong =
@@ -107,7 +107,9 @@ pub(crate) fn handle_peer_call(
     Box::pin(async move {
         let responses = match replies {
             CoordinatorResponses::Ready(responses) => responses,
-            CoordinatorResponses::Later(responses) => responses.await.ok_or("the node is shutting down")?,
+            CoordinatorResponses::Deferred(responses) => {
+                responses.await.ok_or("the node is shutting down")?
+            }
         };
         Ok(encode_payload(&results(&request.transactions, responses), version))
     })

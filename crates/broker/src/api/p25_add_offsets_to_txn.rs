@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::{ErrorCode, TopicPartition};
+use chronik_context::topic_names::OFFSETS_TOPIC;
 use chronik_coordinator::transactions::{AddPartitionsRequest, TransactionRequest};
 use chronik_protocol::ApiKey;
 use chronik_protocol::messages::add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
@@ -14,7 +15,6 @@ use crate::call::Call;
 use crate::groups::Groups;
 use crate::old_errors::code_in;
 use crate::outcome::Outcome;
-use crate::topic_names::OFFSETS_TOPIC;
 use crate::transactions::Transactions;
 use crate::util::text::arc;
 

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::{BoxFuture, ErrorCode, TopicPartition};
+use chronik_partitions::{Replicas, TransactionMarker};
 use chronik_protocol::messages::write_txn_markers::{
     WritableTxnMarker, WritableTxnMarkerPartitionResult, WritableTxnMarkerResult,
     WritableTxnMarkerTopicResult, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
@@ -20,7 +21,6 @@ use super::recorded::{AuditExtractor, by_error};
 use crate::call::Call;
 use crate::groups::Groups;
 use crate::outcome::Outcome;
-use crate::replicas::{Replicas, TransactionMarker};
 use crate::transactions::write_markers;
 use crate::util::text::arc;
 

@@ -11,8 +11,10 @@ use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::{ErrorCode, TopicPartition};
+use chronik_context::topic_names::OFFSETS_TOPIC;
 use chronik_coordinator as coordinator;
 use chronik_coordinator::transactions::AddPartitionsRequest;
+use chronik_partitions::Replicas;
 use chronik_protocol::ApiKey;
 use chronik_protocol::messages::txn_offset_commit::{
     TxnOffsetCommitRequest, TxnOffsetCommitRequestTopic, TxnOffsetCommitResponse,
@@ -25,8 +27,6 @@ use crate::call::Call;
 use crate::groups::Groups;
 use crate::old_errors::code_in;
 use crate::outcome::Outcome;
-use crate::replicas::Replicas;
-use crate::topic_names::OFFSETS_TOPIC;
 use crate::transactions::Transactions;
 use crate::util::text::arc;
 
@@ -101,7 +101,7 @@ async fn commit_offsets(
         join.partitions = vec![TopicPartition::new(OFFSETS_TOPIC, partition)];
         let joined = transactions.join(join, joins).await;
         if joined.is_err() {
-            shard.partition.log.cancel_verification(producer.id, producer.epoch, guard);
+            shard.partition.cancel_verification(producer.id, producer.epoch, guard);
         }
         joined.map_err(|error| match error {
             // Translate the codes that are specific to Produce.

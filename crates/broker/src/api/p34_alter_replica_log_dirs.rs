@@ -14,6 +14,7 @@ use std::sync::Arc;
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::ErrorCode;
 use chronik_log::PartitionKey;
+use chronik_partitions::Replicas;
 use chronik_protocol::messages::alter_replica_log_dirs::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult, AlterReplicaLogDirsRequest,
     AlterReplicaLogDirsResponse,
@@ -22,7 +23,6 @@ use chronik_protocol::messages::alter_replica_log_dirs::{
 use super::recorded::{AuditExtractor, by_error};
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::replicas::Replicas;
 
 /// Builds the response for an unauthorized client.
 pub(crate) fn refused(request: &AlterReplicaLogDirsRequest, error: ErrorCode) -> AlterReplicaLogDirsResponse {
@@ -71,11 +71,11 @@ pub(crate) fn handle(
     let mut response = refused(&request, ErrorCode::None);
     let mut moves = Vec::new();
     let targets = request.dirs.iter().flat_map(|dir| {
-        let target = replicas.log.all().iter().position(|own| own.path() == Path::new(&*dir.path));
+        let target = replicas.storage().log_dirs().iter().position(|own| own.path() == Path::new(&*dir.path));
         dir.topics.iter().map(move |_| target)
     });
     for (target, results) in targets.zip(&mut response.results) {
-        let topic = replicas.topics.by_name(&results.topic_name);
+        let topic = replicas.topics().by_name(&results.topic_name);
         for result in &mut results.partitions {
             match (target, &topic) {
                 (None, _) => result.error_code = ErrorCode::LogDirNotFound.code(),
@@ -91,7 +91,7 @@ pub(crate) fn handle(
     }
     let replicas = replicas.clone();
     call.spawn(async move {
-        let errors = chronik_tasks::spawn_blocking(move || replicas.request_moves(&moves)).await;
+        let errors = chronik_tasks::spawn_blocking(move || replicas.moves().request_moves(&moves)).await;
         let mut errors = errors.unwrap_or_default().into_iter();
         let results = response.results.iter_mut().flat_map(|topic| &mut topic.partitions);
         for result in results.filter(|result| result.error_code == 0) {

@@ -9,7 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chronik_base::ErrorCode;
+use chronik_context::Metadata;
 use chronik_log::StorageState;
+use chronik_partitions::{Partition, Replicas};
 use chronik_protocol::Str;
 use chronik_protocol::messages::describe_log_dirs::{
     DescribeLogDirsPartition, DescribeLogDirsRequest, DescribeLogDirsResponse, DescribeLogDirsResult,
@@ -17,10 +19,7 @@ use chronik_protocol::messages::describe_log_dirs::{
 };
 
 use crate::call::Call;
-use crate::metadata::Metadata;
 use crate::outcome::Outcome;
-use crate::replicas::Partition;
-use crate::replicas::Replicas;
 
 /// Builds the response for an unauthorized client.
 pub(crate) fn refused(_request: &DescribeLogDirsRequest, error: ErrorCode) -> DescribeLogDirsResponse {
@@ -33,7 +32,7 @@ pub(crate) fn handle(
     metadata: &Arc<Metadata>,
     replicas: &Arc<Replicas>,
 ) -> Outcome {
-    let (dirs, moves) = (replicas.log.all(), replicas.log.moves());
+    let (dirs, moves) = (replicas.storage().log_dirs(), replicas.moves().targets());
     let signed = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
     let mut topics: Vec<Vec<DescribeLogDirsTopic>> = vec![Vec::new(); dirs.len()];
     for (name, partitions) in requested(replicas, &request) {
@@ -42,8 +41,8 @@ pub(crate) fn handle(
             by_dir.insert(0, Vec::new());
         }
         for partition in partitions {
-            let (log, key) = (partition.log.clone(), partition.key());
-            let Some((current, _)) = replicas.log.dir_of(&log) else { continue };
+            let (log, key) = (partition.local_log(), partition.key());
+            let Some(current) = replicas.storage().dir_index(log) else { continue };
             let mut add = |dir, size, lag: i64| {
                 by_dir.entry(dir).or_default().push(DescribeLogDirsPartition {
                     partition_index: partition.index,
@@ -86,12 +85,12 @@ pub(crate) fn handle(
 /// Returns the requested replicas by topic.
 fn requested(replicas: &Replicas, request: &DescribeLogDirsRequest) -> Vec<(Str, Vec<Arc<Partition>>)> {
     let Some(requested) = &request.topics else {
-        let mut all = replicas.topics.all();
+        let mut all = replicas.topics().all();
         all.sort_by(|a, b| a.name.cmp(&b.name));
         return all.iter().map(|topic| (topic.name.clone(), topic.partitions().cloned().collect())).collect();
     };
     let found = requested.iter().filter_map(|requested| {
-        let topic = replicas.topics.by_name(&requested.topic)?;
+        let topic = replicas.topics().by_name(&requested.topic)?;
         let indexes: BTreeSet<i32> = requested.partitions.iter().copied().collect();
         let partitions: Vec<_> =
             indexes.into_iter().filter_map(|index| topic.hosted(index)).cloned().collect();

@@ -28,7 +28,7 @@ pub(crate) fn handle(call: &Call<'_>, request: SaslAuthenticateRequest, access: 
              connect without SASL",
         ));
     };
-    Outcome::Later(Box::pin(async move {
+    Outcome::Deferred(Box::pin(async move {
         Outcome::Ready(match access.authenticator().step(&connection, exchange, request.auth_bytes).await {
             Ok(response) => responder.frame(&SaslAuthenticateResponse {
                 error_message: None,
@@ -57,7 +57,7 @@ pub(crate) fn bare_message(parts: &Parts, connection: &Arc<ConnectionContext>, m
         return Outcome::Close(CloseReason { kind: "malformed request", detail });
     };
     let (access, connection) = (parts.access.clone(), connection.clone());
-    Outcome::Later(Box::pin(async move {
+    Outcome::Deferred(Box::pin(async move {
         Outcome::Ready(match access.authenticator().step(&connection, exchange, message).await {
             Ok(response) => {
                 let mut frame = BytesMut::with_capacity(4 + response.bytes.len());

@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::ErrorCode;
+use chronik_context::topic_names::is_internal;
 use chronik_meta::{Command, Image};
 use chronik_protocol::Str;
 use chronik_protocol::messages::create_partitions::{
@@ -29,7 +30,6 @@ use crate::call::Call;
 use crate::outcome::Outcome;
 use crate::quotas::QuotaManager;
 use crate::refusal::{RequestError, outcome_of};
-use crate::topic_names::is_internal;
 
 /// Returns the audit entries.
 pub(crate) fn changes(request: &CreatePartitionsRequest) -> Option<AuditExtractor<CreatePartitionsResponse>> {
@@ -166,7 +166,7 @@ fn build_response(names: Vec<Str>, outcomes: Vec<Result<(), RequestError>>) -> C
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::tests::image;
+    use chronik_context::testing::image;
     use chronik_protocol::messages::create_partitions::CreatePartitionsAssignment;
 
     #[test]

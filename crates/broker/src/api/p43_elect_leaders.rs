@@ -181,7 +181,7 @@ fn build_response(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::tests::image;
+    use chronik_context::testing::image;
 
     fn unfence(image: &mut Image, id: i32) {
         let epoch = image.broker(id).unwrap().epoch;

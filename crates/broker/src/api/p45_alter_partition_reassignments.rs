@@ -156,7 +156,7 @@ fn build_response(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::tests::image;
+    use chronik_context::testing::image;
 
     fn to(image: &Image, replicas: Option<Vec<i32>>, may_resize: bool) -> Result<Command, RequestError> {
         let requested = ReassignablePartition { partition_index: 0, replicas };

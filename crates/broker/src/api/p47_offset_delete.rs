@@ -9,6 +9,7 @@ use std::sync::Arc;
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::ErrorCode;
 use chronik_coordinator as coordinator;
+use chronik_partitions::Replicas;
 use chronik_protocol::Str;
 use chronik_protocol::messages::offset_delete::{
     OffsetDeleteRequest, OffsetDeleteRequestTopic, OffsetDeleteResponse, OffsetDeleteResponsePartition,
@@ -20,7 +21,6 @@ use super::recorded::{AuditExtractor, by_error};
 use crate::call::Call;
 use crate::groups::Groups;
 use crate::outcome::Outcome;
-use crate::replicas::Replicas;
 use crate::util::text::arc;
 
 /// Returns the audit entries.
@@ -81,7 +81,7 @@ pub(crate) fn handle(
 }
 
 fn exists(replicas: &Replicas, topic: &OffsetDeleteRequestTopic, index: i32) -> bool {
-    replicas.topics.by_name(&topic.name).is_some_and(|found| found.has_partition(index))
+    replicas.topics().by_name(&topic.name).is_some_and(|found| found.has_partition(index))
 }
 
 fn build_response(

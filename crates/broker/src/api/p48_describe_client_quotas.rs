@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use chronik_access::{EntityKind, QuotaEntity, Quotas};
 use chronik_base::ErrorCode;
+use chronik_context::Metadata;
 use chronik_protocol::Str;
 use chronik_protocol::messages::describe_client_quotas::{
     self as wire, DescribeClientQuotasRequest, DescribeClientQuotasResponse, QuotaComponent, QuotaEntry,
@@ -14,7 +15,6 @@ use chronik_protocol::messages::describe_client_quotas::{
 };
 
 use crate::call::Call;
-use crate::metadata::Metadata;
 use crate::outcome::Outcome;
 use crate::refusal::RequestError;
 

@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_base::ErrorCode;
+use chronik_context::Metadata;
 use chronik_protocol::Str;
 use chronik_protocol::messages::describe_user_scram_credentials::{
     DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse, ScramCredential, ScramUser,
 };
 
 use crate::call::Call;
-use crate::metadata::Metadata;
 use crate::outcome::Outcome;
 
 /// Builds the response for an unauthorized client.

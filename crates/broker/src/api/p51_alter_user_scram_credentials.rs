@@ -10,6 +10,7 @@ use std::sync::Arc;
 use chronik_access::{Operation, ScramMechanism};
 use chronik_auth::{PasswordProblem, credential_of_salted};
 use chronik_base::ErrorCode;
+use chronik_context::Metadata;
 use chronik_meta::{Command, Image};
 use chronik_protocol::Str;
 use chronik_protocol::messages::alter_user_scram_credentials::{
@@ -21,7 +22,6 @@ use super::recorded::AuditExtractor;
 use crate::administration::Administration;
 use crate::audit::AuditEntry;
 use crate::call::Call;
-use crate::metadata::Metadata;
 use crate::outcome::Outcome;
 use crate::refusal::{RequestError, outcome_of};
 

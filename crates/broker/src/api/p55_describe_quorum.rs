@@ -15,6 +15,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::{ErrorCode, NodeId, Transport, Uuid};
+use chronik_context::node_calls::DESCRIBE_QUORUM;
+use chronik_context::{INTERNAL_LISTENER, Metadata, Node};
 use chronik_meta::{Endpoint, Image};
 use chronik_peer::Peers;
 use chronik_protocol::messages::describe_quorum::{
@@ -26,9 +28,6 @@ use chronik_quorum::QuorumStatus;
 
 use crate::administration::check_named;
 use crate::call::Call;
-use crate::metadata::{INTERNAL_LISTENER, Metadata};
-use crate::node::Node;
-use crate::node_calls::DESCRIBE_QUORUM;
 use crate::outcome::Outcome;
 use crate::refusal::RequestError;
 
@@ -198,7 +197,7 @@ fn voter_node(id: NodeId, address: &str, image: &Image) -> VoterNode {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::tests::image;
+    use chronik_context::testing::image;
     use chronik_quorum::{ObserverFetchStatus, QuorumRole, RaftNumbers, VoterReplicationStatus};
 
     fn voter(node: NodeId, lag: Option<u64>) -> VoterReplicationStatus {

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::ErrorCode;
 use chronik_meta::topic_name_problem;
+use chronik_partitions::Replicas;
 use chronik_protocol::messages::describe_producers::{
     DescribeProducersRequest, DescribeProducersResponse, PartitionResponse, ProducerState, TopicResponse,
 };
@@ -20,7 +21,6 @@ use crate::access::RequestContext;
 use crate::call::Call;
 use crate::outcome::Outcome;
 use crate::refusal::RequestError;
-use crate::replicas::Replicas;
 
 pub(crate) fn handle(
     call: &Call<'_>,
@@ -59,7 +59,7 @@ fn refused(partition_index: i32, error: ErrorCode) -> PartitionResponse {
 }
 
 fn one(replicas: &Replicas, topic: &str, index: i32) -> PartitionResponse {
-    let found = replicas.topics.by_name(topic);
+    let found = replicas.topics().by_name(topic);
     let found =
         found.as_ref().ok_or(ErrorCode::UnknownTopicOrPartition).and_then(|topic| topic.replica(index));
     let partition = match found {

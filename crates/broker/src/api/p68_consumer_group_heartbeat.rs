@@ -43,7 +43,7 @@ pub(crate) fn handle(
     let (group, sender) = (arc(&request.group_id), sender(call));
     let operation = ModernOperation::ConsumerHeartbeat(sender.clone(), request.clone(), None);
     let first = match groups.submit(vec![modern_request(group.clone(), operation)]) {
-        CoordinatorResponses::Later(responses) => Err(responses),
+        CoordinatorResponses::Deferred(responses) => Err(responses),
         CoordinatorResponses::Ready(mut responses) => match modern_result(responses.pop()) {
             result @ Ok(ModernResponse::UnresolvedRegex(_)) => Ok(result),
             result => return call.ready(&build_response(result)),

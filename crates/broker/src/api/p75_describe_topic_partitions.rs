@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::{ErrorCode, TopicId};
+use chronik_context::topic_names::is_internal;
 use chronik_meta::{Image, Partition, Topic, topic_name_problem};
 use chronik_protocol::Str;
 use chronik_protocol::messages::describe_topic_partitions::{
@@ -24,7 +25,6 @@ use crate::call::Call;
 use crate::cluster::Cluster;
 use crate::cluster::{is_shown, offline_replicas};
 use crate::outcome::Outcome;
-use crate::topic_names::is_internal;
 
 /// The maximum number of partitions per response, regardless of the client's limit. This is Kafka's default for
 /// `max.request.partition.size.limit`.
@@ -241,7 +241,7 @@ mod tests {
 
     #[test]
     fn eligible_and_offline_replicas_are_reported() {
-        let mut image = crate::metadata::tests::image(3, &[]);
+        let mut image = chronik_context::testing::image(3, &[]);
         let id = image.topic("t").unwrap().id;
         let two = vec![("min.insync.replicas".to_owned(), Some("2".to_owned()))];
         image.apply(&Command::AlterTopicConfigs { topic: id, changes: two });

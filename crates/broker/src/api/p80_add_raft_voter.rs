@@ -13,14 +13,13 @@ use std::time::Duration;
 
 use chronik_access::Operation;
 use chronik_base::ErrorCode;
+use chronik_context::{INTERNAL_LISTENER, Metadata};
 use chronik_protocol::messages::add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse, Listener};
 
 use super::recorded::AuditExtractor;
 use super::voters;
 use crate::audit::AuditEntry;
 use crate::call::Call;
-use crate::metadata::INTERNAL_LISTENER;
-use crate::metadata::Metadata;
 use crate::outcome::Outcome;
 use crate::refusal::{RequestError, outcome_of};
 

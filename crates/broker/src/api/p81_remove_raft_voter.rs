@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use chronik_access::Operation;
 use chronik_base::ErrorCode;
+use chronik_context::Metadata;
 use chronik_protocol::messages::remove_raft_voter::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
 
 use super::recorded::AuditExtractor;
 use super::voters;
 use crate::audit::AuditEntry;
 use crate::call::Call;
-use crate::metadata::Metadata;
 use crate::outcome::Outcome;
 use crate::refusal::{RequestError, outcome_of};
 

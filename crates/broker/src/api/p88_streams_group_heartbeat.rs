@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::ErrorCode;
+use chronik_context::topic_names::{is_internal, is_reserved};
 use chronik_coordinator::{GroupError, GroupType, ModernOperation, ModernResponse};
 use chronik_meta::topic_name_problem;
 use chronik_protocol::messages::create_topics::{
@@ -33,7 +34,6 @@ use crate::coordinators::CoordinatorResponses;
 use crate::groups::{Groups, ModernResult, modern_request, modern_result};
 use crate::outcome::Outcome;
 use crate::quotas::QuotaManager;
-use crate::topic_names::{is_internal, is_reserved};
 use crate::util::text::arc;
 
 const STALE_TOPOLOGY: i8 = 0;
@@ -58,7 +58,7 @@ pub(crate) fn handle(
     let group = arc(&request.group_id);
     let operation = ModernOperation::StreamsHeartbeat(sender(call), Box::new(request));
     let responses = match groups.submit(vec![modern_request(group, operation)]) {
-        CoordinatorResponses::Later(responses) => Err(responses),
+        CoordinatorResponses::Deferred(responses) => Err(responses),
         CoordinatorResponses::Ready(mut responses) => match build_response(modern_result(responses.pop())) {
             (response, missing) if missing.is_empty() => {
                 return call.ready(&visible(call.requester, response));

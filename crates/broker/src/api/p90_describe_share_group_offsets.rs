@@ -116,7 +116,7 @@ fn describe(
                 error_message: None,
             }
         });
-        let topic = groups.replicas.topics.by_name(&topic_name).filter(|_| is_allowed);
+        let topic = groups.replicas.topics().by_name(&topic_name).filter(|_| is_allowed);
         TopicOffsets {
             topic_id: topic.map(|topic| topic.id).unwrap_or_default(),
             partitions: partitions.collect(),

@@ -56,7 +56,7 @@ pub(crate) fn handle(
     let mut offsets = Vec::new();
     let responses = request.topics.into_iter().map(|topic| {
         let is_allowed = call.requester.may(Operation::Read, ResourceKind::Topic, &topic.topic_name);
-        let found = groups.replicas.topics.by_name(&topic.topic_name).filter(|_| is_allowed);
+        let found = groups.replicas.topics().by_name(&topic.topic_name).filter(|_| is_allowed);
         let partitions = topic.partitions.iter().map(|one| {
             let error = match &found {
                 _ if !is_allowed => ErrorCode::TopicAuthorizationFailed,

@@ -48,7 +48,7 @@ pub(crate) fn handle(
     let topics = request.topics.into_iter().map(|topic| {
         let found = match call.requester.may(Operation::Read, ResourceKind::Topic, &topic.topic_name) {
             true => {
-                groups.replicas.topics.by_name(&topic.topic_name).ok_or(ErrorCode::UnknownTopicOrPartition)
+                groups.replicas.topics().by_name(&topic.topic_name).ok_or(ErrorCode::UnknownTopicOrPartition)
             }
             false => Err(ErrorCode::TopicAuthorizationFailed),
         };

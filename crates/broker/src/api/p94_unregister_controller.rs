@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use chronik_access::Operation;
 use chronik_base::{ErrorCode, NodeId};
+use chronik_context::Metadata;
 use chronik_meta::{Command, MetaError};
 use chronik_protocol::messages::unregister_controller::{
     UnregisterControllerRequest, UnregisterControllerResponse,
@@ -21,7 +22,6 @@ use super::voters;
 use crate::administration::{Administration, NO_TIMEOUT};
 use crate::audit::AuditEntry;
 use crate::call::Call;
-use crate::metadata::Metadata;
 use crate::outcome::Outcome;
 use crate::refusal::{RequestError, outcome_of};
 

@@ -40,7 +40,7 @@ pub(super) fn record<A: Decode + 'static>(
             })
         }
         // Only Produce and SaslAuthenticate block later requests, and they are not audited.
-        Outcome::NoResponse | Outcome::Later(_) | Outcome::Close(_) => outcome,
+        Outcome::NoResponse | Outcome::Deferred(_) | Outcome::Close(_) => outcome,
     }
 }
 

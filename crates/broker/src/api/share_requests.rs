@@ -58,7 +58,7 @@ pub(super) fn is_sessionless(call: &Call<'_>) -> bool {
 
 /// Checks that the client may read a topic.
 pub(super) fn may_read(call: &Call<'_>, shares: &ShareGroups, topic: TopicId) -> Result<(), ErrorCode> {
-    let topic = shares.groups.replicas.topics.by_id(topic).ok_or(ErrorCode::UnknownTopicId)?;
+    let topic = shares.groups.replicas.topics().by_id(topic).ok_or(ErrorCode::UnknownTopicId)?;
     if call.requester.may(Operation::Read, ResourceKind::Topic, &topic.name) {
         Ok(())
     } else {

@@ -1,9 +1,9 @@
 //! Logic shared by the Raft voter APIs.
 
 use chronik_base::{ErrorCode, NodeId, Uuid};
+use chronik_context::Metadata;
 use chronik_quorum::VoterReplicationStatus;
 
-use crate::metadata::Metadata;
 use crate::refusal::RequestError;
 
 /// Returns the voters known to this node.

@@ -15,10 +15,9 @@ use std::sync::Arc;
 use chronik_access::{Operation, Principal, ResourceKind};
 use chronik_base::sync::Mutex;
 use chronik_base::{ErrorCode, LogLimiter};
+use chronik_context::{Node, metric_families as families};
 use chronik_metrics::MetricsPage;
 
-use crate::metric_families as families;
-use crate::node::Node;
 pub(crate) use change::AuditEntry;
 pub(crate) use outbox::{EncodedAuditRecord, Outbox};
 use record::AuditRecord;

@@ -18,20 +18,17 @@ use bytes::Bytes;
 use chronik_base::NodeId;
 use chronik_base::sync::Mutex;
 use chronik_config::BalancerMode;
+use chronik_context::{Metadata, Node, NodeSettings, metric_families as families};
 use chronik_log::PartitionKey;
 use chronik_meta::Image;
 use chronik_metrics::MetricsPage;
+use chronik_partitions::Replicas;
 use chronik_peer::Peers;
 use chronik_status::{BalanceKind, BalanceReport};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
 use crate::audit::Audit;
-use crate::metadata::Metadata;
-use crate::metric_families as families;
-use crate::node::Node;
-use crate::replicas::Replicas;
-use crate::settings::NodeSettings;
 use moves::{OwnMove, OwnMoves};
 use usage::{Meters, NodeUsage};
 
@@ -117,7 +114,7 @@ impl Balancer {
             let settings = self.parts.settings.now();
             let is_enabled = settings.config.balancer_mode != BalancerMode::Off;
             if std::mem::replace(&mut was_enabled, is_enabled) && !is_enabled {
-                self.parts.replicas.count_fetches(false);
+                self.parts.replicas.balancing().count_fetches(false);
                 *self.meters.lock() = Meters::default();
             }
             let interval = Duration::from_millis(settings.config.balancer_interval_ms);
@@ -179,7 +176,7 @@ impl Balancer {
         }
         let mut moves = self.own_moves.lock();
         if moves.forget_ended(image) {
-            self.parts.replicas.throttle_copies(moves.copies());
+            self.parts.replicas.balancing().throttle_copies(moves.copies());
         }
     }
 
@@ -187,7 +184,7 @@ impl Balancer {
     fn adopt(&self, image: &Image, more: Vec<OwnMove>) -> Vec<OwnMove> {
         let mut moves = self.own_moves.lock();
         moves.merge(image, more);
-        self.parts.replicas.throttle_copies(moves.copies());
+        self.parts.replicas.balancing().throttle_copies(moves.copies());
         moves.all()
     }
 

@@ -106,7 +106,7 @@ impl OwnMoves {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::tests::image;
+    use chronik_context::testing::image;
 
     fn reassign(target: &[NodeId]) -> Command {
         Command::Reassign { topic: Uuid([9; 16]), partition: 0, target: Some(target.to_vec()) }

@@ -9,6 +9,8 @@ use bytes::Bytes;
 use chronik_access::Operation;
 use chronik_base::{CallError, NodeId, Transport};
 use chronik_config::BalancerMode;
+use chronik_context::SettingsSnapshot;
+use chronik_context::node_calls::BALANCE;
 use chronik_meta::{Command, Image, MetaError};
 use chronik_placement::balance::{self, BalancePlan, NodeState, PlannedMove};
 use chronik_status::{BalanceKind, BalanceMove, BalanceNode, BalanceReport};
@@ -20,8 +22,6 @@ use super::snapshot::{Observed, policy, snapshot};
 use super::usage::WINDOW_INTERVALS;
 use super::{Balancer, BalancerParts, BalancerRequest, BalancerResponse};
 use crate::audit::AuditEntry;
-use crate::node_calls::BALANCE;
-use crate::settings::Dynamic;
 
 /// How long a node may take to respond.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -31,7 +31,7 @@ type Reasons = Vec<String>;
 
 impl Balancer {
     /// Returns the outcome, and whether a copy was started.
-    pub(super) async fn round(self: &Arc<Self>, settings: &Arc<Dynamic>) -> (BalanceReport, bool) {
+    pub(super) async fn round(self: &Arc<Self>, settings: &Arc<SettingsSnapshot>) -> (BalanceReport, bool) {
         let mode = settings.config.balancer_mode.word().to_owned();
         let mut report = BalanceReport { mode, ..BalanceReport::default() };
         let outcome = self.plan_and_execute(settings, &mut report).await;
@@ -45,7 +45,7 @@ impl Balancer {
 
     async fn plan_and_execute(
         self: &Arc<Self>,
-        settings: &Arc<Dynamic>,
+        settings: &Arc<SettingsSnapshot>,
         report: &mut BalanceReport,
     ) -> Result<bool, Reasons> {
         let (BalancerParts { node, metadata, .. }, config) = (&self.parts, &settings.config);

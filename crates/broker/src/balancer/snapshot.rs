@@ -100,7 +100,7 @@ mod tests {
     use chronik_meta::Command;
 
     use super::*;
-    use crate::metadata::tests::image;
+    use chronik_context::testing::image;
 
     #[test]
     fn reports_and_broker_settings_reach_the_planner() {

@@ -3,11 +3,10 @@
 use std::collections::HashMap;
 use std::sync::atomic::Ordering;
 
+use chronik_context::Node;
 use chronik_log::{PartitionKey, StorageState};
+use chronik_partitions::Replicas;
 use serde::{Deserialize, Serialize};
-
-use crate::node::Node;
-use crate::replicas::Replicas;
 
 /// Traffic is averaged over this many intervals, and a changed partition is left alone for as long.
 pub(super) const WINDOW_INTERVALS: u64 = 10;
@@ -74,14 +73,15 @@ pub(super) struct Meters(HashMap<PartitionKey, Meter>);
 
 impl Meters {
     pub(super) fn read(&mut self, node: &Node, replicas: &Replicas, interval_ms: u64) -> NodeUsage {
-        replicas.count_fetches(true);
+        replicas.balancing().count_fetches(true);
         let (at_ms, mut before) = (node.now_ms(), std::mem::take(&mut self.0));
         let mut topics = Vec::new();
-        for topic in replicas.topics.all() {
+        for topic in replicas.topics().all() {
             let mut usages = Vec::new();
             for partition in topic.partitions() {
-                let (size, end_offset) = (partition.log.size(), partition.log.log_end_offset());
-                let records = end_offset.saturating_sub(partition.log.log_start_offset());
+                let (size, end_offset) =
+                    (partition.local_log().size(), partition.local_log().log_end_offset());
+                let records = end_offset.saturating_sub(partition.local_log().log_start_offset());
                 let record_bytes = if records > 0 { size as f64 / records as f64 } else { 0.0 };
                 let fetched_bytes = partition.fetched_bytes.load(Ordering::Relaxed);
                 let now = Sample { at_ms, end_offset, fetched_bytes };
@@ -95,12 +95,12 @@ impl Meters {
                 topics.push((topic.id.0, usages));
             }
         }
-        let (disk_used_bytes, disk_bytes) = replicas.disk_usage();
-        let rejects_writes = replicas.storage_state() != StorageState::Writable;
+        let (disk_used_bytes, disk_bytes) = replicas.storage().disk_usage();
+        let rejects_writes = replicas.storage().state() != StorageState::Writable;
         NodeUsage {
             disk_bytes,
             disk_used_bytes,
-            target_disks: replicas.target_disks(),
+            target_disks: replicas.moves().target_disks(),
             rejects_writes,
             topics,
         }

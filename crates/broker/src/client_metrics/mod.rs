@@ -14,14 +14,16 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use chronik_base::sync::{Mutex, RwLock};
 use chronik_base::{ErrorCode, Uuid};
 use chronik_config::NodeConfig;
+use chronik_context::Node;
+use chronik_context::metric_families::{
+    CLIENT_COUNTER, CLIENT_DROPPED, CLIENT_GAUGE, CLIENT_INSTANCES, CLIENT_PUSHES,
+};
 use chronik_meta::{ConfigResourceKind, Image};
 use chronik_metrics::MetricsPage;
 use chronik_protocol::messages::push_telemetry::PushTelemetryRequest;
 use chronik_records::{Compression, CompressionError, decompress};
 
 use crate::call::Call;
-use crate::metric_families::{CLIENT_COUNTER, CLIENT_DROPPED, CLIENT_GAUGE, CLIENT_INSTANCES, CLIENT_PUSHES};
-use crate::node::Node;
 use instances::{ClientInstances, InstanceKey, PushDetails};
 use subscription::{ClientIdentity, RequestedMetrics};
 

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::metric_families::CLIENT_GAUGE;
+use chronik_context::metric_families::CLIENT_GAUGE;
 
 /// The maximum number of attributes of a series, including those of its resource.
 const ATTRIBUTES_MAX: usize = 16;

@@ -71,7 +71,7 @@ impl ExitedNodes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::tests::image;
+    use chronik_context::testing::image;
 
     #[test]
     fn a_node_is_gone_until_it_is_back_or_the_quorum_has_had_its_time() {

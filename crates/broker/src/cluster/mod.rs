@@ -10,14 +10,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use chronik_base::NodeId;
+use chronik_context::{INTERNAL_LISTENER, Metadata, Node};
 use chronik_log::PartitionKey;
 use chronik_meta::{Broker as RegisteredBroker, Endpoint, Image, TopicChange};
 use chronik_peer::{NodeRegistration, Peers};
 use chronik_protocol::Str;
 
 use crate::access::{ClientListener, ConnectionContext, endpoint_by, is_reached_by};
-use crate::metadata::{INTERNAL_LISTENER, Metadata};
-use crate::node::Node;
 use deleted::RecentDeletions;
 use gone::ExitedNodes;
 pub(crate) use view::{Address, LeaderHints, is_alive, is_shown, offline_replicas};

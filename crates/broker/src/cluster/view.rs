@@ -83,7 +83,7 @@ impl LeaderHints {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::tests::image;
+    use chronik_context::testing::image;
 
     #[test]
     fn replicas_of_fenced_and_unknown_brokers_are_offline() {

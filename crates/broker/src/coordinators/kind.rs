@@ -5,12 +5,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_base::ErrorCode;
 use chronik_config::NodeConfig;
+use chronik_context::NodeSettings;
 use chronik_coordinator::transactions::ProducerIdAndEpoch;
 use chronik_coordinator::{Now, RequestId, TransactionalWrite, WriteToken};
 use chronik_protocol::DecodeError;
 
 use super::{Coordinators, Shard};
-use crate::settings::NodeSettings;
 
 /// The creation parameters of a coordinator's internal topic.
 pub(crate) struct InternalTopic {

@@ -25,15 +25,13 @@ use std::sync::Arc;
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::sync::RwLock;
 use chronik_base::{ErrorCode, TopicId};
+use chronik_context::{Metadata, Node, NodeSettings};
 use chronik_meta::Command;
+use chronik_partitions::{Replicas, TopicWatcher};
 use chronik_protocol::Str;
 
 use crate::administration::automatic;
 use crate::audit::{Audit, AuditEntry};
-use crate::metadata::Metadata;
-use crate::node::Node;
-use crate::replicas::{Replicas, TopicWatcher};
-use crate::settings::NodeSettings;
 use chronik_base::random;
 use timers::ShardTimers;
 
@@ -115,12 +113,12 @@ impl<K: CoordinatorKind> Coordinators<K> {
 
     /// Returns whether the internal topic exists. Without it there are no coordinators.
     pub(crate) fn has_topic(&self) -> bool {
-        self.replicas.topics.by_name(K::TOPIC).is_some()
+        self.replicas.topics().by_name(K::TOPIC).is_some()
     }
 
     /// Returns the partition for a key, as Kafka computes it, or `None` if the topic does not exist.
     pub(crate) fn partition_of(&self, name: &str) -> Option<i32> {
-        let count = self.replicas.topics.by_name(K::TOPIC)?.partition_count();
+        let count = self.replicas.topics().by_name(K::TOPIC)?.partition_count();
         i32::try_from(partition_for(name, count)?).ok()
     }
 
@@ -178,7 +176,7 @@ impl<K: CoordinatorKind> Coordinators<K> {
     /// when it resigns. It reloads in each new epoch, because records behind its in-memory state may have been
     /// truncated.
     fn refresh(self: &Arc<Self>) {
-        let topic = self.replicas.topics.by_name(K::TOPIC);
+        let topic = self.replicas.topics().by_name(K::TOPIC);
         let mut begun = Vec::new();
         let mut ended = Vec::new();
         {

@@ -9,11 +9,11 @@ use chronik_base::sync::Mutex;
 use chronik_base::{Capacity, ErrorCode, LogLimiter};
 use chronik_coordinator::{Now, RequestId, TransactionalWrite, WriteToken};
 use chronik_log::VerificationGuard;
+use chronik_partitions::{Acks, Partition, ProduceCompletion, ProduceWait};
 use chronik_records::{BatchBuilder, BatchOptions, BuildError};
 use tokio::sync::oneshot;
 
 use super::{CoordinatorKind, Coordinators, RecordOrigin, ShardAction};
-use crate::replicas::{Acks, Partition, ProduceCompletion, ProduceWait};
 
 /// How long a request waits for its coordinator to load. It then gets `COORDINATOR_LOAD_IN_PROGRESS`, and the client
 /// retries.
@@ -262,10 +262,10 @@ impl<K: CoordinatorKind> Shard<K> {
             }
         }
         if awaited {
-            coordinators.replicas.request_flush();
+            coordinators.replicas.storage().request_flush();
         }
         if wrote {
-            coordinators.replicas.write();
+            coordinators.replicas.storage().write();
         }
         self.resign_if_idle(state);
         let deadline = K::next_deadline(&state.machine).unwrap_or(NEVER);
@@ -303,12 +303,12 @@ impl<K: CoordinatorKind> Shard<K> {
         let wait = ProduceWait::new(count);
         for (slot, (records, batch)) in batches.into_iter().enumerate() {
             let size = batch.len();
-            let (epoch, share) = (Some(self.epoch), wait.share(slot));
+            let (epoch, waiter) = (Some(self.epoch), wait.waiter(slot));
             let appended = match transaction {
-                None => self.partition.append(batch, Acks::All, epoch, share, time),
+                None => self.partition.append(batch, Acks::All, epoch, waiter, time),
                 Some(transaction) => {
                     let guard = transaction.guard.map(VerificationGuard::from_number);
-                    self.partition.append_transactional(batch, guard, Acks::All, epoch, share, time)
+                    self.partition.append_transactional(batch, guard, Acks::All, epoch, waiter, time)
                 }
             };
             match appended {
@@ -316,7 +316,7 @@ impl<K: CoordinatorKind> Shard<K> {
                 Err(error) => self.complain(coordinators, &error),
             }
         }
-        if wait.opened() {
+        if wait.finish_submitting() {
             return WriteStart::Ended(outcome(&wait, count));
         }
         let (shard, weak) = (self.clone(), Arc::downgrade(coordinators));

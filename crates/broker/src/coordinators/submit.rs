@@ -13,7 +13,7 @@ pub(crate) enum CoordinatorResponses<K: CoordinatorKind> {
     Ready(Vec<K::Response>),
     /// The future yields the responses, or `None` if the node shuts down first. It only waits: the coordinators make
     /// progress without it being polled.
-    Later(BoxFuture<Option<Vec<K::Response>>>),
+    Deferred(BoxFuture<Option<Vec<K::Response>>>),
 }
 
 /// A response, or the channel that will deliver it.
@@ -60,7 +60,7 @@ impl<K: CoordinatorKind> Coordinators<K> {
             }
             wait(pending).await
         });
-        CoordinatorResponses::Later(Box::pin(async move { task.await.ok().flatten() }))
+        CoordinatorResponses::Deferred(Box::pin(async move { task.await.ok().flatten() }))
     }
 
     /// Submits a request to the coordinator of one key. Returns `None` if the node shuts down first.
@@ -71,7 +71,7 @@ impl<K: CoordinatorKind> Coordinators<K> {
     ) -> Option<K::Response> {
         let responses = match self.submit(vec![(name, request)]) {
             CoordinatorResponses::Ready(responses) => Some(responses),
-            CoordinatorResponses::Later(responses) => responses.await,
+            CoordinatorResponses::Deferred(responses) => responses.await,
         };
         responses?.pop()
     }
@@ -90,7 +90,7 @@ fn collect_responses<K: CoordinatorKind>(
     pending: Vec<CoordinatorReply<K::Response>>,
 ) -> CoordinatorResponses<K> {
     if !pending.iter().all(|pending| matches!(pending, CoordinatorReply::Ready(_))) {
-        return CoordinatorResponses::Later(Box::pin(wait(pending)));
+        return CoordinatorResponses::Deferred(Box::pin(wait(pending)));
     }
     let ready = pending.into_iter().filter_map(|pending| match pending {
         CoordinatorReply::Ready(response) => Some(response),

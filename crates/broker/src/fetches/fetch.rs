@@ -10,6 +10,7 @@ use chronik_base::{Chunk, ErrorCode, NodeId, Uuid};
 use chronik_config::ReplicaSelector;
 use chronik_log::{PartitionKey, ReadError, ReadRequest};
 use chronik_meta::{Image, Topic};
+use chronik_partitions::{FetchWait, KEPT_READS_MAX, Partition, PartitionReader};
 use chronik_protocol::messages::fetch::{
     AbortedTransaction, EpochEndOffset, FetchResponse, FetchableTopicResponse, LeaderIdAndEpoch,
     NodeEndpoint, PartitionData,
@@ -24,7 +25,6 @@ use super::session::{
 use crate::access::{ClientListener, OwnedRequestContext};
 use crate::cluster::{Address, LeaderHints, is_shown};
 use crate::old_errors::code_in;
-use crate::replicas::{FetchWait, KEPT_READS_MAX, Partition};
 
 /// The limits of one fetch.
 #[derive(Clone, Copy, Debug)]
@@ -214,8 +214,8 @@ impl Fetch {
             }
         }
         if unflushed {
-            self.shared.replicas.request_flush();
-            self.shared.replicas.write();
+            self.shared.replicas.storage().request_flush();
+            self.shared.replicas.storage().write();
         }
     }
 
@@ -299,8 +299,8 @@ impl Fetch {
             // A consumer that polls instead of waiting will then find these records on its next fetch.
             self.request_flush_of(&parts);
         }
-        self.shared.replicas.counters.fetched_bytes.inc_by(bytes as u64);
-        if self.shared.replicas.counts_fetches() {
+        self.shared.replicas.counters().fetched_bytes.inc_by(bytes as u64);
+        if self.shared.replicas.balancing().counts_fetches() {
             // For the balancer.
             for part in parts.iter().filter(|part| part.bytes > 0) {
                 if let Some(partition) = part.partition() {
@@ -388,7 +388,7 @@ impl Fetch {
     }
 
     fn find(&self, reference: &PartitionRef) -> Result<Arc<Partition>, ErrorCode> {
-        let topics = &self.shared.replicas.topics;
+        let topics = &self.shared.replicas.topics();
         let may_read = |name: &str| {
             let is_allowed = self.consumer.requester.now().may(Operation::Read, ResourceKind::Topic, name);
             if is_allowed { Ok(()) } else { Err(ErrorCode::TopicAuthorizationFailed) }
@@ -519,17 +519,22 @@ impl Fetch {
             is_committed: self.limits.read_committed,
             verifies: self.verifies,
         };
+        let reader = self.shared.replicas.reader();
         // Load no more than the response can take.
         let read = if cold.count == 0 || (cold.bytes < room && cold.count < KEPT_READS_MAX) {
-            self.shared.replicas.consumer_reader.read(partition, &request, cold.wait)
+            reader.read(partition, &request, cold.wait)
         } else {
             // A later fetch finds out whether the offset is remote or deleted.
-            partition.log.try_read(&request).filter(|read| !matches!(read, Err(ReadError::OutOfRange(_))))
+            reader
+                .read_cached(partition, &request)
+                .filter(|read| !matches!(read, Err(ReadError::OutOfRange(_))))
         };
         let Some(read) = read else {
             cold.count += 1;
-            let size =
-                partition.log.size().saturating_add(partition.remote().map_or(0, |remote| remote.bytes));
+            let size = partition
+                .local_log()
+                .size()
+                .saturating_add(partition.remote().map_or(0, |remote| remote.bytes));
             cold.bytes = cold.bytes.saturating_add(size.min(most as u64) as usize);
             return data.into();
         };
@@ -538,7 +543,7 @@ impl Fetch {
                 let bytes: usize = plan.chunks.iter().map(Chunk::len).sum();
                 let more = match bytes {
                     // A batch that exceeds the remaining space goes first in the next response.
-                    0 => !first && has_batch(partition, params.fetch_offset, bound),
+                    0 => !first && has_batch(reader, partition, params.fetch_offset, bound),
                     _ => plan.next_offset < bound,
                 };
                 data.records = Some(plan.chunks);
@@ -563,7 +568,7 @@ impl Fetch {
 }
 
 /// Returns whether a batch of any size at or after `offset` ends below `bound`. True if that is not cached.
-fn has_batch(partition: &Partition, offset: i64, bound: i64) -> bool {
+fn has_batch(reader: &PartitionReader, partition: &Partition, offset: i64, bound: i64) -> bool {
     let request = ReadRequest {
         offset,
         max_bytes: 0,
@@ -572,7 +577,9 @@ fn has_batch(partition: &Partition, offset: i64, bound: i64) -> bool {
         is_committed: false,
         verifies: false,
     };
-    partition.log.try_read(&request).is_none_or(|read| read.is_ok_and(|(plan, _)| !plan.chunks.is_empty()))
+    reader
+        .read_cached(partition, &request)
+        .is_none_or(|read| read.is_ok_and(|(plan, _)| !plan.chunks.is_empty()))
 }
 
 fn topic_of<'a>(image: &'a Image, reference: &PartitionRef) -> Option<&'a Topic> {
@@ -611,7 +618,7 @@ fn diverging(partition: &Partition, params: &FetchParams) -> Option<EpochEndOffs
         // of their last record's.
         (last_epoch, partition.log_end())
     } else {
-        partition.log.end_offset_for_epoch(last_epoch)?
+        partition.local_log().end_offset_for_epoch(last_epoch)?
     };
     (epoch < last_epoch || end_offset < params.fetch_offset).then_some(EpochEndOffset { epoch, end_offset })
 }

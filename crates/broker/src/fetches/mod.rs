@@ -6,13 +6,11 @@ mod session;
 use std::sync::Arc;
 
 use chronik_base::LogLimiter;
+use chronik_context::{Node, NodeSettings, metric_families as families};
 use chronik_metrics::MetricsPage;
+use chronik_partitions::Replicas;
 
 use crate::cluster::Cluster;
-use crate::metric_families as families;
-use crate::node::Node;
-use crate::replicas::Replicas;
-use crate::settings::NodeSettings;
 pub(crate) use fetch::{Fetch, FetchClient, FetchLimits, FetchPhase};
 use session::SessionCache;
 pub(crate) use session::{FINAL_EPOCH, FetchParams, FetchSession, INITIAL_EPOCH, PartitionRef, TopicRef};

@@ -1,12 +1,12 @@
 //! Logs and counts members that leave their groups.
 
 use chronik_base::LogLimiter;
+use chronik_context::metric_families as families;
 use chronik_coordinator::{DepartureReason, MemberDeparture};
 use chronik_metrics::MetricsPage;
 use prometheus_client::metrics::counter::Counter;
 
 use super::Groups;
-use crate::metric_families as families;
 
 /// Burst limit for log lines. A node shutdown removes many members, and clients can join and leave indefinitely.
 const LINES: u64 = 100;

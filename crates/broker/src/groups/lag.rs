@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::{NodeId, Transport};
+use chronik_context::metric_families as families;
+use chronik_context::node_calls::GET_END_OFFSETS;
 use chronik_coordinator::{GroupCoordinator, GroupState, GroupType};
 use chronik_metrics::MetricsPage;
 use chronik_protocol::messages::list_offsets::{
@@ -18,8 +20,6 @@ use chronik_protocol::{Str, decode_payload, encode_payload};
 use tokio::time::Instant;
 
 use super::Groups;
-use crate::metric_families as families;
-use crate::node_calls::GET_END_OFFSETS;
 
 /// How long a metrics scrape waits for other nodes. Partitions whose leader does not respond in time are omitted.
 const LEADER_WAIT: Duration = Duration::from_secs(1);
@@ -76,7 +76,7 @@ impl Groups {
         let mut ends = ByPartition::new();
         let mut elsewhere: BTreeMap<NodeId, ByPartition<()>> = BTreeMap::new();
         for place in keys {
-            if let Some(partition) = self.replicas.topics.partition(&place.0, place.1) {
+            if let Some(partition) = self.replicas.topics().partition(&place.0, place.1) {
                 ends.insert(place.clone(), partition.high_watermark());
             } else if let Some(partition) =
                 image.partition(&place.0, place.1).filter(|found| found.leader >= 0)

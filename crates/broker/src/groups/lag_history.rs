@@ -8,11 +8,11 @@ use std::time::Duration;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use chronik_base::sync::Mutex;
 use chronik_base::{NodeId, Transport};
+use chronik_context::node_calls::GET_LAG_HISTORY;
 use tokio::time::Instant;
 
 use super::Groups;
 use super::lag::positions;
-use crate::node_calls::GET_LAG_HISTORY;
 
 /// The length of the history.
 const KEPT: Duration = Duration::from_secs(3600);

@@ -2,11 +2,10 @@
 
 use chronik_base::LogLimiter;
 use chronik_config::NodeConfig;
+use chronik_context::metric_families as families;
 use chronik_coordinator::{CoordinatorResource, LimitExceeded, ResourceLimits};
 use chronik_metrics::MetricsPage;
 use prometheus_client::metrics::counter::Counter;
-
-use crate::metric_families as families;
 
 /// How a resource appears to operators.
 struct ResourceLabels {

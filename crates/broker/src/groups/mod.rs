@@ -18,6 +18,8 @@ use bytes::Bytes;
 use chronik_base::sync::RwLock;
 use chronik_base::{ErrorCode, TopicPartition};
 use chronik_config::NodeConfig;
+use chronik_context::NodeSettings;
+use chronik_context::topic_names::OFFSETS_TOPIC;
 use chronik_coordinator::assignor::Assignor;
 use chronik_coordinator::{
     Action, CoordinatorConfig, Event, GroupCoordinator, GroupRecord, GroupRequest, GroupResponse, Now,
@@ -27,8 +29,6 @@ use chronik_peer::Peers;
 use chronik_protocol::DecodeError;
 
 use crate::coordinators::{CoordinatorKind, Coordinators, InternalTopic, RecordOrigin, Shard, ShardAction};
-use crate::settings::NodeSettings;
-use crate::topic_names::OFFSETS_TOPIC;
 use departures::Departures;
 use lag_history::LagHistory;
 use limits::CoordinatorLimits;
@@ -197,7 +197,7 @@ impl CoordinatorKind for ConsumerGroups {
     fn on_loaded(groups: &Arc<Groups>, shard: &Arc<Shard<Self>>) {
         let topics: Vec<Arc<str>> = shard.inspect(|coordinator| coordinator.topics().cloned().collect());
         for topic in topics {
-            let event = match groups.replicas.topics.by_name(&topic) {
+            let event = match groups.replicas.topics().by_name(&topic) {
                 Some(current) => Event::TopicIdentified { topic, topic_id: current.id },
                 None => Event::TopicDeleted { topic },
             };

@@ -6,20 +6,19 @@ use std::sync::Arc;
 
 use chronik_base::TopicId;
 use chronik_config::GroupConfig;
+use chronik_context::SettingsSnapshot;
 use chronik_coordinator::{GroupSettings, GroupType, MetadataView, TopicView};
 use chronik_meta::{ConfigResourceKind, Image, Topic, TopicChange};
-
-use crate::settings::Dynamic;
 
 /// The metadata and the settings as of the last change that matters to groups. Leaders and ISRs may be outdated.
 pub(crate) struct GroupsView {
     pub(crate) image: Arc<Image>,
-    pub(crate) settings: Arc<Dynamic>,
+    pub(crate) settings: Arc<SettingsSnapshot>,
     topics_version: i64,
 }
 
 impl GroupsView {
-    pub(super) fn new(settings: Arc<Dynamic>) -> Self {
+    pub(super) fn new(settings: Arc<SettingsSnapshot>) -> Self {
         Self { image: Arc::default(), settings, topics_version: 0 }
     }
 
@@ -28,7 +27,7 @@ impl GroupsView {
         &self,
         after: &Arc<Image>,
         changes: &[TopicChange],
-        settings: Arc<Dynamic>,
+        settings: Arc<SettingsSnapshot>,
     ) -> Option<Self> {
         let before = &self.image;
         // The ACLs decide which topics a regular expression may match.

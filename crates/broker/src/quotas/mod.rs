@@ -20,6 +20,7 @@ use chronik_access::{Principal, QuotaKey};
 use chronik_base::ErrorCode;
 use chronik_base::sync::Mutex;
 use chronik_config::NodeConfig;
+use chronik_context::{Node, metric_families as families};
 use chronik_meta::Image;
 use chronik_metrics::MetricsPage;
 use chronik_protocol::{ApiKey, Str, set_throttle_time};
@@ -27,8 +28,6 @@ use prometheus_client::metrics::counter::Counter;
 use tokio::time::Instant;
 
 use crate::call::{Call, Responder};
-use crate::metric_families as families;
-use crate::node::Node;
 use crate::outcome::{Outcome, Response};
 use crate::refusal::RequestError;
 use limiter::{Limiter, Windows};
@@ -237,11 +236,11 @@ impl RequestUsage {
                     served.charge_response(response)
                 };
                 match owes {
-                    true => Outcome::Later(Box::pin(async { Outcome::Ready(charged.await) })),
+                    true => Outcome::Deferred(Box::pin(async { Outcome::Ready(charged.await) })),
                     false => Outcome::Pending(Box::pin(charged)),
                 }
             }
-            Outcome::Later(work) => Outcome::Later(Box::pin(async move { self.throttle(work.await) })),
+            Outcome::Deferred(work) => Outcome::Deferred(Box::pin(async move { self.throttle(work.await) })),
             Outcome::Close(_) => outcome,
         }
     }

@@ -7,19 +7,12 @@ use std::collections::btree_map::Entry;
 use std::sync::{Arc, OnceLock};
 
 use chronik_base::{BoxFuture, ErrorCode, SchemaLookup, SchemaName, SchemaSubjects};
-use chronik_config::{SubjectNameStrategy, TopicConfig};
+use chronik_config::SubjectNameStrategy;
+use chronik_context::SchemaRequirement;
 use chronik_records::{Batch, RECORD_ISSUES_MAX, Record, RecordError, RecordIssue, RecordPart};
 
 /// The maximum number of distinct schemas per batch. Tracking more costs memory, and no real workload needs it.
 const SCHEMAS_MAX: usize = 1_000;
-
-/// A topic's schema requirements.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct SchemaRequirement {
-    key: bool,
-    value: bool,
-    strategy: SubjectNameStrategy,
-}
 
 /// The schema references of one batch.
 #[derive(Debug)]
@@ -37,44 +30,40 @@ pub(crate) struct SchemaChecks {
     schemas: OnceLock<Arc<dyn SchemaLookup>>,
 }
 
-impl SchemaRequirement {
-    /// Returns a topic's rule, or `None` if validation is disabled.
-    pub(crate) fn of(topic: &TopicConfig) -> Option<Self> {
-        let (key, value) = (topic.schema_validation_key, topic.schema_validation_value);
-        (key || value).then_some(Self { key, value, strategy: topic.schema_validation_subject })
+fn subjects(rule: SchemaRequirement, topic: &str, part: RecordPart) -> SchemaSubjects {
+    match rule.strategy {
+        SubjectNameStrategy::Topic => SchemaSubjects::One(format!("{topic}-{}", part.name())),
+        SubjectNameStrategy::TopicRecord => SchemaSubjects::StartingWith(format!("{topic}-")),
+        SubjectNameStrategy::Record => SchemaSubjects::Any,
     }
+}
 
-    fn subjects(self, topic: &str, part: RecordPart) -> SchemaSubjects {
-        match self.strategy {
-            SubjectNameStrategy::Topic => SchemaSubjects::One(format!("{topic}-{}", part.name())),
-            SubjectNameStrategy::TopicRecord => SchemaSubjects::StartingWith(format!("{topic}-")),
-            SubjectNameStrategy::Record => SchemaSubjects::Any,
-        }
-    }
-
+impl SchemaReferences {
     /// Reads the schema references of a batch. Returns `None` for an unreadable batch, which other checks report.
-    pub(crate) fn read(self, topic: &str, batch: &[u8], decompressed_max: usize) -> Option<SchemaReferences> {
+    pub(crate) fn read(
+        rule: SchemaRequirement,
+        topic: &str,
+        batch: &[u8],
+        decompressed_max: usize,
+    ) -> Option<SchemaReferences> {
         let batch = Batch::parse(batch).ok()?;
         batch.verify_crc().ok()?;
         let mut named = SchemaReferences {
-            subjects: [self.subjects(topic, RecordPart::Key), self.subjects(topic, RecordPart::Value)],
+            subjects: [subjects(rule, topic, RecordPart::Key), subjects(rule, topic, RecordPart::Value)],
             by_schema: BTreeMap::new(),
             without: Vec::new(),
         };
         for (index, record) in (0..).zip(batch.records(decompressed_max).ok()?.as_sent()) {
             let record = record.ok()?;
-            if self.key {
+            if rule.key {
                 named.take(index, RecordPart::Key, &record);
             }
-            if self.value {
+            if rule.value {
                 named.take(index, RecordPart::Value, &record);
             }
         }
         Some(named)
     }
-}
-
-impl SchemaReferences {
     fn take(&mut self, index: i32, part: RecordPart, record: &Record<'_>) {
         // A null key or value needs no schema.
         let Some(bytes) = record.part(part) else { return };
@@ -150,7 +139,7 @@ pub(crate) enum SchemaValidation {
     /// The result is known.
     Now(SchemaRejections),
     /// The result is pending, because schemas may have just been registered through another node.
-    Later(BoxFuture<SchemaRejections>),
+    Deferred(BoxFuture<SchemaRejections>),
 }
 
 impl SchemaChecks {
@@ -176,7 +165,7 @@ impl SchemaChecks {
         requested.sort();
         requested.dedup();
         let found = schemas.find(requested.clone());
-        SchemaValidation::Later(Box::pin(async move {
+        SchemaValidation::Deferred(Box::pin(async move {
             match found.await {
                 Ok(found) => {
                     let mut found = requested.iter().zip(found);

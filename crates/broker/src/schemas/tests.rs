@@ -18,7 +18,7 @@ fn read(key: bool, value: bool, records: &[Fields<'_>]) -> SchemaReferences {
     }
     let batch: Bytes = batch.finish().unwrap();
     let rule = SchemaRequirement { key, value, strategy: SubjectNameStrategy::Topic };
-    rule.read("t", &batch, 1 << 20).unwrap()
+    SchemaReferences::read(rule, "t", &batch, 1 << 20).unwrap()
 }
 
 /// A registry that knows some schemas from its cache and others after a refresh, or fails.
@@ -58,7 +58,7 @@ fn records_that_are_not_numbered_are_looked_at_as_well() {
     let crc = BatchHeader::parse(&batch).unwrap().compute_crc(&batch[HEADER_SIZE..]);
     batch[17..21].copy_from_slice(&crc.to_be_bytes());
     let rule = SchemaRequirement { key: false, value: true, strategy: SubjectNameStrategy::Topic };
-    let named = rule.read("t", &batch, 1 << 20).unwrap();
+    let named = SchemaReferences::read(rule, "t", &batch, 1 << 20).unwrap();
     assert_eq!(named.by_schema.into_values().collect::<Vec<_>>(), [[0, 1]]);
 }
 
@@ -117,7 +117,7 @@ async fn batches_are_refused_with_the_records_that_have_no_schema_of_the_topic()
 
     // One schema that was just registered, and one that is unknown.
     let batches = vec![(0, values(&[7, 8])), (1, values(&[8, 9, 8, 9]))];
-    let SchemaValidation::Later(refusals) = known(&[7], Ok(vec![7, 8])).check(batches) else {
+    let SchemaValidation::Deferred(refusals) = known(&[7], Ok(vec![7, 8])).check(batches) else {
         panic!("expected a registry lookup")
     };
     let refusals = refusals.await;
@@ -127,7 +127,7 @@ async fn batches_are_refused_with_the_records_that_have_no_schema_of_the_topic()
     assert!(refusal.message.contains("schema 9 of the value is not in subject t-value"), "{refusal}");
 
     // The registry is unavailable, so the producer must retry.
-    let SchemaValidation::Later(refusals) = known(&[], Err("no leader")).check(vec![(5, values(&[7]))])
+    let SchemaValidation::Deferred(refusals) = known(&[], Err("no leader")).check(vec![(5, values(&[7]))])
     else {
         panic!("expected a registry lookup")
     };

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::ErrorCode;
+use chronik_partitions::{Acks, Partition, PartitionAppendError, ProduceCompletion, ProduceWait, Replicas};
 use chronik_records::validate_produce;
 
 use super::{Bookmark, SharedRead, SharedTopicError, TIMEOUT, wire};
-use crate::replicas::{Acks, Partition, PartitionAppendError, ProduceCompletion, ProduceWait, Replicas};
 
 /// How long a read waits for all acknowledged records to become readable.
 const FLUSH_WAIT: Duration = Duration::from_secs(2);
@@ -17,13 +17,13 @@ const READ_BYTES: usize = 1 << 20;
 /// Batches are validated as for this version of Produce.
 const PRODUCE_VERSION: i16 = 13;
 
-/// Handles another node's [`READ_SHARED`](crate::node_calls::READ_SHARED) call.
+/// Handles another node's [`READ_SHARED`](chronik_context::node_calls::READ_SHARED) call.
 pub(crate) async fn read_for_node(replicas: Arc<Replicas>, payload: Bytes) -> Result<Bytes, String> {
     let (from, _) = wire::bookmark(payload)?;
     Ok(wire::encode_read_response(read(replicas, from).await))
 }
 
-/// Handles another node's [`APPEND_SHARED`](crate::node_calls::APPEND_SHARED) call.
+/// Handles another node's [`APPEND_SHARED`](chronik_context::node_calls::APPEND_SHARED) call.
 pub(crate) async fn append_for_node(replicas: Arc<Replicas>, payload: Bytes) -> Result<Bytes, String> {
     let (at, batch) = wire::bookmark(payload)?;
     Ok(wire::encode_append_response(append(&replicas, at, batch).await))
@@ -37,12 +37,15 @@ pub(super) async fn read(replicas: Arc<Replicas>, from: Bookmark) -> Result<Shar
         return Err(unavailable(&partition, ErrorCode::UnknownLeaderEpoch));
     }
     if partition.has_unflushed() {
-        replicas.wait_until_flushed(&[(partition.clone(), partition.log.written_offset())], FLUSH_WAIT).await;
+        replicas
+            .storage()
+            .wait_until_flushed(&[(partition.clone(), partition.local_log().written_offset())], FLUSH_WAIT)
+            .await;
     }
     let end = partition.latest().map_err(|error| unavailable(&partition, error))?;
     let end = end.min(partition.last_stable_offset());
     // After an unclean election, records that were read may be gone.
-    let kept = partition.log.end_offset_for_epoch(from.epoch).map_or(end, |(_, kept)| kept);
+    let kept = partition.local_log().end_offset_for_epoch(from.epoch).map_or(end, |(_, kept)| kept);
     if from.offset > kept.max(0) {
         return Ok(SharedRead::Changed);
     }
@@ -52,7 +55,7 @@ pub(super) async fn read(replicas: Arc<Replicas>, from: Bookmark) -> Result<Shar
     }
     // The first records may have been deleted.
     let offset = from.offset.max(partition.log_start());
-    let read = replicas.read_committed(&from.topic, 0, offset, READ_BYTES).await;
+    let read = replicas.committed().read_committed(&from.topic, 0, offset, READ_BYTES).await;
     let (bytes, offset) = read.map_err(|error| unavailable(&partition, error))?;
     Ok(SharedRead::Batches { bytes: bytes.into(), next: next(offset), at_end: offset >= end })
 }
@@ -66,8 +69,8 @@ pub(super) async fn append(
     let partition = led(replicas, &at)?;
     let refused =
         |why: &str| SharedTopicError::Refused(format!("{} rejected the batch: {why}", partition.topic));
-    if partition.is_mirror() {
-        return Err(refused(&PartitionAppendError::Mirror.to_string()));
+    if !partition.write_source().accepts_writes() {
+        return Err(refused(&PartitionAppendError::ReadOnly.to_string()));
     }
     let time = replicas.append_time(i32::try_from(TIMEOUT.as_millis()).unwrap_or(i32::MAX));
     let rules = partition.settings().produce_rules(PRODUCE_VERSION);
@@ -86,16 +89,16 @@ pub(super) async fn append(
     let batch = if checked.rewritten { checked.to_bytes(0, 0) } else { batch };
     let wait = ProduceWait::new(1);
     let appended = partition
-        .append_at(at.offset, batch, wait.share(0), time)
+        .append_at(at.offset, batch, wait.waiter(0), time)
         .map_err(|error| unavailable(&partition, error))?;
     if appended {
         replicas.on_appended(&partition, Acks::All, size, count);
     } else {
         replicas.on_marker(&partition);
     }
-    replicas.request_flush();
-    replicas.write();
-    if !wait.opened() {
+    replicas.storage().request_flush();
+    replicas.storage().write();
+    if !wait.finish_submitting() {
         ProduceCompletion(wait.clone()).await;
     }
     match wait.error(0) {
@@ -112,7 +115,7 @@ fn led(replicas: &Replicas, at: &Bookmark) -> Result<Arc<Partition>, SharedTopic
     let refused = |error: ErrorCode| {
         SharedTopicError::Unavailable(format!("the leader responded with {}", error.name()))
     };
-    let topic = replicas.topics.by_id(at.topic).ok_or_else(|| refused(ErrorCode::UnknownTopicId))?;
+    let topic = replicas.topics().by_id(at.topic).ok_or_else(|| refused(ErrorCode::UnknownTopicId))?;
     if topic.is_internal() {
         return Err(refused(ErrorCode::InvalidTopicException));
     }

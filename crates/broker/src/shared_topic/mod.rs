@@ -13,16 +13,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::{CallError, ErrorCode, NodeId, TopicId, Transport};
+use chronik_context::node_calls::{APPEND_SHARED, READ_SHARED};
+use chronik_context::{Metadata, Node, NodeSettings};
 use chronik_meta::Command;
+use chronik_partitions::Replicas;
 use chronik_peer::Peers;
 
 use crate::administration::automatic;
 use crate::audit::{Audit, AuditEntry};
-use crate::metadata::Metadata;
-use crate::node::Node;
-use crate::node_calls::{APPEND_SHARED, READ_SHARED};
-use crate::replicas::Replicas;
-use crate::settings::NodeSettings;
 use chronik_base::random;
 
 pub(crate) use lead::{append_for_node, read_for_node};

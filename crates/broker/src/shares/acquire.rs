@@ -6,10 +6,8 @@ use bytes::Bytes;
 use chronik_base::{Capacity, Chunk, ErrorCode};
 use chronik_coordinator::share_partition::{RecordAcquisition, SharePartition};
 use chronik_log::{ReadOutcome, ReadRequest};
+use chronik_partitions::{FetchWait, Partition, PartitionReader, join_chunks, without_aborted};
 use chronik_records::Batches;
-
-use crate::replicas::{FetchWait, LogReader, Partition, without_aborted};
-use crate::util::chunks::join_chunks;
 
 /// The size of one read.
 const READ_BYTES: Capacity = Capacity::new(1 << 20, 100);
@@ -37,7 +35,7 @@ fn batches_of(read: ReadOutcome) -> Result<(Bytes, i64), ErrorCode> {
 /// Acquires records whose batches fit into `room` bytes. With `is_first`, the first batch may exceed that. If the
 /// records are not cached, `wait` is notified once they are loaded.
 pub(super) fn acquire(
-    (reader, wait): (&Arc<LogReader>, &Arc<FetchWait>),
+    (reader, wait): (&PartitionReader, &Arc<FetchWait>),
     partition: &Arc<Partition>,
     machine: &mut SharePartition,
     acquisition: &mut RecordAcquisition,

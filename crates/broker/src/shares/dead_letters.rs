@@ -11,12 +11,12 @@ use chronik_config::TopicConfig;
 use chronik_coordinator::share_partition::{DeadLetterCause, DeliveryRange};
 use chronik_log::{ReadError, ReadRequest};
 use chronik_meta::Topic;
+use chronik_partitions::Replicas;
 use chronik_protocol::Str;
 use chronik_records::{BatchBuilder, BatchOptions, Batches, Record};
 
 use super::{LedSharePartition, ShareGroups};
 use crate::audit_topic::append_at_leader;
-use crate::replicas::Replicas;
 
 /// The topic config that allows dead letters.
 const ENABLE: &str = "errors.deadletterqueue.group.enable";
@@ -164,7 +164,7 @@ impl DeadLetters {
                 is_committed: false,
                 verifies: true,
             };
-            replicas.read_batches(&led.partition, request)
+            replicas.reader().read_batches(&led.partition, request)
         };
         let (mut bytes, mut next_offset) = read(self.range.last + 1, READ_BYTES, false).await?;
         if next_offset <= from {

@@ -8,6 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_base::{ErrorCode, Transport};
 use chronik_config::{GroupConfig, ShareOffsetReset};
+use chronik_context::node_calls::SHARE_STATE;
+use chronik_context::topic_names::OFFSETS_TOPIC;
 use chronik_coordinator::share_partition::{DeliveryRules, SharePartition};
 use chronik_coordinator::{ModernOperation, ModernResponse};
 use chronik_protocol::messages::share_group_records::{ShareStateCall, ShareStateResult, ShareStateValue};
@@ -16,8 +18,6 @@ use tokio::task::JoinHandle;
 
 use super::partition::LoadedShareState;
 use super::{LedSharePartition, ShareGroups};
-use crate::node_calls::SHARE_STATE;
-use crate::topic_names::OFFSETS_TOPIC;
 
 /// How often the task checks leadership and configs when nothing else wakes it.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -127,7 +127,7 @@ async fn initial_offset(
         ShareOffsetReset::ByDuration(age_ms) => age_ms,
     };
     let since = shares.groups.node.wall_ms().saturating_sub_unsigned(age_ms).max(0);
-    let found = shares.groups.replicas.offset_for_timestamp(&partition, since).await;
+    let found = shares.groups.replicas.reader().offset_for_timestamp(&partition, since).await;
     Ok(found.map_err(|_| ErrorCode::KafkaStorageError)?.map_or(end, |found| found.offset))
 }
 

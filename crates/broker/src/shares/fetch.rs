@@ -6,11 +6,11 @@ use std::time::Duration;
 use chronik_base::{Chunk, ErrorCode};
 use chronik_coordinator::share_partition::{DeliveryRange, RecordAcquisition};
 use chronik_log::PartitionKey;
+use chronik_partitions::{FetchWait, WatermarkAdvanced};
 use tokio::time::Instant;
 
 use super::acquire::acquire;
 use super::{LedSharePartition, ShareGroups, ShareSession};
-use crate::replicas::{FetchWait, WatermarkAdvanced};
 
 /// How long a fetch waits at least for a partition's state or records to load.
 const LOAD_WAIT: Duration = Duration::from_secs(2);
@@ -156,7 +156,7 @@ impl ShareFetch {
                 }
                 let is_committed = loaded.config.share_isolation_level == "read_committed";
                 let room = (max_bytes.saturating_sub(bytes), bytes == 0);
-                let reader = (&groups.replicas.consumer_reader, wait);
+                let reader = (groups.replicas.reader().as_ref(), wait);
                 acquire(reader, &led.partition, &mut loaded.machine, &mut acquisition, room, is_committed)
             });
             match changed {
@@ -184,8 +184,8 @@ impl ShareFetch {
         let unflushed: Vec<_> = led.filter(|led| led.partition.has_unflushed()).collect();
         unflushed.iter().for_each(|led| led.partition.request_follower_flush());
         if !unflushed.is_empty() {
-            self.shares.groups.replicas.request_flush();
-            self.shares.groups.replicas.write();
+            self.shares.groups.replicas.storage().request_flush();
+            self.shares.groups.replicas.storage().write();
         }
     }
 
@@ -212,7 +212,7 @@ impl ShareFetch {
             let records = delivery.acquired.iter().map(|range| range.last.abs_diff(range.first) + 1);
             self.shares.counters.acquired.inc_by(records.sum());
             let bytes = delivery.records.iter().map(|chunk| chunk.len() as u64);
-            self.shares.groups.replicas.counters.fetched_bytes.inc_by(bytes.sum());
+            self.shares.groups.replicas.counters().fetched_bytes.inc_by(bytes.sum());
             outcomes.push((key, Ok(delivery)));
         }
         outcomes

@@ -19,6 +19,7 @@ use std::sync::Arc;
 
 use chronik_base::sync::Mutex;
 use chronik_base::{ErrorCode, LogLimiter};
+use chronik_context::metric_families as families;
 use chronik_log::PartitionKey;
 use chronik_metrics::MetricsPage;
 use chronik_peer::Peers;
@@ -27,7 +28,6 @@ use prometheus_client::metrics::counter::Counter;
 use crate::administration::Administration;
 use crate::audit::Audit;
 use crate::groups::Groups;
-use crate::metric_families as families;
 use sessions::ShareSessions;
 
 /// The maximum number of loaded share-partitions on a node.
@@ -88,7 +88,7 @@ impl ShareGroups {
         group: &Arc<str>,
         key: PartitionKey,
     ) -> Result<Arc<LedSharePartition>, ErrorCode> {
-        let topic = self.groups.replicas.topics.by_id(key.topic_id).ok_or(ErrorCode::UnknownTopicId)?;
+        let topic = self.groups.replicas.topics().by_id(key.topic_id).ok_or(ErrorCode::UnknownTopicId)?;
         let partition = topic.led(key.partition)?;
         let epoch = partition.led_epoch().ok_or(ErrorCode::NotLeaderOrFollower)?;
         let mut partitions = self.partitions.lock();

@@ -10,12 +10,12 @@ use chronik_config::GroupConfig;
 use chronik_coordinator::GroupError;
 use chronik_coordinator::share_partition::{AcknowledgeType, RangeAcknowledgement, SharePartition};
 use chronik_log::PartitionKey;
+use chronik_partitions::{Partition, Wakers, Watchers};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use super::{ShareGroups, ShareSession};
 use crate::groups::GroupsView;
-use crate::replicas::{Partition, Wakers, Watchers};
 
 /// How long a response waits for the group coordinator to store the state.
 const STORE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -143,7 +143,7 @@ impl ShareGroups {
         key: PartitionKey,
         acknowledgements: &[RangeAcknowledgement],
     ) -> Result<PendingAcknowledgement, GroupError> {
-        let topic = self.groups.replicas.topics.by_id(key.topic_id).ok_or(ErrorCode::UnknownTopicId)?;
+        let topic = self.groups.replicas.topics().by_id(key.topic_id).ok_or(ErrorCode::UnknownTopicId)?;
         let epoch = topic.led(key.partition)?.leader_epoch();
         let not_held = |message| GroupError::new(ErrorCode::InvalidRecordState, message);
         let unknown = || {

@@ -5,8 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_base::NodeId;
-use chronik_log::PartitionLog;
+use chronik_context::topic_names::is_internal;
+use chronik_context::{INTERNAL_LISTENER, KAFKA_LISTENER};
 use chronik_meta::{Image, Partition as Decided, Topic};
+use chronik_partitions::{LocalLogView, Partition};
 use chronik_peer::DialState as Link;
 use chronik_quorum::{QuorumRole, QuorumStatus, is_cordoned, is_in_maintenance};
 use chronik_replica::MemberState;
@@ -17,9 +19,6 @@ use chronik_status::{
 };
 
 use super::StatusReporter;
-use crate::metadata::{INTERNAL_LISTENER, KAFKA_LISTENER};
-use crate::replicas::Partition;
-use crate::topic_names::is_internal;
 
 /// How long the status shows a process that was rejected because its node id is in use.
 const CONFLICT_SHOWN_FOR: Duration = Duration::from_secs(5 * 60);
@@ -241,7 +240,7 @@ impl StatusReporter {
         let mut report = LagReport { node_id: self.node.id, ..LagReport::default() };
         let mut totals: BTreeMap<NodeId, FollowerTotal> = BTreeMap::new();
         let mut listed = Vec::new();
-        for found in self.replicas.topics.all() {
+        for found in self.replicas.topics().all() {
             if topic.is_some_and(|requested| *found.name != *requested) {
                 continue;
             }
@@ -376,7 +375,7 @@ pub(super) fn followers(partition: &Partition, now_ms: u64) -> Vec<FollowerLag> 
     if lag.is_empty() {
         return Vec::new();
     }
-    let record_bytes = record_bytes(&partition.log);
+    let record_bytes = record_bytes(partition.local_log());
     let mut followers: Vec<FollowerLag> = lag
         .into_iter()
         .map(|lag| {
@@ -398,7 +397,7 @@ pub(super) fn followers(partition: &Partition, now_ms: u64) -> Vec<FollowerLag> 
 }
 
 /// Returns the average record size, from which the lag in bytes is estimated.
-fn record_bytes(log: &PartitionLog) -> f64 {
+fn record_bytes(log: LocalLogView<'_>) -> f64 {
     let records = log.log_end_offset().saturating_sub(log.log_start_offset()).max(1);
     log.size() as f64 / records as f64
 }
@@ -443,8 +442,8 @@ fn millis(duration: Duration) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::tests::image;
     use chronik_base::Uuid;
+    use chronik_context::testing::image;
     use chronik_meta::Command;
 
     #[test]

@@ -7,22 +7,22 @@
 use std::sync::Arc;
 
 use chronik_base::NodeId;
+use chronik_context::metric_families as families;
 use chronik_meta::Image;
 use chronik_metrics::{Family, MetricsPage};
+use chronik_partitions::Partition;
 use chronik_peer::DialState;
 use chronik_status::FollowerLag;
 
 use super::StatusReporter;
 use super::cluster::followers;
-use crate::metric_families as families;
-use crate::replicas::Partition;
 
 /// Writes the metrics.
 pub(crate) fn write(status: &StatusReporter, page: &mut MetricsPage) {
     let image = status.metadata.image();
     write_partitions(status.node.id, &image, page);
     let most = status.settings.now().config.metrics_partitions_max;
-    let mut topics = status.replicas.topics.all();
+    let mut topics = status.replicas.topics().all();
     topics.sort_by(|a, b| a.name.cmp(&b.name));
     let led: Vec<&Arc<Partition>> = topics
         .iter()
@@ -30,7 +30,7 @@ pub(crate) fn write(status: &StatusReporter, page: &mut MetricsPage) {
         .filter(|partition| partition.is_leader())
         .collect();
     let hosted = topics.iter().flat_map(|topic| topic.partitions());
-    page.value(&families::LOG_DAMAGED, hosted.filter(|partition| partition.log.is_damaged()).count());
+    page.value(&families::LOG_DAMAGED, hosted.filter(|partition| partition.local_log().is_damaged()).count());
     write_series(&led, &image, most, page);
     write_followers(status, &led, most, page);
     write_peers(status, page);
@@ -88,7 +88,7 @@ fn write_series(led: &[&Arc<Partition>], image: &Image, most: usize, page: &mut 
     each(&families::PARTITION_START, &|partition| Some(partition.log_start() as f64));
     each(&families::PARTITION_END, &|partition| Some(partition.log_end() as f64));
     each(&families::PARTITION_MARK, &|partition| Some(partition.high_watermark() as f64));
-    each(&families::PARTITION_SIZE, &|partition| Some(partition.log.size() as f64));
+    each(&families::PARTITION_SIZE, &|partition| Some(partition.local_log().size() as f64));
     each(&families::PARTITION_ISR, &|partition| {
         let state = image.partition(&partition.topic, partition.index)?;
         (state.replicas.len() > 1).then_some(state.isr.len() as f64)
@@ -181,7 +181,7 @@ fn write_quorum(status: &StatusReporter, page: &mut MetricsPage) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::tests::image;
+    use chronik_context::testing::image;
 
     #[test]
     fn partitions_are_counted_by_their_leader() {

@@ -8,15 +8,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_base::sync::Mutex;
+use chronik_context::{Metadata, Node, NodeSettings};
 use chronik_log::{LogDir, StorageState};
 use chronik_metrics::MetricsPage;
+use chronik_partitions::Replicas;
 use chronik_peer::Peers;
 use chronik_status::{ConflictingLog, DAMAGED_MAX, DamagedLog, LogDirStatus, StorageStatus};
-
-use crate::metadata::Metadata;
-use crate::node::Node;
-use crate::replicas::Replicas;
-use crate::settings::NodeSettings;
+use chronik_tiering::RemoteStorage;
 
 const STALLED: &str = "the disk has not responded within log.dir.io.timeout.ms";
 const STALLED_REMEDY: &str =
@@ -28,6 +26,7 @@ pub(crate) struct StatusReporter {
     settings: Arc<NodeSettings>,
     metadata: Arc<Metadata>,
     replicas: Arc<Replicas>,
+    remote_storage: Arc<RemoteStorage>,
     peers: Peers,
     /// Why configured followers are not following, by address, and since when on the monotonic clock.
     follower_problems: Mutex<BTreeMap<String, (String, u64)>>,
@@ -39,9 +38,18 @@ impl StatusReporter {
         settings: Arc<NodeSettings>,
         metadata: Arc<Metadata>,
         replicas: Arc<Replicas>,
+        remote_storage: Arc<RemoteStorage>,
         peers: Peers,
     ) -> Self {
-        Self { node, settings, metadata, replicas, peers, follower_problems: Mutex::default() }
+        Self {
+            node,
+            settings,
+            metadata,
+            replicas,
+            remote_storage,
+            peers,
+            follower_problems: Mutex::default(),
+        }
     }
 
     /// Returns why this node is not fully ready, or `None` if it is.
@@ -49,12 +57,12 @@ impl StatusReporter {
         if self.node.is_closing() {
             return Some("the node is shutting down".to_owned());
         }
-        match self.replicas.storage_state() {
+        match self.replicas.storage().state() {
             StorageState::Writable => self.metadata.quorum().not_ready(),
             StorageState::Full => Some(format!(
                 "the disk is full ({}): writes are rejected, reads continue; consumer groups can start, \
                  rebalance and commit only until the remaining space is used up",
-                self.replicas.shortage()
+                self.replicas.storage().shortage()
             )),
             StorageState::Stalled => Some(format!("{STALLED}: {}", self.node.data_path.display())),
             StorageState::Poisoned(error) => Some(format!("storage failed: {error}")),
@@ -63,13 +71,13 @@ impl StatusReporter {
 
     /// Returns the state of this node's disk and logs.
     fn storage(&self) -> StorageStatus {
-        let remedy = match self.replicas.storage_state() {
+        let remedy = match self.replicas.storage().state() {
             StorageState::Writable => None,
-            StorageState::Full => Some(self.replicas.shortage().remedy().to_owned()),
+            StorageState::Full => Some(self.replicas.storage().shortage().remedy().to_owned()),
             StorageState::Stalled => Some(STALLED_REMEDY.to_owned()),
             StorageState::Poisoned(_) => Some("check or replace the disk, then restart the node".to_owned()),
         };
-        let dirs = self.replicas.log.all();
+        let dirs = self.replicas.storage().log_dirs();
         let directories = dirs.iter().filter(|_| dirs.len() > 1).map(dir_status).collect();
         let mut status = StorageStatus {
             remedy,
@@ -82,10 +90,10 @@ impl StatusReporter {
                 .map(|path| path.display().to_string())
                 .collect(),
             loss_report: self.replicas.loss_report().map(|path| path.display().to_string()),
-            remote_problem: self.replicas.tiering_problem(),
+            remote_problem: self.remote_storage.problem(),
             ..StorageStatus::default()
         };
-        let mut topics = self.replicas.topics.all();
+        let mut topics = self.replicas.topics().all();
         topics.sort_by(|a, b| a.name.cmp(&b.name));
         for partition in topics.iter().flat_map(|topic| topic.partitions()) {
             if let Some(offset) = partition.conflict().filter(|_| status.conflicts.len() < DAMAGED_MAX) {
@@ -100,17 +108,17 @@ impl StatusReporter {
                 is_repairing: repair.is_possible,
                 ..DamagedLog::default()
             };
-            let ranges = match partition.log.offline() {
+            let ranges = match partition.local_log().offline() {
                 Some(_) => vec![(None, None)],
                 None => partition
-                    .log
+                    .local_log()
                     .damaged_ranges()
                     .iter()
                     .map(|r| (Some(r.first_offset), Some(r.next_offset)))
                     .collect(),
             };
             let unreadable = partition
-                .log
+                .local_log()
                 .read_failure()
                 .map(|error| DamagedLog { read_error: Some(error), ..log.clone() });
             let corrupt = ranges.into_iter().map(|(first_offset, next_offset)| DamagedLog {

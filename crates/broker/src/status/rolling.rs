@@ -38,9 +38,9 @@ impl StatusReporter {
         if behind > 0 {
             return Some(format!("{} not in the ISR", count(behind, "replica is", "replicas are")));
         }
-        let topics = self.replicas.topics.all();
+        let topics = self.replicas.topics().all();
         let mut hosted = topics.iter().flat_map(|topic| topic.partitions());
-        let is_offline = hosted.any(|partition| partition.log.offline().is_some());
+        let is_offline = hosted.any(|partition| partition.local_log().offline().is_some());
         (is_offline || self.replicas.absent_count() > 0).then(|| "a log is offline".to_owned())
     }
 
@@ -156,7 +156,7 @@ mod tests {
     use chronik_meta::Command;
 
     use super::*;
-    use crate::metadata::tests::image;
+    use chronik_context::testing::image;
 
     fn reasons(image: &Image, voters: &[NodeId], live: &[NodeId], node: NodeId) -> String {
         reasons_not_to_stop(image, voters, &live.iter().copied().collect(), node).join("; ")

@@ -7,9 +7,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::{ErrorCode, NodeId, TopicPartition, Transport};
+use chronik_context::node_calls::WRITE_MARKERS;
 use chronik_coordinator::Event;
 use chronik_coordinator::transactions::{EndingId, Marker, TransactionEvent};
 use chronik_meta::Image;
+use chronik_partitions::{ProduceCompletion, ProduceWait, Replicas, TransactionMarker};
 use chronik_protocol::messages::write_txn_markers::{
     WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
 };
@@ -20,8 +22,6 @@ use tokio::time::Instant;
 use super::{TransactionalIds, Transactions};
 use crate::coordinators::Shard;
 use crate::groups::Groups;
-use crate::node_calls::WRITE_MARKERS;
-use crate::replicas::{ProduceCompletion, ProduceWait, Replicas, TransactionMarker};
 use crate::util::text::{arc, text};
 
 /// The WriteTxnMarkers version used between nodes.
@@ -214,23 +214,23 @@ pub(crate) async fn write_markers(
     let time = replicas.append_time(WRITE_TIMEOUT_MS);
     let wait = ProduceWait::new(partitions.len());
     for (slot, partition) in partitions.iter().enumerate() {
-        let share = wait.share(slot);
-        let topic = replicas.topics.by_name(&partition.topic).ok_or(ErrorCode::UnknownTopicOrPartition);
+        let waiter = wait.waiter(slot);
+        let topic = replicas.topics().by_name(&partition.topic).ok_or(ErrorCode::UnknownTopicOrPartition);
         match topic.and_then(|topic| topic.led(partition.partition).cloned()) {
             Ok(found) => {
-                // An error is reported through the share.
-                if let Ok(Some(_)) = found.append_marker(marker, share, time) {
+                // An error is reported through the waiter.
+                if let Ok(Some(_)) = found.append_marker(marker, waiter, time) {
                     replicas.on_marker(&found);
                 }
             }
             Err(error) => {
-                share.settle(error);
+                waiter.settle(error);
             }
         }
     }
-    replicas.request_flush();
-    replicas.write();
-    if !wait.opened() {
+    replicas.storage().request_flush();
+    replicas.storage().write();
+    if !wait.finish_submitting() {
         ProduceCompletion(wait.clone()).await;
     }
     let codes: Vec<ErrorCode> = (0..partitions.len()).map(|slot| wait.error(slot)).collect();

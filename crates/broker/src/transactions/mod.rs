@@ -12,6 +12,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_base::{ErrorCode, NodeId};
 use chronik_config::NodeConfig;
+use chronik_context::topic_names::TRANSACTIONS_TOPIC;
+use chronik_context::{NodeSettings, metric_families as families};
 use chronik_coordinator::transactions::{
     TransactionAction, TransactionConfig, TransactionCoordinator, TransactionEvent, TransactionRecord,
     TransactionRequest, TransactionResponse, TransactionState,
@@ -24,10 +26,7 @@ use prometheus_client::metrics::counter::Counter;
 
 use crate::coordinators::{CoordinatorKind, Coordinators, InternalTopic, RecordOrigin, Shard, ShardAction};
 use crate::groups::Groups;
-use crate::metric_families as families;
 use crate::producers::ProducerIdAllocator;
-use crate::settings::NodeSettings;
-use crate::topic_names::TRANSACTIONS_TOPIC;
 pub(crate) use markers::write_markers;
 use verification::PendingVerifications;
 pub(crate) use verification::{AppendResultSlot, TransactionalAppend};

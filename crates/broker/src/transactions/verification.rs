@@ -8,10 +8,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_base::sync::Mutex;
 use chronik_base::{ErrorCode, TopicPartition, Transport};
+use chronik_context::node_calls::JOIN_TRANSACTION;
 use chronik_coordinator::transactions::{
     AddPartitionsRequest, ProducerIdAndEpoch, TransactionRequest, TransactionResponse,
 };
 use chronik_log::{LogAppendInfo, VerificationGuard};
+use chronik_partitions::{Acks, AppendTime, Partition, PartitionAppendError, ProduceWaiter};
 use chronik_protocol::messages::add_partitions_to_txn::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, AddPartitionsToTxnTopic,
     AddPartitionsToTxnTransaction,
@@ -20,8 +22,6 @@ use chronik_protocol::{decode_payload, encode_payload};
 use tokio::time::Instant;
 
 use super::Transactions;
-use crate::node_calls::JOIN_TRANSACTION;
-use crate::replicas::{Acks, AppendTime, Partition, PartitionAppendError, ProduceShare};
 use crate::util::text::{arc, text};
 
 /// The AddPartitionsToTxn version used between nodes.
@@ -44,7 +44,7 @@ pub(crate) struct TransactionalAppend {
     /// The record count.
     pub(crate) count: usize,
     pub(crate) acks: Acks,
-    pub(crate) share: ProduceShare,
+    pub(crate) waiter: ProduceWaiter,
     pub(crate) time: AppendTime,
     pub(crate) opened: AppendResultSlot,
 }
@@ -61,12 +61,12 @@ pub(super) struct PendingVerifications {
 type TxnVerificationKey = (VerificationGuard, Arc<str>);
 
 impl TransactionalAppend {
-    /// Appends the batch. An error is reported through `opened` and the share.
+    /// Appends the batch. An error is reported through `opened` and the waiter.
     fn append(self, transactions: &Transactions, guard: Option<VerificationGuard>) {
         let size = self.batch.len();
         let (partition, acks) = (&self.partition, self.acks);
         let is_appended = append_and_store(&self.opened, || {
-            partition.append_transactional(self.batch, guard, acks, None, self.share, self.time)
+            partition.append_transactional(self.batch, guard, acks, None, self.waiter, self.time)
         });
         if is_appended {
             transactions.replicas.on_appended(partition, acks, size, self.count);
@@ -74,8 +74,7 @@ impl TransactionalAppend {
     }
 
     fn refuse(self, guard: VerificationGuard, error: ErrorCode) {
-        let log = &self.partition.log;
-        log.cancel_verification(self.producer.id, self.producer.epoch, guard);
+        self.partition.cancel_verification(self.producer.id, self.producer.epoch, guard);
         // After these errors the batch is not retried, so later batches have nothing to wait for.
         let is_final = matches!(
             error,
@@ -85,9 +84,9 @@ impl TransactionalAppend {
                 | ErrorCode::TransactionAbortable
         );
         if !is_final {
-            log.note_refused(&self.batch, error, self.time.wall_ms);
+            self.partition.note_rejected(&self.batch, error, self.time.wall_ms);
         }
-        self.share.settle_now(error);
+        self.waiter.settle_now(error);
     }
 }
 
@@ -140,8 +139,8 @@ impl Transactions {
                     break;
                 }
             }
-            transactions.replicas.request_flush();
-            transactions.replicas.write();
+            transactions.replicas.storage().request_flush();
+            transactions.replicas.storage().write();
         });
     }
 

@@ -1,5 +1,3 @@
 //! Small utilities for all components.
 
-pub(crate) mod chunks;
-pub(crate) mod sync;
 pub(crate) mod text;

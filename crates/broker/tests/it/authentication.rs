@@ -230,7 +230,7 @@ async fn old_clients_send_bare_messages() {
     let handshake = SaslHandshakeRequest { mechanism: Str::from_static("PLAIN") };
     assert_eq!(world.broker.send_on(&client, 0, &handshake).await.error_code, 0);
     let message = Bytes::from_static(b"\0admin\0admin-secret");
-    let Outcome::Later(response) = world.broker.broker.handle(&client, message) else {
+    let Outcome::Deferred(response) = world.broker.broker.handle(&client, message) else {
         panic!("no response")
     };
     let Outcome::Ready(response) = response.await else { panic!("no response") };
@@ -247,7 +247,7 @@ async fn no_other_request_is_processed_during_authentication() {
     let client = connection();
     world.choose(&client, Mechanism::Plain).await.unwrap();
     let request = SaslAuthenticateRequest { auth_bytes: Bytes::from_static(b"\0admin\0admin-secret") };
-    let Outcome::Later(response) = world.broker.handle(&client, None, 2, &request) else {
+    let Outcome::Deferred(response) = world.broker.handle(&client, None, 2, &request) else {
         panic!("the next request is taken at once")
     };
     let Outcome::Ready(response) = response.await else { panic!("no response") };

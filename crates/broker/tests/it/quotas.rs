@@ -234,7 +234,7 @@ async fn a_producer_over_quota_gets_its_response_before_its_next_request() {
     let produce = |by, bytes| world.broker.handle(by, None, 9, &produce(-1, bytes));
     world.limit(&[("user", Some("alice"))], "producer_byte_rate", 100_000.0).await;
     assert!(matches!(produce(&world.alice, 50_000), Outcome::Pending(_)));
-    let Outcome::Later(first) = produce(&world.alice, 70_000) else {
+    let Outcome::Deferred(first) = produce(&world.alice, 70_000) else {
         panic!("the next one is taken at once")
     };
     assert!(matches!(produce(&world.bob, 500_000), Outcome::Pending(_)));

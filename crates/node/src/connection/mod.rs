@@ -93,7 +93,7 @@ enum PendingResponse {
     Ready(Response),
     Pending(Pin<Box<dyn Future<Output = Response> + Send>>),
     /// No further request is accepted until this one has been sequenced.
-    Later(Pin<Box<dyn Future<Output = Outcome> + Send>>),
+    Deferred(Pin<Box<dyn Future<Output = Outcome> + Send>>),
 }
 
 /// The future that drives a connection. It resolves to the reason why the connection ended.
@@ -259,7 +259,7 @@ impl<T: Socket, S: Service> Connection<T, S> {
                         Poll::Pending => return false,
                     }
                 }
-                Some(InFlightRequest { pending: PendingResponse::Later(future), .. }) => {
+                Some(InFlightRequest { pending: PendingResponse::Deferred(future), .. }) => {
                     match future.as_mut().poll(cx) {
                         Poll::Ready(outcome) => {
                             let request_bytes = self.waiting.pop_front().map_or(0, |done| done.request_bytes);
@@ -310,7 +310,7 @@ impl<T: Socket, S: Service> Connection<T, S> {
 
     /// Returns whether the latest request has not been sequenced yet.
     fn waits_for_order(&self) -> bool {
-        matches!(self.waiting.back(), Some(InFlightRequest { pending: PendingResponse::Later(_), .. }))
+        matches!(self.waiting.back(), Some(InFlightRequest { pending: PendingResponse::Deferred(_), .. }))
     }
 
     fn is_full(&self) -> bool {
@@ -365,7 +365,7 @@ impl<T: Socket, S: Service> Connection<T, S> {
                 PendingResponse::Ready(response)
             }
             Outcome::Pending(future) => PendingResponse::Pending(future),
-            Outcome::Later(future) => PendingResponse::Later(future),
+            Outcome::Deferred(future) => PendingResponse::Deferred(future),
             Outcome::NoResponse => return,
             Outcome::Close(reason) => {
                 self.ending = Some(ConnectionEnd::Refused(reason));

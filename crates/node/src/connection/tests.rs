@@ -59,7 +59,7 @@ impl Service for Echo {
                 let (release, released) = oneshot::channel();
                 self.0.throttle_timer.lock().unwrap().push((request[1], release));
                 let (service, rest) = (Self(self.0.clone()), request.slice(2..));
-                Outcome::Later(Box::pin(async move {
+                Outcome::Deferred(Box::pin(async move {
                     let _ = released.await;
                     service.0.requests.fetch_sub(1, Ordering::SeqCst);
                     service.handle(rest)

@@ -144,7 +144,7 @@ impl TestBroker {
             match outcome {
                 Outcome::Ready(response) => return response,
                 Outcome::Pending(future) => return future.await,
-                Outcome::Later(future) => outcome = future.await,
+                Outcome::Deferred(future) => outcome = future.await,
                 Outcome::NoResponse => panic!("{} has no response", R::KEY.name()),
                 Outcome::Close(reason) => panic!("{} closes the connection: {reason}", R::KEY.name()),
             }

@@ -1,0 +1,18 @@
+//! What the broker, its partitions and tiered storage share: the node's identity, settings and metadata, and the names
+//! of internal topics, calls and metrics.
+
+mod metadata;
+pub mod metric_families;
+mod node;
+pub mod node_calls;
+mod settings;
+#[doc(hidden)]
+pub mod testing;
+pub mod topic_names;
+
+pub use metadata::{
+    Follow, INTERNAL_LISTENER, KAFKA_LISTENER, Metadata, MetadataOptions, NAMED_LISTENER, QuorumMembership,
+    endpoint_name,
+};
+pub use node::Node;
+pub use settings::{NodeSettings, SchemaRequirement, SettingsSnapshot, TopicSettings};

@@ -1,0 +1,315 @@
+//! Truncates a follower's log to the leader's divergence point, without destroying committed records.
+//!
+//! The leader's disk may have gone back in time, so the follower first checks with the leader (`leader/handler.rs`). If both
+//! have committed records at the same offsets, either log would lose some, and the follower stays out of sync until an
+//! operator decides. Where it cannot be known whether the records were committed, the follower saves a copy.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_base::{CallError, LogLimiter, NodeId, Transport};
+use chronik_context::node_calls::CHECK_TRUNCATIONS;
+use chronik_log::PartitionKey;
+use chronik_replica::{
+    CommitEvidence, FollowerAction, SubscriptionResponse, TruncationRequest, TruncationVerdict,
+};
+
+use super::comparison::first_difference;
+use super::producer_transfer::{LeaderProducers, fetch_producers};
+use crate::context::{ReplicaContext, state_of};
+use crate::dir_threads::DirThreads;
+use crate::hosting::roles::Roles;
+use crate::partition::state::Partition;
+use crate::recovery::lost::{Loss, LostRecords};
+use crate::subscriptions::Subscriptions;
+use crate::wire;
+
+/// Discarding a metadata history, as a promotion or a recovery of the quorum does, raises leader epochs by 10,000 or more.
+/// That history may have used some of those.
+const FORCED_EPOCH_GAP: i32 = 5_000;
+/// A leader that freezes during the call delays the partitions' next roles by this long.
+const CALL_TIMEOUT: Duration = Duration::from_secs(1);
+/// The maximum number of concurrent truncations per log directory. They share fsyncs.
+const THREADS_MAX: usize = 64;
+
+/// A truncation or a reset. The partition keeps its role until [`Roles::finish_truncation`].
+pub(crate) struct Truncation {
+    pub(crate) partition: Arc<Partition>,
+    pub(crate) leader: NodeId,
+    pub(crate) response: SubscriptionResponse,
+    pub(crate) action: FollowerAction,
+}
+
+impl Truncation {
+    /// Returns the first offset of the records that the leader lacks and has not deleted, according to the leader epochs.
+    fn divergence_point(&self) -> Option<i64> {
+        let SubscriptionResponse::Diverged { end_offset, log_start, .. } = self.response else { return None };
+        let offset = match self.action {
+            FollowerAction::TruncateTo(offset) => offset,
+            _ => end_offset.min(self.partition.log.log_start_offset()),
+        };
+        Some(offset.max(log_start))
+    }
+}
+
+/// What the truncations of all partitions share.
+pub(crate) struct Truncations {
+    context: Arc<ReplicaContext>,
+    lost: Arc<LostRecords>,
+    subscriptions: Arc<Subscriptions>,
+    roles: Arc<Roles>,
+    threads: DirThreads,
+    log_line: LogLimiter,
+}
+
+impl Truncations {
+    pub(crate) fn new(
+        context: &Arc<ReplicaContext>,
+        lost: &Arc<LostRecords>,
+        subscriptions: &Arc<Subscriptions>,
+        roles: &Arc<Roles>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            context: context.clone(),
+            lost: lost.clone(),
+            subscriptions: subscriptions.clone(),
+            roles: roles.clone(),
+            threads: DirThreads::new(THREADS_MAX),
+            log_line: LogLimiter::with_burst(20),
+        })
+    }
+
+    /// Starts the truncations that one response of `leader` requires.
+    pub(crate) fn truncate_logs(self: &Arc<Self>, leader: NodeId, truncations: Vec<Truncation>) {
+        let mut checked = Vec::new();
+        for truncation in truncations {
+            let (partition, offset) = (&truncation.partition, truncation.divergence_point());
+            let epochs_ahead =
+                partition.log.latest_epoch().map(|own| partition.leader_epoch().saturating_sub(own));
+            let has_other_history = self.lost.is_suspect(partition.key())
+                || (offset.is_some()
+                    && epochs_ahead.is_some_and(|ahead| !(0..FORCED_EPOCH_GAP).contains(&ahead)));
+            if partition.log.offline().is_some() {
+                self.start_truncation(truncation, TruncationVerdict::Truncate, None);
+            } else if has_other_history {
+                tokio::spawn(self.clone().check_by_comparison(truncation));
+            } else if let Some(request) = offset.and_then(|offset| self.request_for(partition, offset)) {
+                checked.push((truncation, request));
+            } else {
+                self.start_truncation(truncation, TruncationVerdict::Truncate, None);
+            }
+        }
+        if checked.is_empty() {
+            return;
+        }
+        let this = self.clone();
+        tokio::spawn(async move {
+            let requests = Vec::from_iter(
+                checked.iter().map(|(truncation, request)| (truncation.partition.key(), *request)),
+            );
+            let verdicts = this.request_verdicts(leader, &requests).await;
+            for ((truncation, request), verdict) in checked.into_iter().zip(verdicts) {
+                this.start_truncation(truncation, verdict, Some(request.offset));
+            }
+        });
+    }
+
+    /// Checks a truncation for which leader epochs prove nothing. The cluster has moved on from this replica's history, so
+    /// the leader wins a conflict.
+    async fn check_by_comparison(self: Arc<Self>, truncation: Truncation) {
+        let Truncation { partition, leader, response, .. } = &truncation;
+        let (SubscriptionResponse::Diverged { log_start, .. } | SubscriptionResponse::Reset { log_start }) =
+            *response
+        else {
+            return self.start_truncation(truncation, TruncationVerdict::Truncate, None);
+        };
+        let permit = self.threads.of(&partition.log).acquire_owned().await;
+        let request = match first_difference(&self.context, partition, *leader, log_start).await {
+            Ok(offset) => self.request_for(partition, offset.max(log_start)),
+            Err(CallError::Refused { .. }) => None,
+            Err(_) => return self.start_truncation(truncation, TruncationVerdict::Retry, None),
+        };
+        // A leader must not write in an epoch that its log already has.
+        let can_lead = partition.log.latest_epoch().is_none_or(|own| own <= partition.leader_epoch());
+        let verdict = match request.filter(|_| can_lead) {
+            Some(request) => self.request_verdicts(*leader, &[(partition.key(), request)]).await.pop(),
+            None => None,
+        };
+        drop(permit);
+        let verdict = verdict.filter(|verdict| *verdict != TruncationVerdict::Conflict);
+        self.start_truncation(
+            truncation,
+            verdict.unwrap_or(TruncationVerdict::Truncate),
+            request.map(|request| request.offset),
+        );
+    }
+
+    /// Returns a verdict for each request.
+    async fn request_verdicts(
+        &self,
+        leader: NodeId,
+        requests: &[(PartitionKey, TruncationRequest)],
+    ) -> Vec<TruncationVerdict> {
+        let payload = wire::encode_truncations(requests.iter().copied());
+        let mut verdicts =
+            match self.context.peers.call(leader, CHECK_TRUNCATIONS, payload, CALL_TIMEOUT).await {
+                Ok(response) => wire::decode_verdicts(&response),
+                // The leader is version 0.2.0 or earlier.
+                Err(CallError::Refused { .. }) => requests
+                    .iter()
+                    .map(|(_, request)| match request.evidence {
+                        CommitEvidence::Committed => TruncationVerdict::Conflict,
+                        _ => TruncationVerdict::Truncate,
+                    })
+                    .collect(),
+                Err(_) => Vec::new(),
+            };
+        verdicts.resize(requests.len(), TruncationVerdict::Retry);
+        verdicts
+    }
+
+    /// Returns `None` if the log has no records from `offset` on.
+    fn request_for(&self, partition: &Partition, offset: i64) -> Option<TruncationRequest> {
+        let (key, log, image) = (partition.key(), &partition.log, self.context.metadata.image());
+        let first = offset.max(log.log_start_offset());
+        // The metadata counts unclean elections only for the whole cluster. One ends every other replica's eligibility.
+        let is_clean = state_of(&image, key)?.is_electable(self.context.node.id)
+            || image.tally().unclean == self.lost.unclean_elections(key);
+        let evidence = match self.lost.committed(log) > first {
+            true if is_clean => CommitEvidence::Committed,
+            true => CommitEvidence::MaybeGivenUp,
+            false => CommitEvidence::None,
+        };
+        (first < log.log_end_offset()).then_some(TruncationRequest {
+            leader_epoch: partition.leader_epoch(),
+            offset,
+            evidence,
+        })
+    }
+
+    /// Acts on the leader's verdict about the records from `offset` on.
+    fn start_truncation(
+        self: &Arc<Self>,
+        truncation: Truncation,
+        verdict: TruncationVerdict,
+        offset: Option<i64>,
+    ) {
+        let this = self.clone();
+        tokio::spawn(async move {
+            let Truncation { partition, leader, action, .. } = &truncation;
+            let truncates = matches!(verdict, TruncationVerdict::Truncate | TruncationVerdict::Unconfirmed);
+            let producers = match truncates {
+                true => fetch_producers(&this.context, partition, *leader, *action).await,
+                false => None,
+            };
+            let permit = this.threads.of(&partition.log).acquire_owned().await;
+            chronik_tasks::spawn_blocking(move || {
+                let partition = &truncation.partition;
+                if let Some(offset) = offset {
+                    this.preserve(&truncation, verdict, offset);
+                }
+                let is_done = truncates && this.truncate(&truncation, producers);
+                this.roles.finish_truncation(partition);
+                match is_done {
+                    true => this.subscriptions.enqueue(partition.key()),
+                    false => this.subscriptions.retry_later(vec![partition.key()]),
+                }
+                drop(permit);
+            });
+        });
+    }
+
+    /// Saves a copy of the records from `offset` on, if they may be committed. Blocks on disk I/O.
+    fn preserve(&self, truncation: &Truncation, verdict: TruncationVerdict, offset: i64) {
+        let Truncation { partition, leader, .. } = truncation;
+        let is_needed = match verdict {
+            TruncationVerdict::Retry | TruncationVerdict::HandOver => false,
+            TruncationVerdict::Unconfirmed => true,
+            // The log itself stays only until the leader's retention has passed it.
+            TruncationVerdict::Conflict => partition.role.lock().conflict.replace(offset).is_none(),
+            // While this replica was away, the leader may have copied its log from one that went back in time.
+            TruncationVerdict::Truncate => {
+                self.lost.committed(&partition.log) > offset
+                    || state_of(&self.context.metadata.image(), partition.key())
+                        .is_some_and(|state| !state.isr.contains(&self.context.node.id))
+            }
+        };
+        if !is_needed {
+            return;
+        }
+        let saved = partition.log.save_copy_from(offset);
+        let Some(suppressed) = self.log_line.allow(self.context.node.now_ms()) else { return };
+        let (topic, partition) = (&partition.topic, partition.index);
+        if verdict == TruncationVerdict::Conflict {
+            tracing::error!(%topic, partition, leader, offset, suppressed, "the leader lacks committed records, and may have committed others; this replica keeps its log and stays out of sync (docs/guides/backup-and-restore.md#conflicting-logs)");
+        }
+        match saved {
+            Err(error) => {
+                tracing::warn!(%topic, partition, leader, offset, %error, suppressed, "failed to save a copy of the records that the leader lacks");
+            }
+            Ok(path) if verdict == TruncationVerdict::Unconfirmed => {
+                tracing::warn!(%topic, partition, leader, offset, path = %path.display(), suppressed, "truncating records that a restarted leader lacks; they may have been committed if its disk was restored from a snapshot. `chronik log dump --truncated` prints them");
+            }
+            Ok(path) => {
+                tracing::info!(%topic, partition, leader, offset, path = %path.display(), suppressed, "saved a copy of the records that the leader lacks");
+            }
+        }
+    }
+
+    /// Returns whether it succeeded. Blocks on disk I/O.
+    fn truncate(&self, truncation: &Truncation, producers: Option<LeaderProducers>) -> bool {
+        let Truncation { partition, leader, response, action } = truncation;
+        let (key, log, leader) = (partition.key(), &partition.log, *leader);
+        let (start, end, committed) =
+            (log.log_start_offset(), log.log_end_offset(), self.lost.committed(log));
+        let loss = match *response {
+            SubscriptionResponse::Diverged { log_start, .. } => Some((Loss::Truncated, log_start)),
+            SubscriptionResponse::Reset { log_start } if self.lost.is_suspect(key) => {
+                Some((Loss::Dropped, log_start))
+            }
+            // After any other reset the leader has the records, or has deleted them.
+            _ => None,
+        };
+        let first = match *action {
+            FollowerAction::ResetTo(offset) => {
+                tracing::info!(topic = %partition.topic, partition = partition.index, from = end, to = offset, leader, "truncating log fully and restarting at the leader's offset");
+                log.reset_to(offset).map(|()| {
+                    if let Some(producers) = producers {
+                        producers.import(partition, leader);
+                    }
+                    self.lost.on_emptied(key);
+                    start
+                })
+            }
+            FollowerAction::TruncateTo(offset) => {
+                if offset < end {
+                    tracing::info!(topic = %partition.topic, partition = partition.index, from = end, to = offset, leader, "truncating log to the leader's divergence point");
+                }
+                // If the replica is in the ISR, the new leader's producers are waiting for it.
+                log.truncate_quickly(offset).map(|()| {
+                    self.lost.on_truncated(key, offset);
+                    offset
+                })
+            }
+            FollowerAction::Stream | FollowerAction::Refused(_) => return true,
+        };
+        match (&first, loss) {
+            (Ok(first), Some((loss, leaders_start))) => {
+                self.lost.report_loss(
+                    &self.context,
+                    partition,
+                    loss,
+                    leaders_start.max(*first)..end,
+                    committed,
+                    leader,
+                );
+            }
+            (Ok(_), None) => {}
+            (Err(error), _) => {
+                let what = "failed to truncate the log to the leader's divergence point";
+                self.subscriptions.log_failure(partition, leader, what, error);
+            }
+        }
+        first.is_ok()
+    }
+}

@@ -1,0 +1,483 @@
+//! The life of an append: accepted or rejected, written, fsynced, and then acknowledged by followers or failed.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use chronik_base::{ErrorCode, NodeId, Timestamp};
+use chronik_log::{AppendError, LogAppendInfo, PartitionLog, VerificationGuard};
+use chronik_replica::{Ack, AckOutcome, AckTimeout, LeaderError, StreamId, WaitingOn};
+
+use super::follower_feed::AttachedFeed;
+use super::role::ReplicaRole;
+use super::state::Partition;
+use crate::delayed::produce::ProduceWaiter;
+use crate::delayed::wakers::Wakers;
+
+/// The largest record batch that fits into a frame between nodes: 127 MiB.
+const REPLICATED_BATCH_BYTES_MAX: usize = chronik_peer::PAYLOAD_BYTES_MAX - (1 << 20);
+
+/// When a produce request gets its response.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Acks {
+    /// Never.
+    None,
+    /// Once the leader has written the batch.
+    Leader,
+    /// Once every in-sync replica has fsynced the batch.
+    All,
+}
+
+impl Acks {
+    /// Parses the `acks` field. Other values are `INVALID_REQUIRED_ACKS`.
+    #[inline]
+    pub fn from_wire(acks: i16) -> Option<Self> {
+        match acks {
+            0 => Some(Acks::None),
+            1 => Some(Acks::Leader),
+            -1 => Some(Acks::All),
+            _ => None,
+        }
+    }
+}
+
+/// The clock readings for one append.
+#[derive(Clone, Copy, Debug)]
+pub struct AppendTime {
+    /// Wall-clock time, for record timestamps.
+    pub wall_ms: Timestamp,
+    /// Monotonic time, for timeouts.
+    pub now_ms: u64,
+    /// When an `acks=all` wait times out, on the monotonic clock.
+    pub(crate) deadline_ms: u64,
+    /// Whether this node has lost contact with a majority of the voters, which may have elected new leaders. An append
+    /// that lacks a follower may then never be acknowledged here.
+    pub is_isolated: bool,
+}
+
+/// A marker that ends a transaction in a partition.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct TransactionMarker {
+    /// The producer's id.
+    pub producer_id: i64,
+    /// The producer's epoch.
+    pub producer_epoch: i16,
+    /// Whether the transaction is committed rather than aborted.
+    pub commit: bool,
+    /// The leader epoch of the coordinator's partition.
+    pub coordinator_epoch: i32,
+    /// 2 if the producer's epoch is above that of the transaction's records.
+    pub version: i16,
+}
+
+impl TransactionMarker {
+    /// Returns the lowest epoch that the producer's next transaction may have.
+    pub fn next_epoch(&self) -> i16 {
+        match self.version {
+            2.. => self.producer_epoch,
+            _ => self.producer_epoch.saturating_add(1),
+        }
+    }
+}
+
+/// The reason for rejecting an append.
+#[derive(Debug, thiserror::Error)]
+pub enum PartitionAppendError {
+    /// Another node leads the partition, or this node leads it in another epoch.
+    #[error("this node does not lead the partition")]
+    NotLeader,
+    /// Too few replicas are in sync for `acks=all`.
+    #[error(transparent)]
+    Leader(#[from] LeaderError),
+    /// The batch, of this many bytes, could never reach the followers.
+    #[error(
+        "record batch of {0} bytes exceeds the limit of {REPLICATED_BATCH_BYTES_MAX} for a replicated \
+         partition, regardless of max.message.bytes; send smaller batches"
+    )]
+    TooLargeToReplicate(usize),
+    /// The partition's write source is not producers.
+    #[error("this topic is a read-only mirror: write to the cluster that this one follows")]
+    ReadOnly,
+    /// The log rejected the batch.
+    #[error(transparent)]
+    Log(#[from] AppendError),
+}
+
+impl PartitionAppendError {
+    /// Returns the error code for the producer.
+    pub fn error_code(&self) -> ErrorCode {
+        match self {
+            PartitionAppendError::Leader(LeaderError::NotEnoughReplicas { .. }) => {
+                ErrorCode::NotEnoughReplicas
+            }
+            PartitionAppendError::Leader(_) | PartitionAppendError::NotLeader => {
+                ErrorCode::NotLeaderOrFollower
+            }
+            PartitionAppendError::TooLargeToReplicate(_) => ErrorCode::MessageTooLarge,
+            PartitionAppendError::ReadOnly => ErrorCode::InvalidTopicException,
+            PartitionAppendError::Log(error) => error.error_code(),
+        }
+    }
+}
+
+/// The effect of an fsync of the log.
+#[derive(Debug)]
+pub(crate) enum Flushed {
+    Nothing,
+    /// The high watermark advanced.
+    Advanced,
+    /// An acknowledgement must be sent to the leader.
+    Follower {
+        leader: NodeId,
+        ack: Ack,
+    },
+}
+
+/// The follow-up work after a partition's tick.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Ticked {
+    /// Whether the partition needs another tick.
+    pub(crate) again: bool,
+    /// Whether the partition has followers, whose state may require an ISR change.
+    pub(crate) is_replicated: bool,
+}
+
+/// Maps the result of an `acks=all` wait to the producer's error code.
+pub(crate) fn code_of(settled: AckOutcome) -> ErrorCode {
+    match settled {
+        AckOutcome::Acknowledged => ErrorCode::None,
+        AckOutcome::NotEnoughReplicas => ErrorCode::NotEnoughReplicasAfterAppend,
+    }
+}
+
+impl Partition {
+    /// See [`PartitionLog::note_refused`].
+    pub fn note_rejected(&self, batch: &Bytes, code: ErrorCode, wall_ms: Timestamp) {
+        self.log.note_refused(batch, code, wall_ms);
+    }
+
+    /// Releases a guard of [`Partition::begin_verification`] that no batch will use.
+    pub fn cancel_verification(&self, producer_id: i64, producer_epoch: i16, guard: VerificationGuard) {
+        self.log.cancel_verification(producer_id, producer_epoch, guard);
+    }
+
+    /// Appends a validated batch. `waiter` is settled once the acknowledgement that `acks` requires has arrived, or with
+    /// the error if the append is rejected. With `epoch`, the append is rejected unless this node leads in that epoch.
+    pub fn append(
+        &self,
+        batch: Bytes,
+        acks: Acks,
+        epoch: Option<i32>,
+        waiter: ProduceWaiter,
+        time: AppendTime,
+    ) -> Result<LogAppendInfo, PartitionAppendError> {
+        self.append_with(batch, acks, epoch, waiter, time, |log, batch, epoch| {
+            let mut appended = log.append_leader(batch, epoch, time.wall_ms)?;
+            appended.log_start_offset = self.log_start_with(appended.log_start_offset);
+            Ok((appended, appended.last_offset + 1, appended.duplicate))
+        })
+    }
+
+    /// Appends a validated batch if the log ends at `offset`, and returns whether it did. `waiter` is settled once every
+    /// in-sync replica has reached the resulting log end.
+    pub fn append_at(
+        &self,
+        offset: i64,
+        batch: Bytes,
+        waiter: ProduceWaiter,
+        time: AppendTime,
+    ) -> Result<bool, PartitionAppendError> {
+        self.append_with(batch, Acks::All, None, waiter, time, |log, batch, epoch| {
+            // The role's lock excludes all other leader appends.
+            let end = log.log_end_offset();
+            if end != offset {
+                return Ok((false, end, true));
+            }
+            let appended = log.append_leader(batch, epoch, time.wall_ms)?;
+            Ok((true, appended.last_offset + 1, appended.duplicate))
+        })
+    }
+
+    /// See [`chronik_log::PartitionLog::begin_verification`]. The role's lock keeps the guard from being left in a log
+    /// that is being replaced.
+    pub fn begin_verification(
+        &self,
+        producer_id: i64,
+        producer_epoch: i16,
+        sequence: i32,
+        version: i16,
+    ) -> Option<VerificationGuard> {
+        let _role = self.role.lock();
+        self.log.begin_verification(producer_id, producer_epoch, sequence, version)
+    }
+
+    /// Like [`Partition::append`], for a transactional batch. A transaction's first batch here needs a verification
+    /// guard: see [`chronik_log::PartitionLog::begin_verification`].
+    pub fn append_transactional(
+        &self,
+        batch: Bytes,
+        guard: Option<VerificationGuard>,
+        acks: Acks,
+        epoch: Option<i32>,
+        waiter: ProduceWaiter,
+        time: AppendTime,
+    ) -> Result<LogAppendInfo, PartitionAppendError> {
+        self.append_with(batch, acks, epoch, waiter, time, |log, batch, epoch| {
+            let appended = log.append_transactional(batch, epoch, time.wall_ms, guard)?;
+            Ok((appended, appended.last_offset + 1, appended.duplicate))
+        })
+    }
+
+    /// Appends a transaction marker. `waiter` is settled once the marker is durable on every in-sync replica, even if it
+    /// was already in the log.
+    pub fn append_marker(
+        &self,
+        marker: &TransactionMarker,
+        waiter: ProduceWaiter,
+        time: AppendTime,
+    ) -> Result<Option<LogAppendInfo>, PartitionAppendError> {
+        if !self.write_source().accepts_writes() {
+            // It has rejected all of the transaction's records.
+            waiter.settle_now(ErrorCode::None);
+            return Ok(None);
+        }
+        self.append_with(Bytes::new(), Acks::All, None, waiter, time, |log, _, epoch| {
+            let appended = log.append_marker(
+                marker.producer_id,
+                marker.producer_epoch,
+                marker.commit,
+                marker.coordinator_epoch,
+                marker.version,
+                epoch,
+                time.wall_ms,
+            )?;
+            Ok((appended, log.log_end_offset(), appended.is_none()))
+        })
+    }
+
+    /// Returns whether missing followers prevent this node from advancing the high watermark. If it is also isolated
+    /// from the quorum, another node may lead the partition by now.
+    pub fn is_stalled(&self, now_ms: u64) -> bool {
+        match &self.role.lock().role {
+            ReplicaRole::Leader(leader) => leader.is_stalled(now_ms),
+            _ => true,
+        }
+    }
+
+    /// Returns whether this node is not the leader, or cannot reach a follower that could be elected instead.
+    pub fn may_be_deposed(&self, now_ms: u64) -> bool {
+        match &self.role.lock().role {
+            ReplicaRole::Leader(leader) => leader.has_unreachable_follower(now_ms),
+            _ => true,
+        }
+    }
+
+    /// Appends through `append`, which returns its result, the offset to wait for, and whether the data was a
+    /// duplicate.
+    fn append_with<T>(
+        &self,
+        batch: Bytes,
+        acks: Acks,
+        epoch: Option<i32>,
+        waiter: ProduceWaiter,
+        time: AppendTime,
+        append: impl FnOnce(&Arc<PartitionLog>, Bytes, i32) -> Result<(T, i64, bool), AppendError>,
+    ) -> Result<T, PartitionAppendError> {
+        // Write completions take the same lock, so an append is never acknowledged or failed before its waiter is
+        // queued.
+        let mut state = self.lock_for_log();
+        let led = match &mut state.role {
+            _ if !self.write_source().accepts_writes() => Err(PartitionAppendError::ReadOnly),
+            ReplicaRole::Leader(leader) if epoch.is_none_or(|epoch| epoch == leader.epoch()) => {
+                // This includes `acks=1`: the record would be truncated when this node learns of its successor.
+                if time.is_isolated && leader.is_stalled(time.now_ms) {
+                    Err(PartitionAppendError::NotLeader)
+                } else if acks == Acks::All
+                    && let Err(error) = leader.check_in_sync(time.now_ms)
+                {
+                    Err(error.into())
+                } else {
+                    Ok(leader)
+                }
+            }
+            _ => Err(PartitionAppendError::NotLeader),
+        };
+        self.log.expect_fsync(acks == Acks::All);
+        let appended = match led {
+            Ok(leader) if batch.len() > REPLICATED_BATCH_BYTES_MAX && leader.has_followers() => {
+                Err(PartitionAppendError::TooLargeToReplicate(batch.len()))
+            }
+            Ok(leader) => match append(&self.log, batch, leader.epoch()) {
+                Ok((appended, end, is_duplicate)) => Ok((appended, end, is_duplicate, leader)),
+                Err(error) => Err(error.into()),
+            },
+            Err(error) => {
+                self.log.note_refused(&batch, error.error_code(), time.wall_ms);
+                Err(error)
+            }
+        };
+        match appended {
+            Ok((appended, end, is_duplicate, leader)) => {
+                let timed = if acks == Acks::All { waiter.timed() } else { None };
+                let at_once = match acks {
+                    Acks::None => {
+                        leader.on_appended(end, time.now_ms);
+                        Some(waiter)
+                    }
+                    // As in Kafka, the timeout applies only to followers. The write completes or fails shortly, and a
+                    // timeout would make the producer resend the records.
+                    Acks::Leader => leader.wait_for_write(end, time.now_ms, u64::MAX, waiter),
+                    Acks::All => leader.wait_for_commit(end, time.now_ms, time.deadline_ms, waiter),
+                };
+                match at_once {
+                    Some(waiter) => waiter.settle_now(ErrorCode::None),
+                    None if acks == Acks::All => {
+                        if let Some(wait) = timed {
+                            state.timed.push(end, wait);
+                        }
+                        self.publish(&state.role);
+                        drop(state);
+                        if is_duplicate {
+                            self.request_follower_flush();
+                        }
+                    }
+                    None => {}
+                }
+                Ok(appended)
+            }
+            Err(error) => {
+                waiter.settle_now(error.error_code());
+                Err(error)
+            }
+        }
+    }
+
+    /// Handles the log being written up to `end`.
+    pub(crate) fn on_written(&self, end: i64, wakers: &mut Wakers) {
+        {
+            let mut state = self.role.lock();
+            state.timed.on_written(end);
+            let ReplicaRole::Leader(leader) = &mut state.role else { return };
+            leader.on_written(end, |waiter| wakers.add(waiter.settle(ErrorCode::None)));
+        }
+        let key = self.key();
+        for AttachedFeed { feed, is_awaited } in self.feeds.read().iter() {
+            feed.mark_pending(key, *is_awaited);
+        }
+    }
+
+    /// Handles the log being fsynced up to `end`.
+    pub(crate) fn on_flushed(&self, end: i64, wakers: &mut Wakers) -> Flushed {
+        let (flushed, advanced) = self.change(wakers, |state, wakers| {
+            state.timed.on_flushed(end);
+            match &mut state.role {
+                ReplicaRole::Leader(leader) => {
+                    leader.on_flushed(end, |waiter| wakers.add(waiter.settle(ErrorCode::None)));
+                    Flushed::Nothing
+                }
+                ReplicaRole::Follower(follower) => match follower.on_flushed(end) {
+                    Some(ack) => Flushed::Follower { leader: follower.leader(), ack },
+                    None => Flushed::Nothing,
+                },
+                ReplicaRole::None => Flushed::Nothing,
+            }
+        });
+        if advanced { Flushed::Advanced } else { flushed }
+    }
+
+    /// Handles an acknowledgement from a follower that is in sync or about to be. Returns whether the high watermark
+    /// advanced.
+    pub(crate) fn on_ack(
+        &self,
+        follower: NodeId,
+        ack: &Ack,
+        now_ms: u64,
+        wakers: &mut Wakers,
+    ) -> Result<bool, LeaderError> {
+        let (taken, advanced) = self.change(wakers, |state, wakers| {
+            let ReplicaRole::Leader(leader) = &mut state.role else { return Ok(()) };
+            let (epoch, stream, end) = (ack.epoch, ack.stream, ack.flushed_end);
+            let acknowledged = |waiter: ProduceWaiter| wakers.add(waiter.settle(ErrorCode::None));
+            leader.on_follower_flushed(follower, epoch, stream, end, now_ms, acknowledged).map(|_| ())
+        });
+        taken.map(|()| advanced)
+    }
+
+    /// Handles the failure of appends from offset `from` on. A follower needs its leader to resend those records, so
+    /// its stream ends: returns the leader and the stream.
+    pub(crate) fn on_failed(&self, from: i64, wakers: &mut Wakers) -> Option<(NodeId, StreamId)> {
+        let (over, _) = self.change(wakers, |state, wakers| {
+            state.timed.clear();
+            match &mut state.role {
+                ReplicaRole::Leader(leader) => {
+                    leader.on_truncated(from);
+                    // Fail only these: producers interpret the error as "not persisted" and resend the records under a
+                    // new epoch.
+                    leader.fail_above(from, |waiter| wakers.add(waiter.settle(ErrorCode::KafkaStorageError)));
+                    None
+                }
+                ReplicaRole::Follower(follower) => {
+                    let over = follower.stream().map(|stream| (follower.leader(), stream));
+                    follower.on_disconnected();
+                    over
+                }
+                ReplicaRole::None => None,
+            }
+        });
+        over
+    }
+
+    /// Handles the deletion of the partition or of its local replica. All waiters fail with `error`.
+    pub(crate) fn on_deleted(&self, error: ErrorCode, wakers: &mut Wakers) {
+        self.change(wakers, |state, wakers| {
+            if let ReplicaRole::Leader(leader) = &mut state.role {
+                leader.fail_all(|waiter| wakers.add(waiter.settle(error)));
+            }
+            state.role = ReplicaRole::None;
+            self.retain_feeds(|_| None);
+            // A truncation may be in progress, and the role that was deferred for it is obsolete.
+            state.next = None;
+            state.timed.clear();
+        });
+        self.watchers.fire(wakers);
+    }
+
+    /// Fails the requests that wait for a stalled disk. Their records may still be written, as after any timeout.
+    pub(crate) fn on_stalled(&self, wakers: &mut Wakers) {
+        self.change(wakers, |state, wakers| {
+            if let ReplicaRole::Leader(leader) = &mut state.role {
+                leader.fail_all(|waiter| wakers.add(waiter.settle(ErrorCode::RequestTimedOut)));
+            }
+            state.timed.clear();
+        });
+    }
+
+    /// Fails requests that timed out or can no longer be acknowledged. With `is_isolated`, requests that lack a follower
+    /// are redirected to find another leader.
+    pub(crate) fn tick(
+        &self,
+        now_ms: u64,
+        is_isolated: bool,
+        wakers: &mut Wakers,
+        mut on_timeout: impl FnMut(i64, u64, Option<WaitingOn>),
+    ) -> Ticked {
+        let (ticked, _) = self.change(wakers, |state, wakers| {
+            let ReplicaRole::Leader(leader) = &mut state.role else { return Ticked::default() };
+            let waiting_on = leader.waiting_on(now_ms);
+            leader.expire(now_ms, |AckTimeout { requester, last_offset, waited_ms }| {
+                on_timeout(last_offset, waited_ms, waiting_on);
+                wakers.add(requester.settle(ErrorCode::RequestTimedOut));
+            });
+            // A config change may be all that the high watermark was waiting for.
+            leader.tick(now_ms, |waiter, settled| wakers.add(waiter.settle(code_of(settled))));
+            if is_isolated {
+                leader
+                    .on_isolated(now_ms, |waiter| wakers.add(waiter.settle(ErrorCode::NotLeaderOrFollower)));
+            }
+            Ticked {
+                again: leader.has_waiters() || leader.next_tick_ms().is_some(),
+                is_replicated: leader.has_followers(),
+            }
+        });
+        ticked
+    }
+}

@@ -1,0 +1,200 @@
+//! A follower's transitions: subscribing, and appending the leader's records.
+
+use bytes::Bytes;
+use chronik_base::NodeId;
+use chronik_log::AppendError;
+use chronik_replica::{
+    Append, FollowerAction, FollowerError, FollowerState, StreamId, SubscriptionRequest, SubscriptionResponse,
+};
+
+use super::role::{LogEpochView, ReplicaRole};
+use super::state::Partition;
+use crate::delayed::wakers::Wakers;
+use crate::wire::{LeaderOffsets, PartitionAck};
+
+/// The reason why a follower did not append.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum FollowError {
+    #[error(transparent)]
+    Follower(#[from] FollowerError),
+    #[error(transparent)]
+    Log(#[from] AppendError),
+    #[error("the stream of epoch {0} contains records of a later leader epoch: resubscribing")]
+    LaterEpoch(i32),
+}
+
+impl Partition {
+    /// Returns the subscription to send to the leader as `stream`, or `None` if none is needed. An untrusted log
+    /// reports no durable records, so that the leader counts none of them.
+    pub(crate) fn subscribe(
+        &self,
+        stream: StreamId,
+        is_trusted: bool,
+    ) -> Option<(NodeId, SubscriptionRequest)> {
+        // After a truncation the high watermark may decrease here. No waiter needs to be woken for that.
+        let (subscription, _) = self.change(&mut Wakers::default(), |state, _| {
+            let ReplicaRole::Follower(follower) = &mut state.role else { return None };
+            if state.is_truncating || follower.leader() < 0 || follower.state() != FollowerState::Idle {
+                return None;
+            }
+            let flushed = if is_trusted { self.log.flushed_offset() } else { 0 };
+            let subscription = follower.subscribe(stream, &LogEpochView(&self.log), flushed);
+            Some((follower.leader(), subscription))
+        });
+        subscription
+    }
+
+    /// Returns the leader that this replica would subscribe to.
+    pub(crate) fn would_follow(&self) -> Option<NodeId> {
+        match &self.role.lock().role {
+            ReplicaRole::Follower(follower)
+                if follower.leader() >= 0 && follower.state() == FollowerState::Idle =>
+            {
+                Some(follower.leader())
+            }
+            _ => None,
+        }
+    }
+
+    /// Cancels any subscription to, or stream from, `leader`.
+    pub(crate) fn unsubscribe(&self, leader: NodeId) -> bool {
+        match &mut self.role.lock().role {
+            ReplicaRole::Follower(follower) if follower.leader() == leader => {
+                follower.on_disconnected();
+                true
+            }
+            _ => false,
+        }
+    }
+
+    /// Applies the leader's log start offset on a follower that has no stream because its disk is full. Nothing below
+    /// that offset is needed, whether or not the logs have diverged. Returns false if there is a stream.
+    pub(crate) fn delete_while_idle(&self, offsets: &LeaderOffsets) -> bool {
+        let state = self.role.lock();
+        let ReplicaRole::Follower(follower) = &state.role else { return false };
+        if follower.state() != FollowerState::Idle {
+            return false;
+        }
+        if follower.epoch() == offsets.leader_epoch && !state.is_truncating {
+            // After an error, the leader's next message retries this.
+            let _ = self.log.delete_records(offsets.log_start.min(self.log.flushed_offset()));
+        }
+        true
+    }
+
+    pub(crate) fn stream_ended(&self, stream: StreamId) -> bool {
+        match &mut self.role.lock().role {
+            ReplicaRole::Follower(follower) if follower.stream() == Some(stream) => {
+                follower.on_disconnected();
+                true
+            }
+            _ => false,
+        }
+    }
+
+    pub(crate) fn on_subscription_response(
+        &self,
+        stream: StreamId,
+        response: SubscriptionResponse,
+        wakers: &mut Wakers,
+    ) -> Result<FollowerAction, FollowerError> {
+        let (action, _) = self.change_locked(self.lock_for_log(), wakers, |state, _| {
+            let ReplicaRole::Follower(follower) = &mut state.role else {
+                return Err(FollowerError::StaleStream { found: stream });
+            };
+            let mut action = follower.on_subscription_response(stream, response, &LogEpochView(&self.log))?;
+            if action == FollowerAction::Stream && self.log.is_truncation_pending() {
+                // A truncation failed, for example on a full disk, and nothing can be appended until it completes.
+                follower.on_disconnected();
+                action = FollowerAction::TruncateTo(self.log.log_end_offset());
+            }
+            if matches!(action, FollowerAction::TruncateTo(_) | FollowerAction::ResetTo(_)) {
+                state.is_truncating = true;
+            } else if action == FollowerAction::Stream {
+                (state.unconfirmed_end, state.conflict) = (None, None);
+            }
+            Ok(action)
+        });
+        action
+    }
+
+    /// Returns the leader, and the acknowledgement of the records fsynced since the subscription.
+    pub(crate) fn acknowledge_flushed(&self) -> Option<(NodeId, PartitionAck)> {
+        let ReplicaRole::Follower(follower) = &mut self.role.lock().role else { return None };
+        let ack = follower.on_flushed(self.log.flushed_offset())?;
+        Some((follower.leader(), PartitionAck { key: self.key(), ack }))
+    }
+
+    /// Applies the leader's high watermark and log start offset.
+    pub(crate) fn apply_leader_offsets(
+        &self,
+        offsets: &LeaderOffsets,
+        wakers: &mut Wakers,
+    ) -> Result<(), FollowError> {
+        let (taken, _) = self.change(wakers, |state, _| {
+            let ReplicaRole::Follower(follower) = &mut state.role else { return Ok(()) };
+            let end = follower.log_end();
+            follower.on_append(&Append {
+                epoch: offsets.leader_epoch,
+                stream: offsets.stream,
+                base_offset: end,
+                end_offset: end,
+                high_watermark: offsets.high_watermark,
+                log_start: offsets.log_start,
+            })?;
+            self.follow_log_start(&mut state.role)
+        });
+        taken
+    }
+
+    /// Appends batches from the leader.
+    pub(crate) fn append_from_leader(
+        &self,
+        append: &Append,
+        batches: Bytes,
+        wakers: &mut Wakers,
+    ) -> Result<(), FollowError> {
+        let (taken, _) = self.change_locked(self.lock_for_log(), wakers, |state, _| {
+            let ReplicaRole::Follower(follower) = &mut state.role else { return Ok(()) };
+            follower.on_append(append)?;
+            // Large batches are sent from files. If the leader is replaced and truncates its log before they are sent,
+            // those ranges may hold its successor's records. Appended after records that only the old leader had, they
+            // would hide the divergence from every later leader.
+            let is_doubted = state.doubted_epoch == Some(append.epoch);
+            let epoch = if is_doubted { i32::MAX } else { append.epoch };
+            // Compaction leaves gaps, so the last offsets of the sent range may not be in any batch.
+            let appended = self.log.append_sent(batches, epoch, append.is_history());
+            if let Err(error) = appended {
+                follower.on_disconnected();
+                if matches!(error, AppendError::LaterEpoch { .. }) {
+                    state.doubted_epoch = Some(append.epoch);
+                    return Err(FollowError::LaterEpoch(append.epoch));
+                }
+                return Err(error.into());
+            }
+            self.follow_log_start(&mut state.role)
+        });
+        taken
+    }
+
+    /// Deletes the records that the leader has deleted, up to the high watermark.
+    fn follow_log_start(&self, role: &mut ReplicaRole) -> Result<(), FollowError> {
+        // Readers must never see the log start offset above the high watermark.
+        self.publish(role);
+        let ReplicaRole::Follower(follower) = role else { return Ok(()) };
+        let log_start = follower.leader_log_start().min(self.log.high_watermark());
+        if log_start <= self.log.log_start_offset() {
+            return Ok(());
+        }
+        self.log.delete_records(log_start).inspect_err(|_| {
+            // The caller sees the error and resubscribes.
+            follower.on_disconnected();
+        })?;
+        Ok(())
+    }
+
+    /// Returns the offset from which this replica and its leader have different committed records, if they do.
+    pub fn conflict(&self) -> Option<i64> {
+        self.role.lock().conflict
+    }
+}

@@ -1,0 +1,127 @@
+//! A partition's bounds as clients see them: the remote log, followed by the local one.
+
+use std::sync::atomic::Ordering;
+
+use chronik_log::{LogError, OffsetOutOfRange, ReadError};
+use chronik_meta::{RemoteLog, RemoteLogKind};
+
+use super::state::Partition;
+
+/// Where an offset below the local log start is.
+pub(crate) enum RemoteLocation {
+    Remote(RemoteLog),
+    /// The records up to this offset expired or were lost before they were uploaded.
+    Skipped(i64),
+}
+
+/// Where a partition's records come from. The metadata decides.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WriteSource {
+    /// Producers and coordinators append to the leader's local log.
+    Producers,
+    /// Another cluster's uploads, on a read replica. The local log stays empty.
+    Bucket,
+}
+
+impl WriteSource {
+    /// Returns whether this cluster may append, delete and upload the partition's records.
+    #[inline]
+    pub fn accepts_writes(self) -> bool {
+        match self {
+            Self::Producers => true,
+            Self::Bucket => false,
+        }
+    }
+}
+
+impl Partition {
+    /// Returns where the partition's records come from.
+    #[inline]
+    pub fn write_source(&self) -> WriteSource {
+        if self.bucket_end() < 0 { WriteSource::Producers } else { WriteSource::Bucket }
+    }
+
+    /// Returns the committed state of the remote log, if the partition has ever had one.
+    #[inline]
+    pub fn remote(&self) -> Option<RemoteLog> {
+        if self.has_remote.load(Ordering::Acquire) { self.remote.lock().as_deref().copied() } else { None }
+    }
+
+    pub(crate) fn set_remote(&self, remote: Option<RemoteLog>) {
+        *self.remote.lock() = remote.map(Box::new);
+        self.has_remote.store(remote.is_some(), Ordering::Release);
+        let mirror = remote.filter(|remote| remote.kind == RemoteLogKind::Mirror);
+        self.bucket_end.store(mirror.map_or(-1, |mirror| mirror.uploaded_end()), Ordering::Release);
+        // Last, so that readers can find whatever local retention then deletes.
+        self.log.set_uploaded(remote.map_or(0, |remote| match remote.kind {
+            // Compaction beyond the recovery point would remove values that a restore needs.
+            RemoteLogKind::Snapshot => remote.recovery_offset,
+            RemoteLogKind::Tier | RemoteLogKind::Mirror => remote.uploaded_end(),
+        }));
+    }
+
+    /// Returns the offset below which every record is uploaded or deleted.
+    pub fn uploaded_end(&self) -> i64 {
+        self.remote().map_or(0, |remote| remote.uploaded_end())
+    }
+
+    /// Returns the offset from which records are read locally.
+    #[inline]
+    pub fn local_start(&self) -> i64 {
+        self.log.log_start_offset().max(self.bucket_end())
+    }
+
+    #[cold]
+    pub(crate) fn out_of_range(&self, offset: i64) -> ReadError {
+        ReadError::OutOfRange(OffsetOutOfRange {
+            offset,
+            log_start: self.log_start(),
+            log_end: self.log_end(),
+        })
+    }
+
+    /// Returns the first offset that clients can read.
+    #[inline]
+    pub fn log_start(&self) -> i64 {
+        self.log_start_with(self.log.log_start_offset())
+    }
+
+    /// As [`Partition::log_start`], for a known local log start offset.
+    #[inline]
+    pub(crate) fn log_start_with(&self, local: i64) -> i64 {
+        // Replicas do not read a snapshot, whose start follows theirs.
+        let remote = self.remote().filter(|remote| remote.kind != RemoteLogKind::Snapshot);
+        remote.map_or(local, |remote| chronik_remote::log_start(&remote, local))
+    }
+
+    /// Locates an offset that the local log rejected. Returns `None` if it is out of range.
+    pub(crate) fn locate_remote(&self, offset: i64) -> Option<Result<RemoteLocation, ReadError>> {
+        let local = self.local_start();
+        let remote = self.remote()?;
+        if offset >= local || offset < self.log_start() {
+            return None;
+        }
+        Some(match offset < remote.end {
+            true => Ok(RemoteLocation::Remote(remote)),
+            false if self.is_leader() => Ok(RemoteLocation::Skipped(local)),
+            false if offset < remote.uploaded_end() => {
+                Ok(RemoteLocation::Skipped(remote.uploaded_end().min(local)))
+            }
+            // A follower can learn of its leader's local log start before it learns of the upload.
+            false => Err(LogError::Remote("this replica's metadata is behind; retry".to_owned()).into()),
+        })
+    }
+
+    /// Returns the snapshot, if it has records that the local log lacks.
+    pub(crate) fn missing_snapshot(&self) -> Option<RemoteLog> {
+        let snapshot = self.remote().filter(|remote| remote.kind == RemoteLogKind::Snapshot)?;
+        let is_ahead = snapshot.start < snapshot.end && self.log_end() < snapshot.uploaded_end();
+        (is_ahead && self.settings().tiering.is_enabled).then_some(snapshot)
+    }
+}
+
+/// Returns the remote log, if it has records that the local log lacks.
+pub(crate) fn only_remote(partition: &Partition) -> Option<RemoteLog> {
+    let (start, local) = (partition.log_start(), partition.local_start());
+    partition.remote().filter(|remote| start < remote.end.min(local))
+}

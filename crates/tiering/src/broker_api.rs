@@ -1,0 +1,42 @@
+//! What tiered storage needs from the broker, which depends on this crate.
+
+use std::sync::Arc;
+
+use chronik_log::PartitionKey;
+use chronik_meta::{Assignments, Image};
+
+/// The broker's transaction coordinators, and its rules for new partitions.
+pub trait TieringBroker: Send + Sync {
+    /// Returns the transaction coordinators that this node runs.
+    fn transaction_coordinators(&self) -> Vec<Arc<dyn PausableCoordinator>>;
+
+    /// Assigns `replicas` nodes to each of `count` partitions, from index `first` on.
+    ///
+    /// # Errors
+    /// The cluster has too few nodes.
+    fn assign(
+        &self,
+        image: &Image,
+        first: usize,
+        count: usize,
+        replicas: usize,
+    ) -> Result<Assignments, String>;
+
+    /// Checks that `more` partitions fit under `limit`, besides the existing and the `promised` ones.
+    ///
+    /// # Errors
+    /// The limit and the remedy.
+    fn check_room(&self, image: &Image, promised: usize, more: usize, limit: usize) -> Result<(), String>;
+}
+
+/// A transaction coordinator, whose commits a recovery point delays.
+pub trait PausableCoordinator: Send + Sync {
+    /// Delays new commits until `until_ms` on the monotonic clock. 0 ends the pause.
+    fn pause_commits(&self, until_ms: u64);
+
+    /// Returns whether all decided commits have their markers.
+    fn has_finished_commits(&self) -> bool;
+
+    /// Returns the coordinator's partition, and the epoch in which this node leads it.
+    fn leadership(&self) -> (PartitionKey, i32);
+}

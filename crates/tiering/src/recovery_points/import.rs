@@ -1,0 +1,70 @@
+//! What restores and read replicas share: choosing the source cluster, and adopting its topics.
+
+use chronik_base::Uuid;
+use chronik_meta::{Assignments, Image, RemoteLog, Topic};
+use chronik_remote::RecoveryPoint;
+use chronik_status::duration;
+use chronik_store::ObjectStore;
+
+use crate::broker_api::TieringBroker;
+use crate::context::TieringContext;
+
+/// The maximum number of clusters that an error lists.
+const LISTED_MAX: usize = 10;
+
+/// Returns a remote log of `point` as another cluster must name it.
+pub(crate) fn source_log(point: &RecoveryPoint, topic: &Topic, index: i32) -> Option<RemoteLog> {
+    let log = point.image.remote_log(topic.id, index)?;
+    Some(RemoteLog {
+        cluster: if log.cluster.is_zero() { point.image.cluster_id() } else { log.cluster },
+        ..log
+    })
+}
+
+/// Assigns the partitions of another cluster's topic from index `first` on, with its replication factor if possible.
+pub(crate) fn assign(
+    broker: &dyn TieringBroker,
+    image: &Image,
+    topic: &Topic,
+    first: usize,
+) -> Result<Assignments, String> {
+    let replicas = replication_factor(topic).min(image.data_node_count()).max(1);
+    broker.assign(image, first, topic.partitions.len().saturating_sub(first), replicas)
+}
+
+pub(crate) fn replication_factor(topic: &Topic) -> usize {
+    topic.partitions.get(0).map_or(1, |partition| partition.replicas.len())
+}
+
+/// Returns the id of the cluster to read: `wanted`, or the only other one in the bucket. `option` is how the
+/// operator chooses.
+pub(crate) async fn choose_cluster(
+    context: &TieringContext,
+    store: &dyn ObjectStore,
+    wanted: Option<Uuid>,
+    option: &str,
+) -> Result<Uuid, String> {
+    let mut clusters = RecoveryPoint::clusters(store).await.map_err(|error| error.to_string())?;
+    clusters.remove(&context.metadata.image().cluster_id());
+    let mut matching = clusters.keys().filter(|id| wanted.is_none_or(|wanted| wanted == **id));
+    if let (Some(only), None) = (matching.next(), matching.next()) {
+        return Ok(*only);
+    }
+    if clusters.is_empty() {
+        return Err("the bucket has no recovery point of another cluster: check remote.storage.url. A cluster writes \
+                        one in each remote.upload.interval.ms, and with `chronik storage sync`"
+                .to_owned());
+    }
+    let mut listed = Vec::new();
+    for id in clusters.keys().take(LISTED_MAX) {
+        listed.push(match RecoveryPoint::newest(store, *id, 0).await {
+            Ok(Some(point)) => {
+                let age = duration(context.describe(&point, point.time_ms).age_ms);
+                format!("{id} ({} topics, written {age} ago)", point.image.topic_count())
+            }
+            _ => format!("{id} (unreadable)"),
+        });
+    }
+    let more = if clusters.len() > LISTED_MAX { ", and more" } else { "" };
+    Err(format!("choose one of the bucket's clusters with {option}: {}{more}", listed.join(", ")))
+}
