@@ -165,11 +165,32 @@ fn start(mode: Option<Mode>, args: &SettingArgs, matches: &ArgMatches) -> Result
     result
 }
 
+/// Extends the directives for `chronik_broker` to the modules that were part of it in version 0.2.0.
+fn with_moved_targets(filter: &str) -> String {
+    const MOVED: [(&str, &str); 6] = [
+        ("chronik_broker::replicas", "chronik_partitions"),
+        ("chronik_broker::replicas::tiering", "chronik_tiering::uploads"),
+        ("chronik_broker::replicas::tiered_store", "chronik_tiering::store"),
+        ("chronik_broker::remote_storage", "chronik_tiering"),
+        ("chronik_broker::metadata", "chronik_context::metadata"),
+        ("chronik_broker::settings", "chronik_context::settings"),
+    ];
+    let directives = filter.split(',').map(|one| one.trim().split_once('=').unwrap_or((one, "trace")));
+    let added = MOVED.iter().filter_map(|(old, new)| {
+        let matching =
+            directives.clone().filter(|(target, _)| old.starts_with(target) || new.starts_with(target));
+        // The longest target wins, and a new name wins over an old one.
+        let (target, level) = matching.max_by_key(|(target, _)| (!old.starts_with(target), target.len()))?;
+        (!new.starts_with(target)).then(|| format!(",{new}={level}"))
+    });
+    filter.to_owned() + &added.collect::<String>()
+}
+
 fn log_to_stderr(filter: &str, format: LogFormat) -> Result<(), StartError> {
     // openraft logs every heartbeat and every failed call. The node's own log lines cover what operators need.
     let with_library =
         if filter.contains("openraft") { filter.to_owned() } else { format!("{filter},openraft=off") };
-    let filter = EnvFilter::builder().parse(&with_library).map_err(|error| {
+    let filter = EnvFilter::builder().parse(with_moved_targets(&with_library)).map_err(|error| {
         StartError::Config(format!(
             "log.level = {filter:?}: {error}; expected error, warn, info, debug or trace, or a filter such as info,chronik_log=debug"
         ))
@@ -283,6 +304,22 @@ fn in_words(reason: StopReason) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_filter_for_the_broker_covers_its_former_modules() {
+        assert_eq!(
+            with_moved_targets("info,chronik=warn,chronik_broker::audit=off"),
+            "info,chronik=warn,chronik_broker::audit=off"
+        );
+        let filter =
+            with_moved_targets("chronik_broker::replicas=debug,chronik_broker=warn,chronik_tiering=off");
+        assert!(
+            filter.ends_with(
+                "=off,chronik_partitions=debug,chronik_context::metadata=warn,chronik_context::settings=warn"
+            ),
+            "{filter}"
+        );
+    }
 
     #[test]
     fn the_help_lists_every_exit_code() {
