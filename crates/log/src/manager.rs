@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use chronik_base::Clock;
 use chronik_base::sync::Mutex;
 use chronik_base::thread::{self, JoinHandle};
+use chronik_base::{Clock, mutant};
 
 use crate::disk::Disk;
 use crate::error::LogError;
@@ -105,10 +105,20 @@ impl LogManager {
     pub fn delete_partition(&self, key: &PartitionKey) -> bool {
         let deleted = self.house.delete_partition(key);
         if deleted {
+            if mutant::is_planted("DeletionBlocks") {
+                let _ = self.checkpoint();
+            }
             self.house.shared.queue.kick();
             self.house.shared.requests.request_checkpoint();
         }
         deleted
+    }
+
+    /// See [`LogDirs::delete_orphans`](crate::LogDirs::delete_orphans).
+    pub(crate) fn delete_orphans(&self, is_selected: &dyn Fn(&PartitionKey) -> bool) {
+        if self.house.partitions.delete_orphans(is_selected) {
+            self.house.shared.requests.request_checkpoint();
+        }
     }
 
     /// Starts writing pending appends. Cheap; call it once after a burst of appends.

@@ -319,6 +319,12 @@ impl LogDirs {
         }
     }
 
+    /// Deletes the files of the selected partitions that belong to no log. A power loss with `flush=os` can leave
+    /// such files. Does not wait for the disk.
+    pub fn delete_orphans(&self, is_selected: &dyn Fn(&PartitionKey) -> bool) {
+        self.managers.iter().for_each(|manager| manager.delete_orphans(is_selected));
+    }
+
     /// Writes the table.
     fn write(&self, placement: &mut Placement) -> Result<(), FileError> {
         if placement.is_closed {

@@ -18,6 +18,8 @@ pub(crate) struct PartitionLogs {
     changed: Mutex<Vec<Arc<PartitionLog>>>,
     /// Partitions deleted since the last checkpoint, or whose directories still exist.
     deleted: Mutex<BTreeSet<PartitionKey>>,
+    /// Partitions with a directory but no log, because a power loss removed their creation from the journal.
+    orphans: Mutex<BTreeSet<PartitionKey>>,
 }
 
 impl PartitionLogs {
@@ -48,9 +50,18 @@ impl PartitionLogs {
         self.logs.write()
     }
 
-    /// Installs the logs that recovery found.
-    pub(crate) fn found(&self, logs: HashMap<PartitionKey, Arc<PartitionLog>>) {
+    /// Installs the logs that recovery found. `on_disk` lists the partitions that have a directory.
+    pub(crate) fn found(&self, logs: HashMap<PartitionKey, Arc<PartitionLog>>, on_disk: Vec<PartitionKey>) {
+        self.orphans.lock().extend(on_disk.into_iter().filter(|key| !logs.contains_key(key)));
         *self.write() = logs;
+    }
+
+    /// Marks the selected orphans as deleted. Returns whether there were any.
+    pub(crate) fn delete_orphans(&self, is_selected: &dyn Fn(&PartitionKey) -> bool) -> bool {
+        let _excludes_creations = self.logs.read();
+        let selected = Vec::from_iter(self.orphans.lock().extract_if(.., is_selected));
+        self.deleted.lock().extend(&selected);
+        !selected.is_empty()
     }
 
     /// Returns the log of a partition, creating it if necessary. The options replace those of an existing log.
@@ -66,6 +77,7 @@ impl PartitionLogs {
             return Ok(log.clone());
         }
         let log = PartitionLog::create(shared, key, options)?;
+        self.orphans.lock().remove(&key);
         logs.insert(key, log.clone());
         Ok(log)
     }

@@ -128,7 +128,7 @@ fn recover(
     let had_journal = !files.is_empty();
     let replayed = Replay::new(&house, partitions, lost, &mut summary).run(&files)?;
     partitions = replayed.partitions;
-    if lost && (had_journal || loaded.broken || has_partitions(&house)?) {
+    if lost && (had_journal || loaded.broken || !partitions_on_disk(&house)?.is_empty()) {
         tracing::warn!(
             "checkpoint is missing or corrupt; rebuilding it from all segments, which may take a long time"
         );
@@ -160,7 +160,7 @@ fn recover(
         }
     }
     summary.offline.sort_by_key(|o| o.0);
-    house.partitions.found(partitions);
+    house.partitions.found(partitions, partitions_on_disk(&house)?);
     // A checkpoint is needed now in three cases:
     //
     // - The journal has a torn tail, which was classified by how far this journal had been fsynced. A later journal
@@ -252,10 +252,10 @@ fn is_lost(loaded: &LoadedCheckpoint, files: &[u64]) -> bool {
     loaded.broken && !files.contains(&loaded.replay_from)
 }
 
-fn has_partitions(house: &Housekeeping) -> Result<bool, LogError> {
+fn partitions_on_disk(house: &Housekeeping) -> Result<Vec<PartitionKey>, LogError> {
     let folder = house.shared.root.join("partitions");
     let names = house.shared.disk.list(&folder).map_err(LogError::io("list", folder))?;
-    Ok(names.iter().any(|n| PartitionKey::parse(n).is_some()))
+    Ok(names.iter().filter_map(|name| PartitionKey::parse(name)).collect())
 }
 
 /// Fsyncs the checkpoint and the journal, which after a crash may be only in the page cache. They must be durable
@@ -344,10 +344,8 @@ fn rebuild_all(
         partition.spill().map_err(LogError::io("write segments of", house.shared.root.clone()))?;
     }
     let known: Vec<PartitionKey> = partitions.keys().copied().collect();
-    let folder = house.shared.root.join("partitions");
-    let names = house.shared.disk.list(&folder).map_err(LogError::io("list", &folder))?;
     let deleted = house.partitions.deleted();
-    for key in names.iter().filter_map(|n| PartitionKey::parse(n)) {
+    for key in partitions_on_disk(house)? {
         if !deleted.contains(&key) {
             partitions.entry(key).or_insert_with(|| PartitionLog::unknown(&house.shared, key));
         }

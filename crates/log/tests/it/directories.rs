@@ -295,3 +295,16 @@ fn a_power_loss_keeps_every_log_whose_placement_was_persisted() {
         1
     });
 }
+
+#[test]
+fn files_without_a_log_are_kept_until_their_partition_is_deleted() {
+    let disk = new_disk(1);
+    try_open(&disk, &[]).unwrap().close().unwrap();
+    let paths = [0, 1, 2].map(|partition| PathBuf::from(format!("/a/partitions/{}", key(partition))));
+    paths.iter().for_each(|path| disk.create_dir_all(path).unwrap());
+    let dirs = try_open(&disk, &[]).unwrap();
+    write(&create(&dirs, 2, place(0)), &mut 0).unwrap();
+    dirs.delete_orphans(&|key| key.partition > 0);
+    dirs.close().unwrap();
+    assert_eq!(paths.map(|path| disk.exists(&path).unwrap()), [true, false, true]);
+}

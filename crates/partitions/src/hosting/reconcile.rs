@@ -128,8 +128,11 @@ impl Hosting {
             chronik_tasks::spawn_blocking(move || {
                 let Some(this) = this.upgrade() else { return };
                 let image = this.context.metadata.lock_applied_image();
-                let Some(state) = image.topic_by_id(&topic) else { return };
                 let missing: Vec<i32> = missing.into_iter().map(|(index, _)| index).collect();
+                // A log whose placement could not be written exists without an owner.
+                let keys = missing.iter().map(|&partition| PartitionKey { topic_id: topic, partition });
+                keys.filter(|key| this.is_stray(&image, key)).for_each(|key| this.absent.forget_log(&key));
+                let Some(state) = image.topic_by_id(&topic) else { return };
                 this.reopen(&image, state, &missing);
             });
         });
@@ -222,25 +225,32 @@ impl Hosting {
         }
         for partition in left {
             partition.on_deleted(ErrorCode::NotLeaderOrFollower, &mut wakers);
-            self.context.storage.dirs.delete_partition(&partition.key());
+            self.absent.forget_log(&partition.key());
         }
         wakers.wake_all();
         missing
     }
 
     fn drop_topic(&self, id: TopicId) {
+        self.context.storage.dirs.delete_orphans(&|key| key.topic_id == id);
         let Some(topic) = self.context.topics.remove(id) else { return };
         self.absent.of_topic(id).iter().for_each(|key| self.absent.forget_log(key));
         self.moves.preferred.lock().retain(|key, _| key.topic_id != id);
         let mut wakers = Wakers::default();
         for partition in topic.partitions() {
-            self.context.storage.dirs.delete_partition(&partition.key());
+            self.absent.forget_log(&partition.key());
             partition.on_deleted(ErrorCode::UnknownTopicOrPartition, &mut wakers);
         }
         wakers.wake_all();
         for watcher in self.roles.watchers() {
             watcher.topic_deleted(&topic.name);
         }
+    }
+
+    fn is_stray(&self, image: &Image, key: &PartitionKey) -> bool {
+        let partition =
+            image.topic_by_id(&key.topic_id).and_then(|topic| topic.partitions.get(key.partition));
+        !partition.is_some_and(|partition| partition.replicas.contains(&self.context.node.id))
     }
 
     /// Removes stray logs, whose topic is gone or has no replica here because the node stopped during a deletion or
@@ -252,20 +262,11 @@ impl Hosting {
         let work = chronik_tasks::spawn_blocking(move || {
             let _applied_image = self.context.metadata.lock_applied_image();
             let image = self.context.metadata.image();
-            for key in self
-                .context
-                .storage
-                .dirs
-                .partitions()
-                .iter()
-                .map(|log| log.key())
-                .chain(self.context.storage.dirs.absent())
-            {
-                let partition =
-                    image.topic_by_id(&key.topic_id).and_then(|topic| topic.partitions.get(key.partition));
-                if !partition.is_some_and(|partition| partition.replicas.contains(&self.context.node.id)) {
-                    self.absent.forget_log(&key);
-                }
+            let is_stray = |key: &PartitionKey| self.is_stray(&image, key);
+            let dirs = &self.context.storage.dirs;
+            dirs.delete_orphans(&is_stray);
+            for key in dirs.partitions().iter().map(|log| log.key()).chain(dirs.absent()).filter(is_stray) {
+                self.absent.forget_log(&key);
             }
         });
         let _ = work.await;
