@@ -48,7 +48,7 @@ pub enum Step {
     Properties,
     /// The log's crash, compaction, transaction, truncation and startup models, with new seeds.
     LogModels,
-    /// `cargo xtask simulate`, with new seeds.
+    /// `cargo xtask simulate`, with 20 minutes of new seeds.
     Simulation,
     /// `cargo xtask simulate --groups`, with new seeds.
     GroupSimulation,
@@ -148,7 +148,7 @@ impl Step {
                 tests.env("SEEDS", format!("{seed}..{}", seed + LOG_SEEDS));
                 test_run::follow(name, tests.env("PROPTEST_RNG_SEED", seed_text))
             }
-            Self::Simulation => xtask(&["simulate", "--from", seed_text]),
+            Self::Simulation => xtask(&["simulate", "--minutes", "20", "--from", seed_text]),
             Self::GroupSimulation => xtask(&["simulate", "--groups", "--from", seed_text]),
             Self::QuorumSimulation => xtask(&["simulate", "--quorum", "--from", seed_text]),
             Self::TieredSimulation => tiered_simulation(name, seed),

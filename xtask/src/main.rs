@@ -64,7 +64,7 @@ enum Command {
     ResponseCompare(response_compare::Args),
     /// Kills the broker at random times under load, and checks that no acknowledged record is lost.
     Crash(demo::CrashArgs),
-    /// Runs the cluster's state machines in a seeded, deterministic simulation with fault injection.
+    /// Runs clusters of real brokers in a seeded, deterministic simulation with fault injection.
     Simulate(simulate::Args),
     /// Injects random node, network and disk faults into a cluster under load, and checks that no acknowledged record
     /// is lost.

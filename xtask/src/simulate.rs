@@ -3,42 +3,52 @@
 use crate::shell;
 use crate::test_run::Outcome;
 use anyhow::Result;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::Instant;
 
+const CLUSTER_SIMULATOR: &str = "chronik-cluster-simulator";
 const GROUP_SIMULATOR: &str = "chronik-group-simulator";
 const QUORUM_SIMULATOR: &str = "chronik-quorum-simulator";
 
-const SEEDS: u64 = 5_000;
-/// Each mutant must be detected within this many seeds.
-const MUTANT_SEEDS: u64 = 2_000;
-
+/// With the mutants, these take about five minutes on two cores.
+const CLUSTER_SEEDS: u64 = 150;
+const WAKEUP_SEEDS: u64 = 10;
 const GROUP_SEEDS: u64 = 1_000;
-
 const QUORUM_SEEDS: u64 = 2_000;
 /// The test suite runs this many of the quorum seeds with tiny capacities, which trigger snapshots and log purges.
 const TINY_QUORUM_SEEDS: u64 = 700;
+/// Each mutant of the groups and the quorum must be detected within this many seeds.
+const MUTANT_SEEDS: u64 = 2_000;
 
 #[derive(clap::Args)]
+#[command(group = clap::ArgGroup::new("simulation").args(["quorum", "groups", "wakeups", "episode"]))]
 pub struct Args {
-    /// Simulates the real metadata quorum, with operator actions as faults, instead of replication.
+    /// Simulates only the metadata quorum, with operator actions as faults.
     #[arg(long)]
     quorum: bool,
-    /// Simulates consumer, share and Streams groups instead of replication.
-    #[arg(long, conflicts_with = "quorum")]
+    /// Simulates only the protocols of consumer, share and Streams groups.
+    #[arg(long)]
     groups: bool,
-    /// Number of seeds; with --mutants, the number within which each mutant must be detected (default: 5,000; 2,000
-    /// with --mutants or --quorum; 1,000 with --groups).
+    /// Explores the interleavings of the log's threads with shuttle.
+    #[arg(long)]
+    wakeups: bool,
+    /// Gives the cluster only this kind of episode, such as hung-disk. A wrong name lists them all.
+    #[arg(long)]
+    episode: Option<String>,
+    /// Number of seeds; with --mutants, the number within which each mutant must be detected (default: as in CI).
     #[arg(long)]
     seeds: Option<u64>,
+    /// Runs seeds for this long, instead of a number of them.
+    #[arg(long, conflicts_with_all = ["quorum", "groups", "seeds", "seed", "mutants", "mutant"])]
+    minutes: Option<u32>,
     /// The first seed.
     #[arg(long, default_value_t = 1)]
     from: u64,
-    /// Runs only this seed. If it fails, shrinks its faults to a minimal failing set, except with --groups.
-    #[arg(long, conflicts_with_all = ["seeds", "mutants"])]
+    /// Runs only this seed.
+    #[arg(long, conflicts_with_all = ["seeds", "mutants", "from"])]
     seed: Option<u64>,
-    /// Prints the seed's full history.
+    /// Prints the seed's history.
     #[arg(long, requires = "seed")]
     trace: bool,
     /// Injects known bugs one at a time, and checks that each is detected.
@@ -49,29 +59,32 @@ pub struct Args {
     mutant: Option<String>,
 }
 
-/// Runs all simulations for `cargo xtask test`, at the lowest CPU priority. The seeds are fixed, and each mutant must
-/// be detected within 2,000 of them.
-pub fn suite(binaries: &Path) -> Result<Vec<Outcome>> {
-    let (replication, built) = (binaries.join("chronik-replication-simulator"), build()?);
-    let (groups, quorum) = (built.join(GROUP_SIMULATOR), built.join(QUORUM_SIMULATOR));
+/// Runs all simulations for `cargo xtask test`, with fixed seeds and at the lowest CPU priority.
+pub fn suite() -> Result<Vec<Outcome>> {
+    let built = build()?;
     let seeds = |from: u64, count: u64| {
         vec!["--from".to_owned(), from.to_string(), "--seeds".to_owned(), count.to_string()]
     };
-    let mutants = [vec!["--mutants".to_owned()], seeds(1, MUTANT_SEEDS)].concat();
+    let with = |flag: &str, count| [vec![flag.to_owned()], seeds(1, count)].concat();
     let usual = QUORUM_SEEDS - TINY_QUORUM_SEEDS;
     let mut outcomes = Vec::new();
-    for (name, binary, args, is_tiny) in [
-        ("simulation", &replication, seeds(1, SEEDS), false),
-        ("simulation mutants", &replication, mutants.clone(), false),
-        ("group simulation", &groups, seeds(1, GROUP_SEEDS), false),
-        ("group mutants", &groups, mutants.clone(), false),
-        ("quorum simulation", &quorum, seeds(1, usual), false),
-        ("quorum simulation, tiny", &quorum, seeds(usual + 1, TINY_QUORUM_SEEDS), true),
-        ("quorum mutants", &quorum, mutants, false),
+    for (name, simulator, args, is_tiny) in [
+        ("cluster simulation", CLUSTER_SIMULATOR, seeds(1, CLUSTER_SEEDS), false),
+        ("cluster mutants", CLUSTER_SIMULATOR, with("--mutants", CLUSTER_SEEDS), false),
+        ("thread wake-ups", CLUSTER_SIMULATOR, with("--wakeups", WAKEUP_SEEDS), false),
+        ("group simulation", GROUP_SIMULATOR, seeds(1, GROUP_SEEDS), false),
+        ("group mutants", GROUP_SIMULATOR, with("--mutants", MUTANT_SEEDS), false),
+        ("quorum simulation", QUORUM_SIMULATOR, seeds(1, usual), false),
+        ("quorum simulation, tiny", QUORUM_SIMULATOR, seeds(usual + 1, TINY_QUORUM_SEEDS), true),
+        ("quorum mutants", QUORUM_SIMULATOR, with("--mutants", MUTANT_SEEDS), false),
     ] {
+        if simulator == CLUSTER_SIMULATOR && !cfg!(target_os = "linux") {
+            outcomes.push(Outcome::all_skipped(name, "the cluster simulation needs Linux"));
+            continue;
+        }
         shell::step(name);
         let started = Instant::now();
-        let (mut mutants_caught, mut seeds, mut command) = (0, 0, Command::new(binary));
+        let (mut mutants_caught, mut seeds, mut command) = (0, 0, Command::new(built.join(simulator)));
         command.args(args);
         let mut command = shell::niced(&command);
         command.envs(is_tiny.then_some(("TINY_CAPACITIES", "1")));
@@ -94,15 +107,15 @@ pub fn suite(binaries: &Path) -> Result<Vec<Outcome>> {
     Ok(outcomes)
 }
 
-/// Builds the quorum and group simulators, and returns their directory. The flags seed tokio and openraft and enable
+/// Builds the simulators, and returns their directory. The flags seed tokio and openraft and enable
 /// the mutants, so the build has its own target directory.
 fn build() -> Result<PathBuf> {
-    shell::step("building the quorum and group simulators");
-    let target = shell::target_dir()?.join("quorum-sim");
+    shell::step("building the simulators");
+    let target = shell::target_dir()?.join("simulators");
     let mut cargo = shell::cargo()?;
     cargo
         .args(["build", "--quiet", "--profile", "simulation"])
-        .args(["-p", QUORUM_SIMULATOR, "-p", GROUP_SIMULATOR, "--target-dir"])
+        .args(["-p", CLUSTER_SIMULATOR, "-p", QUORUM_SIMULATOR, "-p", GROUP_SIMULATOR, "--target-dir"])
         .arg(&target);
     cargo.env_remove("CARGO_ENCODED_RUSTFLAGS").env("RUSTFLAGS", "--cfg simulation --cfg tokio_unstable");
     shell::run(&mut cargo)?;
@@ -122,45 +135,27 @@ fn passed_seeds(line: &str) -> u64 {
     }
 }
 
-/// Builds an optimised simulator and runs it.
+/// Builds the simulators, and runs one.
 pub fn run(args: &Args) -> Result<()> {
-    let mut command = Command::new(if args.quorum {
-        build()?.join(QUORUM_SIMULATOR)
-    } else if args.groups {
-        build()?.join(GROUP_SIMULATOR)
-    } else {
-        shell::step("building the replication simulator");
-        shell::run(shell::cargo()?.args([
-            "build",
-            "--quiet",
-            "--release",
-            "-p",
-            "chronik-replication-simulator",
-        ]))?;
-        shell::target_dir()?.join("release").join("chronik-replication-simulator")
-    });
-    if let Some(seed) = args.seed {
-        command.args(["--seed", &seed.to_string()]);
-        if args.trace {
-            command.arg("--trace");
-        }
-    } else {
-        let seeds = args.seeds.unwrap_or(if args.mutants {
-            MUTANT_SEEDS
-        } else if args.groups {
-            GROUP_SEEDS
-        } else if args.quorum {
-            QUORUM_SEEDS
-        } else {
-            SEEDS
-        });
-        command.args(["--from", &args.from.to_string(), "--seeds", &seeds.to_string()]);
+    let (simulator, seeds) = match args {
+        Args { groups: true, mutants: true, .. } => (GROUP_SIMULATOR, MUTANT_SEEDS),
+        Args { groups: true, .. } => (GROUP_SIMULATOR, GROUP_SEEDS),
+        Args { quorum: true, .. } => (QUORUM_SIMULATOR, QUORUM_SEEDS),
+        Args { wakeups: true, .. } => (CLUSTER_SIMULATOR, WAKEUP_SEEDS),
+        _ => (CLUSTER_SIMULATOR, CLUSTER_SEEDS),
+    };
+    let (mut command, from) = (Command::new(build()?.join(simulator)), args.from.to_string());
+    match (args.seed, args.minutes) {
+        (Some(seed), _) => command.args(["--seed", &seed.to_string()]),
+        (_, Some(minutes)) => command.args(["--from", &from, "--minutes", &minutes.to_string()]),
+        _ => command.args(["--from", &from, "--seeds", &args.seeds.unwrap_or(seeds).to_string()]),
+    };
+    for (flag, is_set) in [("--trace", args.trace), ("--mutants", args.mutants), ("--wakeups", args.wakeups)]
+    {
+        command.args(is_set.then_some(flag));
     }
-    if args.mutants {
-        command.arg("--mutants");
-    }
-    if let Some(mutant) = &args.mutant {
-        command.args(["--mutant", mutant]);
+    for (flag, value) in [("--mutant", &args.mutant), ("--episode", &args.episode)] {
+        command.args(value.iter().flat_map(|value| [flag, value]));
     }
     shell::step("simulating");
     shell::run(&mut command)

@@ -44,8 +44,7 @@ pub struct Args {
 
 /// The packages that need an optimised build. Default features are off: optimising the whole broker takes ten minutes,
 /// and counting its instructions takes only seconds.
-const OPTIMISED: (&[&str], &[&str]) =
-    (&["chronik-replication-simulator", "chronik-instruction-counts"], &["--no-default-features"]);
+const OPTIMISED: (&[&str], &[&str]) = (&["chronik-instruction-counts"], &["--no-default-features"]);
 
 /// The slow installation suites. `--long dist` runs them with the real artifacts, and `--clients` with the debug binary.
 const LONG_SUITES: [&str; 4] = ["install-chart", "install-image", "install-npm", "install-wheel"];
@@ -60,8 +59,8 @@ const REPEATED_LINES: usize = 60;
 pub const CLIENT_SUITE: &str = "rdkafka_";
 
 /// The tests that run a second time with tiny internal capacities (`chronik_base::Capacity`): models, random
-/// histories, the simulation and clusters.
-const TINY_CAPACITY_TESTS: [&str; 11] = [
+/// histories and clusters.
+const TINY_CAPACITY_TESTS: [&str; 10] = [
     "_model::",
     "model_tests::",
     "the_model_holds",
@@ -69,7 +68,6 @@ const TINY_CAPACITY_TESTS: [&str; 11] = [
     "crashes::",
     "idle_producers::",
     "scrubber::",
-    "a_hundred_seeds",
     "promote::",
     "cluster::",
     "joining::",
@@ -173,7 +171,7 @@ fn run_suites(args: &Args) -> Result<Vec<Outcome>> {
             let binaries = shell::build_release_with(packages, options)?;
             drop(build);
             outcomes.push(guard::suite(&binaries)?);
-            outcomes.extend(simulate::suite(&binaries)?);
+            outcomes.extend(simulate::suite()?);
             anyhow::Ok(outcomes)
         });
         let suites = client_suites::run_all(&suites, &broker);

@@ -49,6 +49,10 @@ pub fn run() -> Result<()> {
             violations: files.yielding_locks(),
         },
         Finding {
+            rule: "simulated crates use the threads and channels of chronik_base",
+            violations: files.unsimulated_waits(),
+        },
+        Finding {
             rule: "every dependency has an allowed licence",
             violations: dependencies::licences(&metadata),
         },

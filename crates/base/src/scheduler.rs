@@ -22,6 +22,9 @@ pub trait Scheduler {
 
     /// May run other threads first.
     fn preempt(&self);
+
+    /// Sets whether the calling task may block, because another thread has taken over its worker.
+    fn allow_blocking(&self, _is_allowed: bool) {}
 }
 
 thread_local!(static CURRENT: Cell<Option<&'static dyn Scheduler>> = const { Cell::new(None) });

@@ -68,7 +68,7 @@ pub use partition::{
     ReadRequest, TimestampAndOffset,
 };
 pub use producers::guards::VerificationGuard;
-pub use producers::state::{LoggedBatch, ProducerState};
+
 pub use producers::transactions::TransactionError;
 pub use producers::{ProducerInfo, SequenceError};
 pub use storage::{Shortage, StorageState};

@@ -10,7 +10,7 @@
 
 use std::sync::Arc;
 
-use chronik_base::NodeId;
+use chronik_base::{NodeId, mutant};
 
 use crate::image::{Broker, Configs, ElectionCounts, Image, Partition, Topic};
 use crate::ordered::OrderedMap;
@@ -93,7 +93,7 @@ impl<'a> ElectionRules<'a> {
     /// Elects a leader: an in-sync replica, else an eligible one, else (if allowed) any that is alive. If no
     /// replica can lead, the partition has no leader and the ISR stays.
     pub(crate) fn elect(&self, partition: &mut Partition, tally: &mut ElectionCounts) {
-        self.elect_from(partition, self.unclean, tally);
+        self.elect_from(partition, self.unclean || mutant::is_planted("ElectOutsideIsr"), tally);
     }
 
     /// Like `elect`, with `unclean` instead of the setting.
@@ -240,7 +240,8 @@ pub(crate) fn lead(partition: &mut Partition, leader: NodeId, tally: &mut Electi
         return;
     }
     partition.leader = leader;
-    partition.leader_epoch = partition.leader_epoch.saturating_add(1);
+    partition.leader_epoch =
+        partition.leader_epoch.saturating_add(if mutant::is_planted("ReuseEpoch") { 0 } else { 1 });
     tally.elections += u64::from(leader != -1);
 }
 

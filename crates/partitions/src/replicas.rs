@@ -102,8 +102,8 @@ impl Replicas {
         let eligibility = Arc::new(Eligibility::open(&context, &lost, &recovery));
         let feed_source = FeedSource::new(&context);
         let isr = IsrChanges::new(&context);
-        let timeouts = TimeoutSweeper::new(&context, &isr);
         let propagator = OffsetPropagator::new(&context);
+        let timeouts = TimeoutSweeper::new(&context, &isr, &propagator);
         let leader = LeaderHandler::new(&context, &feed_source, &isr, &timeouts, &propagator);
         let repairs = Repairs::new(&context);
         let subscriptions = Subscriptions::new(&context, &lost);

@@ -406,7 +406,7 @@ impl InboundRegistration {
                 }
                 Ok(Some(earlier)) => {
                     earlier.shared().close(LinkEnd::Replaced);
-                    if tokio::time::timeout_at(deadline.into(), changed).await.is_err() {
+                    if tokio::time::timeout_at(deadline, changed).await.is_err() {
                         let problem = "an earlier connection from the same node has not closed".to_owned();
                         return Err(HandshakeRejection::with_code(RejectionCode::Superseded, problem));
                     }

@@ -113,7 +113,7 @@ impl DialTarget {
                     (None, _) => return Err(self.disconnected(&state)),
                 }
             };
-            let change = tokio::time::timeout_at(wait_until.into(), changes.changed()).await;
+            let change = tokio::time::timeout_at(wait_until, changes.changed()).await;
             if !matches!(change, Ok(Ok(()))) {
                 return self.open_link().ok_or_else(|| self.disconnected(&self.lock()));
             }

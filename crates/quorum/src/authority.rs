@@ -9,6 +9,7 @@ use chronik_base::sync::Mutex;
 use chronik_base::{CallError, NodeId, Uuid};
 use chronik_meta::{Image, MetaHandle, MetaOffset};
 use chronik_raft::{Mutant, RaftNode, era_of};
+use chronik_tasks::block_in_place;
 
 use crate::address::registered_at;
 use crate::context::QuorumContext;
@@ -94,7 +95,7 @@ impl Authority {
 
     /// Changes the state, and wakes the tasks that wait for a change.
     pub(crate) fn change<T>(&self, change: impl FnOnce(&mut Promotion) -> T) -> T {
-        let _alone = self.changing.lock();
+        let _alone = self.changing.try_lock().unwrap_or_else(|| block_in_place(|| self.changing.lock()));
         let before = self.read(Clone::clone);
         let mut state = before.clone();
         let result = change(&mut state);
@@ -102,7 +103,7 @@ impl Authority {
             return result;
         }
         if state.standing != before.standing
-            && let Err(error) = state.standing.write(&self.context.data_dir)
+            && let Err(error) = block_in_place(|| state.standing.write(&self.context.data_dir))
         {
             tracing::error!(%error, "failed to persist the voter set");
         }
@@ -318,7 +319,7 @@ impl Authority {
         }
         let context = &self.context;
         let problem = format!("this node's metadata has diverged from the cluster because {cause}");
-        match divergence::mark(&context.data_dir, term, &context.image()) {
+        match block_in_place(|| divergence::mark(&context.data_dir, term, &context.image())) {
             Ok(()) => {
                 context.problems.set_fatal(&format!("{problem}: discarding it, restarting and rejoining"));
                 (context.on_restart)(Restart::Rejoin);

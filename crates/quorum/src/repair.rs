@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use chronik_meta::{Image, MetaError};
+use chronik_tasks::block_in_place;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -53,7 +54,7 @@ pub(crate) async fn run(
     // The sender is in scope, so this cannot fail.
     drop(step.subscribe().wait_for(|step| *step == RepairStep::Idle).await);
     let QuorumDataDir { host, path, durable } = &context.data_dir;
-    while let Err(error) = host.remove(&path.join(DISCARDED), *durable) {
+    while let Err(error) = block_in_place(|| host.remove(&path.join(DISCARDED), *durable)) {
         context.problems.set_blocked(&format!("this node stays fenced: {error}"));
         sleep(context.timing.session).await;
     }
@@ -74,7 +75,7 @@ fn report(data_dir: &QuorumDataDir, discarded: &Image, current: &Image) {
         lines.len(),
         lines.iter().map(|line| format!("- {line}\n")).collect::<String>()
     );
-    if let Err(error) = data_dir.host.replace(&path, text.as_bytes(), data_dir.durable) {
+    if let Err(error) = block_in_place(|| data_dir.host.replace(&path, text.as_bytes(), data_dir.durable)) {
         tracing::warn!(%error, "failed to write the lost metadata report");
     }
 }

@@ -44,7 +44,7 @@ impl MachineShared {
 
 enum MachineJob {
     Apply(Vec<Entry>, oneshot::Sender<Result<Vec<Applied>, UndecodableEntry>>),
-    Install(SnapshotMeta, Arc<Image>, oneshot::Sender<io::Result<()>>),
+    Install(SnapshotMeta, Arc<Image>, oneshot::Sender<()>),
 }
 
 /// An entry that cannot be read, and the reason.
@@ -70,15 +70,7 @@ impl Machine {
         let found = current.map(|(meta, image)| (image, meta.last_log_id, meta.last_membership));
         let (image, applied, membership) = found.unwrap_or_default();
         shared.publish(&image, applied, membership.clone());
-        let mut worker = MachineWorker {
-            shared: Arc::clone(&shared),
-            snapshots: snapshots.clone(),
-            log: log.clone(),
-            image,
-            applied,
-            membership,
-            on_change,
-        };
+        let mut worker = MachineWorker { shared: Arc::clone(&shared), image, applied, membership, on_change };
         let jobs = snapshots.host().worker("raft-apply", move |job, _| worker.run(job));
         let jobs = jobs.map_err(io_error("start a thread for", "the metadata image".as_ref()))?;
         Ok((Self { shared: Arc::clone(&shared), jobs, snapshots, log }, shared))
@@ -87,8 +79,6 @@ impl Machine {
 
 struct MachineWorker {
     shared: Arc<MachineShared>,
-    snapshots: SnapshotFile,
-    log: LogStore,
     image: Arc<Image>,
     applied: Option<LogId>,
     membership: StoredMembership,
@@ -100,7 +90,10 @@ impl MachineWorker {
         // The response is dropped if openraft has stopped in between.
         match job {
             MachineJob::Apply(entries, done) => drop(done.send(self.apply(entries))),
-            MachineJob::Install(meta, image, done) => drop(done.send(self.install(meta, image))),
+            MachineJob::Install(meta, image, done) => {
+                self.install(meta, &image);
+                let _ = done.send(());
+            }
         }
     }
 
@@ -143,13 +136,10 @@ impl MachineWorker {
         Ok(responses)
     }
 
-    fn install(&mut self, meta: SnapshotMeta, image: Arc<Image>) -> io::Result<()> {
-        self.snapshots.write_with_retry(&meta, &image, self.log.closing())?;
-        self.log.covered(meta.last_log_id);
+    fn install(&mut self, meta: SnapshotMeta, image: &Image) {
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership;
-        self.put((*image).clone(), &[]);
-        Ok(())
+        self.put(image.clone(), &[]);
     }
 
     /// Publishes `next` as the image. Readers see it before the owner is notified, and the owner is notified before any
@@ -216,9 +206,13 @@ impl RaftStateMachine<TypeConfig> for Machine {
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: SnapshotImage) -> io::Result<()> {
+        let (snapshots, log) = (self.snapshots.clone(), self.log.clone());
+        ImageSnapshotBuilder { meta: meta.clone(), image: Arc::clone(&snapshot.0), snapshots, log }
+            .build_snapshot()
+            .await?;
         let (sender, receiver) = oneshot::channel();
         let _ = self.jobs.send(MachineJob::Install(meta.clone(), snapshot.0, sender));
-        receiver.await.map_err(io::Error::other)?
+        receiver.await.map_err(io::Error::other)
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {

@@ -1,7 +1,7 @@
 //! The leader of a partition. Tracks the offsets that the in-sync replicas hold, and derives the high watermark from
 //! them.
 
-use chronik_base::{NodeId, invariant};
+use chronik_base::{NodeId, invariant, mutant};
 
 use crate::acks::{AckQueue, AckTimeout};
 use crate::member::FollowerTracker;
@@ -213,11 +213,6 @@ impl<T> Leader<T> {
         self.min_insync_replicas.min(self.replication_factor)
     }
 
-    /// Updates `replica.lag.time.max.ms`.
-    pub fn set_lag_time_max_ms(&mut self, ms: u64) {
-        self.lag_time_max_ms = ms;
-    }
-
     /// Returns the ISR committed by the quorum: this node first, then the others in replica order.
     pub fn isr(&self) -> impl Iterator<Item = NodeId> {
         std::iter::once(self.node).chain(self.followers.iter().filter(|m| m.in_isr).map(|m| m.node))
@@ -378,10 +373,15 @@ impl<T> Leader<T> {
         now_ms: u64,
         to: impl FnMut(T),
     ) -> Result<WatermarkProgress, LeaderError> {
-        self.check_epoch(epoch)?;
+        if !mutant::is_planted("AckEpochUnchecked") {
+            self.check_epoch(epoch)?;
+        }
+        if mutant::is_planted("RemovedMemberCounts") && !self.waits_for(follower) {
+            self.followers.iter_mut().for_each(|member| member.on_flushed(end_offset, now_ms));
+        }
         let (log_end, lag_ms) = (self.appended, self.lag_time_max_ms);
         let member = self.member(follower)?;
-        if member.stream != Some(stream) {
+        if member.stream != Some(stream) && !mutant::is_planted("AckEpochUnchecked") {
             let current = member.stream;
             return Err(LeaderError::StaleStream { node: follower, found: stream, current });
         }
@@ -395,7 +395,11 @@ impl<T> Leader<T> {
     /// delete.
     pub fn copied_from(&mut self, now_ms: u64) -> i64 {
         let mut from = i64::MAX;
-        for member in self.followers.iter_mut().filter(|member| member.gets_tombstones) {
+        for member in self
+            .followers
+            .iter_mut()
+            .filter(|member| member.gets_tombstones && !mutant::is_planted("ForgetCopies"))
+        {
             if member.is_copy_grace_expired(now_ms) {
                 member.gets_tombstones = false;
             } else {
@@ -413,7 +417,7 @@ impl<T> Leader<T> {
             member.node == follower
                 && (member.counts() || member.gets_tombstones && log_end >= member.flushed)
         });
-        if has_seen_them { i64::MIN } else { forgotten_to }
+        if has_seen_them || mutant::is_planted("KeepStaleCopy") { i64::MIN } else { forgotten_to }
     }
 
     /// Returns true if `follower` is a replica and `stream` is its active stream.
@@ -552,7 +556,7 @@ impl<T> Leader<T> {
     }
 
     pub(crate) fn check_epoch(&self, epoch: i32) -> Result<(), LeaderError> {
-        if epoch != self.epoch {
+        if epoch != self.epoch && !mutant::is_planted("FetchEpochUnchecked") {
             return Err(LeaderError::Fenced { found: epoch, current: self.epoch });
         }
         Ok(())
@@ -593,7 +597,9 @@ impl<T> Leader<T> {
 
     fn advance(&mut self) -> bool {
         let mut everywhere = self.flushed;
-        for member in self.followers.iter().filter(|member| member.counts()) {
+        for member in
+            self.followers.iter().filter(|member| member.counts() && !mutant::is_planted("LeaderAlone"))
+        {
             everywhere = everywhere.min(member.flushed);
         }
         // The high watermark never decreases: a replica catches up to it before joining the ISR.

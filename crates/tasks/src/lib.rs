@@ -5,6 +5,7 @@ pub mod panics;
 mod thread_group;
 
 pub use thread_group::ThreadGroup;
+use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::JoinHandle;
 
 /// Runs `work` on tokio's blocking pool, in the caller's [panic scope](panics). The work also runs if the handle is
@@ -24,4 +25,18 @@ pub fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
             Err(_) => std::future::pending().await,
         }
     })
+}
+
+/// Runs a long wait. If the caller is a task, another thread takes over its worker's other tasks.
+pub fn block_in_place<T>(wait: impl FnOnce() -> T) -> T {
+    if let Some(scheduler) = chronik_base::scheduler::current() {
+        scheduler.allow_blocking(true);
+        let result = wait();
+        scheduler.allow_blocking(false);
+        return result;
+    }
+    match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
+        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(wait),
+        _ => wait(),
+    }
 }

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use chronik_base::random;
 use chronik_base::sync::Mutex;
+use chronik_base::{mutant, random};
 use chronik_config::NodeConfig;
 use chronik_context::{Metadata, Node};
 use chronik_log::PartitionKey;
@@ -209,7 +209,7 @@ impl TieredStore {
         let image = context.metadata.image();
         let deleted = image.remote_logs().filter(|((topic, _), _)| image.topic_by_id(topic).is_none());
         for ((topic, partition), remote) in deleted.collect::<Vec<_>>() {
-            if remote.kind != RemoteLogKind::Mirror {
+            if remote.kind != RemoteLogKind::Mirror && !mutant::is_planted("ObjectsKept") {
                 let prefix = prefix_of(image.cluster_id(), PartitionKey { topic_id: topic, partition });
                 delete_partition(&*self.objects, &prefix).await?;
             }

@@ -40,7 +40,7 @@ impl SimulatedDisk {
     pub fn copy(&self, how: Crash) -> Self {
         let mut contents = self.contents.lock();
         let mut next = Contents {
-            random: contents.random(u64::MAX),
+            random: Some(chronik_base::Random::new(contents.random(u64::MAX))),
             next_inode: contents.next_inode,
             capacity: contents.capacity,
             is_quota: contents.is_quota,
@@ -91,7 +91,10 @@ fn surviving_names(contents: &mut Contents) -> BTreeMap<PathBuf, Entry> {
     }
     let left = names.clone();
     names.retain(|path, _| {
-        !path.ancestors().skip(1).any(|a| contents.names.contains_key(a) && !left.contains_key(a))
+        !path
+            .ancestors()
+            .skip(1)
+            .any(|a| (contents.is_journaled || contents.names.contains_key(a)) && !left.contains_key(a))
     });
     names
 }

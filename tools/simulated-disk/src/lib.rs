@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_base::Random;
 use chronik_files::disk::{Disk, DiskFile, OpenMode};
 use parking_lot::{Mutex, MutexGuard};
 
@@ -60,7 +61,7 @@ struct Contents {
     /// The number of flushes of each directory.
     folder_flushes: HashMap<PathBuf, u64>,
     next_inode: u64,
-    random: u64,
+    random: Option<Random>,
     /// The number of mutating operations so far.
     operations: u64,
     /// The operation at which the run ends: it completes partially, and all later ones fail.
@@ -138,12 +139,7 @@ impl Contents {
     }
 
     fn random(&mut self, below: u64) -> u64 {
-        // SplitMix64.
-        self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.random;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (z ^ (z >> 31)) % below.max(1)
+        self.random.get_or_insert(Random::new(0)).below(below)
     }
 
     /// Takes the hook to run before a file is used, if any.
@@ -225,7 +221,12 @@ impl Contents {
     }
 
     fn children(names: &BTreeMap<PathBuf, Entry>, folder: &Path) -> Vec<(PathBuf, Entry)> {
-        names.iter().filter(|(path, _)| path.parent() == Some(folder)).map(|(p, e)| (p.clone(), *e)).collect()
+        names
+            .range(folder.to_owned()..)
+            .take_while(|(path, _)| path.starts_with(folder))
+            .filter(|(path, _)| path.parent() == Some(folder))
+            .map(|(p, e)| (p.clone(), *e))
+            .collect()
     }
 
     /// Returns whether changes to this file are dropped.
@@ -270,7 +271,7 @@ impl SimulatedDisk {
     /// Creates an empty disk. `seed` determines what a power loss destroys.
     pub fn new(seed: u64) -> Self {
         let disk = Self::default();
-        disk.contents.lock().random = seed;
+        disk.contents.lock().random = Some(Random::new(seed));
         disk
     }
 
@@ -532,7 +533,10 @@ impl Disk for SimulatedDisk {
             return Err(io::ErrorKind::NotFound.into());
         }
         for (gone, _) in Contents::children(&contents.flushed_names, path) {
-            contents.flushed_names.remove(&gone);
+            let was_folder = contents.flushed_names.remove(&gone) == Some(Entry::Folder);
+            if was_folder && contents.is_journaled && !contents.names.contains_key(&gone) {
+                contents.flushed_names.retain(|path, _| !path.starts_with(&gone));
+            }
         }
         for (path, entry) in Contents::children(&contents.names, path) {
             contents.flushed_names.insert(path, entry);

@@ -22,6 +22,20 @@ const IMPURE: &[&str] = &[
     "async move",
 ];
 
+/// The crates with threads or tasks that run in the cluster simulation.
+const SIMULATED: &[&str] =
+    &["log", "meta", "raft", "quorum", "peer", "remote", "context", "partitions", "tiering", "broker"];
+/// These bypass its scheduler. `chronik_base::thread` and `chronik_base::sync` have replacements.
+const UNSIMULATED_WAITS: &[&str] = &[
+    "use std::thread",
+    "std::thread::spawn",
+    "std::thread::Builder",
+    "std::thread::scope",
+    "std::thread::sleep",
+    "std::sync::mpsc::channel",
+    "std::sync::Condvar",
+];
+
 /// Crates that handle untrusted input, disk or network I/O.
 const NO_PANIC: &[&str] =
     &["protocol", "log", "auth", "context", "partitions", "tiering", "broker", "node", "store", "remote"];
@@ -101,6 +115,10 @@ impl Sources {
     pub fn yielding_locks(&self) -> Vec<String> {
         let product = self.files.iter().filter(|file| file.path.starts_with("crates/"));
         product.flat_map(|file| hits(file, &["parking_lot::"])).collect()
+    }
+
+    pub fn unsimulated_waits(&self) -> Vec<String> {
+        self.product_of(SIMULATED).flat_map(|file| hits(file, UNSIMULATED_WAITS)).collect()
     }
 
     pub fn too_long(&self) -> Vec<String> {

@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use chronik_base::sync::Mutex;
-use chronik_base::{Capacity, ErrorCode, LogLimiter};
+use chronik_base::{Capacity, ErrorCode, LogLimiter, mutant};
+use chronik_context::topic_names::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use chronik_coordinator::{Now, RequestId, TransactionalWrite, WriteToken};
 use chronik_log::VerificationGuard;
 use chronik_partitions::{Acks, Partition, ProduceCompletion, ProduceWait};
@@ -316,13 +317,17 @@ impl<K: CoordinatorKind> Shard<K> {
                 Err(error) => self.complain(coordinators, &error),
             }
         }
-        if wait.finish_submitting() {
+        if wait.finish_submitting()
+            || (mutant::is_planted("DecideBeforeDurable") && self.partition.topic == TRANSACTIONS_TOPIC)
+        {
             return WriteStart::Ended(outcome(&wait, count));
         }
         let (shard, weak) = (self.clone(), Arc::downgrade(coordinators));
         coordinators.runtime.spawn(async move {
             ProduceCompletion(wait.clone()).await;
-            let result = outcome(&wait, count);
+            let ignores_errors =
+                mutant::is_planted("CommitAtDeposed") && shard.partition.topic == OFFSETS_TOPIC;
+            let result = if ignores_errors { Ok(()) } else { outcome(&wait, count) };
             if let Some(coordinators) = weak.upgrade() {
                 shard.handle_event(&coordinators, K::persisted(token, result));
             }

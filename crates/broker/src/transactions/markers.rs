@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::{ErrorCode, NodeId, TopicPartition, Transport};
+use chronik_base::{ErrorCode, NodeId, TopicPartition, Transport, mutant};
 use chronik_context::node_calls::WRITE_MARKERS;
 use chronik_coordinator::Event;
 use chronik_coordinator::transactions::{EndingId, Marker, TransactionEvent};
@@ -217,6 +217,9 @@ pub(crate) async fn write_markers(
         let waiter = wait.waiter(slot);
         let topic = replicas.topics().by_name(&partition.topic).ok_or(ErrorCode::UnknownTopicOrPartition);
         match topic.and_then(|topic| topic.led(partition.partition).cloned()) {
+            _ if mutant::is_planted("PartitionOmitted") && marker.commit && slot == 1 => {
+                waiter.settle_now(ErrorCode::None)
+            }
             Ok(found) => {
                 // An error is reported through the waiter.
                 if let Ok(Some(_)) = found.append_marker(marker, waiter, time) {
@@ -238,7 +241,7 @@ pub(crate) async fn write_markers(
         let ended = Event::TransactionEnded {
             producer_id: marker.producer_id,
             next_epoch: marker.next_epoch(),
-            is_committed: marker.commit,
+            is_committed: marker.commit || mutant::is_planted("OffsetsOfAborted"),
         };
         groups.transaction_ended(partition, ended);
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::sync::Mutex;
-use chronik_base::{ErrorCode, TopicPartition, Transport};
+use chronik_base::{ErrorCode, TopicPartition, Transport, mutant};
 use chronik_context::node_calls::JOIN_TRANSACTION;
 use chronik_coordinator::transactions::{
     AddPartitionsRequest, ProducerIdAndEpoch, TransactionRequest, TransactionResponse,
@@ -165,6 +165,9 @@ impl Transactions {
         for pending in appends {
             match joined {
                 Ok(()) => pending.append(self, Some(guard)),
+                Err(ErrorCode::InvalidProducerEpoch) if mutant::is_planted("FencedAtCoordinatorOnly") => {
+                    pending.append(self, Some(guard))
+                }
                 Err(error) => pending.refuse(guard, error),
             }
         }

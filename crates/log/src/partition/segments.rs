@@ -4,6 +4,8 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use chronik_base::mutant;
+
 use super::cached::ReadMode;
 use super::read::ATTEMPTS;
 use super::{LogState, PartitionLog};
@@ -168,6 +170,9 @@ impl PartitionLog {
         let mut lost = self
             .apply_manifest(&mut found, active)?
             .unwrap_or_else(|| self.infer_lost_segments(&mut found, active, &names));
+        if mutant::is_planted("LostSegmentSkipped") {
+            lost.drain(..).for_each(|base| found.retain(|segment| segment.base != base));
+        }
         let start = self.log_start_offset();
         let is_dir_missing = names.is_empty() && !self.shared.disk.exists(&dir).map_err(io)?;
         let mut state = self.lock();

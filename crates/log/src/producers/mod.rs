@@ -4,13 +4,13 @@ pub(crate) mod aborted;
 pub(crate) mod guards;
 pub(crate) mod idle;
 pub(crate) mod snapshot;
-pub(crate) mod state;
 mod table;
 pub(crate) mod transactions;
+mod verdict;
 
 use std::collections::BTreeMap;
 
-use chronik_base::ErrorCode;
+use chronik_base::{ErrorCode, mutant};
 use chronik_records::BatchHeader;
 
 use table::ProducerTable;
@@ -324,6 +324,7 @@ impl PartitionProducers {
             return fits(0);
         }
         if batch.attributes.is_transactional()
+            && !mutant::is_planted("SequenceOfAborted")
             && let Some(ended) = known.ended_at(batch.base_sequence)
             && self.transactions.aborted.may_have(batch.producer_id, ended.last_offset)
         {

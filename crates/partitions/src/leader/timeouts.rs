@@ -10,6 +10,7 @@ use chronik_replica::{WaitCause, WaitingOn};
 use tokio::sync::Notify;
 
 use super::isr::IsrChanges;
+use super::propagator::OffsetPropagator;
 use crate::context::ReplicaContext;
 use crate::delayed::wakers::Wakers;
 use crate::partition::state::Partition;
@@ -21,16 +22,22 @@ const INTERVAL: Duration = Duration::from_millis(200);
 pub(crate) struct TimeoutSweeper {
     context: Arc<ReplicaContext>,
     isr: Arc<IsrChanges>,
+    propagator: Arc<OffsetPropagator>,
     partitions: Mutex<Vec<Weak<Partition>>>,
     added: Notify,
     log_line: LogLimiter,
 }
 
 impl TimeoutSweeper {
-    pub(crate) fn new(context: &Arc<ReplicaContext>, isr: &Arc<IsrChanges>) -> Arc<Self> {
+    pub(crate) fn new(
+        context: &Arc<ReplicaContext>,
+        isr: &Arc<IsrChanges>,
+        propagator: &Arc<OffsetPropagator>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             context: context.clone(),
             isr: isr.clone(),
+            propagator: propagator.clone(),
             partitions: Mutex::default(),
             added: Notify::default(),
             log_line: LogLimiter::default(),
@@ -76,6 +83,8 @@ impl TimeoutSweeper {
             });
             if ticked.is_replicated {
                 self.isr.consider(&partition);
+                // The tick, or the subscription or ISR change that led to it, may have advanced the high watermark.
+                self.propagator.moved(&partition);
             }
             if ticked.again {
                 self.add(&partition);

@@ -222,7 +222,8 @@ impl Partition {
         time: AppendTime,
     ) -> Result<LogAppendInfo, PartitionAppendError> {
         self.append_with(batch, acks, epoch, waiter, time, |log, batch, epoch| {
-            let appended = log.append_transactional(batch, epoch, time.wall_ms, guard)?;
+            let mut appended = log.append_transactional(batch, epoch, time.wall_ms, guard)?;
+            appended.log_start_offset = self.log_start_with(appended.log_start_offset);
             Ok((appended, appended.last_offset + 1, appended.duplicate))
         })
     }

@@ -13,7 +13,6 @@ use chronik_base::{ErrorCode, invariant};
 use chronik_context::TopicSettings;
 use chronik_log::{LogError, PartitionKey, PartitionLog};
 use chronik_protocol::Str;
-use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::time::Instant;
 
 use super::current_log::CurrentLog;
@@ -339,10 +338,9 @@ impl Partition {
             match (state.switch, deadline.checked_duration_since(Instant::now())) {
                 (LogSwitch::None, _) => return state,
                 // The commit waits for a disk, so another thread takes over the worker's other tasks.
-                (LogSwitch::Committing, _) if has_workers() => {
-                    state = tokio::task::block_in_place(|| self.switched.wait(state))
+                (LogSwitch::Committing, _) => {
+                    state = chronik_tasks::block_in_place(|| self.switched.wait(state))
                 }
-                (LogSwitch::Committing, _) => state = self.switched.wait(state),
                 (LogSwitch::Copying, Some(left)) => state = self.switched.wait_for(state, left),
                 (LogSwitch::Copying, None) => {
                     state.switch = LogSwitch::None;
@@ -364,10 +362,6 @@ impl Partition {
             source,
         }
     }
-}
-
-fn has_workers() -> bool {
-    Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread)
 }
 
 /// Returns the partition that uses a log. The source of a completed move has none.

@@ -127,11 +127,17 @@ impl RemoteReads {
             tokio::spawn(async move {
                 let read = RemoteResult { key, request, outcome: load.await };
                 let (bytes, mut wakers) = (read.bytes(), Wakers::default());
-                let mut cache = reads.cache.lock();
-                cache.keep(read, bytes);
-                cache.finish_load(&key, offset, &mut wakers);
-                drop(cache);
+                {
+                    let mut cache = reads.cache.lock();
+                    cache.keep(read, bytes);
+                    cache.finish_load(&key, offset, &mut wakers);
+                }
                 wakers.wake_all();
+                // The read may never be repeated.
+                let weak = Arc::downgrade(&reads);
+                drop(reads);
+                tokio::time::sleep(KEEP).await;
+                weak.upgrade().inspect(|reads| reads.cache.lock().expire());
             });
         }
         None

@@ -1,0 +1,33 @@
+//! Combines the sequence checks of a client's batch.
+
+use chronik_records::BatchHeader;
+
+use super::idle::comes_ahead;
+use super::{PartitionProducers, SequenceError, SequenceVerdict};
+
+impl PartitionProducers {
+    /// Checks a client's batch. `led` is the time and offset at which this node became leader: batches first sent to
+    /// the previous leader may arrive late.
+    pub(crate) fn judge(
+        &self,
+        header: &BatchHeader,
+        led: Option<(i64, i64)>,
+        high_watermark: i64,
+        now_ms: i64,
+        expire_ms: i64,
+    ) -> Result<SequenceVerdict, SequenceError> {
+        match (self.check(header, now_ms, expire_ms), led) {
+            (Ok(SequenceVerdict::Append), Some(led)) => {
+                self.check_begin(header, led.0, now_ms)?;
+                comes_ahead(self, header, led, now_ms).map_or(Ok(SequenceVerdict::Append), Err)
+            }
+            (Err(error @ SequenceError::OutOfOrder { .. }), Some((since_ms, led_from)))
+                if Self::is_young(since_ms, now_ms) =>
+            {
+                let ahead = || self.sent_ahead(header, led_from, since_ms, now_ms).map(Err);
+                self.sent_before(header, high_watermark).or_else(ahead).unwrap_or(Err(error))
+            }
+            (checked, _) => checked,
+        }
+    }
+}

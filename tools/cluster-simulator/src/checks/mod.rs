@@ -1,0 +1,6 @@
+//! The invariants that need more than the clients' [history](crate::history).
+
+pub mod contents;
+pub mod deletion;
+pub mod health;
+pub mod replicas;

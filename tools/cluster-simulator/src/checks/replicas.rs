@@ -1,0 +1,103 @@
+//! What must hold for the replicas and the metadata at every moment.
+
+use std::collections::BTreeMap;
+
+use crate::host::pick;
+use chronik_base::NodeId;
+use chronik_log::{PartitionKey, PartitionLog};
+use chronik_meta::Image;
+
+use crate::host::time::sleep_ms;
+use crate::host::trace::{ensure, note};
+use crate::plan::{PartitionId, Topic};
+use crate::world::World;
+
+/// Every replica that could be elected has fsynced all committed records. A bug thus shows without the crash that would
+/// turn it into a loss.
+pub fn check_durability(world: &World, partition: PartitionId) {
+    let (image, key) = (world.image(), world.key_of(partition));
+    let Some(state) = image.partition(partition.topic.name(), partition.index) else { return };
+    let end = world.history.borrow_mut().partition(partition).end();
+    for &node in state
+        .isr
+        .iter()
+        .chain(&state.eligible_leaders)
+        .filter(|node| end > 0 && is_trusted(world, &image, **node))
+    {
+        let flushed =
+            world.inspect_log(node, key, |log| log.offline().is_none().then(|| log.flushed_offset()));
+        let epoch = world.inspect_log(node, key, PartitionLog::latest_epoch).flatten();
+        let known = world.machine(node).inspect(|broker| broker.quorum().image());
+        let known = known
+            .and_then(|image| Some(image.partition(partition.topic.name(), partition.index)?.leader_epoch));
+        ensure!(
+            epoch <= known,
+            "{partition}: node {node} has records of epoch {epoch:?}, and could still follow the leaders since {known:?}"
+        );
+        let flushed = flushed.flatten().unwrap_or(end);
+        ensure!(
+            flushed >= end || !world.state_of(partition).is_electable(node),
+            "{partition}: node {node} is electable with {flushed} durable records, but {end} are committed"
+        );
+    }
+}
+
+/// A restarted node checks its disks before it is unfenced.
+fn is_trusted(world: &World, image: &Image, node: NodeId) -> bool {
+    let running = world.machine(node).serving().zip(image.broker(node));
+    running.is_some_and(|((run, _), broker)| run.incarnation == broker.incarnation && !broker.fenced)
+        && world.restored.get() != Some(node)
+}
+
+/// Runs until the clients stop.
+pub async fn watch(world: &'static World) {
+    let (mut before, mut leaders) = (std::sync::Arc::<Image>::default(), BTreeMap::new());
+    while !world.is_ending.get() {
+        sleep_ms(20).await;
+        check_durability(world, pick(&Topic::Events.partitions()));
+        for partition in
+            Topic::Ledger.partitions().into_iter().filter(|_| world.plan.topics.contains(&Topic::Ledger))
+        {
+            note_high_watermark(world, partition);
+        }
+        let image = world.image();
+        if image.offset() == before.offset() {
+            continue;
+        }
+        for topic in image.topics() {
+            for (index, state) in topic
+                .partitions
+                .iter()
+                .filter(|(index, state)| before.partition(&topic.name, *index) != Some(state))
+            {
+                let chronik_meta::Partition { leader, leader_epoch, replicas, isr, eligible_leaders, .. } =
+                    state;
+                let name = format!("{}-{index}", topic.name);
+                note(format_args!(
+                    "{name}: leader {leader} in {leader_epoch}, ISR {isr:?} {eligible_leaders:?} of {replicas:?}"
+                ));
+                let key = PartitionKey { topic_id: topic.id, partition: index };
+                let first = *leaders.entry((key, *leader_epoch)).or_insert(*leader);
+                ensure!(first == *leader, "{name}: nodes {first} and {leader} lead in epoch {leader_epoch}");
+            }
+        }
+        ensure!(
+            !world.is_unfinalized.get() || image.data_format() <= 3,
+            "the data format rose before the upgrade was finalized"
+        );
+        let partitions =
+            world.plan.partitions().into_iter().filter(|partition| partition.topic != Topic::Lossy);
+        partitions.for_each(|partition| check_durability(world, partition));
+        before = image;
+    }
+}
+
+fn note_high_watermark(world: &World, partition: PartitionId) {
+    let high_watermarks = world
+        .nodes()
+        .into_iter()
+        .filter_map(|node| world.inspect_log(node, world.key_of(partition), PartitionLog::high_watermark));
+    let highest =
+        high_watermarks.fold(world.history.borrow_mut().partition(partition).high_watermark, i64::max);
+    world.history.borrow_mut().partition(partition).high_watermark = highest;
+}

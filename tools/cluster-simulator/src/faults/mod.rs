@@ -1,0 +1,97 @@
+//! The episodes of faults. Each begins with a healthy cluster, and ends its faults before it returns.
+
+mod data_loss;
+mod leadership;
+mod node;
+mod operator;
+
+use chronik_simulated_disk::Crash;
+
+use crate::checks::health::{ISOLATION_MS, check_isolation, check_reporting};
+use crate::host::tasks::{join_all, spawn};
+use crate::host::time::{after_ms, sleep_ms};
+use crate::host::{chance, pick, within};
+use crate::plan::Episode;
+use crate::world::World;
+use node::NodeFault;
+
+pub async fn run(world: &'static World, episode: Episode) {
+    use NodeFault::*;
+    match episode {
+        Episode::Storm => storm(world, within(6..25)).await,
+        Episode::FaultyNode => single(world, pick(&[Kill, PowerLoss, Shutdown, Pause, Isolation])).await,
+        Episode::FaultyDisk => single(world, pick(&[FullDisk, FailingReads, FailingWrites])).await,
+        Episode::HungDisk => single(world, HungDisk).await,
+        Episode::DeposedLeader => disturbed(world, leadership::depose(world)).await,
+        Episode::StaleCoordinator => disturbed(world, leadership::stale_coordinator(world)).await,
+        Episode::Elections => disturbed(world, leadership::elections(world)).await,
+        Episode::LaggingFollower => disturbed(world, leadership::lagging_follower(world)).await,
+        Episode::LateMarkers => disturbed(world, leadership::late_markers(world)).await,
+        Episode::Blackout => blackout(world).await,
+        Episode::DamagedFile => data_loss::damage_file(world).await,
+        Episode::DamagedReplicas => data_loss::damage_replicas(world).await,
+        Episode::LostDisk => data_loss::lose_disk(world).await,
+        Episode::RestoredDisk => data_loss::restore_disk(world).await,
+        Episode::LastReplica => data_loss::last_replica(world).await,
+    }
+}
+
+/// Sometimes adds a storm to an episode.
+async fn disturbed(world: &'static World, episode: impl Future<Output = ()>) {
+    tokio::join!(episode, storm(world, if chance(30) { within(4..16) } else { 0 }));
+}
+
+async fn storm(world: &'static World, events: u64) {
+    let mut running = Vec::new();
+    for _ in 0..events {
+        sleep_ms(within(if chance(30) { 0..20 } else { 0..800 })).await;
+        let (machine, ms) =
+            (world.machine(world.any_node()), within(if chance(50) { 10..600 } else { 600..5_000 }));
+        match within(0..20) {
+            0 => world.bucket.0.lock().failing_until_us = after_ms(2 * ms),
+            1..8 => running.push(spawn(operator::act(world))),
+            _ => {
+                running.push(spawn(pick(&NodeFault::ALL).inject(world, machine, pick(&machine.volumes), ms)))
+            }
+        }
+    }
+    join_all(running).await;
+}
+
+/// Meanwhile a topic is deleted and another created, which makes the faulty node apply metadata to its disks.
+async fn single(world: &'static World, fault: NodeFault) {
+    let controller = world.machine(1).inspect(|broker| broker.quorum().leader()).flatten();
+    let machine = world.machine(controller.filter(|_| chance(40)).unwrap_or_else(|| world.any_node()));
+    let volume = pick(&machine.volumes);
+    operator::replace_scratch_topic(world).await;
+    sleep_ms(300).await;
+    tokio::join!(
+        check_reporting(world, machine.id, &volume),
+        fault.inject(world, machine, volume.clone(), ISOLATION_MS),
+        check_isolation(world, machine.id),
+        async {
+            sleep_ms(within(0..3_000)).await;
+            operator::replace_scratch_topic(world).await;
+        },
+    );
+}
+
+/// Some nodes crash again while they recover.
+async fn blackout(world: &'static World) {
+    let preparation = spawn(storm(world, within(0..4)));
+    sleep_ms(within(0..1_000)).await;
+    let how = if world.plan.fsyncs { Crash::PowerLoss } else { Crash::KillUnflushed };
+    let restarts = world.machines.iter().map(|machine| {
+        machine.kill(how);
+        spawn(async move {
+            for _ in 0..within(0..3) {
+                machine.start().await;
+                sleep_ms(within(0..500)).await;
+                machine.kill(how);
+            }
+            sleep_ms(within(0..2_000)).await;
+            machine.start().await;
+        })
+    });
+    join_all(restarts.chain([preparation])).await;
+}

@@ -1,0 +1,237 @@
+//! The combination of features and faults that a seed picks.
+
+use std::fmt;
+
+use chronik_base::NodeId;
+use clap::ValueEnum;
+
+use crate::host::{chance, pick, within};
+
+pub const IO_TIMEOUT_MS: u64 = 2_000;
+pub const REPLICA_LAG_MS: u64 = 4_000;
+
+/// A period of faults, after which the cluster must become healthy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Episode {
+    /// Overlapping faults and operator actions.
+    Storm,
+    /// One faulty node, which must not affect the others.
+    FaultyNode,
+    /// One disk that fails reads or writes, or is full.
+    FaultyDisk,
+    /// One disk that hangs.
+    HungDisk,
+    /// A leader or coordinator keeps serving, unaware of its successor.
+    DeposedLeader,
+    /// The transaction coordinator misses its own replacement, or that of the partition leaders.
+    StaleCoordinator,
+    /// Leadership moves back and forth, while messages of earlier epochs are under way.
+    Elections,
+    /// A follower misses compaction and retention, and catches up slowly.
+    LaggingFollower,
+    /// Transaction markers and verifications arrive late.
+    LateMarkers,
+    /// All nodes crash at once.
+    Blackout,
+    /// A file of a log is lost, emptied or corrupt.
+    DamagedFile,
+    /// Two replicas are corrupt at different offsets.
+    DamagedReplicas,
+    /// A node's disks are replaced, or one is missing.
+    LostDisk,
+    /// A node's disks return to an older state.
+    RestoredDisk,
+    /// The last in-sync replica loses its page cache, and starts first.
+    LastReplica,
+}
+
+impl Episode {
+    fn destroys_data(self) -> bool {
+        matches!(
+            self,
+            Self::DamagedFile
+                | Self::DamagedReplicas
+                | Self::LostDisk
+                | Self::RestoredDisk
+                | Self::LastReplica
+        )
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Topic {
+    Events,
+    /// Compacted.
+    Table,
+    /// Written in transactions.
+    Ledger,
+    /// Has a short retention.
+    Expiring,
+    /// Allows unclean elections.
+    Lossy,
+}
+
+impl Topic {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Events => "events",
+            Self::Table => "table",
+            Self::Ledger => "ledger",
+            Self::Expiring => "expiring",
+            Self::Lossy => "lossy",
+        }
+    }
+
+    pub fn partitions(self) -> Vec<PartitionId> {
+        let count = if matches!(self, Self::Events | Self::Ledger) { 2 } else { 1 };
+        (0..count).map(|index| PartitionId { topic: self, index }).collect()
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct PartitionId {
+    pub topic: Topic,
+    pub index: i32,
+}
+
+impl fmt::Display for PartitionId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.topic.name(), self.index)
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GroupKind {
+    Classic,
+    Consumer,
+    Streams,
+    Share,
+}
+
+pub type Configs = Vec<(&'static str, String)>;
+
+#[derive(Debug)]
+pub struct Plan {
+    pub episodes: Vec<Episode>,
+    pub nodes: NodeId,
+    /// The nodes with higher ids are observers.
+    pub voters: NodeId,
+    pub directories: usize,
+    pub topics: Vec<Topic>,
+    pub groups: Vec<GroupKind>,
+    /// How often clients look a destination up although nothing failed. They then meet nodes with other metadata.
+    pub refresh_percent: u64,
+    pub is_tiered: bool,
+    /// False for `flush=os`.
+    pub fsyncs: bool,
+    /// Whether the cluster starts with data format 3 and `features.upgrade=manual`.
+    pub is_unfinalized: bool,
+    /// The only node that may lose data. With one, `min.insync.replicas` is 2, so another has every committed record.
+    pub victim: Option<NodeId>,
+    pub settings: Configs,
+}
+
+impl Plan {
+    /// With `only`, all episodes are of that kind.
+    pub fn pick(only: Option<Episode>) -> Self {
+        let any = || if chance(35) { Episode::Storm } else { pick(Episode::value_variants()) };
+        let episodes = Vec::from_iter((0..3).map(|_| only.unwrap_or_else(any)));
+        let nodes = pick(&[3, 3, 4, 5]);
+        let has_victim = episodes.iter().any(|episode| episode.destroys_data()) || chance(15);
+        let is_unfinalized = !has_victim && chance(15);
+        let topics = [
+            (Topic::Events, true),
+            (Topic::Table, episodes.contains(&Episode::LaggingFollower) || chance(50)),
+            (
+                Topic::Ledger,
+                episodes.contains(&Episode::LateMarkers)
+                    || episodes.contains(&Episode::StaleCoordinator)
+                    || chance(50),
+            ),
+            (Topic::Expiring, chance(25)),
+            (Topic::Lossy, !has_victim && chance(20)),
+        ];
+        let mut groups = vec![GroupKind::Classic, GroupKind::Consumer, GroupKind::Streams, GroupKind::Share];
+        groups.retain(|kind| chance(35) && (!is_unfinalized || *kind == GroupKind::Classic));
+        let mut plan = Self {
+            nodes,
+            voters: if nodes == 5 && chance(40) { 5 } else { 3 },
+            directories: if is_unfinalized { 1 } else { pick(&[1, 1, 2, 2, 3]) },
+            topics: topics.into_iter().filter_map(|(topic, exists)| exists.then_some(topic)).collect(),
+            groups,
+            refresh_percent: if episodes.contains(&Episode::StaleCoordinator) {
+                100
+            } else {
+                pick(&[2, 10, 10, 60])
+            },
+            is_tiered: !is_unfinalized && chance(40),
+            fsyncs: !episodes.contains(&Episode::LastReplica) && chance(85),
+            is_unfinalized,
+            victim: has_victim.then(|| 1 + within(0..nodes as u64) as NodeId),
+            episodes,
+            settings: Vec::new(),
+        };
+        plan.settings = plan.pick_settings();
+        plan
+    }
+
+    pub fn partitions(&self) -> Vec<PartitionId> {
+        self.topics.iter().flat_map(|topic| topic.partitions()).collect()
+    }
+
+    /// The intervals are short and the segments small, so that all background work happens within a seed.
+    fn pick_settings(&self) -> Configs {
+        let numbers = [
+            ("min.insync.replicas", if self.victim.is_some() { 2 } else { pick(&[1, 2]) }),
+            ("log.dir.io.timeout.ms", IO_TIMEOUT_MS),
+            ("replica.lag.time.max.ms", REPLICA_LAG_MS),
+            ("leader.imbalance.check.interval.seconds", pick(&[3, 300])),
+            ("checkpoint.interval.ms", pick(&[700, 3_000, 30_000])),
+            ("journal.memory.bytes", 1 << 20),
+            ("journal.direct.bytes", pick(&[300, 4_000, 64 << 10])),
+            ("max.open.files", pick(&[16, 2_048])),
+            ("log.segment.bytes", pick(&[6_000, 20_000, 100_000])),
+            ("log.index.interval.bytes", pick(&[200, 4_096])),
+            ("log.retention.check.interval.ms", 1_000),
+            ("log.cleaner.backoff.ms", 500),
+            ("log.scrubber.interval.ms", pick(&[10_000, 3_600_000])),
+            ("offsets.topic.num.partitions", 2),
+            ("offsets.topic.segment.bytes", 8_000),
+            ("transaction.state.log.num.partitions", 1),
+            ("transaction.state.log.segment.bytes", 8_000),
+            ("group.share.min.record.lock.duration.ms", 2_000),
+            ("group.share.record.lock.duration.ms", 2_000),
+            ("group.share.max.delivery.count.limit", 25),
+            ("remote.segment.bytes", pick(&[2_000, 50_000])),
+            ("remote.upload.interval.ms", pick(&[500, 2_000])),
+            ("remote.cache.disk.bytes", pick(&[0, 1 << 20])),
+        ];
+        let texts = [
+            ("flush", "os", !self.fsyncs),
+            ("features.upgrade", "manual", self.is_unfinalized),
+            ("fetch.verify.crcs", "true", self.victim.is_some()),
+            ("remote.storage.url", "file:///simulated", self.is_tiered),
+        ];
+        let texts = texts.into_iter().filter(|text| text.2).map(|(name, value, _)| (name, value.to_owned()));
+        numbers.into_iter().map(|(name, value)| (name, value.to_string())).chain(texts).collect()
+    }
+
+    pub fn pick_topic_configs(&self, topic: Topic) -> Configs {
+        let mut configs = match topic {
+            Topic::Events | Topic::Ledger => vec![],
+            Topic::Table => vec![
+                ("cleanup.policy", "compact"),
+                ("delete.retention.ms", "300"),
+                ("min.cleanable.dirty.ratio", "0.01"),
+                ("segment.ms", "700"),
+            ],
+            Topic::Expiring => vec![("retention.ms", "4000"), ("segment.ms", "1000")],
+            Topic::Lossy => vec![("unclean.leader.election.enable", "true"), ("min.insync.replicas", "1")],
+        };
+        if self.is_tiered && chance(75) {
+            configs.push(("remote.storage.enable", "true"));
+            configs.extend((topic != Topic::Table).then_some(("local.retention.ms", "2000")));
+        }
+        configs.into_iter().map(|(name, value)| (name, value.to_owned())).collect()
+    }
+}

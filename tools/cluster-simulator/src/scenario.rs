@@ -1,0 +1,72 @@
+//! One seed, from empty disks to empty disks.
+
+use chronik_base::{Capacity, Random};
+
+use crate::checks::health::wait_until_healthy;
+use crate::checks::{contents, deletion, replicas};
+use crate::clients::admin::create_topic;
+use crate::clients::connection::SimulatedClient;
+use crate::host::tasks::{join_all, spawn};
+use crate::host::time::{now_ms, sleep_ms};
+use crate::host::trace::{self, OrFail, note};
+use crate::host::{chance, executor, random, system, within};
+use crate::plan::{Episode, Plan};
+use crate::world::{World, eventually};
+use crate::{clients, faults};
+
+/// Runs a seed on a thread that has no hash keys yet, and returns its summary. A violation ends the process.
+pub fn run(seed: u64, only: Option<Episode>, is_traced: bool) -> String {
+    system::seed_entropy(seed);
+    trace::start(is_traced);
+    random(|random| *random = Random::new(seed));
+    let world = World::new(Plan::pick(only));
+    note(format_args!("{:?}", world.plan));
+    executor::run(async move {
+        form_cluster(world).await;
+        spawn(replicas::watch(world));
+        let clients = clients::start(world);
+        for &episode in &world.plan.episodes {
+            sleep_ms(within(500..2_000)).await;
+            wait_until_healthy(world).await;
+            note(format_args!("EPISODE {episode:?}"));
+            faults::run(world, episode).await;
+            wait_until_healthy(world).await;
+        }
+        note("the clients stop");
+        world.is_ending.set(true);
+        join_all(clients).await;
+        wait_until_healthy(world).await;
+        contents::check(world).await;
+        deletion::check(world).await;
+        // With the usual capacities, the metadata log grows for thousands of topics before a snapshot truncates it.
+        if Capacity::new(false, true).get() && chance(10) {
+            deletion::check_churn(world).await;
+        }
+    });
+    format!(
+        "{} records in {} s, trace {:08x}",
+        world.history.borrow().committed_count(),
+        now_ms() / 1_000,
+        trace::digest()
+    )
+}
+
+async fn form_cluster(world: &'static World) {
+    for machine in &world.machines[..world.plan.voters as usize] {
+        machine.start().await;
+    }
+    let id = async || {
+        Some(world.image().cluster_id()).filter(|id| !id.is_zero()).ok_or("no cluster has formed".to_owned())
+    };
+    let id = eventually(30_000, id).await;
+    world.machines.iter().for_each(|machine| machine.cluster_id.set(Some(id)));
+    wait_until_healthy(world).await;
+    let mut client = SimulatedClient::new(world);
+    for &topic in &world.plan.topics {
+        let configs = world.plan.pick_topic_configs(topic);
+        create_topic(&mut client, topic.name(), topic.partitions().len(), configs)
+            .await
+            .or_fail("CreateTopics fails");
+    }
+    wait_until_healthy(world).await;
+}

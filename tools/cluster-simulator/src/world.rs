@@ -1,0 +1,122 @@
+//! The state that clients, faults and checks share.
+
+use std::cell::{Cell, RefCell};
+use std::sync::Arc;
+
+use chronik_base::NodeId;
+use chronik_config::Settings;
+use chronik_log::LogDir;
+use chronik_log::{PartitionKey, PartitionLog};
+use chronik_meta::{Image, Partition};
+
+use crate::history::History;
+use crate::host::pick;
+use crate::host::store::Bucket;
+use crate::host::time::{after_ms, now_us, sleep_ms};
+use crate::host::trace::{OrFail, ensure};
+use crate::machine::Machine;
+use crate::plan::{PartitionId, Plan};
+
+pub struct World {
+    pub plan: &'static Plan,
+    pub machines: Vec<Machine>,
+    pub bucket: Bucket,
+    pub history: RefCell<History>,
+    /// Whether the clients finish their work and stop.
+    pub is_ending: Cell<bool>,
+    /// Whether the operator has yet to finalize the upgrade.
+    pub is_unfinalized: Cell<bool>,
+    /// A node that may lack committed records without knowing it yet.
+    pub restored: Cell<Option<NodeId>>,
+    newest_image: RefCell<Arc<Image>>,
+}
+
+impl World {
+    pub fn new(plan: Plan) -> &'static Self {
+        let (plan, bucket): (&Plan, _) = (Box::leak(Box::new(plan)), Bucket::default());
+        let pairs = Vec::from_iter(plan.settings.iter().map(|(name, value)| (*name, value.as_str())));
+        let settings = Settings::from_pairs(&pairs).or_fail("invalid settings");
+        Box::leak(Box::new(Self {
+            plan,
+            machines: (1..=plan.nodes)
+                .map(|id| Machine::new(id, plan, settings.clone(), bucket.clone()))
+                .collect(),
+            bucket,
+            history: RefCell::default(),
+            is_ending: Cell::default(),
+            is_unfinalized: plan.is_unfinalized.into(),
+            restored: Cell::default(),
+            newest_image: RefCell::default(),
+        }))
+    }
+
+    pub fn machine(&self, node: NodeId) -> &Machine {
+        &self.machines[node as usize - 1]
+    }
+
+    pub fn nodes(&self) -> Vec<NodeId> {
+        (1..=self.plan.nodes).collect()
+    }
+
+    pub fn any_node(&self) -> NodeId {
+        pick(&self.nodes())
+    }
+
+    /// Returns the newest metadata that any node has shown.
+    pub fn image(&self) -> Arc<Image> {
+        let images =
+            self.machines.iter().filter_map(|machine| machine.inspect(|broker| broker.quorum().image()));
+        let mut newest = self.newest_image.borrow_mut();
+        for image in images {
+            if image.offset() > newest.offset() {
+                *newest = image;
+            }
+        }
+        newest.clone()
+    }
+
+    pub fn state_of(&self, partition: PartitionId) -> Partition {
+        let image = self.image();
+        image
+            .partition(partition.topic.name(), partition.index)
+            .or_fail(format_args!("{partition} is gone"))
+            .clone()
+    }
+
+    pub fn key_of(&self, partition: PartitionId) -> PartitionKey {
+        let image = self.newest_image.borrow();
+        let topic = image.topic(partition.topic.name()).or_fail(format_args!("{partition} is gone"));
+        PartitionKey { topic_id: topic.id, partition: partition.index }
+    }
+
+    /// Looks at a node's log. During a move between directories, that is the longer copy.
+    pub fn inspect_log<T>(
+        &self,
+        node: NodeId,
+        key: PartitionKey,
+        look: impl FnOnce(&PartitionLog) -> T,
+    ) -> Option<T> {
+        self.machine(node).inspect(|broker| {
+            let copies = broker
+                .replicas()
+                .storage()
+                .log_dirs()
+                .iter()
+                .filter_map(LogDir::manager)
+                .filter_map(|dir| dir.partition(&key));
+            copies.max_by_key(|log| (log.flushed_offset(), log.high_watermark())).map(|log| look(&log))
+        })?
+    }
+}
+
+/// Retries until `attempt` succeeds. After `ms`, its error is the seed's violation.
+pub async fn eventually<T>(ms: u64, mut attempt: impl AsyncFnMut() -> Result<T, String>) -> T {
+    let deadline_us = after_ms(ms);
+    loop {
+        match attempt().await {
+            Ok(result) => return result,
+            Err(problem) => ensure!(now_us() < deadline_us, "after {ms} ms, {problem}"),
+        }
+        sleep_ms(200).await;
+    }
+}
