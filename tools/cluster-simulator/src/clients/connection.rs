@@ -78,7 +78,7 @@ pub struct SimulatedClient {
     pub node: NodeId,
     /// The number of requests without a response, which may still take effect.
     pub timeouts: u64,
-    /// The only node that it asks for metadata, and sends administrative requests.
+    /// The only node that gets its metadata requests and administrative requests.
     pub bootstrap: Option<NodeId>,
     routes: BTreeMap<Destination, NodeId>,
     /// Older metadata is ignored (KIP-320).
