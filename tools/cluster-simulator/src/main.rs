@@ -33,7 +33,7 @@ const SEED_TIMEOUT: Duration = Duration::from_secs(600);
 #[derive(Parser)]
 struct Arguments {
     /// The first seed.
-    #[arg(long, default_value_t = 1)]
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(..1 << 63))]
     from: u64,
     /// The number of seeds; with mutants, the number within which each must be caught.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
@@ -45,13 +45,13 @@ struct Arguments {
     #[arg(long, conflicts_with_all = ["from", "seeds", "mutants"])]
     seed: Option<u64>,
     /// Prints the seed's faults, failed requests and node logs.
-    #[arg(long, requires = "seed")]
+    #[arg(long, requires = "seed", conflicts_with_all = ["from", "seeds", "minutes", "mutants"])]
     trace: bool,
     /// Makes all episodes of this kind.
     #[arg(long, conflicts_with = "mutants")]
     episode: Option<Episode>,
     /// Explores the interleavings of the log's threads with shuttle, instead of a cluster.
-    #[arg(long, conflicts_with_all = ["mutants", "episode", "trace"])]
+    #[arg(long, conflicts_with_all = ["mutants", "mutant", "episode", "trace"])]
     wakeups: bool,
     /// Injects the known bugs one at a time, and checks that each is caught.
     #[arg(long)]
@@ -107,4 +107,18 @@ fn run_here(seed: u64, variant: Variant, is_traced: bool) -> ! {
     }
     std::thread::sleep(SEED_TIMEOUT);
     trace::fail("the simulation itself hangs")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn flags_that_would_have_no_effect_are_rejected() {
+        let parses = |flags: &str| Arguments::try_parse_from(format!("simulator {flags}").split(' ')).is_ok();
+        assert!(parses("--seed 7 --trace --mutant ObjectsKept"));
+        for flags in ["--trace --seeds 1", "--from 18446744073709551615", "--wakeups --mutant ObjectsKept"] {
+            assert!(!parses(flags), "{flags}");
+        }
+    }
 }

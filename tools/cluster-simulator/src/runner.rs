@@ -39,7 +39,8 @@ impl Variant {
             Focus::Only(episode) => {
                 episode.to_possible_value().map(|name| format!("--episode={}", name.get_name()))
             }
-            Focus::Wakeups => Some("--wakeups".to_owned()),
+            // Its mutant implies the flag.
+            Focus::Wakeups => self.mutant.is_none().then(|| "--wakeups".to_owned()),
         });
         command.args(self.mutant.map(|name| format!("--mutant={name}")));
         command

@@ -19,6 +19,10 @@ pub async fn read_replica(
     let (mut client, mut entries, mut offset, mut end) = (SimulatedClient::new(world), Vec::new(), 0, None);
     let committed = world.history.borrow_mut().partition(partition).end();
     eventually(90_000, async || {
+        if partition.topic == Topic::Table {
+            // A read that takes longer than `delete.retention.ms` may miss tombstones.
+            (offset, entries) = (0, Vec::new());
+        }
         let result: Reply = async {
             let end = *end.get_or_insert(list_offset(&mut client, partition, LATEST).await?);
             ensure!(end >= committed, "{partition} ends at {end}, but {committed} records were committed");
