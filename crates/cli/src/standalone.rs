@@ -186,7 +186,15 @@ fn with_moved_targets(filter: &str) -> String {
     filter.to_owned() + &added.collect::<String>()
 }
 
-fn log_to_stderr(filter: &str, format: LogFormat) -> Result<(), StartError> {
+/// Returns whether a filter is one word that is no level. It would select only the target of that name.
+fn is_unknown_level(filter: &str) -> bool {
+    filter.chars().all(char::is_alphabetic)
+        && filter.parse::<tracing::level_filters::LevelFilter>().is_err()
+        && !["chronik", "openraft"].contains(&filter)
+}
+
+fn log_to_stderr(setting: &str, format: LogFormat) -> Result<(), StartError> {
+    let filter = &if is_unknown_level(setting) { format!("info,{setting}") } else { setting.to_owned() };
     // openraft logs every heartbeat and every failed call. The node's own log lines cover what operators need.
     let with_library =
         if filter.contains("openraft") { filter.to_owned() } else { format!("{filter},openraft=off") };
@@ -205,6 +213,9 @@ fn log_to_stderr(filter: &str, format: LogFormat) -> Result<(), StartError> {
         LogFormat::Json => {
             lines.json().flatten_event(true).with_current_span(false).finish().with(injector).init()
         }
+    }
+    if is_unknown_level(setting) {
+        tracing::warn!(value = setting, "log.level is not error, warn, info, debug or trace; using info");
     }
     Ok(())
 }
@@ -319,6 +330,12 @@ mod tests {
             ),
             "{filter}"
         );
+    }
+
+    #[test]
+    fn a_mistyped_level_is_recognized() {
+        assert!(["inf", "warning"].into_iter().all(is_unknown_level));
+        assert!(!["INFO", "off", "chronik", "chronik_log", "warn,hyper"].into_iter().any(is_unknown_level));
     }
 
     #[test]
