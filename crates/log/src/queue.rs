@@ -54,8 +54,8 @@ pub(crate) struct QueuedEntry {
     pub(crate) max_timestamp: i64,
 }
 
-/// A partition's share of a group.
-pub(crate) struct PartitionShare<P> {
+/// A partition's entries in a group.
+pub(crate) struct PartitionEntries<P> {
     pub(crate) partition: Arc<P>,
     /// The log end offset after this share.
     pub(crate) end: i64,
@@ -99,7 +99,7 @@ pub(crate) struct AppendGroup<P> {
     /// Bytes of batches, direct ones included.
     pub(crate) batch_bytes: u64,
     pub(crate) entries: Vec<QueuedEntry>,
-    pub(crate) parts: Vec<PartitionShare<P>>,
+    pub(crate) parts: Vec<PartitionEntries<P>>,
     pub(crate) directs: Vec<DirectWrite>,
     /// Sequence number of the group's last entry.
     pub(crate) last_sequence: u64,
@@ -483,7 +483,12 @@ impl<P> QueueState<P> {
         }
         mark.group = self.group.id;
         mark.part = self.group.parts.len() as u32;
-        self.group.parts.push(PartitionShare { partition: partition.clone(), end, first: NONE, last: NONE });
+        self.group.parts.push(PartitionEntries {
+            partition: partition.clone(),
+            end,
+            first: NONE,
+            last: NONE,
+        });
         mark.part
     }
 

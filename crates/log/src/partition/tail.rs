@@ -13,7 +13,7 @@ use crate::counters::{count, uncount};
 use crate::disk::{OpenMode, flush};
 use crate::entry::{ENTRY_HEADER, JournalEntryKind, JournalPosition};
 use crate::index::{ENTRY_SIZE, IndexCursor};
-use crate::queue::{AppendGroup, NONE, PartitionShare};
+use crate::queue::{AppendGroup, NONE, PartitionEntries};
 use crate::segment::Sealed;
 
 /// Bytes of a segment that are written and fsynced at a time.
@@ -31,7 +31,7 @@ impl PartitionLog {
     /// the journal file. Returns the memory used, in bytes.
     pub(crate) fn keep_tail(
         self: &Arc<Self>,
-        part: &PartitionShare<Self>,
+        part: &PartitionEntries<Self>,
         group: &AppendGroup<Self>,
         ends: &[u64],
     ) -> u64 {
@@ -363,7 +363,7 @@ mod tests {
             size: batch.len() as u32,
             max_timestamp: 1,
         });
-        let part = PartitionShare { partition: log.clone(), end: 1, first: 0, last: 0 };
+        let part = PartitionEntries { partition: log.clone(), end: 1, first: 0, last: 0 };
         let unspilled = || log.shared.counters.unspilled.load(Ordering::Relaxed);
         assert_eq!(log.keep_tail(&part, &group, &[1]), unspilled());
         log.spill().unwrap();
