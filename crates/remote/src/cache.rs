@@ -1,9 +1,11 @@
 //! Keeps parts of objects in memory within a budget, and loads each only once at a time.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use chronik_base::TopicId;
 use chronik_base::sync::Mutex;
 use chronik_store::ObjectStore;
 use lru::LruCache;
@@ -12,6 +14,7 @@ use tokio::sync::{OnceCell, Semaphore};
 use crate::disk_cache::DiskCache;
 use crate::error::RemoteError;
 use crate::format::{Extent, Manifest, RemoteIndex};
+use crate::names::PartitionPrefix;
 
 /// The charge for an entry's bookkeeping, and for a load of unknown size.
 const ENTRY_BYTES: u64 = 512;
@@ -42,6 +45,8 @@ pub(crate) struct PartCache {
 
 struct CacheEntries {
     by_key: LruCache<PartKey, CacheEntry>,
+    /// The topics that may have parts here or on disk.
+    topics: BTreeSet<TopicId>,
     bytes: u64,
     /// The size of the prefetched parts that no reader has used yet.
     unread_bytes: u64,
@@ -58,8 +63,16 @@ impl CacheEntries {
     fn entry(&mut self, key: &PartKey) -> &mut CacheEntry {
         self.by_key.get_or_insert_mut_ref(key, || {
             self.bytes += ENTRY_BYTES;
+            self.topics.extend(PartitionPrefix::topic_of(&key.0));
             CacheEntry { bytes: ENTRY_BYTES, ..CacheEntry::default() }
         })
+    }
+
+    fn evict_topics(&mut self, topics: &BTreeSet<TopicId>) {
+        for evicted in remove_topics(&mut self.by_key, topics) {
+            self.bytes -= evicted.bytes;
+            self.unread_bytes -= evicted.unread_bytes;
+        }
     }
 
     /// Evicts down to `most` bytes. The latest entry stays, so that a batch above the budget can be read.
@@ -74,6 +87,14 @@ impl CacheEntries {
     }
 }
 
+/// Removes and returns the entries of these topics.
+pub(crate) fn remove_topics<V>(parts: &mut LruCache<PartKey, V>, topics: &BTreeSet<TopicId>) -> Vec<V> {
+    let is_selected =
+        |key: &&PartKey| PartitionPrefix::topic_of(&key.0).is_some_and(|topic| topics.contains(&topic));
+    let keys = Vec::from_iter(parts.iter().map(|(key, _)| key).filter(is_selected).cloned());
+    keys.iter().filter_map(|key| parts.pop(key)).collect()
+}
+
 fn size_of(key: &PartKey) -> u64 {
     key.1.as_ref().map_or(DOCUMENT_BYTES, |range| range.end.saturating_sub(range.start))
 }
@@ -81,7 +102,12 @@ fn size_of(key: &PartKey) -> u64 {
 impl PartCache {
     pub(crate) fn new(store: Arc<dyn ObjectStore>, budget: u64, disk: Option<DiskCache>) -> Self {
         let quarter = (budget / 4).clamp(1 << 10, 1 << 40);
-        let entries = CacheEntries { by_key: LruCache::unbounded(), bytes: 0, unread_bytes: 0 };
+        let entries = CacheEntries {
+            by_key: LruCache::unbounded(),
+            topics: BTreeSet::new(),
+            bytes: 0,
+            unread_bytes: 0,
+        };
         Self {
             store,
             disk: disk.map(Arc::new),
@@ -98,6 +124,17 @@ impl PartCache {
     /// Returns the size of the entries in memory, and on disk.
     pub(crate) fn bytes(&self) -> (u64, u64) {
         (self.entries.lock().bytes, self.disk.as_ref().map_or(0, |disk| disk.bytes()))
+    }
+
+    pub(crate) async fn evict_topics(&self, is_deleted: impl Fn(&TopicId) -> bool) {
+        let deleted = BTreeSet::from_iter(self.entries.lock().topics.extract_if(.., is_deleted));
+        if deleted.is_empty() {
+            return;
+        }
+        self.entries.lock().evict_topics(&deleted);
+        if let Some(disk) = &self.disk {
+            disk.evict_topics(deleted).await;
+        }
     }
 
     /// Loads and decodes a part, and also returns its size. The disk has only parts of segments.

@@ -1,11 +1,13 @@
 //! Keeps parts of segments in local files within a budget. A failure only costs a request to the store.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_base::TopicId;
 use chronik_base::sync::Mutex;
 use chronik_files::Host;
 use chronik_files::disk::OpenMode;
@@ -13,7 +15,7 @@ use chronik_tasks::ThreadGroup;
 use lru::LruCache;
 use tokio::time::{Instant, timeout};
 
-use crate::cache::PartKey;
+use crate::cache::{PartKey, remove_topics};
 
 /// The least charge for a file. It also bounds the memory for the index at about 0.5 % of the budget.
 const FILE_BYTES_MIN: u64 = 64 << 10;
@@ -78,6 +80,16 @@ impl DiskCache {
         self.on_disk(move || cache.write(key, &bytes)).await;
     }
 
+    /// Waits for the disk without a timeout.
+    pub(crate) async fn evict_topics(self: &Arc<Self>, topics: BTreeSet<TopicId>) {
+        let cache = self.clone();
+        let evict = move || {
+            let evicted = remove_topics(&mut cache.files.lock().by_key, &topics);
+            evicted.into_iter().for_each(|file| cache.remove(file));
+        };
+        let _ = self.threads.run(evict).await;
+    }
+
     /// Returns `None` if the disk does not respond.
     async fn on_disk<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
         if self.timed_out_at.lock().is_some_and(|at| at.elapsed() < BYPASS) {
@@ -116,10 +128,14 @@ impl DiskCache {
             Ok(()) => self.files.lock().by_key.put(key, (number, charge)),
             Err(_) => Some((number, charge)),
         };
-        if let Some((number, charge)) = unused {
-            let _ = self.host.disk().remove(&self.path(number));
-            self.files.lock().bytes -= charge;
+        if let Some(file) = unused {
+            self.remove(file);
         }
+    }
+
+    fn remove(&self, (number, charge): (u64, u64)) {
+        let _ = self.host.disk().remove(&self.path(number));
+        self.files.lock().bytes -= charge;
     }
 
     fn path(&self, number: u64) -> PathBuf {

@@ -45,6 +45,11 @@ impl PartitionPrefix {
         format!("{}-{leader_epoch}-{base}-{end}-{crc:08x}.{suffix}", owner.numbered(*manifest))
     }
 
+    /// Returns the topic in a key.
+    pub(crate) fn topic_of(key: &str) -> Option<TopicId> {
+        Uuid::from_hex(key.split('/').nth(1)?)
+    }
+
     /// Returns the first offset in the key of a segment or page.
     pub(crate) fn base_of(key: &str) -> Option<i64> {
         key.rsplit('-').nth(2)?.parse().ok()

@@ -78,6 +78,11 @@ impl RemoteReader {
         self.cache.bytes()
     }
 
+    /// Frees the cached data of deleted topics, in memory and on disk.
+    pub async fn evict_topics(&self, is_deleted: impl Fn(&chronik_base::TopicId) -> bool) {
+        self.cache.evict_topics(is_deleted).await;
+    }
+
     /// Runs a read. If another cluster has deleted an object that it needs, repeats it with that cluster's latest
     /// manifest. The read gets the prefix of the manifest.
     async fn with_manifest<T, F: Future<Output = Result<T, RemoteError>>>(

@@ -50,6 +50,7 @@ impl RemoteStorage {
     pub fn start(&self) {
         if let Ok(uploader) = self.state.uploader() {
             tokio::spawn(Uploader::run(Arc::downgrade(uploader)));
+            tokio::spawn(TieredStore::clean_cache(uploader.store.reader(), Arc::downgrade(&self.context)));
             tokio::spawn(TieredStore::maintain(uploader.store.clone(), Arc::downgrade(&self.context)));
         }
     }

@@ -23,6 +23,7 @@ const PROBE_WAIT: Duration = Duration::from_secs(3);
 /// The interval between checks, and between retries of those that need requests.
 const TICK: Duration = Duration::from_millis(250);
 const RETRY: Duration = Duration::from_secs(1);
+const CLEAN_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The node's object store.
 pub struct TieredStore {
@@ -174,6 +175,18 @@ impl TieredStore {
             *store.problem.lock() = outcome.err();
             drop((context, image));
             tokio::time::sleep(wait).await;
+        }
+    }
+
+    /// Evicts deleted topics from the read cache. This repeats, because a read may complete after the deletion.
+    pub(crate) async fn clean_cache(reader: RemoteReader, weak: Weak<TieringContext>) {
+        while let Some(image) = weak.upgrade().map(|context| context.metadata.image()) {
+            reader
+                .evict_topics(move |topic| {
+                    image.topic_by_id(topic).is_none() && !mutant::is_planted("CacheKept")
+                })
+                .await;
+            tokio::time::sleep(CLEAN_INTERVAL).await;
         }
     }
 

@@ -16,6 +16,7 @@ pub const MUTANTS: &[(&str, Focus)] = &[
     ("FailedDiskUnreported", Only(FaultyDisk)),
     ("FeedKeepsPartition", Only(Elections)),
     ("ObjectsKept", Only(Elections)),
+    ("CacheKept", Only(Elections)),
     // Replication and metadata.
     ("AckBeforeFlush", Only(Storm)),
     ("LeaderAlone", Only(Storm)),

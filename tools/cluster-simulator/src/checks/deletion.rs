@@ -49,7 +49,9 @@ pub async fn check(world: &'static World) {
         for machine in &world.machines {
             let files = machine.volumes.iter().flat_map(|volume| volume.contents().files());
             let mut names = files.map(|(path, _)| path.display().to_string());
-            let holds_records = |name: &str| name.contains("/partitions/") || name.contains("/truncated/");
+            let holds_records = |name: &str| {
+                ["/partitions/", "/truncated/", "/remote-cache/"].iter().any(|dir| name.contains(dir))
+            };
             if let Some(name) = names.find(|name| holds_records(name) && is_deleted(name)) {
                 return Err(format!("node {} keeps {name} of a deleted topic", machine.id));
             }
