@@ -12,6 +12,7 @@
 //! - The response lists unfenced brokers, and those fenced within the last five seconds.
 //! - A partition whose leader is fenced, or whose leader's process this node just saw exit, has leader -1 and
 //!   `LEADER_NOT_AVAILABLE`.
+//! - In its first three seconds, a node waits up to 500 ms for missing leaders, because librdkafka caches their absence.
 //! - Replicas on fenced brokers are offline. Version 0 has no field for those, so it omits them and returns
 //!   `REPLICA_NOT_AVAILABLE`.
 //! - Addresses are those of the client's listener. Brokers without that listener are omitted, and the partitions that
@@ -55,6 +56,8 @@ const LISTENER_NOT_FOUND_FROM: i16 = 6;
 
 /// How long a node's first clients wait for the cluster to admit it.
 const FORMATION_WAIT: Duration = Duration::from_secs(3);
+/// How long they wait for partitions that have no leader.
+const ELECTION_WAIT: Duration = Duration::from_millis(500);
 
 pub(crate) fn handle(
     call: &Call<'_>,
@@ -94,6 +97,7 @@ pub(crate) fn handle(
         // Clients cache a response without brokers or leaders: librdkafka for up to 15 minutes.
         return call.spawn_response(async move {
             cluster.formed(FORMATION_WAIT).await;
+            wait_for_leaders(&cluster, &request).await;
             if cluster.image().cluster_id().is_zero() {
                 let mut body = build_response(&cluster, &request, &query).body;
                 let unknown = ErrorCode::UnknownTopicOrPartition.code();
@@ -109,7 +113,7 @@ pub(crate) fn handle(
     }
     let (internal, missing): (Vec<Str>, Vec<Str>) =
         query.creation.allowed.iter().cloned().partition(|name| is_internal(name));
-    if internal.is_empty() && missing.is_empty() {
+    if internal.is_empty() && missing.is_empty() && !expects_leaders(&cluster, &request) {
         // Build the response when it is sent. It may queue behind produces that wait for a failed replica, and would be
         // stale by then.
         return call.in_turn(move || build_response(&cluster, &request, &query));
@@ -126,6 +130,7 @@ pub(crate) fn handle(
         if !missing.is_empty() {
             query.requester.now().record(administration.create_missing_topics(missing).await);
         }
+        wait_for_leaders(&cluster, &request).await;
         let mut response = build_response(&cluster, &request, &query);
         for topic in &mut response.body.topics {
             if topic.error_code == 0 && topic.name.as_ref().is_some_and(|name| deleted.contains(name)) {
@@ -135,6 +140,29 @@ pub(crate) fn handle(
         }
         responder.frame_of(&response)
     })
+}
+
+/// Returns whether this node has just started, and a requested partition has no leader. When a whole cluster restarts,
+/// that is so between the registration of the last in-sync replica and its unfencing.
+fn expects_leaders(cluster: &Cluster, request: &MetadataRequest) -> bool {
+    let image = cluster.image();
+    let lacks_leader = |topic: &Arc<Topic>| topic.partitions.iter().any(|(_, state)| state.leader < 0);
+    cluster.uptime() < FORMATION_WAIT
+        && match &request.topics {
+            None => image.topics().any(lacks_leader),
+            Some(topics) => {
+                topics.iter().filter_map(|topic| image.topic(topic.name.as_ref()?)).any(lacks_leader)
+            }
+        }
+}
+
+async fn wait_for_leaders(cluster: &Cluster, request: &MetadataRequest) {
+    let elected = async {
+        while expects_leaders(cluster, request) {
+            tokio::time::sleep(ELECTION_WAIT / 20).await;
+        }
+    };
+    let _ = tokio::time::timeout(ELECTION_WAIT, elected).await;
 }
 
 /// Removes duplicate topics. A topic's entry is many times longer than its name, so a few megabytes of one repeated

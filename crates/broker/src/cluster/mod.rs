@@ -124,10 +124,14 @@ impl Cluster {
         self.metadata.image()
     }
 
+    pub(crate) fn uptime(&self) -> Duration {
+        Duration::from_millis(self.node.now_ms().saturating_sub(self.started_ms))
+    }
+
     /// Returns whether this node started less than `within` ago, and the cluster has not admitted it or enabled
     /// its features yet.
     pub(crate) fn is_starting(&self, within: Duration) -> bool {
-        Duration::from_millis(self.node.now_ms().saturating_sub(self.started_ms)) < within
+        self.uptime() < within
             && (self.metadata.quorum().not_ready().is_some() || self.metadata.has_due_features())
     }
 
