@@ -4,8 +4,10 @@
 //! uses the disk, or is preempted at a lock. A task cannot be suspended there, so it runs the threads inline instead.
 
 use std::cell::{Cell, RefCell};
+use std::pin::pin;
 use std::ptr::NonNull;
 use std::rc::Rc;
+use std::task::{Context, Waker};
 use std::time::Duration;
 
 use chronik_base::NodeId;
@@ -131,10 +133,14 @@ impl Process {
             return self.enter(|| self.step_thread());
         }
         if has_tasks {
-            let elapsed = Duration::from_micros(now_us() - self.polled_us.replace(now_us()));
-            self.enter(|| self.runtime.block_on(tokio::time::advance(elapsed)));
+            self.enter(|| self.runtime.block_on(self.advance_clock()));
         }
         has_tasks
+    }
+
+    /// Brings the runtime's clock up to date, and then yields to its tasks.
+    fn advance_clock(&self) -> impl Future<Output = ()> {
+        tokio::time::advance(Duration::from_micros(now_us() - self.polled_us.replace(now_us())))
     }
 
     fn expire_waits(&self) {
@@ -251,7 +257,13 @@ impl Scheduler for Coroutines {
         process.next_deadline_us.set(process.next_deadline_us.get().min(deadline_us));
         match thread {
             Some(thread) => thread.suspend(),
-            None => process.block_task(timeout.is_some()),
+            None => {
+                process.block_task(timeout.is_some());
+                if now_us() >= deadline_us {
+                    // The task must see that its deadline has passed. The first poll advances the clock.
+                    let _ = pin!(process.advance_clock()).poll(&mut Context::from_waker(Waker::noop()));
+                }
+            }
         }
     }
 
