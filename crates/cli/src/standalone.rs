@@ -1,5 +1,6 @@
 //! `chronik start`, `standalone` and `raft-cluster`: run a node until it is stopped.
 
+mod log_filter;
 mod panic_hook;
 
 use std::io::{IsTerminal, Write};
@@ -165,42 +166,10 @@ fn start(mode: Option<Mode>, args: &SettingArgs, matches: &ArgMatches) -> Result
     result
 }
 
-/// Extends the directives for `chronik_broker` to the modules that were part of it in version 0.2.0.
-fn with_moved_targets(filter: &str) -> String {
-    const MOVED: [(&str, &str); 6] = [
-        ("chronik_broker::replicas", "chronik_partitions"),
-        ("chronik_broker::replicas::tiering", "chronik_tiering::uploads"),
-        ("chronik_broker::replicas::tiered_store", "chronik_tiering::store"),
-        ("chronik_broker::remote_storage", "chronik_tiering"),
-        ("chronik_broker::metadata", "chronik_context::metadata"),
-        ("chronik_broker::settings", "chronik_context::settings"),
-    ];
-    let directives = filter.split(',').map(|one| one.trim().split_once('=').unwrap_or((one, "trace")));
-    let added = MOVED.iter().filter_map(|(old, new)| {
-        let matching =
-            directives.clone().filter(|(target, _)| old.starts_with(target) || new.starts_with(target));
-        // The longest target wins, and a new name wins over an old one.
-        let (target, level) = matching.max_by_key(|(target, _)| (!old.starts_with(target), target.len()))?;
-        (!new.starts_with(target)).then(|| format!(",{new}={level}"))
-    });
-    filter.to_owned() + &added.collect::<String>()
-}
-
-/// Returns whether a filter is one word that is no level. It would select only the target of that name.
-fn is_unknown_level(filter: &str) -> bool {
-    filter.chars().all(char::is_alphabetic)
-        && filter.parse::<tracing::level_filters::LevelFilter>().is_err()
-        && !["chronik", "openraft"].contains(&filter)
-}
-
 fn log_to_stderr(setting: &str, format: LogFormat) -> Result<(), StartError> {
-    let filter = &if is_unknown_level(setting) { format!("info,{setting}") } else { setting.to_owned() };
-    // openraft logs every heartbeat and every failed call. The node's own log lines cover what operators need.
-    let with_library =
-        if filter.contains("openraft") { filter.to_owned() } else { format!("{filter},openraft=off") };
-    let filter = EnvFilter::builder().parse(with_moved_targets(&with_library)).map_err(|error| {
+    let filter = EnvFilter::builder().parse(log_filter::directives(setting)).map_err(|error| {
         StartError::Config(format!(
-            "log.level = {filter:?}: {error}; expected error, warn, info, debug or trace, or a filter such as info,chronik_log=debug"
+            "log.level = {setting:?}: {error}; expected error, warn, info, debug or trace, or a filter such as info,chronik_log=debug"
         ))
     })?;
     let is_colored = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
@@ -214,7 +183,7 @@ fn log_to_stderr(setting: &str, format: LogFormat) -> Result<(), StartError> {
             lines.json().flatten_event(true).with_current_span(false).finish().with(injector).init()
         }
     }
-    if is_unknown_level(setting) {
+    if log_filter::is_unknown_level(setting) {
         tracing::warn!(value = setting, "log.level is not error, warn, info, debug or trace; using info");
     }
     Ok(())
@@ -315,28 +284,6 @@ fn in_words(reason: StopReason) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_filter_for_the_broker_covers_its_former_modules() {
-        assert_eq!(
-            with_moved_targets("info,chronik=warn,chronik_broker::audit=off"),
-            "info,chronik=warn,chronik_broker::audit=off"
-        );
-        let filter =
-            with_moved_targets("chronik_broker::replicas=debug,chronik_broker=warn,chronik_tiering=off");
-        assert!(
-            filter.ends_with(
-                "=off,chronik_partitions=debug,chronik_context::metadata=warn,chronik_context::settings=warn"
-            ),
-            "{filter}"
-        );
-    }
-
-    #[test]
-    fn a_mistyped_level_is_recognized() {
-        assert!(["inf", "warning"].into_iter().all(is_unknown_level));
-        assert!(!["INFO", "off", "chronik", "chronik_log", "warn,hyper"].into_iter().any(is_unknown_level));
-    }
 
     #[test]
     fn the_help_lists_every_exit_code() {
