@@ -247,6 +247,8 @@ pub struct PartitionStatus {
     pub isr: Vec<NodeId>,
     /// Replicas that left the ISR and still hold every committed record (KIP-966).
     pub eligible_leaders: Vec<NodeId>,
+    /// Replicas whose node reports their log directory as missing or failed.
+    pub offline_replicas: Vec<NodeId>,
     /// Replicas that a reassignment adds.
     pub adding: Vec<NodeId>,
     /// Replicas that a reassignment removes.

@@ -153,7 +153,9 @@ impl ClusterStatus {
         );
         let start = |ids: &[NodeId]| format!("start {}: the acknowledged records are there.", nodes(ids));
         let replicas: BTreeSet<NodeId> = offline.iter().flat_map(|p| &p.replicas).copied().collect();
+        let without_disk = nodes_with_offline_replicas(&offline, &holders);
         let (advice, action) = match (down.is_empty(), electable.is_empty()) {
+            (true, _) if !without_disk.is_empty() => (Advice::RepairDisk, restore_directory(&without_disk)),
             (false, false) => {
                 (Advice::StartOrElectUnclean, format!("{} If that disk is lost, {elect}", start(&down)))
             }
@@ -199,10 +201,13 @@ impl ClusterStatus {
         let missing: BTreeSet<NodeId> =
             under.iter().flat_map(|p| p.replicas.iter().filter(|id| !p.isr.contains(id))).copied().collect();
         let (down, behind): (Vec<NodeId>, Vec<NodeId>) = missing.iter().partition(|id| self.is_down(**id));
-        let (advice, action) = if down.is_empty() {
-            (Advice::WaitForReplicas, wait_for_replicas(&behind))
-        } else {
+        let without_disk = nodes_with_offline_replicas(&under, &missing);
+        let (advice, action) = if !down.is_empty() {
             (Advice::StartNodes, format!("start {}", nodes(&down)))
+        } else if !without_disk.is_empty() {
+            (Advice::RepairDisk, restore_directory(&without_disk))
+        } else {
+            (Advice::WaitForReplicas, wait_for_replicas(&behind))
         };
         let total = self.totals.under_min_isr.saturating_sub(self.totals.offline).max(under.len() as u64);
         Some(Problem {
@@ -389,17 +394,22 @@ impl ClusterStatus {
 
     /// Reports replicas that are out of sync although their node is up.
     fn out_of_sync(&self) -> Vec<Problem> {
-        let mut by_node: BTreeMap<NodeId, u64> = BTreeMap::new();
+        let mut by_node: BTreeMap<(NodeId, bool), u64> = BTreeMap::new();
         for partition in self.partitions.iter().filter(|p| !p.is_offline()) {
             for id in &partition.replicas {
                 if !partition.isr.contains(id) && !partition.adding.contains(id) && !self.is_down(*id) {
-                    *by_node.entry(*id).or_default() += 1;
+                    *by_node.entry((*id, partition.offline_replicas.contains(id))).or_default() += 1;
                 }
             }
         }
-        let problem = |(id, number): (NodeId, u64)| {
-            let cause = self.followers.iter().filter(|f| f.id == id).find_map(|f| f.cause.as_ref());
-            let (advice, action) = if cause.is_some_and(|cause| cause.contains("disk takes no writes")) {
+        let problem = |((id, is_offline), number): ((NodeId, bool), u64)| {
+            let cause = match is_offline {
+                true => Some("a log directory is offline"),
+                false => self.followers.iter().filter(|f| f.id == id).find_map(|f| f.cause.as_deref()),
+            };
+            let (advice, action) = if is_offline {
+                (Advice::RepairDisk, restore_directory(&[id]))
+            } else if cause.is_some_and(|cause| cause.contains("disk takes no writes")) {
                 (Advice::RepairDisk, format!("it catches up once the disk of node {id} accepts writes"))
             } else {
                 (Advice::WaitForReplicas, wait_for_replicas(&[id]))
@@ -507,6 +517,19 @@ impl ClusterStatus {
 fn wait_for(id: NodeId) -> String {
     format!(
         "if it has just started, run `chronik cluster status --wait`; otherwise check the log of node {id}"
+    )
+}
+
+fn nodes_with_offline_replicas(partitions: &[&PartitionStatus], among: &BTreeSet<NodeId>) -> Vec<NodeId> {
+    let all = BTreeSet::from_iter(partitions.iter().flat_map(|p| &p.offline_replicas).copied());
+    all.intersection(among).copied().collect()
+}
+
+fn restore_directory(ids: &[NodeId]) -> String {
+    format!(
+        "repair or remount the offline log directory of {}, and restart the node. If its data is lost, follow \
+         docs/guides/disks.md",
+        nodes(ids)
     )
 }
 

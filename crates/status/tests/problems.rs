@@ -296,3 +296,27 @@ fn programs_read_kebab_case_and_may_leave_fields_out() {
     let old: ClusterStatus = serde_json::from_str(r#"{"node_id": 7, "unheard_of": 1}"#).unwrap();
     assert_eq!(old.node_id, 7);
 }
+
+#[test]
+fn a_replica_in_an_offline_directory_needs_its_disk() {
+    for (leader, isr, kinds) in [
+        (Some(1), &[1, 2][..], &[ProblemKind::UnderMinIsr, ProblemKind::UnderReplicated][..]),
+        (None, &[3], &[ProblemKind::OfflinePartitions]),
+    ] {
+        let mut status = healthy();
+        status.partitions =
+            vec![PartitionStatus { offline_replicas: vec![3], ..partition(0, leader, isr, &[], 3) }];
+        status.followers = vec![FollowerTotal {
+            leader: 1,
+            id: 3,
+            cause: Some("connection refused".to_owned()),
+            ..Default::default()
+        }];
+        let found = problems(&status);
+        assert_eq!(Vec::from_iter(found.iter().map(|problem| problem.1)), kinds);
+        for (_, _, what, action) in found {
+            assert!(!what.contains("connection refused"), "{what}");
+            assert!(action.starts_with("repair or remount the offline log directory of node 3"), "{action}");
+        }
+    }
+}

@@ -48,7 +48,7 @@ fn survey(image: &Image) -> Survey {
             if is_well(partition, min_in_sync) {
                 continue;
             }
-            let state = state_of(topic, index, partition, min_in_sync);
+            let state = state_of(image, topic, index, partition, min_in_sync);
             let totals = &mut survey.totals;
             totals.offline += u64::from(state.is_offline());
             totals.under_min_isr += u64::from(state.is_under_min_isr());
@@ -116,7 +116,14 @@ impl Survey {
     }
 }
 
-fn state_of(topic: &Topic, index: i32, partition: &Decided, min_in_sync: usize) -> PartitionStatus {
+fn state_of(
+    image: &Image,
+    topic: &Topic,
+    index: i32,
+    partition: &Decided,
+    min_in_sync: usize,
+) -> PartitionStatus {
+    let is_offline = |node: &NodeId| image.is_offline_replica(*node, topic.id, index);
     PartitionStatus {
         topic: topic.name.to_string(),
         partition: index,
@@ -125,6 +132,7 @@ fn state_of(topic: &Topic, index: i32, partition: &Decided, min_in_sync: usize) 
         replicas: partition.replicas.to_vec(),
         isr: partition.isr.to_vec(),
         eligible_leaders: partition.eligible_leaders.to_vec(),
+        offline_replicas: partition.replicas.iter().copied().filter(is_offline).collect(),
         adding: partition.adding.to_vec(),
         removing: partition.removing.to_vec(),
         min_isr: u32::try_from(partition.needed_in_sync(min_in_sync)).unwrap_or(u32::MAX),
