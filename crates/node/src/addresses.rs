@@ -1,6 +1,8 @@
 //! The node's address book: its settings, and its record in the data directory.
 
 use std::path::Path;
+use std::sync::mpsc;
+use std::time::Duration;
 
 use chronik_base::NodeId;
 use chronik_broker::INTERNAL_LISTENER;
@@ -18,6 +20,8 @@ use crate::start_error::StartError;
 const FILE: &str = "addresses.txt";
 /// A larger file is corrupt.
 const FILE_BYTES: u64 = 16 << 20;
+/// How long a hung disk may delay the metadata.
+const WRITE_WAIT: Duration = Duration::from_secs(1);
 
 /// Marks every address stored in a data directory as former: from its next startup, the node neither dials it nor
 /// advertises it to clients, unless it is in the settings. The node must not be running.
@@ -97,12 +101,34 @@ pub(crate) fn install(
         is_standalone: node_membership.mode == QuorumMode::Single,
     };
     let (path, durable) = (data_dir.join(FILE), !config.ephemeral);
-    let persist = move |record: &AddressRecord| {
-        if let Err(error) = chronik_files::replace(&path, record.to_string().as_bytes(), durable) {
+    let persist = with_bounded_wait(move |text| {
+        if let Err(error) = chronik_files::replace(&path, text.as_bytes(), durable) {
             tracing::error!(%error, "failed to persist the address book");
         }
-    };
-    peers.set_address_book(AddressBook::new(configured, record), Box::new(persist));
+    });
+    peers.set_address_book(
+        AddressBook::new(configured, record),
+        Box::new(move |record| persist(record.to_string())),
+    );
+}
+
+/// Returns a function that passes texts to `write` in order, and waits at most [`WRITE_WAIT`] for each.
+fn with_bounded_wait(write: impl Fn(String) + Clone + Send + 'static) -> impl Fn(String) + Send {
+    let ((writes, queued), inline) = (mpsc::channel::<(String, mpsc::Sender<()>)>(), write.clone());
+    let _ = chronik_base::thread::spawn("address-book", move || {
+        for (text, done) in queued {
+            write(text);
+            drop(done);
+        }
+    });
+    move |text| {
+        let (done, written) = mpsc::channel();
+        match writes.send((text, done)) {
+            Ok(()) => _ = written.recv_timeout(WRITE_WAIT),
+            // The thread could not be started.
+            Err(mpsc::SendError((text, _))) => inline(text),
+        }
+    }
 }
 
 #[cfg(test)]
@@ -117,6 +143,14 @@ mod tests {
         let record = read(dir.path()).unwrap().unwrap();
         assert_eq!(record.to_string(), "configured 2@a:1\nrelocated pending\n");
         assert!(AddressBook::new(AddressConfig::default(), record).is_former(2, "a:1"));
+    }
+
+    #[test]
+    fn writes_to_a_hung_disk_return_and_complete_in_order() {
+        let (disk, written) = mpsc::sync_channel(0);
+        let persist = with_bounded_wait(move |text| disk.send(text).unwrap());
+        ["first", "second"].map(str::to_owned).into_iter().for_each(persist);
+        assert_eq!(Vec::from_iter(written), ["first", "second"]);
     }
 
     #[test]

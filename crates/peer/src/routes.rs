@@ -15,7 +15,7 @@ pub type PersistAddresses = Box<dyn Fn(&AddressRecord) + Send>;
 /// The address book with its inputs.
 #[derive(Default)]
 pub(crate) struct PeerRoutes {
-    /// Locked while a changed record is written, so that no route is used before its record is on disk.
+    /// Locked while a changed record is written, so that a responsive disk has it before its routes are used.
     state: Mutex<RoutesState>,
     /// [`AddressBook::hidden`], for requests of clients.
     hidden: Mutex<Vec<NodeId>>,
