@@ -120,11 +120,11 @@ impl<'a> SegmentIndex<'a> {
                     (to, high, high_key) = (middle, middle, key(&entry));
                 }
             }
-            let share = match interpolates {
+            let fraction = match interpolates {
                 true => (target.abs_diff(low_key) as f64 / high_key.abs_diff(low_key).max(1) as f64).min(1.0),
                 false => 0.5,
             };
-            (guess, interpolates) = (low + ((high - low) as f64 * share) as u64, !interpolates);
+            (guess, interpolates) = (low + ((high - low) as f64 * fraction) as u64, !interpolates);
         }
         Ok(found)
     }

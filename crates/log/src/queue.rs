@@ -57,7 +57,7 @@ pub(crate) struct QueuedEntry {
 /// A partition's entries in a group.
 pub(crate) struct PartitionEntries<P> {
     pub(crate) partition: Arc<P>,
-    /// The log end offset after this share.
+    /// The log end offset after these entries.
     pub(crate) end: i64,
     pub(crate) first: u32,
     pub(crate) last: u32,
@@ -473,7 +473,7 @@ impl<P> QueueState<P> {
         self.group.file = self.file;
     }
 
-    /// Returns the index of the partition's share of the group.
+    /// Returns the index of the partition's part of the group.
     fn part(&mut self, partition: &Arc<P>, mark: &mut QueueMark, end: i64) -> u32 {
         if mark.group == self.group.id
             && let Some(part) = self.group.parts.get_mut(mark.part as usize)

@@ -377,25 +377,25 @@ impl LogDirs {
         }
     }
 
-    /// Sets the node's limit on producer ids, of which each directory gets an equal share.
+    /// Sets the node's limit on producer ids, of which each directory gets an equal part.
     pub fn set_max_producer_ids(&self, limit: u64) {
-        let share = limit.div_ceil(self.managers.len() as u64);
-        self.managers.iter().for_each(|manager| manager.set_max_producer_ids(share));
+        let each = limit.div_ceil(self.managers.len() as u64);
+        self.managers.iter().for_each(|manager| manager.set_max_producer_ids(each));
     }
 
-    /// Sets the cleaner's options. Each directory gets an equal share of its memory and rate.
+    /// Sets the cleaner's options. Each directory gets an equal part of its memory and rate.
     pub fn set_cleaner(&self, options: &CleanerOptions) {
-        let shares = self.managers.len();
+        let dirs = self.managers.len();
         for manager in &self.managers {
             manager.set_cleaner(CleanerOptions {
-                dedupe_buffer_bytes: options.dedupe_buffer_bytes / shares,
-                io_bytes_per_second: options.io_bytes_per_second / shares as f64,
+                dedupe_buffer_bytes: options.dedupe_buffer_bytes / dirs,
+                io_bytes_per_second: options.io_bytes_per_second / dirs as f64,
                 ..*options
             });
         }
     }
 
-    /// Sets the scrubber's options. Each directory gets an equal share of its rate.
+    /// Sets the scrubber's options. Each directory gets an equal part of its rate.
     pub fn set_scrubber(&self, options: &ScrubberOptions) {
         let io_bytes_per_second = options.io_bytes_per_second.div_ceil(self.managers.len() as u64);
         for manager in &self.managers {

@@ -8,8 +8,8 @@
 
 use std::time::Duration;
 
-/// Limits fsyncs of few entries to 1/`SHARE` of the time: they start at least this many fsync durations apart.
-const SHARE: u32 = 5;
+/// Limits fsyncs of few entries to 1/`SPACING` of the time: they start at least this many fsync durations apart.
+const SPACING: u32 = 5;
 /// Upper bound on the enforced interval between such fsyncs.
 const INTERVAL_MAX: Duration = Duration::from_millis(1);
 /// An fsync with this many entries waits for no more.
@@ -54,7 +54,7 @@ impl GroupCommit {
         if waiting >= entries || self.never_delays {
             return None;
         }
-        let at_most = (self.flush * SHARE).min(INTERVAL_MAX).checked_sub(since_last)?;
+        let at_most = (self.flush * SPACING).min(INTERVAL_MAX).checked_sub(since_last)?;
         (!at_most.is_zero()).then_some(CommitDelay { at_most, entries })
     }
 

@@ -315,7 +315,7 @@ impl<T: Socket, S: Service> Connection<T, S> {
 
     fn is_full(&self) -> bool {
         self.waiting_bytes >= self.limits.waiting_bytes_max
-            || self.lease.is_beyond_share() && self.waiting_bytes >= ALLOWANCE_BYTES
+            || self.lease.is_beyond_portion() && self.waiting_bytes >= ALLOWANCE_BYTES
             || self.output.memory_bytes() + self.ready_bytes >= UNSENT_BYTES_MAX
     }
 

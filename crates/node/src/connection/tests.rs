@@ -338,7 +338,7 @@ async fn request_bytes_beyond_the_limit_wait_in_the_socket() {
 }
 
 #[tokio::test]
-async fn requests_complete_one_at_a_time_beyond_the_share() {
+async fn requests_complete_one_at_a_time_beyond_the_portion() {
     let mut fixture = start(1 << 20, LIMITS);
     let mut others =
         Lease::new(fixture.memory.clients.account(ConnectionOwner::Address([127, 0, 0, 1].into())));

@@ -44,7 +44,7 @@ pub(crate) struct LeaseUsage {
     pub(crate) waits_for: WaitsFor,
 }
 
-/// The steps by which a connection beyond its share and its allowance completes a request.
+/// The steps by which a connection beyond its portion and its allowance completes a request.
 enum Reservation {
     None,
     /// One byte is read first, so that a client that has stopped sending reserves nothing.
@@ -64,7 +64,7 @@ pub(crate) struct Lease {
     shared_bytes: usize,
     unsent_bytes: usize,
     reservation: Reservation,
-    is_beyond_share: bool,
+    is_beyond_portion: bool,
     moved_bytes: usize,
     /// What the connection has been waiting for without progress, and since when.
     stall: Option<(WaitsFor, u64)>,
@@ -77,15 +77,15 @@ impl Lease {
             shared_bytes: 0,
             unsent_bytes: 0,
             reservation: Reservation::None,
-            is_beyond_share: false,
+            is_beyond_portion: false,
             moved_bytes: 0,
             stall: None,
         }
     }
 
-    /// Whether the owner had used up its share at the last read.
-    pub(crate) fn is_beyond_share(&self) -> bool {
-        self.is_beyond_share
+    /// Whether the owner had used up its portion at the last read.
+    pub(crate) fn is_beyond_portion(&self) -> bool {
+        self.is_beyond_portion
     }
 
     /// How many bytes the connection may read now. It holds `held` bytes of requests, and its current request
@@ -98,10 +98,10 @@ impl Lease {
             let left = permit.num_permits().saturating_sub(*received);
             return if left > 0 { Poll::Ready(left) } else { Poll::Pending };
         }
-        self.is_beyond_share = !self.account.is_within_share();
-        if !self.is_beyond_share || held < ALLOWANCE_BYTES {
+        self.is_beyond_portion = !self.account.is_within_portion();
+        if !self.is_beyond_portion || held < ALLOWANCE_BYTES {
             self.set_reservation(Reservation::None);
-            return Poll::Ready(if self.is_beyond_share { ALLOWANCE_BYTES - held } else { usize::MAX });
+            return Poll::Ready(if self.is_beyond_portion { ALLOWANCE_BYTES - held } else { usize::MAX });
         }
         if missing == 0 {
             return Poll::Pending;
@@ -160,7 +160,7 @@ impl Lease {
         let unsent_bytes = if usage.response_bytes > ALLOWANCE_BYTES { usage.response_bytes } else { 0 };
         update(&[&self.account.pool.unsent_bytes], &mut self.unsent_bytes, unsent_bytes);
         if matches!(self.reservation, Reservation::Queued(_)) && unsent_bytes == 0 {
-            // The share may have room again before the reserve has, and nothing signals that.
+            // The portion may have room again before the reserve has, and nothing signals that.
             self.stall = None;
             return Ok(Some(now_ms));
         }
@@ -196,7 +196,7 @@ impl Lease {
         };
         let pool = &self.account.pool;
         let blocks_requests = || {
-            pool.waiters.load(Ordering::Relaxed) > 0 && (has_reservation || !self.account.is_within_share())
+            pool.waiters.load(Ordering::Relaxed) > 0 && (has_reservation || !self.account.is_within_portion())
         };
         let exceeds_responses = || unsent_bytes > 0 && pool.has_too_many_unsent();
         let deadline_ms = since_ms + timeout_ms;

@@ -3,7 +3,7 @@
 //! A connection is charged for the bytes that it has received and not yet responded to. It may read when one of
 //! these holds:
 //!
-//! 1. **Share.** Its [`ConnectionOwner`] holds less than the pool has free. One owner therefore takes half of the pool at
+//! 1. **Portion.** Its [`ConnectionOwner`] holds less than the pool has free. One owner therefore takes half of the pool at
 //!    most, and every other owner finds room.
 //! 2. **Allowance.** The connection holds less than [`ALLOWANCE_BYTES`], so small requests never wait.
 //! 3. **Reservation.** It has reserved the rest of its current request in a reserve beside the pool. There is one
@@ -80,7 +80,7 @@ impl RequestMemory {
 pub(crate) struct MemoryPool {
     limit: usize,
     request_bytes_max: usize,
-    /// Bytes of requests that are charged to the owners' shares.
+    /// Bytes of requests that are charged to the owners' portions.
     shared_bytes: AtomicUsize,
     /// Bytes of requests that were received under reservations.
     reserved_bytes: AtomicUsize,
@@ -140,7 +140,7 @@ impl MemoryPool {
     }
 }
 
-/// One owner's share of a pool.
+/// One owner's portion of a pool.
 #[derive(Debug)]
 pub(crate) struct Account {
     pool: Arc<MemoryPool>,
@@ -152,7 +152,7 @@ pub(crate) struct Account {
 
 impl Account {
     /// Whether the owner holds less than the pool has free.
-    fn is_within_share(&self) -> bool {
+    fn is_within_portion(&self) -> bool {
         let pool = &self.pool;
         self.shared_bytes.load(Ordering::Relaxed) + pool.shared_bytes.load(Ordering::Relaxed) < pool.limit
     }

@@ -62,7 +62,7 @@ fn only_received_bytes_are_charged() {
 }
 
 #[test]
-fn an_owner_that_fills_its_share_and_the_reserves_does_not_delay_others() {
+fn an_owner_that_fills_its_portion_and_the_reserves_does_not_delay_others() {
     let pool = MemoryPool::new(16 * MIB, 10 * MIB);
     let stalled = |length| Client::new(&pool, 1, length, length - 1).read_all();
     let _stalled: Vec<_> = [10 * MIB, MIB, 60_000].iter().flat_map(|n| [*n; 50]).map(stalled).collect();
@@ -94,7 +94,7 @@ fn a_stalled_client_is_closed_only_when_others_wait() {
     }
     let mut waiting = Client::new(&pool, 1, 10 * MIB, 10 * MIB).read_all();
     assert!(!waiting.is_closed_at(0) && !waiting.is_closed_at(100_000), "the node makes it wait");
-    assert!(!modest.is_closed_at(100_000), "its owner is within its share");
+    assert!(!modest.is_closed_at(100_000), "its owner is within its portion");
     assert!(stalled.is_closed_at(100_000));
     drop(stalled);
     let mut served = waiting.read_all();
@@ -124,7 +124,7 @@ fn a_trickle_does_not_keep_a_reserve() {
 #[test]
 fn a_client_that_stopped_sending_reserves_nothing() {
     let pool = MemoryPool::new(MIB, 10 * MIB);
-    let _share = Client::new(&pool, 1, MIB / 2, MIB / 2).read_all();
+    let _portion = Client::new(&pool, 1, MIB / 2, MIB / 2).read_all();
     let _stopped = Client::new(&pool, 1, 10 * MIB, ALLOWANCE_BYTES).read_all();
     assert!(Client::new(&pool, 1, 10 * MIB, 10 * MIB).read_all().is_complete());
 }
