@@ -22,10 +22,15 @@ impl Clock for Stopped {
     }
 }
 
+/// A clock that stands still.
+pub fn stopped_clock() -> Arc<dyn Clock> {
+    Arc::new(Stopped)
+}
+
 /// Node 1, whose clock stands still.
 pub fn node() -> Arc<Node> {
     let address = SocketAddr::from(([127, 0, 0, 1], 9092));
-    Arc::new(Node::new(1, Uuid([1; 16]), address, PathBuf::new(), Host::default(), Arc::new(Stopped)))
+    Arc::new(Node::new(1, Uuid([1; 16]), address, PathBuf::new(), Host::default(), stopped_clock()))
 }
 
 /// Brokers 1 to `brokers`, of which those in `fenced` are fenced, and the topic "t" with one partition on

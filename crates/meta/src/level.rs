@@ -18,6 +18,9 @@ pub type FeatureLevel = u16;
 
 /// The level of this build.
 pub const LEVEL: FeatureLevel = 5;
+
+/// The level that uploads to tiered storage require.
+pub const REMOTE_LOG_LEVEL: FeatureLevel = 5;
 const _: () = assert!(LEVEL as u32 == chronik_base::DATA_FORMAT_VERSION, "see `Image::data_format`");
 
 impl Command {
@@ -33,9 +36,8 @@ impl Command {
             Command::BeginEpoch { .. } | Command::RaiseEpochs { .. } => 4,
             Command::AlterResourceConfigs { .. }
             | Command::YieldPartitions { .. }
-            | Command::ImportTopic(_)
-            | Command::CommitRemoteLog { .. }
-            | Command::ForgetRemoteLog { .. } => 5,
+            | Command::ImportTopic(_) => 5,
+            Command::CommitRemoteLog { .. } | Command::ForgetRemoteLog { .. } => REMOTE_LOG_LEVEL,
             Command::UpdateFeatures { levels } => {
                 let raised = levels.iter().find(|(feature, _)| feature == METADATA_LEVEL);
                 raised.map_or(3, |(_, level)| 3.max(*level))

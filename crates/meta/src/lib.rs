@@ -53,7 +53,7 @@ pub use features::{FEATURES, Feature, METADATA_LEVEL, feature_endpoints};
 pub use identity::{FORMAT, IdentityError, IdentityRole, NodeIdentity};
 pub use image::{Broker, Configs, ElectionCounts, Endpoint, Image, MetaOffset, Partition, Topic};
 pub use import::{ImportedPartition, ImportedTopic};
-pub use level::{FeatureLevel, LEVEL};
+pub use level::{FeatureLevel, LEVEL, REMOTE_LOG_LEVEL};
 pub use lineage::{HistoryPosition, Lineage};
 pub use names::{MAX_TOPIC_NAME, topic_name_problem};
 pub use ordered::{Iter, OrderedMap};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::common::TestBroker;
 use chronik_base::{Chunk, ErrorCode, Uuid};
-use chronik_broker::ConnectionContext;
+use chronik_broker::{BrokerOptions, ConnectionContext};
 use chronik_config::{NodeConfig, Settings};
 use chronik_meta::{Command, Endpoint, Image, PartitionChange, feature_endpoints};
 use chronik_protocol::Str;
@@ -57,12 +57,16 @@ const BROKER: i8 = 4;
 
 /// Starts a broker with a second registered node that never connects, and is not fenced during a test.
 pub(crate) async fn start(directory: &std::path::Path) -> TestBroker {
+    start_with(directory, |_| {}).await
+}
+
+async fn start_with(directory: &std::path::Path, change: impl FnOnce(&mut BrokerOptions)) -> TestBroker {
     let settings = [
         ("broker.session.timeout.ms", "600000"),
         ("offsets.topic.num.partitions", "1"),
         ("broker.rack", "west"),
     ];
-    let broker = TestBroker::start(directory, &settings).await;
+    let broker = TestBroker::start_with(directory, &settings, change).await;
     let endpoint = Endpoint { listener: "kafka".to_owned(), host: "two.example".to_owned(), port: 9092 };
     decide(
         &broker,
@@ -222,6 +226,34 @@ async fn brokers_and_replicas_are_shown_as_they_are() {
     let cluster = broker.send(2, &fenced).await;
     let brokers: Vec<_> = cluster.brokers.iter().map(|other| (other.broker_id, other.is_fenced)).collect();
     assert_eq!(brokers, [(1, false), (2, true)]);
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_starting_node_waits_for_a_missing_leader() {
+    let directory = tempfile::tempdir().unwrap();
+    let clock = chronik_context::testing::stopped_clock();
+    let broker = start_with(directory.path(), |options| options.clock = clock).await;
+    assert_eq!(create(&broker, "t", &[OTHER]).await, 0);
+    fence(&broker).await;
+
+    let started = std::time::Instant::now();
+    assert_eq!(metadata(&broker, 12).await.topics[0].partitions[0].leader_id, -1);
+    assert!(started.elapsed().as_millis() >= 500, "the response did not wait");
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sync_that_needs_a_finalized_upgrade_fails_with_the_remedy() {
+    let [directory, bucket] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let url = format!("file://{}", bucket.path().display());
+    let settings = [("features.upgrade", "manual"), ("remote.storage.url", &url)];
+    let broker = TestBroker::start(directory.path(), &settings).await;
+    assert_eq!(create(&broker, "t", &[1]).await, 0);
+    assert_eq!(alter(&broker, (TOPIC, "t"), "remote.storage.enable", "true").await, 0);
+    produce(&broker, 9, "t", -1).await;
+    let error = broker.broker.remote_storage().sync().await.unwrap_err();
+    assert!(error.contains("chronik cluster upgrade finalize"), "{error}");
     broker.stop().await;
 }
 

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_base::random;
-use chronik_meta::Image;
+use chronik_config::FeaturesUpgrade;
+use chronik_meta::{Image, MetaError, REMOTE_LOG_LEVEL};
 use chronik_remote::RecoveryPoint;
 use chronik_status::RecoveryPointStatus;
 
@@ -220,6 +221,10 @@ impl Publisher {
                 }
             }
             let Some((id, index, report)) = behind.first() else { return Ok(image) };
+            let is_manual = self.context.settings.fixed.features_upgrade == FeaturesUpgrade::Manual;
+            if is_manual && image.level() < REMOTE_LOG_LEVEL {
+                return Err(MetaError::Held { level: image.level(), needed: REMOTE_LOG_LEVEL }.to_string());
+            }
             let name = image.topic_by_id(id).map_or("", |topic| &topic.name);
             let hint = match report.cut.open.is_empty() {
                 true => "",
