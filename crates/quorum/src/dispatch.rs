@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use chronik_base::NodeId;
+use chronik_base::{NodeId, mutant};
 use chronik_raft::RaftNode;
 
 use crate::address::registered_at;
@@ -68,8 +68,21 @@ impl QuorumComponents {
         CheckedRequest { claim, kind, payload }: CheckedRequest,
     ) -> Result<CheckedResponse, String> {
         let is_ours = caller.cluster_id == self.context.image().cluster_id();
-        if is_ours && let Some(verdict) = self.judge(from, &claim).await {
-            return Ok(verdict);
+        if is_ours {
+            // A caller that is ahead is judged once this node has applied as much. That must not cost it its session.
+            let is_urgent = kind == kind::HEARTBEAT
+                && claim.position.offset > self.context.image().offset()
+                && !mutant::is_planted("HeartbeatAwaitsApply");
+            let verdict = tokio::select! {
+                biased;
+                verdict = self.judge(from, &claim) => verdict,
+                () = tokio::time::sleep(self.context.timing.session / 4), if is_urgent => {
+                    Some(self.extend_session(from, payload.clone())?)
+                }
+            };
+            if let Some(verdict) = verdict {
+                return Ok(verdict);
+            }
         }
         let response = self.serve(from, kind, payload).await?;
         // While a fetch waits, this node may reach the caller's offset through a different history.
@@ -80,6 +93,14 @@ impl QuorumComponents {
             return Ok(verdict);
         }
         Ok(CheckedResponse::Served(self.context.image().offset(), response))
+    }
+
+    /// Serves the heartbeat of a broker whose history is not verified. It does not unfence the broker.
+    fn extend_session(&self, from: NodeId, payload: Bytes) -> Result<CheckedResponse, String> {
+        let (_, input) = message::open(payload).map_err(bad)?;
+        let heartbeat = HeartbeatMessage { ready: false, ..whole(input, HeartbeatMessage::get)? };
+        let reply = self.controller.on_heartbeat(from, heartbeat);
+        Ok(CheckedResponse::Served(self.context.image().offset(), reply.encode()))
     }
 
     /// Returns the reason for not serving a caller, if there is one.
