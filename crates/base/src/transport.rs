@@ -25,6 +25,11 @@ pub trait Transport: Send + Sync + 'static {
         payload: Bytes,
         timeout: Duration,
     ) -> BoxFuture<Result<Bytes, CallError>>;
+
+    /// Returns the incarnation of the process that now calls this one as the given node, if it is known.
+    fn caller_incarnation(&self, _node: NodeId) -> Option<crate::Uuid> {
+        None
+    }
 }
 
 /// Serves Kafka protocol requests for one in-process client, without a connection.

@@ -473,6 +473,10 @@ impl Peers {
 const STOPS: &str = "the node is shutting down";
 
 impl Transport for Peers {
+    fn caller_incarnation(&self, node: NodeId) -> Option<Uuid> {
+        self.inbound_link(node).map(|link| link.peer().hello.incarnation)
+    }
+
     fn call(
         &self,
         to: NodeId,

@@ -378,6 +378,9 @@ impl Submitter {
         if let Some(refusal) = submit.commands.iter().find_map(|command| self.is_doubled(command)) {
             return Submitted::Done { offset: 0, results: vec![Err(refusal); count] };
         }
+        if submit.commands.iter().any(|command| self.is_late_registration(from, command)) {
+            return Submitted::NotLeader(None);
+        }
         let key = (from, submit.incarnation, submit.sequence);
         let mut outcome = match self.remembered.see(key) {
             SubmissionLookup::Before(outcome) => outcome,
@@ -404,6 +407,15 @@ impl Submitter {
             let waited_ms = u64::from(submit.wait_ms);
             Submitted::Done { offset: 0, results: vec![Err(MetaError::TimedOut { waited_ms }); count] }
         })
+    }
+
+    /// Returns whether a registration is from a process whose successor has connected meanwhile. It would replace that of
+    /// the successor, which the cluster would then reject as stale.
+    fn is_late_registration(&self, from: NodeId, command: &Command) -> bool {
+        let Command::RegisterBroker { id, incarnation, .. } = command else { return false };
+        let current =
+            self.context.transport.as_ref().and_then(|transport| transport.caller_incarnation(from));
+        *id == from && current.is_some_and(|current| current != *incarnation)
     }
 
     /// Rejects a registration with the id of a live broker that has another data directory: one of the two was started
@@ -469,4 +481,28 @@ fn meta_error(error: WriteError) -> MetaError {
 /// Converts a duration to milliseconds, saturating.
 pub(crate) fn millis(duration: Duration) -> u32 {
     u32::try_from(duration.as_millis()).unwrap_or(u32::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::options::QuorumMode;
+    use crate::testing;
+
+    #[tokio::test]
+    async fn a_late_registration_does_not_replace_the_next_process() {
+        let (quorum, _folder) = testing::node(QuorumMode::Single).await;
+        let (directory, exited) = (Uuid([2; 16]), Uuid([3; 16]));
+        for incarnation in [testing::CALLER, exited] {
+            let (rack, endpoints) = (None, chronik_meta::feature_endpoints().collect());
+            let commands = vec![Command::RegisterBroker { id: 2, rack, endpoints, incarnation, directory }];
+            quorum
+                .parts
+                .submitter
+                .on_submit(2, Submit { incarnation, sequence: 1, wait_ms: 60_000, commands })
+                .await;
+            assert_eq!(quorum.image().broker(2).unwrap().incarnation, testing::CALLER);
+        }
+        quorum.close().await;
+    }
 }

@@ -23,10 +23,17 @@ impl Clock for RealClock {
     }
 }
 
+/// The incarnation of every other node.
+pub(crate) const CALLER: Uuid = Uuid([9; 16]);
+
 /// A transport that reaches no node.
 struct Nowhere;
 
 impl Transport for Nowhere {
+    fn caller_incarnation(&self, _: NodeId) -> Option<Uuid> {
+        Some(CALLER)
+    }
+
     fn call(&self, to: NodeId, _: u8, _: Bytes, _: Duration) -> BoxFuture<Result<Bytes, CallError>> {
         Box::pin(std::future::ready(Err(CallError::UnknownNode(to))))
     }

@@ -46,6 +46,7 @@ async fn a_second_process_is_rejected_while_the_first_is_connected_in_either_dir
     // It is admitted once the first has ended.
     drop(two);
     until("the second process", || is_connected_from(&one, &second)).await;
+    assert_eq!(one.peers.caller_incarnation(2), Some(second.peers.hello().incarnation));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
