@@ -10,6 +10,7 @@ pub const MUTANTS: &[(&str, Focus)] = &[
     ("LostSegmentSkipped", Only(DamagedFile)),
     ("DeletionBlocks", Only(HungDisk)),
     ("HungDiskUnnoticed", Only(HungDisk)),
+    ("HeartbeatAwaitsApply", Only(HungDisk)),
     ("DamageReplacesLog", Only(DamagedReplicas)),
     ("TrustRestoredDisk", Only(RestoredDisk)),
     ("TrustUncleanShutdown", Only(LastReplica)),
@@ -17,6 +18,7 @@ pub const MUTANTS: &[(&str, Focus)] = &[
     ("FeedKeepsPartition", Only(Elections)),
     ("ObjectsKept", Only(Elections)),
     ("CacheKept", Only(Elections)),
+    ("UnownedLogKept", Only(HungDisk)),
     // Replication and metadata.
     ("AckBeforeFlush", Only(Storm)),
     ("LeaderAlone", Only(Storm)),
@@ -34,6 +36,8 @@ pub const MUTANTS: &[(&str, Focus)] = &[
     ("CommitAtDeposed", Only(DeposedLeader)),
     ("ForgetCopies", Only(LaggingFollower)),
     ("KeepStaleCopy", Only(LaggingFollower)),
+    ("IdleFollowersBehind", Only(Idle)),
+    ("MinIsrAwaitsWrite", Only(Idle)),
     // Transactions.
     ("MarkerTwice", Only(LateMarkers)),
     ("OldEndTaken", Only(LateMarkers)),

@@ -31,6 +31,8 @@ pub enum Episode {
     LaggingFollower,
     /// Transaction markers and verifications arrive late.
     LateMarkers,
+    /// The writes pause during faults, so that no later write makes up for a missed wake-up.
+    Idle,
     /// All nodes crash at once.
     Blackout,
     /// A file of a log is lost, emptied or corrupt.

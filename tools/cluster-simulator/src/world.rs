@@ -24,6 +24,8 @@ pub struct World {
     pub history: RefCell<History>,
     /// Whether the clients finish their work and stop.
     pub is_ending: Cell<bool>,
+    /// Whether the producers outside transactions pause.
+    pub is_idle: Cell<bool>,
     /// Whether the operator has yet to finalize the upgrade.
     pub is_unfinalized: Cell<bool>,
     /// A node that may lack committed records without knowing it yet.
@@ -44,6 +46,7 @@ impl World {
             bucket,
             history: RefCell::default(),
             is_ending: Cell::default(),
+            is_idle: Cell::default(),
             is_unfinalized: plan.is_unfinalized.into(),
             restored: Cell::default(),
             newest_image: RefCell::default(),

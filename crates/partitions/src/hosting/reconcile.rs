@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use chronik_base::{ErrorCode, TopicId};
+use chronik_base::{ErrorCode, TopicId, mutant};
 use chronik_context::TopicSettings;
 use chronik_context::topic_names::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, is_internal};
 use chronik_log::{DirChoice, LogError, PartitionKey, StorageFault};
@@ -68,7 +68,7 @@ impl Hosting {
     pub(crate) fn on_settings(&self, image: &Image) {
         for topic in self.context.topics.all() {
             if let Some(known) = image.topic_by_id(&topic.id) {
-                self.context.topics.set_settings(&topic.name, &self.settings_of(known));
+                self.apply_settings(known);
             }
         }
     }
@@ -96,7 +96,7 @@ impl Hosting {
             };
             self.context.counters.isr_changed(self.context.node.id, change);
             if change.configs_changed() {
-                self.context.topics.set_settings(&topic.name, &self.settings_of(topic));
+                self.apply_settings(topic);
             }
             let missing = self.host(image, topic, &change.partitions);
             if let Some((index, error)) = missing.iter().find(|(_, error)| !is_deleting(error)) {
@@ -108,6 +108,13 @@ impl Hosting {
         }
         if internal_changed {
             self.roles.notify_internal_topic_changed();
+        }
+    }
+
+    fn apply_settings(&self, topic: &chronik_meta::Topic) {
+        self.context.topics.set_settings(&topic.name, &self.settings_of(topic));
+        if let Some(hosted) = self.context.topics.by_id(topic.id) {
+            hosted.partitions().for_each(|partition| self.roles.settings_changed(partition));
         }
     }
 
@@ -131,7 +138,8 @@ impl Hosting {
                 let missing: Vec<i32> = missing.into_iter().map(|(index, _)| index).collect();
                 // A log whose placement could not be written exists without an owner.
                 let keys = missing.iter().map(|&partition| PartitionKey { topic_id: topic, partition });
-                keys.filter(|key| this.is_stray(&image, key)).for_each(|key| this.absent.forget_log(&key));
+                keys.filter(|key| this.is_stray(&image, key) && !mutant::is_planted("UnownedLogKept"))
+                    .for_each(|key| this.absent.forget_log(&key));
                 let Some(state) = image.topic_by_id(&topic) else { return };
                 this.reopen(&image, state, &missing);
             });

@@ -3,6 +3,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use chronik_base::mutant;
 use chronik_base::sync::RwLock;
 use chronik_context::topic_names::is_internal;
 use chronik_log::AppendError;
@@ -116,6 +117,13 @@ impl Roles {
         }
         if partition.is_leader() {
             self.isr.consider(partition);
+            self.timeouts.add(partition);
+        }
+    }
+
+    /// Schedules a tick, because a lower `min.insync.replicas` may commit records of an idle partition.
+    pub(crate) fn settings_changed(&self, partition: &Arc<Partition>) {
+        if partition.is_leader() && !mutant::is_planted("MinIsrAwaitsWrite") {
             self.timeouts.add(partition);
         }
     }

@@ -68,14 +68,16 @@ pub async fn check_churn(world: &'static World) {
     const PARTITIONS: usize = 100;
     /// The size of a partition's key, which any leaked entry has.
     const KEY_BYTES: usize = 20;
-    let (mut client, mut growth) = (SimulatedClient::new(world), Vec::new());
-    while growth.last().is_none_or(|bytes| *bytes >= 3 * PARTITIONS * KEY_BYTES) {
-        ensure!(growth.len() < 60, "each deleted topic leaves memory behind: {growth:?}");
-        let before = node_memory();
+    /// The Raft log grows until each snapshot, so single rounds say nothing.
+    const WINDOW: usize = 16;
+    let (mut client, mut memory) = (SimulatedClient::new(world), vec![node_memory()]);
+    let leaks = |window: &[usize]| window[WINDOW] >= window[0] + WINDOW * 3 * PARTITIONS * KEY_BYTES;
+    while memory.windows(WINDOW + 1).all(leaks) {
+        ensure!(memory.len() < 5 * WINDOW, "each deleted topic leaves memory behind: {memory:?}");
         create_topic(&mut client, "churn", PARTITIONS, Vec::new()).await.or_fail("CreateTopics fails");
         sleep_ms(500).await;
         check(world).await;
-        growth.push(node_memory().saturating_sub(before));
+        memory.push(node_memory());
     }
-    note(format_args!("the memory grew by {growth:?}"));
+    note(format_args!("the nodes' memory after each round: {memory:?}"));
 }

@@ -10,7 +10,7 @@ use chronik_meta::Image;
 use crate::host::time::sleep_ms;
 use crate::host::trace::{ensure, note};
 use crate::plan::{PartitionId, Topic};
-use crate::world::World;
+use crate::world::{World, eventually};
 
 /// Every replica that could be elected has fsynced all committed records. A bug thus shows without the crash that would
 /// turn it into a loss.
@@ -40,6 +40,21 @@ pub fn check_durability(world: &World, partition: PartitionId) {
             "{partition}: node {node} is electable with {flushed} durable records, but {end} are committed"
         );
     }
+}
+
+/// Without further writes, the high watermark reaches the end of every in-sync replica.
+pub async fn check_all_committed(world: &World, partition: PartitionId) {
+    eventually(5_000, async || {
+        for &node in world.state_of(partition).isr.iter() {
+            let offsets = world
+                .inspect_log(node, world.key_of(partition), |log| log.high_watermark()..log.log_end_offset());
+            if let Some(offsets) = offsets.filter(|offsets| !offsets.is_empty()) {
+                return Err(format!("{partition} is idle, but {offsets:?} stay uncommitted on node {node}"));
+            }
+        }
+        Ok(())
+    })
+    .await;
 }
 
 /// A restarted node checks its disks before it is unfenced.

@@ -94,6 +94,13 @@ fn offsets(response: ProduceResponse) -> Reply<(i64, i64)> {
     check(partition.error_code).map(|()| (partition.base_offset, partition.log_start_offset))
 }
 
+async fn pause(world: &World, ms_max: u64) {
+    sleep_ms(within(0..ms_max)).await;
+    while world.is_idle.get() {
+        sleep_ms(100).await;
+    }
+}
+
 pub async fn run_idempotent(world: &'static World, partition: PartitionId) {
     let (mut client, pause_ms) = (SimulatedClient::new(world), pick(&[100, 300]));
     while !world.is_ending.get() {
@@ -106,7 +113,7 @@ pub async fn run_idempotent(world: &'static World, partition: PartitionId) {
             let options = message!(BatchOptions { producer_id, producer_epoch: 0, base_sequence });
             let batch = PendingBatch::new(world, partition, options, None);
             let mut result = batch.deliver(&mut client, 12).await;
-            sleep_ms(within(0..pause_ms)).await;
+            pause(world, pause_ms).await;
             if result.is_ok() && chance(10) {
                 // As if the response had been lost.
                 result = batch.deliver(&mut client, 12).await;
@@ -135,6 +142,6 @@ pub async fn run_plain(world: &'static World, partition: PartitionId) {
         let mut batch = PendingBatch::new(world, partition, BatchOptions::default(), None);
         batch.request.acks = if chance(90) { 1 } else { -1 };
         let _ = batch.send_once(&mut client, Destination::Leader(partition)).await;
-        sleep_ms(within(0..300)).await;
+        pause(world, 300).await;
     }
 }

@@ -1,6 +1,7 @@
 //! The episodes of faults. Each begins with a healthy cluster, and ends its faults before it returns.
 
 mod data_loss;
+mod idle;
 mod leadership;
 mod node;
 mod operator;
@@ -27,6 +28,8 @@ pub async fn run(world: &'static World, episode: Episode) {
         Episode::Elections => disturbed(world, leadership::elections(world)).await,
         Episode::LaggingFollower => disturbed(world, leadership::lagging_follower(world)).await,
         Episode::LateMarkers => disturbed(world, leadership::late_markers(world)).await,
+        Episode::Idle if chance(40) => idle::lower_min_isr(world).await,
+        Episode::Idle => idle::pause_during(world, storm(world, within(3..12))).await,
         Episode::Blackout => blackout(world).await,
         Episode::DamagedFile => data_loss::damage_file(world).await,
         Episode::DamagedReplicas => data_loss::damage_replicas(world).await,
@@ -65,14 +68,17 @@ async fn single(world: &'static World, fault: NodeFault) {
     let volume = pick(&machine.volumes);
     operator::replace_scratch_topic(world).await;
     sleep_ms(300).await;
+    let span_ms = pick(&[300, 3_000]);
+    let change_topics = async || {
+        sleep_ms(within(0..span_ms)).await;
+        operator::replace_scratch_topic(world).await;
+    };
     tokio::join!(
         check_reporting(world, machine.id, &volume),
         fault.inject(world, machine, volume.clone(), ISOLATION_MS),
         check_isolation(world, machine.id),
-        async {
-            sleep_ms(within(0..3_000)).await;
-            operator::replace_scratch_topic(world).await;
-        },
+        change_topics(),
+        change_topics(),
     );
 }
 
