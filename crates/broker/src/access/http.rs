@@ -105,6 +105,19 @@ impl Access {
             return Ok(AdmittedClient { principal: anonymous(), peer, path, is_checked: false });
         }
         let principal = principal.unwrap_or_else(anonymous);
+        // The status stays visible, because it explains why a node cannot join.
+        if matches!(required, RequiredPermission::ChangeCluster)
+            && !self.metadata.is_loaded()
+            && !self.rules.super_users.contains(&principal)
+        {
+            self.audit.deny(
+                &AuditOrigin::new(&principal, peer, None, path),
+                Operation::Alter,
+                ResourceKind::Cluster,
+                CLUSTER_NAME,
+            );
+            return Err(HttpRejection::Forbidden(super::ACLS_NOT_LOADED.to_owned()));
+        }
         let image = self.metadata.image();
         let may = |operation, kind, name: &str| {
             let decision =

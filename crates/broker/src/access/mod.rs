@@ -32,6 +32,9 @@ pub(crate) use listener::{endpoint_by, is_reached_by};
 
 /// Burst limit for log lines about unauthenticated clients.
 const UNKNOWN_LINES: u64 = 20;
+
+const ACLS_NOT_LOADED: &str =
+    "this node serves only super users until it has joined the cluster and received the ACLs: retry later";
 /// The authorized operations value for a client that did not request them (KIP-430).
 const NOT_REQUESTED: i32 = i32::MIN;
 
@@ -141,7 +144,16 @@ impl Access {
                 return Err(CloseReason { kind: "authentication required", detail });
             }
         }
-        Ok(RequestContext { access: self, connection, key, is_audited_from_response: false })
+        let context = RequestContext { access: self, connection, key, is_audited_from_response: false };
+        // Clients treat a denial as fatal, but retry after a disconnect.
+        if !self.metadata.is_loaded()
+            && !is_authenticating()
+            && context.is_checked()
+            && !self.rules.super_users.contains(&connection.principal())
+        {
+            return Err(CloseReason { kind: "ACLs are not loaded", detail: ACLS_NOT_LOADED.to_owned() });
+        }
+        Ok(context)
     }
 
     /// Returns whether a client is served without authenticating first.

@@ -49,6 +49,10 @@ impl Groups {
             GroupType::Share => "share.version",
             GroupType::Streams => "streams.version",
         };
+        if !self.metadata.is_loaded() {
+            // A client that finds its protocol disabled does not retry.
+            return Err(ErrorCode::NotCoordinator.into());
+        }
         let protocols = &self.settings.fixed.group_coordinator_rebalance_protocols;
         let remedy = if self.metadata.image().feature(feature) == 0 {
             format!(

@@ -13,6 +13,7 @@ mod cold_reads;
 mod common;
 mod controllers;
 mod docs;
+mod empty_node;
 mod errors;
 mod group_configs;
 mod groups;

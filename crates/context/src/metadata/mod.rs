@@ -4,7 +4,7 @@
 mod data_format;
 
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -62,6 +62,9 @@ pub struct Metadata {
     quorum: Quorum,
     followed: Arc<AppliedImage>,
     data_format: Arc<DataFormat>,
+    node_id: NodeId,
+    directory: Uuid,
+    is_loaded: AtomicBool,
     manual_feature_upgrades: bool,
 }
 
@@ -132,7 +135,7 @@ impl Metadata {
         let follower = followed.clone();
         let data_format =
             Arc::new(DataFormat::new(options.host.clone(), options.data_path.clone(), options.durable));
-        let RegistrationOptions { node_id, incarnation, .. } = options.membership.registration;
+        let RegistrationOptions { node_id, incarnation, directory, .. } = options.membership.registration;
         let quorum = Quorum::start(QuorumOptions {
             data_dir: options.data_path,
             host: options.host,
@@ -159,7 +162,15 @@ impl Metadata {
             on_restart: options.membership.on_restart,
         })
         .await?;
-        Ok(Self { quorum, followed, data_format, manual_feature_upgrades: options.manual_feature_upgrades })
+        Ok(Self {
+            quorum,
+            followed,
+            data_format,
+            node_id,
+            directory,
+            is_loaded: AtomicBool::new(false),
+            manual_feature_upgrades: options.manual_feature_upgrades,
+        })
     }
 
     /// Applies the current image and all later ones through `follow`. The current one is applied when this returns.
@@ -183,6 +194,20 @@ impl Metadata {
     #[inline]
     pub fn image(&self) -> Arc<Image> {
         self.quorum.image()
+    }
+
+    /// Returns whether the image has reached the first registration of this data directory. Until then, as after a disk
+    /// was replaced, it may lack any feature or ACL.
+    pub fn is_loaded(&self) -> bool {
+        if !self.is_loaded.load(Ordering::Acquire) {
+            // The earliest registrations have no directory.
+            let directory = self.image().broker(self.node_id).map(|own| own.directory);
+            if !directory.is_some_and(|id| id == self.directory || id.is_zero()) {
+                return false;
+            }
+            self.is_loaded.store(true, Ordering::Release);
+        }
+        true
     }
 
     /// Returns whether the metadata leader is about to enable features.

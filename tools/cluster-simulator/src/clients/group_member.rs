@@ -43,7 +43,7 @@ pub async fn run(world: &'static World, kind: GroupKind) {
     });
     tokio::join!(first.run(), second.run());
     eventually(60_000, async || {
-        let results = tokio::join!(first.poll(), second.poll());
+        let results = tokio::join!(first.poll_repeatedly(), second.poll_repeatedly());
         let mut assigned = [&first.assigned[..], &second.assigned].concat();
         assigned.sort_unstable();
         let is_settled = results == (Ok(()), Ok(())) && assigned == [0, 1];
@@ -58,6 +58,15 @@ impl GroupClient {
             let _ = self.poll().await;
             sleep_ms(within(200..1_000)).await;
         }
+    }
+
+    /// A member must notice a rebalance while the other waits for it.
+    async fn poll_repeatedly(&mut self) -> Reply {
+        for _ in 0..2 {
+            let _ = self.poll().await;
+            sleep_ms(200).await;
+        }
+        self.poll().await
     }
 
     async fn poll(&mut self) -> Reply {

@@ -1,0 +1,61 @@
+//! A node with an empty disk has no features and no ACLs until it gets the metadata. It must not act on their absence.
+
+use std::path::Path;
+
+use chronik_access::RequiredPermission;
+use chronik_base::ErrorCode;
+use chronik_broker::{HttpRequester, Outcome};
+use chronik_protocol::messages::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
+use chronik_protocol::messages::create_acls::CreateAclsRequest;
+use chronik_quorum::QuorumMode;
+
+use crate::common::{TestBroker, connection};
+
+/// Starts an observer that has no address for its source.
+async fn start(directory: &Path, settings: &[(&str, &str)]) -> TestBroker {
+    let mode = QuorumMode::Observer { sources: vec![2] };
+    TestBroker::start_with(directory, settings, |options| options.membership.mode = mode).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_member_is_sent_to_its_coordinator() {
+    let directory = tempfile::tempdir().unwrap();
+    let broker = start(directory.path(), &[]).await;
+    let request = ConsumerGroupHeartbeatRequest {
+        group_id: "g".into(),
+        member_id: "m".into(),
+        member_epoch: 1,
+        ..Default::default()
+    };
+    assert_eq!(broker.send(1, &request).await.error_code, ErrorCode::NotCoordinator.code());
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_super_users_are_authorized() {
+    for allows_everyone in ["true", "false"] {
+        let directory = tempfile::tempdir().unwrap();
+        let settings = [
+            ("authorizer.class.name", "acl"),
+            ("super.users", "User:admin"),
+            ("allow.everyone.if.no.acl.found", allows_everyone),
+        ];
+        let broker = start(directory.path(), &settings).await;
+        for (user, is_served) in [("admin", true), ("app", false)] {
+            let client = connection(user);
+            let outcome = broker.handle(&client, None, 3, &CreateAclsRequest::default());
+            assert_eq!(!matches!(outcome, Outcome::Close(_)), is_served, "{user}");
+            let certified = Some(std::sync::Arc::new(format!("User:{user}").parse().unwrap()));
+            let requester = HttpRequester {
+                path: "/",
+                peer: [127, 0, 0, 1].into(),
+                listener: None,
+                certified,
+                proof: None,
+            };
+            let admitted = broker.broker.admit_http(requester, RequiredPermission::ChangeCluster).await;
+            assert_eq!(admitted.is_ok(), is_served, "{user}");
+        }
+        broker.stop().await;
+    }
+}
