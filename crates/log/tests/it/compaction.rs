@@ -498,9 +498,15 @@ fn a_log_that_cannot_be_cleaned_does_not_keep_others_from_it() {
 }
 
 /// If an epoch started at its first record that survived compaction, it would seem to start too late, and followers
-/// would keep records of the previous epoch that no other log has.
+/// would keep records of the previous epoch that no other log has. If it started too early, their committed records
+/// would seem to conflict with the copy's.
 #[test]
 fn a_copy_lets_an_epoch_begin_where_the_one_before_ends() {
+    check_epochs_of_copy("b", &[0, 1, 4, 5]);
+    check_epochs_of_copy("c", &[0, 4, 5]);
+}
+
+fn check_epochs_of_copy(last_key_of_epoch: &str, retained: &[i64]) {
     let disk = SimulatedDisk::new(1);
     let manager = open(&disk);
     let (leader, copy) = (one(&manager, 0, &lagging()), one(&manager, 1, &lagging()));
@@ -509,12 +515,12 @@ fn a_copy_lets_an_epoch_begin_where_the_one_before_ends() {
         builder.append(NOW, Some(key.as_bytes()), Some(b"1"), &[]).unwrap();
         leader.append_leader(builder.finish().unwrap(), epoch, NOW).unwrap();
     };
-    for (epoch, key) in [(0, "a"), (0, "b"), (1, "c"), (1, "c"), (1, "c"), (1, "d")] {
+    for (epoch, key) in [(0, "a"), (0, last_key_of_epoch), (1, "c"), (1, "c"), (1, "c"), (1, "d")] {
         in_epoch(epoch, key);
     }
     flush(&manager, &leader);
     clean_all(&manager, NOW + 2_000);
-    assert_eq!(records(&leader).iter().map(|r| r.0).collect::<Vec<_>>(), [0, 1, 4, 5]);
+    assert_eq!(records(&leader).iter().map(|r| r.0).collect::<Vec<_>>(), retained);
     for batch in read_all(&leader, 1_000) {
         copy.append_follower(batch).unwrap();
     }

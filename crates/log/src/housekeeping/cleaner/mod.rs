@@ -189,9 +189,10 @@ impl Cleaner {
         let segments = &cleanable_range.segments;
         let mut throttle = CleanerThrottle { cleaner: self, began: self.shared.clock.instant(), bytes: 0.0 };
         let end = segments.last().map_or(0, |s| s.end);
-        let (cleaned_to, producers) = {
+        let (cleaned_to, producers, epoch_starts) = {
             let state = partition.lock();
-            (state.cleaned.to, state.producers.anchors(end))
+            let epoch_starts = state.epochs.entries().iter().map(|(_, start)| *start).collect();
+            (state.cleaned.to, state.producers.anchors(end), epoch_starts)
         };
         let Some(keys) = OffsetMap::read(partition, cleanable_range, cleaned_to, &mut throttle)? else {
             return Ok(false);
@@ -207,6 +208,7 @@ impl Cleaner {
             log_start: partition.log_start_offset(),
             end,
             producers,
+            epoch_starts,
             max_decompressed_bytes: options.max_decompressed_bytes,
         };
         let before: u64 = segments.iter().map(|s| s.size).sum();

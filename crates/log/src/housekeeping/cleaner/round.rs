@@ -29,6 +29,8 @@ pub(super) struct Round {
     pub(super) end: i64,
     /// The batch that holds each idempotent producer's state below `end`. Later batches may still be truncated.
     pub(super) producers: Vec<(i64, ProducerAnchor)>,
+    /// The offsets at which leader epochs start, in ascending order.
+    pub(super) epoch_starts: Vec<i64>,
     /// Maximum decompressed size of a batch, in bytes.
     pub(super) max_decompressed_bytes: usize,
 }
@@ -105,10 +107,13 @@ impl Round {
     /// Returns whether a batch must be retained even without records. This applies to:
     ///
     /// - the round's last batch, so that consumers and followers can reach the log's last offset;
+    /// - each leader epoch's last batch, from which a copy of the log learns where the epoch ends;
     /// - each producer's last batch, from which its next sequence is rebuilt;
     /// - the marker that began a producer's epoch, if no batch followed it.
     pub(super) fn is_needed_empty(&self, header: &BatchHeader) -> bool {
-        header.next_offset() == self.end || ProducerAnchor::is_in(&self.producers, header)
+        header.next_offset() == self.end
+            || self.epoch_starts.binary_search(&header.next_offset()).is_ok()
+            || ProducerAnchor::is_in(&self.producers, header)
     }
 
     /// Builds an empty batch from offset `from` to the round's end. It is needed if an older version, which did not
