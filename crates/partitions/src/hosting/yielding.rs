@@ -121,27 +121,7 @@ impl Yielding {
                     }
                 }
             };
-            if at == 0
-                && this
-                    .context
-                    .storage
-                    .dirs
-                    .all()
-                    .first()
-                    .is_some_and(|first| first.state() == StorageState::Stalled)
-            {
-                // A new log is unusable until the first directory has recorded where it is.
-                yield_partitions(&this.context, &this.unopened_in_isr(), ReplicaFault::Offline, why).await;
-            }
-            let keys = this.led_with_others(at);
-            if !keys.is_empty() {
-                if this.context.storage.dirs.all().len() == 1 {
-                    yield_leaderships(&this.context, why).await;
-                } else {
-                    yield_partitions(&this.context, &keys, ReplicaFault::Unwritable, why).await;
-                }
-                has_yielded = true;
-            }
+            has_yielded |= this.yield_once(at, why).await;
             // New topics and failovers can elect this node at any time. The longer pause bounds the rate of elections
             // between nodes that are all full.
             let is_full =
@@ -152,6 +132,27 @@ impl Yielding {
         if has_yielded && let Some(this) = weak.upgrade() {
             this.context.metadata.quorum().offer_to_lead().await;
         }
+    }
+
+    /// Returns whether the directory had leaderships to yield.
+    async fn yield_once(&self, at: usize, why: &str) -> bool {
+        let (dirs, led) = (self.context.storage.dirs.all(), self.led_with_others(at));
+        let unopened = async {
+            if at == 0 && dirs.first().is_some_and(|first| first.state() == StorageState::Stalled) {
+                // A new log is unusable until the first directory has recorded where it is.
+                yield_partitions(&self.context, &self.unopened_in_isr(), ReplicaFault::Offline, why).await;
+            }
+        };
+        let leaderships = async {
+            if dirs.len() == 1 && !led.is_empty() {
+                yield_leaderships(&self.context, why).await;
+            } else {
+                yield_partitions(&self.context, &led, ReplicaFault::Unwritable, why).await;
+            }
+        };
+        // A commit waits until this node has applied it, which may need the same disk.
+        tokio::join!(unopened, leaderships);
+        !led.is_empty()
     }
 
     /// Applies a change of this node's `maintenance.mode` or `cordoned.log.dirs`. At startup, `before` is empty.
