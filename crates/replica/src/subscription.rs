@@ -138,7 +138,9 @@ pub fn respond_to_subscription<L: EpochLog + ?Sized>(
         true => SubscriptionResponse::Reset { log_start },
         false => SubscriptionResponse::Stream { high_watermark: leader.high_watermark, log_start },
     };
-    if request.log_end < log_start {
+    // A log that was reset to the log start offset cannot append the batch that has this offset in its middle.
+    let ends_in_batch = log_start < request.log_end && request.log_end == log.log_start();
+    if request.log_end < log_start || ends_in_batch {
         return SubscriptionResponse::Reset { log_start };
     }
     if request.last_epoch < 0 {

@@ -8,6 +8,7 @@ pub const MUTANTS: &[(&str, Focus)] = &[
     ("LostWakeup", Wakeups),
     // Disk faults and deletion.
     ("LostSegmentSkipped", Only(DamagedFile)),
+    ("CopyStartsInBatch", Only(DamagedFile)),
     ("DeletionBlocks", Only(HungDisk)),
     ("HungDiskUnnoticed", Only(HungDisk)),
     ("HeartbeatAwaitsApply", Only(HungDisk)),

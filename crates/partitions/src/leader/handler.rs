@@ -318,7 +318,14 @@ fn respond(
     if subscription.flushed_end == 0 && !may_discard() {
         return None;
     }
-    match partition.handle_subscription(follower, start, subscription, now_ms, wakers) {
+    let may_end_in_batch =
+        subscription.log_end == start && (1..partition.log.log_end_offset()).contains(&start);
+    let first = if may_end_in_batch && !chronik_base::mutant::is_planted("CopyStartsInBatch") {
+        first_offset(partition)?
+    } else {
+        start
+    };
+    match partition.handle_subscription(follower, first, subscription, now_ms, wakers) {
         SubscriptionResponse::Reset { .. } if !may_discard() => None,
         SubscriptionResponse::Reset { .. } | SubscriptionResponse::Diverged { .. } if start > 0 => Some(
             partition.handle_subscription(follower, first_offset(partition)?, subscription, now_ms, wakers),

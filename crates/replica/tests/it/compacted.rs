@@ -25,6 +25,8 @@ fn a_copy_begins_with_the_first_batch() {
     assert_eq!(respond(0, 0, leader(2)), SubscriptionResponse::Reset { log_start: 2 });
     assert_eq!(respond(2, 2, leader(2)), SubscriptionResponse::Stream { high_watermark: 0, log_start: 2 });
     assert_eq!(respond(2, 2, leader(4)), SubscriptionResponse::Reset { log_start: 4 });
+    assert_eq!(respond(4, 4, leader(2)), SubscriptionResponse::Reset { log_start: 2 });
+    assert_eq!(respond(4, 4, leader(4)), SubscriptionResponse::Stream { high_watermark: 0, log_start: 4 });
 }
 
 #[test]

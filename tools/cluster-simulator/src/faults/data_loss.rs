@@ -84,6 +84,22 @@ pub async fn damage_file(world: &'static World) {
     storm(world, within(0..4)).await;
 }
 
+/// Without its last segment a log goes offline, and is copied from the leader's log start offset.
+pub async fn empty_last_segments(world: &'static World) {
+    let machine = victim(world);
+    super::operator::delete_some_records(world).await;
+    stop_or_kill(machine).await;
+    for partition in world.plan.partitions() {
+        let segments = files(machine, &directory_of(world, partition), ".log");
+        if let Some((disk, path, _)) = segments.iter().max_by_key(|(_, path, _)| path) {
+            note(format_args!("FAULT {} of node {} is emptied", path.display(), machine.id));
+            disk.open(path, OpenMode::Write).and_then(|file| file.set_len(0)).or_fail("cannot empty a file");
+        }
+    }
+    machine.start().await;
+    storm(world, within(0..4)).await;
+}
+
 /// Each replica gets a flipped bit in another batch, so only together do they have all records.
 pub async fn damage_replicas(world: &'static World) {
     let partition = pick(&Topic::Events.partitions());

@@ -18,6 +18,9 @@ use node::NodeFault;
 
 pub async fn run(world: &'static World, episode: Episode) {
     use NodeFault::*;
+    if chance(20) {
+        operator::delete_some_records(world).await;
+    }
     match episode {
         Episode::Storm => storm(world, within(6..25)).await,
         Episode::FaultyNode => single(world, pick(&[Kill, PowerLoss, Shutdown, Pause, Isolation])).await,
@@ -31,6 +34,7 @@ pub async fn run(world: &'static World, episode: Episode) {
         Episode::Idle if chance(40) => idle::lower_min_isr(world).await,
         Episode::Idle => idle::pause_during(world, storm(world, within(3..12))).await,
         Episode::Blackout => blackout(world).await,
+        Episode::DamagedFile if chance(25) => data_loss::empty_last_segments(world).await,
         Episode::DamagedFile => data_loss::damage_file(world).await,
         Episode::DamagedReplicas => data_loss::damage_replicas(world).await,
         Episode::LostDisk => data_loss::lose_disk(world).await,

@@ -38,17 +38,22 @@ pub async fn act(world: &'static World) {
             let target = pick(&world.machine(replicas[0]).volumes).root.display().to_string();
             move_replica(client, replicas[0], (&topic, index), target).await
         }
-        10 => {
-            let partition = pick(&Topic::Events.partitions());
-            let end = world.history.borrow_mut().partition(partition).end();
-            delete_records(client, partition, within(0..end as u64) as i64).await
-        }
+        10 => return delete_some_records(world).await,
         11 if world.plan.victim.is_none() => {
             set_config(client, (TOPIC_RESOURCE, &topic), ("min.insync.replicas", pick(&["1", "2"]))).await
         }
         12 if world.is_unfinalized.get() => finalize_upgrade(client).await,
         _ => return replace_scratch_topic(world).await,
     };
+}
+
+/// The new log start offset is often in the middle of a batch.
+pub async fn delete_some_records(world: &'static World) {
+    for partition in Topic::Events.partitions() {
+        let end = world.history.borrow_mut().partition(partition).end();
+        let _ =
+            delete_records(&mut SimulatedClient::new(world), partition, within(0..end as u64) as i64).await;
+    }
 }
 
 pub async fn replace_scratch_topic(world: &'static World) {
