@@ -11,7 +11,7 @@ use super::PartitionLog;
 use super::state::LogState;
 use crate::disk::{self, OpenMode};
 use crate::error::LogError;
-use crate::index::{ENTRY_SIZE, SegmentIndex};
+use crate::index::{ENTRY_SIZE, IndexEntry, SegmentIndex};
 use crate::options::FlushMode;
 use crate::segment::{Sealed, index_name};
 use crate::swap::MANIFEST;
@@ -65,7 +65,8 @@ impl LogState {
 
 impl PartitionLog {
     /// Corrects the segments that were `found` below base offset `end`, which are in order, with the manifest. Returns
-    /// the base offsets of those whose file is missing or short, or `None` without a manifest. The caller holds the I/O lock.
+    /// the base offsets of those whose file is missing or short, or `None` without a usable manifest.
+    /// The caller holds the I/O lock.
     pub(super) fn apply_manifest(
         &self,
         found: &mut Vec<Sealed>,
@@ -91,7 +92,26 @@ impl PartitionLog {
         let is_complete = encode(&*found) == bytes;
         self.lock().manifest =
             if is_complete { ManifestState::Lists(found.len()) } else { ManifestState::Unknown };
-        Ok(Some(lost.iter().map(|segment| segment.base).collect()))
+        let is_usable = !lost.is_empty()
+            || !bytes.is_empty() && bytes.chunks(ENTRY_BYTES).all(|entry| decode(entry).is_some());
+        Ok(is_usable.then(|| lost.iter().map(|segment| segment.base).collect()))
+    }
+
+    /// Corrects the sizes of empty segments that had records according to their index, and returns their base offsets.
+    /// The manifest may not list them.
+    pub(super) fn infer_emptied_segments(&self, found: &mut [Sealed]) -> Vec<i64> {
+        let emptied = found.iter_mut().filter(|segment| segment.size == 0).filter_map(|segment| {
+            let last =
+                self.last_index_entry(segment.base).filter(|last| last.offset > self.log_start_offset())?;
+            segment.size = last.position;
+            (last.position > 0).then_some(segment.base)
+        });
+        emptied.collect()
+    }
+
+    fn last_index_entry(&self, base: i64) -> Option<IndexEntry> {
+        let index = self.shared.disk.open(&self.dir().join(index_name(base)), OpenMode::Read).ok()?;
+        SegmentIndex::new(&*index, base, index.len().ok()? / ENTRY_SIZE).last().ok()?
     }
 
     /// Like [`PartitionLog::apply_manifest`] for a log without one. A gap before a segment is a lost one if two of these
@@ -110,15 +130,11 @@ impl PartitionLog {
         drop(state);
         // With `flush=os`, a power loss can undo the log start offset of a retention that has removed segments.
         let is_start_durable = self.shared.options.flush == FlushMode::Disk;
-        let last_entry = |base: i64| {
-            let file = self.shared.disk.open(&self.dir().join(index_name(base)), OpenMode::Read).ok()?;
-            SegmentIndex::new(&*file, base, file.len().ok()? / ENTRY_SIZE).last().ok()?
-        };
         // Whether the log has no records from `offset` up to the next segment.
         let is_gap = |found: &[Sealed], offset: i64| {
             let before = found.partition_point(|segment| segment.base <= offset).checked_sub(1);
             before.and_then(|at| found.get(at)).map_or(is_start_durable, |segment| {
-                last_entry(segment.base)
+                self.last_index_entry(segment.base)
                     .is_some_and(|last| last.position == segment.size && last.offset <= offset)
             })
         };
@@ -126,7 +142,7 @@ impl PartitionLog {
         let orphan = |name: &String| {
             let base = name.strip_suffix(".index")?.parse().ok()?;
             let is_orphan = base < end && found.binary_search_by_key(&base, |segment| segment.base).is_err();
-            let last = is_orphan.then(|| last_entry(base)).flatten()?;
+            let last = is_orphan.then(|| self.last_index_entry(base)).flatten()?;
             let is_lost =
                 last.offset > self.log_start_offset() && (is_contiguous || last.position <= missing);
             (is_lost && is_gap(found, base)).then_some(Sealed {
@@ -141,7 +157,7 @@ impl PartitionLog {
         let size = missing.saturating_sub(lost.iter().map(|segment| segment.size).sum());
         if is_contiguous && size > 0 {
             let gap_after = |(segment, next): (&Sealed, i64)| {
-                let last = last_entry(segment.base)?;
+                let last = self.last_index_entry(segment.base)?;
                 (last.position == segment.size && last.offset.max(self.log_start_offset()) < next)
                     .then_some(last.offset)
             };

@@ -412,13 +412,22 @@ fn a_raised_leader_epoch_is_found_by_reads_and_by_the_scrubber_and_repaired() {
 
 #[test]
 fn the_index_of_a_missing_segment_shows_its_loss_in_a_compacted_log_without_a_manifest() {
+    let remove: FileLoss = |disk, path| disk.remove(path).unwrap();
+    let empty: FileLoss = |disk, path| disk.open(path, OpenMode::Write).unwrap().set_len(0).unwrap();
+    for (manifest, segment) in [(remove, remove), (remove, empty), (empty, remove), (empty, empty)] {
+        check_loss_without_manifest(manifest, segment);
+    }
+}
+
+type FileLoss = fn(&SimulatedDisk, &Path);
+
+fn check_loss_without_manifest(lose_manifest: FileLoss, lose_segment: FileLoss) {
     let (damaged, intact) = (stored(20), stored(20));
     let cleanup = CleanupPolicy { delete: false, compact: true };
     damaged.log.set_options(topic(PartitionOptions { cleanup, ..(*damaged.log.options()).clone() }));
     let path = damaged.segment(10);
-    [path.with_file_name("segments.cleaned"), path]
-        .iter()
-        .for_each(|path| damaged.disk.remove(path).unwrap());
+    lose_manifest(&damaged.disk, &path.with_file_name("segments.cleaned"));
+    lose_segment(&damaged.disk, &path);
     assert!(damaged.log.read(20, 1, i64::MAX, true).is_err());
     until("located", || damaged.damage() == [(20, 40)]);
     damaged.repair_from(&intact).unwrap();
