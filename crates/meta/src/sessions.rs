@@ -52,6 +52,8 @@ struct BrokerSession {
     last_seen_ms: Option<u64>,
     deadline_ms: u64,
     connected: bool,
+    /// A new process with its data directory has requested a registration.
+    has_restarted: bool,
     /// Its address refused a connection.
     refused: bool,
     /// The broker sent a heartbeat after being fenced for a refused connection, so refused connections are not evidence
@@ -68,6 +70,7 @@ impl BrokerSession {
             last_seen_ms: None,
             deadline_ms: now_ms.saturating_add(timeout_ms),
             connected: true,
+            has_restarted: false,
             refused: false,
             ignores_refusals: false,
             last_sent: None,
@@ -120,6 +123,21 @@ impl BrokerSessions {
         let let_in = broker.fenced && !broker.in_shutdown && beat.ready && caught_up;
         let should_send = let_in && session.should_send(false, now_ms, timeout_ms);
         Ok(should_send.then_some(Command::UnfenceBroker { id: beat.node, epoch: beat.epoch }))
+    }
+
+    /// Handles the registration request of a broker that has restarted with its data. Returns false if it must be repeated
+    /// later, because another unfenced broker has not been seen by this leader.
+    ///
+    /// A registration takes a broker out of every ISR that has another member. After all brokers have crashed, one that
+    /// does not return must be fenced first, or it would remain as the only in-sync replica.
+    pub fn on_restarted(&mut self, image: &Image, broker: &Broker, now_ms: u64) -> bool {
+        let deadline_ms = now_ms.saturating_add(self.timeout_ms);
+        let session = self.session(broker, now_ms);
+        (session.has_restarted, session.deadline_ms) = (true, deadline_ms);
+        image.brokers().filter(|other| !other.fenced).all(|other| {
+            let session = self.session(other, now_ms);
+            session.has_restarted || session.last_seen_ms.is_some()
+        })
     }
 
     /// Handles a lost connection. That does not prove the broker dead, but its next heartbeat must arrive within half a

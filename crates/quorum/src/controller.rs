@@ -10,6 +10,7 @@ use chronik_base::{NodeId, Uuid};
 use chronik_meta::{BrokerSessions, Command, Image, MetaOffset, SessionStatus};
 use tokio::time::sleep;
 
+use crate::address::address_of;
 use crate::authority::Authority;
 use crate::context::QuorumContext;
 use crate::message::{HeartbeatMessage, HeartbeatReply};
@@ -69,6 +70,27 @@ impl Controller {
         });
         self.propose(proposals);
         response.unwrap_or_else(|| HeartbeatReply::NotLeader(self.authority.other_leader()))
+    }
+
+    /// Returns whether a command is a registration that must wait: see [`BrokerSessions::on_restarted`].
+    pub(crate) fn defers(&self, command: &Command) -> bool {
+        let Command::RegisterBroker { id, incarnation, directory, endpoints, .. } = command else {
+            return false;
+        };
+        if self.authority.raft().is_none() || chronik_base::mutant::is_planted("AbsentBrokerStaysInSync") {
+            return false;
+        }
+        let image = self.context.image();
+        let restarted = image.broker(*id).filter(|known| {
+            !known.fenced && known.directory == *directory && known.incarnation != *incarnation
+        });
+        // A process at another address may be a copy, and waits for the session to expire.
+        let restarted = restarted.filter(|known| address_of(&known.endpoints) == address_of(endpoints));
+        restarted.is_some_and(|broker| {
+            self.while_leading(&image, |leading| {
+                leading.sessions.on_restarted(&image, broker, self.context.now())
+            }) != Some(true)
+        })
     }
 
     /// Whether a broker in controlled shutdown may stop: its leaderships have moved, and every live broker has applied

@@ -15,7 +15,7 @@ use crate::join::{Invitation, JoinRequest};
 use crate::lineage::{HistoryClaim, HistoryComparison};
 use crate::message::{
     self, CheckedRequest, CheckedResponse, HeartbeatMessage, MetadataFetch, ProbeResponse, QuorumRole,
-    RequestOrigin, Submit, VoterChange, kind,
+    RequestOrigin, Submit, Submitted, VoterChange, kind,
 };
 use crate::options::{ConnectionEvent, Restart};
 use crate::promote;
@@ -160,6 +160,9 @@ impl QuorumComponents {
         match what {
             kind::SUBMIT => {
                 let submit = whole(input, Submit::get)?;
+                if submit.commands.iter().any(|command| self.controller.defers(command)) {
+                    return Ok(Submitted::NotLeader(self.authority.other_leader()).encode());
+                }
                 Ok(self.submitter.on_submit(from, submit).await.encode())
             }
             kind::HEARTBEAT => {

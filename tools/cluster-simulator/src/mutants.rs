@@ -33,6 +33,7 @@ pub const MUTANTS: &[(&str, Focus)] = &[
     ("ForgetProposal", Only(LaggingFollower)),
     ("ReuseEpoch", Only(Elections)),
     ("RespondBeforeDurable", Only(Blackout)),
+    ("AbsentBrokerStaysInSync", Only(Blackout)),
     ("LoseProducerState", Only(Elections)),
     ("CommitAtDeposed", Only(DeposedLeader)),
     ("ForgetCopies", Only(LaggingFollower)),

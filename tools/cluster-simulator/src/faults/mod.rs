@@ -12,8 +12,8 @@ use crate::checks::health::{ISOLATION_MS, check_isolation, check_reporting};
 use crate::host::tasks::{join_all, spawn};
 use crate::host::time::{after_ms, sleep_ms};
 use crate::host::{chance, pick, within};
-use crate::plan::Episode;
-use crate::world::World;
+use crate::plan::{Episode, Topic};
+use crate::world::{World, eventually};
 use node::NodeFault;
 
 pub async fn run(world: &'static World, episode: Episode) {
@@ -33,6 +33,9 @@ pub async fn run(world: &'static World, episode: Episode) {
         Episode::LateMarkers => disturbed(world, leadership::late_markers(world)).await,
         Episode::Idle if chance(40) => idle::lower_min_isr(world).await,
         Episode::Idle => idle::pause_during(world, storm(world, within(3..12))).await,
+        Episode::Blackout if world.plan.nodes == 3 && world.plan.fsyncs && chance(40) => {
+            partial_return(world).await
+        }
         Episode::Blackout => blackout(world).await,
         Episode::DamagedFile if chance(25) => data_loss::empty_last_segments(world).await,
         Episode::DamagedFile => data_loss::damage_file(world).await,
@@ -104,4 +107,18 @@ async fn blackout(world: &'static World) {
         })
     });
     join_all(restarts.chain([preparation])).await;
+}
+
+/// All nodes lose power, and the cluster must serve without one of them.
+async fn partial_return(world: &'static World) {
+    let absent = world.any_node();
+    world.machines.iter().for_each(|machine| machine.kill(Crash::PowerLoss));
+    let returning = world.machines.iter().filter(|machine| machine.id != absent);
+    join_all(returning.map(|machine| spawn(machine.start()))).await;
+    eventually(20_000, async || {
+        let mut states = Topic::Events.partitions().into_iter().map(|partition| world.state_of(partition));
+        let waiting = states.find(|state| state.leader < 0 || state.isr.contains(&absent));
+        waiting.map_or(Ok(()), |state| Err(format!("a partition waits for node {absent}: {state:?}")))
+    })
+    .await;
 }
