@@ -34,11 +34,17 @@ const MOVED: &[(&str, &[&str])] = &[
     ("tiering::uploads", &["broker::replicas::tiering"]),
 ];
 
-/// Returns whether the setting is one word that is no level. It would select only the target of that name.
+/// Returns whether the setting has no default level, and is empty or has a mistyped one, which would count as a target.
 pub(super) fn is_unknown_level(setting: &str) -> bool {
-    setting.chars().all(char::is_alphabetic)
-        && setting.parse::<LevelFilter>().is_err()
-        && !["chronik", "openraft"].contains(&setting)
+    let levels = Vec::from_iter(setting.split(',').map(str::trim).filter_map(parse));
+    let is_word = |directive: &str| {
+        !directive.is_empty()
+            && directive.chars().all(char::is_alphabetic)
+            && !["chronik", "openraft"].contains(&directive)
+    };
+    let is_mistyped = setting.split(',').map(str::trim).any(is_word)
+        || levels.iter().any(|(target, _)| target.contains(' '));
+    levels.iter().all(|(target, _)| !target.is_empty()) && (is_mistyped || setting.trim().is_empty())
 }
 
 /// Returns the directives, separated by commas. They are not validated.
@@ -127,7 +133,11 @@ mod tests {
 
     #[test]
     fn a_mistyped_level_is_recognized() {
-        assert!(["inf", "warning"].into_iter().all(is_unknown_level));
+        assert!(
+            ["", "inf", "warning,chronik_log=debug", "warn chronik_log=info"]
+                .into_iter()
+                .all(is_unknown_level)
+        );
         assert!(!["INFO", "off", "chronik", "chronik_log", "warn,hyper"].into_iter().any(is_unknown_level));
     }
 }
