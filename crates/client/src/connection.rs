@@ -382,7 +382,7 @@ fn closed(error: io::Error) -> io::Error {
         return io::Error::new(
             error.kind(),
             "the broker closed the connection without responding; it may require TLS (--ca) or \
-             authentication (--user)",
+             authentication (--user), or still be joining its cluster",
         );
     }
     error

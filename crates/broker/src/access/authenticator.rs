@@ -379,6 +379,11 @@ impl Authenticator {
         }
     }
 
+    /// Returns false while a user that this node does not know may exist.
+    pub(crate) fn has_loaded_users(&self) -> bool {
+        self.metadata.is_loaded()
+    }
+
     /// Waits for current metadata. A node that has just started may have no users or stale passwords, and Java clients
     /// treat an authentication failure as fatal.
     async fn wait_for_users(&self) {

@@ -2,6 +2,7 @@
 //!
 //! - A failed authentication gets `SASL_AUTHENTICATION_FAILED` after `connection.failed.authentication.delay.ms`, and
 //!   the connection is closed.
+//! - A node that has no metadata yet closes the connection without that error, which clients treat as fatal.
 //! - Without a preceding SaslHandshake, the error is `ILLEGAL_SASL_STATE`.
 //! - The connection's next request is processed only after this one completes. Otherwise one client could have
 //!   thousands of passwords checked at once, or run two exchanges concurrently.
@@ -28,6 +29,7 @@ pub(crate) fn handle(call: &Call<'_>, request: SaslAuthenticateRequest, access: 
              connect without SASL",
         ));
     };
+    let has_users = access.authenticator().has_loaded_users();
     Outcome::Deferred(Box::pin(async move {
         Outcome::Ready(match access.authenticator().step(&connection, exchange, request.auth_bytes).await {
             Ok(response) => responder.frame(&SaslAuthenticateResponse {
@@ -36,6 +38,7 @@ pub(crate) fn handle(call: &Call<'_>, request: SaslAuthenticateRequest, access: 
                 session_lifetime_ms: response.session_ms,
                 ..SaslAuthenticateResponse::default()
             }),
+            Err(_) if !has_users => Response { close: true, ..Response::default() },
             Err(message) => responder.last_frame(&refused(ErrorCode::SaslAuthenticationFailed, &message)),
         })
     }))

@@ -1,4 +1,4 @@
-//! A node with an empty disk has no features and no ACLs until it gets the metadata. It must not act on their absence.
+//! A node with an empty disk has no features, users or ACLs until it gets the metadata. It must not act on their absence.
 
 use std::path::Path;
 
@@ -7,6 +7,8 @@ use chronik_base::ErrorCode;
 use chronik_broker::{HttpRequester, Outcome};
 use chronik_protocol::messages::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
 use chronik_protocol::messages::create_acls::CreateAclsRequest;
+use chronik_protocol::messages::sasl_authenticate::SaslAuthenticateRequest;
+use chronik_protocol::messages::sasl_handshake::SaslHandshakeRequest;
 use chronik_quorum::QuorumMode;
 
 use crate::common::{TestBroker, connection};
@@ -58,4 +60,20 @@ async fn only_super_users_are_authorized() {
         }
         broker.stop().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unknown_user_gets_no_fatal_error() {
+    let directory = tempfile::tempdir().unwrap();
+    let broker =
+        start(directory.path(), &[("security", "mixed"), ("sasl.enabled.mechanisms", "PLAIN")]).await;
+    let client = connection("ANONYMOUS");
+    assert_eq!(
+        broker.send_on(&client, 1, &SaslHandshakeRequest { mechanism: "PLAIN".into() }).await.error_code,
+        0
+    );
+    let request = SaslAuthenticateRequest { auth_bytes: "\0app\0password".into() };
+    let response = broker.respond(&client, None, 2, &request).await;
+    assert!(response.close && response.chunks.is_empty());
+    broker.stop().await;
 }
