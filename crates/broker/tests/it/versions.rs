@@ -292,7 +292,8 @@ async fn a_storage_error_is_mapped_for_old_consumers() {
     produce(&broker, &[1]).await;
     broker.stop().await;
     let log = find(&directory.path().join("partitions"), "00000000000000000000.log").unwrap();
-    std::fs::write(&log, vec![0xff; std::fs::metadata(&log).unwrap().len() as usize]).unwrap();
+    // The log goes offline. Corrupt batches would give this error only until their repair has failed.
+    std::fs::write(&log, [0xff]).unwrap();
     let broker = TestBroker::start(directory.path(), &[]).await;
     let storage = ErrorCode::KafkaStorageError.code();
     for (version, error) in [(11, storage), (6, storage), (5, ErrorCode::NotLeaderOrFollower.code())] {
