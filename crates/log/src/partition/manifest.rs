@@ -19,6 +19,19 @@ use crate::swap::MANIFEST;
 /// The base offset, the size, and a CRC of both.
 const ENTRY_BYTES: usize = 20;
 const MANIFEST_BYTES_MAX: u64 = 256 << 20;
+/// Stands for the size of a lost segment that nothing records. Its repair copies the whole log.
+const UNKNOWN_SIZE: u64 = 1;
+
+/// An operator replaces the manifest with this text to accept the files as they are. An empty one may be an accident.
+const ACCEPT_LOSS: &[u8] = b"accept-loss";
+
+/// The result of comparing a manifest with the files.
+struct ManifestFindings {
+    /// The base offsets of the segments whose file is missing or short.
+    lost: Vec<i64>,
+    /// The manifest says nothing about segments after this base offset.
+    last_base: i64,
+}
 
 /// What is known about the manifest file.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -54,6 +67,11 @@ impl LogState {
         self.sealed.get(..count).unwrap_or_default()
     }
 
+    /// Returns whether the log was never compacted.
+    fn is_contiguous(&self) -> bool {
+        self.is_configured && !self.options.cleanup.compact && self.cleaned.to == 0
+    }
+
     fn is_manifest_due(&self) -> bool {
         let count = self.settled_segments().len();
         count > 0
@@ -64,14 +82,31 @@ impl LogState {
 }
 
 impl PartitionLog {
-    /// Corrects the segments that were `found` below base offset `end`, which are in order, with the manifest. Returns
-    /// the base offsets of those whose file is missing or short, or `None` without a usable manifest.
-    /// The caller holds the I/O lock.
-    pub(super) fn apply_manifest(
+    /// Corrects the segments that were `found` below base offset `end`, which are in order, and returns the base offsets
+    /// of those whose file is missing or short. `names` are the directory's files. The caller holds the I/O lock.
+    pub(super) fn find_lost_segments(
         &self,
         found: &mut Vec<Sealed>,
         end: i64,
-    ) -> Result<Option<Vec<i64>>, LogError> {
+        names: &[String],
+    ) -> Result<Vec<i64>, LogError> {
+        let findings = self.apply_manifest(found, end)?;
+        let listed = findings
+            .as_ref()
+            .map_or(0, |findings| found.partition_point(|segment| segment.base <= findings.last_base));
+        let mut lost = self.infer_emptied_segments(found.get_mut(listed..).unwrap_or_default(), end);
+        lost.extend(
+            findings.map_or_else(|| self.infer_lost_segments(found, end, names), |findings| findings.lost),
+        );
+        Ok(lost)
+    }
+
+    /// Corrects the segments with the manifest. Returns `None` without a usable one.
+    fn apply_manifest(
+        &self,
+        found: &mut Vec<Sealed>,
+        end: i64,
+    ) -> Result<Option<ManifestFindings>, LogError> {
         let path = self.dir().join(MANIFEST);
         let bytes = match disk::read_file(&*self.shared.disk, &path, MANIFEST_BYTES_MAX) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -81,6 +116,8 @@ impl PartitionLog {
         for listed in bytes.chunks(ENTRY_BYTES).filter_map(decode).filter(|listed| listed.base < end) {
             let at = found.binary_search_by_key(&listed.base, |file| file.base);
             match at.ok().and_then(|at| found.get_mut(at)).filter(|file| file.size >= listed.size) {
+                // An operator has restored it.
+                Some(_) if listed.size == UNKNOWN_SIZE => {}
                 // Bytes that something else has appended are not part of the log.
                 Some(file) => file.size = listed.size,
                 None => lost.push(listed),
@@ -92,21 +129,29 @@ impl PartitionLog {
         let is_complete = encode(&*found) == bytes;
         self.lock().manifest =
             if is_complete { ManifestState::Lists(found.len()) } else { ManifestState::Unknown };
-        let is_usable = !lost.is_empty()
-            || !bytes.is_empty() && bytes.chunks(ENTRY_BYTES).all(|entry| decode(entry).is_some());
-        Ok(is_usable.then(|| lost.iter().map(|segment| segment.base).collect()))
+        let entries = || bytes.chunks(ENTRY_BYTES).map(decode);
+        let is_usable = !lost.is_empty() || entries().all(|entry| entry.is_some());
+        let last_base = match bytes.trim_ascii() == ACCEPT_LOSS {
+            true => Some(i64::MAX),
+            false => entries().flatten().map(|entry| entry.base).max().filter(|_| is_usable),
+        };
+        let lost = lost.iter().map(|segment| segment.base).collect();
+        Ok(last_base.map(|last_base| ManifestFindings { lost, last_base }))
     }
 
-    /// Corrects the sizes of empty segments that had records according to their index, and returns their base offsets.
-    /// The manifest may not list them.
-    pub(super) fn infer_emptied_segments(&self, found: &mut [Sealed]) -> Vec<i64> {
-        let emptied = found.iter_mut().filter(|segment| segment.size == 0).filter_map(|segment| {
-            let last =
-                self.last_index_entry(segment.base).filter(|last| last.offset > self.log_start_offset())?;
-            segment.size = last.position;
-            (last.position > 0).then_some(segment.base)
-        });
-        emptied.collect()
+    /// Corrects the sizes of empty segments that had records, and returns their base offsets. They had records
+    /// if their index has entries, or if the log was never compacted.
+    fn infer_emptied_segments(&self, found: &mut [Sealed], mut end: i64) -> Vec<i64> {
+        let (is_contiguous, mut emptied) = (self.lock().is_contiguous(), Vec::new());
+        for segment in found.iter_mut().rev() {
+            if segment.size == 0 && end > self.log_start_offset() {
+                let indexed = self.last_index_entry(segment.base).map_or(0, |last| last.position);
+                segment.size = if is_contiguous { indexed.max(UNKNOWN_SIZE) } else { indexed };
+                emptied.extend((segment.size > 0).then_some(segment.base));
+            }
+            end = segment.base;
+        }
+        emptied
     }
 
     fn last_index_entry(&self, base: i64) -> Option<IndexEntry> {
@@ -116,14 +161,9 @@ impl PartitionLog {
 
     /// Like [`PartitionLog::apply_manifest`] for a log without one. A gap before a segment is a lost one if two of these
     /// hold: the log was never compacted, it is smaller than the checkpoint says, and an index among `names` has no segment.
-    pub(super) fn infer_lost_segments(
-        &self,
-        found: &mut Vec<Sealed>,
-        end: i64,
-        names: &[String],
-    ) -> Vec<i64> {
+    fn infer_lost_segments(&self, found: &mut Vec<Sealed>, end: i64, names: &[String]) -> Vec<i64> {
         let state = self.lock();
-        let is_contiguous = state.is_configured && !state.options.cleanup.compact && state.cleaned.to == 0;
+        let is_contiguous = state.is_contiguous();
         let present: u64 = found.iter().chain(&state.sealed).map(|segment| segment.size).sum();
         // If this is not the size of one segment, the repair copies the whole log.
         let missing = state.stored.sealed_bytes.saturating_sub(present).min(i32::MAX as u64);
@@ -187,7 +227,7 @@ impl PartitionLog {
             .iter()
             .rfind(|segment| segment.base <= self.log_start_offset())
             .map_or(i64::MIN, |segment| segment.base);
-        match lost.into_iter().flatten().find(|base| *base >= first) {
+        match lost.into_iter().flat_map(|findings| findings.lost).find(|base| *base >= first) {
             Some(base) => Err(LogError::Damaged {
                 path: self.segment_path(base),
                 position: 0,

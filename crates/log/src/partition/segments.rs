@@ -167,9 +167,7 @@ impl PartitionLog {
             }
         }
         found.sort_by_key(|s| s.base);
-        let listed = self.apply_manifest(&mut found, active)?;
-        let mut lost = self.infer_emptied_segments(&mut found);
-        lost.extend(listed.unwrap_or_else(|| self.infer_lost_segments(&mut found, active, &names)));
+        let mut lost = self.find_lost_segments(&mut found, active, &names)?;
         if mutant::is_planted("LostSegmentSkipped") {
             lost.drain(..).for_each(|base| found.retain(|segment| segment.base != base));
         }

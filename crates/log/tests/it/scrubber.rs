@@ -419,6 +419,28 @@ fn the_index_of_a_missing_segment_shows_its_loss_in_a_compacted_log_without_a_ma
     }
 }
 
+#[test]
+fn an_empty_segment_of_a_log_that_was_never_compacted_is_lost() {
+    let (damaged, intact) = (stored(20), stored(20));
+    let path = damaged.segment(10);
+    for path in [path.with_extension("index"), path.with_file_name("segments.cleaned"), path] {
+        damaged.disk.open(&path, OpenMode::Write).unwrap().set_len(0).unwrap();
+    }
+    assert!(damaged.log.read(20, 1, i64::MAX, true).is_err());
+    until("located", || damaged.damage() == [(20, 40)]);
+    // The broker then copies the whole log.
+    assert!(matches!(damaged.repair_from(&intact), Err(LogError::RepairMismatch)));
+
+    let mut accepted = damaged.restart(Crash::Kill);
+    let manifest = accepted.segment(10).with_file_name("segments.cleaned");
+    accepted.manager.close().unwrap();
+    let file = accepted.disk.open(&manifest, OpenMode::Write).unwrap();
+    file.set_len(0).and_then(|()| file.write_all_at(b"accept-loss\n", 0)).unwrap();
+    accepted = accepted.restart(Crash::Kill);
+    accepted.log.check_files();
+    until("accepted", || accepted.log.read(20, 1, i64::MAX, true).is_ok());
+}
+
 type FileLoss = fn(&SimulatedDisk, &Path);
 
 fn check_loss_without_manifest(lose_manifest: FileLoss, lose_segment: FileLoss) {
