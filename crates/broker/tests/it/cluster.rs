@@ -52,7 +52,7 @@ use chronik_status::{MetadataRole, PromoteRequest};
 /// The other node.
 pub(crate) const OTHER: i32 = 2;
 
-const TOPIC: i8 = 2;
+pub(crate) const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 
 /// Starts a broker with a second registered node that never connects, and is not fenced during a test.
@@ -60,7 +60,10 @@ pub(crate) async fn start(directory: &std::path::Path) -> TestBroker {
     start_with(directory, |_| {}).await
 }
 
-async fn start_with(directory: &std::path::Path, change: impl FnOnce(&mut BrokerOptions)) -> TestBroker {
+pub(crate) async fn start_with(
+    directory: &std::path::Path,
+    change: impl FnOnce(&mut BrokerOptions),
+) -> TestBroker {
     let settings = [
         ("broker.session.timeout.ms", "600000"),
         ("offsets.topic.num.partitions", "1"),
@@ -79,8 +82,7 @@ async fn start_with(directory: &std::path::Path, change: impl FnOnce(&mut Broker
         },
     )
     .await;
-    let epoch = epoch(&broker);
-    decide(&broker, Command::UnfenceBroker { id: OTHER, epoch }).await;
+    decide(&broker, Command::UnfenceBroker { id: OTHER, epoch: epoch(&broker) }).await;
     broker
 }
 
@@ -96,9 +98,8 @@ fn epoch(broker: &TestBroker) -> i64 {
     image(broker).broker(OTHER).unwrap().epoch
 }
 
-async fn fence(broker: &TestBroker) {
-    let epoch = epoch(broker);
-    decide(broker, Command::FenceBroker { id: OTHER, epoch }).await;
+pub(crate) async fn fence(broker: &TestBroker) {
+    decide(broker, Command::FenceBroker { id: OTHER, epoch: epoch(broker) }).await;
 }
 
 /// Makes the other node the leader of a topic. It is electable only while in sync, which lasts half a second because it
@@ -129,7 +130,7 @@ pub(crate) async fn create(broker: &TestBroker, name: &str, replicas: &[i32]) ->
 }
 
 /// Sets one config of a topic or a node, and returns the error code.
-async fn alter(
+pub(crate) async fn alter(
     broker: &TestBroker,
     (resource_type, resource_name): (i8, &str),
     name: &str,
@@ -143,13 +144,13 @@ async fn alter(
     broker.send(1, &request).await.responses[0].error_code
 }
 
-async fn metadata(broker: &TestBroker, version: i16) -> MetadataResponse {
+pub(crate) async fn metadata(broker: &TestBroker, version: i16) -> MetadataResponse {
     // All topics. Version 0 selects them with an empty list.
     let topics = if version > 0 { None } else { Some(Vec::new()) };
     broker.send(version, &MetadataRequest { topics, ..MetadataRequest::default() }).await
 }
 
-async fn produce(broker: &TestBroker, version: i16, topic: &str, acks: i16) -> ProduceResponse {
+pub(crate) async fn produce(broker: &TestBroker, version: i16, topic: &str, acks: i16) -> ProduceResponse {
     produce_as(broker, version, topic, acks, BatchOptions::default()).await
 }
 
@@ -226,34 +227,6 @@ async fn brokers_and_replicas_are_shown_as_they_are() {
     let cluster = broker.send(2, &fenced).await;
     let brokers: Vec<_> = cluster.brokers.iter().map(|other| (other.broker_id, other.is_fenced)).collect();
     assert_eq!(brokers, [(1, false), (2, true)]);
-    broker.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_starting_node_waits_for_a_missing_leader() {
-    let directory = tempfile::tempdir().unwrap();
-    let clock = chronik_context::testing::stopped_clock();
-    let broker = start_with(directory.path(), |options| options.clock = clock).await;
-    assert_eq!(create(&broker, "t", &[OTHER]).await, 0);
-    fence(&broker).await;
-
-    let started = std::time::Instant::now();
-    assert_eq!(metadata(&broker, 12).await.topics[0].partitions[0].leader_id, -1);
-    assert!(started.elapsed().as_millis() >= 500, "the response did not wait");
-    broker.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_sync_that_needs_a_finalized_upgrade_fails_with_the_remedy() {
-    let [directory, bucket] = [(); 2].map(|()| tempfile::tempdir().unwrap());
-    let url = format!("file://{}", bucket.path().display());
-    let settings = [("features.upgrade", "manual"), ("remote.storage.url", &url)];
-    let broker = TestBroker::start(directory.path(), &settings).await;
-    assert_eq!(create(&broker, "t", &[1]).await, 0);
-    assert_eq!(alter(&broker, (TOPIC, "t"), "remote.storage.enable", "true").await, 0);
-    produce(&broker, 9, "t", -1).await;
-    let error = broker.broker.remote_storage().sync().await.unwrap_err();
-    assert!(error.contains("chronik cluster upgrade finalize"), "{error}");
     broker.stop().await;
 }
 

@@ -26,3 +26,4 @@ mod quotas;
 mod repeats;
 mod transactions;
 mod versions;
+mod waits;
