@@ -55,6 +55,9 @@ const FAST_PROPERTY_CASES: &str = "32";
 /// Number of output lines per failure that the summary repeats.
 const REPEATED_LINES: usize = 60;
 
+/// Number of failed tests per suite that the end of the summary names.
+const NAMED_FAILURES: usize = 3;
+
 /// The name prefix of the tests in tools/chaos-harness that form a client suite.
 pub const CLIENT_SUITE: &str = "rdkafka_";
 
@@ -376,7 +379,13 @@ fn summary(out: &mut impl Write, outcomes: &[Outcome], args: &Args) -> Result<()
     if seeds > 0 {
         writeln!(out, "{seeds} simulation seeds passed; each simulation run counts as one test")?;
     }
-    list_skips(out, outcomes)?;
+        list_skips(out, outcomes)?;
+    // The end of a log may be all that a CI system keeps.
+    for outcome in outcomes {
+        for line in outcome.failures.iter().filter(|line| line.contains("FAIL")).take(NAMED_FAILURES) {
+            writeln!(out, "{}: {:.300}", outcome.name, line.trim())?;
+        }
+    }
     if args.long.is_none() {
         writeln!(out, "`cargo xtask test --long` runs the slow checks and the tests with #[ignore]")?;
     }

@@ -131,6 +131,8 @@ class TieredCluster(Client):
             try:
                 return done(self.admin.describe_topics(TopicCollection([topic]), request_timeout=5))[topic]
             except KafkaException:
+                # The client waits for the controller that it has learned of, even if that node is dead.
+                self.connect()
                 return None
 
         return eventually(f"{topic} is described", attempt)
