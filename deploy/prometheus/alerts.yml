@@ -69,7 +69,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Tiered storage is failing on {{ $labels.instance }}"
-          description: "Local disks fill up while uploads fail. Run `chronik cluster status` to see the cause."
+          description: "Remote records are unreadable, or uploads fail and local disks fill up. Run `chronik cluster status` to see the cause."
       - alert: ChronikUncleanable
         expr: chronik_log_uncleanable_partitions > 0
         for: 15m

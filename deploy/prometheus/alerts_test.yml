@@ -158,7 +158,7 @@ tests:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
               summary: "Tiered storage is failing on a"
-              description: "Local disks fill up while uploads fail. Run `chronik cluster status` to see the cause."
+              description: "Remote records are unreadable, or uploads fail and local disks fill up. Run `chronik cluster status` to see the cause."
 
   - name: a certificate that was not renewed
     interval: 30s

@@ -124,7 +124,7 @@ impl Broker {
             (registration.node_id, registration.incarnation, log_dirs.first_path().to_owned());
         let host = chronik_quorum::Host::on(options.disk.clone());
         let node = Arc::new(Node::new(id, incarnation, options.address, data_path, host, clock.clone()));
-        let store = TieredStore::open(&settings.fixed, &node, options.object_store)
+        let store = TieredStore::open(&settings, &node, options.object_store)
             .await
             .map_err(BrokerError::RemoteStorage)?;
         let owner = DirOwner { node: id, cluster: membership.cluster_id.unwrap_or_default() };

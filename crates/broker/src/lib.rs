@@ -53,7 +53,7 @@ pub use chronik_context::{INTERNAL_LISTENER, KAFKA_LISTENER, QuorumMembership, e
 pub use chronik_partitions::{
     CommittedBounds, CommittedError, Replicas, STAGES, Traffic, check_log_exists, forget_last_run,
 };
-pub use chronik_tiering::RemoteStorage;
+pub use chronik_tiering::{RemoteStorage, mark_recovered};
 pub use on_behalf::OnBehalf;
 pub use outcome::{CloseReason, Outcome, Response};
 pub use peer_handler::{BrokerPeerHandler, ExternalCallHandler};

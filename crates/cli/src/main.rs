@@ -23,6 +23,7 @@ mod reassignment;
 #[cfg(test)]
 mod reference;
 mod resources;
+mod restore_report;
 mod schema;
 mod search;
 mod setting_flags;
@@ -33,6 +34,7 @@ mod tls;
 mod topic;
 mod topic_describe;
 mod topic_reassign;
+mod topic_restore;
 mod transaction;
 mod user;
 mod version;

@@ -1,4 +1,4 @@
-//! `chronik storage`: shows, synchronizes and verifies tiered storage.
+//! `chronik storage`: shows, synchronizes, verifies and purges tiered storage.
 
 use std::collections::BTreeSet;
 use std::process::ExitCode;
@@ -7,7 +7,8 @@ use std::time::Duration;
 use anyhow::Context;
 use chronik_client::{get_json, post_json};
 use chronik_status::{
-    RecoveryPointStatus, RemoteStatus, VerifyRequest, VerifyResponse, bytes, count, duration,
+    DetachResponse, PurgeResponse, RecoveryPointStatus, RemoteNotice, RemoteStatus, VerifyRequest,
+    VerifyResponse, bytes, count, duration,
 };
 use clap::{Args, Subcommand};
 use serde::Serialize;
@@ -57,9 +58,17 @@ enum StorageCommand {
         #[arg(long)]
         read_records: bool,
     },
+    /// Erase deleted topics and records from the object store now, with all earlier recovery points. They can then no
+    /// longer be restored
+    Purge,
+    /// Make a restored cluster independent of its source, by copying the source's objects within the store
+    Detach,
+    /// Let a cluster whose data directories were copied here take the place of the original, which must be gone for good
+    Claim,
 }
 
-fn topic_name(text: &str) -> Result<String, String> {
+/// Validates a topic name.
+pub fn topic_name(text: &str) -> Result<String, String> {
     chronik_meta::topic_name_problem(text)
         .map_or_else(|| Ok(text.to_owned()), |problem| Err(problem.to_string()))
 }
@@ -71,6 +80,9 @@ pub fn run(args: &StorageArgs) -> ExitCode {
         match &args.action {
             StorageCommand::Status { topic } => status(connect, topic.as_deref()).await,
             StorageCommand::Sync => sync(connect).await,
+            StorageCommand::Purge => purge(connect).await,
+            StorageCommand::Detach => detach(connect).await,
+            StorageCommand::Claim => claim(connect).await,
             StorageCommand::Verify { topic, read_records } => {
                 verify(
                     connect,
@@ -125,7 +137,13 @@ async fn status(connect: &ConnectArgs, topic: Option<&str>) -> anyhow::Result<Ex
     }
     match status.nodes.iter().find(|node| node.url.is_some()) {
         Some(node) => {
-            let role = if node.follows.is_some() { "read replica of" } else { "uploading to" };
+            let role = if node.follows.is_some() {
+                "read replica of"
+            } else if node.problem.is_some() {
+                "failing with"
+            } else {
+                "uploading to"
+            };
             output::line(&format!("{role} {}", node.url.as_deref().unwrap_or_default()));
             // A new metadata leader learns the latest one from the store.
             let has_problem = status.nodes.iter().any(|node| node.problem.is_some() || node.error.is_some());
@@ -138,10 +156,12 @@ async fn status(connect: &ConnectArgs, topic: Option<&str>) -> anyhow::Result<Ex
                 .recovery_point_delay
                 .iter()
                 .for_each(|delay| output::line(&format!("next recovery point: {delay}")));
+            print_history(&status);
             print_tables(&status);
         }
         None => output::line("tiered storage is off: set remote.storage.url on every node, and restart them"),
     }
+    status.notices.iter().for_each(warn);
     for node in &status.nodes {
         let id = node.node_id;
         node.error
@@ -150,6 +170,40 @@ async fn status(connect: &ConnectArgs, topic: Option<&str>) -> anyhow::Result<Ex
         node.problem.iter().for_each(|problem| output::warning(&format!("node {id}: {problem}")));
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Prints a risk and its remedy.
+pub fn warn(notice: &RemoteNotice) {
+    output::warning(&format!("{}; {}", notice.what, notice.action));
+}
+
+fn print_history(status: &RemoteStatus) {
+    let ago = |time_ms: i64| {
+        duration(u64::try_from(chronik_client::timestamp::now_ms().saturating_sub(time_ms)).unwrap_or(0))
+    };
+    let oldest = status
+        .restorable_since_ms
+        .map(|time_ms| format!("; the oldest recovery point is from {} ago", ago(time_ms)));
+    match status.deletion_delay_ms {
+        Some(0) => output::line("deleted records cannot be restored: set remote.deletion.delay.ms"),
+        Some(delay_ms) => output::line(&format!(
+            "deleted records can be restored for {}{}",
+            duration(delay_ms),
+            oldest.unwrap_or_default()
+        )),
+        None => {}
+    }
+    if !status.deleted_topics.is_empty() {
+        output::line("");
+        let rows = status
+            .deleted_topics
+            .iter()
+            .map(|one| [one.topic.clone(), one.topic_id.clone(), format!("about {} ago", ago(one.time_ms))]);
+        output::table(["RESTORABLE TOPIC", "ID", "DELETED"], rows);
+    }
+    if status.deleted_topics_omitted > 0 {
+        output::line(&format!("and {} more", status.deleted_topics_omitted));
+    }
 }
 
 fn print_tables(status: &RemoteStatus) {
@@ -217,22 +271,85 @@ async fn report_delays(connect: &ConnectArgs, server: &str) -> anyhow::Error {
     }
 }
 
-async fn sync(connect: &ConnectArgs) -> anyhow::Result<ExitCode> {
-    let server = server(connect).await?;
+/// Sends a request that includes writing a recovery point, and shows what delays that.
+async fn post_with_delays<T: DeserializeOwned>(connect: &ConnectArgs, path: &str) -> anyhow::Result<T> {
+    let (server, body) = (server(connect).await?, serde_json::json!({}));
     output::progress("waiting for the uploads; `chronik storage status` shows the backlog");
-    let body = serde_json::json!({});
-    let point = tokio::select! {
-        point = post::<RecoveryPointStatus>(connect, &server, "/v1/storage/sync", &body) => point,
+    let response = tokio::select! {
+        response = post(connect, &server, path, &body) => response,
         error = report_delays(connect, &server) => Err(error),
     };
     output::progress("");
-    let point = point.context("failed to synchronize with the object store")?;
+    response
+}
+
+fn print_result(connect: &ConnectArgs, response: &impl Serialize, text: &str) -> ExitCode {
     if connect.json {
-        output::json(&point);
+        output::json(response);
     } else {
-        output::line(&format!("up to date at {}", point_text(&point)));
+        output::line(text);
     }
-    Ok(ExitCode::SUCCESS)
+    ExitCode::SUCCESS
+}
+
+async fn sync(connect: &ConnectArgs) -> anyhow::Result<ExitCode> {
+    let point = post_with_delays(connect, "/v1/storage/sync")
+        .await
+        .context("failed to synchronize with the object store")?;
+    Ok(print_result(connect, &point, &format!("up to date at {}", point_text(&point))))
+}
+
+async fn purge(connect: &ConnectArgs) -> anyhow::Result<ExitCode> {
+    connect.name_cluster(None)?;
+    let purged: PurgeResponse =
+        post_with_delays(connect, "/v1/storage/purge").await.context("failed to purge the object store")?;
+    if purged.dependent_partitions > 0 {
+        output::warning(
+            "the objects of the source cluster were not purged: run `chronik storage detach`, and then delete them",
+        );
+    }
+    let points = count(purged.recovery_points, "earlier recovery point", "earlier recovery points");
+    Ok(print_result(
+        connect,
+        &purged,
+        &format!("deleted {points} and {}", count(purged.objects, "object", "objects")),
+    ))
+}
+
+async fn detach(connect: &ConnectArgs) -> anyhow::Result<ExitCode> {
+    let (server, body) = (server(connect).await?, serde_json::json!({}));
+    connect.name_cluster(None)?;
+    loop {
+        let response = post::<DetachResponse>(connect, &server, "/v1/storage/detach", &body).await;
+        output::progress("");
+        let response = response.context("failed to detach the cluster")?;
+        match response.dependent_partitions {
+            0 => {
+                return Ok(print_result(
+                    connect,
+                    &response,
+                    "the cluster is independent: it needs no other cluster's objects",
+                ));
+            }
+            left => output::progress(&format!(
+                "copying the objects of {}",
+                count(left, "partition", "partitions")
+            )),
+        }
+    }
+}
+
+async fn claim(connect: &ConnectArgs) -> anyhow::Result<ExitCode> {
+    let server = server(connect).await?;
+    connect.name_cluster(None)?;
+    output::progress("checking for half a minute that the original is not running");
+    let status = post::<RemoteStatus>(connect, &server, "/v1/storage/claim", &serde_json::json!({})).await;
+    output::progress("");
+    Ok(print_result(
+        connect,
+        &status.context("failed to claim the object store")?,
+        "the cluster owns its objects, and uploads",
+    ))
 }
 
 async fn verify(connect: &ConnectArgs, mut request: VerifyRequest) -> anyhow::Result<ExitCode> {
@@ -266,7 +383,7 @@ async fn verify(connect: &ConnectArgs, mut request: VerifyRequest) -> anyhow::Re
         output::line(&format!("checked the {depth} of {}", checked(&all)));
         for directory in &all.other_clusters {
             output::line(&format!(
-                "some are another cluster's objects: do not delete {directory}/ from the bucket"
+                "some are another cluster's objects: do not delete {directory}/ before `chronik storage detach`"
             ));
         }
     }

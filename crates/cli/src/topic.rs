@@ -11,6 +11,7 @@ use crate::connect::{self, ConnectArgs, RejectionCounter};
 use crate::elect::{self, ElectArgs};
 use crate::topic_describe;
 use crate::topic_reassign::{self, ReassignArgs};
+use crate::topic_restore::{self, TopicRestoreArgs};
 use crate::{arg_parsers, names, output};
 
 const EXAMPLES: &str = "Examples:
@@ -23,6 +24,7 @@ const EXAMPLES: &str = "Examples:
   chronik topic reassign orders --replicas 0=1,2,3 1=2,3,1
   chronik topic reassign --plan plan.json            (in the format of kafka-reassign-partitions)
   chronik topic empty orders                         (deletes its records, keeps its configs and offsets)
+  chronik topic restore orders --at 2h --as orders-before
   chronik topic delete orders --bootstrap-server kafka1:9092,kafka2:9092";
 
 /// Arguments of `chronik topic`.
@@ -72,6 +74,8 @@ enum TopicCommand {
         #[arg(long)]
         if_exists: bool,
     },
+    /// Bring back a deleted tiered topic, or an earlier state of one, from the object store
+    Restore(TopicRestoreArgs),
 }
 
 #[derive(Args)]
@@ -130,6 +134,7 @@ pub fn run(args: &TopicArgs) -> ExitCode {
             TopicCommand::Describe { names } => topic_describe::run(&args.cluster, &client, names).await,
             TopicCommand::Reassign(reassign) => topic_reassign::run(&args.cluster, &client, reassign).await,
             TopicCommand::Elect(elect) => elect::run(&args.cluster, &client, elect).await,
+            TopicCommand::Restore(restore) => topic_restore::run(&args.cluster, restore).await,
             TopicCommand::Alter(alter) => self::alter(args, &client, alter).await,
             TopicCommand::Empty { names } => empty(args, &client, names).await,
             TopicCommand::Delete { names, if_exists } => delete(args, &client, names, *if_exists).await,

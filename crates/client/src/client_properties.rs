@@ -270,6 +270,7 @@ impl ClientProperties {
             }),
             trust: trust
                 .map(|source| TrustStore { source, password: self.secret("ssl.truststore.password") }),
+            also_trusts_system: false,
             any_name: matches!(
                 self.get_even_empty("ssl.endpoint.identification.algorithm"),
                 Some("" | "none")

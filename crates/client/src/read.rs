@@ -117,7 +117,8 @@ impl Client {
                 return Ok((offset >= 0).then_some(offset));
             }
             self.forget_topic(topic);
-            if !is_retriable(code) || !backoff.pause().await {
+            if !(is_retriable(code) || code == ErrorCode::KafkaStorageError.code()) || !backoff.pause().await
+            {
                 ClientError::check(code, None, || format!("{topic}-{partition}"))?;
             }
         }
@@ -239,6 +240,7 @@ impl Client {
     /// Creates a reader of `topic` that starts at the per-partition offsets in `positions`.
     pub fn read(&self, topic: &str, positions: BTreeMap<i32, i64>, options: ReadOptions) -> TopicReader {
         TopicReader {
+            storage_retries: BTreeMap::new(),
             client: self.clone(),
             topic: topic.to_owned(),
             positions,
@@ -254,6 +256,8 @@ pub struct TopicReader {
     topic: String,
     positions: BTreeMap<i32, i64>,
     ends: BTreeMap<i32, i64>,
+    /// Since when each partition has failed with `KAFKA_STORAGE_ERROR`, which is retried for the request timeout.
+    storage_retries: BTreeMap<i32, std::time::Instant>,
     options: ReadOptions,
 }
 
@@ -290,13 +294,17 @@ impl TopicReader {
         let fetched = self.fetch().await.inspect_err(|_| self.client.forget_topic(&self.topic))?;
         for partition in fetched {
             let index = partition.partition_index;
-            if is_retriable(partition.error_code) {
+            let is_storage_error = partition.error_code == ErrorCode::KafkaStorageError.code();
+            let is_recent = is_storage_error
+                && self.storage_retries.entry(index).or_insert_with(std::time::Instant::now).elapsed()
+                    < self.client.options().request_timeout;
+            if is_recent || is_retriable(partition.error_code) {
                 self.client.forget_topic(&self.topic);
                 wait = true;
                 continue;
             }
             let position = self.positions.get(&index).copied().unwrap_or_default();
-            let why = (partition.error_code == ErrorCode::KafkaStorageError.code())
+            let why = is_storage_error
                 .then_some("the broker failed to read its disk or the object store; its log has the cause");
             ClientError::check(partition.error_code, why, || {
                 format!("{}-{index} at offset {position}", self.topic)
@@ -309,6 +317,10 @@ impl TopicReader {
                 more = visit(index, record);
                 more
             });
+            // A fetch without records may only have timed out before the store failed.
+            if next > position {
+                self.storage_retries.remove(&index);
+            }
             self.positions.insert(index, next);
             read?;
             if !more {

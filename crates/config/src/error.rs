@@ -128,7 +128,7 @@ impl ConfigError {
         };
         let range = setting.kind.range().map(|range| format!("; allowed: {range}{unit}")).unwrap_or_default();
         // An invalid URL may contain credentials.
-        let is_url = [remote::URL, remote::ENDPOINT].contains(&setting.name);
+        let is_url = [remote::URL, remote::ENDPOINT, remote::PROXY].contains(&setting.name);
         let text = if setting.kind == ValueType::Secret || is_url { HIDDEN } else { text };
         Self(format!("{} = {text:?} ({source}): {}{range}", setting.name, lower_first(problem)))
     }

@@ -634,14 +634,25 @@ node_settings! {
     /// The object store's address, as `https://HOST[:PORT]` or `http://HOST[:PORT]`, if it is not the provider's
     /// default. It must not contain credentials.
     remote_storage_endpoint: Option<String> = "remote.storage.endpoint", ValueType::Text, None, None, AtStart, TieredStorage;
-    /// The bucket's region.
+    /// The bucket's region. Defaults to `AWS_REGION`, `AWS_DEFAULT_REGION` or `us-east-1`.
     remote_storage_region: Option<String> = "remote.storage.region", ValueType::Text, None, None, AtStart, TieredStorage;
-    /// The file with the credentials for the object store.
+    /// The file with the credentials for the object store. It is reloaded when it changes.
     remote_storage_credentials_file: Option<PathBuf> = "remote.storage.credentials.file", ValueType::Text, None, None, AtStart, TieredStorage;
-    /// A PEM file with the CA certificates that verify the object store's TLS certificate.
+    /// A PEM file with CA certificates for the object store, besides those of the operating system.
     remote_storage_ca_file: Option<PathBuf> = "remote.storage.ca.file", ValueType::Text, None, None, AtStart, TieredStorage;
     /// Get the credentials for the object store from the cloud's instance metadata service.
     remote_storage_instance_role: bool = "remote.storage.instance.role", ValueType::Bool, None, Some("false"), AtStart, TieredStorage;
+    /// The HTTP proxy for the object store: `http://HOST:PORT`, or `environment` for `HTTPS_PROXY`, `HTTP_PROXY` and
+    /// `NO_PROXY`, which may contain a password. If unset, no proxy is used.
+    remote_storage_proxy: Option<String> = "remote.storage.proxy", ValueType::Text, None, None, AtStart, TieredStorage;
+    /// The id, alias or ARN of the KMS key with which S3 encrypts new objects (SSE-KMS).
+    remote_storage_kms_key_id: Option<String> = "remote.storage.kms.key.id", ValueType::Text, None, None, AtStart, TieredStorage;
+    /// Use S3's virtual-hosted addressing, with the bucket in the host name instead of the path.
+    remote_storage_virtual_hosted: bool = "remote.storage.virtual.hosted", ValueType::Bool, None, Some("false"), AtStart, TieredStorage;
+    /// The grace period: how long a superseded recovery point and its objects stay in the object store, so that deleted
+    /// topics and records can be restored. If unset, it is one day, or 0 if version 0.2.0 wrote recovery points for this
+    /// cluster.
+    remote_deletion_delay_ms: Option<u64> = "remote.deletion.delay.ms", ValueType::long_from(0), Millis, None, Running, TieredStorage;
     /// A partition uploads a remote segment when this much data is pending.
     remote_segment_bytes: u64 = "remote.segment.bytes", ValueType::Long { min: 1 << 10, max: 128 << 20 }, Bytes, Some("32MiB"), AtStart, TieredStorage;
     /// A partition with less than `remote.segment.bytes` pending uploads it after this long. This is also the interval

@@ -9,6 +9,7 @@ use crate::value::Value;
 
 pub(crate) const URL: &str = "remote.storage.url";
 pub(crate) const FOLLOW: &str = "remote.storage.follow";
+pub(crate) const PROXY: &str = "remote.storage.proxy";
 pub(crate) const ENDPOINT: &str = "remote.storage.endpoint";
 
 /// The local retention that stands for the total retention.
@@ -163,6 +164,17 @@ pub(crate) fn check_endpoint(url: &str) -> Result<(), String> {
     match split_url(url)? {
         ("http" | "https", host, _) if !host.is_empty() && !url.contains(char::is_whitespace) => Ok(()),
         _ => Err("expected https://HOST[:PORT] or http://HOST[:PORT]".to_owned()),
+    }
+}
+
+/// Validates `remote.storage.proxy`. The error contains no part of it.
+pub(crate) fn check_proxy(url: &str) -> Result<(), String> {
+    match url == "environment" || check_endpoint(url).is_ok() {
+        true => Ok(()),
+        false => {
+            Err("expected http://HOST:PORT or environment; a URL with a password belongs in HTTPS_PROXY"
+                .to_owned())
+        }
     }
 }
 

@@ -516,6 +516,7 @@ fn read_value(setting: &Setting, text: &str, style: Style) -> Result<Value, Stri
         ("http.cors.origins", Value::List(parts)) => return Ok(Value::List(read_origins(parts))),
         (remote::URL, Value::Text(url)) => remote::check_url(url)?,
         (remote::ENDPOINT, Value::Text(url)) => remote::check_endpoint(url)?,
+        (remote::PROXY, Value::Text(url)) => remote::check_proxy(url)?,
         (remote::FOLLOW, Value::Text(source)) => remote::check_follow(source)?,
         (
             "default.replication.factor"

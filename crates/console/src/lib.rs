@@ -59,7 +59,10 @@ pub trait ConsoleBackend: Send + Sync + 'static {
     fn group_lags(&self, coordinator: NodeId, group: String) -> BoxFuture<Vec<(u32, u64)>>;
 
     /// Returns the cluster's use of the object store, by topic.
-    fn remote_storage(&self) -> BoxFuture<Result<RemoteStatus, String>>;
+    fn remote_storage(&self, topic: Option<String>) -> BoxFuture<Result<RemoteStatus, String>>;
+
+    /// Returns whether any topic has used the object store.
+    fn has_remote_logs(&self) -> bool;
 
     /// Returns this node's id.
     fn node_id(&self) -> NodeId;

@@ -19,10 +19,11 @@ pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
 }
 
 async fn show(State(console): State<SharedConsole>, requester: Requester) -> Result<ConsolePage, PageError> {
-    let status = console.node.remote_storage().await;
+    let status = console.node.remote_storage(None).await;
     let mut status =
         status.map_err(|error| ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", error))?;
     status.logs.retain(|log| may_with_topic(&requester, Right::Describe, &log.topic));
+    status.deleted_topics.retain(|deleted| may_with_topic(&requester, Right::Describe, &deleted.topic));
     status.logs.sort_by_key(|log| std::cmp::Reverse(log.remote_bytes));
     let body = html! {
         h1 { "Tiered storage" }
@@ -31,9 +32,11 @@ async fn show(State(console): State<SharedConsole>, requester: Requester) -> Res
                 @if let Some(error) = &node.error { p.at-risk { "The figures of node " (node.node_id) " are omitted: " (error) } }
                 @if let Some(problem) = &node.problem { p.at-risk { "Node " (node.node_id) ": " (prose(problem)) } }
             }
+            @for notice in &status.notices { p.at-risk { "Note: " (prose(&notice.what)) "; " (prose(&notice.action)) "." } }
             @if let Some(url) = status.nodes.iter().find_map(|node| node.url.as_ref()) {
                 (summary(&status, url))
                 (topics(&status))
+                (history(&status))
                 (nodes(&status))
             } @else {
                 p { "No object store is configured. To keep history beyond the local disks, start every node with one:" }
@@ -87,6 +90,28 @@ fn topics(status: &RemoteStatus) -> Markup {
                 @if status.logs.len() > TOPICS_MAX { " This table shows the largest " (TOPICS_MAX) " of " (number(status.logs.len() as u64)) " topics." }
             }
         }
+    }
+}
+
+fn history(status: &RemoteStatus) -> Markup {
+    html! {
+        @if let Some(delay_ms) = status.deletion_delay_ms {
+            h2 { "Deleted topics" }
+            p {
+                @if delay_ms == 0 { "Deleted records cannot be restored until you set " code { "remote.deletion.delay.ms" } "." }
+                @else { "Deleted topics and records can be restored for " (duration(delay_ms)) "." }
+                @if let Some(time_ms) = status.restorable_since_ms { " The oldest recovery point is from " (time_of(time_ms)) "." }
+            }
+        }
+        @if !status.deleted_topics.is_empty() {
+            div.scroll { table {
+                thead { tr { th { "Topic" } th { "Deleted around" } th { "Restore it with" } } }
+                tbody { @for deleted in &status.deleted_topics {
+                    tr { th scope="row" { (deleted.topic) } td { (time_of(deleted.time_ms)) } td { code { "chronik topic restore " (deleted.topic) } } }
+                } }
+            } }
+        }
+        @if status.deleted_topics_omitted > 0 { p.hint { (number(status.deleted_topics_omitted)) " earlier topics are omitted." } }
     }
 }
 

@@ -80,7 +80,7 @@ async fn show(
     let measured = [(topic.as_str(), found.partitions.len())];
     let (offsets, sizes, throughput, consumers, schemas, acls, configs) = tokio::join!(
         partitions::offsets(&client, &topic, &found.partitions),
-        sizes_of(&requester, &measured),
+        sizes_of(&console, &requester, &measured),
         reports::topic_throughput(&console, &topic),
         groups::of_topic(&console, &requester, &topic),
         schemas::of_topic(&console, &requester, &topic),
@@ -147,7 +147,7 @@ fn tiles(
             div { dt { "Records" } dd { @if table.offsets.len() < partitions { "at least " } (signed(records)) " " small { "by offsets" } } }
             div { dt { "Size" } dd {
                 (TopicSize::shown(table.size, partitions)) " "
-                @if let Some(size) = table.size { small { (bytes(size.on_disk)) " with replicas" } }
+                @if let Some(size) = table.size { small { (bytes(size.on_disk)) @if !size.tiered.is_empty() { " local," } " with replicas" } }
                 @if !sees_size { small { "needs Describe on the cluster" } }
             } }
             div { dt { "Records in" } dd {

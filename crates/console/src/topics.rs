@@ -65,7 +65,7 @@ async fn list(
     let is_by_size = sort.column() == "size";
     let measured = if is_by_size { &topics } else { part.of(&topics) };
     let measured: Vec<_> = measured.iter().map(|topic| (topic.name.as_str(), topic.partitions)).collect();
-    let sizes = sizes_of(&requester, &measured).await;
+    let sizes = sizes_of(&console, &requester, &measured).await;
     if let Some(sizes) = sizes.as_ref().filter(|_| is_by_size) {
         sort.apply(&mut topics, |topic| sizes.get(&topic.name).map(TopicSize::bytes));
     }

@@ -81,7 +81,8 @@ families! {
 
 families! {
     REMOTE_SECTION, "Tiered storage", "Sizes and lag are those of the partitions that the node leads.";
-    REMOTE_FAILING = gauge "chronik_remote_storage_failing" [], "1 while uploads or deletions fail, or recovery points are overdue; chronik cluster status has the cause";
+    REMOTE_FAILING = gauge "chronik_remote_storage_failing" [], "1 while the store is not the cluster's, uploads, deletions or reads fail, or complete recovery points are overdue; chronik cluster status has the cause";
+    REMOTE_UNREADABLE = gauge "chronik_remote_unreadable_partitions" [], "Partitions in which the node has found unreadable remote records";
     REMOTE_BYTES = gauge "chronik_remote_log_bytes" [], "Bytes of record batches in the object store";
     REMOTE_PENDING = gauge "chronik_remote_pending_bytes" [], "Estimated bytes of committed records that are not uploaded yet";
     REMOTE_LAG = gauge "chronik_remote_upload_lag_seconds" [], "The longest time since a partition with pending records was fully uploaded";

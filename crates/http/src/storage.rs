@@ -4,11 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Extension;
-use axum::extract::State;
+use axum::body::Bytes;
+use axum::extract::{FromRequest, Request, State};
 use axum::http::StatusCode;
 use chronik_base::BoxFuture;
 use chronik_status::{
-    RecoveryPointStatus, RemoteStatus, RestoreRequest, RestoreResponse, VerifyRequest, VerifyResponse,
+    DetachResponse, PurgeResponse, RecoveryPointStatus, RemoteStatus, RestoreRequest, RestoreResponse,
+    TopicRestoreRequest, TopicRestoreResponse, VerifyRequest, VerifyResponse,
 };
 use serde::Deserialize;
 
@@ -34,6 +36,18 @@ pub trait RemoteStorageBackend: Send + Sync + 'static {
 
     /// Restores the cluster, or reports what that would do.
     fn restore(&self, request: RestoreRequest) -> BoxFuture<Result<RestoreResponse, String>>;
+
+    /// Starts restoring a topic, and returns the result or the progress.
+    fn restore_topic(&self, request: TopicRestoreRequest) -> BoxFuture<Result<TopicRestoreResponse, String>>;
+
+    /// Deletes everything that only the grace period keeps.
+    fn purge(&self) -> BoxFuture<Result<PurgeResponse, String>>;
+
+    /// Starts copying a source cluster's objects, and returns the progress.
+    fn detach(&self) -> BoxFuture<Result<DetachResponse, String>>;
+
+    /// Lets a copy of a cluster take the original's place in the store.
+    fn claim(&self) -> BoxFuture<Result<(), String>>;
 }
 
 type Backend = State<Arc<dyn RemoteStorageBackend>>;
@@ -44,9 +58,29 @@ struct StatusQuery {
     topic: Option<String>,
 }
 
+/// Rejects a query and any body but `{}`, so that a guessed `dry_run` or `topic` does not erase everything.
+struct NoParameters;
+
+impl<S: Send + Sync> FromRequest<S> for NoParameters {
+    type Rejection = ApiError;
+
+    async fn from_request(request: Request, state: &S) -> Result<Self, ApiError> {
+        let has_query = request.uri().query().is_some_and(|query| !query.is_empty());
+        match Bytes::from_request(request, state).await {
+            Ok(body) if !has_query && matches!(body.trim_ascii(), b"" | b"{}") => Ok(Self),
+            _ => Err(ApiError::new(
+                StatusCode::BAD_REQUEST,
+                "bad_body",
+                "this operation has no parameters, and applies to the whole cluster",
+            )
+            .hint("send no query and no body")),
+        }
+    }
+}
+
 /// Returns the routes of tiered storage.
 pub fn storage_routes(backend: Arc<dyn RemoteStorageBackend>) -> Routes {
-    Routes::new("storage", "Tiered storage")
+    with_maintenance(Routes::new("storage", "Tiered storage"))
         .add(
             Operation::get(
                 "/v1/storage/status",
@@ -99,6 +133,47 @@ pub fn storage_routes(backend: Arc<dyn RemoteStorageBackend>) -> Routes {
         .with_state(backend)
 }
 
+/// Adds the routes that undo or complete deletions, and those that change who owns the objects.
+fn with_maintenance(routes: Routes<Arc<dyn RemoteStorageBackend>>) -> Routes<Arc<dyn RemoteStorageBackend>> {
+    let change = |path, id, summary| {
+        Operation::post(path, id, summary)
+            .refuses(400, "A parameter is unknown or invalid")
+            .refuses(409, "The cause, and the remedy")
+            .time_limit(STORAGE_TIME_LIMIT)
+            .writes()
+    };
+    routes
+        .add(
+            change(
+                "/v1/storage/restore-topic",
+                "storage_restore_topic",
+                "Creates a topic from a recovery point",
+            )
+            .body::<TopicRestoreRequest>("Repeat the request while `running` is true")
+            .responds::<TopicRestoreResponse>("The progress, or the restored partitions"),
+            restore_topic,
+        )
+        .add(
+            change(
+                "/v1/storage/purge",
+                "storage_purge",
+                "Erases deleted records and earlier recovery points",
+            )
+            .responds::<PurgeResponse>("The number of deleted objects"),
+            purge,
+        )
+        .add(
+            change("/v1/storage/detach", "storage_detach", "Copies the objects of a source cluster")
+                .responds::<DetachResponse>("The progress after a few seconds"),
+            detach,
+        )
+        .add(
+            change("/v1/storage/claim", "storage_claim", "Lets a copied cluster replace its original")
+                .responds::<RemoteStatus>("The status afterwards"),
+            claim,
+        )
+}
+
 fn conflict(code: &'static str) -> impl FnOnce(String) -> ApiError {
     move |error| ApiError::new(StatusCode::CONFLICT, code, error)
 }
@@ -142,4 +217,52 @@ async fn restore(
         false => AuditDetail::Nothing,
     };
     Ok((Extension(detail), Json(response)))
+}
+
+async fn restore_topic(
+    State(backend): Backend,
+    Json(request): Json<TopicRestoreRequest>,
+) -> Result<(Extension<AuditDetail>, Json<TopicRestoreResponse>), ApiError> {
+    let names = format!(
+        "topic {:.300} as {:.300}",
+        request.topic,
+        request.new_name.as_ref().unwrap_or(&request.topic)
+    );
+    let dry_run = request.dry_run;
+    let response = backend.restore_topic(request).await.map_err(conflict("not_restored"))?;
+    let detail = match &response.recovery_point {
+        _ if dry_run => AuditDetail::Nothing,
+        Some(point) => AuditDetail::This(format!("restored {names} from recovery point {}", point.number)),
+        // It completes without another request.
+        None => AuditDetail::This(format!("restoring {names}")),
+    };
+    Ok((Extension(detail), Json(response)))
+}
+
+async fn purge(
+    State(backend): Backend,
+    _: NoParameters,
+) -> Result<(Extension<AuditDetail>, Json<PurgeResponse>), ApiError> {
+    let response = backend.purge().await.map_err(conflict("not_purged"))?;
+    let detail =
+        format!("purged: recovery_points={}, objects={}", response.recovery_points, response.objects);
+    Ok((Extension(AuditDetail::This(detail)), Json(response)))
+}
+
+async fn detach(
+    State(backend): Backend,
+    _: NoParameters,
+) -> Result<(Extension<AuditDetail>, Json<DetachResponse>), ApiError> {
+    let response = backend.detach().await.map_err(conflict("not_detached"))?;
+    let detail = format!("dependent_partitions={}", response.dependent_partitions);
+    Ok((Extension(AuditDetail::This(detail)), Json(response)))
+}
+
+async fn claim(
+    State(backend): Backend,
+    _: NoParameters,
+) -> Result<(Extension<AuditDetail>, Json<RemoteStatus>), ApiError> {
+    backend.claim().await.map_err(conflict("not_claimed"))?;
+    let status = backend.status(None).await.map_err(conflict("not_claimed"))?;
+    Ok((Extension(AuditDetail::This("claimed the object store".to_owned())), Json(status)))
 }

@@ -13,11 +13,12 @@ use crate::image::{Endpoint, Image};
 
 /// A level of the metadata or of another feature. Metadata level 1 is the first release; 2 adds ACLs, credentials and
 /// quotas; 3 adds features and delegation tokens; 4 adds the history epochs; 5 adds the configs of groups and client
-/// metrics, yielding single partitions, and remote logs.
+/// metrics, yielding single partitions, and remote logs; 6 has no new commands, and enables bundles and merged segments
+/// in the object store.
 pub type FeatureLevel = u16;
 
 /// The level of this build.
-pub const LEVEL: FeatureLevel = 5;
+pub const LEVEL: FeatureLevel = 6;
 
 /// The level that uploads to tiered storage require.
 pub const REMOTE_LOG_LEVEL: FeatureLevel = 5;

@@ -21,7 +21,8 @@ pub enum RemoteLogKind {
 /// The part of a partition's log that is in remote storage. A manifest in the object store lists its segments.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RemoteLog {
-    /// Raised by one with each change, starting at 1.
+    /// Raised by one with each change, starting at 1. A mirror has 1, plus the number of the source's recovery point
+    /// if its last records are in a bundle.
     pub version: u64,
     /// The number of the committed manifest; 0 if there is none.
     pub manifest: u64,
@@ -50,10 +51,17 @@ pub struct RemoteLog {
     /// The offset below which the segments are another cluster's objects, which this one never deletes.
     pub inherited_end: i64,
     /// An offset that a recovery point has reached. The local log must reach it, and is not compacted beyond it.
+    /// In a tier, the followers' local records below it may be gone from the leader, or contradict the remote ones.
     pub recovery_offset: i64,
 }
 
 impl RemoteLog {
+    /// Returns whether some of its records are in the objects of a cluster other than `own`.
+    pub fn depends_on_other(&self, own: Uuid) -> bool {
+        let is_foreign = !self.cluster.is_zero() && self.cluster != own;
+        self.start < self.end && (is_foreign || self.inherited_end > 0)
+    }
+
     /// Returns the offset below which no record waits for an upload.
     pub fn uploaded_end(&self) -> i64 {
         self.end.max(self.start).max(self.recovery_offset)
@@ -70,6 +78,16 @@ impl Image {
     /// Returns all remote logs, including those of deleted topics, ordered by topic id and partition.
     pub fn remote_logs(&self) -> impl Iterator<Item = ((TopicId, i32), RemoteLog)> {
         self.remote_logs.iter().map(|(key, log)| (*key, *log))
+    }
+
+    /// Returns the same metadata with these remote logs added or replaced.
+    #[must_use]
+    pub fn with_remote_logs(&self, logs: impl IntoIterator<Item = ((TopicId, i32), RemoteLog)>) -> Self {
+        let mut image = self.clone();
+        for (key, log) in logs {
+            image.remote_logs.insert(key, log);
+        }
+        image
     }
 
     /// Returns whether a topic is a read-only mirror of another cluster's.

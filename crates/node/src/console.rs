@@ -36,9 +36,16 @@ impl ConsoleBackend for ConsoleNode {
         Box::pin(async move { broker.group_lags(coordinator, &group).await })
     }
 
-    fn remote_storage(&self) -> BoxFuture<Result<chronik_status::RemoteStatus, String>> {
+    fn remote_storage(
+        &self,
+        topic: Option<String>,
+    ) -> BoxFuture<Result<chronik_status::RemoteStatus, String>> {
         let storage = self.0.remote_storage().clone();
-        Box::pin(async move { storage.status(None).await })
+        Box::pin(async move { storage.status(topic).await })
+    }
+
+    fn has_remote_logs(&self) -> bool {
+        self.0.quorum().image().has_remote_logs()
     }
 
     fn node_id(&self) -> NodeId {

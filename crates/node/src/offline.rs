@@ -61,6 +61,7 @@ impl StoppedNode {
             epoch_id: random_uuid(),
         };
         chronik_quorum::recover(&chronik_quorum::QuorumDataDir::at(directory.path()), recovery)?;
+        chronik_broker::mark_recovered(Host::default(), directory.path()).map_err(StartError::Unusable)?;
         // The other replicas may never return.
         chronik_broker::forget_last_run(directory.path()).map_err(StartError::Unusable)?;
         identity.role = IdentityRole::Voter;

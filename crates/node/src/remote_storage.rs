@@ -6,7 +6,8 @@ use chronik_base::BoxFuture;
 use chronik_broker::{Broker, RemoteStorage};
 use chronik_http::{RemoteStorageBackend, Routes};
 use chronik_status::{
-    RecoveryPointStatus, RemoteStatus, RestoreRequest, RestoreResponse, VerifyRequest, VerifyResponse,
+    DetachResponse, PurgeResponse, RecoveryPointStatus, RemoteStatus, RestoreRequest, RestoreResponse,
+    TopicRestoreRequest, TopicRestoreResponse, VerifyRequest, VerifyResponse,
 };
 
 struct BrokerStorage(Arc<RemoteStorage>);
@@ -29,6 +30,26 @@ impl RemoteStorageBackend for BrokerStorage {
     fn verify(&self, request: VerifyRequest) -> BoxFuture<Result<VerifyResponse, String>> {
         let storage = self.0.clone();
         Box::pin(async move { storage.verify(request).await })
+    }
+
+    fn restore_topic(&self, request: TopicRestoreRequest) -> BoxFuture<Result<TopicRestoreResponse, String>> {
+        let storage = self.0.clone();
+        Box::pin(async move { storage.restore_topic(request).await })
+    }
+
+    fn purge(&self) -> BoxFuture<Result<PurgeResponse, String>> {
+        let storage = self.0.clone();
+        Box::pin(async move { storage.purge().await })
+    }
+
+    fn detach(&self) -> BoxFuture<Result<DetachResponse, String>> {
+        let storage = self.0.clone();
+        Box::pin(async move { storage.detach().await })
+    }
+
+    fn claim(&self) -> BoxFuture<Result<(), String>> {
+        let storage = self.0.clone();
+        Box::pin(async move { storage.claim().await })
     }
 
     fn restore(&self, request: RestoreRequest) -> BoxFuture<Result<RestoreResponse, String>> {

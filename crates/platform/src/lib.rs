@@ -51,6 +51,11 @@ pub fn abstract_socket_address(name: &[u8]) -> io::Result<std::os::unix::net::So
     Err(io::Error::new(io::ErrorKind::Unsupported, format!("@{} is an abstract socket", name.escape_ascii())))
 }
 
+/// Returns a text that differs between machines, and after a reboot. It is empty except on Linux.
+pub fn boot_id() -> String {
+    std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().to_owned()
+}
+
 /// Blocks until the data of `file` is durable (`fdatasync`). The fallback is that of [`sync_all`].
 ///
 /// # Errors

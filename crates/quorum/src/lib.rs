@@ -71,7 +71,7 @@ pub use generation::{VoterStateError, has_voted};
 pub use join::{Invitation, InviteResponse, Invited, JoinRequest, Joined, decide_invitation};
 pub use lost_identity::{StartupHints, lost_identity};
 pub use message::{QuorumRole, kind};
-pub use offline::{RecoveryOptions, StoredMetadata, read_metadata, recover, set_cluster_id};
+pub use offline::{RecoveryOptions, StoredMetadata, amend_recovered, read_metadata, recover, set_cluster_id};
 pub use options::{
     ConnectionEvent, OnChange, OnRestart, QuorumMode, QuorumOptions, QuorumTiming, RegistrationOptions,
     Restart,

@@ -95,6 +95,17 @@ pub fn recover(data_dir: &QuorumDataDir, recovery: RecoveryOptions) -> Result<()
     Ok(divergence::forget(data_dir)?)
 }
 
+/// Changes the metadata that [`recover`] has written. The node must not have run since.
+///
+/// # Errors
+/// The files cannot be read or written.
+pub fn amend_recovered(
+    data_dir: &QuorumDataDir,
+    change: impl FnOnce(&Image) -> Image,
+) -> Result<(), QuorumError> {
+    Ok(chronik_raft::rewrite_image(&data_dir.host, &data_dir.path.join(RAFT), change)?)
+}
+
 /// Changes the cluster id in the metadata. Every node of the cluster needs the same one. The caller then updates
 /// `node.toml`.
 ///

@@ -1,7 +1,6 @@
 //! Keeps parts of objects in memory within a budget, and loads each only once at a time.
 
 use std::collections::BTreeSet;
-use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -14,7 +13,9 @@ use tokio::sync::{OnceCell, Semaphore};
 use crate::disk_cache::DiskCache;
 use crate::error::RemoteError;
 use crate::format::{Extent, Manifest, RemoteIndex};
-use crate::names::PartitionPrefix;
+use crate::leases::{CacheLeases, LeaseKey};
+use crate::names::{PartKey, PartitionPrefix};
+use crate::recovery_point::TailTable;
 
 /// The charge for an entry's bookkeeping, and for a load of unknown size.
 const ENTRY_BYTES: u64 = 512;
@@ -27,10 +28,10 @@ pub(crate) enum CachedPart {
     Page(Arc<[Extent]>),
     Index(Arc<RemoteIndex>),
     Block(Bytes),
+    /// A small segment: its index, and its batches.
+    Segment(Arc<RemoteIndex>, Bytes),
+    Tails(Arc<TailTable>),
 }
-
-/// An object's key, and the byte range if it is not read whole.
-pub(crate) type PartKey = (String, Option<Range<u64>>);
 
 /// Half of the budget is for entries, and a quarter for loads in progress. The rest is left for the store's connections,
 /// and for results that wait for their fetches.
@@ -40,6 +41,8 @@ pub(crate) struct PartCache {
     quarter: u64,
     /// One permit per KiB.
     loading: Semaphore,
+    /// They protect up to three quarters of the entries.
+    pub(crate) leases: CacheLeases,
     entries: Mutex<CacheEntries>,
 }
 
@@ -48,15 +51,12 @@ struct CacheEntries {
     /// The topics that may have parts here or on disk.
     topics: BTreeSet<TopicId>,
     bytes: u64,
-    /// The size of the prefetched parts that no reader has used yet.
-    unread_bytes: u64,
 }
 
 #[derive(Default)]
 struct CacheEntry {
     part: Arc<OnceCell<CachedPart>>,
     bytes: u64,
-    unread_bytes: u64,
 }
 
 impl CacheEntries {
@@ -71,18 +71,20 @@ impl CacheEntries {
     fn evict_topics(&mut self, topics: &BTreeSet<TopicId>) {
         for evicted in remove_topics(&mut self.by_key, topics) {
             self.bytes -= evicted.bytes;
-            self.unread_bytes -= evicted.unread_bytes;
         }
     }
 
     /// Evicts down to `most` bytes. The latest entry stays, so that a batch above the budget can be read.
-    fn evict(&mut self, most: u64) {
-        while self.bytes > most
-            && self.by_key.len() > 1
-            && let Some((_, evicted)) = self.by_key.pop_lru()
-        {
-            self.bytes -= evicted.bytes;
-            self.unread_bytes -= evicted.unread_bytes;
+    fn evict(&mut self, most: u64, leases: &CacheLeases) {
+        for _ in 1..self.by_key.len() {
+            if self.bytes <= most {
+                return;
+            }
+            match self.by_key.pop_lru() {
+                Some((key, entry)) if leases.protects(&key) => _ = self.by_key.put(key, entry),
+                Some((_, evicted)) => self.bytes -= evicted.bytes,
+                None => return,
+            }
         }
     }
 }
@@ -102,17 +104,13 @@ fn size_of(key: &PartKey) -> u64 {
 impl PartCache {
     pub(crate) fn new(store: Arc<dyn ObjectStore>, budget: u64, disk: Option<DiskCache>) -> Self {
         let quarter = (budget / 4).clamp(1 << 10, 1 << 40);
-        let entries = CacheEntries {
-            by_key: LruCache::unbounded(),
-            topics: BTreeSet::new(),
-            bytes: 0,
-            unread_bytes: 0,
-        };
+        let entries = CacheEntries { by_key: LruCache::unbounded(), topics: BTreeSet::new(), bytes: 0 };
         Self {
             store,
             disk: disk.map(Arc::new),
             quarter,
             loading: Semaphore::new((quarter >> 10) as usize),
+            leases: CacheLeases::new(quarter + quarter / 2),
             entries: Mutex::new(entries),
         }
     }
@@ -127,6 +125,7 @@ impl PartCache {
     }
 
     pub(crate) async fn evict_topics(&self, is_deleted: impl Fn(&TopicId) -> bool) {
+        self.leases.expire();
         let deleted = BTreeSet::from_iter(self.entries.lock().topics.extract_if(.., is_deleted));
         if deleted.is_empty() {
             return;
@@ -137,13 +136,13 @@ impl PartCache {
         }
     }
 
-    /// Loads and decodes a part, and also returns its size. The disk has only parts of segments.
+    /// Loads and decodes a part, and also returns its size. The disk has only parts of a topic's own segments.
     async fn load(
         &self,
         key: &PartKey,
         decode: impl Fn(&str, Bytes) -> Result<CachedPart, RemoteError>,
     ) -> Result<(CachedPart, u64), RemoteError> {
-        let disk = self.disk.as_ref().filter(|_| key.1.is_some());
+        let disk = self.disk.as_ref().filter(|_| key.1.is_some() && !key.0.ends_with(".bundle"));
         if let Some(disk) = disk
             && let Some(bytes) = disk.get(key).await
             && let Ok(part) = decode(&key.0, bytes.clone())
@@ -160,34 +159,35 @@ impl PartCache {
 
     /// Returns whether the caller should prefetch a part: it is new, and would neither delay the loads that readers wait
     /// for, nor crowd out parts that are in use.
-    pub(crate) fn admit_prefetch(&self, key: &PartKey) -> bool {
-        let (mut entries, bytes) = (self.entries.lock(), size_of(key));
-        let is_busy = (self.loading.available_permits() as u64) < bytes.min(self.quarter) >> 10;
-        if is_busy
-            || entries.by_key.contains(key)
-            || entries.unread_bytes.saturating_add(bytes) > self.quarter
-        {
-            return false;
+    pub(crate) fn admit_prefetch(&self, lease: LeaseKey, key: &PartKey) -> bool {
+        let is_busy = (self.loading.available_permits() as u64) < size_of(key).min(self.quarter) >> 10;
+        !self.leases.renew(lease) && !is_busy && !self.has(key) && self.leases.try_ahead(lease, key)
+    }
+
+    /// Keeps a part until its reader has passed it. Waits for space, unless the part is cached.
+    pub(crate) async fn lease(&self, lease: LeaseKey, key: &PartKey) {
+        let is_held = self.leases.renew(lease);
+        self.leases.expire();
+        if !is_held && !self.leases.try_acquire(lease, key) && !self.has(key) {
+            self.leases.acquire(lease, key).await;
         }
-        entries.entry(key).unread_bytes = bytes;
-        entries.unread_bytes += bytes;
-        true
+    }
+
+    fn has(&self, key: &PartKey) -> bool {
+        self.entries.lock().by_key.peek(key).is_some_and(|entry| entry.part.initialized())
     }
 
     /// Returns a part, without waiting if it is cached. Failures are not cached.
     pub(crate) async fn get(
         &self,
         key: PartKey,
-        is_prefetch: bool,
         decode: impl Fn(&str, Bytes) -> Result<CachedPart, RemoteError>,
     ) -> Result<CachedPart, RemoteError> {
         let cell = {
             let mut entries = self.entries.lock();
             let entry = entries.entry(&key);
-            let read = if is_prefetch { 0 } else { std::mem::take(&mut entry.unread_bytes) };
             let cell = entry.part.clone();
-            entries.unread_bytes -= read;
-            entries.evict(2 * self.quarter);
+            entries.evict(2 * self.quarter, &self.leases);
             cell
         };
         let load = async || {
@@ -200,7 +200,7 @@ impl PartCache {
             entry.part = cell.clone();
             let before = std::mem::replace(&mut entry.bytes, ENTRY_BYTES + size);
             entries.bytes = entries.bytes - before + ENTRY_BYTES + size;
-            entries.evict(2 * self.quarter);
+            entries.evict(2 * self.quarter, &self.leases);
             Ok(part)
         };
         cell.get_or_try_init(load).await.cloned()

@@ -15,7 +15,8 @@ use chronik_tasks::ThreadGroup;
 use lru::LruCache;
 use tokio::time::{Instant, timeout};
 
-use crate::cache::{PartKey, remove_topics};
+use crate::cache::remove_topics;
+use crate::names::PartKey;
 
 /// The least charge for a file. It also bounds the memory for the index at about 0.5 % of the budget.
 const FILE_BYTES_MIN: u64 = 64 << 10;

@@ -19,7 +19,8 @@ pub enum RemoteError {
     /// The store has a manifest that no earlier leader of this cluster can have written.
     #[error(
         "manifest {0} is from another writer: unless leadership has just moved, this cluster was copied or \
-         restored from an older state, and shares remote.storage.url with the original; stop the copy"
+         restored from an older state, and shares remote.storage.url with the original; stop it, and give it its own \
+         id with `chronik cluster new-id`"
     )]
     OtherWriter(String),
     /// The local log cannot be read, or the metadata change was not committed.
@@ -39,6 +40,14 @@ impl From<StoreError> for RemoteError {
 }
 
 impl RemoteError {
+    /// Returns whether an object is missing or corrupt. Any other failure says nothing about the objects.
+    pub fn is_damage(&self) -> bool {
+        matches!(
+            self,
+            Self::Unreadable { .. } | Self::Store(StoreError::NotFound(_) | StoreError::Truncated(_))
+        )
+    }
+
     pub(crate) fn unreadable(key: &str, what: impl ToString) -> Self {
         Self::Unreadable { key: key.to_owned(), what: what.to_string() }
     }

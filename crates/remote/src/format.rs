@@ -2,6 +2,8 @@
 
 mod epochs;
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use chronik_base::Uuid;
 use chronik_meta::RemoteLog;
@@ -35,7 +37,7 @@ impl TryFrom<String> for HexId {
     }
 }
 
-fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
@@ -62,11 +64,25 @@ pub(crate) struct Extent {
     /// The cluster whose object this is, if that is not the cluster of the manifest or page that lists it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) origin: Option<HexId>,
+    /// For a segment within a bundle, the bundle's id and the segment's position. `manifest` is then the number of the
+    /// recovery point for which it was written. No manifest lists such a segment.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) bundle: Option<(u64, u64)>,
 }
 
 impl Extent {
     pub(crate) fn is_page(&self) -> bool {
         self.level > 0
+    }
+
+    /// Returns where some bytes of a segment are in its object.
+    pub(crate) fn range(&self, position: u64, bytes: u64) -> Range<u64> {
+        let start = self.bundle.map_or(0, |(_, start)| start).saturating_add(position);
+        start..start.saturating_add(bytes)
+    }
+
+    pub(crate) fn whole_range(&self) -> Range<u64> {
+        self.range(0, self.bytes.saturating_add(self.index_bytes))
     }
 }
 
@@ -160,8 +176,10 @@ pub(crate) struct Block {
 }
 
 impl Block {
-    pub(crate) fn range(&self) -> std::ops::Range<u64> {
-        self.position..self.position.saturating_add(self.bytes)
+    /// Returns its part of a segment's batches.
+    pub(crate) fn within(&self, batches: &Bytes) -> Bytes {
+        let limited = |position: u64| position.min(batches.len() as u64) as usize;
+        batches.slice(limited(self.position)..limited(self.position.saturating_add(self.bytes)))
     }
 
     pub(crate) fn verify(&self, key: &str, bytes: &[u8]) -> Result<(), RemoteError> {

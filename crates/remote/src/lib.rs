@@ -4,18 +4,21 @@
 //! manifest lists the remote segments. `docs/internals/tiered-storage.md` has the protocol and the bucket's format.
 //!
 //! - `plan`: what a partition's leader does next, without I/O
-//! - `writer`: executes those steps
-//! - `sweep`: finds and deletes orphans
-//! - `reader`, `cache`, `disk_cache`: reads by offset and by time
-//! - `recovery_point`, `restore`: what another cluster needs to take over the logs
+//! - `writer`, `draft`: execute those steps
+//! - `sweep`: finds and deletes the objects that are no longer needed
+//! - `reader`, `cache`, `leases`, `disk_cache`: reads by offset and by time
+//! - `recovery_point`, `bundle`, `restore`: what another cluster needs to take over the logs
 //! - `verify`: checks the objects
-//! - `format`, `names`, `manifests`: the objects and their keys
+//! - `format`, `names`, `manifests`, `segments`: the objects and their keys
 //! - `mutant`: deliberate bugs, for the simulation
 
+mod bundle;
 mod cache;
 mod disk_cache;
+mod draft;
 mod error;
 mod format;
+mod leases;
 mod manifests;
 mod mutant;
 mod names;
@@ -25,6 +28,7 @@ mod recovery_point;
 mod restore;
 #[cfg(test)]
 mod scale_tests;
+mod segments;
 #[cfg(test)]
 #[path = "../tests/simulation/mod.rs"]
 mod simulation;
@@ -32,14 +36,16 @@ mod sweep;
 mod verify;
 mod writer;
 
+pub use bundle::{BundleBuilder, BundledTail};
 pub use disk_cache::DiskCache;
 pub use error::RemoteError;
 pub use format::{AbortedRange, EpochStarts};
 pub use names::PartitionPrefix;
-pub use plan::{LocalLog, Step, TieringPolicy, log_start, next_step, upload_start};
+pub use plan::{LocalLog, RequestedChange, Step, TieringPolicy, log_start, next_step, upload_start};
 pub use reader::{FoundRecord, RemoteBatches, RemoteRead, RemoteReader};
-pub use recovery_point::{PartitionCut, RecoveryPoint};
-pub use restore::InheritedLog;
-pub use sweep::delete_partition;
+pub use recovery_point::{DeletedTopic, PartitionCut, RecoveryPoint};
+pub use restore::{InheritedLog, RestoreOptions, later_remote_log};
+pub use segments::LocalBatches;
+pub use sweep::{delete_topic, stored_topics, sweep};
 pub use verify::{VerifiedSegments, verify_segments};
-pub use writer::{LedPartition, LocalBatches, RemoteWriter};
+pub use writer::{LedPartition, RemoteWriter};

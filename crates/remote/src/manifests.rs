@@ -1,6 +1,5 @@
 //! Loads manifests and pages without the cache, including those of other clusters.
 
-use chronik_meta::RemoteLog;
 use chronik_store::{ObjectStore, StoreError};
 
 use crate::error::RemoteError;
@@ -43,46 +42,56 @@ pub(crate) async fn newest_number(
     Ok(manifests.filter_map(|key| prefix.number_of(key)).fold(least, u64::max))
 }
 
-/// Loads the latest successor of another cluster's manifest, since that cluster may have deleted the one that `remote`
-/// names. Even an uncommitted manifest has only committed records.
-pub(crate) async fn load_foreign(
+/// Loads the latest manifest above `number`, if there is one, as another cluster sees it. Even an uncommitted manifest
+/// has only committed records.
+pub(crate) async fn load_later(
     store: &dyn ObjectStore,
     prefix: &PartitionPrefix,
-    remote: &RemoteLog,
-) -> Result<Manifest, RemoteError> {
-    let (source, mut attempts) = (prefix.of(remote), 1..ATTEMPTS);
+    number: u64,
+) -> Result<Option<Manifest>, RemoteError> {
+    let mut attempts = 1..ATTEMPTS;
     loop {
-        let number = newest_number(store, &source, remote.manifest).await?;
-        match load(store, &source, number).await {
+        let newest = newest_number(store, prefix, number).await?;
+        if newest == number {
+            return Ok(None);
+        }
+        match load(store, prefix, newest).await {
             Err(RemoteError::Store(StoreError::NotFound(_))) if attempts.next().is_some() => {}
-            loaded => return loaded.map(|manifest| manifest.owned_by(source.cluster)),
+            loaded => return loaded.map(|manifest| Some(manifest.owned_by(prefix.cluster))),
         }
     }
 }
 
-/// Removes the segments from `end` on. One that contains `end` stays only with `keeps_partial`; readers must then stop
-/// at the manifest's end.
+/// Loads another cluster's manifest or, if that cluster has deleted it, its latest successor.
+pub(crate) async fn load_foreign(
+    store: &dyn ObjectStore,
+    prefix: &PartitionPrefix,
+    number: u64,
+) -> Result<Manifest, RemoteError> {
+    match load(store, prefix, number).await {
+        Err(error @ RemoteError::Store(StoreError::NotFound(_))) => {
+            load_later(store, prefix, number).await?.ok_or(error)
+        }
+        loaded => loaded.map(|manifest| manifest.owned_by(prefix.cluster)),
+    }
+}
+
+/// Removes the segments that end above `end`. Returns the one that starts below it, if any.
 pub(crate) async fn truncate(
     store: &dyn ObjectStore,
     prefix: &PartitionPrefix,
     manifest: &mut Manifest,
-    (end, keeps_partial): (i64, bool),
-) -> Result<(), RemoteError> {
+    end: i64,
+) -> Result<Option<Extent>, RemoteError> {
+    let mut crossing = None;
     while let Some(last) = manifest.extents.pop_if(|last| last.end > end) {
         if last.is_page() {
             manifest.extents.extend(load_page(store, prefix, &last).await?);
-        } else if last.base < end && keeps_partial {
-            manifest.extents.push(last);
-            break;
         } else {
             manifest.segments = manifest.segments.saturating_sub(1);
+            crossing = Some(last).filter(|last| last.base < end);
         }
     }
-    if manifest.end > end {
-        let last = manifest.extents.last().map_or(manifest.start, |last| last.end);
-        (manifest.end, manifest.end_epoch) = (last.min(end), -1);
-        manifest.start = manifest.start.min(manifest.end);
-        manifest.epochs.truncate(manifest.end);
-    }
-    Ok(())
+    manifest.epochs.truncate(end);
+    Ok(crossing)
 }

@@ -5,12 +5,23 @@ use chronik_meta::RemoteLog;
 
 use crate::format::Extent;
 
+/// An object's key, and the byte range if it is not read whole.
+pub(crate) type PartKey = (String, Option<std::ops::Range<u64>>);
+
+pub(crate) fn bundle_directory(cluster: Uuid) -> String {
+    format!("{}/bundles", cluster.to_hex())
+}
+
+pub(crate) fn bundle_key(cluster: Uuid, point: u64, id: u64) -> String {
+    format!("{}/{point:020}-{id:016x}.bundle", bundle_directory(cluster))
+}
+
 /// The directory of one partition's objects in one cluster. Each name starts with a manifest number.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PartitionPrefix {
     pub(crate) cluster: Uuid,
-    topic: TopicId,
-    partition: i32,
+    pub(crate) topic: TopicId,
+    pub(crate) partition: i32,
 }
 
 impl PartitionPrefix {
@@ -42,6 +53,9 @@ impl PartitionPrefix {
         let Extent { manifest, leader_epoch, base, end, crc, origin, .. } = extent;
         let suffix = if extent.is_page() { "page" } else { "segment" };
         let owner = Self { cluster: origin.map_or(self.cluster, |origin| origin.0), ..*self };
+        if let Some((id, _)) = extent.bundle {
+            return bundle_key(owner.cluster, *manifest, id);
+        }
         format!("{}-{leader_epoch}-{base}-{end}-{crc:08x}.{suffix}", owner.numbered(*manifest))
     }
 

@@ -1,11 +1,21 @@
 //! Decides what a partition's leader does next with its remote log. It has no clock and does no I/O.
 
+use chronik_base::Capacity;
 use chronik_meta::{RemoteLog, RemoteLogKind};
 
+use crate::format::Extent;
 use crate::mutant::Mutant;
 
-/// A snapshot may have this many segments more than twice the number that its size needs.
+/// A snapshot is rewritten once it has this many small segments, and one more for each [`BYTES_PER_SPARE`].
 const SPARE_SEGMENTS: u64 = 16;
+const BYTES_PER_SPARE: u64 = 16 << 10;
+/// A snapshot up to this size is rewritten after every compaction.
+const SMALL_SNAPSHOT_BYTES: Capacity = Capacity::new(64 << 10, 500);
+/// The least number of segments that an upload replaces.
+const MERGED_MIN: Capacity = Capacity::new(15, 1);
+/// A segment expires with its newest record, so a merge spans at most this part of the retention, and at most a day.
+const RETENTION_PARTS: u64 = 8;
+const MERGED_SPAN_MS: u64 = 24 * 3_600_000;
 
 /// The settings of a tiered topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,8 +51,26 @@ pub struct LocalLog {
     pub bytes: u64,
     /// The last stable offset at the latest published recovery point, as far as this leader knows.
     pub recovery_offset: i64,
-    /// Whether a snapshot cannot be continued: its records were replaced, or compacted before they were uploaded.
+    /// Whether the remote records were replaced after an unclean election, or a snapshot's next ones were compacted.
     pub contradicts: bool,
+    /// The offset up to which a recovery point waits for the upload, or 0.
+    pub awaited: i64,
+    /// Whether the cluster's data format allows merged segments.
+    pub may_merge: bool,
+    /// After tiering is turned off, the offset from which a replica still needs the remote records, if one does.
+    pub needed_from: Option<i64>,
+    /// The change that an operator waits for.
+    pub requested: Option<RequestedChange>,
+}
+
+/// A change that no setting causes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub enum RequestedChange {
+    /// Stop listing objects with deleted or compacted records. The caller withdraws this after a [`Step::Erase`] or
+    /// [`Step::Rewrite`].
+    Erase,
+    /// Stop listing other clusters' objects. The caller withdraws this once there are none.
+    Detach,
 }
 
 /// One change of a remote log.
@@ -50,12 +78,16 @@ pub struct LocalLog {
 pub enum Step {
     /// Commit this metadata. It needs no request to the store.
     Commit(RemoteLog),
-    /// Write a manifest without the deleted and expired segments, and then delete them.
+    /// Write a manifest without the deleted and expired segments.
     Trim,
     /// Upload a segment.
     Upload,
     /// Replace all segments of a snapshot with the compacted local log.
     Rewrite,
+    /// Replace the first segment with one that has no deleted batches.
+    Erase,
+    /// Replace some inherited segments with copies.
+    Detach,
 }
 
 /// Returns the log start offset that clients see.
@@ -73,7 +105,7 @@ impl TieringPolicy {
     pub(crate) fn has_expired(&self, timestamp: i64, later_bytes: u64, wall_ms: i64) -> bool {
         let is_old = self.retention_ms >= 0 && wall_ms.saturating_sub(timestamp) > self.retention_ms;
         let is_excess = u64::try_from(self.retention_bytes).is_ok_and(|most| later_bytes >= most);
-        self.is_enabled && !self.is_compacted && (is_old || is_excess)
+        !self.is_compacted && (is_old || is_excess)
     }
 }
 
@@ -92,7 +124,7 @@ pub fn next_step(
         // The metadata names a partition before it has objects, so that deleting its topic finds them.
         let (start, end) = (local.start, local.start);
         let empty = RemoteLog { version: 1, start, end, end_epoch: -1, kind, ..RemoteLog::default() };
-        return uploads.then_some(Step::Commit(empty));
+        return (uploads || local.awaited > 0).then_some(Step::Commit(empty));
     };
     let next = RemoteLog { version: remote.version + 1, ..*remote };
     let moved = |start, end| Some(Step::Commit(RemoteLog { start, end, ..next }));
@@ -118,10 +150,27 @@ pub fn next_step(
             return Some(Step::Rewrite);
         }
     }
+    // A recovery point must not wait for records that were deleted before their upload.
+    if remote.uploaded_end() < local.awaited.min(local.start) {
+        return match remote.start < remote.end {
+            true => Some(Step::Commit(RemoteLog { recovery_offset: local.start, ..next })),
+            false => moved(local.start, remote.end),
+        };
+    }
     if remote.start < remote.end {
-        if !policy.is_enabled {
-            let start = remote.start.max(local.start);
-            return moved(start, start);
+        if remote.kind == RemoteLogKind::Tier && local.contradicts && remote.recovery_offset < remote.end {
+            return Some(Step::Commit(RemoteLog { recovery_offset: remote.end, ..next }));
+        }
+        match local.needed_from {
+            _ if policy.is_enabled => {}
+            Some(needed) if needed > remote.start => return moved(needed, remote.end),
+            Some(_) => {}
+            None => {
+                let start = remote.start.max(local.start);
+                // Any later upload starts with the local log.
+                let recovery_offset = remote.recovery_offset.min(start);
+                return Some(Step::Commit(RemoteLog { start, end: start, recovery_offset, ..next }));
+            }
         }
         // Expired records stop being served even while the store is down.
         if policy.has_expired(remote.max_timestamp, local.pending_bytes, wall_ms) {
@@ -137,19 +186,53 @@ pub fn next_step(
     if remote.bytes > 0 && remote.start >= remote.first_end.min(remote.end) {
         return Some(Step::Trim);
     }
-    uploads.then_some(Step::Upload)
+    match local.requested.filter(|_| remote.start < remote.end) {
+        _ if uploads => Some(Step::Upload),
+        Some(RequestedChange::Detach) => Some(Step::Detach),
+        Some(RequestedChange::Erase) if remote.start > 0 => Some(Step::Erase),
+        _ => None,
+    }
 }
 
-/// Returns whether a snapshot has records that compaction has removed, is slow to download, or depends on another
+/// Returns how many of the last `extents` the `new` segment replaces. Each merge at least doubles the segment of every
+/// record, so a record is copied only a few times. Only one leader's segments are merged, so that none crosses a restore.
+pub(crate) fn merged_count(policy: &TieringPolicy, extents: &[Extent], new: &Extent) -> usize {
+    let part = |retention: i64| u64::try_from(retention).map_or(u64::MAX, |all| all / RETENTION_PARTS);
+    let (bytes_max, span_max) = (
+        policy.segment_bytes.min(part(policy.retention_bytes)),
+        MERGED_SPAN_MS.min(part(policy.retention_ms)),
+    );
+    let (mut base, mut bytes, mut largest, mut merged) = (new.base, new.bytes, 0, 0);
+    for (count, old) in (1..).zip(extents.iter().rev()) {
+        let is_own = !old.is_page() && old.origin.is_none() && old.leader_epoch == new.leader_epoch;
+        let is_near =
+            policy.is_compacted || old.retention_timestamp.abs_diff(new.retention_timestamp) <= span_max;
+        if !is_own || !is_near || old.end != base || bytes.saturating_add(old.bytes) > bytes_max {
+            break;
+        }
+        (base, bytes, largest) = (old.base, bytes + old.bytes, old.bytes.max(largest));
+        if count >= MERGED_MIN.get() && largest <= bytes / 2 {
+            merged = count;
+        }
+    }
+    merged
+}
+
+/// Returns whether a snapshot has many records that compaction has removed, is slow to download, or depends on another
 /// cluster's objects.
 fn is_outdated(policy: &TieringPolicy, remote: &RemoteLog, local: &LocalLog) -> bool {
     // The first segment may have records that retention has deleted.
     let deleted = if local.start > 0 { remote.first_bytes } else { 0 };
     let needed = local.bytes / policy.segment_bytes.max(1);
+    let tolerated = if local.bytes > SMALL_SNAPSHOT_BYTES.get() as u64 { local.bytes / 2 } else { 0 };
     (local.contradicts && !Mutant::ContradictionIgnored.is_planted())
         || remote.inherited_end > 0
-        || remote.bytes.saturating_sub(deleted) > local.bytes
-        || remote.segments > needed.saturating_mul(2).saturating_add(SPARE_SEGMENTS)
+        || remote.bytes.saturating_sub(deleted).saturating_sub(tolerated) > local.bytes
+        || (local.requested == Some(RequestedChange::Erase)
+            && remote.bytes > 0
+            && remote.bytes != local.bytes)
+        || remote.segments
+            > needed.saturating_mul(2).saturating_add(SPARE_SEGMENTS + local.bytes / BYTES_PER_SPARE)
 }
 
 #[cfg(test)]
@@ -197,6 +280,24 @@ mod tests {
             (TieringPolicy { retention_bytes: 150, ..keep }, remote, local, moved(10, 20)),
             (TieringPolicy { retention_bytes: 50, ..keep }, remote, local, moved(20, 20)),
             (TieringPolicy { is_enabled: false, ..keep }, remote, waited, moved(15, 15)),
+            (
+                TieringPolicy { is_enabled: false, ..keep },
+                remote,
+                LocalLog { needed_from: Some(0), ..waited },
+                None,
+            ),
+            (
+                TieringPolicy { is_enabled: false, ..keep },
+                remote,
+                LocalLog { needed_from: Some(4), ..waited },
+                moved(4, 20),
+            ),
+            (
+                keep,
+                RemoteLog { start: 20, ..remote },
+                LocalLog { start: 25, awaited: 25, ..local },
+                moved(25, 20),
+            ),
             (keep, RemoteLog { start: 9, ..remote }, local, None),
             (keep, RemoteLog { start: 10, ..remote }, waited, Some(Step::Trim)),
             (keep, RemoteLog { start: 5, end: 5, ..remote }, waited, Some(Step::Trim)),
@@ -220,6 +321,12 @@ mod tests {
             ),
             (snapshot, LocalLog { bytes: 199, ..whole }, Some(Step::Rewrite)),
             (snapshot, LocalLog { bytes: 199, stable: 19, ..whole }, None),
+            (RemoteLog { bytes: 3 << 20, ..snapshot }, LocalLog { bytes: 2 << 20, ..whole }, None),
+            (
+                RemoteLog { bytes: 4 << 20, ..snapshot },
+                LocalLog { bytes: 2 << 20, ..whole },
+                Some(Step::Rewrite),
+            ),
             (snapshot, LocalLog { contradicts: true, ..whole }, Some(Step::Rewrite)),
             (RemoteLog { segments: 21, ..snapshot }, whole, Some(Step::Rewrite)),
             (RemoteLog { inherited_end: 10, ..snapshot }, whole, Some(Step::Rewrite)),

@@ -1,24 +1,29 @@
-//! Reads remote logs by offset and by time. A first read needs the manifest, the segment's index and one block.
+//! Reads remote logs by offset and by time. A first read needs the manifest, and either a small segment, or a
+//! segment's index and one block.
 
+use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_base::sync::Mutex;
+use chronik_base::{Capacity, TopicId};
 use chronik_meta::{RemoteLog, RemoteLogKind};
 use chronik_records::Batches;
 use chronik_store::{ObjectStore, StoreError};
 use lru::LruCache;
 
-use crate::cache::{CachedPart, PartCache, PartKey};
+use crate::cache::{CachedPart, PartCache};
 use crate::disk_cache::DiskCache;
 use crate::error::RemoteError;
 use crate::format::{self, AbortedRange, Block, EpochStarts, Extent, Manifest, RemoteIndex};
-use crate::manifests;
-use crate::names::PartitionPrefix;
+use crate::names::{PartKey, PartitionPrefix};
+use crate::{manifests, recovery_point, segments};
 
 /// The number of blocks that are loaded ahead of a reader.
 const PREFETCHED_BLOCKS: usize = 16;
+/// A segment up to this size is loaded whole, with one request.
+const SMALL_SEGMENT_BYTES: Capacity = Capacity::new(1 << 20, 400);
 /// The number of partitions for which a later manifest of another cluster is remembered.
 const SUCCESSORS_MAX: NonZeroUsize = NonZeroUsize::MIN.saturating_add(4_095);
 
@@ -64,13 +69,25 @@ pub struct RemoteReader {
     cache: Arc<PartCache>,
     /// The latest known manifests of other clusters, which delete older ones without regard to this one.
     successors: Arc<Mutex<LruCache<PartitionPrefix, u64>>>,
+    /// The offset of the last failed read of each partition.
+    failed: Arc<Mutex<BTreeMap<(TopicId, i32), i64>>>,
 }
 
 impl RemoteReader {
     /// Creates a reader that uses about `cache_bytes` of memory.
     pub fn new(store: Arc<dyn ObjectStore>, cache_bytes: u64, disk: Option<DiskCache>) -> Self {
         let successors = Arc::new(Mutex::new(LruCache::sparse(SUCCESSORS_MAX)));
-        Self { cache: Arc::new(PartCache::new(store, cache_bytes, disk)), successors }
+        Self { cache: Arc::new(PartCache::new(store, cache_bytes, disk)), successors, failed: Arc::default() }
+    }
+
+    /// Records an offset that could not be read.
+    pub fn note_failure(&self, prefix: &PartitionPrefix, offset: i64) {
+        self.failed.lock().insert((prefix.topic, prefix.partition), offset);
+    }
+
+    /// Returns and forgets the partitions with failed reads, each with the last such offset.
+    pub fn take_failures(&self) -> BTreeMap<(TopicId, i32), i64> {
+        std::mem::take(&mut self.failed.lock())
     }
 
     /// Returns the size of the cached data in memory, and on disk.
@@ -79,7 +96,7 @@ impl RemoteReader {
     }
 
     /// Frees the cached data of deleted topics, in memory and on disk.
-    pub async fn evict_topics(&self, is_deleted: impl Fn(&chronik_base::TopicId) -> bool) {
+    pub async fn evict_topics(&self, is_deleted: impl Fn(&TopicId) -> bool) {
         self.cache.evict_topics(is_deleted).await;
     }
 
@@ -92,7 +109,7 @@ impl RemoteReader {
         read: impl Fn(PartitionPrefix, RemoteLog) -> F,
     ) -> Result<T, RemoteError> {
         let prefix = own.of(remote);
-        if prefix == *own {
+        if prefix == *own && remote.kind != RemoteLogKind::Tier {
             return read(prefix, *remote).await;
         }
         let known = self
@@ -101,7 +118,10 @@ impl RemoteReader {
             .get(&prefix)
             .map_or(remote.manifest, |number| remote.manifest.max(*number));
         match read(prefix, RemoteLog { manifest: known, ..*remote }).await {
-            Err(RemoteError::Store(StoreError::NotFound(_))) => {
+            // The own metadata is behind the store after a backup was restored, or a lagging follower promoted.
+            Err(RemoteError::Store(StoreError::NotFound(key)))
+                if prefix != *own || key.ends_with(".manifest") =>
+            {
                 let manifest = manifests::newest_number(self.cache.store(), &prefix, known).await?;
                 self.successors.lock().put(prefix, manifest);
                 read(prefix, RemoteLog { manifest, ..*remote }).await
@@ -125,6 +145,7 @@ impl RemoteReader {
             self.read_block(&prefix, &remote, read).await
         })
         .await
+        .inspect_err(|_| self.note_failure(prefix, read.offset))
     }
 
     async fn read_block(
@@ -135,6 +156,7 @@ impl RemoteReader {
     ) -> Result<RemoteBatches, RemoteError> {
         let mut result = RemoteBatches { next_offset: read.offset, ..RemoteBatches::default() };
         let manifest = self.manifest(prefix, remote).await?;
+        check_covers(prefix, remote, &manifest, read.offset)?;
         let Some(segment) = self.segment_at(prefix, &manifest, read.offset).await? else {
             // Compaction, or retention in the cluster that a mirror follows, has removed the last records.
             if remote.kind != RemoteLogKind::Tier {
@@ -143,13 +165,25 @@ impl RemoteReader {
             let what = format!("it has no segment for offset {}", read.offset);
             return Err(RemoteError::unreadable(&prefix.manifest(remote.manifest), what));
         };
-        let index = self.index(prefix, &segment).await?;
+        self.cache.leases.release((*prefix, read.offset));
+        if is_small(&segment) {
+            self.cache.lease((*prefix, segment.end), &whole_key(prefix, &segment)).await;
+            self.prefetch(prefix, &manifest, &segment, &[]);
+        }
+        let (index, batches) = self.index(prefix, &segment).await?;
         let at = index.blocks.partition_point(|block| block.end <= read.offset);
         let Some((block, later)) = index.blocks.get(at..).and_then(<[Block]>::split_first) else {
             return Err(RemoteError::unreadable(&prefix.extent(&segment), "its index ends too early"));
         };
-        self.prefetch(prefix, &manifest, &segment, later);
-        let bytes = self.block(block_key(prefix, &segment, block), *block, false).await?;
+        let bytes = match batches {
+            Some(batches) => block.within(&batches),
+            None => {
+                let key = block_key(prefix, &segment, block);
+                self.cache.lease((*prefix, block.end), &key).await;
+                self.prefetch(prefix, &manifest, &segment, later);
+                self.block(key, *block).await?
+            }
+        };
         let (mut from, mut to) = (0, 0);
         for batch in Batches::new(&bytes) {
             let batch = batch.map_err(|error| RemoteError::unreadable(&prefix.extent(&segment), error))?;
@@ -165,6 +199,10 @@ impl RemoteReader {
             (to, result.next_offset) = (to + size, header.next_offset());
         }
         result.bytes = bytes.slice(from..to);
+        match result.next_offset >= read.upper_bound {
+            true => self.cache.leases.release((*prefix, block.end)),
+            false => _ = self.cache.leases.renew((*prefix, block.end)),
+        }
         // A transaction whose marker the consumer does not get would hide its producer's later records.
         let overlaps = |one: &&AbortedRange| one.marker >= read.offset && one.first < result.next_offset;
         // After a restore, the segment's index may list the transaction too.
@@ -175,7 +213,9 @@ impl RemoteReader {
                 .any(|open| (open.producer_id, open.first) == (one.producer_id, one.first))
         };
         let aborted = index.aborted.iter().filter(overlaps).filter(is_new);
-        result.aborted = aborted.chain(manifest.aborted.iter().filter(overlaps)).copied().collect();
+        // In a restored topic, the same producer may write again from the restored end on.
+        let open = manifest.aborted.iter().filter(overlaps).filter(|one| one.marker > read.offset);
+        result.aborted = aborted.chain(open).copied().collect();
         Ok(result)
     }
 
@@ -204,8 +244,9 @@ impl RemoteReader {
         max_decompressed_bytes: usize,
     ) -> Result<Option<FoundRecord>, RemoteError> {
         let may_have = |end: i64, max_timestamp: i64| end > remote.start && max_timestamp >= timestamp;
-        let mut unvisited: Vec<Extent> =
-            self.manifest(prefix, remote).await?.extents.iter().rev().copied().collect();
+        let manifest = self.manifest(prefix, remote).await?;
+        check_covers(prefix, remote, &manifest, remote.start)?;
+        let mut unvisited: Vec<Extent> = manifest.extents.iter().rev().copied().collect();
         while let Some(extent) = unvisited.pop() {
             if !may_have(extent.end, extent.max_timestamp) {
                 continue;
@@ -214,9 +255,13 @@ impl RemoteReader {
                 unvisited.extend(self.page(prefix, &extent).await?.iter().rev());
                 continue;
             }
-            let index = self.index(prefix, &extent).await?;
+            let note = |_: &RemoteError| self.note_failure(prefix, extent.base.max(remote.start));
+            let (index, batches) = self.index(prefix, &extent).await.inspect_err(note)?;
             for block in index.blocks.iter().filter(|block| may_have(block.end, block.max_timestamp)) {
-                let bytes = self.block(block_key(prefix, &extent, block), *block, false).await?;
+                let bytes = match &batches {
+                    Some(batches) => block.within(batches),
+                    None => self.block(block_key(prefix, &extent, block), *block).await.inspect_err(note)?,
+                };
                 let start = remote.start;
                 // Decompression may be slow.
                 let found = chronik_tasks::spawn_blocking(move || {
@@ -263,7 +308,7 @@ impl RemoteReader {
     }
 
     /// Starts loading the blocks that a sequential reader needs next: the `later` ones of `segment`, and then the
-    /// first ones of the next segment.
+    /// first ones of the next segments.
     fn prefetch(
         &self,
         prefix: &PartitionPrefix,
@@ -272,17 +317,26 @@ impl RemoteReader {
         later: &[Block],
     ) {
         self.prefetch_blocks(prefix, segment, later, PREFETCHED_BLOCKS);
-        let left = PREFETCHED_BLOCKS.saturating_sub(later.len());
+        let mut left = PREFETCHED_BLOCKS.saturating_sub(later.len());
         if left == 0 || segment.end >= manifest.end {
             return;
         }
-        let (reader, prefix, manifest, offset) = (self.clone(), *prefix, manifest.clone(), segment.end);
+        let (reader, prefix, manifest, mut offset) = (self.clone(), *prefix, manifest.clone(), segment.end);
         tokio::spawn(async move {
             // The read that needs them reports any error.
-            if let Ok(Some(next)) = reader.segment_at(&prefix, &manifest, offset).await
-                && let Ok(index) = reader.index(&prefix, &next).await
+            while left > 0
+                && let Ok(Some(next)) = reader.segment_at(&prefix, &manifest, offset).await
             {
-                reader.prefetch_blocks(&prefix, &next, &index.blocks, left);
+                let mut blocks = 1;
+                if !is_small(&next) {
+                    let Ok((index, _)) = reader.index(&prefix, &next).await else { return };
+                    reader.prefetch_blocks(&prefix, &next, &index.blocks, left);
+                    blocks = index.blocks.len().max(1);
+                } else if reader.cache.admit_prefetch((prefix, next.end), &whole_key(&prefix, &next)) {
+                    let reader = reader.clone();
+                    tokio::spawn(async move { reader.index(&prefix, &next).await.is_ok() });
+                }
+                (offset, left) = (next.end, left.saturating_sub(blocks));
             }
         });
     }
@@ -290,9 +344,9 @@ impl RemoteReader {
     fn prefetch_blocks(&self, prefix: &PartitionPrefix, segment: &Extent, blocks: &[Block], count: usize) {
         for block in blocks.iter().take(count) {
             let (key, block) = (block_key(prefix, segment, block), *block);
-            if self.cache.admit_prefetch(&key) {
+            if self.cache.admit_prefetch((*prefix, block.end), &key) {
                 let reader = self.clone();
-                tokio::spawn(async move { reader.block(key, block, true).await.is_ok() });
+                tokio::spawn(async move { reader.block(key, block).await.is_ok() });
             }
         }
     }
@@ -323,43 +377,77 @@ impl RemoteReader {
         }
         let decode =
             |key: &str, bytes: Bytes| Ok(CachedPart::Manifest(Arc::new(format::decode(key, &bytes, None)?)));
-        match self.cache.get((prefix.manifest(remote.manifest), None), false, decode).await? {
-            CachedPart::Manifest(manifest) => Ok(manifest),
-            _ => Err(overlapping_parts()),
+        let mut manifest = match remote.manifest {
+            0 => Arc::default(),
+            number => match self.cache.get((prefix.manifest(number), None), decode).await? {
+                CachedPart::Manifest(manifest) => manifest,
+                _ => return Err(overlapping_parts()),
+            },
+        };
+        if remote.kind == RemoteLogKind::Mirror && remote.version > 1 && manifest.end < remote.end {
+            let key = (recovery_point::key(prefix.cluster, remote.version - 1), None);
+            let decode = |key: &str, bytes: Bytes| {
+                Ok(CachedPart::Tails(Arc::new(recovery_point::decode_tails(key, &bytes)?)))
+            };
+            let CachedPart::Tails(tails) = self.cache.get(key, decode).await? else {
+                return Err(overlapping_parts());
+            };
+            Arc::make_mut(&mut manifest).extents.extend(tails.get(&(prefix.topic, prefix.partition)));
         }
+        Ok(manifest)
     }
 
     async fn page(&self, prefix: &PartitionPrefix, page: &Extent) -> Result<Arc<[Extent]>, RemoteError> {
         let decode =
             |key: &str, bytes: Bytes| Ok(CachedPart::Page(format::decode_page(key, &bytes, page)?.into()));
-        match self.cache.get((prefix.extent(page), None), false, decode).await? {
+        match self.cache.get((prefix.extent(page), None), decode).await? {
             CachedPart::Page(extents) => Ok(extents),
             _ => Err(overlapping_parts()),
         }
     }
 
+    /// Returns a segment's index, and the batches of a small one.
     async fn index(
         &self,
         prefix: &PartitionPrefix,
         segment: &Extent,
-    ) -> Result<Arc<RemoteIndex>, RemoteError> {
-        let key =
-            (prefix.extent(segment), Some(segment.bytes..segment.bytes.saturating_add(segment.index_bytes)));
-        let decode = |key: &str, bytes: Bytes| {
-            Ok(CachedPart::Index(Arc::new(format::decode(key, &bytes, Some(segment.crc))?)))
+    ) -> Result<(Arc<RemoteIndex>, Option<Bytes>), RemoteError> {
+        let key = match is_small(segment) {
+            true => whole_key(prefix, segment),
+            false => (prefix.extent(segment), Some(segment.range(segment.bytes, segment.index_bytes))),
         };
-        match self.cache.get(key, false, decode).await? {
-            CachedPart::Index(index) => Ok(index),
+        let decode = |key: &str, bytes: Bytes| match is_small(segment) {
+            true => segments::decode(key, bytes, segment)
+                .map(|(index, batches)| CachedPart::Segment(index.into(), batches)),
+            false => Ok(CachedPart::Index(Arc::new(format::decode(key, &bytes, Some(segment.crc))?))),
+        };
+        match self.cache.get(key, decode).await? {
+            CachedPart::Index(index) => Ok((index, None)),
+            CachedPart::Segment(index, batches) => Ok((index, Some(batches))),
             _ => Err(overlapping_parts()),
         }
     }
 
-    async fn block(&self, key: PartKey, block: Block, is_prefetch: bool) -> Result<Bytes, RemoteError> {
+    async fn block(&self, key: PartKey, block: Block) -> Result<Bytes, RemoteError> {
         let verify = |key: &str, bytes: Bytes| block.verify(key, &bytes).map(|()| CachedPart::Block(bytes));
-        match self.cache.get(key, is_prefetch, verify).await? {
+        match self.cache.get(key, verify).await? {
             CachedPart::Block(bytes) => Ok(bytes),
             _ => Err(overlapping_parts()),
         }
+    }
+}
+
+/// Rejects the successor of a tier's manifest if it has lost records from `offset` on, which a reader would skip.
+fn check_covers(
+    prefix: &PartitionPrefix,
+    remote: &RemoteLog,
+    manifest: &Manifest,
+    offset: i64,
+) -> Result<(), RemoteError> {
+    let has_lost = manifest.start > offset || manifest.end < remote.end;
+    match has_lost && remote.kind == RemoteLogKind::Tier && remote.start < remote.end {
+        true => Err(StoreError::NotFound(format!("with offset {offset} in {}", prefix.directory())).into()),
+        false => Ok(()),
     }
 }
 
@@ -368,7 +456,15 @@ fn overlapping_parts() -> RemoteError {
 }
 
 fn block_key(prefix: &PartitionPrefix, segment: &Extent, block: &Block) -> PartKey {
-    (prefix.extent(segment), Some(block.range()))
+    (prefix.extent(segment), Some(segment.range(block.position, block.bytes)))
+}
+
+fn whole_key(prefix: &PartitionPrefix, segment: &Extent) -> PartKey {
+    (prefix.extent(segment), Some(segment.whole_range()))
+}
+
+fn is_small(segment: &Extent) -> bool {
+    segment.bytes <= SMALL_SEGMENT_BYTES.get() as u64
 }
 
 /// Returns the first record of a block at or above `start` with a timestamp of at least `timestamp`.

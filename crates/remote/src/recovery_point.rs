@@ -1,16 +1,18 @@
 //! Recovery points: the cluster's metadata, and a consistent end offset for each partition.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use chronik_base::{Timestamp, TopicId, Uuid};
-use chronik_meta::{HistoryPosition, Image};
+use chronik_meta::{Configs, HistoryPosition, Image};
 use chronik_store::{ObjectStore, StoreError};
 use serde::{Deserialize, Serialize};
 
+use crate::bundle::{BundledTail, delete_bundles};
 use crate::error::RemoteError;
-use crate::format::{self, HexId};
+use crate::format::{self, Extent, HexId, is_default};
+use crate::sweep::{delete_all, ids_in};
 
 const DIRECTORY: &str = "recovery-points";
 /// A running cluster may delete a recovery point between its listing and its read.
@@ -26,9 +28,31 @@ pub struct PartitionCut {
     /// The producer id and first offset of each transaction that was open.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub open: Vec<(i64, i64)>,
+    /// The records that follow the remote log.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub tail: Option<BundledTail>,
+    /// Whether the partition had more committed records, or may have: the point was written without waiting for them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub incomplete: bool,
+}
+
+/// A deleted topic whose objects may still exist.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeletedTopic {
+    /// Its name, or nothing if no recovery point has it.
+    pub name: String,
+    /// The number of the last recovery point that has it, or 0.
+    pub last_point: u64,
+    /// The time of the first recovery point after its deletion.
+    pub time_ms: Timestamp,
 }
 
 impl PartitionCut {
+    /// Returns the offset below which no transaction was open.
+    pub fn stable(&self) -> i64 {
+        self.open.iter().map(|(_, first)| *first).fold(self.end, i64::min)
+    }
+
     /// Returns whether a log can have these offsets, and go on without an overflow.
     pub fn is_valid(&self) -> bool {
         (0..=self.end).contains(&self.start) && self.end <= 1 << 62
@@ -42,55 +66,112 @@ pub struct RecoveryPoint {
     pub number: u64,
     /// When the partitions were in this state, in milliseconds since the Unix epoch.
     pub time_ms: Timestamp,
+    /// When its uploads were complete, and it superseded the previous point.
+    pub written_ms: Timestamp,
     /// The writer's position in its metadata history, which distinguishes a cluster from its copies.
     pub position: Option<HistoryPosition>,
     /// See [`Image::exported`].
     pub image: Image,
     /// The partitions of each topic, by index.
     pub cuts: BTreeMap<TopicId, Vec<PartitionCut>>,
+    /// The writer's value of each topic setting without an override. Empty in the points of version 0.2.0.
+    pub topic_defaults: Configs,
+    /// The topics that were deleted before this point.
+    pub deleted: BTreeMap<TopicId, DeletedTopic>,
+    /// Whether the cluster has a grace period by default. Each point inherits this from the previous one.
+    pub delays_deletion: bool,
+    /// Nothing is deleted before this time, because `chronik cluster recover` has lost topics that earlier points have.
+    pub held_until_ms: Timestamp,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 struct StoredPoint {
     time_ms: Timestamp,
     position: Option<(u64, u64, u64)>,
     metadata: String,
     topics: Vec<(HexId, Vec<PartitionCut>)>,
+    #[serde(default)]
+    topic_defaults: Configs,
+    #[serde(default)]
+    deleted: Vec<(HexId, DeletedTopic)>,
+    #[serde(default)]
+    delays_deletion: bool,
+    #[serde(default)]
+    written_ms: Timestamp,
+    #[serde(default)]
+    held_until_ms: Timestamp,
+}
+
+/// The bundled segment of each partition that has one.
+pub(crate) type TailTable = BTreeMap<(TopicId, i32), Extent>;
+
+pub(crate) fn decode_tails(key: &str, bytes: &[u8]) -> Result<TailTable, RemoteError> {
+    let stored: StoredPoint = format::decode(key, bytes, None)?;
+    let cuts =
+        stored.topics.into_iter().flat_map(|(id, cuts)| (0..).map(move |index| (id.0, index)).zip(cuts));
+    Ok(cuts.filter_map(|(partition, cut)| Some((partition, cut.tail?.0))).collect())
 }
 
 fn directory(cluster: Uuid) -> String {
     format!("{DIRECTORY}/{}", cluster.to_hex())
 }
 
-fn key(cluster: Uuid, number: u64) -> String {
+pub(crate) fn key(cluster: Uuid, number: u64) -> String {
     format!("{}/{number:020}.point", directory(cluster))
 }
 
-/// Returns the cluster and number of each recovery point below `directory`.
-async fn list(store: &dyn ObjectStore, directory: String) -> Result<Vec<(Uuid, u64)>, RemoteError> {
-    let parse = |key: &String| {
-        let (cluster, name) = key.strip_prefix(DIRECTORY)?.strip_prefix('/')?.split_once('/')?;
-        Some((Uuid::from_hex(cluster)?, name.strip_suffix(".point")?.parse().ok()?))
+/// Returns the numbers of a cluster's recovery points from `first` on, in ascending order.
+async fn numbers(store: &dyn ObjectStore, cluster: Uuid, first: u64) -> Result<Vec<u64>, RemoteError> {
+    let parse = |listed: &String| {
+        let number = listed.rsplit_once('/')?.1.strip_suffix(".point")?.parse().ok()?;
+        (key(cluster, number) == *listed).then_some(number)
     };
-    Ok(store.list(directory, None, usize::MAX).await?.iter().filter_map(parse).collect())
+    let after = first.checked_sub(1).map(|number| key(cluster, number));
+    Ok(store.list(directory(cluster), after, usize::MAX).await?.iter().filter_map(parse).collect())
 }
 
 impl RecoveryPoint {
-    /// Returns where the recovery points of a cluster are, relative to `remote.storage.url`.
-    pub fn directory(cluster: Uuid) -> String {
-        directory(cluster)
-    }
-
-    /// Returns the clusters that have recovery points, each with its highest number.
+    /// Returns the clusters that have recovery points.
     ///
     /// # Errors
     /// The request failed.
-    pub async fn clusters(store: &dyn ObjectStore) -> Result<BTreeMap<Uuid, u64>, RemoteError> {
-        let mut newest = BTreeMap::new();
-        for (cluster, number) in list(store, DIRECTORY.to_owned()).await? {
-            newest.entry(cluster).and_modify(|highest| *highest = number.max(*highest)).or_insert(number);
+    pub async fn clusters(store: &dyn ObjectStore) -> Result<BTreeSet<Uuid>, RemoteError> {
+        ids_in(store, DIRECTORY).await
+    }
+
+    /// Loads a recovery point.
+    ///
+    /// # Errors
+    /// The request failed, or the object is corrupt.
+    pub async fn load(store: &dyn ObjectStore, cluster: Uuid, number: u64) -> Result<Self, RemoteError> {
+        let key = key(cluster, number);
+        Self::decode(&key, &store.get(key.clone(), None).await?, cluster, number)
+    }
+
+    /// Loads a cluster's last intact recovery point that `is_early`, or else its first.
+    ///
+    /// # Errors
+    /// A request failed.
+    pub async fn nearest(
+        store: &dyn ObjectStore,
+        cluster: Uuid,
+        is_early: impl Fn(&Self) -> bool,
+    ) -> Result<Option<Self>, RemoteError> {
+        let (mut left, mut before, mut after) = (numbers(store, cluster, 0).await?, None, None);
+        while let middle = left.len() / 2
+            && let Some(&number) = left.get(middle)
+        {
+            match Self::load(store, cluster, number).await {
+                Ok(point) if is_early(&point) => (before, left) = (Some(point), left.split_off(middle + 1)),
+                Ok(point) => {
+                    after = Some(point);
+                    left.truncate(middle);
+                }
+                Err(error) if error.is_damage() => _ = left.remove(middle),
+                Err(error) => return Err(error),
+            }
         }
-        Ok(newest)
+        Ok(before.or(after))
     }
 
     /// Loads a cluster's latest recovery point, unless it has none or its number is `known`.
@@ -104,15 +185,17 @@ impl RecoveryPoint {
     ) -> Result<Option<Self>, RemoteError> {
         let mut attempts = 1..ATTEMPTS;
         loop {
-            let highest = list(store, directory(cluster)).await?.into_iter().map(|(_, number)| number).max();
+            let highest = match numbers(store, cluster, known).await?.pop() {
+                None if known > 0 => numbers(store, cluster, 0).await?.pop(),
+                highest => highest,
+            };
             if highest.is_none() && known > 0 {
                 return Err(StoreError::NotFound(key(cluster, known)).into());
             }
             let Some(number) = highest.filter(|number| *number != known) else { return Ok(None) };
-            let key = key(cluster, number);
-            match store.get(key.clone(), None).await {
-                Err(StoreError::NotFound(_)) if attempts.next().is_some() => {}
-                bytes => return Self::decode(&key, &bytes?, cluster, number).map(Some),
+            match Self::load(store, cluster, number).await {
+                Err(RemoteError::Store(StoreError::NotFound(_))) if attempts.next().is_some() => {}
+                loaded => return loaded.map(Some),
             }
         }
     }
@@ -143,34 +226,74 @@ impl RecoveryPoint {
             epoch_start,
             digest,
         });
-        Ok(Self { number, time_ms: stored.time_ms, position, image, cuts })
+        let StoredPoint { time_ms, topic_defaults, delays_deletion, held_until_ms, .. } = stored;
+        let deleted = stored.deleted.into_iter().map(|(id, topic)| (id.0, topic)).collect();
+        Ok(Self {
+            number,
+            time_ms,
+            written_ms: stored.written_ms.max(time_ms),
+            position,
+            image,
+            cuts,
+            topic_defaults,
+            deleted,
+            delays_deletion,
+            held_until_ms,
+        })
     }
 
     /// Returns whether restoring either point gives the same cluster.
     pub fn is_equivalent(&self, other: &Self) -> bool {
-        self.cuts == other.cuts && self.image.encode() == other.image.encode()
+        (&self.cuts, &self.topic_defaults, &self.deleted)
+            == (&other.cuts, &other.topic_defaults, &other.deleted)
+            && self.image.encode() == other.image.encode()
     }
 
-    /// Creates the object, and deletes all earlier ones but the last.
+    /// Creates the object.
     ///
     /// # Errors
     /// A request failed, or the number is taken. The point may have been published.
     pub async fn publish(&self, store: &dyn ObjectStore) -> Result<(), RemoteError> {
         let stored = StoredPoint {
             time_ms: self.time_ms,
+            written_ms: self.written_ms,
             position: self.position.map(|position| (position.offset, position.epoch_start, position.digest)),
             metadata: STANDARD.encode(self.image.encode()),
             topics: self.cuts.iter().map(|(id, cuts)| (HexId(*id), cuts.clone())).collect(),
+            topic_defaults: self.topic_defaults.clone(),
+            deleted: self.deleted.iter().map(|(id, topic)| (HexId(*id), topic.clone())).collect(),
+            delays_deletion: self.delays_deletion,
+            held_until_ms: self.held_until_ms,
         };
-        let cluster = self.image.cluster_id();
-        store.create(key(cluster, self.number), vec![format::encode(&stored).0]).await?;
-        let all = list(store, directory(cluster)).await?.into_iter();
-        let old = all.filter(|(_, number)| number.saturating_add(1) < self.number);
-        let old: Vec<String> = old.map(|(_, number)| key(cluster, number)).collect();
-        if !old.is_empty() {
-            store.delete(old).await?;
-        }
-        Ok(())
+        Ok(store.create(key(self.image.cluster_id(), self.number), vec![format::encode(&stored).0]).await?)
+    }
+
+    /// Deletes the cluster's recovery points below `number`. Returns how many there were.
+    ///
+    /// # Errors
+    /// A request failed. The call can be repeated.
+    pub async fn delete_below(
+        store: &dyn ObjectStore,
+        cluster: Uuid,
+        number: u64,
+    ) -> Result<u64, RemoteError> {
+        let mut old = numbers(store, cluster, 0).await?;
+        old.retain(|old| *old < number);
+        delete_all(store, old.into_iter().map(|old| key(cluster, old)).collect()).await
+    }
+
+    /// Deletes the bundles of the points up to `last`, unless this point or a later one needs them. Returns their
+    /// number, and whether any remain that this point does not need.
+    ///
+    /// # Errors
+    /// A request failed. The call can be repeated.
+    pub async fn delete_bundles(
+        &self,
+        store: &dyn ObjectStore,
+        last: u64,
+    ) -> Result<(u64, bool), RemoteError> {
+        let kept = Vec::from_iter(self.cuts.values().flatten().filter_map(|cut| cut.tail));
+        delete_bundles(store, self.image.cluster_id(), last.min(self.number), &kept).await
     }
 }
 
@@ -182,9 +305,9 @@ mod tests {
     fn absurd_offsets_are_rejected() {
         let image = Image::default();
         let decode = |start, end| {
-            let cuts = vec![PartitionCut::default(), PartitionCut { start, end, open: Vec::new() }];
+            let cuts = vec![PartitionCut::default(), PartitionCut { start, end, ..PartitionCut::default() }];
             let (metadata, topics) = (STANDARD.encode(image.encode()), vec![(HexId(Uuid([2; 16])), cuts)]);
-            let bytes = format::encode(&StoredPoint { time_ms: 0, position: None, metadata, topics }).0;
+            let bytes = format::encode(&StoredPoint { metadata, topics, ..StoredPoint::default() }).0;
             RecoveryPoint::decode("point", &bytes, image.cluster_id(), 1).map(drop)
         };
         for (start, end) in [(0, 0), (3, 7), (1 << 62, 1 << 62)] {

@@ -111,14 +111,12 @@ async fn ten_million_segments_are_extended_swept_trimmed_and_read_through_few_ob
         interval_ms: 0,
     };
     let local = LocalLog { start: SEGMENTS, stable: SEGMENTS + 1, ..LocalLog::default() };
-    let mut writer = RemoteWriter::new(Arc::clone(&store), prefix, 1, String::new());
+    let writer = RemoteWriter::new(Arc::clone(&store), prefix, 1, String::new());
     while let Some(step) = next_step(&policy, led.remote().as_ref(), &local, SEGMENTS) {
         writer.execute(&led, (step, led.remote().unwrap()), (&policy, &local), SEGMENTS).await.unwrap();
     }
     let remote = led.remote().unwrap();
-    while writer.is_sweeping() {
-        writer.delete_orphans(&remote).await.unwrap();
-    }
+    crate::sweep(&*store, &prefix, None, remote.manifest).await.unwrap();
     assert_eq!((remote.start, remote.end), (200, SEGMENTS + 1));
     let keys = store.list(prefix.directory(), None, usize::MAX).await.unwrap();
     assert!(!keys.contains(&orphan));

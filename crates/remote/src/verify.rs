@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use chronik_base::Uuid;
-use chronik_meta::RemoteLog;
-use chronik_store::{ObjectStore, StoreError};
+use chronik_meta::{RemoteLog, RemoteLogKind};
+use chronik_store::ObjectStore;
 use tokio::task::JoinSet;
 
 use crate::error::RemoteError;
-use crate::format::{self, Extent, RemoteIndex};
+use crate::format::{self, Extent, Manifest, RemoteIndex};
 use crate::manifests;
 use crate::names::PartitionPrefix;
 
@@ -39,10 +39,7 @@ impl VerifiedSegments {
         result: Result<T, RemoteError>,
     ) -> Result<Option<T>, RemoteError> {
         match result {
-            Err(
-                error @ (RemoteError::Unreadable { .. }
-                | RemoteError::Store(StoreError::NotFound(_) | StoreError::Truncated(_))),
-            ) => {
+            Err(error) if error.is_damage() => {
                 self.damaged.push((from, to, error));
                 Ok(None)
             }
@@ -63,10 +60,19 @@ pub async fn verify_segments(
 ) -> Result<VerifiedSegments, RemoteError> {
     let mut result = VerifiedSegments { next_offset: remote.end, ..VerifiedSegments::default() };
     let manifest = match prefix.of(remote) == prefix {
+        _ if remote.manifest == 0 => return Ok(result),
         true => manifests::load(&**store, &prefix, remote.manifest).await,
-        false => manifests::load_foreign(&**store, &prefix, remote).await,
+        false => manifests::load_foreign(&**store, &prefix.of(remote), remote.manifest).await,
     };
-    let mut unvisited = result.note(offset, remote.end, manifest)?.unwrap_or_default().extents;
+    let Manifest { extents: mut unvisited, start, .. } =
+        result.note(offset, remote.end, manifest)?.unwrap_or_default();
+    if start > offset && remote.kind != RemoteLogKind::Mirror {
+        let error = RemoteError::unreadable(
+            &prefix.of(remote).manifest(remote.manifest),
+            "its cluster has deleted these records",
+        );
+        result.damaged.push((offset, start.min(remote.end), error));
+    }
     unvisited.reverse();
     let mut checks = JoinSet::new();
     while let Some(extent) = unvisited.pop().filter(|extent| extent.base < remote.end) {
@@ -103,11 +109,12 @@ async fn check(
     segment: Extent,
     reads_records: bool,
 ) -> Result<(), RemoteError> {
-    let range = segment.bytes..segment.bytes.saturating_add(segment.index_bytes);
+    let range = segment.range(segment.bytes, segment.index_bytes);
     let index: RemoteIndex =
         format::decode(&key, &store.get(key.clone(), Some(range)).await?, Some(segment.crc))?;
     for block in index.blocks.iter().filter(|_| reads_records) {
-        block.verify(&key, &store.get(key.clone(), Some(block.range())).await?)?;
+        block
+            .verify(&key, &store.get(key.clone(), Some(segment.range(block.position, block.bytes))).await?)?;
     }
     Ok(())
 }

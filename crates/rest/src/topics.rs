@@ -86,7 +86,7 @@ struct PartitionResource {
     start_offset: Option<i64>,
     /// The offset after the last committed record.
     end_offset: Option<i64>,
-    /// The size of the largest replica, if the caller is authorized to see it.
+    /// The local size of the largest replica, if the caller is authorized to see it.
     bytes: Option<i64>,
 }
 

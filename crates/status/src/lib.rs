@@ -34,8 +34,10 @@ pub use lag::{FollowerLag, FollowerTotal, LagReport, PARTITIONS_DEFAULT, Partiti
 pub use problem::{Advice, Problem, ProblemKind, Severity};
 pub use promote::{PromoteRequest, PromoteResponse, Refusal};
 pub use remote::{
-    DamagedObject, RecoveryPointStatus, RemoteNodeStatus, RemoteStatus, RemoteUsage, RestoreRequest,
-    RestoreResponse, RestoredPartition, RestoredRecords, VerifyPosition, VerifyRequest, VerifyResponse,
+    DamagedObject, DeletedTopicStatus, DetachResponse, PurgeResponse, RecoveryPointStatus, RemoteNodeStatus,
+    RemoteNotice, RemoteStatus, RemoteUsage, RestoreRequest, RestoreResponse, RestoredPartition,
+    RestoredRecords, TopicRestoreRequest, TopicRestoreResponse, VerifyPosition, VerifyRequest,
+    VerifyResponse,
 };
 pub use stop::StopCheck;
 pub use storage::{ConflictingLog, DAMAGED_MAX, DamagedLog, LogDirStatus, StorageStatus};

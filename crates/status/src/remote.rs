@@ -20,6 +20,94 @@ pub struct RemoteStatus {
     pub nodes: Vec<RemoteNodeStatus>,
     /// One entry for each tiered topic or, if a topic was requested, for each of its partitions.
     pub logs: Vec<RemoteUsage>,
+    /// The grace period in effect (`remote.deletion.delay.ms`); `null` before the first recovery point.
+    pub deletion_delay_ms: Option<u64>,
+    /// The time of the oldest recovery point whose objects are kept, in milliseconds since the Unix epoch.
+    pub restorable_since_ms: Option<i64>,
+    /// The deleted topics that can be restored, the latest first.
+    pub deleted_topics: Vec<DeletedTopicStatus>,
+    /// The number of further ones.
+    pub deleted_topics_omitted: u64,
+    /// The risks that stop nothing.
+    pub notices: Vec<RemoteNotice>,
+}
+
+/// A deleted topic that a recovery point still has.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct DeletedTopicStatus {
+    /// Its name.
+    pub topic: String,
+    /// Its id.
+    pub topic_id: String,
+    /// When it was deleted, to within an interval between recovery points, in milliseconds since the Unix epoch.
+    pub time_ms: i64,
+}
+
+/// A risk to tiered or restored records.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct RemoteNotice {
+    /// The risk.
+    pub what: String,
+    /// The remedy.
+    pub action: String,
+}
+
+/// The result of a purge.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct PurgeResponse {
+    /// The number of deleted recovery points.
+    pub recovery_points: u64,
+    /// The number of other deleted objects.
+    pub objects: u64,
+    /// The number of partitions with records in a source cluster's objects, which a purge does not delete.
+    pub dependent_partitions: u64,
+}
+
+/// The progress of copying a source cluster's objects.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct DetachResponse {
+    /// The number of partitions that still need them. Repeat the request until it is 0.
+    pub dependent_partitions: u64,
+}
+
+/// A request to create a topic from a recovery point of this cluster.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct TopicRestoreRequest {
+    /// The topic's name at the recovery point.
+    pub topic: String,
+    /// The name of the new topic, if it differs.
+    pub new_name: Option<String>,
+    /// Use the last recovery point at or before this time, in milliseconds since the Unix epoch.
+    pub at_ms: Option<i64>,
+    /// Only report what would be restored.
+    #[serde(default)]
+    pub dry_run: bool,
+    /// Omit the records of missing or corrupt objects, instead of failing.
+    #[serde(default)]
+    pub skip_damaged: bool,
+}
+
+/// The progress or the result of a [`TopicRestoreRequest`].
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct TopicRestoreResponse {
+    /// Whether the restore is still running. Repeat the request until it is not.
+    pub running: bool,
+    /// Whether the topic was created.
+    pub done: bool,
+    /// Whether the source is a deleted topic.
+    pub was_deleted: bool,
+    /// The source; `null` while the restore is running.
+    pub recovery_point: Option<RecoveryPointStatus>,
+    /// The size of the segments that were copied within the store.
+    pub copied_bytes: u64,
+    /// The partitions of the new topic.
+    pub partitions: Vec<RestoredPartition>,
 }
 
 /// A recovery point.
@@ -34,6 +122,8 @@ pub struct RecoveryPointStatus {
     pub time_ms: i64,
     /// The time since then.
     pub age_ms: u64,
+    /// The number of tiered partitions that were unavailable, and may lack records.
+    pub incomplete_partitions: u64,
 }
 
 /// One node's use of the object store.
@@ -70,6 +160,8 @@ pub struct RemoteUsage {
     pub local_bytes: u64,
     /// The size in the object store.
     pub remote_bytes: u64,
+    /// The estimated size of the records in either tier, each counted once.
+    pub total_bytes: u64,
     /// The number of remote segments.
     pub segments: u64,
     /// The estimated size of the committed records that are not uploaded yet.
@@ -85,6 +177,7 @@ impl RemoteUsage {
     pub fn add(&mut self, other: &Self) {
         self.local_bytes = self.local_bytes.saturating_add(other.local_bytes);
         self.remote_bytes = self.remote_bytes.saturating_add(other.remote_bytes);
+        self.total_bytes = self.total_bytes.saturating_add(other.total_bytes);
         self.segments = self.segments.saturating_add(other.segments);
         self.pending_bytes = self.pending_bytes.saturating_add(other.pending_bytes);
         self.upload_lag_ms = self.upload_lag_ms.max(other.upload_lag_ms);
@@ -156,10 +249,13 @@ pub struct RestoreRequest {
     pub from: String,
     /// The cluster to restore, if the bucket has several.
     pub cluster_id: Option<String>,
+    /// Use the last recovery point at or before this time, in milliseconds since the Unix epoch.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub at_ms: Option<i64>,
     /// Only report what would be restored.
     #[serde(default)]
     pub dry_run: bool,
-    /// Restore a partition without records if its manifest is missing or corrupt, instead of failing.
+    /// Omit the records of missing or corrupt objects, instead of failing.
     #[serde(default)]
     pub skip_damaged: bool,
 }
@@ -182,6 +278,8 @@ pub struct RestoreResponse {
     pub quotas: u64,
     /// The number of topics that have fewer replicas than before, because this cluster has fewer nodes.
     pub topics_with_fewer_replicas: u64,
+    /// What the operator should know before clients connect.
+    pub warnings: Vec<RemoteNotice>,
     /// Every partition, by topic name.
     pub partitions: Vec<RestoredPartition>,
 }
@@ -204,6 +302,8 @@ pub struct RestoredPartition {
     pub aborted_transactions: u64,
     /// Which of the records at the recovery point it has.
     pub records: RestoredRecords,
+    /// Why they are partial or missing.
+    pub cause: Option<String>,
 }
 
 /// Which records a restored partition has.
@@ -213,10 +313,10 @@ pub enum RestoredRecords {
     /// All that are within retention.
     #[default]
     Complete,
-    /// Not all, because the topic's uploads were delayed or disabled.
+    /// Perhaps not all.
     Partial,
     /// None, because the topic is not tiered.
     NotTiered,
-    /// None, because the manifest is missing or corrupt. The topic may have been deleted since.
+    /// None, because objects are missing or corrupt.
     Missing,
 }

@@ -5,6 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::problem::{Advice, Problem, ProblemKind, Severity};
+use crate::remote::RemoteNotice;
 use crate::text::count;
 
 /// The maximum number of entries in [`StorageStatus::damaged`].
@@ -37,6 +38,9 @@ pub struct StorageStatus {
     /// Why tiered storage is failing on the node; absent if it works or is not used.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub remote_problem: Option<String>,
+    /// The risks to tiered or restored records.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub remote_notices: Vec<RemoteNotice>,
 }
 
 /// A replica that stays out of sync, because following its leader would discard committed records.
@@ -123,6 +127,13 @@ impl StorageStatus {
             kind: ProblemKind::NotReady,
             what: format!("tiered storage is failing on node {node}: {problem}"),
             action: "if the cause names no remedy, check the object store and the node's remote.storage settings; while uploads fail, local retention deletes nothing, so watch the free disk space".to_owned(),
+            advice: Advice::Inspect,
+        }));
+        problems.extend(self.remote_notices.iter().cloned().map(|RemoteNotice { what, action }| Problem {
+            severity: Severity::Notice,
+            kind: ProblemKind::NotReady,
+            what,
+            action,
             advice: Advice::Inspect,
         }));
         if self.lost_replicas > 0 {

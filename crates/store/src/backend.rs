@@ -13,10 +13,11 @@ use chronik_tasks::ThreadGroup;
 use futures_util::{FutureExt, StreamExt, stream};
 use object_store::memory::InMemory;
 use object_store::path::Path;
-use object_store::{Error, GetOptions, GetResult, PutMode, PutPayload};
+use object_store::{CopyMode, CopyOptions, Error, GetOptions, GetResult, PutMode, PutPayload};
 use tokio::time::{Instant, timeout_at};
 
-use crate::{ObjectStore, StoreError};
+use crate::sas::SasDeleter;
+use crate::{ObjectStore, SizedKeys, StoreError};
 
 /// An operation's timeout is this, plus the time for its bytes at [`MIN_BYTES_PER_SECOND`].
 const BASE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -25,6 +26,7 @@ const MIN_BYTES_PER_SECOND: u64 = 256 << 10;
 /// What each listed or deleted key counts as for the timeout. Some stores need a request for each deletion.
 const BYTES_PER_LISTED_KEY: u64 = 1 << 10;
 const BYTES_PER_DELETED_KEY: u64 = 16 << 10;
+const BYTES_PER_COPY: u64 = 32 << 20;
 
 /// The largest object that is read without a range.
 const MAX_WHOLE_BYTES: u64 = 256 << 20;
@@ -54,6 +56,7 @@ pub(crate) struct Backend {
     pub(crate) directory: Option<Arc<std::path::Path>>,
     /// The threads that access that directory.
     pub(crate) threads: ThreadGroup,
+    pub(crate) sas_deleter: Option<Arc<SasDeleter>>,
 }
 
 impl ObjectStore for Backend {
@@ -77,6 +80,31 @@ impl ObjectStore for Backend {
             }
             this.fsync_directories(&key).await
         })
+    }
+
+    fn copy(&self, from: String, to: String) -> BoxFuture<Result<(), StoreError>> {
+        let this = self.clone();
+        Box::pin(async move {
+            let operation = Operation::start("copy", &from);
+            let (store, source, target) =
+                (this.store.clone(), this.path(&operation)?, this.path(&Operation::start("copy", &to))?);
+            // The file store makes a hard link, and not every cloud has a conditional copy.
+            let mode = if this.directory.is_some() { CopyMode::Create } else { CopyMode::Overwrite };
+            let copy =
+                async move { store.copy_opts(&source, &target, CopyOptions::new().with_mode(mode)).await };
+            match this.run(&operation, BYTES_PER_COPY, copy).await? {
+                Ok(()) | Err(Error::AlreadyExists { .. }) => {}
+                Err(error) if is_missing_object(&error) => return Err(StoreError::NotFound(from.clone())),
+                Err(error) => return Err(this.failure(&operation, &error)),
+            }
+            this.fsync_directories(&to).await?;
+            // S3 can report a failed copy with the status 200.
+            this.get(to, Some(0..1)).await.map(drop)
+        })
+    }
+
+    fn lists_in_pages(&self) -> bool {
+        self.directory.is_none()
     }
 
     fn get(&self, key: String, range: Option<Range<u64>>) -> BoxFuture<Result<Bytes, StoreError>> {
@@ -120,8 +148,11 @@ impl ObjectStore for Backend {
             };
             let operation = Operation::start("delete", &subject);
             let bytes = keys.len() as u64 * BYTES_PER_DELETED_KEY;
-            let mut results =
-                this.store.delete_stream(stream::iter(paths).map(Ok).boxed()).chunks(this.keys_per_step());
+            let results = match &this.sas_deleter {
+                Some(deleter) => deleter.delete(paths),
+                None => this.store.delete_stream(stream::iter(paths).map(Ok).boxed()),
+            };
+            let mut results = results.chunks(this.keys_per_step());
             while let (Some(step), rest) =
                 this.run(&operation, bytes, StreamExt::into_future(results)).await?
             {
@@ -136,12 +167,28 @@ impl ObjectStore for Backend {
         })
     }
 
+    fn list_sizes(&self, directory: String) -> BoxFuture<Result<SizedKeys, StoreError>> {
+        self.list_objects(directory, None, usize::MAX)
+    }
+
     fn list(
         &self,
         directory: String,
         after: Option<String>,
         limit: usize,
     ) -> BoxFuture<Result<Vec<String>, StoreError>> {
+        let objects = self.list_objects(directory, after, limit);
+        Box::pin(async { Ok(objects.await?.into_iter().map(|(key, _)| key).collect()) })
+    }
+}
+
+impl Backend {
+    fn list_objects(
+        &self,
+        directory: String,
+        after: Option<String>,
+        limit: usize,
+    ) -> BoxFuture<Result<SizedKeys, StoreError>> {
         let this = self.clone();
         Box::pin(async move {
             let operation = Operation::start("list", &directory);
@@ -156,7 +203,7 @@ impl ObjectStore for Backend {
                 }
             });
             let mut objects = listing.flatten().boxed().chunks(this.keys_per_step());
-            let (mut keys, mut seen) = (BinaryHeap::<String>::new(), 0);
+            let (mut keys, mut seen) = (BinaryHeap::<(String, _)>::new(), 0);
             // The clouds list keys in order, but a directory does not.
             while (keys.len() < limit || this.directory.is_some())
                 && let (Some(step), rest) =
@@ -173,7 +220,10 @@ impl ObjectStore for Backend {
                         failure => failure,
                     })?;
                     keys.extend(
-                        object.location.prefix_match(&this.prefix).map(|parts| Path::from_iter(parts).into()),
+                        object
+                            .location
+                            .prefix_match(&this.prefix)
+                            .map(|parts| (Path::from_iter(parts).into(), Some(object.size))),
                     );
                     if keys.len() > limit {
                         keys.pop();
@@ -183,15 +233,14 @@ impl ObjectStore for Backend {
             Ok(keys.into_sorted_vec())
         })
     }
-}
 
-impl Backend {
     pub(crate) fn new(store: impl object_store::ObjectStore) -> Self {
         Self {
             store: Arc::new(store),
             prefix: Path::default(),
             secrets: Arc::default(),
             directory: None,
+            sas_deleter: None,
             threads: ThreadGroup::new("remote-store", DIRECTORY_THREADS),
         }
     }
@@ -308,7 +357,9 @@ impl Backend {
         };
         let text =
             self.secrets.iter().fold(summarize(&text), |text, secret| text.replace(secret, "[hidden]"));
-        let line = text.split_whitespace().collect::<Vec<_>>().join(" ");
+        // The query of a URL may have a shared access signature.
+        let words = text.split_whitespace().map(|word| word.split("sig=").next().unwrap_or_default());
+        let line = words.collect::<Vec<_>>().join(" ");
         operation.failed(&format!("{line:.MAX_ERROR_CHARACTERS$}"))
     }
 }

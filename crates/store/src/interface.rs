@@ -25,10 +25,16 @@ pub enum StoreError {
     Failed(String),
 }
 
+/// Keys, each with its object's size if that is known.
+pub type SizedKeys = Vec<(String, Option<u64>)>;
+
 /// Immutable objects, by keys of `/`-separated parts below the configured prefix. Every request ends in bounded time.
 pub trait ObjectStore: Send + Sync {
     /// Durably creates an object from `parts`, and never overwrites one. Succeeds if it exists with the same content.
     fn create(&self, key: String, parts: Vec<Bytes>) -> BoxFuture<Result<(), StoreError>>;
+
+    /// Durably copies an object within the store. If `to` exists, it must have the same content.
+    fn copy(&self, from: String, to: String) -> BoxFuture<Result<(), StoreError>>;
 
     /// Reads exactly `range` of an object, or all of an object of at most 256 MiB.
     fn get(&self, key: String, range: Option<Range<u64>>) -> BoxFuture<Result<Bytes, StoreError>>;
@@ -44,4 +50,15 @@ pub trait ObjectStore: Send + Sync {
         after: Option<String>,
         limit: usize,
     ) -> BoxFuture<Result<Vec<String>, StoreError>>;
+
+    /// Returns all keys below `directory`, each with its object's size if the store reports that.
+    fn list_sizes(&self, directory: String) -> BoxFuture<Result<SizedKeys, StoreError>> {
+        let keys = self.list(directory, None, usize::MAX);
+        Box::pin(async { Ok(keys.await?.into_iter().map(|key| (key, None)).collect()) })
+    }
+
+    /// Returns whether a listing costs only the keys that it returns. A `file://` store reads the whole directory.
+    fn lists_in_pages(&self) -> bool {
+        true
+    }
 }

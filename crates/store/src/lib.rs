@@ -4,14 +4,17 @@
 //! writes. Requests must run on a Tokio runtime with I/O and timers.
 
 mod backend;
+mod cloud;
 mod credentials;
 mod http;
 mod interface;
 mod location;
 mod options;
 mod probe;
+mod sas;
 
 pub use backend::memory;
-pub use interface::{ObjectStore, StoreError};
-pub use options::{StoreOptions, open};
+pub use cloud::open;
+pub use interface::{ObjectStore, SizedKeys, StoreError};
+pub use options::StoreOptions;
 pub use probe::{ProbeError, probe};

@@ -5,21 +5,20 @@
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 use std::{env, fmt, io};
 
-use object_store::aws::AmazonS3Builder;
-use object_store::azure::MicrosoftAzureBuilder;
+use object_store::aws::{AmazonS3Builder, Checksum};
+use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::local::LocalFileSystem;
 use object_store::{BackoffConfig, RetryConfig};
 
-use crate::ObjectStore;
 use crate::backend::Backend;
 use crate::credentials::{AwsKeys, Environment, KeyFile, file_error, read_text};
-use crate::http::ConnectionPool;
+use crate::http::{ConnectionPool, proxies};
 use crate::location::{Cloud, Location, is_name, parse_endpoint};
+use crate::sas::SasDeleter;
 
 /// Callers retry for longer, and report the failure meanwhile.
 const RETRIES: RetryConfig = RetryConfig {
@@ -54,26 +53,32 @@ pub struct StoreOptions {
     pub url: String,
     /// `remote.storage.endpoint`: the service's HTTP or HTTPS URL, if it is not the cloud's default.
     pub endpoint: Option<String>,
-    /// `remote.storage.region`: the S3 region. Defaults to `us-east-1`.
+    /// `remote.storage.region`: the S3 region. Defaults to `AWS_REGION`, `AWS_DEFAULT_REGION` or `us-east-1`.
     pub region: Option<String>,
-    /// `remote.storage.credentials.file`, which is read once:
+    /// `remote.storage.credentials.file`, which is reloaded when it changes:
     ///
     /// | store | content |
     /// |---|---|
     /// | S3 | `name=value` lines: `aws_access_key_id`, `aws_secret_access_key`, optionally `aws_session_token` |
     /// | Google Cloud Storage | a service account key in JSON |
-    /// | Azure | `name=value` lines: `azure_storage_account_name`, `azure_storage_account_key` |
+    /// | Azure | `name=value` lines: `azure_storage_account_name`, and `azure_storage_account_key` or `azure_storage_sas_token` |
     ///
     /// Without a file, S3 uses the environment variables of the same names in upper case.
     pub credentials_file: Option<PathBuf>,
-    /// `remote.storage.ca.file`: the trusted CAs, instead of those of the operating system.
+    /// `remote.storage.ca.file`: the trusted CAs, besides those of the operating system.
     pub ca_file: Option<PathBuf>,
     /// `remote.storage.instance.role`: whether, without keys, to request the credentials of the instance or pod from
     /// the cloud. Azure still needs the account name in the credentials file.
     pub instance_role: bool,
+    /// `remote.storage.proxy`: the URL of an HTTP proxy, or `environment` for the usual variables.
+    pub proxy: Option<String>,
+    /// `remote.storage.kms.key.id`: the key for S3's server-side encryption (SSE-KMS).
+    pub kms_key_id: Option<String>,
+    /// `remote.storage.virtual.hosted`: whether an S3 bucket is part of the host name.
+    pub virtual_hosted: bool,
 }
 
-/// Omits the URLs, which may contain credentials until [`open`] has validated them.
+/// Omits the URLs, which may contain credentials until [`open`](crate::open) has validated them.
 impl fmt::Debug for StoreOptions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("StoreOptions")
@@ -85,20 +90,34 @@ impl fmt::Debug for StoreOptions {
     }
 }
 
-/// Builds a store without network I/O. It reads the credentials and CA files, and creates a `file://` directory.
-///
-/// # Errors
-/// A message that names the invalid setting and the remedy, and never contains credentials.
-pub fn open(options: &StoreOptions) -> Result<Arc<dyn ObjectStore>, String> {
-    let environment = |name: &str| {
-        env::var(name).ok().map(|value| value.trim().to_owned()).filter(|value| !value.is_empty())
-    };
-    Ok(Arc::new(options.build(&environment)?))
+/// What a bucket's errors have shown it to require.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct BucketNeeds {
+    /// Object Lock rejects writes without a checksum.
+    pub(crate) checksums: bool,
+    pub(crate) single_deletes: bool,
+}
+
+impl BucketNeeds {
+    pub(crate) fn with(self, other: Self) -> Self {
+        Self {
+            checksums: self.checksums || other.checksums,
+            single_deletes: self.single_deletes || other.single_deletes,
+        }
+    }
+}
+
+pub(crate) fn process_environment(name: &str) -> Option<String> {
+    env::var(name).ok().map(|value| value.trim().to_owned()).filter(|value| !value.is_empty())
 }
 
 impl StoreOptions {
-    fn build(&self, environment: Environment) -> Result<Backend, String> {
-        match Location::parse(&self.url)? {
+    pub(crate) fn build(&self, environment: Environment, needs: BucketNeeds) -> Result<Backend, String> {
+        let location = Location::parse(&self.url)?;
+        if self.kms_key_id.is_some() && !matches!(location, Location::Bucket { cloud: Cloud::S3, .. }) {
+            return Err("remote.storage.kms.key.id applies only to s3://: remove it, and set the bucket's default key".to_owned());
+        }
+        match location {
             Location::Directory(path) => directory(&path).map_err(|error| {
                 format!(
                     "remote.storage.url \"{}\" is not a usable directory: {error}. Check the path and its permissions",
@@ -108,8 +127,8 @@ impl StoreOptions {
             Location::Bucket { cloud, name, prefix } => {
                 let endpoint = self.endpoint.as_deref().map(parse_endpoint).transpose()?;
                 let backend = match cloud {
-                    Cloud::S3 => self.s3(name, endpoint, environment),
-                    Cloud::Google => self.google(name, endpoint),
+                    Cloud::S3 => self.s3(name, endpoint, environment, needs),
+                    Cloud::Google => self.google(name, endpoint, environment, needs),
                     Cloud::Azure => self.azure(name, endpoint, environment),
                 };
                 Ok(Backend { prefix, ..backend? })
@@ -122,16 +141,34 @@ impl StoreOptions {
         bucket: String,
         endpoint: Option<&str>,
         environment: Environment,
+        needs: BucketNeeds,
     ) -> Result<Backend, String> {
-        let mut builder = AmazonS3Builder::new().with_bucket_name(bucket).with_retry(RETRIES);
+        let mut builder = AmazonS3Builder::new()
+            .with_bucket_name(&bucket)
+            .with_retry(RETRIES)
+            .with_virtual_hosted_style_request(self.virtual_hosted)
+            .with_disable_bulk_delete(needs.single_deletes);
         if let Some(endpoint) = endpoint {
+            let host = format!("://{bucket}.");
+            let adds_bucket = self.virtual_hosted && !endpoint.contains(&host);
+            let endpoint = endpoint.replacen("://", &host, adds_bucket.into());
+            parse_endpoint(&endpoint)
+                .map_err(|_| "remote.storage.virtual.hosted needs a host name in remote.storage.endpoint")?;
             builder = builder.with_endpoint(endpoint).with_allow_http(true);
         }
-        if let Some(region) = &self.region {
-            if !is_name(region) {
-                return Err(format!(
-                    "remote.storage.region \"{region}\" is invalid: use a name such as eu-west-1"
-                ));
+        if needs.checksums {
+            builder = builder.with_checksum_algorithm(Checksum::SHA256);
+        }
+        if let Some(key) = &self.kms_key_id {
+            builder = builder.with_sse_kms_encryption(key);
+        }
+        let variable = |name| Some((name, environment(name)?));
+        let region = self.region.clone().map(|region| ("remote.storage.region", region));
+        if let Some((source, region)) =
+            region.or_else(|| variable("AWS_REGION")).or_else(|| variable("AWS_DEFAULT_REGION"))
+        {
+            if !is_name(&region) {
+                return Err(format!("{source} \"{region}\" is invalid: use a name such as eu-west-1"));
             }
             builder = builder.with_region(region);
         }
@@ -150,12 +187,21 @@ impl StoreOptions {
                 builder = builder.with_config(key, value);
             }
         }
-        let store = builder.with_http_connector(self.pool(endpoint)?).build();
+        let store = builder.with_http_connector(self.pool(endpoint, environment)?).build();
         Ok(Backend { secrets: secrets.into(), ..Backend::new(store.map_err(|error| self.unusable(&error))?) })
     }
 
-    fn google(&self, bucket: String, endpoint: Option<&str>) -> Result<Backend, String> {
-        let mut builder = GoogleCloudStorageBuilder::new().with_bucket_name(bucket).with_retry(RETRIES);
+    fn google(
+        &self,
+        bucket: String,
+        endpoint: Option<&str>,
+        environment: Environment,
+        needs: BucketNeeds,
+    ) -> Result<Backend, String> {
+        let mut builder = GoogleCloudStorageBuilder::new()
+            .with_disable_bulk_delete(needs.single_deletes)
+            .with_bucket_name(bucket)
+            .with_retry(RETRIES);
         if let Some(endpoint) = endpoint {
             builder = builder.with_base_url(endpoint);
         }
@@ -165,7 +211,7 @@ impl StoreOptions {
                 self.require_instance_role("set remote.storage.credentials.file to a service account key")?
             }
         }
-        let store = builder.with_http_connector(self.pool(endpoint)?).build();
+        let store = builder.with_http_connector(self.pool(endpoint, environment)?).build();
         // The JSON parser's error may quote the file.
         store.map(Backend::new).map_err(|error| match &self.credentials_file {
             Some(path) => file_error(
@@ -184,6 +230,7 @@ impl StoreOptions {
     ) -> Result<Backend, String> {
         const NAME: &str = "azure_storage_account_name";
         const KEY: &str = "azure_storage_account_key";
+        const SAS: &str = "azure_storage_sas_token";
         let path = self.credentials_file.as_deref().ok_or_else(|| {
             self.no_credentials(&format!(
                 "set remote.storage.credentials.file to a file with {NAME} and {KEY}"
@@ -195,32 +242,49 @@ impl StoreOptions {
             return Err(file_error(path, &format!("has an invalid {NAME}: use only letters and digits")));
         }
         let mut builder = MicrosoftAzureBuilder::new()
-            .with_account(account)
-            .with_container_name(container)
+            .with_account(&account)
+            .with_container_name(&container)
             .with_retry(RETRIES);
         if let Some(endpoint) = endpoint {
             builder = builder.with_endpoint(endpoint.to_owned()).with_allow_http(true);
         }
-        let key = file.optional(KEY)?;
+        let (key, pool, mut sas_deleter) = (file.optional(KEY)?, self.pool(endpoint, environment)?, None);
         if let Some(key) = &key {
             builder = builder.with_access_key(key);
+        } else if let Some(token) = file.optional(SAS)? {
+            if !token.contains("sig=") || token.contains("://") {
+                return Err(file_error(
+                    path,
+                    &format!("has an invalid {SAS}: use the part of the SAS URL after the \"?\""),
+                ));
+            }
+            let service =
+                endpoint.map_or_else(|| format!("https://{account}.blob.core.windows.net"), str::to_owned);
+            let container = format!("{service}/{container}?{}", token.trim_start_matches('?')).parse().ok();
+            sas_deleter =
+                container.map(|container| SasDeleter { client: pool.client.clone(), container }.into());
+            builder = builder.with_config(AzureConfigKey::SasKey, token);
         } else {
-            self.require_instance_role(&format!("add {KEY} to remote.storage.credentials.file"))?;
+            self.require_instance_role(&format!("add {KEY} or {SAS} to remote.storage.credentials.file"))?;
             for (key, value) in role_settings(AZURE_ROLE_VARIABLES, environment) {
                 builder = builder.with_config(key, value);
             }
         }
         // The base64 decoder's error quotes a character of the key.
-        let store = builder.with_http_connector(self.pool(endpoint)?).build().map_err(|error| match key {
+        let store = builder.with_http_connector(pool).build().map_err(|error| match key {
             Some(_) => file_error(path, &format!("has an {KEY} that is not base64: copy the value again")),
             None => self.unusable(&error),
         })?;
-        Ok(Backend { secrets: key.into_iter().collect(), ..Backend::new(store) })
+        Ok(Backend { secrets: key.into_iter().collect(), sas_deleter, ..Backend::new(store) })
     }
 
-    fn pool(&self, endpoint: Option<&str>) -> Result<ConnectionPool, String> {
+    fn pool(&self, endpoint: Option<&str>, environment: Environment) -> Result<ConnectionPool, String> {
         let is_plaintext = endpoint.is_some_and(|endpoint| endpoint.starts_with("http://"));
-        ConnectionPool::new(self.ca_file.as_deref(), !is_plaintext || self.instance_role)
+        ConnectionPool::new(
+            self.ca_file.as_deref(),
+            !is_plaintext || self.instance_role,
+            proxies(self.proxy.as_deref(), environment)?,
+        )
     }
 
     fn require_instance_role(&self, remedy: &str) -> Result<(), String> {
@@ -266,8 +330,10 @@ mod tests {
     fn build_s3(variables: &[(&str, &str)]) -> Result<Backend, String> {
         let endpoint = Some("http://127.0.0.1:1".to_owned());
         let options = StoreOptions { url: "s3://bucket".to_owned(), endpoint, ..StoreOptions::default() };
-        options
-            .build(&|name| variables.iter().find(|(key, _)| *key == name).map(|(_, value)| (*value).into()))
+        options.build(
+            &|name| variables.iter().find(|(key, _)| *key == name).map(|(_, value)| (*value).into()),
+            BucketNeeds::default(),
+        )
     }
 
     #[test]
@@ -275,6 +341,7 @@ mod tests {
         let (id, secret) = (("AWS_ACCESS_KEY_ID", "id"), ("AWS_SECRET_ACCESS_KEY", "secret"));
         let backend = build_s3(&[id, secret, ("AWS_SESSION_TOKEN", "token")]).unwrap();
         assert_eq!(*backend.secrets, ["token", "secret", "id"]);
+        assert!(build_s3(&[id, secret, ("AWS_REGION", "a b")]).err().unwrap().contains("AWS_REGION"));
         assert!(build_s3(&[id]).err().unwrap().contains("set both"));
         assert!(build_s3(&[secret, (id.0, "a\nb")]).err().unwrap().contains("printable ASCII"));
         assert!(build_s3(&[]).err().unwrap().contains("remote.storage.instance.role=true"));

@@ -30,6 +30,15 @@ async fn check_contract(store: &dyn ObjectStore) {
     for (start, end) in [(2, 7), (6, 7)] {
         assert_eq!(store.get(key(), Some(start..end)).await, Err(StoreError::Truncated(key())));
     }
+    for _ in 0..2 {
+        store.copy(key(), "other/copy".into()).await.unwrap();
+    }
+    assert_eq!(store.get("other/copy".into(), None).await.unwrap(), "abcdef");
+    assert_eq!(
+        store.copy("none".into(), "other/none".into()).await,
+        Err(StoreError::NotFound("none".into()))
+    );
+    store.delete(vec!["other/copy".into()]).await.unwrap();
     let (start, end) = (4, 2);
     assert!(matches!(store.get(key(), Some(start..end)).await, Err(StoreError::Failed(_))));
     assert!(matches!(store.create("../outside".into(), vec![]).await, Err(StoreError::Failed(_))));
@@ -110,6 +119,11 @@ fn invalid_settings_are_named_without_credentials() {
 
 /// Returns an S3 store on a mock server, which maps the head of each request to a status code and a body.
 fn mock(respond: fn(&str) -> (u16, String)) -> Arc<dyn ObjectStore> {
+    open_with("s3://bucket/prefix/", &serve(respond), Some(KEYS)).unwrap()
+}
+
+/// Starts that server, and returns its URL.
+fn serve(respond: fn(&str) -> (u16, String)) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let endpoint = format!("http://{}", listener.local_addr().unwrap());
     std::thread::spawn(move || {
@@ -124,7 +138,7 @@ fn mock(respond: fn(&str) -> (u16, String)) -> Arc<dyn ObjectStore> {
             write!(stream.get_mut(), "HTTP/1.1 {status} Mock\r\n{headers}\r\n\r\n{body}").unwrap();
         }
     });
-    open_with("s3://bucket/prefix/", &endpoint, Some(KEYS)).unwrap()
+    endpoint
 }
 
 fn failure<T: std::fmt::Debug>(result: Result<T, StoreError>) -> String {
@@ -171,4 +185,69 @@ async fn an_upload_to_a_silent_server_times_out() {
     let store = open_with("s3://bucket", &format!("http://{}", listener.local_addr().unwrap()), Some(KEYS));
     let error = failure(store.unwrap().create("key".into(), vec![vec![0; 512 << 10].into()]).await);
     assert_eq!(error, "failed to create key: timed out after 32 s");
+}
+
+/// Returns the options of a store whose credentials file lives as long as the second result.
+fn options(url: &str, endpoint: String, keys: &str) -> (StoreOptions, tempfile::NamedTempFile) {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, keys).unwrap();
+    (
+        StoreOptions {
+            url: url.into(),
+            endpoint: Some(endpoint),
+            credentials_file: Some(file.path().into()),
+            ..Default::default()
+        },
+        file,
+    )
+}
+
+#[tokio::test]
+async fn requests_adapt_to_object_lock_and_to_a_store_without_bulk_delete() {
+    let endpoint = serve(|head| match head.split(' ').next() {
+        Some("PUT") if !head.contains("x-amz-checksum-sha256") => {
+            (400, "<Error><Message>Content-MD5 OR x-amz-checksum- is required</Message></Error>".into())
+        }
+        Some("POST") => (501, "<Error><Code>NotImplemented</Code></Error>".into()),
+        _ => (200, String::new()),
+    });
+    let (options, _file) = options("s3://bucket", endpoint, KEYS);
+    let store = open(&options).unwrap();
+    store.create("key".into(), parts(&["a"])).await.unwrap();
+    store.delete(vec!["key".into(), "other".into()]).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_write_uses_the_proxy_the_virtual_host_the_kms_key_and_rotated_credentials() {
+    let proxy = serve(|head| {
+        let expected = [
+            "PUT http://bucket.localhost:",
+            "x-amz-server-side-encryption-aws-kms-key-id: alias/a",
+            "Credential=ROTATED/",
+        ];
+        (if expected.iter().all(|part| head.contains(part)) { 200 } else { 403 }, String::new())
+    });
+    let (options, file) = options("s3://bucket", proxy.replace("127.0.0.1", "localhost"), KEYS);
+    let store = open(&StoreOptions {
+        proxy: Some(proxy),
+        virtual_hosted: true,
+        kms_key_id: Some("alias/a".into()),
+        ..options
+    })
+    .unwrap();
+    assert!(failure(store.create("key".into(), vec![]).await).contains("403"));
+    for keys in [KEYS.replace("KEY-ID", "ROTATED"), "half of a fi".to_owned()] {
+        std::fs::write(&file, keys).unwrap();
+        tokio::time::sleep(std::time::Duration::from_millis(1_100)).await;
+        store.create("key".into(), vec![]).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_shared_access_signature_is_sent_and_never_shown() {
+    let endpoint = serve(|head| (if head.contains("sig=SECRET") { 403 } else { 404 }, head.to_owned()));
+    let keys = "azure_storage_account_name=account\nazure_storage_sas_token=?sv=1&sig=SECRET%3D";
+    let error =
+        failure(open_with("az://container", &endpoint, Some(keys)).unwrap().get("key".into(), None).await);
+    assert!(!error.contains("SECRET"), "{error}");
 }

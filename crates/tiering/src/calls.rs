@@ -1,8 +1,22 @@
 //! The calls between nodes for recovery points and status, as JSON.
 
+use std::time::Duration;
+
 use bytes::Bytes;
-use chronik_remote::PartitionCut;
+use chronik_base::{NodeId, Transport};
+use chronik_context::node_calls::REMOTE_STORAGE;
+use chronik_remote::{BundledTail, PartitionCut, RequestedChange};
+use chronik_status::TopicRestoreRequest;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+
+use crate::context::{TICK, TieringContext};
+use crate::origin::DirectoryOrigin;
+
+/// The timeout of a call that makes at most one request to the object store.
+pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long the metadata leader may take for an operator's request.
+pub(crate) const LEADER_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// A request to another node, as JSON.
 #[derive(Clone, Serialize, Deserialize)]
@@ -10,6 +24,8 @@ pub(crate) enum RemoteStorageCall {
     Cut {
         attempt: u64,
         phase: CutPhase,
+        #[serde(default)]
+        options: CutOptions,
     },
     /// The recovery point of this attempt is in the store.
     Published {
@@ -17,11 +33,106 @@ pub(crate) enum RemoteStorageCall {
     },
     /// Write a recovery point now.
     Sync,
-    /// Commit the records that only await an fsync. Version 0.2.0 rejects this call.
-    Flush,
     Status {
         topic: Option<String>,
     },
+    /// Commit the records that only await an fsync. Version 0.2.0 rejects this call and the following ones.
+    Flush,
+    /// Write the bundles of this attempt, for the recovery point with this number.
+    Bundle {
+        attempt: u64,
+        number: u64,
+    },
+    /// List the partitions without a DeleteRecords request since this attempt's cut.
+    Undeleted {
+        attempt: u64,
+    },
+    /// Look for this object.
+    Probe {
+        key: String,
+    },
+    /// Report where a replica's local log starts.
+    LocalStart {
+        topic: [u8; 16],
+        partition: i32,
+    },
+    /// Report the log end offsets of the partitions that the node leads.
+    LogEnds {
+        topics: Vec<[u8; 16]>,
+    },
+    /// Write a recovery point if these topics have new records.
+    Preserve {
+        topics: Vec<[u8; 16]>,
+    },
+    /// Start a change in all led partitions, once for each id.
+    Change {
+        id: u64,
+        change: RequestedChange,
+    },
+    /// Treat the data directory as the original.
+    Claim,
+    Purge,
+    RestoreTopic(TopicRestoreRequest),
+}
+
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+pub(crate) struct CutOptions {
+    /// Whether pending records may go into bundles.
+    pub(crate) bundles: bool,
+    /// Whether a coordinator is offline, or cannot write its markers. No upload then waits for a transaction.
+    pub(crate) has_stuck_transactions: bool,
+}
+
+/// The response to [`RemoteStorageCall::Bundle`], by topic id and partition.
+pub(crate) type BundledTails = Vec<([u8; 16], i32, BundledTail)>;
+
+/// The response to [`RemoteStorageCall::LogEnds`], by topic id and partition.
+pub(crate) type LogEnds = Vec<([u8; 16], i32, i64)>;
+
+/// The response to [`RemoteStorageCall::Probe`].
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct StoreView {
+    pub(crate) sees_probe: bool,
+    pub(crate) is_verified: bool,
+    pub(crate) origin: DirectoryOrigin,
+}
+
+pub(crate) async fn call_peer<T: DeserializeOwned>(
+    context: &TieringContext,
+    node: NodeId,
+    call: &RemoteStorageCall,
+    timeout: Duration,
+) -> Result<T, String> {
+    let response = context.peers.call(node, REMOTE_STORAGE, json(call)?, timeout).await;
+    parse_response(node, &response.map_err(|error| error.to_string())?)
+}
+
+pub(crate) fn parse_response<T: DeserializeOwned>(node: NodeId, response: &[u8]) -> Result<T, String> {
+    serde_json::from_slice(response)
+        .map_err(|error| format!("node {node} sent an invalid response: {error}"))?
+}
+
+/// Makes a call to the metadata leader, or runs `here` if that is this node. An election only delays it.
+pub(crate) async fn on_leader<T: DeserializeOwned, F: Future<Output = Result<T, String>>>(
+    context: &TieringContext,
+    call: RemoteStorageCall,
+    here: impl Fn() -> F,
+) -> Result<T, String> {
+    const ATTEMPTS: usize = 40;
+    let mut outcome = Err("the cluster has no metadata leader: see `chronik cluster status`".to_owned());
+    for _ in 0..ATTEMPTS {
+        if let Some(leader) = context.metadata.quorum().leader() {
+            outcome = match leader == context.node.id {
+                true => here().await,
+                false => call_peer(context, leader, &call, LEADER_TIMEOUT + CALL_TIMEOUT).await,
+            };
+            if outcome.is_ok() || context.metadata.quorum().leader() == Some(leader) {
+                break;
+            }
+        }
+        tokio::time::sleep(TICK).await;
+    }
+    outcome
 }
 
 pub(crate) fn json(value: &impl Serialize) -> Result<Bytes, String> {
@@ -40,7 +151,8 @@ pub(crate) enum CutPhase {
 }
 
 /// A partition's state, as its leader reports it.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct LeaderCut {
     pub(crate) topic: [u8; 16],
     pub(crate) partition: i32,
@@ -48,4 +160,8 @@ pub(crate) struct LeaderCut {
     pub(crate) cut: PartitionCut,
     /// Whether the leader now uploads the records up to the cut.
     pub(crate) is_awaited: bool,
+    /// The offset up to which it does, if known.
+    pub(crate) upload_end: Option<i64>,
+    /// Whether they go into a bundle.
+    pub(crate) is_bundled: bool,
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_base::BoxFuture;
-use chronik_store::{ObjectStore, StoreError};
+use chronik_store::{ObjectStore, SizedKeys, StoreError};
 use prometheus_client::metrics::counter::Counter;
 
 pub(crate) struct CountedStore {
@@ -44,6 +44,18 @@ impl ObjectStore for CountedStore {
         self.store.create(key, parts)
     }
 
+    fn copy(&self, from: String, to: String) -> BoxFuture<Result<(), StoreError>> {
+        if self.is_read_only {
+            return rejected();
+        }
+        self.creates.inc();
+        self.store.copy(from, to)
+    }
+
+    fn lists_in_pages(&self) -> bool {
+        self.store.lists_in_pages()
+    }
+
     fn get(&self, key: String, range: Option<Range<u64>>) -> BoxFuture<Result<Bytes, StoreError>> {
         self.gets.inc();
         self.store.get(key, range)
@@ -55,6 +67,11 @@ impl ObjectStore for CountedStore {
         }
         self.deletes.inc();
         self.store.delete(keys)
+    }
+
+    fn list_sizes(&self, directory: String) -> BoxFuture<Result<SizedKeys, StoreError>> {
+        self.lists.inc();
+        self.store.list_sizes(directory)
     }
 
     fn list(

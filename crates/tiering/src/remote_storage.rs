@@ -1,26 +1,33 @@
 //! Assembles the components, and is their interface to the broker.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::ErrorCode;
+use chronik_base::{ErrorCode, TopicId};
+use chronik_context::topic_names::is_tiered;
 use chronik_metrics::MetricsPage;
 use chronik_partitions::Partition;
 use chronik_status::{
-    RecoveryPointStatus, RemoteStatus, RestoreRequest, RestoreResponse, VerifyRequest, VerifyResponse,
+    DetachResponse, PurgeResponse, RecoveryPointStatus, RemoteNotice, RemoteStatus, RestoreRequest,
+    RestoreResponse, TopicRestoreRequest, TopicRestoreResponse, VerifyRequest, VerifyResponse,
 };
 
-use crate::calls::{RemoteStorageCall, json};
+use crate::calls::{LEADER_TIMEOUT, RemoteStorageCall, json, on_leader};
 use crate::commit::delete_remote_records;
 use crate::context::{TICK, TieringContext};
+use crate::ownership;
+use crate::recovery_points::collector::Collector;
+use crate::recovery_points::maintenance::{PRESERVE_WAIT, StoreMaintenance};
 use crate::recovery_points::participant::Participant;
 use crate::recovery_points::publish::Publisher;
 use crate::recovery_points::read_replica::ReadReplica;
 use crate::recovery_points::report::Reporter;
 use crate::recovery_points::restore::Restorer;
-use crate::state::{RecoveryProgress, TieringState};
+use crate::recovery_points::topic_restore::TopicRestorer;
+use crate::state::{RecoveryProgress, RestorableHistory, TieringState};
 use crate::store::TieredStore;
-use crate::uploads::Uploader;
+use crate::uploads::{Uploader, cuts, leadership};
 
 /// Tiered storage: uploads, recovery points, restores and read replicas.
 pub struct RemoteStorage {
@@ -31,6 +38,8 @@ pub struct RemoteStorage {
     publisher: Arc<Publisher>,
     restorer: Arc<Restorer>,
     read_replica: Arc<ReadReplica>,
+    topic_restorer: Arc<TopicRestorer>,
+    maintenance: StoreMaintenance,
 }
 
 impl RemoteStorage {
@@ -41,17 +50,38 @@ impl RemoteStorage {
         let participant = Participant::new(&context, &state);
         let reporter = Reporter::new(&context, &state, &participant);
         let restorer = Restorer::new(&context, &state, &reporter);
-        let read_replica = ReadReplica::new(&context, &state);
+        let read_replica = ReadReplica::new(&context, &state, &participant);
         let publisher = Publisher::new(&context, &state, &participant, &reporter, &read_replica);
-        Arc::new(Self { context, state, participant, reporter, publisher, restorer, read_replica })
+        let collector = Collector::new(&context, &state);
+        let topic_restorer = TopicRestorer::new(&context, &collector);
+        let maintenance = StoreMaintenance {
+            context: context.clone(),
+            state: state.clone(),
+            participant: participant.clone(),
+            publisher: publisher.clone(),
+            collector,
+        };
+        Arc::new(Self {
+            context,
+            state,
+            participant,
+            reporter,
+            publisher,
+            restorer,
+            read_replica,
+            topic_restorer,
+            maintenance,
+        })
     }
 
     /// Starts the uploads and the checks of the store, which end at shutdown. Must be called within a tokio runtime.
     pub fn start(&self) {
         if let Ok(uploader) = self.state.uploader() {
-            tokio::spawn(Uploader::run(Arc::downgrade(uploader)));
             tokio::spawn(TieredStore::clean_cache(uploader.store.reader(), Arc::downgrade(&self.context)));
-            tokio::spawn(TieredStore::maintain(uploader.store.clone(), Arc::downgrade(&self.context)));
+            if !uploader.store.is_read_replica {
+                tokio::spawn(leadership::run(Arc::downgrade(uploader)));
+                tokio::spawn(ownership::run(uploader.store.clone(), Arc::downgrade(&self.context)));
+            }
         }
     }
 
@@ -62,6 +92,9 @@ impl RemoteStorage {
     pub async fn handle_peer_call(self: Arc<Self>, payload: Bytes) -> Result<Bytes, String> {
         match serde_json::from_slice(&payload).map_err(|error| error.to_string())? {
             RemoteStorageCall::Sync => json(&self.publisher.sync_here().await),
+            RemoteStorageCall::Preserve { topics } => json(&self.maintenance.preserve(&topics).await),
+            RemoteStorageCall::Purge => json(&self.purge_here().await),
+            RemoteStorageCall::RestoreTopic(request) => json(&self.restore_topic_here(request).await),
             call => self.participant.respond(call).await,
         }
     }
@@ -69,6 +102,11 @@ impl RemoteStorage {
     /// Returns why tiered storage is failing on this node, if it is.
     pub fn problem(&self) -> Option<String> {
         self.state.tiering_problem()
+    }
+
+    /// Returns the risks that stop nothing, such as a dependence on another cluster's objects.
+    pub fn notices(&self) -> Vec<RemoteNotice> {
+        self.state.notices()
     }
 
     /// Writes the metrics of tiered storage.
@@ -108,6 +146,90 @@ impl RemoteStorage {
         self.restorer.restore(request).await
     }
 
+    /// Starts restoring one of this cluster's topics as a new one, and returns the result or the progress. Repeating the
+    /// request continues the wait.
+    ///
+    /// # Errors
+    /// The cause and the remedy.
+    pub async fn restore_topic(&self, request: TopicRestoreRequest) -> Result<TopicRestoreResponse, String> {
+        self.context.upgraded_nodes()?;
+        on_leader(&self.context, RemoteStorageCall::RestoreTopic(request.clone()), || {
+            self.restore_topic_here(request.clone())
+        })
+        .await
+    }
+
+    async fn restore_topic_here(&self, request: TopicRestoreRequest) -> Result<TopicRestoreResponse, String> {
+        self.topic_restorer.poll(&self.state.uploader()?.store, request).await
+    }
+
+    /// Writes a recovery point, and deletes all earlier ones and every object that it does not need.
+    ///
+    /// # Errors
+    /// The cause. Some objects may be deleted.
+    pub async fn purge(&self) -> Result<PurgeResponse, String> {
+        self.context.upgraded_nodes()?;
+        on_leader(&self.context, RemoteStorageCall::Purge, || self.purge_here()).await
+    }
+
+    async fn purge_here(&self) -> Result<PurgeResponse, String> {
+        let purged = tokio::time::timeout(LEADER_TIMEOUT, self.maintenance.purge()).await;
+        purged.map_err(|_| {
+            format!("timed out after {} s; repeat the purge to continue it", LEADER_TIMEOUT.as_secs())
+        })?
+    }
+
+    /// Starts copying the objects of other clusters, and returns the progress after a few seconds. Once all are copied,
+    /// it writes a recovery point.
+    ///
+    /// # Errors
+    /// The cause.
+    pub async fn detach(&self) -> Result<DetachResponse, String> {
+        self.maintenance.detach().await
+    }
+
+    /// Lets a cluster that runs on copies of its data directories take the original's place in the store.
+    ///
+    /// # Errors
+    /// Why a node still must not write.
+    pub async fn claim(&self) -> Result<(), String> {
+        self.maintenance.claim().await
+    }
+
+    /// Uploads the last records of topics that are about to be deleted, so that they can be restored whole. It takes at
+    /// most half of the request's `timeout_ms`, and a failure is only logged.
+    pub async fn preserve(&self, topics: Vec<TopicId>, timeout_ms: i32) {
+        let image = self.context.metadata.image();
+        let tiered = topics
+            .iter()
+            .filter(|id| image.topic_by_id(id).is_some_and(|topic| is_tiered(&topic.name, &topic.configs)));
+        let topics = Vec::from_iter(tiered.map(|id| id.0));
+        if topics.is_empty()
+            || self.context.settings.now().config.remote_deletion_delay_ms == Some(0)
+            || self.state.uploader().is_err()
+        {
+            return;
+        }
+        let wait = u64::try_from(timeout_ms / 2)
+            .ok()
+            .filter(|_| timeout_ms > 0)
+            .map_or(PRESERVE_WAIT, Duration::from_millis)
+            .min(PRESERVE_WAIT);
+        let call = on_leader(&self.context, RemoteStorageCall::Preserve { topics: topics.clone() }, || {
+            self.maintenance.preserve(&topics)
+        });
+        if let Err(error) = tokio::time::timeout(wait, call).await.unwrap_or(Err("timed out".to_owned())) {
+            tracing::warn!(%error, "failed to upload the last records of a deleted topic; a restore will lack them");
+        }
+    }
+
+    /// Notes that DeleteRecords has just deleted local records, which a pending recovery point may need.
+    pub fn note_deletion(&self, partition: &Partition) {
+        if let Ok(uploader) = self.state.uploader() {
+            cuts::note_deletion(uploader, partition);
+        }
+    }
+
     /// Moves the start of a remote log, for DeleteRecords. Call it after the local deletion, so that a first upload
     /// cannot bring the records back.
     pub async fn delete_remote_records(&self, partition: &Partition, before: i64) -> Result<(), ErrorCode> {
@@ -122,17 +244,22 @@ impl RemoteStorage {
                 if self.context.is_leader() {
                     match &self.context.settings.fixed.remote_storage_follow {
                         Some(source) => self.read_replica.follow_while_leader(uploader, source).await,
-                        None => self.publisher.publish_while_leader(uploader).await,
+                        None => tokio::select! {
+                            () = self.publisher.publish_while_leader(uploader) => {}
+                            () = self.maintenance.collector.run(&uploader.store) => {}
+                        },
                     }
                     *self.state.latest.lock().await = None;
                     *self.state.progress.lock() = RecoveryProgress::default();
                     *self.state.problem.lock() = None;
+                    *self.state.history.lock() = RestorableHistory::default();
                 }
                 tokio::time::sleep(TICK).await;
             }
         };
         tokio::select! {
             () = work => {}
+            () = self.state.scrubber.run(&self.context, &uploader.store) => {}
             () = self.context.node.closing() => {}
         }
     }

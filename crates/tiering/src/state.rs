@@ -3,17 +3,42 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use chronik_base::TopicId;
 use chronik_base::sync::Mutex;
 use chronik_context::metric_families as families;
+use chronik_context::topic_names::is_tiered;
 use chronik_meta::RemoteLogKind;
 use chronik_metrics::MetricsPage;
 use chronik_partitions::{NOT_CONFIGURED, WriteSource};
-use chronik_remote::RecoveryPoint;
-use chronik_status::{RecoveryPointStatus, RemoteNodeStatus, RemoteStatus, RemoteUsage};
+use chronik_remote::{DeletedTopic, RecoveryPoint};
+use chronik_status::{
+    DeletedTopicStatus, RecoveryPointStatus, RemoteNodeStatus, RemoteNotice, RemoteStatus, RemoteUsage, count,
+};
 
 use crate::context::TieringContext;
+use crate::scrubber::RemoteScrubber;
 use crate::store::TieredStore;
 use crate::uploads::Uploader;
+
+/// Recovery points are overdue after two intervals and this.
+const OVERDUE_MS: u64 = 60_000;
+/// `remote.deletion.delay.ms` of a cluster that has had a grace period from its first recovery point on.
+const DEFAULT_DELAY_MS: u64 = 24 * 3_600_000;
+/// The status lists this many deleted topics.
+const DELETED_MAX: usize = 1_000;
+
+/// What the metadata leader knows of the states that can be restored.
+#[derive(Default)]
+pub(crate) struct RestorableHistory {
+    /// The number and time of the oldest recovery point whose objects are kept.
+    pub(crate) oldest: Option<(u64, i64)>,
+    /// Why expired objects are not deleted.
+    pub(crate) problem: Option<String>,
+    delays_deletion: Option<bool>,
+    held_until_ms: i64,
+    /// The latest point's deleted and tiered topics.
+    topics: BTreeMap<TopicId, DeletedTopic>,
+}
 
 /// What the metadata leader reports of its recovery points.
 #[derive(Default)]
@@ -33,6 +58,8 @@ pub(crate) struct TieringState {
     /// Held while a recovery point is written or imported.
     pub(crate) latest: tokio::sync::Mutex<Option<RecoveryPoint>>,
     pub(crate) progress: Mutex<RecoveryProgress>,
+    pub(crate) history: Mutex<RestorableHistory>,
+    pub(crate) scrubber: RemoteScrubber,
     /// Why recovery points are overdue, or a read replica cannot follow them.
     pub(crate) problem: Mutex<Option<String>>,
 }
@@ -44,6 +71,8 @@ impl TieringState {
             uploader,
             latest: tokio::sync::Mutex::default(),
             progress: Mutex::default(),
+            history: Mutex::default(),
+            scrubber: RemoteScrubber::default(),
             problem: Mutex::default(),
         })
     }
@@ -55,6 +84,108 @@ impl TieringState {
                 self.context.node.id
             )
         })
+    }
+
+    /// Records the latest recovery point. The cluster was in its state at `time_ms`.
+    pub(crate) fn note_point(&self, point: &RecoveryPoint, time_ms: i64) -> RecoveryPointStatus {
+        let mut history = self.history.lock();
+        (history.delays_deletion, history.topics) = (Some(point.delays_deletion), point.deleted.clone());
+        for topic in point.image.topics().filter(|topic| is_tiered(&topic.name, &topic.configs)) {
+            history.topics.insert(
+                topic.id,
+                DeletedTopic { name: topic.name.to_string(), last_point: point.number, time_ms },
+            );
+        }
+        history.held_until_ms = point.held_until_ms;
+        drop(history);
+        self.progress.lock().point.insert(self.context.describe(point, time_ms)).clone()
+    }
+
+    pub(crate) fn latest_number(&self) -> Option<u64> {
+        self.progress.lock().point.as_ref().map(|point| point.number)
+    }
+
+    /// See [`RecoveryPoint::held_until_ms`].
+    pub(crate) fn is_held(&self) -> bool {
+        self.history.lock().held_until_ms > self.context.node.wall_ms()
+    }
+
+    /// Returns the grace period, once the metadata leader has a recovery point.
+    pub(crate) fn deletion_delay_ms(&self) -> Option<u64> {
+        let default = if self.history.lock().delays_deletion? { DEFAULT_DELAY_MS } else { 0 };
+        Some(self.context.settings.now().config.remote_deletion_delay_ms.unwrap_or(default))
+    }
+
+    /// Returns the deleted topics that a remaining recovery point has, the latest first.
+    fn deleted_topics(&self) -> Vec<DeletedTopicStatus> {
+        let (image, history) = (self.context.metadata.image(), self.history.lock());
+        let oldest = history.oldest.map_or(1, |(number, _)| number);
+        let deleted = history
+            .topics
+            .iter()
+            .filter(|(id, topic)| topic.last_point >= oldest && image.topic_by_id(id).is_none());
+        let mut all = Vec::from_iter(deleted.map(|(id, topic)| DeletedTopicStatus {
+            topic: topic.name.clone(),
+            topic_id: id.to_string(),
+            time_ms: topic.time_ms,
+        }));
+        all.sort_by_key(|topic| std::cmp::Reverse(topic.time_ms));
+        all
+    }
+
+    /// Records why the next complete recovery point is not written yet. That becomes a problem once it is overdue.
+    pub(crate) fn report_delay(&self, delay: String, waits_for_transactions: bool) {
+        let mut progress = self.progress.lock();
+        let waited_ms = progress.current_at_ms.map_or(0, |at| self.context.node.now_ms().saturating_sub(at));
+        if waited_ms > self.context.interval_ms().saturating_mul(2).saturating_add(OVERDUE_MS) {
+            let problem = format!(
+                "recovery points are overdue, and compaction of tiered topics waits for them: {delay}"
+            );
+            if self.problem.lock().replace(problem).is_none() {
+                tracing::warn!(error = %delay, waited_ms, "recovery points are overdue");
+            }
+        }
+        (progress.delay, progress.waits_for_transactions) = (Some(delay), waits_for_transactions);
+    }
+
+    /// Returns the risks that stop nothing.
+    pub(crate) fn notices(&self) -> Vec<RemoteNotice> {
+        let (Some(uploader), mut notices) = (&self.uploader, Vec::new()) else { return Vec::new() };
+        let mut add = |what, action: &str| notices.push(RemoteNotice { what, action: action.to_owned() });
+        if let dependent @ 1.. = self.context.dependent_partitions() {
+            let what = format!(
+                "{} on the objects of a source cluster, which may delete them",
+                count(dependent, "partition depends", "partitions depend")
+            );
+            add(what, "unless this is a drill, make the cluster independent with `chronik storage detach`");
+        }
+        if self.is_held() {
+            add(
+                "the bucket has tiered topics or partitions that `chronik cluster recover` has lost"
+                    .to_owned(),
+                "restore them within a day with `chronik topic restore`; the recovered node's log names them",
+            );
+        }
+        if let Some(lacking @ 1..) =
+            self.progress.lock().point.as_ref().map(|point| point.incomplete_partitions)
+        {
+            let what = format!(
+                "the latest recovery point may lack records of {}, and so parts of transactions",
+                count(lacking, "partition", "partitions")
+            );
+            add(
+                what,
+                "in the cluster that writes it, bring the offline partitions back or repair their uploads",
+            );
+        }
+        if let Some(why) = uploader.kept_log() {
+            add(
+                format!("remote records stay although tiered storage is turned off: {why}"),
+                "keep remote.storage.url set, and see docs/guides/tiered-storage.md#turn-it-off",
+            );
+        }
+        notices.extend(self.context.acl_notice(&self.context.metadata.image()));
+        notices
     }
 
     /// Returns why tiered storage is failing on this node, if it is.
@@ -72,7 +203,8 @@ impl TieringState {
         let problem =
             uploader.store.problem.lock().clone().or_else(|| self.context.replicas.download_problem());
         let problem = problem.or_else(|| uploader.failure());
-        problem.or_else(|| self.problem.lock().clone())
+        let problem = problem.or_else(|| self.scrubber.findings(&self.context.metadata.image()).1);
+        problem.or_else(|| self.problem.lock().clone()).or_else(|| self.history.lock().problem.clone())
     }
 
     pub(crate) fn own_status(&self, wanted: Option<&str>) -> RemoteStatus {
@@ -100,8 +232,17 @@ impl TieringState {
                 ..entry
             }));
         }
-        let progress = self.progress.lock();
+        let (deletion_delay_ms, mut deleted_topics) = (self.deletion_delay_ms(), self.deleted_topics());
+        let deleted_topics_omitted =
+            deleted_topics.split_off(deleted_topics.len().min(DELETED_MAX)).len() as u64;
+        let restorable_since_ms = self.history.lock().oldest.map(|(_, time_ms)| time_ms);
+        let (notices, progress) = (self.notices(), self.progress.lock());
         RemoteStatus {
+            deletion_delay_ms,
+            restorable_since_ms,
+            deleted_topics,
+            deleted_topics_omitted,
+            notices,
             recovery_point: progress.point.clone().map(|point| self.context.aged(point)),
             recovery_point_delay: progress.delay.clone(),
             waits_for_transactions: progress.waits_for_transactions,
@@ -114,6 +255,10 @@ impl TieringState {
         page.value(&families::REMOTE_FAILING, u8::from(self.tiering_problem().is_some()));
         let (remote_bytes, pending_bytes, lag_ms) =
             self.uploader.as_ref().map(|uploader| uploader.totals()).unwrap_or_default();
+        page.value(
+            &families::REMOTE_UNREADABLE,
+            self.scrubber.findings(&self.context.metadata.image()).0 as u64,
+        );
         page.value(&families::REMOTE_BYTES, remote_bytes);
         page.value(&families::REMOTE_PENDING, pending_bytes);
         page.value(&families::REMOTE_LAG, lag_ms as f64 / 1e3);

@@ -1,28 +1,27 @@
-//! The node's object store: opens it, decides whether this node may write to it, and deletes the objects of deleted
-//! topics.
+//! The node's object store, and whether this node may write to it.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use chronik_base::sync::Mutex;
-use chronik_base::{mutant, random};
-use chronik_config::NodeConfig;
-use chronik_context::{Metadata, Node};
-use chronik_log::PartitionKey;
-use chronik_meta::{Command, Lineage, RemoteLogKind};
-use chronik_partitions::prefix_of;
-use chronik_remote::{DiskCache, RecoveryPoint, RemoteError, RemoteReader, delete_partition};
-use chronik_store::{ObjectStore, ProbeError, StoreOptions};
+use chronik_base::{Uuid, mutant, random};
+use chronik_context::{Metadata, Node, NodeSettings};
+use chronik_meta::Lineage;
+use chronik_remote::{DiskCache, RecoveryPoint, RemoteError, RemoteReader};
+use chronik_store::{ObjectStore, ProbeError, StoreError, StoreOptions};
+use tokio::sync::Notify;
 
 use crate::context::TieringContext;
 use crate::counted_store::CountedStore;
+use crate::origin::{DirectoryOrigin, DirectoryPlace};
+use crate::recovered::adopt_uploads;
 
 /// How long the start waits for the probe. An unavailable store must not stop local traffic.
 const PROBE_WAIT: Duration = Duration::from_secs(3);
-/// The interval between checks, and between retries of those that need requests.
-const TICK: Duration = Duration::from_millis(250);
-const RETRY: Duration = Duration::from_secs(1);
+/// How often, and how many times, a writer looks for the result of the checks. They can include a challenge.
+const CHECK_POLL: Duration = Duration::from_millis(100);
+const CHECK_POLLS: u32 = 400;
 const CLEAN_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The node's object store.
@@ -33,8 +32,13 @@ pub struct TieredStore {
     is_probed: AtomicBool,
     /// Nothing is written before the store has passed the probe, and is known to be this cluster's.
     is_writable: AtomicBool,
-    /// The last failure of those checks, or of deleting a topic's objects.
+    /// The last failure of those checks.
     pub(crate) problem: Mutex<Option<String>>,
+    pub(crate) needs_check: Notify,
+    /// The recovery point of the quorum that `chronik cluster recover` has replaced.
+    pub(crate) recovered_point: Option<u64>,
+    recorded_place: Mutex<DirectoryPlace>,
+    place: DirectoryPlace,
 }
 
 impl TieredStore {
@@ -43,12 +47,14 @@ impl TieredStore {
     /// # Errors
     /// The settings are invalid, or the store is unsuitable.
     pub async fn open(
-        config: &NodeConfig,
+        settings: &NodeSettings,
         node: &Node,
         objects: Option<Arc<dyn ObjectStore>>,
     ) -> Result<Option<Self>, String> {
+        let config = &settings.fixed;
         let Some(url) = config.remote_storage_url.clone() else { return Ok(None) };
         let is_read_replica = config.remote_storage_follow.is_some();
+        let (recorded_place, place) = DirectoryPlace::read(node, &url);
         let options = StoreOptions {
             url,
             endpoint: config.remote_storage_endpoint.clone(),
@@ -56,8 +62,16 @@ impl TieredStore {
             credentials_file: config.remote_storage_credentials_file.clone(),
             ca_file: config.remote_storage_ca_file.clone(),
             instance_role: config.remote_storage_instance_role,
+            proxy: config.remote_storage_proxy.clone(),
+            kms_key_id: config.remote_storage_kms_key_id.clone(),
+            virtual_hosted: config.remote_storage_virtual_hosted,
         };
         let objects = objects.map_or_else(|| chronik_store::open(&options), Ok)?;
+        let is_copy = |cluster| place.in_cluster(cluster).origin(&recorded_place) == DirectoryOrigin::Copy;
+        let recovered_point = match is_read_replica {
+            true => None,
+            false => adopt_uploads(node, &settings.now().settings, &objects, is_copy).await?,
+        };
         let (objects, path) =
             (CountedStore::new(objects, is_read_replica), node.data_path.join("remote-cache"));
         let disk = DiskCache::open(node.host.clone(), path.clone(), config.remote_cache_disk_bytes).unwrap_or_else(|error| {
@@ -71,6 +85,10 @@ impl TieredStore {
             is_probed: AtomicBool::new(false),
             is_writable: AtomicBool::new(false),
             problem: Mutex::default(),
+            needs_check: Notify::new(),
+            recovered_point,
+            recorded_place: Mutex::new(recorded_place),
+            place,
         };
         let error = match tokio::time::timeout(PROBE_WAIT, store.probe()).await {
             Ok(Ok(())) => return Ok(Some(store)),
@@ -83,7 +101,7 @@ impl TieredStore {
         Ok(Some(store))
     }
 
-    async fn probe(&self) -> Result<(), ProbeError> {
+    pub(crate) async fn probe(&self) -> Result<(), ProbeError> {
         if !self.is_read_replica && !self.is_probed.load(Ordering::Acquire) {
             chronik_store::probe(&*self.objects, format!("probe-{}", random::uuid().to_hex())).await?;
             self.is_probed.store(true, Ordering::Release);
@@ -109,19 +127,67 @@ impl TieredStore {
         self.is_writable.load(Ordering::Acquire)
     }
 
-    /// Waits a moment for the checks of a node that has just started.
+    pub(crate) fn set_writable(&self, is_writable: bool) {
+        if self.is_writable.swap(is_writable, Ordering::AcqRel) && !is_writable {
+            self.needs_check.notify_one();
+        }
+    }
+
+    /// Returns whether a small object exists.
+    pub(crate) async fn has(&self, key: String) -> Result<bool, String> {
+        match self.objects.get(key, None).await {
+            Err(StoreError::NotFound(_)) => Ok(false),
+            found => found.map(|_| true).map_err(|error| error.to_string()),
+        }
+    }
+
+    pub(crate) fn origin(&self, cluster: Uuid) -> DirectoryOrigin {
+        self.place.in_cluster(cluster).origin(&self.recorded_place.lock())
+    }
+
+    /// Records that the data directory is the original, or a copy. A hung disk delays only the file.
+    pub(crate) fn record_place(&self, context: &TieringContext, is_copy: bool) {
+        let (mut place, node) =
+            (self.place.in_cluster(context.metadata.image().cluster_id()), context.node.clone());
+        place.is_copy = is_copy;
+        if std::mem::replace(&mut *self.recorded_place.lock(), place.clone()) != place {
+            chronik_tasks::spawn_blocking(move || place.write(&node));
+        }
+    }
+
+    /// Makes a copy of the data directory the original, unless that still runs or the bucket has a later state.
+    pub(crate) async fn claim(&self, context: &TieringContext) -> Result<(), String> {
+        if !self.is_read_replica && !self.is_writable() {
+            *self.recorded_place.lock() =
+                self.place.in_cluster(context.metadata.image().cluster_id()).before_reboot();
+            self.needs_check.notify_one();
+            // A check that is running may still fail.
+            for _ in 0..CHECK_POLLS / 10 {
+                tokio::time::sleep(CHECK_POLL).await;
+                if self.problem.lock().is_none() {
+                    break;
+                }
+            }
+        }
+        self.writable().await
+    }
+
+    /// Waits for the checks of a node that has just started.
     ///
     /// # Errors
     /// Why the node must not write.
     pub(crate) async fn writable(&self) -> Result<(), String> {
-        for _ in 0..20 {
+        if self.is_read_replica {
+            return Err("this cluster is a read replica (remote.storage.follow), and does not change the object store".to_owned());
+        }
+        for _ in 0..CHECK_POLLS {
             if self.is_writable() {
                 return Ok(());
             }
             if let Some(problem) = self.problem.lock().clone() {
                 return Err(problem);
             }
-            tokio::time::sleep(TICK).await;
+            tokio::time::sleep(CHECK_POLL).await;
         }
         Err("the node has not checked the object store yet".to_owned())
     }
@@ -141,41 +207,32 @@ impl TieredStore {
             }
             error => error.to_string(),
         })?;
-        let Some(position) = point.as_ref().and_then(|point| point.position) else { return Ok(point) };
+        if let Some(point) = &point {
+            self.check_lineage(metadata, point).await?;
+        }
+        Ok(point)
+    }
+
+    /// Stops all writes if `point` is from another history of this cluster.
+    pub(crate) async fn check_lineage(
+        &self,
+        metadata: &Metadata,
+        point: &RecoveryPoint,
+    ) -> Result<(), String> {
+        let (Some(position), cluster) = (point.position, point.image.cluster_id()) else { return Ok(()) };
         if metadata.image().lineage_of(position) != Lineage::Contained {
             metadata.quorum().catch_up().await.map_err(|error| error.to_string())?;
         }
         if metadata.image().lineage_of(position) == Lineage::Contained {
-            return Ok(point);
+            return Ok(());
         }
-        self.is_writable.store(false, Ordering::Release);
+        self.set_writable(false);
         Err(format!(
             "the bucket has a later state of cluster {cluster}, so this cluster is a copy, or has lost metadata, and \
-             writes nothing there; stop its nodes and give it its own id with `chronik cluster new-id`"
+             writes nothing there; stop its nodes. Then `chronik cluster new-id` keeps this state, without the later \
+             uploads; if the other cluster is gone and this one has had no writes since, `chronik cluster recover` \
+             adopts them"
         ))
-    }
-
-    /// Repeats the checks until they pass. On the metadata leader, deletes the objects of deleted topics.
-    pub(crate) async fn maintain(store: Arc<Self>, weak: Weak<TieringContext>) {
-        let mut clean_at = None;
-        while let Some(context) = weak.upgrade().filter(|context| !context.node.is_closing()) {
-            let (image, is_leader) =
-                (context.metadata.image(), context.metadata.controller() == context.node.id);
-            let mut outcome = Ok(());
-            if !store.is_writable() && !store.is_read_replica {
-                outcome = store.check(&context).await;
-            } else if is_leader && clean_at != Some(image.offset()) {
-                outcome = store
-                    .delete_topics(&context)
-                    .await
-                    .map_err(|error| format!("deleting a topic's objects: {error}"));
-                clean_at = outcome.is_ok().then_some(image.offset());
-            }
-            let wait = if outcome.is_ok() { TICK } else { RETRY };
-            *store.problem.lock() = outcome.err();
-            drop((context, image));
-            tokio::time::sleep(wait).await;
-        }
     }
 
     /// Evicts deleted topics from the read cache. This repeats, because a read may complete after the deletion.
@@ -188,48 +245,5 @@ impl TieredStore {
                 .await;
             tokio::time::sleep(CLEAN_INTERVAL).await;
         }
-    }
-
-    async fn check(&self, context: &TieringContext) -> Result<(), String> {
-        self.probe().await.map_err(|error| error.to_string())?;
-        let image = context.metadata.image();
-        if let Some(mirror) = image.topics().find(|topic| image.is_mirror(topic.id)) {
-            return Err(format!(
-                "topic {} is a mirror, so this cluster is a read replica: set remote.storage.follow, or delete the mirrors",
-                mirror.name
-            ));
-        }
-        // The cluster id and the history come with the registration.
-        if image.broker(context.node.id).is_none_or(|broker| broker.incarnation != context.node.incarnation) {
-            return Ok(());
-        }
-        let is_known = self.own_recovery_point(&context.metadata).await?.is_some();
-        // With a wrong URL, deleting a topic would succeed and leave its objects behind.
-        let live = image
-            .remote_logs()
-            .find(|((topic, _), remote)| remote.start < remote.end && image.topic_by_id(topic).is_some());
-        if let Some(((topic_id, partition), remote)) = live.filter(|_| !is_known) {
-            let prefix = prefix_of(image.cluster_id(), PartitionKey { topic_id, partition });
-            self.reader.max_timestamp(&prefix, &remote).await.map_err(|error| {
-                format!("{error}; is remote.storage.url the one that the records were uploaded to?")
-            })?;
-        }
-        self.is_writable.store(true, Ordering::Release);
-        Ok(())
-    }
-
-    async fn delete_topics(&self, context: &TieringContext) -> Result<(), RemoteError> {
-        let image = context.metadata.image();
-        let deleted = image.remote_logs().filter(|((topic, _), _)| image.topic_by_id(topic).is_none());
-        for ((topic, partition), remote) in deleted.collect::<Vec<_>>() {
-            if remote.kind != RemoteLogKind::Mirror && !mutant::is_planted("ObjectsKept") {
-                let prefix = prefix_of(image.cluster_id(), PartitionKey { topic_id: topic, partition });
-                delete_partition(&*self.objects, &prefix).await?;
-            }
-            let mut results =
-                context.metadata.commit(vec![Command::ForgetRemoteLog { topic, partition }]).await;
-            results.pop().transpose().map_err(|error| RemoteError::Local(error.to_string()))?;
-        }
-        Ok(())
     }
 }

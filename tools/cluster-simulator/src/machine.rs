@@ -14,6 +14,7 @@ use chronik_files::Host;
 use chronik_log::{DataDir, FoundDirs};
 use chronik_meta::{Endpoint, feature_endpoints};
 use chronik_peer::{Hello, PeerSettings, Peers, PeersOptions};
+use chronik_quorum::{QuorumDataDir, RecoveryOptions};
 use chronik_quorum::{QuorumMode, RegistrationOptions, Restart};
 use chronik_simulated_disk::Crash;
 use tokio::sync::{Notify, mpsc};
@@ -30,6 +31,10 @@ use crate::plan::Plan;
 
 pub struct Machine {
     pub id: NodeId,
+    /// Its number in the network and the trace. In the first cluster, that is its id.
+    pub host: NodeId,
+    /// Whether its next start follows `chronik cluster recover`.
+    pub recovers: Cell<bool>,
     pub volumes: Vec<Arc<Volume>>,
     pub clock_skew_ms: Arc<AtomicI64>,
     /// The contents of `node.toml`.
@@ -37,7 +42,7 @@ pub struct Machine {
     pub cluster_id: Cell<Option<Uuid>>,
     plan: &'static Plan,
     settings: Settings,
-    bucket: Bucket,
+    pub bucket: RefCell<Bucket>,
     run: Cell<Option<&'static NodeRun>>,
 }
 
@@ -51,23 +56,35 @@ pub struct NodeRun {
 }
 
 impl Machine {
-    pub fn new(id: NodeId, plan: &'static Plan, settings: Settings, bucket: Bucket) -> Self {
+    pub fn new(host: NodeId, plan: &'static Plan, settings: Settings, bucket: Bucket) -> Self {
         let volumes = Vec::from_iter((0..plan.directories).map(Volume::new));
         if plan.is_unfinalized {
             let host = Host::on(Arc::new(volumes[0].contents()));
             host.replace(&volumes[0].root.join("format"), b"3\n", true).or_fail("cannot write the format");
         }
         Self {
-            id,
+            id: host % network::HOSTS_PER_CLUSTER,
+            host,
+            recovers: Cell::default(),
             volumes,
             clock_skew_ms: Arc::default(),
             directory_id: random::uuid().into(),
             cluster_id: Cell::default(),
             plan,
             settings,
-            bucket,
+            bucket: bucket.into(),
             run: Cell::default(),
         }
+    }
+
+    /// Takes snapshots of another machine's volumes.
+    pub fn clone_disks(&self, other: &Self) {
+        for (own, source) in self.volumes.iter().zip(&other.volumes) {
+            let (mut own, source) = (own.state.lock(), source.state.lock());
+            (own.contents, own.created_ns) = (source.contents.copy(Crash::Kill), source.created_ns);
+        }
+        self.directory_id.set(other.directory_id.get());
+        self.cluster_id.set(other.cluster_id.get());
     }
 
     pub fn serving(&self) -> Option<(&'static NodeRun, Arc<Broker>)> {
@@ -87,18 +104,35 @@ impl Machine {
         if self.run.get().is_some() {
             return;
         }
-        note(format_args!("node {} starts", self.id));
+        note(format_args!("node {} starts", self.host));
         let run: &NodeRun = Box::leak(Box::new(NodeRun {
-            process: Process::start(self.id),
+            process: Process::start(self.host),
             incarnation: random::uuid(),
             exited: Notify::new(),
             broker: RefCell::default(),
             is_stopping: Cell::default(),
         }));
         self.run.set(Some(run));
-        network::disconnect(self.id, true);
+        network::disconnect(self.host, true);
         let (mut connections, (on_restart, mut restarts)) =
-            (network::listen(self.id), mpsc::unbounded_channel());
+            (network::listen(self.host), mpsc::unbounded_channel());
+        if self.recovers.take() {
+            let dir = QuorumDataDir {
+                host: Host::on(Arc::new(Mounts(self.volumes.clone()))),
+                path: self.volumes[0].root.clone(),
+                durable: true,
+            };
+            let options = RecoveryOptions {
+                node: self.id,
+                now_ms: crate::host::time::wall_ms(),
+                epoch_id: random::uuid(),
+            };
+            let recover = async move {
+                chronik_quorum::recover(&dir, options).or_fail("the recovery fails");
+                chronik_broker::mark_recovered(dir.host, &dir.path).or_fail("the recovery is not recorded");
+            };
+            run.call("recovery", recover).await;
+        }
         let options = run.process.enter(|| self.options(run.incarnation, on_restart));
         let Some(started) = run.call("startup", Broker::start(options)).await else { return };
         let broker = match started {
@@ -186,8 +220,8 @@ impl Machine {
             settings,
             log_dirs,
             disk,
-            object_store: Some(Arc::new(self.bucket.clone())),
-            address,
+            object_store: Some(Arc::new(self.bucket.borrow().clone())),
+            address: address_of(self.host),
             advertised: None,
             clock: Arc::new(NodeClock::new(self.clock_skew_ms.clone())),
             membership: QuorumMembership {
@@ -205,7 +239,7 @@ impl Machine {
                 is_bound: true,
                 on_restart: Box::new(move |how| drop(on_restart.send(how))),
             },
-            peers: Peers::start_on(Some(Box::new(Interface(node_id))), peers),
+            peers: Peers::start_on(Some(Box::new(Interface(self.host))), peers),
             peer_handler,
             administrator: None,
             bearers: None,
@@ -219,7 +253,7 @@ impl Machine {
         if run.is_stopping.replace(true) {
             return run.exited.notified().await;
         }
-        note(format_args!("node {} shuts down", self.id));
+        note(format_args!("node {} shuts down", self.host));
         let leaving = broker.clone();
         if run.call("leaving", async move { leaving.leave().await }).await.is_some() {
             run.process.is_serving.set(false);
@@ -236,13 +270,13 @@ impl Machine {
     }
 
     pub fn kill(&self, how: Crash) {
-        note(format_args!("node {} exits: {how:?}", self.id));
+        note(format_args!("node {} exits: {how:?}", self.host));
         if let Some(run) = self.run.take() {
             run.process.kill();
             run.exited.notify_waiters();
         }
         self.volumes.iter().for_each(|volume| volume.crash(how));
-        network::disconnect(self.id, how != Crash::PowerLoss);
+        network::disconnect(self.host, how != Crash::PowerLoss);
     }
 }
 

@@ -20,6 +20,16 @@ pub const MUTANTS: &[(&str, Focus)] = &[
     ("ObjectsKept", Only(Elections)),
     ("CacheKept", Only(Elections)),
     ("UnownedLogKept", Only(HungDisk)),
+    // Tiered storage.
+    ("NoGracePeriod", Only(Restore)),
+    ("OpenTransactionsRestored", Only(Restore)),
+    ("OfflineCutComplete", Only(Restore)),
+    ("MirrorPassesCut", Only(Restore)),
+    ("CopyOwnsBucket", Only(Ownership)),
+    ("StoresNotCompared", Only(Ownership)),
+    ("MissedUploadsIgnored", Only(Ownership)),
+    ("LocalStartFollowed", Only(TurnOff)),
+    ("TurnOffIgnoresReplicas", Only(TurnOff)),
     // Replication and metadata.
     ("AckBeforeFlush", Only(Storm)),
     ("LeaderAlone", Only(Storm)),

@@ -8,6 +8,7 @@ use clap::ValueEnum;
 use crate::host::{chance, pick, within};
 
 pub const IO_TIMEOUT_MS: u64 = 2_000;
+pub const STORE_URL: &str = "file:///simulated";
 pub const REPLICA_LAG_MS: u64 = 4_000;
 
 /// A period of faults, after which the cluster must become healthy.
@@ -45,9 +46,19 @@ pub enum Episode {
     RestoredDisk,
     /// The last in-sync replica loses its page cache, and starts first.
     LastReplica,
+    /// A topic or another cluster is restored from the bucket, or a read replica follows it.
+    Restore,
+    /// A copy of the cluster runs, a survivor is recovered, or one node has another store.
+    Ownership,
+    /// Tiering is turned off while a new replica leads.
+    TurnOff,
 }
 
 impl Episode {
+    fn uses_bucket(&self) -> bool {
+        matches!(self, Self::Restore | Self::Ownership | Self::TurnOff)
+    }
+
     fn destroys_data(self) -> bool {
         matches!(
             self,
@@ -112,7 +123,7 @@ pub enum GroupKind {
 
 pub type Configs = Vec<(&'static str, String)>;
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Plan {
     pub episodes: Vec<Episode>,
     pub nodes: NodeId,
@@ -124,6 +135,7 @@ pub struct Plan {
     /// How often clients look a destination up although nothing failed. They then meet nodes with other metadata.
     pub refresh_percent: u64,
     pub is_tiered: bool,
+    pub deletion_delay_ms: u64,
     /// False for `flush=os`.
     pub fsyncs: bool,
     /// Whether the cluster starts with data format 3 and `features.upgrade=manual`.
@@ -140,13 +152,17 @@ impl Plan {
         let episodes = Vec::from_iter((0..3).map(|_| only.unwrap_or_else(any)));
         let nodes = pick(&[3, 3, 4, 5]);
         let has_victim = episodes.iter().any(|episode| episode.destroys_data()) || chance(15);
-        let is_unfinalized = !has_victim && chance(15);
+        let (uses_bucket, restores) =
+            (episodes.iter().any(Episode::uses_bucket), episodes.contains(&Episode::Restore));
+        let is_unfinalized = !has_victim && !uses_bucket && chance(20);
+        let is_tiered = uses_bucket || (!is_unfinalized && chance(25));
         let topics = [
             (Topic::Events, true),
             (Topic::Table, episodes.contains(&Episode::LaggingFollower) || chance(50)),
             (
                 Topic::Ledger,
-                episodes.contains(&Episode::LateMarkers)
+                restores
+                    || episodes.contains(&Episode::LateMarkers)
                     || episodes.contains(&Episode::StaleCoordinator)
                     || chance(50),
             ),
@@ -166,7 +182,8 @@ impl Plan {
             } else {
                 pick(&[2, 10, 10, 60])
             },
-            is_tiered: !is_unfinalized && chance(40),
+            is_tiered,
+            deletion_delay_ms: if restores { 7 * 24 * 3_600_000 } else { pick(&[0, 3_000]) },
             fsyncs: !episodes.contains(&Episode::LastReplica) && chance(85),
             is_unfinalized,
             victim: has_victim.then(|| 1 + within(0..nodes as u64) as NodeId),
@@ -204,15 +221,16 @@ impl Plan {
             ("group.share.min.record.lock.duration.ms", 2_000),
             ("group.share.record.lock.duration.ms", 2_000),
             ("group.share.max.delivery.count.limit", 25),
-            ("remote.segment.bytes", pick(&[2_000, 50_000])),
-            ("remote.upload.interval.ms", pick(&[500, 2_000])),
+            ("remote.segment.bytes", pick(&[2_000, 50_000, 4 << 20])),
+            ("remote.deletion.delay.ms", self.deletion_delay_ms),
+            ("remote.upload.interval.ms", pick(&[500, 1_000, 2_000])),
             ("remote.cache.disk.bytes", pick(&[0, 1 << 20])),
         ];
         let texts = [
             ("flush", "os", !self.fsyncs),
             ("features.upgrade", "manual", self.is_unfinalized),
             ("fetch.verify.crcs", "true", self.victim.is_some()),
-            ("remote.storage.url", "file:///simulated", self.is_tiered),
+            ("remote.storage.url", STORE_URL, self.is_tiered),
         ];
         let texts = texts.into_iter().filter(|text| text.2).map(|(name, value, _)| (name, value.to_owned()));
         numbers.into_iter().map(|(name, value)| (name, value.to_string())).chain(texts).collect()
@@ -230,7 +248,7 @@ impl Plan {
             Topic::Expiring => vec![("retention.ms", "4000"), ("segment.ms", "1000")],
             Topic::Lossy => vec![("unclean.leader.election.enable", "true"), ("min.insync.replicas", "1")],
         };
-        if self.is_tiered && chance(75) {
+        if self.is_tiered && (chance(75) || self.episodes.iter().any(Episode::uses_bucket)) {
             configs.push(("remote.storage.enable", "true"));
             configs.extend((topic != Topic::Table).then_some(("local.retention.ms", "2000")));
         }

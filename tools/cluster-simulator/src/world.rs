@@ -4,12 +4,14 @@ use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
 use chronik_base::NodeId;
+use chronik_broker::RemoteStorage;
 use chronik_config::Settings;
 use chronik_log::LogDir;
 use chronik_log::{PartitionKey, PartitionLog};
 use chronik_meta::{Image, Partition};
 
 use crate::history::History;
+use crate::host::network::HOSTS_PER_CLUSTER;
 use crate::host::pick;
 use crate::host::store::Bucket;
 use crate::host::time::{after_ms, now_us, sleep_ms};
@@ -30,18 +32,58 @@ pub struct World {
     pub is_unfinalized: Cell<bool>,
     /// A node that may lack committed records without knowing it yet.
     pub restored: Cell<Option<NodeId>>,
+    /// Whether the times of recovery points may be out of order.
+    pub has_clock_jumped: Cell<bool>,
+    other_clusters: Cell<NodeId>,
     newest_image: RefCell<Arc<Image>>,
 }
 
 impl World {
     pub fn new(plan: Plan) -> &'static Self {
-        let (plan, bucket): (&Plan, _) = (Box::leak(Box::new(plan)), Bucket::default());
+        Self::at(0, plan, Bucket::default())
+    }
+
+    /// Returns a cluster that is not started yet, in another network. It has these settings besides this one's.
+    pub fn other_cluster(
+        &self,
+        nodes: NodeId,
+        bucket: Bucket,
+        settings: &[(&'static str, &str)],
+    ) -> &'static Self {
+        let mut plan = Plan { nodes, voters: nodes, ..self.plan.clone() };
+        plan.settings.retain(|(name, _)| *name != "min.insync.replicas");
+        plan.settings.extend(settings.iter().map(|(name, value)| (*name, (*value).to_owned())));
+        self.other_clusters.update(|count| count + 1);
+        Self::at(self.other_clusters.get() * HOSTS_PER_CLUSTER, plan, bucket)
+    }
+
+    /// Returns the bucket, for a cluster that must not change this one's objects.
+    pub fn protected_bucket(&self) -> Bucket {
+        Bucket { protected: Some(self.image().cluster_id().to_hex()), ..self.bucket.clone() }
+    }
+
+    /// Repeats an operator's request to tiered storage until it succeeds.
+    pub async fn with_storage<T: Send + 'static, F: Future<Output = Result<T, String>> + Send + 'static>(
+        &self,
+        request: impl Fn(Arc<RemoteStorage>) -> F,
+    ) -> T {
+        eventually(90_000, async || {
+            let (run, broker) = self.machine(self.any_node()).serving().ok_or("no node is serving")?;
+            run.call("a request to tiered storage", request(broker.remote_storage().clone()))
+                .await
+                .ok_or("the node has exited")?
+        })
+        .await
+    }
+
+    fn at(first_host: NodeId, plan: Plan, bucket: Bucket) -> &'static Self {
+        let plan: &Plan = Box::leak(Box::new(plan));
         let pairs = Vec::from_iter(plan.settings.iter().map(|(name, value)| (*name, value.as_str())));
         let settings = Settings::from_pairs(&pairs).or_fail("invalid settings");
         Box::leak(Box::new(Self {
             plan,
             machines: (1..=plan.nodes)
-                .map(|id| Machine::new(id, plan, settings.clone(), bucket.clone()))
+                .map(|id| Machine::new(first_host + id, plan, settings.clone(), bucket.clone()))
                 .collect(),
             bucket,
             history: RefCell::default(),
@@ -49,6 +91,8 @@ impl World {
             is_idle: Cell::default(),
             is_unfinalized: plan.is_unfinalized.into(),
             restored: Cell::default(),
+            has_clock_jumped: Cell::default(),
+            other_clusters: Cell::default(),
             newest_image: RefCell::default(),
         }))
     }

@@ -50,6 +50,21 @@ impl Node {
         Ok(node)
     }
 
+    /// Creates a node like [`Node::new`], with a second log directory beside the first.
+    ///
+    /// # Errors
+    /// Fails if the files cannot be created.
+    pub fn with_two_dirs(command: &Command, address: &str, home: &Path) -> Result<Self> {
+        let mut node = Self::of_command(command, address, home)?;
+        let dirs = node.log_dirs().map(|dir| dir.display().to_string()).join(",");
+        node.command.args(["--listen", address, "--log-dirs", &dirs, "--until-stdin-closes"]);
+        Ok(node)
+    }
+
+    fn log_dirs(&self) -> [PathBuf; 2] {
+        [self.data_dir(), self.home.join("data-2")]
+    }
+
     /// Wraps any server whose `command` already sets its listen address and `home/data` as its data directory.
     ///
     /// # Errors
@@ -264,7 +279,7 @@ impl Node {
     /// # Errors
     /// Fails if the data cannot be removed.
     pub fn wipe(&self) -> Result<()> {
-        match std::fs::remove_dir_all(self.data_dir()) {
+        match self.log_dirs().iter().try_for_each(std::fs::remove_dir_all) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
                 Err(error).with_context(|| format!("wiping {}", self.data_dir().display()))
             }

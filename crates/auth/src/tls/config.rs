@@ -67,10 +67,16 @@ impl TlsSettings for ClientTls {
 
     fn load(&self, now_ms: Timestamp) -> Result<LoadedTls<ClientConfig>, TlsError> {
         let (provider, versions) = enabled_protocols(&self.protocols)?;
-        let (trusted, mut warnings) = match &self.trust {
+        let (mut trusted, mut warnings) = match &self.trust {
             Some(store) => trust::load(store, now_ms)?,
             None => (trust::of_system()?, Vec::new()),
         };
+        if self.also_trusts_system
+            && self.trust.is_some()
+            && let Ok(system) = trust::of_system()
+        {
+            trusted.authorities.extend(system.authorities.roots);
+        }
         let servers = ServerVerifier::new(trusted, self.any_name, &provider);
         let builder = ClientConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&versions)

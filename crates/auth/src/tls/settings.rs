@@ -25,6 +25,8 @@ pub struct ClientTls {
     pub identity: Option<TlsIdentity>,
     /// The trust store for server certificates. Defaults to that of the operating system.
     pub trust: Option<TrustStore>,
+    /// Whether the operating system's trust store applies besides `trust`.
+    pub also_trusts_system: bool,
     /// Disables hostname verification, like an empty `ssl.endpoint.identification.algorithm`. The certificate must
     /// still be trusted.
     pub any_name: bool,

@@ -195,7 +195,7 @@ serve! {
     SaslHandshake 0..=1, p17_sasl_handshake(access), anyone, unrecorded;
     ApiVersions 0..=5, p18_api_versions(node, cluster), anyone, unrecorded;
     CreateTopics 2..=7, p19_create_topics(administration, replicas, quotas), each, recorded;
-    DeleteTopics 1..=6, p20_delete_topics(administration, quotas), each, recorded;
+    DeleteTopics 1..=6, p20_delete_topics(administration, quotas, remote_storage), each, recorded;
     DeleteRecords 0..=2, p21_delete_records(replicas, remote_storage), each, recorded;
     InitProducerId 0..=5, p22_init_producer_id(producers, transactions), each, unrecorded;
     OffsetForLeaderEpoch 2..=4, p23_offset_for_leader_epoch(replicas, cluster), each, unrecorded;

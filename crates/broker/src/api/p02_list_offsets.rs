@@ -31,6 +31,7 @@ use chronik_protocol::messages::list_offsets::{
     ListOffsetsTopicResponse,
 };
 use chronik_protocol::{ApiKey, Str, decode_payload, encode_payload};
+use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
 use crate::access::RequestContext;
@@ -69,6 +70,9 @@ const FLUSH_WAIT: Duration = Duration::from_secs(2);
 /// The timeout for the object store if the request has none, as Kafka's `remote.list.offsets.request.timeout.ms`.
 const REMOTE_TIMEOUT_MS: u64 = 30_000;
 
+/// The number of lookups in tiered partitions that a request runs at once.
+const REMOTE_LOOKUPS_MAX: usize = 64;
+
 type TimeLookups = BTreeMap<PartitionKey, Result<Option<TimestampAndOffset>, ErrorCode>>;
 
 /// What a response needs from the disk and the object store.
@@ -104,13 +108,13 @@ pub(crate) fn handle(call: &Call<'_>, request: ListOffsetsRequest, replicas: &Ar
 
 /// Runs the request's lookups by timestamp, one for each partition at most.
 async fn look_up_times(
-    replicas: &Replicas,
+    replicas: &Arc<Replicas>,
     request: &ListOffsetsRequest,
     hidden: &BTreeSet<Str>,
 ) -> TimeLookups {
     let timeout_ms = u64::try_from(request.timeout_ms).ok().filter(|ms| *ms > 0);
     let deadline = Instant::now() + Duration::from_millis(timeout_ms.unwrap_or(REMOTE_TIMEOUT_MS));
-    let mut results = TimeLookups::new();
+    let (mut results, mut remote) = (TimeLookups::new(), JoinSet::new());
     for topic in &request.topics {
         let known = replicas.topics().by_name(&topic.name).filter(|_| !hidden.contains(&topic.name));
         let Some(known) = known else { continue };
@@ -119,15 +123,31 @@ async fn look_up_times(
             if !is_by_time(requested.timestamp) || results.contains_key(&partition.key()) {
                 continue;
             }
-            let lookup = look_up_time(replicas, partition, requested.timestamp);
-            let timed_out = Err(ErrorCode::RequestTimedOut);
-            let result = match partition.remote() {
-                None => lookup.await,
-                Some(_) if Instant::now() >= deadline => timed_out,
-                Some(_) => timeout_at(deadline, lookup).await.unwrap_or(timed_out),
-            };
-            results.insert(partition.key(), result);
+            let (key, timestamp, timed_out) =
+                (partition.key(), requested.timestamp, Err(ErrorCode::RequestTimedOut));
+            if partition.remote().is_none() {
+                results.insert(key, look_up_time(replicas, partition, timestamp).await);
+                continue;
+            }
+            results.insert(key, timed_out);
+            if remote.len() >= REMOTE_LOOKUPS_MAX {
+                results.extend(remote.join_next().await.and_then(Result::ok));
+            }
+            if Instant::now() < deadline {
+                let (replicas, partition) = (replicas.clone(), partition.clone());
+                remote.spawn(async move {
+                    (
+                        key,
+                        timeout_at(deadline, look_up_time(&replicas, &partition, timestamp))
+                            .await
+                            .unwrap_or(timed_out),
+                    )
+                });
+            }
         }
+    }
+    while let Some(done) = remote.join_next().await {
+        results.extend(done.ok());
     }
     results
 }

@@ -2,6 +2,7 @@
 //!
 //! - All topics of a request share one fsync, and each has its own outcome.
 //! - When the response is sent, the topic is gone from the metadata and its logs are gone from this node.
+//! - A tiered topic's last records are uploaded first, which adds at most half of the timeout, or 10 s.
 //! - `delete.topic.enable=false` rejects all deletions.
 //! - `Delete` on the cluster authorizes deleting any topic, as in Kafka. Unlike in Kafka, the offsets topic cannot be
 //!   deleted.
@@ -23,6 +24,7 @@ use chronik_protocol::messages::delete_topics::{
     DeletableTopicResult, DeleteTopicState, DeleteTopicsRequest, DeleteTopicsResponse,
 };
 use chronik_protocol::{ApiKey, Str};
+use chronik_tiering::RemoteStorage;
 
 use super::recorded::AuditExtractor;
 use crate::administration::Administration;
@@ -50,6 +52,7 @@ pub(crate) fn handle(
     request: DeleteTopicsRequest,
     administration: &Arc<Administration>,
     quotas: &QuotaManager,
+    remote_storage: &Arc<RemoteStorage>,
 ) -> Outcome {
     let timeout_ms = request.timeout_ms;
     let requested = if call.version >= 6 {
@@ -69,8 +72,10 @@ pub(crate) fn handle(
     if commands.is_empty() {
         return call.ready(&build_response(found, call.version));
     }
-    let version = call.version;
+    let (version, remote_storage) = (call.version, remote_storage.clone());
+    let ids = found.iter().filter_map(|found| found.outcome.as_ref().ok().copied()).collect();
     call.spawn(async move {
+        remote_storage.preserve(ids, timeout_ms).await;
         let mut results = administration.commit_within(commands, timeout_ms).await.into_iter();
         let settled = found.into_iter().map(|mut found| {
             if found.outcome.is_ok()

@@ -94,6 +94,7 @@ async fn once_durable(
     mut response: DeleteRecordsResponse,
     deleted: Vec<(Arc<Partition>, i64)>,
 ) -> DeleteRecordsResponse {
+    deleted.iter().for_each(|(partition, _)| remote_storage.note_deletion(partition));
     let keys: Vec<_> = deleted.iter().map(|(partition, _)| partition.key()).collect();
     let partitions: Vec<_> = deleted.iter().map(|(partition, _)| partition.clone()).collect();
     let flush = chronik_tasks::spawn_blocking(move || Storage::flush_log_starts(&partitions));

@@ -45,7 +45,7 @@ pub(super) async fn read(replicas: Arc<Replicas>, from: Bookmark) -> Result<Shar
     let end = partition.latest().map_err(|error| unavailable(&partition, error))?;
     let end = end.min(partition.last_stable_offset());
     // After an unclean election, records that were read may be gone.
-    let kept = partition.local_log().end_offset_for_epoch(from.epoch).map_or(end, |(_, kept)| kept);
+    let kept = replicas.committed().end_of_epoch(&from.topic, 0, from.epoch).unwrap_or(end);
     if from.offset > kept.max(0) {
         return Ok(SharedRead::Changed);
     }

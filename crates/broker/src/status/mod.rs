@@ -93,6 +93,7 @@ impl StatusReporter {
                 .map(|path| path.display().to_string())
                 .collect(),
             loss_report: self.replicas.loss_report().map(|path| path.display().to_string()),
+            remote_notices: self.remote_storage.notices(),
             remote_problem: self.remote_storage.problem(),
             ..StorageStatus::default()
         };

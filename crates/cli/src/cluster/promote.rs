@@ -51,6 +51,7 @@ pub fn text(response: &PromoteResponse) -> String {
         "node {} {goes_on} as the only voter, without {}; it {leads} {}",
         response.node_id,
         match response.former_voters.as_slice() {
+            [] => "any other".to_owned(),
             [one] => format!("voter {one}"),
             several => format!("voters {}", listed(several)),
         },

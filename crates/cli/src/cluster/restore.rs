@@ -3,14 +3,11 @@
 use std::process::ExitCode;
 
 use anyhow::Context;
-use chronik_status::{RestoreRequest, RestoreResponse, RestoredPartition, RestoredRecords, count};
+use chronik_status::{RestoreRequest, RestoreResponse, count};
 use clap::Args;
 
 use crate::connect::ConnectArgs;
-use crate::{output, storage};
-
-/// Maximum number of partitions in the text output. `--json` lists all.
-const LISTED_MAX: usize = 200;
+use crate::{output, restore_report, storage};
 
 /// Arguments of `chronik cluster restore`.
 #[derive(Args)]
@@ -21,10 +18,14 @@ pub struct RestoreArgs {
     /// The cluster to restore, if the bucket has several
     #[arg(long, value_name = "ID", allow_hyphen_values = true)]
     cluster_id: Option<String>,
+    /// Use the last recovery point at or before this time: 2026-01-31T12:00, 15m (ago), or milliseconds since the Unix
+    /// epoch [default: the latest]
+    #[arg(long, value_name = "TIME", value_parser = chronik_client::timestamp::parse)]
+    at: Option<i64>,
     /// Only show what would be restored
     #[arg(long)]
     dry_run: bool,
-    /// Restore a partition without records if its manifest is missing or corrupt, instead of failing
+    /// Omit the records of missing or truncated segments and of corrupt manifests, instead of failing
     #[arg(long)]
     skip_damaged: bool,
 }
@@ -39,6 +40,7 @@ pub async fn run(connect: &ConnectArgs, args: &RestoreArgs) -> anyhow::Result<Ex
     let request = RestoreRequest {
         from: args.from.clone(),
         cluster_id: args.cluster_id.clone(),
+        at_ms: args.at,
         dry_run: args.dry_run,
         skip_damaged: args.skip_damaged,
     };
@@ -56,32 +58,7 @@ pub async fn run(connect: &ConnectArgs, args: &RestoreArgs) -> anyhow::Result<Ex
 }
 
 fn print(response: &RestoreResponse) {
-    // Most partitions of the committed offsets are empty.
-    let is_listed = |one: &&RestoredPartition| one.topic != "__consumer_offsets" || one.next_offset > 0;
-    let mut listed: Vec<_> = response.partitions.iter().filter(is_listed).collect();
-    listed.sort_by_key(|one| one.records != RestoredRecords::Missing);
-    let rows = listed.iter().take(LISTED_MAX).map(|one| {
-        let mut note = match one.records {
-            RestoredRecords::Complete => "complete",
-            RestoredRecords::Partial => "partial: uploads were delayed or disabled",
-            RestoredRecords::NotTiered => "none: the topic is not tiered",
-            RestoredRecords::Missing => "none: the manifest is missing or corrupt",
-        }
-        .to_owned();
-        if one.aborted_transactions > 0 {
-            note += &format!(
-                "; {} aborted",
-                count(one.aborted_transactions, "open transaction", "open transactions")
-            );
-        }
-        let offsets = [one.start_offset, one.end_offset, one.next_offset].map(|offset| offset.to_string());
-        let [start, end, next] = offsets;
-        [one.topic.clone(), one.partition.to_string(), start, end, next, note]
-    });
-    output::table(["TOPIC", "PARTITION", "START", "END", "NEXT OFFSET", "RECORDS"], rows);
-    if listed.len() > LISTED_MAX {
-        output::line(&format!("and {} more; --json lists all", listed.len() - LISTED_MAX));
-    }
+    restore_report::print(&response.partitions);
     output::line(&format!(
         "\n{} {} into cluster {}: {}, {}, {} and {}",
         if response.done { "restored" } else { "would restore" },
@@ -96,23 +73,16 @@ fn print(response: &RestoreResponse) {
         response.recovery_point.cluster_id.parse::<chronik_base::Uuid>().unwrap_or_default().to_hex();
     output::line(&match response.done {
         true => format!(
-            "the history stays in the bucket, under {source}/ and under any cluster that that one was restored from: \
-             `chronik storage verify` checks it, and lists the directories that must not be deleted"
+            "the history is still in the source's objects, under {source}/: unless this is a drill, make the cluster \
+             independent with `chronik storage detach`"
         ),
         false => "nothing was changed".to_owned(),
     });
 }
 
 fn warn(response: &RestoreResponse) {
-    let lacks_records =
-        |one: &&RestoredPartition| one.records != RestoredRecords::Complete && one.next_offset > 0;
-    let incomplete = response.partitions.iter().filter(lacks_records).count() as u64;
-    if incomplete > 0 {
-        output::warning(&format!(
-            "{} records that the source had",
-            count(incomplete, "partition lacks", "partitions lack")
-        ));
-    }
+    restore_report::warn(&response.partitions);
+    response.warnings.iter().for_each(storage::warn);
     if response.topics_with_fewer_replicas > 0 {
         output::warning(&format!(
             "{} fewer replicas than in the source, because this cluster has fewer nodes",

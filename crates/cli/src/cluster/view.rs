@@ -244,7 +244,12 @@ pub fn merge(responses: BTreeMap<NodeId, (String, NodeResult<ClusterStatus>)>) -
     best.followers = statuses.iter().flat_map(|status| status.followers.clone()).collect();
     best.problems = best.find_problems();
     let others = statuses.iter().filter(|status| status.node_id != best.node_id);
-    best.problems.extend(others.flat_map(of_the_node_alone));
+    for problem in others.flat_map(of_the_node_alone) {
+        // Every node reports the notices that concern the whole cluster.
+        if !best.problems.contains(&problem) {
+            best.problems.push(problem);
+        }
+    }
     let unreachable_member: Vec<Problem> =
         nodes.iter().filter_map(|node| unreachable_member(node, &best)).collect();
     best.problems.extend(unreachable_member);

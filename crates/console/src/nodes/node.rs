@@ -153,7 +153,7 @@ fn disk(requester: &Requester, directory: &DescribeLogDirsResult) -> Markup {
         @if !topics.is_empty() {
             div.scroll {
                 table.sortable.narrow {
-                    thead { tr { th { "Largest topics" } th.number { "Replicas" } th.number { "Size" } } }
+                    thead { tr { th { "Largest topics" } th.number { "Replicas" } th.number { "Local size" } } }
                     tbody {
                         @for (name, replicas, size) in topics.iter().take(TOPICS_MAX) {
                             tr {

@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 
 use super::sizes::{NODE_TIMEOUT, TopicSize};
 use crate::paging::{ListWindow, Sort};
-use crate::values::{bytes, signed};
+use crate::values::signed;
 
 /// The start and end offsets of the partitions whose leaders responded.
 pub(super) type OffsetRanges = BTreeMap<i32, (i64, i64)>;
@@ -41,7 +41,8 @@ pub(super) async fn offsets(
 struct PartitionRow<'a> {
     metadata: &'a MetadataResponsePartition,
     range: Option<(i64, i64)>,
-    size: Option<u64>,
+    /// In both tiers, and in the object store.
+    size: Option<(u64, u64)>,
 }
 
 impl PartitionRow<'_> {
@@ -61,7 +62,7 @@ impl PartitionRow<'_> {
             "start" => self.range.map(|(start, _)| start),
             "end" => self.range.map(|(_, end)| end),
             "count" => self.count(),
-            "size" => self.size.and_then(|size| i64::try_from(size).ok()),
+            "size" => self.size.and_then(|(size, _)| i64::try_from(size).ok()),
             _ => Some(self.metadata.partition_index.into()),
         }
     }
@@ -87,7 +88,7 @@ impl PartitionRow<'_> {
                 td.number { (offset(self.range.map(|(start, _)| start))) }
                 td.number { (offset(self.range.map(|(_, end)| end))) }
                 td.number { (offset(self.count())) }
-                td.number { (self.size.map_or("–".to_owned(), bytes)) }
+                td.number { @if let Some(size) = self.size { (TopicSize::with_remote(size)) } @else { "–" } }
             }
         }
     }
@@ -113,7 +114,7 @@ impl PartitionTable<'_> {
         let mut rows = Vec::new();
         for metadata in self.partitions {
             let index = metadata.partition_index;
-            let size = self.size.and_then(|size| size.partitions.get(&index)).copied();
+            let size = self.size.and_then(|size| size.of_partition(index));
             rows.push(PartitionRow { metadata, range: self.offsets.get(&index).copied(), size });
         }
         rows.sort_by_key(|row| row.metadata.partition_index);

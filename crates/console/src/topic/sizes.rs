@@ -1,4 +1,4 @@
-//! The sizes of topics on disk.
+//! The sizes of topics, on disk and in the object store.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -12,6 +12,7 @@ use chronik_rest::client_of;
 use maud::{Markup, html};
 use tokio::task::JoinSet;
 
+use crate::Console;
 use crate::access::sees_cluster;
 use crate::values::bytes;
 
@@ -25,19 +26,35 @@ pub(crate) struct TopicSize {
     pub(super) partitions: BTreeMap<i32, u64>,
     /// The bytes of all replicas.
     pub(super) on_disk: u64,
+    /// The bytes in the object store, and in either tier, of the topic or of each partition.
+    pub(super) tiered: BTreeMap<Option<i32>, (u64, u64)>,
 }
 
 impl TopicSize {
     /// Returns the bytes of one copy of the topic.
     pub(crate) fn bytes(&self) -> u64 {
-        self.partitions.values().sum()
+        self.partitions.values().sum::<u64>().max(self.tiered.values().map(|(_, total)| total).sum())
+    }
+
+    /// Returns the bytes of one copy of a partition, and its bytes in the object store.
+    pub(super) fn of_partition(&self, index: i32) -> Option<(u64, u64)> {
+        let (remote, total) = self.tiered.get(&Some(index)).copied().unwrap_or_default();
+        Some((total.max(*self.partitions.get(&index)?), remote))
+    }
+
+    /// Renders a size, and how much is in the object store.
+    pub(super) fn with_remote((total, remote): (u64, u64)) -> Markup {
+        html! { (bytes(total)) @if remote > 0 { " " small { "(" (bytes(remote)) " remote)" } } }
     }
 
     /// Renders the size of a topic with this many partitions.
     pub(crate) fn shown(size: Option<&Self>, partitions: usize) -> Markup {
         html! {
             @match size {
-                Some(size) => { @if size.partitions.len() < partitions { "at least " } (bytes(size.bytes())) }
+                Some(size) => {
+                    @if size.partitions.len() < partitions { "at least " }
+                    (Self::with_remote((size.bytes(), size.tiered.values().map(|(remote, _)| remote).sum())))
+                }
                 None => { "–" }
             }
         }
@@ -46,6 +63,7 @@ impl TopicSize {
 
 /// Returns the sizes of topics, each given with its partition count. `None` if the principal may not see sizes.
 pub(crate) async fn sizes_of(
+    console: &Console,
     requester: &Requester,
     topics: &[(&str, usize)],
 ) -> Option<HashMap<String, TopicSize>> {
@@ -80,6 +98,14 @@ pub(crate) async fn sizes_of(
             size.on_disk += replica;
         }
     }
+    if console.node.has_remote_logs() {
+        let only = if let [(name, _)] = topics { Some((*name).to_owned()) } else { None };
+        for log in console.node.remote_storage(only).await.unwrap_or_default().logs {
+            if let Some(size) = sizes.get_mut(&log.topic) {
+                size.tiered.insert(log.partition, (log.remote_bytes, log.total_bytes.max(log.remote_bytes)));
+            }
+        }
+    }
     Some(sizes)
 }
 
@@ -88,8 +114,16 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_size_counts_both_tiers() {
+        let size =
+            TopicSize { partitions: [(0, 10)].into(), on_disk: 30, tiered: [(Some(0), (500, 510))].into() };
+        assert_eq!(TopicSize::shown(Some(&size), 1).0, "510 B <small>(500 B remote)</small>");
+        assert_eq!(size.of_partition(0), Some((510, 500)));
+    }
+
+    #[test]
     fn a_partial_size_says_so() {
-        let size = TopicSize { partitions: [(0, 512), (2, 512)].into(), on_disk: 3072 };
+        let size = TopicSize { partitions: [(0, 512), (2, 512)].into(), on_disk: 3072, ..Default::default() };
         assert_eq!(TopicSize::shown(Some(&size), 2).0, bytes(1024));
         assert_eq!(TopicSize::shown(Some(&size), 3).0, format!("at least {}", bytes(1024)));
     }

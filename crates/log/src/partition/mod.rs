@@ -226,6 +226,11 @@ impl PartitionLog {
         state.led_since = (epoch > 0).then(|| (self.shared.clock.wall_ms(), end));
     }
 
+    /// Declares that the epoch that has just begun is the partition's first, so no batch is on its way to another leader.
+    pub fn mark_first_epoch(&self) {
+        self.lock().led_since = None;
+    }
+
     /// Returns the end of leader epoch `epoch` for OffsetForLeaderEpoch (KIP-101, KIP-279): the largest known epoch not
     /// above `epoch`, and the start offset of the next one (the log end offset for the last).
     ///

@@ -88,11 +88,13 @@ impl PartitionLog {
                 continue;
             }
             let mut has_expired = false;
-            for (most_ms, most_bytes) in total.into_iter().chain(local) {
+            for (limits, is_local) in [(total, false), (local, true)] {
+                let Some((most_ms, most_bytes)) = limits else { continue };
                 let is_over = u64::try_from(most_bytes).is_ok_and(|most| {
                     (segment.sealed || most == 0) && size.saturating_sub(segment.size) >= most
                 });
-                has_expired |= is_over || (most_ms >= 0 && self.is_old(&segment, now_ms, most_ms)?);
+                has_expired |=
+                    is_over || (most_ms >= 0 && self.is_old(&segment, now_ms, most_ms, is_local)?);
             }
             if !has_expired {
                 break;
@@ -143,15 +145,17 @@ impl PartitionLog {
     }
 
     /// Returns whether a segment's newest record is older than `retention_ms`. Without timestamps this uses the file's
-    /// modification time, which on a follower may be later than on the leader.
+    /// modification time, which on a follower may be later than on the leader. Local retention also uses it for a
+    /// timestamp in the future, which would keep all later segments on the disk.
     fn is_old(
         &self,
         segment: &super::segments::StoredSegment,
         now_ms: i64,
         retention_ms: i64,
+        is_local: bool,
     ) -> Result<bool, LogError> {
         let mut newest = self.max_timestamp_of(segment)?;
-        if newest < 0 {
+        if newest < 0 || (is_local && newest > now_ms) {
             let path = self.segment_path(segment.base);
             newest = self.shared.disk.modified_ms(&path).map_err(LogError::io("stat", path))?;
         }

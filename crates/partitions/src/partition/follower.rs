@@ -102,6 +102,12 @@ impl Partition {
             let ReplicaRole::Follower(follower) = &mut state.role else {
                 return Err(FollowerError::StaleStream { found: stream });
             };
+            let response = match response {
+                SubscriptionResponse::Stream { log_start, .. } if self.is_unconfirmed(log_start) => {
+                    SubscriptionResponse::Reset { log_start }
+                }
+                response => response,
+            };
             let mut action = follower.on_subscription_response(stream, response, &LogEpochView(&self.log))?;
             if action == FollowerAction::Stream && self.log.is_truncation_pending() {
                 // A truncation failed, for example on a full disk, and nothing can be appended until it completes.
@@ -177,12 +183,57 @@ impl Partition {
         taken
     }
 
+    /// Returns how far this replica follows its leader's local log start. A leader may lack uploaded records only because
+    /// it is a new replica, so each one applies local retention by itself. Corrupt records are not worth keeping.
+    #[cold]
+    fn followed_start_max(&self) -> i64 {
+        let tier = self
+            .tier()
+            .filter(|_| !self.log.is_damaged() && !chronik_base::mutant::is_planted("LocalStartFollowed"));
+        tier.map_or(i64::MAX, |tier| tier.start.max(tier.recovery_offset))
+    }
+
+    /// Returns whether a tiered log ends where the leader's starts, and is not known to match the uploaded records.
+    /// No subscription compares such a log.
+    fn is_unconfirmed(&self, leader_start: i64) -> bool {
+        let end = self.log.log_end_offset();
+        let tier = self.tier().filter(|_| end == leader_start && self.log.log_start_offset() < end);
+        tier.is_some_and(|tier| match tier.end == end {
+            true => self.log.epoch_at(end - 1) != Some(tier.end_epoch),
+            false => self.log.high_watermark() < end,
+        })
+    }
+
+    /// Deletes a follower's records that the remote log has lost since the leader's last message. Returns whether it did.
+    pub fn follow_remote_start(&self) -> bool {
+        let before = self.log.log_start_offset();
+        if self.remote().is_some_and(|remote| {
+            remote.kind == chronik_meta::RemoteLogKind::Tier
+                && before < remote.start.max(remote.recovery_offset)
+        }) {
+            let state = self.role.lock();
+            if let ReplicaRole::Follower(follower) = &state.role
+                && !state.is_truncating
+            {
+                let start =
+                    follower.leader_log_start().min(self.log.high_watermark()).min(self.followed_start_max());
+                // After an error, the next call tries again.
+                return start > before && self.log.delete_records(start).is_ok();
+            }
+        }
+        false
+    }
+
     /// Deletes the records that the leader has deleted, up to the high watermark.
     fn follow_log_start(&self, role: &mut ReplicaRole) -> Result<(), FollowError> {
         // Readers must never see the log start offset above the high watermark.
         self.publish(role);
         let ReplicaRole::Follower(follower) = role else { return Ok(()) };
         let log_start = follower.leader_log_start().min(self.log.high_watermark());
+        if log_start <= self.log.log_start_offset() {
+            return Ok(());
+        }
+        let log_start = log_start.min(self.followed_start_max());
         if log_start <= self.log.log_start_offset() {
             return Ok(());
         }

@@ -52,12 +52,25 @@ impl Partition {
         self.has_remote.store(remote.is_some(), Ordering::Release);
         let mirror = remote.filter(|remote| remote.kind == RemoteLogKind::Mirror);
         self.bucket_end.store(mirror.map_or(-1, |mirror| mirror.uploaded_end()), Ordering::Release);
-        // Last, so that readers can find whatever local retention then deletes.
         self.log.set_uploaded(remote.map_or(0, |remote| match remote.kind {
             // Compaction beyond the recovery point would remove values that a restore needs.
             RemoteLogKind::Snapshot => remote.recovery_offset,
-            RemoteLogKind::Tier | RemoteLogKind::Mirror => remote.uploaded_end(),
+            // Only `allow_local_retention` raises it.
+            RemoteLogKind::Tier | RemoteLogKind::Mirror => remote.uploaded_end().min(self.log.uploaded()),
         }));
+    }
+
+    /// Lets local retention delete the uploaded records, if this node has verified that it can read them remotely.
+    pub fn allow_local_retention(&self, is_store_verified: bool) {
+        if let Some(tier) = self.remote.lock().as_deref().filter(|remote| remote.kind == RemoteLogKind::Tier)
+        {
+            self.log.set_uploaded(if is_store_verified { tier.uploaded_end() } else { 0 });
+        }
+    }
+
+    /// Returns the remote log, if it has records that a replica need not keep.
+    pub(super) fn tier(&self) -> Option<RemoteLog> {
+        self.remote().filter(|remote| remote.kind == RemoteLogKind::Tier && remote.start < remote.end)
     }
 
     /// Returns the offset below which every record is uploaded or deleted.

@@ -152,6 +152,10 @@ impl Partition {
             return RoleChange::Follows;
         }
         self.log.begin_epoch(epoch);
+        // Only a restore raises the leader epoch by more than the partition epoch.
+        if now.partition_epoch == 1 && epoch > 1 {
+            self.log.mark_first_epoch();
+        }
         *role = ReplicaRole::Leader(Leader::new(LeaderStart {
             node: context.node,
             epoch,

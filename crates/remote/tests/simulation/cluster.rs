@@ -66,6 +66,7 @@ impl Simulation {
         let view = Mutex::new(model.remote);
         Leader {
             writer,
+            swept: Mutex::default(),
             partition: LeaderView {
                 simulation: self.clone(),
                 epoch,

@@ -78,14 +78,14 @@ async fn simulate(seed: u64) {
     simulation.check_remote_log().await;
     simulation.model.lock().check_no_orphans();
 
-    // The topic is deleted. The name of partition 10 starts with that of partition 1.
-    let other = format!("{}0/{:020}.manifest", directory(), 1);
+    // The topic is deleted. An object that is not ours stays.
+    let other = format!("{}/notes.txt", directory());
     {
         let mut model = simulation.model.lock();
         model.objects.insert(other.clone(), Bytes::new());
         (model.remote, model.fault_percent) = (None, 10);
     }
-    while delete_partition(&simulation, &prefix()).await.is_err() {
+    while delete_topic(&simulation, CLUSTER, TOPIC).await.is_err() {
         simulation.reap();
     }
     assert_eq!(simulation.model.lock().objects.keys().collect::<Vec<_>>(), [&other]);

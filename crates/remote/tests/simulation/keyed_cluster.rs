@@ -88,6 +88,7 @@ impl KeyedCluster {
     pub fn leader(&self) -> KeyedLeader {
         let state = self.state.lock();
         KeyedLeader {
+            swept: Mutex::default(),
             cluster: self.clone(),
             epoch: state.leader_epoch,
             view: Mutex::new(state.leader.remote),
@@ -192,7 +193,8 @@ impl KeyedCluster {
             *cut = Some(PendingCut { end: log.end, stable: log.stable(), is_awaited });
         }
         let open = log.open.clone().into_iter().collect();
-        state.attempt = Some(PartitionCut { start: log.start, end: log.end, open });
+        state.attempt =
+            Some(PartitionCut { start: log.start, end: log.end, open, ..PartitionCut::default() });
     }
 
     /// Publishes the recovery point if the remote log has reached its cut. The leader may not learn of that.
@@ -257,9 +259,9 @@ impl KeyedCluster {
             self.end_transaction();
         }
         let leader = self.leader();
-        let (mut writer, mut steps) = (leader.writer(), 0..500);
+        let (writer, mut steps) = (leader.writer(), 0..500);
         // Only compaction makes a step fail now.
-        while let Some(outcome) = leader.step(&mut writer).await.transpose() {
+        while let Some(outcome) = leader.step(&writer).await.transpose() {
             assert!(matches!(outcome, Ok(_) | Err(RemoteError::Local(_))), "{outcome:?}");
             assert!(steps.next().is_some(), "the steps do not end: {outcome:?}");
         }

@@ -37,6 +37,8 @@ impl Replica {
             bytes: log.bytes_from(log.local_start),
             recovery_offset: self.recovery_offset,
             contradicts: snapshot.is_some_and(|remote| log.diverges(remote) || is_compacted_beyond(remote)),
+            may_merge: true,
+            ..LocalLog::default()
         }
     }
 }
@@ -46,6 +48,7 @@ pub struct KeyedLeader {
     pub epoch: i32,
     /// Its metadata, which may lag.
     pub view: Mutex<Option<RemoteLog>>,
+    pub swept: Mutex<Option<u64>>,
 }
 
 impl LedPartition for KeyedLeader {
@@ -98,15 +101,13 @@ impl KeyedLeader {
     }
 
     /// Plans and executes one step, if one is due.
-    pub async fn step(&self, writer: &mut RemoteWriter) -> Result<Option<Step>, RemoteError> {
+    pub async fn step(&self, writer: &RemoteWriter) -> Result<Option<Step>, RemoteError> {
         let (simulation, remote) = (&self.cluster.simulation, self.remote());
         let (policy, wall_ms, pending_ms) =
             (*simulation.policy.lock(), simulation.wall_ms(), simulation.below(100));
         let local = self.cluster.state.lock().replica(self.epoch).observe(remote.as_ref(), pending_ms);
         let Some(step) = next_step(&policy, remote.as_ref(), &local, wall_ms) else {
-            while let Some(remote) = remote.filter(|_| writer.is_sweeping()) {
-                writer.delete_orphans(&remote).await?;
-            }
+            collect(simulation, self.cluster.prefix(), &self.swept, remote).await?;
             return Ok(None);
         };
         writer.execute(self, (step, remote.unwrap_or_default()), (&policy, &local), wall_ms).await?;
@@ -115,10 +116,10 @@ impl KeyedLeader {
 
     /// Leads until it learns that it is deposed, which may be several steps late.
     pub async fn lead(self) {
-        let (simulation, state, mut writer) = (&self.cluster.simulation, &self.cluster.state, self.writer());
+        let (simulation, state, writer) = (&self.cluster.simulation, &self.cluster.state, self.writer());
         let is_leader = || state.lock().leader_epoch == self.epoch;
         while is_leader() || simulation.below(3) > 0 {
-            let outcome = self.step(&mut writer).await;
+            let outcome = self.step(&writer).await;
             let is_current = is_leader() && *self.view.lock() == state.lock().leader.remote;
             match outcome {
                 Ok(Some(_)) => continue,

@@ -29,6 +29,7 @@ impl LedPartition for LeaderView {
         let (epoch, is_enabled) = (self.epoch, self.is_enabled);
         let response = self.simulation.request(move |model| model.commit(epoch, remote, is_enabled));
         if Mutant::DeleteBeforeCommit.is_planted() && remote.manifest > self.simulation.committed().manifest {
+            *self.view.lock() = Some(remote);
             return Ok(());
         }
         response.await.ok_or("timed out")??;
@@ -59,6 +60,7 @@ impl LedPartition for LeaderView {
 
 pub struct Leader {
     pub writer: RemoteWriter,
+    pub swept: Mutex<Option<u64>>,
     pub partition: LeaderView,
 }
 
@@ -80,19 +82,22 @@ impl Leader {
                 stable: model.end(),
                 pending_bytes,
                 pending_ms,
+                may_merge: true,
                 ..LocalLog::default()
             }
         };
         let Some(step) = next_step(&policy, remote.as_ref(), &local, wall_ms) else {
-            while let Some(remote) = remote.filter(|_| self.writer.is_sweeping()) {
-                self.writer.delete_orphans(&remote).await?;
-            }
+            collect(&simulation, prefix(), &self.swept, remote).await?;
             return Ok(None);
         };
         self.partition.is_enabled = policy.is_enabled;
         let before = remote.unwrap_or_default();
         self.partition.planned_start = Some(before.start);
         self.writer.execute(&self.partition, (step, before), (&policy, &local), wall_ms).await?;
+        let committed = *self.partition.view.lock();
+        if !matches!(step, Step::Commit(_)) {
+            collect(&simulation, prefix(), &self.swept, committed).await?;
+        }
         Ok(Some(step))
     }
 

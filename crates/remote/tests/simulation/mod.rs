@@ -46,8 +46,8 @@ use self::store::StoreSnapshot;
 use crate::mutant::Mutant;
 use crate::{
     AbortedRange, FoundRecord, LedPartition, LocalBatches, LocalLog, PartitionCut, PartitionPrefix,
-    RemoteError, RemoteRead, RemoteReader, RemoteWriter, Step, TieringPolicy, delete_partition, log_start,
-    next_step, upload_start,
+    RemoteError, RemoteRead, RemoteReader, RemoteWriter, Step, TieringPolicy, delete_topic, log_start,
+    next_step, sweep, upload_start,
 };
 
 const CACHE_BYTES: u64 = 16 << 10;
@@ -81,4 +81,20 @@ fn manifest_key(number: u64) -> String {
 
 fn read_from(offset: i64) -> RemoteRead {
     RemoteRead { offset, upper_bound: i64::MAX, max_bytes: usize::MAX, at_least_one: true }
+}
+
+/// Does the metadata leader's work, as if every committed manifest were a recovery point without a grace period.
+async fn collect(
+    store: &Simulation,
+    prefix: PartitionPrefix,
+    swept: &Mutex<Option<u64>>,
+    remote: Option<RemoteLog>,
+) -> Result<(), RemoteError> {
+    let Some(RemoteLog { manifest: manifest @ 1.., .. }) = remote else { return Ok(()) };
+    let since = swept.lock().take();
+    if since != Some(manifest) {
+        sweep(store, &prefix, since, manifest).await?;
+    }
+    *swept.lock() = Some(manifest);
+    Ok(())
 }

@@ -5,7 +5,7 @@ use super::keyed_cluster::Point;
 use super::keyed_leader::Replica;
 use super::keyed_log::{KeyedBatch, download, records_from, replay};
 use super::*;
-use crate::InheritedLog;
+use crate::{InheritedLog, RestoreOptions};
 
 const SEEDS: u64 = 16;
 const RESTORES: u8 = 3;
@@ -38,16 +38,31 @@ impl Restore {
         };
         let exported = RemoteLog { version: 1, recovery_offset: 0, ..remote };
         let prefix = PartitionPrefix::new(self.target, TOPIC, 1);
-        let mut inherited = InheritedLog::find(store, prefix, &exported, &cut, self.extends).await?;
-        inherited.create(store).await?;
+        let mut inherited = InheritedLog::find(
+            store,
+            self.source.prefix(),
+            &exported,
+            &cut,
+            RestoreOptions { extends: self.extends, reads_records: false },
+        )
+        .await?;
+        let copied = std::sync::atomic::AtomicU64::default();
+        inherited.create(store, prefix, (store.below(4) == 0).then_some(&copied)).await?;
         inherited.damage.take().map_or(Ok(inherited), Err)
     }
 
     /// Restores through the faulty store, and checks the result. Only a superseded recovery point may be rejected.
     /// Returns `None` for that, and for a restore that reports missing keys.
     async fn run(self) -> Option<ClusterState> {
+        let mut attempts = 0;
         let inherited = loop {
+            attempts += 1;
+            if attempts == 20 {
+                // A long log needs too many requests for all to succeed.
+                self.source.simulation.model.lock().fault_percent = 0;
+            }
             match self.attempt().await {
+                Err(error) if attempts > 100 => panic!("{:?} is never restored: {error}", self.point()),
                 Ok(inherited) => break inherited,
                 Err(RemoteError::Store(StoreError::Failed(_))) => {}
                 Err(RemoteError::Store(StoreError::NotFound(_))) if self.is_drill => {}

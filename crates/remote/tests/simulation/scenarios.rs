@@ -122,11 +122,11 @@ async fn retention_advances_the_start_while_the_store_is_down() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cold_read_makes_three_requests_and_a_warm_read_none() {
+async fn a_cold_read_of_a_small_segment_makes_two_requests_and_a_warm_read_none() {
     // With one segment of one block, nothing is prefetched.
     let (simulation, _) = uploaded(1).await;
     let (reader, remote) = (simulation.reader(), simulation.committed());
-    for expected in [3, 0] {
+    for expected in [2, 0] {
         simulation.model.lock().store_requests = 0;
         simulation.check_read(&reader, &remote, read_from(0)).await.unwrap();
         assert_eq!(simulation.model.lock().store_requests, expected);

@@ -25,6 +25,10 @@ impl ObjectStore for StoreSnapshot {
         panic!("a reader creates an object")
     }
 
+    fn copy(&self, _: String, _: String) -> BoxFuture<StoreResult<()>> {
+        panic!("a reader copies an object")
+    }
+
     fn delete(&self, _: Vec<String>) -> BoxFuture<StoreResult<()>> {
         panic!("a reader deletes objects")
     }
@@ -102,6 +106,12 @@ impl ObjectStore for Simulation {
 
     fn get(&self, key: String, range: Option<Range<u64>>) -> BoxFuture<StoreResult<Bytes>> {
         self.store_request(|model| get_object(&model.objects, key, range))
+    }
+
+    fn copy(&self, from: String, to: String) -> BoxFuture<StoreResult<()>> {
+        self.store_request(|model| {
+            get_object(&model.objects, from, None).map(|bytes| drop(model.objects.insert(to, bytes)))
+        })
     }
 
     fn delete(&self, mut keys: Vec<String>) -> BoxFuture<StoreResult<()>> {

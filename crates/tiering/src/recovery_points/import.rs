@@ -1,7 +1,8 @@
 //! What restores and read replicas share: choosing the source cluster, and adopting its topics.
 
 use chronik_base::Uuid;
-use chronik_meta::{Assignments, Image, RemoteLog, Topic};
+use chronik_config::{Settings, topic_setting};
+use chronik_meta::{Assignments, Configs, Image, RemoteLog, RemoteLogKind, Topic};
 use chronik_remote::RecoveryPoint;
 use chronik_status::duration;
 use chronik_store::ObjectStore;
@@ -13,12 +14,55 @@ use crate::context::TieringContext;
 const LISTED_MAX: usize = 10;
 
 /// Returns a remote log of `point` as another cluster must name it.
-pub(crate) fn source_log(point: &RecoveryPoint, topic: &Topic, index: i32) -> Option<RemoteLog> {
-    let log = point.image.remote_log(topic.id, index)?;
-    Some(RemoteLog {
-        cluster: if log.cluster.is_zero() { point.image.cluster_id() } else { log.cluster },
-        ..log
-    })
+pub(crate) fn source_log(point: &RecoveryPoint, topic: &Topic, index: i32) -> RemoteLog {
+    let log = point.image.remote_log(topic.id, index).unwrap_or_else(|| {
+        let policy = topic.configs.get("cleanup.policy").or(point.topic_defaults.get("cleanup.policy"));
+        let is_compacted = policy.is_some_and(|policy| policy.contains("compact"));
+        RemoteLog {
+            kind: if is_compacted { RemoteLogKind::Snapshot } else { RemoteLogKind::Tier },
+            ..RemoteLog::default()
+        }
+    });
+    RemoteLog { cluster: if log.cluster.is_zero() { point.image.cluster_id() } else { log.cluster }, ..log }
+}
+
+/// Returns the overrides with which a topic of `point` keeps its settings on nodes with `settings`.
+pub(crate) fn effective_configs(point: &RecoveryPoint, topic: &Topic, settings: &Settings) -> Configs {
+    let mut configs = point.topic_defaults.clone();
+    // This one depends on the size of the cluster.
+    configs.remove("min.insync.replicas");
+    configs.retain(|name, text| {
+        topic_setting(name).is_some_and(|setting| {
+            setting.parse(text).is_ok_and(|value| value != setting.default_value(settings))
+        })
+    });
+    configs.extend((*topic.configs).clone());
+    configs
+}
+
+/// Loads a cluster's latest recovery point, or its last one at or before `at_ms`.
+pub(crate) async fn point_at(
+    context: &TieringContext,
+    store: &dyn ObjectStore,
+    cluster: Uuid,
+    at_ms: Option<i64>,
+) -> Result<RecoveryPoint, String> {
+    let point = match at_ms {
+        Some(at_ms) => RecoveryPoint::nearest(store, cluster, |point| point.time_ms <= at_ms)
+            .await
+            .map_err(|error| error.to_string()),
+        None => RecoveryPoint::newest(store, cluster, 0).await.map_err(|error| {
+            format!("{error}; if it is damaged, `--at now` uses the previous recovery point")
+        }),
+    };
+    match point?.ok_or_else(|| format!("cluster {cluster} has no recovery point"))? {
+        point if at_ms.is_some_and(|at_ms| at_ms < point.time_ms) => Err(format!(
+            "no recovery point is that old: the oldest is from {} ago (--at {}). remote.deletion.delay.ms sets how long they stay",
+            duration(context.describe(&point, point.time_ms).age_ms),
+            point.time_ms
+        )),
+        point => Ok(point),
+    }
 }
 
 /// Assigns the partitions of another cluster's topic from index `first` on, with its replication factor if possible.
@@ -46,7 +90,7 @@ pub(crate) async fn choose_cluster(
 ) -> Result<Uuid, String> {
     let mut clusters = RecoveryPoint::clusters(store).await.map_err(|error| error.to_string())?;
     clusters.remove(&context.metadata.image().cluster_id());
-    let mut matching = clusters.keys().filter(|id| wanted.is_none_or(|wanted| wanted == **id));
+    let mut matching = clusters.iter().filter(|id| wanted.is_none_or(|wanted| wanted == **id));
     if let (Some(only), None) = (matching.next(), matching.next()) {
         return Ok(*only);
     }
@@ -56,7 +100,7 @@ pub(crate) async fn choose_cluster(
                 .to_owned());
     }
     let mut listed = Vec::new();
-    for id in clusters.keys().take(LISTED_MAX) {
+    for id in clusters.iter().take(LISTED_MAX) {
         listed.push(match RecoveryPoint::newest(store, *id, 0).await {
             Ok(Some(point)) => {
                 let age = duration(context.describe(&point, point.time_ms).age_ms);

@@ -4,30 +4,34 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::sync::Mutex;
-use chronik_base::{NodeId, TopicId, Transport};
-use chronik_context::node_calls::REMOTE_STORAGE;
+use chronik_base::{NodeId, TopicId, Uuid, random};
 use chronik_context::topic_names::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use chronik_log::PartitionKey;
 use chronik_meta::Image;
-use chronik_remote::PartitionCut;
 use serde::de::DeserializeOwned;
 use tokio::task::JoinSet;
 
 use crate::broker_api::PausableCoordinator;
-use crate::calls::{CutPhase, LeaderCut, RemoteStorageCall, json};
+use crate::calls::{
+    CALL_TIMEOUT, CutOptions, CutPhase, LeaderCut, LogEnds, RemoteStorageCall, StoreView, call_peer, json,
+    parse_response,
+};
 use crate::context::TieringContext;
 use crate::state::TieringState;
+use crate::uploads::{cuts, turn_off};
 
 /// The longest time for which commits are delayed. The attempt then fails.
 const PAUSE_MAX_MS: u64 = 2_000;
+/// The end of the error of a node that has paused, but whose decided commits lack markers.
+const STUCK: &str = "is loading, or cannot finish a commit";
 const DRAIN_INTERVAL: Duration = Duration::from_millis(1);
 /// How long a requested recovery point waits for fsyncs. Below `min.insync.replicas`, they commit nothing.
 const FLUSH_WAIT: Duration = Duration::from_secs(2);
-/// The timeout of a call that does not use the object store.
-const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A pause of this node's transaction coordinators.
 pub(crate) struct CommitPause {
@@ -36,13 +40,27 @@ pub(crate) struct CommitPause {
     coordinators: Vec<Arc<dyn PausableCoordinator>>,
 }
 
-/// The cuts of all partitions in `image`.
+/// How an attempt deals with delays.
+#[derive(Clone, Copy)]
+pub(crate) struct AttemptMode {
+    /// False for an operator's request, which writes no bundles, and waits for every upload.
+    pub(crate) is_scheduled: bool,
+    /// Whether partitions that hold up the point are marked as incomplete, instead of failing it.
+    pub(crate) is_lenient: bool,
+}
+
+/// The cuts of the available partitions in `image`.
 pub(crate) struct ClusterCut {
+    pub(crate) attempt: u64,
+    pub(crate) mode: AttemptMode,
+    pub(crate) time_ms: i64,
     pub(crate) image: Arc<Image>,
     pub(crate) nodes: Vec<NodeId>,
-    /// On the monotonic clock.
-    pub(crate) taken_at_ms: u64,
-    pub(crate) topics: BTreeMap<TopicId, Vec<LeaderCut>>,
+    pub(crate) reports: BTreeMap<(TopicId, i32), LeaderCut>,
+}
+
+pub(crate) fn has_offline_partition(image: &Image) -> bool {
+    image.topics().any(|topic| topic.partitions.iter().any(|(_, partition)| partition.leader < 0))
 }
 
 /// This node's side of the calls between nodes: it runs the phases of a cut, and makes the other nodes run them.
@@ -50,39 +68,66 @@ pub(crate) struct Participant {
     context: Arc<TieringContext>,
     state: Arc<TieringState>,
     paused: Mutex<Option<CommitPause>>,
+    /// Whether an attempt has waited in vain for transactions, since a partition went offline.
+    pub(crate) has_blocked_transactions: AtomicBool,
 }
 
 impl Participant {
     pub(crate) fn new(context: &Arc<TieringContext>, state: &Arc<TieringState>) -> Arc<Self> {
-        Arc::new(Self { context: context.clone(), state: state.clone(), paused: Mutex::default() })
+        Arc::new(Self {
+            context: context.clone(),
+            state: state.clone(),
+            paused: Mutex::default(),
+            has_blocked_transactions: AtomicBool::new(false),
+        })
     }
 
     /// Runs all phases.
     ///
     /// # Errors
     /// A partition has no leader, or leadership has changed meanwhile.
-    pub(crate) async fn cut(self: &Arc<Self>, attempt: u64) -> Result<ClusterCut, String> {
-        let before = self.context.metadata.image();
-        let mut nodes = BTreeSet::new();
+    pub(crate) async fn cut(self: &Arc<Self>, mode: AttemptMode) -> Result<ClusterCut, String> {
+        let (attempt, time_ms, before) =
+            (random::u64(), self.context.node.wall_ms(), self.context.metadata.image());
+        let (mut nodes, mut options) =
+            (BTreeSet::new(), CutOptions { bundles: mode.is_scheduled, has_stuck_transactions: false });
         for topic in before.topics() {
             for (index, partition) in topic.partitions.iter() {
-                if partition.leader < 0 {
-                    return Err(format!("{}-{index} has no leader", topic.name));
+                match partition.leader {
+                    leader @ 0.. => _ = nodes.insert(leader),
+                    _ if mode.is_lenient => {
+                        options.has_stuck_transactions |= &*topic.name == TRANSACTIONS_TOPIC
+                    }
+                    _ => return Err(format!("{}-{index} has no leader", topic.name)),
                 }
-                nodes.insert(partition.leader);
             }
         }
         let nodes: Vec<NodeId> = nodes.into_iter().collect();
+        let may_be_stuck = mode.is_lenient && self.context.upgraded_nodes().is_ok();
+        let is_offline = has_offline_partition(&before);
+        options.has_stuck_transactions |=
+            self.has_blocked_transactions.fetch_and(is_offline, Ordering::Relaxed)
+                && is_offline
+                && may_be_stuck;
         let (mut reports, mut failure) = (BTreeMap::new(), None);
+        if options.has_stuck_transactions && !may_be_stuck {
+            return Err(format!("a partition of {TRANSACTIONS_TOPIC} has no leader"));
+        }
         for phase in [CutPhase::Pause, CutPhase::Offsets, CutPhase::Records, CutPhase::Resume] {
             if failure.is_some() && phase != CutPhase::Resume {
                 continue;
             }
-            for (_, result) in
-                self.call_all::<Vec<LeaderCut>>(&nodes, &RemoteStorageCall::Cut { attempt, phase }).await
-            {
+            let results = self
+                .call_all::<Vec<LeaderCut>>(&nodes, &RemoteStorageCall::Cut { attempt, phase, options })
+                .await;
+            for (_, result) in results {
                 match result {
-                    Ok(cuts) => reports.extend(cuts.into_iter().map(|cut| ((cut.topic, cut.partition), cut))),
+                    Ok(cuts) => {
+                        reports.extend(cuts.into_iter().map(|cut| ((Uuid(cut.topic), cut.partition), cut)))
+                    }
+                    Err(error) if may_be_stuck && error.ends_with(STUCK) => {
+                        options.has_stuck_transactions = true
+                    }
                     Err(error) => failure = failure.or(Some(error)),
                 }
             }
@@ -90,23 +135,34 @@ impl Participant {
         failure.map_or(Ok(()), Err)?;
         // Any leader that reported may have been deposed, and a partition may have been created.
         self.context.metadata.quorum().catch_up().await.map_err(|error| error.to_string())?;
-        let (image, mut topics) = (self.context.metadata.image(), BTreeMap::new());
+        let image = self.context.metadata.image();
         for topic in image.topics() {
-            let cuts = topic.partitions.iter().map(|(index, partition)| {
-                let report = reports
-                    .remove(&(topic.id.0, index))
-                    .filter(|report| report.epoch == partition.leader_epoch);
-                report.ok_or_else(|| {
-                    format!("the leader of {}-{index} has changed, or is not ready", topic.name)
-                })
-            });
-            topics.insert(topic.id, cuts.collect::<Result<_, _>>()?);
+            for (index, partition) in topic.partitions.iter() {
+                let earlier = before.topic_by_id(&topic.id).and_then(|topic| topic.partitions.get(index));
+                let is_valid = match reports.get(&(topic.id, index)) {
+                    Some(report) => report.epoch == partition.leader_epoch,
+                    // A coordinator that has not paused may have committed a whole transaction between two cuts.
+                    None if &*topic.name == TRANSACTIONS_TOPIC && partition.leader >= 0 => false,
+                    None => {
+                        mode.is_lenient
+                            && earlier.is_some_and(|earlier| earlier.leader_epoch == partition.leader_epoch)
+                    }
+                };
+                if !is_valid {
+                    return Err(format!("the leader of {}-{index} has changed, or is not ready", topic.name));
+                }
+            }
         }
-        Ok(ClusterCut { image, nodes, taken_at_ms: self.context.node.now_ms(), topics })
+        Ok(ClusterCut { attempt, mode, time_ms, image, nodes, reports })
     }
 
     /// Runs one phase on this node.
-    pub(crate) async fn run_phase(&self, attempt: u64, phase: CutPhase) -> Result<Vec<LeaderCut>, String> {
+    async fn run_phase(
+        &self,
+        attempt: u64,
+        phase: CutPhase,
+        options: CutOptions,
+    ) -> Result<Vec<LeaderCut>, String> {
         let uploader = self.state.uploader()?;
         match phase {
             CutPhase::Pause => self.pause(attempt).await.map(|()| Vec::new()),
@@ -120,14 +176,7 @@ impl Participant {
                     // A new leader does not know the high watermark yet.
                     for partition in topic.partitions().filter(|partition| partition.latest().is_ok()) {
                         let Some(epoch) = partition.led_epoch() else { continue };
-                        let (cut, is_awaited) = uploader.cut(partition, epoch, attempt);
-                        cuts.push(LeaderCut {
-                            topic: topic.id.0,
-                            partition: partition.index,
-                            epoch,
-                            cut,
-                            is_awaited,
-                        });
+                        cuts.push(cuts::cut(uploader, partition, epoch, attempt, options));
                     }
                 }
                 Ok(cuts)
@@ -147,7 +196,7 @@ impl Participant {
             while !coordinator.has_finished_commits() {
                 if self.context.node.now_ms() + PAUSE_MAX_MS / 2 >= until_ms {
                     return Err(format!(
-                        "a transaction coordinator on node {} is loading, or cannot finish a commit",
+                        "a transaction coordinator on node {} {STUCK}",
                         self.context.node.id
                     ));
                 }
@@ -166,13 +215,11 @@ impl Participant {
         for coordinator in pause.into_iter().flat_map(|pause| pause.coordinators) {
             coordinator.pause_commits(0);
             let (key, epoch) = coordinator.leadership();
-            let cut = PartitionCut::default();
             reports.push(LeaderCut {
                 topic: key.topic_id.0,
                 partition: key.partition,
                 epoch,
-                cut,
-                is_awaited: false,
+                ..LeaderCut::default()
             });
         }
         match has_lasted || reports.is_empty() {
@@ -194,14 +241,50 @@ impl Participant {
         self.context.replicas.storage().wait_until_flushed(&waiting, FLUSH_WAIT).await;
     }
 
-    /// Responds to a call that the metadata leader makes to every node.
+    async fn store_view(&self, key: String) -> Result<Option<StoreView>, String> {
+        let Ok(store) = self.state.uploader().map(|uploader| &uploader.store) else { return Ok(None) };
+        let (sees_probe, cluster) = (store.has(key).await?, self.context.metadata.image().cluster_id());
+        Ok(Some(StoreView { sees_probe, is_verified: store.is_writable(), origin: store.origin(cluster) }))
+    }
+
+    async fn log_ends(&self, topics: &[[u8; 16]]) -> Result<LogEnds, String> {
+        self.context.metadata.quorum().catch_up().await.map_err(|error| error.to_string())?;
+        let topics =
+            Vec::from_iter(topics.iter().filter_map(|id| self.context.replicas.topics().by_id(Uuid(*id))));
+        let led =
+            topics.iter().flat_map(|topic| topic.partitions()).filter(|partition| partition.is_leader());
+        Ok(led.map(|one| (one.key().topic_id.0, one.index, one.local_log().log_end_offset())).collect())
+    }
+
+    /// Responds to a call that any node may get.
     pub(crate) async fn respond(&self, call: RemoteStorageCall) -> Result<Bytes, String> {
         match call {
-            RemoteStorageCall::Cut { attempt, phase } => json(&self.run_phase(attempt, phase).await),
-            RemoteStorageCall::Published { attempt } => {
-                json(&self.state.uploader().map(|uploader| uploader.on_published(attempt)))
+            RemoteStorageCall::Cut { attempt, phase, options } => {
+                json(&self.run_phase(attempt, phase, options).await)
             }
-            RemoteStorageCall::Sync => Err("only the publisher writes recovery points".to_owned()),
+            RemoteStorageCall::Published { attempt } => {
+                json(&self.state.uploader().map(|uploader| cuts::on_published(uploader, attempt)))
+            }
+            RemoteStorageCall::Sync
+            | RemoteStorageCall::Preserve { .. }
+            | RemoteStorageCall::Purge
+            | RemoteStorageCall::RestoreTopic(_) => Err("this call is for the metadata leader".to_owned()),
+            RemoteStorageCall::Bundle { attempt, number } => {
+                json(&cuts::write_bundles(self.state.uploader()?, attempt, number).await)
+            }
+            RemoteStorageCall::Undeleted { attempt } => {
+                json(&self.state.uploader().map(|uploader| cuts::undeleted(uploader, attempt)))
+            }
+            RemoteStorageCall::Probe { key } => json(&self.store_view(key).await),
+            RemoteStorageCall::LocalStart { topic, partition } => json(
+                &turn_off::local_start(&self.context, PartitionKey { topic_id: Uuid(topic), partition })
+                    .await,
+            ),
+            RemoteStorageCall::LogEnds { topics } => json(&self.log_ends(&topics).await),
+            RemoteStorageCall::Change { id, change } => {
+                json(&self.state.uploader().and_then(|uploader| uploader.request(id, change)))
+            }
+            RemoteStorageCall::Claim => json(&self.state.uploader()?.store.claim(&self.context).await),
             RemoteStorageCall::Flush => {
                 self.flush_led_partitions().await;
                 json(&Ok::<(), String>(()))
@@ -213,7 +296,7 @@ impl Participant {
     }
 
     /// Calls a node, which may be this one.
-    pub(crate) fn call<T: DeserializeOwned + Send + 'static>(
+    fn call<T: DeserializeOwned + Send + 'static>(
         self: &Arc<Self>,
         node: NodeId,
         call: &RemoteStorageCall,
@@ -221,17 +304,10 @@ impl Participant {
     ) -> chronik_base::BoxFuture<Result<T, String>> {
         let (this, call) = (self.clone(), call.clone());
         Box::pin(async move {
-            let response = match node == this.context.node.id {
-                true => this.respond(call).await?,
-                false => this
-                    .context
-                    .peers
-                    .call(node, REMOTE_STORAGE, json(&call)?, timeout)
-                    .await
-                    .map_err(|error| error.to_string())?,
-            };
-            serde_json::from_slice(&response)
-                .map_err(|error| format!("node {node} sent an invalid response: {error}"))?
+            match node == this.context.node.id {
+                true => parse_response(node, &this.respond(call).await?),
+                false => call_peer(&this.context, node, &call, timeout).await,
+            }
         })
     }
 
@@ -241,9 +317,18 @@ impl Participant {
         nodes: &[NodeId],
         call: &RemoteStorageCall,
     ) -> Vec<(NodeId, Result<T, String>)> {
+        self.call_all_within(nodes, call, CALL_TIMEOUT).await
+    }
+
+    pub(crate) async fn call_all_within<T: DeserializeOwned + Send + 'static>(
+        self: &Arc<Self>,
+        nodes: &[NodeId],
+        call: &RemoteStorageCall,
+        timeout: Duration,
+    ) -> Vec<(NodeId, Result<T, String>)> {
         let mut calls = JoinSet::new();
         for &node in nodes {
-            let response = self.call(node, call, CALL_TIMEOUT);
+            let response = self.call(node, call, timeout);
             calls.spawn(async move { (node, response.await) });
         }
         let mut results = calls.join_all().await;

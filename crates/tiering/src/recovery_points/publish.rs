@@ -1,33 +1,26 @@
 //! Writes a recovery point in each `remote.upload.interval.ms` in which the cluster has changed.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use chronik_base::random;
-use chronik_config::FeaturesUpgrade;
-use chronik_meta::{Image, MetaError, REMOTE_LOG_LEVEL};
+use chronik_meta::Image;
 use chronik_remote::RecoveryPoint;
-use chronik_status::RecoveryPointStatus;
+use chronik_status::{RecoveryPointStatus, count};
 
-use super::participant::{ClusterCut, Participant};
+use super::completion::PendingPoint;
+use super::participant::{AttemptMode, Participant};
 use super::read_replica::ReadReplica;
 use super::report::Reporter;
-use crate::calls::RemoteStorageCall;
-use crate::context::{TICK, TieringContext};
+use crate::calls::{LEADER_TIMEOUT, RemoteStorageCall, on_leader};
+use crate::context::{INTERVAL_MIN_MS, TICK, TieringContext, incomplete_partitions};
 use crate::state::{RecoveryProgress, TieringState};
 use crate::uploads::Uploader;
 
-/// The shortest interval. The delay after a failure doubles from this up to [`BACKOFF_MAX_MS`].
-const INTERVAL_MIN_MS: u64 = 1_000;
+/// The delay after a failure doubles up to this.
 const BACKOFF_MAX_MS: u64 = 30_000;
-/// Recovery points are overdue after two intervals and this.
-const GRACE_MS: u64 = 60_000;
-/// An attempt waits this long for its uploads, or for one interval.
-const UPLOAD_WAIT_MS: u64 = 20 * 60_000;
-const UPLOAD_POLL: Duration = Duration::from_millis(50);
-/// How long a requested recovery point is retried after failures such as an election, and how long it may take.
-const SYNC_RETRY_MS: u64 = 5_000;
-const SYNC_TIMEOUT: Duration = Duration::from_secs(600);
+/// How long attempts fail, as during an election, before a point goes on without the unavailable partitions.
+const STRICT_MS: u64 = 5_000;
+/// How long a requested recovery point is retried.
+const SYNC_RETRY_MS: u64 = 8_000;
 
 /// Writes recovery points, on the metadata leader.
 pub(crate) struct Publisher {
@@ -55,32 +48,44 @@ impl Publisher {
         })
     }
 
-    fn interval_ms(&self) -> u64 {
-        self.context.settings.fixed.remote_upload_interval_ms.max(INTERVAL_MIN_MS)
-    }
-
     pub(crate) async fn publish_while_leader(&self, uploader: &Uploader) {
-        let (mut due_ms, mut backoff_ms) = (None, INTERVAL_MIN_MS);
+        let (mut due_ms, mut backoff_ms, mut failing_since_ms) = (None, INTERVAL_MIN_MS, None::<u64>);
+        let mut seen = self.context.metadata.image();
         while self.context.is_leader() {
             let (image, now_ms) = (self.context.metadata.image(), self.context.node.now_ms());
+            if self.state.deletion_delay_ms() == Some(0) && has_deleted_logs(&seen, &image) {
+                // The latest point keeps their objects.
+                due_ms = due_ms.map(|_| now_ms);
+            }
             if uploader.store.is_writable() && due_ms.is_none_or(|due_ms| due_ms <= now_ms) {
                 self.state.progress.lock().current_at_ms.get_or_insert(now_ms);
+                let mode = AttemptMode {
+                    is_scheduled: true,
+                    is_lenient: failing_since_ms.is_some_and(|since| now_ms >= since + STRICT_MS),
+                };
                 let outcome = match due_ms {
                     None => self.first_delay_ms(uploader, &image).await,
-                    Some(_) => self.publish(uploader).await.map(|_| self.interval_ms()),
+                    Some(_) => self.publish(uploader, mode).await.map(|_| self.context.interval_ms()),
                 };
                 due_ms = Some(match outcome {
                     Ok(delay_ms) => {
-                        backoff_ms = INTERVAL_MIN_MS;
+                        let latest = self.state.latest.lock().await;
+                        let still_fails = latest
+                            .as_ref()
+                            .is_some_and(|point| point.cuts.values().flatten().any(|cut| cut.incomplete));
+                        (backoff_ms, failing_since_ms) =
+                            (INTERVAL_MIN_MS, failing_since_ms.filter(|_| still_fails));
                         now_ms.saturating_add(delay_ms)
                     }
                     Err(error) => {
-                        self.report_delay(error, false);
+                        self.state.report_delay(error, false);
+                        failing_since_ms.get_or_insert(now_ms);
                         backoff_ms = BACKOFF_MAX_MS.min(2 * backoff_ms);
-                        self.context.node.now_ms() + backoff_ms.min(self.interval_ms())
+                        self.context.node.now_ms() + backoff_ms.min(self.context.interval_ms())
                     }
                 });
             }
+            seen = image;
             tokio::time::sleep(TICK).await;
         }
     }
@@ -89,67 +94,33 @@ impl Publisher {
     async fn first_delay_ms(&self, uploader: &Uploader, image: &Image) -> Result<u64, String> {
         let mut latest = self.state.latest.lock().await;
         *latest = uploader.store.own_recovery_point(&self.context.metadata).await?;
-        self.state.progress.lock().point =
-            latest.as_ref().map(|point| self.context.describe(point, point.time_ms));
+        if let Some(point) = &*latest {
+            self.state.note_point(point, point.time_ms);
+        }
         let since =
             latest.as_ref().map(|point| point.time_ms).or(image.topics().map(|topic| topic.created).min());
         let elapsed_ms =
             since.and_then(|since| u64::try_from(self.context.node.wall_ms().saturating_sub(since)).ok());
-        Ok(self.interval_ms().saturating_sub(elapsed_ms.unwrap_or(0)))
-    }
-
-    /// Records why the next recovery point is not written yet. That becomes a problem once it is overdue.
-    fn report_delay(&self, delay: String, waits_for_transactions: bool) {
-        let mut progress = self.state.progress.lock();
-        let waited_ms = progress.current_at_ms.map_or(0, |at| self.context.node.now_ms().saturating_sub(at));
-        if waited_ms > self.interval_ms().saturating_mul(2).saturating_add(GRACE_MS) {
-            let problem = format!(
-                "recovery points are overdue, and compaction of tiered topics waits for them: {delay}"
-            );
-            if self.state.problem.lock().replace(problem).is_none() {
-                tracing::warn!(error = %delay, waited_ms, "recovery points are overdue");
-            }
-        }
-        (progress.delay, progress.waits_for_transactions) = (Some(delay), waits_for_transactions);
+        Ok(self.context.interval_ms().saturating_sub(elapsed_ms.unwrap_or(0)))
     }
 
     /// See [`crate::RemoteStorage::sync`].
     pub(crate) async fn sync(&self) -> Result<RecoveryPointStatus, String> {
         self.state.uploader()?;
-        match self.context.metadata.quorum().leader() {
-            Some(leader) if leader == self.context.node.id => self.sync_here().await,
-            Some(leader) => self.participant.call(leader, &RemoteStorageCall::Sync, SYNC_TIMEOUT).await,
-            None => Err("the cluster has no metadata leader: see `chronik cluster status`".to_owned()),
-        }
+        on_leader(&self.context, RemoteStorageCall::Sync, || self.sync_here()).await
     }
 
     pub(crate) async fn sync_here(&self) -> Result<RecoveryPointStatus, String> {
-        let (uploader, until_ms) = (self.state.uploader()?, self.context.node.now_ms() + SYNC_RETRY_MS);
+        let uploader = self.state.uploader()?;
         if let Some(source) = &self.context.settings.fixed.remote_storage_follow {
             let followed =
-                tokio::time::timeout(SYNC_TIMEOUT, self.read_replica.follow(uploader, source)).await;
-            return followed.map_err(|_| format!("timed out after {} s", SYNC_TIMEOUT.as_secs()))?;
+                tokio::time::timeout(LEADER_TIMEOUT, self.read_replica.follow(uploader, source)).await;
+            return followed.map_err(|_| format!("timed out after {} s", LEADER_TIMEOUT.as_secs()))?;
         }
-        let running = Vec::from_iter(
-            self.context.metadata.image().brokers().filter(|broker| !broker.fenced).map(|broker| broker.id),
-        );
-        // The cut reports a leader that is unreachable.
-        self.participant.call_all::<()>(&running, &RemoteStorageCall::Flush).await;
-        let attempts = async {
-            // The object may have been lost.
-            *self.state.latest.lock().await = None;
-            loop {
-                match self.publish(uploader).await {
-                    Err(_) if self.context.node.now_ms() < until_ms => tokio::time::sleep(TICK).await,
-                    outcome => return outcome,
-                }
-            }
-        };
-        let published = tokio::time::timeout(SYNC_TIMEOUT, attempts).await.map_err(|_| {
-            let delay = self.state.progress.lock().delay.clone().unwrap_or_default();
-            format!("timed out after {} s: {delay}", SYNC_TIMEOUT.as_secs())
-        })?;
-        let point = published?.ok_or("the cluster has no topics, so it writes no recovery point")?;
+        let point = self
+            .publish_now(uploader)
+            .await?
+            .ok_or("the cluster has no topics, so it writes no recovery point")?;
         self.reporter.check_latest_objects(uploader).await.map_err(|error| {
             format!(
                 "recovery point {} is written, but a restore may not find all records: {error}",
@@ -159,90 +130,97 @@ impl Publisher {
         Ok(point)
     }
 
-    /// Returns `None` for a cluster that has never had a topic, which a restore should not offer.
-    async fn publish(&self, uploader: &Uploader) -> Result<Option<RecoveryPointStatus>, String> {
-        let mut latest = self.state.latest.lock().await;
-        uploader.store.writable().await?;
-        let mut status = None;
-        if latest.is_some() || self.context.metadata.image().topic_count() > 0 {
-            // The number is chosen before the cut, so a deposed leader cannot publish an older cut as the latest.
-            if latest.is_none() {
-                *latest = uploader.store.own_recovery_point(&self.context.metadata).await?;
+    /// Writes a point without bundles. It is an error if that is incomplete.
+    pub(crate) async fn publish_now(
+        &self,
+        uploader: &Uploader,
+    ) -> Result<Option<RecoveryPointStatus>, String> {
+        // The cut reports a leader that is unreachable.
+        self.participant.call_all::<()>(&self.context.running_nodes(), &RemoteStorageCall::Flush).await;
+        let attempts = async {
+            // The object may have been lost.
+            *self.state.latest.lock().await = None;
+            let mut failing_since_ms = None;
+            loop {
+                let failed_ms =
+                    failing_since_ms.map_or(0, |since| self.context.node.now_ms().saturating_sub(since));
+                match self
+                    .publish(
+                        uploader,
+                        AttemptMode { is_scheduled: false, is_lenient: failed_ms >= STRICT_MS },
+                    )
+                    .await
+                {
+                    Err(_) if failed_ms < SYNC_RETRY_MS && self.context.is_leader() => {
+                        tokio::time::sleep(TICK).await
+                    }
+                    outcome => return outcome,
+                }
+                failing_since_ms.get_or_insert(self.context.node.now_ms());
             }
-            let (attempt, time_ms) = (random::u64(), self.context.node.wall_ms());
-            let cut = self.participant.cut(attempt).await?;
-            let uploaded = self.wait_for_uploads(&cut).await?;
-            let image = cut.image.exported(&uploaded);
-            let cuts = cut.topics.into_iter().filter(|(id, _)| image.topic_by_id(id).is_some());
-            let cuts = cuts
-                .map(|(id, reports)| (id, reports.into_iter().map(|report| report.cut).collect()))
-                .collect();
-            let number = latest.as_ref().map_or(0, |point| point.number).saturating_add(1);
-            let point = RecoveryPoint { number, time_ms, position: uploaded.position(), image, cuts };
-            // After a restart or an election, the new position is what distinguishes this cluster from earlier copies.
-            let epoch = |point: &RecoveryPoint| point.position.map(|position| position.digest);
-            if latest.as_ref().is_none_or(|last| !last.is_equivalent(&point) || epoch(last) != epoch(&point))
-            {
-                *latest = None;
-                point.publish(&*uploader.store.objects()).await.map_err(|error| error.to_string())?;
-                *latest = Some(point);
-            }
-            // A node that misses this learns of the next one.
-            self.participant.call_all::<()>(&cut.nodes, &RemoteStorageCall::Published { attempt }).await;
-            status = latest.as_ref().map(|point| self.context.describe(point, time_ms));
+        };
+        let outcome = tokio::time::timeout(LEADER_TIMEOUT, attempts).await;
+        let delay = self.state.progress.lock().delay.clone().unwrap_or_default();
+        match outcome.map_err(|_| format!("timed out after {} s: {delay}", LEADER_TIMEOUT.as_secs()))?? {
+            Some(point) if point.incomplete_partitions > 0 => Err(delay),
+            point => Ok(point),
         }
-        let current_at_ms = Some(self.context.node.now_ms());
-        *self.state.progress.lock() =
-            RecoveryProgress { point: status.clone(), current_at_ms, ..RecoveryProgress::default() };
-        *self.state.problem.lock() = None;
-        Ok(status)
     }
 
-    /// Returns an image in which the remote logs reach the cut.
-    async fn wait_for_uploads(&self, cut: &ClusterCut) -> Result<Arc<Image>, String> {
-        let all = cut
-            .topics
-            .iter()
-            .flat_map(|(id, cuts)| (0..).zip(cuts).map(move |(index, cut)| (*id, index, cut)));
-        let mut waiting: Vec<_> = all.filter(|(.., report)| report.is_awaited).collect();
-        while self.context.is_leader() {
-            let (image, mut behind) = (self.context.metadata.image(), Vec::new());
-            for (id, index, report) in waiting {
-                let (Some(topic), Some(before)) = (image.topic_by_id(&id), cut.image.topic_by_id(&id)) else {
-                    continue;
-                };
-                // Only this leader ends a segment at the cut, and only with these settings.
-                let epoch = topic.partitions.get(index).map(|partition| partition.leader_epoch);
-                if epoch != Some(report.epoch) || topic.configs != before.configs {
-                    return Err(format!("the leader or the settings of {}-{index} have changed", topic.name));
-                }
-                if image.remote_log(id, index).is_none_or(|remote| remote.uploaded_end() < report.cut.end) {
-                    behind.push((id, index, report));
-                }
-            }
-            let Some((id, index, report)) = behind.first() else { return Ok(image) };
-            let is_manual = self.context.settings.fixed.features_upgrade == FeaturesUpgrade::Manual;
-            if is_manual && image.level() < REMOTE_LOG_LEVEL {
-                return Err(MetaError::Held { level: image.level(), needed: REMOTE_LOG_LEVEL }.to_string());
-            }
-            let name = image.topic_by_id(id).map_or("", |topic| &topic.name);
-            let hint = match report.cut.open.is_empty() {
-                true => "",
-                false => ", where transactions were open (`chronik transaction list`)",
-            };
-            self.report_delay(
-                format!("waiting for the upload of {name}-{index} up to offset {}{hint}", report.cut.end),
-                !report.cut.open.is_empty(),
-            );
-            // Records that retention deletes before their upload never arrive.
-            if self.context.node.now_ms()
-                > cut.taken_at_ms.saturating_add(self.interval_ms().max(UPLOAD_WAIT_MS))
-            {
-                return Err(self.state.progress.lock().delay.clone().unwrap_or_default());
-            }
-            waiting = behind;
-            tokio::time::sleep(UPLOAD_POLL).await;
+    /// Returns `None` for a cluster that has never had a topic, which a restore should not offer.
+    pub(crate) async fn publish(
+        &self,
+        uploader: &Uploader,
+        mode: AttemptMode,
+    ) -> Result<Option<RecoveryPointStatus>, String> {
+        let Self { context, state, participant, .. } = self;
+        let mut latest = state.latest.lock().await;
+        uploader.store.writable().await?;
+        // The number is chosen before the cut, so a deposed leader cannot publish an older cut as the latest.
+        if latest.is_none() {
+            *latest = uploader.store.own_recovery_point(&context.metadata).await?;
         }
-        Err("the metadata leader has changed".to_owned())
+        let (image, mut status) = (context.metadata.image(), None);
+        if latest.is_some() || image.topic_count() > 0 || image.has_remote_logs() {
+            let cut = participant.cut(mode).await?;
+            let (attempt, time_ms, nodes) = (cut.attempt, cut.time_ms, cut.nodes.clone());
+            let point = PendingPoint { context, state, participant, previous: latest.as_ref(), cut }
+                .complete()
+                .await?;
+            // After a restart or an election, the new position is what distinguishes this cluster from earlier copies.
+            let epoch = |point: &RecoveryPoint| point.position.map(|position| position.digest);
+            let point =
+                match latest.take().filter(|last| last.is_equivalent(&point) && epoch(last) == epoch(&point))
+                {
+                    Some(last) => latest.insert(last),
+                    None => {
+                        point.publish(&*uploader.store.objects()).await.map_err(|error| error.to_string())?;
+                        latest.insert(point)
+                    }
+                };
+            // A node that misses this learns of the next one.
+            participant.call_all::<()>(&nodes, &RemoteStorageCall::Published { attempt }).await;
+            let described = status.insert(state.note_point(point, time_ms));
+            if let Some(first) = incomplete_partitions(point).next() {
+                let lacking = count(described.incomplete_partitions, "partition", "partitions");
+                let delay = format!(
+                    "recovery point {} is written, but may lack records of {lacking}, such as {first}: see `chronik cluster status`",
+                    point.number
+                );
+                state.report_delay(delay, false);
+                return Ok(status);
+            }
+        }
+        let current_at_ms = Some(context.node.now_ms());
+        *state.progress.lock() =
+            RecoveryProgress { point: status.clone(), current_at_ms, ..RecoveryProgress::default() };
+        *state.problem.lock() = None;
+        Ok(status)
     }
+}
+
+/// Returns whether a topic with remote logs was deleted between two images.
+fn has_deleted_logs(before: &Image, after: &Image) -> bool {
+    let is_deleted = |topic| after.topic_by_id(&topic).is_none() && before.topic_by_id(&topic).is_some();
+    after.topic_count() < before.topic_count() && after.remote_logs().any(|((topic, _), _)| is_deleted(topic))
 }

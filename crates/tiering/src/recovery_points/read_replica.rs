@@ -1,16 +1,19 @@
 //! Keeps a read replica's topics equal to the tiered topics in another cluster's latest recovery point.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_base::Uuid;
-use chronik_context::topic_names::{is_internal, is_tiered};
+use chronik_base::{Uuid, mutant};
+use chronik_context::topic_names::{SCHEMAS_TOPIC, is_internal, is_tiered};
 use chronik_meta::{Command, Image, ImportedPartition, ImportedTopic, RemoteLog, RemoteLogKind, Topic};
-use chronik_remote::RecoveryPoint;
+use chronik_remote::{PartitionCut, RecoveryPoint};
 use chronik_status::RecoveryPointStatus;
 
-use super::import::{assign, choose_cluster, source_log};
-use crate::broker_api::TieringBroker;
+use super::collector::forget;
+use super::import::{assign, choose_cluster, effective_configs, source_log};
+use super::participant::Participant;
+use crate::calls::{LogEnds, RemoteStorageCall};
 use crate::context::{COMMANDS_MAX, TieringContext};
 use crate::state::TieringState;
 use crate::uploads::Uploader;
@@ -23,21 +26,40 @@ fn is_mirrored(topic: &Topic) -> bool {
     !is_internal(&topic.name) && is_tiered(&topic.name, &topic.configs)
 }
 
+/// Returns a mirror that ends where no transaction was open at the cut of recovery point `number`.
+fn mirror_of(source: RemoteLog, cut: &PartitionCut, number: u64, reads_bundles: bool) -> RemoteLog {
+    let mut log = RemoteLog { kind: RemoteLogKind::Mirror, version: 1, ..source };
+    if let Some(tail) = cut.tail.filter(|tail| reads_bundles && tail.end() > source.end) {
+        if source.start >= source.end {
+            (log.manifest, log.start) = (0, cut.start);
+        }
+        (log.version, log.end, log.max_timestamp) =
+            (number.saturating_add(1), tail.end(), log.max_timestamp.max(tail.max_timestamp()));
+    }
+    if !mutant::is_planted("MirrorPassesCut") {
+        log.end = log.end.min(cut.stable());
+    }
+    log
+}
+
 /// Returns the command that brings a mirror up to date, unless it is.
 fn import(
-    broker: &dyn TieringBroker,
+    context: &TieringContext,
     image: &Image,
     point: &RecoveryPoint,
     topic: &Topic,
 ) -> Result<Option<Command>, String> {
     let known = image.topic_by_id(&topic.id).map_or(0, |known| known.partitions.len());
-    let mut added =
-        if known < topic.partitions.len() { assign(broker, image, topic, known)? } else { Vec::new() }
-            .into_iter();
+    let mut added = if known < topic.partitions.len() {
+        assign(&*context.broker, image, topic, known)?
+    } else {
+        Vec::new()
+    }
+    .into_iter();
     let mut partitions = Vec::new();
-    for (index, _) in topic.partitions.iter() {
-        let source = source_log(point, topic, index).unwrap_or_default();
-        let log = Some(RemoteLog { kind: RemoteLogKind::Mirror, ..source });
+    for (index, cut) in (0..).zip(point.cuts.get(&topic.id).into_iter().flatten()) {
+        let source = source_log(point, topic, index);
+        let log = Some(mirror_of(source, cut, point.number, context.has_bundle_format()));
         let is_new = usize::try_from(index).is_ok_and(|index| index >= known);
         if is_new || image.remote_log(topic.id, index) != log {
             let replicas = if is_new { added.next().unwrap_or_default() } else { Vec::new() };
@@ -51,7 +73,11 @@ fn import(
         }
     }
     // A read replica uploads nothing, and a mirror has no local records.
-    let mut configs = (*topic.configs).clone();
+    let mut configs = if known == 0 {
+        effective_configs(point, topic, &context.settings.now().settings)
+    } else {
+        Default::default()
+    };
     configs.retain(|name, _| !name.starts_with("remote.") && !name.starts_with("local.retention."));
     let imported = ImportedTopic {
         name: topic.name.to_string(),
@@ -67,11 +93,16 @@ fn import(
 pub(crate) struct ReadReplica {
     context: Arc<TieringContext>,
     state: Arc<TieringState>,
+    participant: Arc<Participant>,
 }
 
 impl ReadReplica {
-    pub(crate) fn new(context: &Arc<TieringContext>, state: &Arc<TieringState>) -> Arc<Self> {
-        Arc::new(Self { context: context.clone(), state: state.clone() })
+    pub(crate) fn new(
+        context: &Arc<TieringContext>,
+        state: &Arc<TieringState>,
+        participant: &Arc<Participant>,
+    ) -> Arc<Self> {
+        Arc::new(Self { context: context.clone(), state: state.clone(), participant: participant.clone() })
     }
 
     pub(crate) async fn follow_while_leader(&self, uploader: &Uploader, source: &str) {
@@ -128,8 +159,55 @@ impl ReadReplica {
         let point = latest.as_ref().ok_or("the recovery point has just been deleted")?;
         let status = self.context.describe(point, point.time_ms);
         self.state.progress.lock().point = Some(status.clone());
+        let image = self.context.metadata.image();
+        let own = point
+            .image
+            .topics()
+            .filter(|topic| is_mirrored(topic))
+            .filter_map(|topic| image.topic(&topic.name));
+        let own = Vec::from_iter(own.filter(|own| !image.is_mirror(own.id)));
+        for topic in own {
+            self.delete_if_unused(topic).await;
+        }
         self.mirror(point).await?;
+        forget(&self.context, |_, log| log.kind == RemoteLogKind::Mirror).await?;
         Ok(status)
+    }
+
+    /// Deletes a topic without settings and records, as a consumer creates when it subscribes before the mirror exists.
+    /// After any failure the topic stays, which [`ReadReplica::mirror`] reports.
+    async fn delete_if_unused(&self, topic: &Topic) {
+        // This rejects all writes, so that none is lost between the last check and the deletion.
+        const SEAL: (&str, &str) = ("max.message.bytes", "0");
+        let metadata = &self.context.metadata;
+        let seal = |value: Option<&str>| {
+            vec![Command::AlterTopicConfigs {
+                topic: topic.id,
+                changes: vec![(SEAL.0.to_owned(), value.map(str::to_owned))],
+            }]
+        };
+        let is_sealed = topic.configs.get(SEAL.0).is_some_and(|value| value == SEAL.1);
+        let is_automatic = topic.configs.len() == usize::from(is_sealed) || &*topic.name == SCHEMAS_TOPIC;
+        if !is_automatic || (!is_sealed && !self.is_empty(topic).await) {
+            return;
+        }
+        let is_closed = metadata.commit(seal(Some(SEAL.1))).await.iter().all(Result::is_ok);
+        if is_closed && self.is_empty(topic).await {
+            tracing::info!(topic = %topic.name, "replacing an unused topic with its mirror");
+            metadata.commit(vec![Command::DeleteTopic { id: topic.id }]).await;
+        } else {
+            metadata.commit(seal(None)).await;
+        }
+    }
+
+    async fn is_empty(&self, topic: &Topic) -> bool {
+        let call = RemoteStorageCall::LogEnds { topics: vec![topic.id.0] };
+        let results = self.participant.call_all::<LogEnds>(&self.context.running_nodes(), &call).await;
+        BTreeSet::from_iter(
+            results.into_iter().flat_map(|(_, ends)| ends.unwrap_or_default()).filter(|(.., end)| *end == 0),
+        )
+        .len()
+            == topic.partitions.len()
     }
 
     /// Applies as much as possible, and returns the first failure.
@@ -152,7 +230,7 @@ impl ReadReplica {
                     topic.name
                 )),
                 Err(error) if more > 0 => Err(error),
-                _ => import(&*self.context.broker, &image, point, topic),
+                _ => import(&self.context, &image, point, topic),
             };
             promised += if command.is_ok() { more } else { 0 };
             match command {

@@ -74,10 +74,19 @@ impl Reporter {
             all.recovery_point = all.recovery_point.or(status.recovery_point);
             all.recovery_point_delay = all.recovery_point_delay.or(status.recovery_point_delay);
             all.waits_for_transactions |= status.waits_for_transactions;
+            if status.deletion_delay_ms.is_some() {
+                (all.deletion_delay_ms, all.restorable_since_ms) =
+                    (status.deletion_delay_ms, status.restorable_since_ms);
+                (all.deleted_topics, all.deleted_topics_omitted) =
+                    (status.deleted_topics, status.deleted_topics_omitted);
+            }
+            all.notices.extend(status.notices);
             all.nodes.extend(status.nodes);
             all.logs.extend(status.logs);
         }
         all.nodes.sort_by_key(|node| node.node_id);
+        all.notices.sort();
+        all.notices.dedup();
         all.logs = merged(all.logs.into_iter());
         Ok(all)
     }
@@ -87,7 +96,7 @@ impl Reporter {
         let image = self.context.metadata.image();
         let mut due = image
             .remote_logs()
-            .filter(|(_, remote)| remote.start < remote.end)
+            .filter(|((topic, _), remote)| remote.start < remote.end && image.topic_by_id(topic).is_some())
             .collect::<Vec<_>>()
             .into_iter();
         let mut running = JoinSet::new();
@@ -161,7 +170,7 @@ impl Reporter {
                     );
                     let checked = checked.await.map_err(|error| error.to_string())?;
                     if !checked.damaged.is_empty() {
-                        // The leader may have deleted them meanwhile. Uploads delete only manifests.
+                        // They may have been replaced meanwhile.
                         self.context.metadata.quorum().catch_up().await.map_err(|error| error.to_string())?;
                         let is_appended = |now: &chronik_meta::RemoteLog| {
                             now.manifest == remote.manifest
@@ -172,6 +181,9 @@ impl Reporter {
                         if !current().as_ref().is_some_and(is_appended) {
                             continue;
                         }
+                    }
+                    if let Some((first, ..)) = checked.damaged.first() {
+                        self.state.uploader()?.store.reader.note_failure(&prefix, remote.start.max(*first));
                     }
                     response.segments += checked.segments;
                     response.other_clusters.extend(checked.other_clusters.iter().map(|id| id.to_hex()));

@@ -1,25 +1,21 @@
 //! Turns an empty cluster into a successor of the one that wrote a recovery point.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use chronik_base::{NodeId, Uuid};
-use chronik_context::topic_names::{OFFSETS_TOPIC, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC, is_tiered};
-use chronik_log::PartitionKey;
-use chronik_meta::{Command, ImportedPartition, ImportedTopic, RemoteLog, Topic};
-use chronik_partitions::prefix_of;
-use chronik_remote::{InheritedLog, PartitionCut, RecoveryPoint, RemoteError};
-use chronik_status::{RestoreRequest, RestoreResponse, RestoredPartition, RestoredRecords};
-use chronik_store::ObjectStore;
-use tokio::task::JoinSet;
+use chronik_context::topic_names::{OFFSETS_TOPIC, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC};
+use chronik_meta::{Command, Configs, ImportedTopic, Topic};
+use chronik_remote::RecoveryPoint;
+use chronik_status::{RemoteNotice, RestoreRequest, RestoreResponse};
 
-use super::import::{assign, choose_cluster, replication_factor, source_log};
+use super::import::{choose_cluster, effective_configs, point_at, replication_factor};
+use super::inherit::Inheritance;
 use super::report::Reporter;
-use crate::context::{COMMANDS_MAX, CONCURRENCY, TieringContext};
+use crate::context::{COMMANDS_MAX, TieringContext};
 use crate::state::TieringState;
 
-/// The source may have used later leader epochs and producer ids after the recovery point.
-const EPOCH_MARGIN: i32 = 1_000;
+/// The source may have used later producer ids after the recovery point.
 const PRODUCER_ID_MARGIN: i64 = 1 << 30;
 const START_OVER: &str =
     "stop the nodes, delete their data directories, and start them again while no client can connect";
@@ -57,10 +53,7 @@ impl Restorer {
         }
         let store = uploader.store.objects();
         let source = choose_cluster(&self.context, &*store, wanted, "--cluster-id").await?;
-        let point = RecoveryPoint::newest(&*store, source, 0).await.map_err(|error| {
-            format!("{error}; if it is damaged, delete it to use the previous recovery point")
-        })?;
-        let point = point.ok_or("the recovery point has just been deleted")?;
+        let point = point_at(&self.context, &*store, source, request.at_ms).await?;
         let image = self.context.metadata.image();
         // The audit topic may exist already.
         let is_restored = |topic: &&Arc<Topic>| {
@@ -68,47 +61,46 @@ impl Restorer {
                 && (self.context.settings.fixed.audit_topic.as_deref() != Some(&topic.name)
                     || image.topic(&topic.name).is_none())
         };
-        let topics: Vec<_> = point.image.topics().filter(is_restored).collect();
+        let topics: Vec<_> = point.image.topics().filter(is_restored).cloned().collect();
         let count = topics.iter().map(|topic| topic.partitions.len()).sum();
         let limit = self.context.settings.now().config.max_partitions_per_node;
         self.context.broker.check_room(&image, 0, count, limit)?;
-        let mut logs = inherit_all(&store, image.cluster_id(), &point, &topics, &request).await?;
+        let RestoreRequest { dry_run, skip_damaged, at_ms, .. } = request;
+        let inheritance = Inheritance {
+            store,
+            cluster: image.cluster_id(),
+            copy: None,
+            extends: at_ms.is_none(),
+            dry_run,
+            skip_damaged,
+        };
+        let (mut imports, partitions) = inheritance.run(&self.context, &point, &topics).await?;
+        let mut cluster_configs = Configs::clone(image.default_broker_configs());
+        cluster_configs.extend(Configs::clone(point.image.default_broker_configs()));
+        let settings = self.context.settings.now().settings.with_dynamic(&cluster_configs, &Configs::new());
+        for (import, topic) in imports.iter_mut().zip(&topics) {
+            import.configs = effective_configs(&point, topic, &settings);
+        }
+        let unknown_defaults = point.topic_defaults.is_empty().then(|| RemoteNotice {
+what: "version 0.2.0 wrote this recovery point, without its nodes' topic defaults, so this cluster's retention applies".to_owned(),
+action: "restore into nodes with the source's log.retention settings".to_owned(),
+});
 
         let security = point.image.security();
-        let mut response = RestoreResponse {
+        let response = RestoreResponse {
             done: !request.dry_run,
             cluster_id: image.cluster_id().to_string(),
             recovery_point: self.context.describe(&point, point.time_ms),
             users: security.credentials().map(|(user, ..)| user).collect::<BTreeSet<_>>().len() as u64,
             acls: security.acls().len() as u64,
             quotas: security.quotas().len() as u64,
-            ..RestoreResponse::default()
+            topics_with_fewer_replicas: topics
+                .iter()
+                .filter(|topic| replication_factor(topic) > image.data_node_count())
+                .count() as u64,
+            warnings: self.context.acl_notice(&point.image).into_iter().chain(unknown_defaults).collect(),
+            partitions,
         };
-        let mut imports = Vec::new();
-        for topic in topics {
-            response.topics_with_fewer_replicas +=
-                u64::from(replication_factor(topic) > image.data_node_count());
-            let mut partitions = Vec::new();
-            for ((index, before), replicas) in
-                topic.partitions.iter().zip(assign(&*self.context.broker, &image, topic, 0)?)
-            {
-                let Some((log, epoch, restored)) =
-                    logs.remove(&PartitionKey { topic_id: topic.id, partition: index })
-                else {
-                    continue;
-                };
-                let leader_epoch = before.leader_epoch.max(epoch).saturating_add(EPOCH_MARGIN);
-                partitions.push(ImportedPartition {
-                    index,
-                    replicas,
-                    leader_epoch,
-                    log: (log.uploaded_end() > 0).then_some(log),
-                });
-                response.partitions.push(restored);
-            }
-            let (name, configs) = (topic.name.to_string(), (*topic.configs).clone());
-            imports.push(ImportedTopic { name, id: topic.id, created: topic.created, configs, partitions });
-        }
         if response.done {
             self.commit_restore(&point, imports).await?;
             tracing::info!(%source, recovery_point = point.number, partitions = count, "restored the cluster from the object store");
@@ -194,90 +186,5 @@ impl Restorer {
             }
         }
         Ok(())
-    }
-}
-
-/// Returns each partition's remote log in `cluster`, the highest leader epoch of its records, and its report.
-async fn inherit_all(
-    store: &Arc<dyn ObjectStore>,
-    cluster: Uuid,
-    point: &RecoveryPoint,
-    topics: &[&Arc<Topic>],
-    request: &RestoreRequest,
-) -> Result<BTreeMap<PartitionKey, (RemoteLog, i32, RestoredPartition)>, String> {
-    let mut due = topics
-        .iter()
-        .flat_map(|topic| {
-            (0..)
-                .zip(point.cuts.get(&topic.id).into_iter().flatten())
-                .map(move |(index, cut)| (*topic, index, cut))
-        })
-        .collect::<Vec<_>>()
-        .into_iter();
-    let RestoreRequest { dry_run, skip_damaged, .. } = *request;
-    let (mut running, mut all) = (JoinSet::new(), BTreeMap::new());
-    loop {
-        for (topic, index, cut) in due.by_ref().take(CONCURRENCY - running.len()) {
-            let (store, topic, cut, source) =
-                (store.clone(), topic.clone(), cut.clone(), source_log(point, topic, index));
-            running.spawn(async move {
-                let key = PartitionKey { topic_id: topic.id, partition: index };
-                let is_tiered = is_tiered(&topic.name, &topic.configs);
-                let inherit = async {
-                    let Some(source) = source.filter(|source| is_tiered && source.manifest > 0) else {
-                        return Ok(InheritedLog::empty(cut.end));
-                    };
-                    // Later commits could point beyond the records.
-                    let extends = &*topic.name != OFFSETS_TOPIC;
-                    let mut log =
-                        InheritedLog::find(&*store, prefix_of(cluster, key), &source, &cut, extends).await?;
-                    if !dry_run {
-                        log.create(&*store).await?;
-                    }
-                    Ok::<_, RemoteError>(log)
-                };
-                let inherited = inherit
-                    .await
-                    .map_err(|error| format!("{}-{index}: {error}; nothing was restored", topic.name))?;
-                if let Some(error) = inherited.damage.as_ref().filter(|_| !skip_damaged) {
-                    return Err(format!(
-                        "{}-{index}: {error}; nothing was restored. Put the object back or, if it is lost or its topic \
-                         was deleted, restore such partitions without records with --skip-damaged",
-                        topic.name
-                    ));
-                }
-                let (start, end) = (inherited.log.start, inherited.log.uploaded_end());
-                if !(PartitionCut { start, end, open: Vec::new() }).is_valid() {
-                    return Err(format!(
-                        "{}-{index}: its manifest has the offsets {start} to {end}; nothing was restored. Delete it, and \
-                         restore with --skip-damaged",
-                        topic.name
-                    ));
-                }
-                let restored_end = if inherited.log.bytes > 0 { inherited.log.end } else { 0 };
-                let records = match source.map_or(0, |source| source.uploaded_end()) {
-                    _ if inherited.damage.is_some() => RestoredRecords::Missing,
-                    _ if !is_tiered => RestoredRecords::NotTiered,
-                    _ if inherited.may_lack_keys => RestoredRecords::Partial,
-                    uploaded if uploaded.max(restored_end).max(cut.start) < cut.end => {
-                        RestoredRecords::Partial
-                    }
-                    _ => RestoredRecords::Complete,
-                };
-                let log = inherited.log;
-                let restored = RestoredPartition {
-                    topic: topic.name.to_string(),
-                    partition: index,
-                    start_offset: log.start,
-                    end_offset: log.end,
-                    next_offset: log.uploaded_end(),
-                    aborted_transactions: cut.open.len() as u64,
-                    records,
-                };
-                Ok::<_, String>((key, (log, inherited.leader_epoch, restored)))
-            });
-        }
-        let Some(done) = running.join_next().await else { return Ok(all) };
-        all.extend([done.map_err(|error| error.to_string())??]);
     }
 }

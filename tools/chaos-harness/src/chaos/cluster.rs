@@ -72,7 +72,8 @@ impl Cluster {
             command.args(arguments(mode, number, &addresses));
             command.args(secured.iter().flat_map(|secured| secured.settings(number)));
             command.args(bucket.iter().flat_map(Bucket::settings));
-            Node::new(&command, address, &home_of(home, number))
+            let create = if bucket.is_some() { Node::with_two_dirs } else { Node::new };
+            create(&command, address, &home_of(home, number))
         };
         let nodes = (1..).zip(&addresses).map(node).collect::<Result<_>>()?;
         let console =

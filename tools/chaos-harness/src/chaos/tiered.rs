@@ -56,6 +56,7 @@ impl Bucket {
             ("--remote-storage-url", &*self.url()),
             ("--remote-segment-bytes", "131072"),
             ("--remote-upload-interval-ms", "2000"),
+            ("--remote-deletion-delay-ms", "10000"),
             ("--remote-cache-bytes", "16777216"),
             ("--log-retention-check-interval-ms", "500"),
             // `chronik storage sync` is an HTTP write, and nodes in network namespaces are not on loopback.

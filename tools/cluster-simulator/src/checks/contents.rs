@@ -6,7 +6,7 @@ use chronik_status::VerifyRequest;
 use crate::clients::connection::{Reply, SimulatedClient};
 use crate::clients::consumer::{EARLIEST, LATEST, fetch, list_offset};
 use crate::history::LogEntry;
-use crate::host::trace::{OrFail, ensure};
+use crate::host::trace::ensure;
 use crate::plan::{PartitionId, Topic};
 use crate::world::{World, eventually};
 
@@ -80,18 +80,13 @@ pub async fn check(world: &'static World) {
     }
     world.history.borrow().check_transactions();
     if world.plan.is_tiered {
-        eventually(60_000, async || check_bucket(world).await).await;
+        world.with_storage(check_bucket).await;
     }
 }
 
 /// The bucket gets a complete recovery point, and all listed objects are intact.
-async fn check_bucket(world: &World) -> Result<(), String> {
-    let (run, broker) = world.machine(world.any_node()).serving().or_fail("a healthy node is not serving");
-    let verified = run.call("verifying the bucket", async move {
-        broker.remote_storage().sync().await?;
-        broker.remote_storage().status(None).await?;
-        broker.remote_storage().verify(VerifyRequest { read_records: true, ..Default::default() }).await
-    });
-    let damaged = verified.await.or_fail("a healthy node has exited")?.damaged;
+async fn check_bucket(storage: std::sync::Arc<chronik_broker::RemoteStorage>) -> Result<(), String> {
+    storage.sync().await?;
+    let damaged = storage.verify(VerifyRequest { read_records: true, ..Default::default() }).await?.damaged;
     if damaged.is_empty() { Ok(()) } else { Err(format!("the bucket is damaged: {damaged:?}")) }
 }

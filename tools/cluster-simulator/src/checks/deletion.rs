@@ -56,8 +56,14 @@ pub async fn check(world: &'static World) {
                 return Err(format!("node {} keeps {name} of a deleted topic", machine.id));
             }
         }
-        let bucket = world.bucket.0.lock();
-        let left = bucket.objects.keys().find(|key| key.split('/').count() > 3 && is_deleted(key));
+        if world.plan.deletion_delay_ms > 60_000 {
+            world.with_storage(|storage| async move { storage.purge().await }).await;
+        }
+        let bucket = world.bucket.state.lock();
+        let left = bucket
+            .objects
+            .keys()
+            .find(|key| key.ends_with(".bundle") || (key.split('/').count() > 3 && is_deleted(key)));
         left.map_or(Ok(()), |key| Err(format!("the bucket keeps {key} of a deleted topic")))
     })
     .await;

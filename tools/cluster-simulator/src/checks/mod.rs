@@ -1,5 +1,6 @@
 //! The invariants that need more than the clients' [history](crate::history).
 
+pub mod backups;
 pub mod contents;
 pub mod deletion;
 pub mod health;

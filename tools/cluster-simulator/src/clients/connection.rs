@@ -187,10 +187,10 @@ impl SimulatedClient {
         let frame = concat(&request_frame(version, 1, None, request)).split_off(4);
         let (machine, context) = (self.world.machine(node), connection.clone());
         let delivery = spawn(async move {
-            sleep_until(arrival_us(CLIENTS, node)).await;
+            sleep_until(arrival_us(CLIENTS, machine.host)).await;
             let (run, broker) = machine.serving()?;
             let response = run.call(R::KEY.name(), serve(broker, context, frame)).await?;
-            sleep_until(arrival_us(node, CLIENTS)).await;
+            sleep_until(arrival_us(machine.host, CLIENTS)).await;
             Some(response)
         });
         let Some(Ok(Some(mut response))) = timeout(REQUEST_TIMEOUT_MS, delivery).await else {

@@ -47,11 +47,23 @@ pub async fn fetch(
     offset: i64,
     is_committed: bool,
 ) -> Reply<FetchedEntries> {
+    let fetched =
+        fetch_unchecked(client, node, (partition.topic.name(), partition.index), offset, is_committed)
+            .await?;
+    client.world.history.borrow_mut().on_fetch(partition, &fetched);
+    Ok(fetched)
+}
+
+pub async fn fetch_unchecked(
+    client: &mut SimulatedClient,
+    node: NodeId,
+    (topic, partition): (&str, i32),
+    offset: i64,
+    is_committed: bool,
+) -> Reply<FetchedEntries> {
     let partition_max_bytes = pick(&[500, 5_000, 50_000]);
-    let wanted =
-        message!(FetchPartition { partition: partition.index, fetch_offset: offset, partition_max_bytes });
-    let topics =
-        vec![message!(FetchTopic { topic: partition.topic.name().into(), partitions: vec![wanted] })];
+    let wanted = message!(FetchPartition { partition, fetch_offset: offset, partition_max_bytes });
+    let topics = vec![message!(FetchTopic { topic: topic.into(), partitions: vec![wanted] })];
     let request = message!(FetchRequest {
         max_wait_ms: 300,
         min_bytes: 1,
@@ -76,7 +88,6 @@ pub async fn fetch(
         fetched.entries.extend(entries.map(|(at, entry)| (at, entry, is_visible)));
         fetched.offsets.end = batch.header().next_offset();
     }
-    client.world.history.borrow_mut().on_fetch(partition, &fetched);
     Ok(fetched)
 }
 

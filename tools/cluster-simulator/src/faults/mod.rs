@@ -1,5 +1,6 @@
 //! The episodes of faults. Each begins with a healthy cluster, and ends its faults before it returns.
 
+mod backups;
 mod data_loss;
 mod idle;
 mod leadership;
@@ -42,6 +43,12 @@ pub async fn run(world: &'static World, episode: Episode) {
         Episode::DamagedReplicas => data_loss::damage_replicas(world).await,
         Episode::LostDisk => data_loss::lose_disk(world).await,
         Episode::RestoredDisk => data_loss::restore_disk(world).await,
+        Episode::Restore if chance(25) => backups::follow(world).await,
+        Episode::Restore => backups::restore(world).await,
+        Episode::Ownership if chance(33) => backups::copy_cluster(world).await,
+        Episode::Ownership if chance(50) => backups::recover(world).await,
+        Episode::Ownership => backups::wrong_store(world).await,
+        Episode::TurnOff => backups::turn_off(world).await,
         Episode::LastReplica => data_loss::last_replica(world).await,
     }
 }
@@ -58,7 +65,7 @@ async fn storm(world: &'static World, events: u64) {
         let (machine, ms) =
             (world.machine(world.any_node()), within(if chance(50) { 10..600 } else { 600..5_000 }));
         match within(0..20) {
-            0 => world.bucket.0.lock().failing_until_us = after_ms(2 * ms),
+            0 => world.bucket.state.lock().failing_until_us = after_ms(2 * ms),
             1..8 => running.push(spawn(operator::act(world))),
             _ => {
                 running.push(spawn(pick(&NodeFault::ALL).inject(world, machine, pick(&machine.volumes), ms)))

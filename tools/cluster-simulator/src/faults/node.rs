@@ -81,7 +81,10 @@ impl NodeFault {
             Pause => {
                 machine.serving().into_iter().for_each(|(run, _)| run.process.paused_until_us.set(until_us))
             }
-            ClockJump => machine.clock_skew_ms.store(within(0..20_000) as i64 - 10_000, Ordering::Relaxed),
+            ClockJump => {
+                world.has_clock_jumped.set(true);
+                machine.clock_skew_ms.store(within(0..20_000) as i64 - 10_000, Ordering::Relaxed);
+            }
             Isolation => {
                 for other in world.nodes() {
                     network::block(node, other, ms);

@@ -92,12 +92,16 @@ pub fn disconnect(node: NodeId, has_power: bool) {
     routes.into_iter().for_each(|(from, to)| reset(from, to));
 }
 
-/// A node's access to the network.
+/// Each cluster has a network of its own, whose hosts are numbered from a multiple of this.
+pub const HOSTS_PER_CLUSTER: NodeId = 10;
+
+/// A host's access to the network of its cluster.
 pub struct Interface(pub NodeId);
 
 impl PeerNetwork for Interface {
     fn connect(&self, address: SocketAddr) -> BoxFuture<io::Result<Box<dyn PeerStream>>> {
-        let (from, to) = (self.0, NodeId::from(address.port() - FIRST_PORT));
+        let (from, to) =
+            (self.0, self.0 - self.0 % HOSTS_PER_CLUSTER + NodeId::from(address.port() - FIRST_PORT));
         Box::pin(async move {
             sleep_until(arrival_us(from, to)).await;
             sleep_until(arrival_us(to, from)).await;
@@ -107,7 +111,7 @@ impl PeerNetwork for Interface {
             let listener = listener.ok_or(io::ErrorKind::ConnectionRefused)?;
             let (output, input) = (Pipe::new(from, to), Pipe::new(to, from));
             let accepted = MemoryStream { input: output.clone(), output: input.clone() };
-            let _ = listener.send((Box::new(accepted), address_of(from)));
+            let _ = listener.send((Box::new(accepted), address_of(from % HOSTS_PER_CLUSTER)));
             Ok(Box::new(MemoryStream { input, output }) as Box<dyn PeerStream>)
         })
     }

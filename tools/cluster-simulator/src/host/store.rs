@@ -16,7 +16,11 @@ use super::{chance, trace, within};
 type Objects = BTreeMap<String, Vec<u8>>;
 
 #[derive(Clone, Default)]
-pub struct Bucket(pub Arc<Mutex<BucketState>>);
+pub struct Bucket {
+    pub state: Arc<Mutex<BucketState>>,
+    /// The id of a cluster whose objects must not be changed through this handle, in hex.
+    pub protected: Option<String>,
+}
 
 #[derive(Default)]
 pub struct BucketState {
@@ -26,6 +30,21 @@ pub struct BucketState {
 }
 
 impl Bucket {
+    /// Returns another bucket with the same objects.
+    pub fn duplicate(&self) -> Self {
+        let other = Self::default();
+        other.state.lock().objects = self.state.lock().objects.clone();
+        other
+    }
+
+    fn check_change(&self, key: &str) {
+        let is_protected = self
+            .protected
+            .as_ref()
+            .is_some_and(|cluster| key.contains(cluster) && !key.starts_with("probe-"));
+        trace::ensure!(!is_protected, "a node that does not own {key} changes it");
+    }
+
     fn request<T: Send + 'static>(
         &self,
         execute: impl FnOnce(&mut Objects) -> Result<T, StoreError> + Send + 'static,
@@ -34,13 +53,13 @@ impl Bucket {
         Box::pin(async move {
             bucket.transmit().await?;
             trace::record(b"store");
-            let result = counting(false, || execute(&mut bucket.0.lock().objects));
+            let result = counting(false, || execute(&mut bucket.state.lock().objects));
             bucket.transmit().await.and(result)
         })
     }
 
     async fn transmit(&self) -> Result<(), StoreError> {
-        let is_failing = now_us() < self.0.lock().failing_until_us;
+        let is_failing = now_us() < self.state.lock().failing_until_us;
         sleep_ms(within(if is_failing && chance(20) { 200..3_000 } else { 1..15 })).await;
         if is_failing && chance(50) { Err(StoreError::Failed("simulated outage".to_owned())) } else { Ok(()) }
     }
@@ -48,6 +67,7 @@ impl Bucket {
 
 impl ObjectStore for Bucket {
     fn create(&self, key: String, parts: Vec<Bytes>) -> BoxFuture<Result<(), StoreError>> {
+        self.check_change(&key);
         self.request(move |objects| {
             let bytes = parts.concat();
             let is_same = *objects.entry(key.clone()).or_insert_with(|| bytes.clone()) == bytes;
@@ -63,7 +83,17 @@ impl ObjectStore for Bucket {
         })
     }
 
+    fn copy(&self, from: String, to: String) -> BoxFuture<Result<(), StoreError>> {
+        self.check_change(&to);
+        self.request(move |objects| {
+            let bytes = objects.get(&from).cloned().ok_or(StoreError::NotFound(from))?;
+            objects.insert(to, bytes);
+            Ok(())
+        })
+    }
+
     fn delete(&self, keys: Vec<String>) -> BoxFuture<Result<(), StoreError>> {
+        keys.iter().for_each(|key| self.check_change(key));
         self.request(move |objects| {
             keys.iter().for_each(|key| drop(objects.remove(key)));
             Ok(())

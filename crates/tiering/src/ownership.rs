@@ -1,0 +1,288 @@
+//! Verifies that this node sees its cluster's object store, and that the cluster is no copy of another. Until then, the
+//! node writes and deletes no records there, and local retention keeps the uploaded ones.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use chronik_base::{NodeId, mutant, random};
+use chronik_remote::{PartitionPrefix, RecoveryPoint, RemoteError};
+use chronik_store::StoreError;
+
+use crate::calls::{CALL_TIMEOUT, RemoteStorageCall, StoreView, call_peer};
+use crate::context::{TICK, TieringContext, concurrently};
+use crate::origin::DirectoryOrigin;
+use crate::recovered::lost_topics;
+use crate::store::TieredStore;
+
+/// The delay after a failed check doubles up to this.
+const RETRY_MAX: Duration = Duration::from_secs(4);
+/// How long other nodes may take to start before their silence is reported.
+const SILENCE_MS: u64 = 15_000;
+/// How often the owner looks for a challenge, and how long the challenger waits for that.
+const WATCH_INTERVAL: Duration = Duration::from_secs(10);
+const CHALLENGE_WAIT: Duration = Duration::from_secs(25);
+/// How often a verified node checks the latest recovery point again.
+const RECHECK_MS: u64 = 60_000;
+/// How long the topics that a recovery has lost can be restored, whatever the grace period is.
+const HOLD_MS: i64 = 24 * 3_600_000;
+const PROBE: Bytes = Bytes::from_static(b"chronik probe");
+
+const IS_COPY: &str = "this cluster runs on a copy of its data directories, so it writes nothing to the bucket; stop \
+    its nodes and give it its own id with `chronik cluster new-id` or, if the original is gone for good, run `chronik \
+    storage claim`";
+
+/// Repeats the checks until they pass, and then watches for changes. Ends at shutdown.
+pub(crate) async fn run(store: Arc<TieredStore>, weak: Weak<TieringContext>) {
+    let (mut retry, mut known, mut recheck_at_ms) = (TICK, 0, RECHECK_MS);
+    while let Some(context) = weak.upgrade().filter(|context| !context.node.is_closing()) {
+        let check = OwnershipCheck { store: &store, context: &context };
+        let step = async {
+            if store.is_writable() {
+                check.respond_to_challenge().await;
+                if context.node.now_ms() >= recheck_at_ms {
+                    (known, recheck_at_ms) = (check.recheck(known).await, context.node.now_ms() + RECHECK_MS);
+                }
+                return;
+            }
+            let problem = check.verify().await.err();
+            retry = if problem.is_some() { RETRY_MAX.min(2 * retry) } else { TICK };
+            if let (None, Some(error)) =
+                (std::mem::replace(&mut *store.problem.lock(), problem.clone()), problem)
+            {
+                tracing::warn!(%error, "failed to verify the object store; uploads and local retention wait");
+            }
+        };
+        tokio::select! {
+            () = step => {}
+            () = context.node.closing() => return,
+        }
+        drop(context);
+        let wait = if store.is_writable() { WATCH_INTERVAL } else { retry };
+        let _ = tokio::time::timeout(wait, store.needs_check.notified()).await;
+    }
+}
+
+/// The other nodes' responses to a probe. A node of version 0.2.0, or without a store, has no view.
+type PeerViews = Vec<(NodeId, Result<Option<StoreView>, String>)>;
+
+/// Returns the origin of the cluster's directories if this node has its store, or `None` if too few nodes responded.
+/// The cluster's store is that of its verified nodes or, without any, that of a majority.
+fn judge(own: DirectoryOrigin, peers: &PeerViews) -> Result<Option<DirectoryOrigin>, String> {
+    let views = || peers.iter().filter_map(|(node, view)| Some((*node, (*view.as_ref().ok()?)?)));
+    let agreeing = 1 + peers
+        .iter()
+        .filter(|(_, view)| view.as_ref().is_ok_and(|view| view.is_none_or(|view| view.sees_probe)))
+        .count();
+    let is_confirmed =
+        2 * agreeing > 1 + peers.len() || views().any(|(_, view)| view.sees_probe && view.is_verified);
+    match views().find(|(_, view)| !view.sees_probe && (view.is_verified || !is_confirmed)) {
+        Some((node, _)) if !mutant::is_planted("StoresNotCompared") => Err(format!(
+            "this node's object store is not that of node {node}: give every node the same remote.storage.url and \
+             endpoint, and for file:// one shared file system"
+        )),
+        Some(_) => Ok(Some(own)),
+        None => Ok(is_confirmed.then(|| views().map(|(_, view)| view.origin).fold(own, Ord::min))),
+    }
+}
+
+struct OwnershipCheck<'a> {
+    store: &'a TieredStore,
+    context: &'a Arc<TieringContext>,
+}
+
+impl OwnershipCheck<'_> {
+    /// Makes the store writable if all checks pass. It is no error that the cluster is still starting.
+    async fn verify(&self) -> Result<(), String> {
+        let Self { store, context } = *self;
+        store.probe().await.map_err(|error| error.to_string())?;
+        let image = context.metadata.image();
+        if let Some(mirror) = image.topics().find(|topic| image.is_mirror(topic.id)) {
+            return Err(format!(
+                "topic {} is a mirror, so this cluster is a read replica: set remote.storage.follow, or delete the mirrors",
+                mirror.name
+            ));
+        }
+        // The cluster id and the history come with the registration.
+        if image.broker(context.node.id).is_none_or(|broker| broker.incarnation != context.node.incarnation) {
+            return Ok(());
+        }
+        let Some(origin) = self.compare_with_peers().await? else { return Ok(()) };
+        let predecessor = self.recovered_point().await?;
+        if predecessor.is_none() {
+            self.check_contents().await?;
+        }
+        match origin {
+            _ if mutant::is_planted("CopyOwnsBucket") => {}
+            DirectoryOrigin::Copy => return Err(IS_COPY.to_owned()),
+            DirectoryOrigin::Uncertain if self.is_owner_running().await? => {
+                // A node of this cluster may have passed meanwhile.
+                match self.compare_with_peers().await? {
+                    None => return Ok(()),
+                    Some(DirectoryOrigin::Original) => {}
+                    Some(_) => {
+                        store.record_place(context, true);
+                        return Err(format!("the original is still running: {IS_COPY}"));
+                    }
+                }
+            }
+            _ => {}
+        }
+        if let Some(point) = predecessor {
+            let held_until_ms = match lost_topics(&point, &image).next() {
+                Some(_) => context.node.wall_ms() + HOLD_MS,
+                None => point.held_until_ms,
+            };
+            let point = RecoveryPoint {
+                held_until_ms,
+                number: point.number + 1,
+                position: image.position(),
+                ..point
+            };
+            point.publish(&*store.objects()).await.map_err(|error| error.to_string())?;
+        }
+        store.record_place(context, false);
+        store.set_writable(true);
+        Ok(())
+    }
+
+    /// Returns the latest recovery point if it is that of the quorum that `chronik cluster recover` has replaced.
+    async fn recovered_point(&self) -> Result<Option<RecoveryPoint>, String> {
+        let Some(number) = self.store.recovered_point else { return Ok(None) };
+        let cluster = self.context.metadata.image().cluster_id();
+        let point = RecoveryPoint::newest(&*self.store.objects(), cluster, 0).await;
+        Ok(point.map_err(|error| error.to_string())?.filter(|point| point.number == number))
+    }
+
+    /// Checks that the store has this history's recovery point, or else its records.
+    async fn check_contents(&self) -> Result<(), String> {
+        let image = self.context.metadata.image();
+        if self.store.own_recovery_point(&self.context.metadata).await?.is_some() {
+            return Ok(());
+        }
+        let live = image
+            .remote_logs()
+            .find(|((topic, _), remote)| remote.start < remote.end && image.topic_by_id(topic).is_some());
+        let Some(((topic, partition), remote)) = live else { return Ok(()) };
+        let prefix = PartitionPrefix::new(image.cluster_id(), topic, partition);
+        let checked =
+            chronik_remote::verify_segments(&self.store.objects(), prefix, &remote, (remote.end, false))
+                .await;
+        match checked.map_err(|error| error.to_string())?.damaged.pop() {
+            Some((.., error)) => {
+                Err(format!("{error}; is remote.storage.url the one that the records were uploaded to?"))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Creates an object, and lets the voters and the running brokers look for it. See [`judge`].
+    async fn compare_with_peers(&self) -> Result<Option<DirectoryOrigin>, String> {
+        let (context, objects, image) = (self.context, self.store.objects(), self.context.metadata.image());
+        let mut nodes =
+            BTreeSet::from_iter(context.metadata.quorum().status().voters.iter().map(|voter| voter.node));
+        nodes.extend(image.brokers().filter(|broker| !broker.fenced).map(|broker| broker.id));
+        nodes.remove(&context.node.id);
+        let mut views = PeerViews::new();
+        if !nodes.is_empty() {
+            let key = format!("probe-{}", random::uuid().to_hex());
+            objects.create(key.clone(), vec![PROBE]).await.map_err(|error| error.to_string())?;
+            let calls =
+                Vec::from_iter(nodes.into_iter().map(|node| view_of(context.clone(), node, key.clone())));
+            views = concurrently(calls).await?;
+            objects.delete(vec![key]).await.map_err(|error| error.to_string())?;
+        }
+        views.sort_by_key(|(node, _)| *node);
+        match (
+            judge(self.store.origin(image.cluster_id()), &views)?,
+            views.into_iter().find_map(|(_, view)| view.err()),
+        ) {
+            (None, Some(error)) if context.node.now_ms() > SILENCE_MS => {
+                Err(format!("too few nodes have confirmed that they use this node's object store: {error}"))
+            }
+            (origin, _) => Ok(origin),
+        }
+    }
+
+    fn challenge_key(&self) -> String {
+        format!("probe-{}", self.context.metadata.image().cluster_id().to_hex())
+    }
+
+    /// Creates the object that a running owner deletes, and returns whether one did.
+    async fn is_owner_running(&self) -> Result<bool, String> {
+        let (objects, key) = (self.store.objects(), self.challenge_key());
+        objects.create(key.clone(), vec![PROBE]).await.map_err(|error| error.to_string())?;
+        *self.store.problem.lock() = None;
+        tracing::info!(
+            wait_s = CHALLENGE_WAIT.as_secs(),
+            "the data directory may be a clone; uploads wait until it is clear that no original is running"
+        );
+        // Another node of this cluster may create it again.
+        for _ in 0..CHALLENGE_WAIT.as_secs() {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            if !self.store.has(key.clone()).await? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    async fn respond_to_challenge(&self) {
+        // The challenger waits for two attempts.
+        if self.context.is_leader() && self.store.has(self.challenge_key()).await == Ok(true) {
+            let _ = self.store.objects().delete(vec![self.challenge_key()]).await;
+        }
+    }
+
+    /// Starts the checks again if the recovery points are gone, as with an unmounted directory, or are another
+    /// history's. Returns the latest one's number.
+    async fn recheck(&self, known: u64) -> u64 {
+        let metadata = &self.context.metadata;
+        match RecoveryPoint::newest(&*self.store.objects(), metadata.image().cluster_id(), known).await {
+            Ok(Some(point)) if self.store.check_lineage(metadata, &point).await.is_ok() => point.number,
+            Err(RemoteError::Store(StoreError::NotFound(_))) => {
+                self.store.set_writable(false);
+                0
+            }
+            _ => known,
+        }
+    }
+}
+
+async fn view_of(
+    context: Arc<TieringContext>,
+    node: NodeId,
+    key: String,
+) -> Result<(NodeId, Result<Option<StoreView>, String>), String> {
+    let mut view = call_peer(&context, node, &RemoteStorageCall::Probe { key }, CALL_TIMEOUT).await;
+    if view.is_err() && context.is_old_node(node) {
+        view = Ok(None);
+    }
+    Ok((node, view))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::origin::DirectoryOrigin::{Copy, Original, Unused};
+
+    #[test]
+    fn the_store_is_that_of_the_verified_nodes_or_of_a_majority() {
+        let view = |sees_probe, is_verified, origin| Ok(Some(StoreView { sees_probe, is_verified, origin }));
+        let silent = || Err("timed out".to_owned());
+        let table = [
+            (vec![], Ok(Some(Unused))),
+            (vec![silent(), silent()], Ok(None)),
+            (vec![Ok(None), silent()], Ok(Some(Unused))),
+            (vec![view(true, false, Copy), view(false, false, Unused)], Ok(Some(Copy))),
+            (vec![view(true, true, Original), view(true, false, Copy)], Ok(Some(Original))),
+            (vec![view(true, true, Original), silent(), silent()], Ok(Some(Original))),
+            (vec![view(false, false, Unused), silent()], Err(())),
+            (vec![view(false, true, Original), view(true, false, Unused)], Err(())),
+        ];
+        for (row, (views, expected)) in table.into_iter().enumerate() {
+            assert_eq!(judge(Unused, &(2..).zip(views).collect()).map_err(drop), expected, "row {row}");
+        }
+    }
+}

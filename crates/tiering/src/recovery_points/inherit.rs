@@ -1,0 +1,154 @@
+//! Creates the remote logs of restored topics, and reports which records they have.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
+use chronik_base::{TopicId, Uuid, mutant};
+use chronik_context::topic_names::{OFFSETS_TOPIC, is_tiered};
+use chronik_meta::{ImportedPartition, ImportedTopic, RemoteLog, Topic};
+use chronik_remote::{InheritedLog, PartitionCut, PartitionPrefix, RecoveryPoint, RestoreOptions};
+use chronik_status::{RestoredPartition, RestoredRecords};
+use chronik_store::ObjectStore;
+
+use super::import::{assign, source_log};
+use crate::context::{TieringContext, concurrently};
+
+/// The source may have used later leader epochs after the recovery point.
+const EPOCH_MARGIN: i32 = 1_000;
+
+/// How partitions are restored.
+#[derive(Clone)]
+pub(crate) struct Inheritance {
+    pub(crate) store: Arc<dyn ObjectStore>,
+    /// The cluster that gets them.
+    pub(crate) cluster: Uuid,
+    /// The new topic that gets copies of the objects, and their size so far.
+    pub(crate) copy: Option<(TopicId, Arc<AtomicU64>)>,
+    /// Whether later uploads are kept.
+    pub(crate) extends: bool,
+    pub(crate) dry_run: bool,
+    pub(crate) skip_damaged: bool,
+}
+
+impl Inheritance {
+    /// Returns the topics to import, and the report of each partition.
+    pub(crate) async fn run(
+        &self,
+        context: &TieringContext,
+        point: &RecoveryPoint,
+        topics: &[Arc<Topic>],
+    ) -> Result<(Vec<ImportedTopic>, Vec<RestoredPartition>), String> {
+        let mut tasks = Vec::new();
+        for topic in topics {
+            for (index, cut) in (0..).zip(point.cuts.get(&topic.id).into_iter().flatten()) {
+                let (this, topic, mut cut) = (self.clone(), topic.clone(), cut.clone());
+                if mutant::is_planted("OpenTransactionsRestored") {
+                    cut.open.clear();
+                }
+                let source = (point.image.cluster_id(), source_log(point, &topic, index));
+                tasks.push(async move {
+                    let inherited = this.partition(&topic, index, source, &cut).await;
+                    Ok((
+                        (topic.id, index),
+                        inherited.map_err(|error| {
+                            format!("nothing was restored: {}-{index}: {error}", topic.name)
+                        })?,
+                    ))
+                });
+            }
+        }
+        let mut logs = BTreeMap::from_iter(concurrently(tasks).await?);
+        let (image, mut imports, mut reports) = (context.metadata.image(), Vec::new(), Vec::new());
+        for topic in topics {
+            let mut partitions = Vec::new();
+            for ((index, before), replicas) in
+                topic.partitions.iter().zip(assign(&*context.broker, &image, topic, 0)?)
+            {
+                let Some((log, epoch, report)) = logs.remove(&(topic.id, index)) else { continue };
+                let leader_epoch = before.leader_epoch.max(epoch).saturating_add(EPOCH_MARGIN);
+                partitions.push(ImportedPartition {
+                    index,
+                    replicas,
+                    leader_epoch,
+                    log: (log.uploaded_end() > 0).then_some(log),
+                });
+                reports.push(report);
+            }
+            let (name, configs) = (topic.name.to_string(), (*topic.configs).clone());
+            imports.push(ImportedTopic { name, id: topic.id, created: topic.created, configs, partitions });
+        }
+        Ok((imports, reports))
+    }
+
+    /// Returns a partition's new remote log, the highest leader epoch of its records, and its report.
+    async fn partition(
+        &self,
+        topic: &Topic,
+        index: i32,
+        (cluster, source): (Uuid, RemoteLog),
+        cut: &PartitionCut,
+    ) -> Result<(RemoteLog, i32, RestoredPartition), String> {
+        let (is_tiered, mut inherited) =
+            (is_tiered(&topic.name, &topic.configs), InheritedLog::empty(cut.end));
+        if is_tiered {
+            // Later commits could point beyond the records.
+            let extends = self.extends && &*topic.name != OFFSETS_TOPIC;
+            let prefix = PartitionPrefix::new(cluster, topic.id, index);
+            inherited = InheritedLog::find(
+                &*self.store,
+                prefix,
+                &source,
+                cut,
+                RestoreOptions { extends, reads_records: self.skip_damaged && self.copy.is_some() },
+            )
+            .await
+            .map_err(|error| error.to_string())?;
+        }
+        if let Some(error) = inherited.damage.as_ref().filter(|_| !self.skip_damaged) {
+            return Err(format!(
+                "{error}. Put the object back, or restore without the records of such objects with --skip-damaged"
+            ));
+        }
+        let (start, end) = (inherited.log.start, inherited.log.uploaded_end());
+        if !(PartitionCut { start, end, ..PartitionCut::default() }).is_valid() {
+            return Err(format!(
+                "its manifest has the offsets {start} to {end}. Delete it, and restore with --skip-damaged"
+            ));
+        }
+        if !self.dry_run {
+            let (id, copied) =
+                self.copy.as_ref().map_or((topic.id, None), |(id, copied)| (*id, Some(&**copied)));
+            let target = PartitionPrefix::new(self.cluster, id, index);
+            inherited.create(&*self.store, target, copied).await.map_err(|error| error.to_string())?;
+        }
+        let InheritedLog { log, leader_epoch, damage, may_lack_keys, lacks_offsets, .. } = inherited;
+        let records = match damage {
+            _ if !is_tiered => RestoredRecords::NotTiered,
+            Some(_) if log.start >= log.end => RestoredRecords::Missing,
+            None if !may_lack_keys && !lacks_offsets && !cut.incomplete => RestoredRecords::Complete,
+            _ => RestoredRecords::Partial,
+        };
+        let cause = match damage {
+            Some(error) => Some(error.to_string()),
+            None if records != RestoredRecords::Partial => None,
+            None if cut.incomplete => Some(
+                "the partition, its upload or a transaction was unavailable at the recovery point".to_owned(),
+            ),
+            None => {
+                Some("uploads were delayed or disabled, or the source has deleted records since".to_owned())
+            }
+        };
+        let report = RestoredPartition {
+            topic: topic.name.to_string(),
+            partition: index,
+            start_offset: log.start,
+            end_offset: log.end,
+            next_offset: log.uploaded_end(),
+            aborted_transactions: cut.open.len() as u64,
+            records,
+            cause,
+        };
+        Ok((log, leader_epoch, report))
+    }
+}

@@ -1,0 +1,222 @@
+//! Finds the partitions with due steps, and executes those.
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use chronik_base::Capacity;
+use chronik_log::PartitionKey;
+use chronik_meta::RemoteLog;
+use chronik_partitions::{Partition, prefix_of, read_for_upload, uploadable_end};
+use chronik_remote::{
+    LedPartition, LocalBatches, RemoteError, RemoteWriter, RequestedChange, Step, delete_topic, next_step,
+    upload_start,
+};
+
+use super::led::LedRemoteLog;
+use super::turn_off::needed_from;
+use super::uploader::Uploader;
+use crate::commit::commit_remote;
+
+/// The longest interval between checks for due steps.
+const TICK_MS: u64 = 500;
+/// A partition that has waited this long for its turn plans again, because retention needs no turn.
+const TURN_WAIT: Duration = Duration::from_secs(10);
+/// The delay after a failure doubles up to this.
+const BACKOFF_MAX_MS: u64 = 10_000;
+/// A node writes bundles while this many of its partitions fit into one.
+const BUNDLED_MIN: Capacity = Capacity::new(32, 1);
+/// How many ticks an upload waits to see whether its deleted topic is forgotten.
+const FORGET_TICKS: u32 = 60;
+
+/// Starts the due steps of all partitions. Runs as long as the replicas exist.
+pub(crate) async fn run(weak: Weak<Uploader>) {
+    while let Some(uploader) = weak.upgrade().filter(|uploader| !uploader.context.node.is_closing()) {
+        start_due(&uploader);
+        let tick = uploader.context.settings.fixed.remote_upload_interval_ms.min(TICK_MS);
+        drop(uploader);
+        tokio::time::sleep(Duration::from_millis(tick)).await;
+    }
+}
+
+fn start_due(uploader: &Arc<Uploader>) {
+    let (context, is_verified) = (&uploader.context, uploader.store.is_writable());
+    let (now_ms, wall_ms) = (context.node.now_ms(), context.node.wall_ms());
+    let mut all = uploader.led.lock();
+    let (mut before, mut has_deleted) = (std::mem::take(&mut *all), false);
+    for topic in context.replicas.topics().all() {
+        for partition in topic.partitions() {
+            let remote = partition.remote();
+            if remote.is_some() {
+                partition.allow_local_retention(is_verified);
+            }
+            let Some(epoch) = partition.led_epoch() else {
+                has_deleted |= partition.follow_remote_start();
+                continue;
+            };
+            let policy = partition.settings().tiering;
+            if (!policy.is_enabled
+                && remote.is_none_or(|remote| remote.start >= remote.end && remote.bytes == 0))
+                || !partition.write_source().accepts_writes()
+            {
+                continue;
+            }
+            let known = before.remove(&partition.key()).filter(|led| led.epoch == epoch);
+            let led = all.entry(partition.key()).or_insert(known.unwrap_or(LedRemoteLog::new(epoch)));
+            let local = led.observe(partition, remote.as_ref(), uploader.bundles(), now_ms);
+            // After an unclean election the remote records win, because they were committed.
+            let start = remote.map_or(0, |remote| remote.start.max(led.contradicted_end.min(remote.end)));
+            if start > local.start && start <= partition.high_watermark() {
+                // After an error, the next check tries again.
+                has_deleted |= context.replicas.delete_records(partition, start).is_ok();
+            }
+            let has_work = led.failure.is_some()
+                || led.requested.is_some()
+                || led.kept_because.is_some()
+                || next_step(&policy, remote.as_ref(), &local, wall_ms).is_some();
+            if has_work && !led.is_running && now_ms >= led.retry_at_ms {
+                led.is_running = true;
+                tokio::spawn(
+                    Leadership { uploader: uploader.clone(), partition: partition.clone(), epoch }.run(),
+                );
+            }
+        }
+    }
+    let are_many = all.values().filter(|led| led.fits_bundle).count() >= BUNDLED_MIN.get();
+    let is_scheduled = context.settings.fixed.remote_upload_interval_ms == context.interval_ms();
+    uploader
+        .writes_bundles
+        .store(are_many && is_scheduled && is_verified && context.has_bundle_format(), Ordering::Relaxed);
+    if has_deleted {
+        context.replicas.storage().write();
+    }
+}
+
+/// This node's leadership of a partition in one epoch.
+struct Leadership {
+    uploader: Arc<Uploader>,
+    partition: Arc<Partition>,
+    epoch: i32,
+}
+
+impl Leadership {
+    /// Returns `None` once the leadership has ended.
+    fn with_state<T>(&self, change: impl FnOnce(&mut LedRemoteLog) -> T) -> Option<T> {
+        let mut all = self.uploader.led.lock();
+        all.get_mut(&self.partition.key()).filter(|led| led.epoch == self.epoch).map(change)
+    }
+
+    async fn run(self) {
+        let outcome = self.execute_due().await;
+        let (uploader, key, now_ms) =
+            (&self.uploader, self.partition.key(), self.uploader.context.node.now_ms());
+        if uploader.context.metadata.image().topic_by_id(&key.topic_id).is_none() {
+            tokio::spawn(delete_late_objects(Arc::downgrade(uploader), key));
+        } else if let Err(error) = &outcome
+            && self.partition.led_epoch() == Some(self.epoch)
+            && let Some(suppressed) = uploader.failure_lines.allow(now_ms)
+        {
+            tracing::warn!(topic = %self.partition.topic, partition = key.partition, %error, suppressed, "tiered storage failed; retrying");
+        }
+        self.with_state(|led| {
+            led.failure =
+                outcome.err().map(|error| format!("{}-{}: {error}", self.partition.topic, key.partition));
+            let waits = led.failure.is_some() || led.kept_because.is_some();
+            led.backoff_ms = if waits { (2 * led.backoff_ms).clamp(100, BACKOFF_MAX_MS) } else { 0 };
+            (led.is_running, led.retry_at_ms) = (false, now_ms + led.backoff_ms);
+            if led.failure.is_some() && led.requested.take().is_some() {
+                led.request_failure = led.failure.clone();
+            }
+        });
+    }
+
+    async fn execute_due(&self) -> Result<(), RemoteError> {
+        let Self { uploader, partition, epoch } = self;
+        let (context, node, cluster) =
+            (&*uploader.context, &uploader.context.node, uploader.context.metadata.image().cluster_id());
+        let writer = RemoteWriter::new(
+            uploader.store.objects(),
+            prefix_of(cluster, partition.key()),
+            *epoch,
+            node.incarnation.to_hex(),
+        );
+        let mut turn = None;
+        while !node.is_closing() && partition.led_epoch() == Some(*epoch) {
+            let (policy, remote, now_ms) = (partition.settings().tiering, partition.remote(), node.now_ms());
+            let before = remote.unwrap_or_default();
+            let (needed_from, kept_because) = needed_from(context, partition, &policy, &before).await.unzip();
+            let observed = self.with_state(|led| {
+                led.kept_because =
+                    kept_because.map(|why| format!("{}-{}: {why}", partition.topic, partition.index));
+                led.requested.take_if(|change| {
+                    *change == RequestedChange::Detach && !before.depends_on_other(cluster)
+                });
+                (led.observe(partition, remote.as_ref(), uploader.bundles(), now_ms), led.request_id)
+            });
+            let Some((mut local, request_id)) = observed else { break };
+            (local.needed_from, local.may_merge) = (needed_from, context.has_bundle_format());
+            local.stable = uploadable_end(
+                partition,
+                upload_start(remote.as_ref(), local.start),
+                local.stable,
+                node.wall_ms(),
+            )
+            .await;
+            let step = next_step(&policy, remote.as_ref(), &local, node.wall_ms());
+            if let Some(step) = step {
+                if !matches!(step, Step::Commit(_)) && turn.is_none() {
+                    uploader.store.writable().await.map_err(RemoteError::Local)?;
+                    turn = tokio::time::timeout(TURN_WAIT, uploader.turns.acquire()).await.ok();
+                    continue;
+                }
+                writer.execute(self, (step, before), (&policy, &local), node.wall_ms()).await?;
+                turn = None;
+            }
+            self.with_state(|led| {
+                led.failure = led.failure.take().filter(|_| matches!(step, Some(Step::Commit(_))));
+                if matches!(step, Some(Step::Upload | Step::Rewrite))
+                    && partition.uploaded_end() >= local.stable
+                {
+                    (led.waiting_since_ms, led.pending_since_ms) = (Some(now_ms), Some(now_ms));
+                }
+                if matches!(step, None | Some(Step::Erase | Step::Rewrite)) && led.request_id == request_id {
+                    led.requested = None;
+                }
+            });
+            if step.is_none() {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Without a grace period, the metadata leader may delete a topic's objects before its last upload arrives.
+async fn delete_late_objects(weak: Weak<Uploader>, key: PartitionKey) {
+    for _ in 0..FORGET_TICKS {
+        let Some(uploader) = weak.upgrade() else { return };
+        let image = uploader.context.metadata.image();
+        if uploader.store.is_writable() && image.remote_logs().all(|((topic, _), _)| topic != key.topic_id) {
+            // A purge finds whatever stays.
+            let _ = delete_topic(&*uploader.store.objects(), image.cluster_id(), key.topic_id).await;
+            return;
+        }
+        drop((uploader, image));
+        tokio::time::sleep(Duration::from_millis(TICK_MS)).await;
+    }
+}
+
+impl LedPartition for Leadership {
+    fn remote(&self) -> Option<RemoteLog> {
+        self.partition.remote()
+    }
+
+    async fn commit(&self, remote: RemoteLog) -> Result<(), String> {
+        let committed = commit_remote(&self.uploader.context, &self.partition, self.epoch, remote).await;
+        committed.map_err(|(_, error)| format!("failed to commit the remote log: {error}"))
+    }
+
+    async fn read(&self, from: i64, to: i64, bytes: u64) -> Result<LocalBatches, String> {
+        read_for_upload(self.partition.clone(), self.epoch, from, to, bytes).await
+    }
+}

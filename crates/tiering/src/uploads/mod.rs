@@ -1,0 +1,9 @@
+//! Runs tiered storage for the partitions that this node leads. A partition has a task only while a step is due.
+
+pub(crate) mod cuts;
+pub(crate) mod leadership;
+mod led;
+pub(crate) mod turn_off;
+mod uploader;
+
+pub(crate) use uploader::Uploader;
