@@ -70,6 +70,8 @@ pub enum Step {
     Chaos,
     /// `cargo xtask chaos --tiered` (needs Java and Maven).
     TieredChaos,
+    /// Tiered storage on the emulator of Azure Blob Storage (needs Python and micromamba).
+    Azurite,
     /// `cargo xtask acl-compare` (needs Java and Maven).
     AclCompare,
     /// `cargo xtask response-compare` (needs Java and Maven).
@@ -163,6 +165,11 @@ impl Step {
             Self::MacosCheck => check_for_macos(name),
             Self::Chaos => xtask(&["chaos", "--seed", seed_text]),
             Self::TieredChaos => xtask(&["chaos", "--tiered", "--seed", seed_text]),
+            Self::Azurite => {
+                let mut script =
+                    Command::new(shell::root()?.join("tests/clients/python-confluent/azurite.sh"));
+                run_command(name, script.env("CHRONIK_BIN", shell::build_for_tests()?.join("chronik")))
+            }
             Self::AclCompare => xtask(&["acl-compare", "--seed", seed_text]),
             Self::ResponseCompare => xtask(&["response-compare", "--seed", seed_text]),
             Self::Guard => xtask(&["guard"]),

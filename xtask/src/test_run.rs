@@ -379,7 +379,7 @@ fn summary(out: &mut impl Write, outcomes: &[Outcome], args: &Args) -> Result<()
     if seeds > 0 {
         writeln!(out, "{seeds} simulation seeds passed; each simulation run counts as one test")?;
     }
-        list_skips(out, outcomes)?;
+    list_skips(out, outcomes)?;
     // The end of a log may be all that a CI system keeps.
     for outcome in outcomes {
         for line in outcome.failures.iter().filter(|line| line.contains("FAIL")).take(NAMED_FAILURES) {

@@ -62,10 +62,10 @@ class Directory:
 class Bucket:
     """A new bucket of an S3 server. Nodes connect to `address`, which a test may point at a proxy."""
 
-    def __init__(self, server):
+    def __init__(self, server, **options):
         self.s3, self.address, self.credentials = server.s3, server.address, server.credentials
         self.name, self.prefix = f"test-{uuid.uuid4().hex}", "some/prefix"
-        self.s3.create_bucket(Bucket=self.name)
+        self.s3.create_bucket(Bucket=self.name, **options)
 
     def flags(self):
         return [

@@ -1,6 +1,5 @@
 """Recovery points: restoring a cluster from its bucket, following a bucket, and verifying it."""
 
-import contextlib
 import json
 import os
 import shutil
@@ -8,137 +7,14 @@ import subprocess
 import threading
 import time
 import urllib.error
-import urllib.request
 
 import pytest
 from chronik_pytest import until
-from confluent_kafka import OFFSET_BEGINNING, ConsumerGroupTopicPartitions, KafkaError, KafkaException, TopicPartition
-from conftest import Client, done
-from object_stores import reserve_address
+from confluent_kafka import KafkaError, KafkaException, TopicPartition
+from conftest import done
+from restored_cluster import ONLY_ON_SYNC, TIERED, WITH_ACLS, numbered, objects
 
-TIERED = {"remote_storage_enable": "true", "retention_ms": -1}
-FLAGS = ["--remote-segment-bytes=2048", "--log-retention-check-interval-ms=100", "--checkpoint-interval-ms=100"]
-FLAGS += ["--log-cleaner-backoff-ms=50", "--offsets-topic-num-partitions=3", "--transaction-state-log-num-partitions=3"]
-ONLY_ON_SYNC = "--remote-upload-interval-ms=1h"
-WITH_ACLS = ["--authorizer-class-name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"]
-WITH_ACLS += ["--super-users=User:ANONYMOUS"]
-
-
-class Cluster(Client):
-    def __init__(self, folder, url, addresses, flags):
-        self.folder, self.url, self.addresses = folder, url, addresses
-        folder.mkdir(exist_ok=True)
-        peers = ",".join(f"{id}@{address}" for id, address in enumerate(self.addresses, 1))
-        self.processes = []
-        for id, address in enumerate(self.addresses, 1):
-            mode = ["raft-cluster", f"--node-id={id}", f"--peers={peers}"] if len(addresses) > 1 else ["standalone"]
-            own = [f"--listen={address}", f"--data-dir={folder / str(id)}", f"--remote-storage-url={url}"]
-            command = [os.environ["BROKER"], *mode, *own, "--until-stdin-closes", *FLAGS, *flags]
-            with open(folder / f"{id}.log", "a") as log:
-                self.processes.append(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=log, stderr=log))
-        self.bootstrap = ",".join(self.addresses)
-        until("a ready cluster", lambda: all(self.is_ready(address) for address in self.addresses))
-        super().__init__(self.bootstrap)
-        self.config["log_level"] = 0
-
-    def http(self, path, body=None, address=None):
-        request = urllib.request.Request(f"http://{address or self.addresses[0]}{path}")
-        request.add_header("Content-Type", "application/json")
-        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-        return json.load(opener.open(request, None if body is None else json.dumps(body).encode()))
-
-    def is_ready(self, address):
-        try:
-            return self.http("/health/ready", address=address)
-        except OSError:
-            return False
-
-    def attempt(self, *words):
-        command = [os.environ["BROKER"], *words, "--bootstrap-server", self.bootstrap]
-        return subprocess.run(command, capture_output=True, text=True, timeout=120)
-
-    def run(self, *words):
-        result = self.attempt(*words, "--json")
-        assert result.returncode == 0, result.stderr
-        return json.loads(result.stdout)
-
-    def fails(self, *words):
-        result = self.attempt(*words)
-        assert result.returncode == 1, result.stdout
-        return result.stdout + result.stderr
-
-    def restore(self, *words):
-        self.run("cluster", "status", "--wait")
-        report = self.run("cluster", "restore", "--from", self.url, *words)
-        self.run("cluster", "status", "--wait")
-        return report
-
-    def usage(self, topic):
-        return next((log for log in self.run("storage", "status")["logs"] if log["topic"] == topic), {})
-
-    def records(self, topic, partition=0):
-        """Returns all committed records of a partition as (offset, key, value)."""
-        consumer, found = self.consumer(enable_partition_eof=True), []
-        consumer.assign([TopicPartition(topic, partition, OFFSET_BEGINNING)])
-
-        def poll():
-            for message in consumer.consume(1000, 0.05):
-                if message.error():
-                    assert message.error().code() == KafkaError._PARTITION_EOF, message.error()
-                    return True
-                found.append((message.offset(), message.key(), message.value()))
-            return False
-
-        until(f"the end of {topic}", poll)
-        self.close(consumer)
-        return found
-
-    def values(self, topic):
-        return [value for _, _, value in self.records(topic)]
-
-    def committed(self, group):
-        result = done(self.admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)]))[group]
-        return {(one.topic, one.partition): one.offset for one in result.topic_partitions}
-
-    def kill(self):
-        for process in self.processes:
-            process.kill()
-        for process in self.processes:
-            process.wait()
-            process.stdin.close()
-        self.admin = None
-
-
-@pytest.fixture
-def bucket(tmp_path):
-    return tmp_path / "bucket"
-
-
-@pytest.fixture
-def start(tmp_path, bucket):
-    if "BROKER" not in os.environ:
-        pytest.skip("needs BROKER, the binary to start")
-    clusters, ports = [], contextlib.ExitStack()
-
-    def start(name, *flags, nodes=1):
-        addresses = [reserve_address(ports) for _ in range(nodes)]
-        clusters.append(Cluster(tmp_path / name, f"file://{bucket}", addresses, flags))
-        return clusters[-1]
-
-    yield start
-    for cluster in clusters:
-        for consumer in cluster.consumers:
-            consumer.close()
-        cluster.kill()
-    ports.close()
-
-
-def numbered(first, count):
-    return [b"%d %s" % (number, b"x" * 100) for number in range(first, first + count)]
-
-
-def objects(directory):
-    return {path: path.read_bytes() for path in directory.rglob("*") if path.is_file()}
+pytest_plugins = ["restored_cluster"]
 
 
 def test_a_restore_after_killing_all_nodes_has_only_whole_transactions(start):
@@ -206,7 +82,7 @@ def test_a_restore_after_killing_all_nodes_has_only_whole_transactions(start):
     assert len(restored.admin.list_topics("ledger", 30).topics["ledger"].partitions[0].replicas) == 3
 
 
-def test_a_restore_has_settings_users_schemas_and_offsets_and_never_changes_the_source(start, bucket, tmp_path):
+def test_a_restore_has_settings_users_schemas_and_offsets_and_never_changes_the_source(start, bucket_path, tmp_path):
     source = start("source", ONLY_ON_SYNC, *WITH_ACLS)
     source.create("events", local_retention_ms=1, max_message_bytes=654321, **TIERED)
     source.create("plain")
@@ -226,11 +102,11 @@ def test_a_restore_has_settings_users_schemas_and_offsets_and_never_changes_the_
     expected = [source.run(kind, "list") for kind in ["user", "acl"]]
     assert "empty cluster" in source.fails("cluster", "restore", "--from", source.url)
     source.kill()
-    before = objects(bucket)
+    before = objects(bucket_path)
 
     restored = start("restored", ONLY_ON_SYNC, *WITH_ACLS)
     assert restored.url in restored.fails("cluster", "restore", "--from", "s3://elsewhere")
-    assert not restored.restore("--dry-run")["done"] and objects(bucket) == before
+    assert not restored.restore("--dry-run")["done"] and objects(bucket_path) == before
     report = {one["topic"]: one for one in restored.restore()["partitions"]}
     assert (report["plain"]["records"], report["plain"]["next_offset"]) == ("not_tiered", 50)
     end = report["events"]["end_offset"]
@@ -251,12 +127,13 @@ def test_a_restore_has_settings_users_schemas_and_offsets_and_never_changes_the_
     assert restored_id in third.fails("cluster", "restore", "--from", third.url)
     third.restore("--cluster-id", restored_id)
     assert third.values("events") == numbered(0, end + 10)
-    sources = {path.name for path in bucket.glob("recovery-points/*")}
+    sources = {path.name for path in bucket_path.glob("recovery-points/*")}
     assert len(sources) == 2 and set(third.run("storage", "verify")["other_clusters"]) == sources
     assert third.committed("readers") == {("events", 0): 50}
     done(third.admin.delete_records([TopicPartition("events", 0, end + 10)]))
-    until("a trim", lambda: third.usage("events")["segments"] == 0)
-    assert objects(bucket).items() >= before.items()
+    third.run("storage", "purge")
+    assert third.usage("events")["segments"] == 0
+    assert objects(bucket_path).items() >= before.items()
 
 
 def test_consumers_reach_the_end_of_a_partly_restored_partition(start):
@@ -349,7 +226,7 @@ def test_a_read_replica_follows_the_bucket_without_writing_to_it(start):
     replica = start("replica", *flags, nodes=3)
     until("the mirror", lambda: replica.usage("events"))
     assert set(replica.admin.list_topics(timeout=30).topics) == {"events", "_schemas"}
-    # The source deletes the manifest that the replica knows.
+    # The replica shows no uploads beyond the recovery point.
     for first in range(30, 150, 30):
         segments = source.usage("events")["segments"]
         source.produce("events", numbered(first, 30))
@@ -383,7 +260,7 @@ def test_a_read_replica_follows_the_bucket_without_writing_to_it(start):
     assert any(node["cache_disk_bytes"] > 0 for node in nodes)
 
 
-def test_verify_finds_missing_truncated_and_corrupt_segments(start, bucket):
+def test_verify_finds_missing_truncated_and_corrupt_segments(start, bucket_path):
     cluster = start("cluster", ONLY_ON_SYNC)
     cluster.create("events", **TIERED)
     producer = cluster.producer()
@@ -391,7 +268,7 @@ def test_verify_finds_missing_truncated_and_corrupt_segments(start, bucket):
         cluster.produce("events", [value * 30], producer)
     cluster.run("storage", "sync")
     assert cluster.run("storage", "verify", "--read-records")["segments"] == 12
-    segments = sorted(bucket.rglob("*.segment"))
+    segments = sorted(bucket_path.rglob("*.segment"))
     segments[1].unlink()
     segments[5].write_bytes(segments[5].read_bytes()[:100])
     segments[10].write_bytes(segments[10].read_bytes().replace(b"xxx", b"xyx", 1))
@@ -399,21 +276,28 @@ def test_verify_finds_missing_truncated_and_corrupt_segments(start, bucket):
         result = cluster.attempt("storage", "verify", "events", "--json", *depth)
         assert result.returncode == 1
         assert [one["first_offset"] for one in json.loads(result.stdout)["damaged"]] == offsets
+    until("the status names the damage", lambda: "events-0 is unreadable" in cluster.problems())
+    drill = start("drill", ONLY_ON_SYNC)
+    assert segments[1].name in drill.fails("cluster", "restore", "--from", drill.url)
+    assert drill.restore("--skip-damaged", "--dry-run")["partitions"][0]["records"] == "partial"
+    cluster.run("topic", "restore", "events", "--as", "intact", "--skip-damaged")
+    assert [offset for offset, _, _ in cluster.records("intact")] == [0, 2, 3, 4, 6, 7, 8, 9, 11]
+    cluster.run("topic", "delete", "intact")
     assert "not tiered" in cluster.fails("storage", "status", cluster.create("plain"))
 
-    for point in bucket.rglob("*.point"):
+    for point in bucket_path.rglob("*.point"):
         point.unlink()
     assert "chronik storage sync" in cluster.fails("storage", "verify")
-    for manifest in bucket.rglob("*.manifest"):
+    for manifest in bucket_path.rglob("*.manifest"):
         os.truncate(manifest, 1 << 30)
     assert "events-0" in cluster.fails("storage", "sync")
-    assert list(bucket.rglob("*.point"))
+    assert list(bucket_path.rglob("*.point"))
     restored = start("restored", ONLY_ON_SYNC)
     assert "--skip-damaged" in restored.fails("cluster", "restore", "--from", restored.url)
-    assert restored.restore("--skip-damaged")["partitions"][0]["records"] == "missing"
+    assert restored.restore("--skip-damaged")["partitions"][-1]["records"] == "missing"
 
 
-def test_a_copy_of_a_cluster_changes_nothing_in_the_bucket_until_it_has_its_own_id(start, bucket, tmp_path):
+def test_a_copy_of_a_cluster_changes_nothing_in_the_bucket_until_it_has_its_own_id(start, bucket_path, tmp_path):
     original = start("original", ONLY_ON_SYNC)
     for topic in ["events", "other"]:
         original.create(topic, local_retention_ms=1, **TIERED)
@@ -427,20 +311,20 @@ def test_a_copy_of_a_cluster_changes_nothing_in_the_bucket_until_it_has_its_own_
         original.produce("events", numbered(first, 30))
         original.run("storage", "sync")
     original.kill()
-    before = objects(bucket)
+    before = objects(bucket_path)
 
     copy = start("copy", ONLY_ON_SYNC)
     done(copy.admin.delete_topics(["other"]))
     copy.produce("events", [b"of the copy"])
     assert "cluster new-id" in copy.fails("storage", "sync")
     copy.kill()
-    assert objects(bucket) == before
+    assert objects(bucket_path) == before
     subprocess.run([os.environ["BROKER"], "cluster", "new-id", f"--data-dir={tmp_path}/copy/1"], check=True)
     copy = start("copy", ONLY_ON_SYNC)
     copy.run("storage", "sync")
     assert copy.values("events") == [*numbered(0, 30), b"of the copy"]
     assert copy.run("storage", "verify")["segments"] > 1
-    assert objects(bucket).items() > before.items()
+    assert objects(bucket_path).items() > before.items()
 
 
 def test_sync_includes_acknowledged_records_that_await_their_fsync(start):

@@ -50,3 +50,10 @@ def test_a_store_that_ignores_conditional_writes_is_refused_at_startup(stack, tm
     assert "ignores conditional writes" in node.log.read_text()
     assert SECRET_KEY not in node.log.read_text()
     assert all("/probe-" in key for key in bucket.keys())
+
+
+def test_a_bucket_with_object_lock_works_and_a_topic_is_restored_by_server_side_copies(stack, tmp_path, minio):
+    bucket = Bucket(minio, ObjectLockEnabledForBucket=True)
+    rule = {"ObjectLockEnabled": "Enabled", "Rule": {"DefaultRetention": {"Mode": "GOVERNANCE", "Days": 1}}}
+    minio.s3.put_object_lock_configuration(Bucket=bucket.name, ObjectLockConfiguration=rule)
+    TieredCluster(stack, tmp_path, bucket, remote_deletion_delay_ms="1h").check_topic_restore()

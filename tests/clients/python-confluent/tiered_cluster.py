@@ -24,6 +24,7 @@ SEGMENT_BYTES = 4096
 HOUR_MS = 3_600_000
 SETTINGS = {
     "remote_upload_interval_ms": 100,
+    "remote_deletion_delay_ms": 0,
     "remote_segment_bytes": SEGMENT_BYTES,
     "log_retention_check_interval_ms": 100,
     "checkpoint_interval_ms": 100,
@@ -254,6 +255,17 @@ class TieredCluster(Client):
 
     def problems(self):
         return json.dumps(json.loads(http_get(self.running()[0].address, "/v1/cluster/status"))["problems"])
+
+    def storage(self):
+        return json.loads(http_get(self.running()[0].address, "/v1/storage/status"))
+
+    def check_topic_restore(self):
+        """Uses every kind of request to the store."""
+        self.write(self.create("events", **TIERED), numbered(60))
+        for words in ["storage sync", "topic delete events", "topic restore events", "storage purge", "storage verify"]:
+            command = [os.environ["BROKER"], *words.split(), f"--bootstrap-server={self.config['bootstrap.servers']}"]
+            subprocess.run(command, check=True, timeout=90)
+        assert self.values("events") == numbered(60) and not self.storage()["deleted_topics"]
 
     def local_bytes(self, topic):
         """Returns the size of all partitions on their leaders' disks."""

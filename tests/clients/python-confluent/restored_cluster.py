@@ -1,0 +1,149 @@
+"""Several clusters that share a `file://` bucket. A test module loads the fixtures with `pytest_plugins`."""
+
+import contextlib
+import json
+import os
+import subprocess
+import urllib.request
+
+import pytest
+from chronik_pytest import until
+from confluent_kafka import OFFSET_BEGINNING, ConsumerGroupTopicPartitions, KafkaError, TopicPartition
+from conftest import Client, done
+from object_stores import reserve_address
+
+TIERED = {"remote_storage_enable": "true", "retention_ms": -1}
+FLAGS = ["--remote-segment-bytes=2048", "--log-retention-check-interval-ms=100", "--checkpoint-interval-ms=100"]
+FLAGS += ["--log-cleaner-backoff-ms=50", "--offsets-topic-num-partitions=3", "--transaction-state-log-num-partitions=3"]
+ONLY_ON_SYNC = "--remote-upload-interval-ms=1h"
+WITH_ACLS = ["--authorizer-class-name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"]
+WITH_ACLS += ["--super-users=User:ANONYMOUS"]
+
+
+class Cluster(Client):
+    def __init__(self, folder, url, addresses, flags):
+        self.folder, self.url, self.addresses = folder, url, addresses
+        folder.mkdir(exist_ok=True)
+        self.flags, self.processes = flags, {}
+        for id in range(1, len(addresses) + 1):
+            self.launch(id)
+        self.bootstrap = ",".join(self.addresses)
+        until("a ready cluster", lambda: all(self.is_ready(address) for address in self.addresses))
+        super().__init__(self.bootstrap)
+        self.config["log_level"] = 0
+
+    def launch(self, id, url=None):
+        peers = ",".join(f"{id}@{address}" for id, address in enumerate(self.addresses, 1))
+        mode = ["raft-cluster", f"--node-id={id}", f"--peers={peers}"] if len(self.addresses) > 1 else ["standalone"]
+        own = [f"--listen={self.addresses[id - 1]}", f"--data-dir={self.folder / str(id)}"]
+        own += [f"--remote-storage-url={url or self.url}", "--until-stdin-closes"]
+        flags = {flag.partition("=")[0]: flag for flag in [*FLAGS, *self.flags]}.values()
+        with open(self.folder / f"{id}.log", "a") as log:
+            command = [os.environ["BROKER"], *mode, *own, *flags]
+            self.processes[id] = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=log, stderr=log)
+
+    def stop(self, id):
+        self.processes.pop(id).communicate(timeout=60)
+
+    def problems(self):
+        """Returns the problems and notices of `cluster status`, as one text."""
+        return self.attempt("cluster", "status", "--json").stdout
+
+    def http(self, path, body=None, address=None):
+        request = urllib.request.Request(f"http://{address or self.addresses[0]}{path}")
+        request.add_header("Content-Type", "application/json")
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        return json.load(opener.open(request, None if body is None else json.dumps(body).encode()))
+
+    def is_ready(self, address):
+        try:
+            return self.http("/health/ready", address=address)
+        except OSError:
+            return False
+
+    def attempt(self, *words):
+        command = [os.environ["BROKER"], *words, "--bootstrap-server", self.bootstrap]
+        return subprocess.run(command, capture_output=True, text=True, timeout=120)
+
+    def run(self, *words):
+        result = self.attempt(*words, "--json")
+        assert result.returncode == 0, result.stderr
+        return json.loads(result.stdout)
+
+    def fails(self, *words):
+        result = self.attempt(*words)
+        assert result.returncode == 1, result.stdout
+        return result.stdout + result.stderr
+
+    def restore(self, *words):
+        self.run("cluster", "status", "--wait")
+        report = self.run("cluster", "restore", "--from", self.url, *words)
+        self.run("cluster", "status", "--wait")
+        return report
+
+    def usage(self, topic):
+        return next((log for log in self.run("storage", "status")["logs"] if log["topic"] == topic), {})
+
+    def records(self, topic, partition=0):
+        """Returns all committed records of a partition as (offset, key, value)."""
+        consumer, found = self.consumer(enable_partition_eof=True), []
+        consumer.assign([TopicPartition(topic, partition, OFFSET_BEGINNING)])
+
+        def poll():
+            for message in consumer.consume(1000, 0.05):
+                if message.error():
+                    assert message.error().code() == KafkaError._PARTITION_EOF, message.error()
+                    return True
+                found.append((message.offset(), message.key(), message.value()))
+            return False
+
+        until(f"the end of {topic}", poll)
+        self.close(consumer)
+        return found
+
+    def values(self, topic):
+        return [value for _, _, value in self.records(topic)]
+
+    def committed(self, group):
+        result = done(self.admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)]))[group]
+        return {(one.topic, one.partition): one.offset for one in result.topic_partitions}
+
+    def kill(self):
+        for process in self.processes.values():
+            process.kill()
+        for process in self.processes.values():
+            process.wait()
+            process.stdin.close()
+        self.admin = None
+
+
+@pytest.fixture
+def bucket_path(tmp_path):
+    return tmp_path / "bucket"
+
+
+@pytest.fixture
+def start(tmp_path, bucket_path):
+    if "BROKER" not in os.environ:
+        pytest.skip("needs BROKER, the binary to start")
+    clusters, ports = [], contextlib.ExitStack()
+
+    def start(name, *flags, nodes=1):
+        addresses = [reserve_address(ports) for _ in range(nodes)]
+        clusters.append(Cluster(tmp_path / name, f"file://{bucket_path}", addresses, flags))
+        return clusters[-1]
+
+    yield start
+    for cluster in clusters:
+        for consumer in cluster.consumers:
+            consumer.close()
+        cluster.kill()
+    ports.close()
+
+
+def numbered(first, count):
+    return [b"%d %s" % (number, b"x" * 100) for number in range(first, first + count)]
+
+
+def objects(directory):
+    return {path: path.read_bytes() for path in directory.rglob("*") if path.is_file()}

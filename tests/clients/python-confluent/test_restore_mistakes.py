@@ -1,0 +1,262 @@
+"""No single mistake of an operator destroys tiered records."""
+
+import os
+import shutil
+import subprocess
+import time
+import urllib.error
+
+import pytest
+from chronik_pytest import until
+from confluent_kafka import TopicPartition
+from conftest import done
+from restored_cluster import ONLY_ON_SYNC, TIERED, WITH_ACLS, numbered, objects
+from tiered_cluster import HOUR_MS, eventually, now_ms
+
+pytest_plugins = ["restored_cluster"]
+
+EVERY_SECOND = "--remote-upload-interval-ms=1s"
+FOLLOW = ["--remote-storage-follow=auto", "--remote-upload-interval-ms=250"]
+
+
+def is_stored(bucket_path, text):
+    return any(text in content for content in objects(bucket_path).values())
+
+
+def create_on(cluster, topic, nodes, *settings):
+    cluster.run("cluster", "status", "--wait")
+    cluster.run("topic", "create", topic, *(f"--config={one}" for one in ["remote.storage.enable=true", *settings]))
+    move(cluster, topic, nodes)
+
+
+def move(cluster, topic, nodes):
+    assert cluster.attempt("topic", "reassign", topic, "--replicas", f"0={nodes}", "--watch").returncode == 0
+    cluster.attempt("topic", "elect", topic)
+
+
+def test_a_deleted_topic_and_an_earlier_state_come_back_until_a_purge(start, bucket_path):
+    cluster = start("cluster", ONLY_ON_SYNC)
+    cluster.produce(cluster.create("events", **TIERED), [b"secret"])
+    earlier = str(cluster.run("storage", "sync")["time_ms"])
+    cluster.produce("events", numbered(1, 30))
+    cluster.run("topic", "delete", "events")
+    cluster.create("events")
+    cluster.run("storage", "sync")
+    status = cluster.run("storage", "status")
+    assert ([one["topic"] for one in status["deleted_topics"]], status["deletion_delay_ms"]) == (["events"], 24 * HOUR_MS)
+    assert "--as" in cluster.fails("topic", "restore", "events")
+    assert "that old" in cluster.fails("topic", "restore", "events", "--at", "1h")
+
+    cluster.run("topic", "delete", "events")
+    assert cluster.run("topic", "restore", "events")["was_deleted"]
+    cluster.run("topic", "restore", "events", "--at", earlier, "--as", "before")
+    assert cluster.values("before") == [b"secret"]
+    drill = start("drill", ONLY_ON_SYNC)
+    drill.restore("--at", earlier)
+    assert drill.values("events") == [b"secret"]
+
+    cluster.produce("events", numbered(31, 1))
+    cluster.run("topic", "delete", "before")
+    done(cluster.admin.delete_records([TopicPartition("events", 0, 1)]))
+    with pytest.raises(urllib.error.HTTPError, match="400"):
+        cluster.http("/v1/storage/purge", {"dry_run": True})
+    assert cluster.run("storage", "purge")["recovery_points"] >= 3
+    assert not is_stored(bucket_path, b"secret")
+    assert cluster.values("events") == numbered(1, 31)
+    assert "no topic before" in cluster.fails("topic", "restore", "before")
+
+
+def test_a_running_producer_writes_to_restored_topics_without_loss_or_delay(start):
+    cluster = start("cluster", ONLY_ON_SYNC)
+    cluster.create("table", cleanup_policy="compact", **TIERED)
+    producer = cluster.producer(enable_idempotence=True)
+    for topic in ["table", cluster.create("events", **TIERED)]:
+        cluster.produce(topic, [b"old"], producer, key=b"a")
+    cluster.run("storage", "sync")
+    cluster.run("topic", "restore", "table", "--as", "copy")
+    cluster.run("topic", "delete", "events")
+    cluster.run("topic", "restore", "events")
+    for topic in ["copy", "events"]:
+        cluster.produce(topic, [b"new"], producer, key=b"b")
+        assert cluster.values(topic) == [b"old", b"new"]
+
+
+def test_objects_go_after_the_grace_period_and_a_purge_rewrites_a_partly_deleted_segment(start, bucket_path):
+    cluster = start("cluster", EVERY_SECOND, "--remote-deletion-delay-ms=3s")
+    cluster.produce(cluster.create("deleted", **TIERED), [b"expired"])
+    cluster.produce(cluster.create("kept", **TIERED), [b"erased", b"kept"], cluster.producer(batch_num_messages=1))
+    cluster.run("storage", "sync")
+    segment = next(path for path in bucket_path.rglob("*.segment") if b"expired" in path.read_bytes())
+    deleted_at = time.monotonic()
+    cluster.run("topic", "delete", "deleted")
+    eventually("the objects are gone", lambda: not segment.exists())
+    assert time.monotonic() - deleted_at >= 3
+    done(cluster.admin.delete_records([TopicPartition("kept", 0, 1)]))
+    cluster.run("storage", "purge")
+    cluster.run("storage", "verify", "--read-records")
+    cluster.kill()
+    assert not is_stored(bucket_path, b"erased")
+
+
+def test_a_restore_undoes_later_deletions_keeps_retention_and_warns_of_unenforced_acls(start):
+    source = start("source", ONLY_ON_SYNC, "--log-retention-ms=-1", *WITH_ACLS)
+    for topic in ["input", "empty", "deleted"]:
+        source.create(topic, remote_storage_enable="true")
+    for topic in ["input", "deleted"]:
+        source.produce(topic, numbered(0, 60), timestamp=now_ms() - 720 * HOUR_MS)
+    source.run("acl", "allow", "User:alice", "read", "--topic", "input")
+    source.run("storage", "sync")
+    source.run("topic", "empty", "input")
+    source.run("topic", "delete", "deleted")
+    source.produce("empty", [bytes(3000)])
+    until("a trim and an upload", lambda: [source.usage(topic)["segments"] for topic in ["input", "empty"]] == [0, 1])
+    source.kill()
+
+    restored = start("restored", ONLY_ON_SYNC)
+    report = restored.restore()
+    assert {one["records"] for one in report["partitions"]} == {"complete"}
+    restored.run("storage", "sync")
+    assert [restored.values(topic) for topic in ["input", "deleted", "empty"]] == [numbered(0, 60)] * 2 + [[bytes(3000)]]
+    assert "authorization is off" in report["warnings"][0]["what"] and "authorization is off" in restored.problems()
+
+
+def test_a_restored_cluster_reports_its_dependence_until_it_is_detached(start):
+    source = start("source", ONLY_ON_SYNC)
+    source.produce(source.create("events", **TIERED), numbered(0, 60))
+    source_id = source.run("storage", "sync")["cluster_id"]
+    drill, detached = start("drill", ONLY_ON_SYNC), start("detached", ONLY_ON_SYNC)
+    for cluster in [drill, detached]:
+        cluster.restore(f"--cluster-id={source_id}")
+        assert "storage detach" in cluster.problems()
+    detached.run("storage", "detach")
+    source.run("topic", "delete", "events")
+    source.run("storage", "purge")
+    assert detached.values("events") == numbered(0, 60) and "storage detach" not in detached.problems()
+    assert "KAFKA_STORAGE_ERROR" in drill.fails("consume", "events", "--timeout", "3")
+    eventually("the loss is reported", lambda: "events-0 is unreadable" in drill.problems())
+    assert "does not exist" in drill.fails("storage", "detach")
+
+
+def test_a_copy_that_starts_first_neither_harms_nor_fences_the_original(start, bucket_path, tmp_path):
+    flags = [EVERY_SECOND, "--remote-deletion-delay-ms=0"]
+    original = start("original", *flags)
+    original.produce(original.create("events", local_retention_ms=1, **TIERED), numbered(0, 30))
+    original.run("storage", "sync")
+    eventually("only remote records", lambda: original.usage("events")["local_bytes"] == 0)
+    original.stop(1)
+    shutil.copytree(tmp_path / "original", tmp_path / "copy")
+    before = objects(bucket_path)
+    copy = start("copy", *flags)
+    copy.run("topic", "delete", "events")
+    assert "storage claim" in copy.fails("storage", "purge") and "storage claim" in copy.problems()
+    assert objects(bucket_path) == before
+    original = start("original", *flags)
+    original.run("storage", "sync")
+    assert original.values("events") == numbered(0, 30)
+    assert "later state" in copy.fails("storage", "claim")
+
+
+def test_a_moved_cluster_uploads_again_after_it_claims_the_bucket(start, tmp_path):
+    original = start("original", ONLY_ON_SYNC)
+    original.produce(original.create("events", **TIERED), numbered(0, 30))
+    original.run("storage", "sync")
+    original.stop(1)
+    shutil.copytree(tmp_path / "original", tmp_path / "moved")
+    moved = start("moved", ONLY_ON_SYNC)
+    moved.produce("events", numbered(30, 30))
+    assert "storage claim" in moved.fails("storage", "sync")
+    moved.run("storage", "claim")
+    moved.run("topic", "delete", "events")
+    moved.run("topic", "restore", "events")
+    assert moved.values("events") == numbered(0, 60)
+
+
+def test_a_node_with_another_store_is_reported_and_deletes_nothing(start, tmp_path):
+    cluster = start("cluster", EVERY_SECOND, nodes=3)
+    cluster.stop(3)
+    cluster.launch(3, f"file://{tmp_path}/other")
+    eventually("the report", lambda: "same remote.storage.url" in cluster.problems())
+    cluster.run("topic", "create", "events", "--config=remote.storage.enable=true", "--config=local.retention.ms=1")
+    move(cluster, "events", "3,1,2")
+    cluster.produce("events", numbered(0, 30), cluster.producer(enable_idempotence=True))
+    time.sleep(2)
+    cluster.stop(3)
+    assert cluster.values("events") == numbered(0, 30) and not list((tmp_path / "other").rglob("*.segment"))
+
+
+def test_a_recovered_survivor_finds_the_uploads_that_it_missed(start):
+    cluster = start("cluster", ONLY_ON_SYNC, "--remote-deletion-delay-ms=0", nodes=3)
+    create_on(cluster, "events", "1,2,3", "local.retention.ms=1")
+    for first in range(0, 40, 10):
+        cluster.produce("events", numbered(first, 10), cluster.producer(enable_idempotence=True))
+        cluster.run("storage", "sync")
+        if first == 0:
+            cluster.stop(3)
+            cluster.run("topic", "create", "unknown", "-r", "1", "--config=remote.storage.enable=true")
+            cluster.produce("unknown", [b"kept"])
+    cluster.kill()
+    recover = [os.environ["BROKER"], "cluster", "recover", f"--data-dir={cluster.folder}/3", "--voters-are-gone"]
+    subprocess.run(recover, check=True)
+    cluster.launch(3)
+    eventually("an election", lambda: cluster.attempt("topic", "elect", "events", "--unclean").returncode == 0)
+    assert cluster.values("events") == numbered(0, 40)
+    cluster.run("storage", "sync")
+    assert "`chronik cluster recover` has lost" in cluster.problems()
+    assert cluster.run("topic", "restore", "unknown", "--dry-run")["partitions"][0]["end_offset"] == 1
+
+
+def test_turning_tiering_off_keeps_what_a_new_replica_lacks_and_an_offline_partition_delays_no_other(start):
+    cluster = start("cluster", ONLY_ON_SYNC, nodes=3)
+    for topic, nodes in [("events", "1"), ("offline", "3")]:
+        create_on(cluster, topic, nodes)
+        cluster.produce(topic, numbered(0, 30), cluster.producer(enable_idempotence=True))
+    cluster.stop(3)
+    assert "offline-0" in cluster.fails("storage", "sync")
+    report = start("drill", ONLY_ON_SYNC).restore("--dry-run")["partitions"]
+    assert {one["topic"]: one["records"] for one in report} == {"events": "complete", "offline": "partial"}
+
+    move(cluster, "events", "2,1")
+    cluster.run("topic", "alter", "events", "--set=remote.storage.enable=false", "--set=remote.log.delete.on.disable=true")
+    eventually("the notice", lambda: "node 2 lacks the records below offset 30" in cluster.problems())
+    assert cluster.values("events") == numbered(0, 30)
+    move(cluster, "events", "1")
+    eventually("the remote log is gone", lambda: "remote records stay" not in cluster.problems())
+    assert cluster.values("events") == numbered(0, 30)
+
+
+def test_a_read_replica_serves_schemas_of_two_uploads_and_replaces_an_automatically_created_topic(start):
+    source, schemas = start("source", ONLY_ON_SYNC), ['"string"', '"int"']
+    replica = start("replica", *FOLLOW)
+    replica.producer().list_topics("events", 30)
+    replica.produce("own", [b"kept"])
+    for topic in ["events", "own"]:
+        source.produce(source.create(topic, **TIERED), numbered(0, 5))
+    for number, schema in enumerate(schemas):
+        source.http(f"/subjects/subject-{number}/versions", {"schema": schema})
+        source.run("storage", "sync")
+    assert "its own topic own" in replica.fails("storage", "sync")
+    assert [replica.http(f"/schemas/ids/{id}")["schema"] for id in [1, 2]] == schemas
+    assert (replica.values("events"), replica.values("own")) == (numbered(0, 5), [b"kept"])
+
+
+def test_slow_partitions_share_bundles_that_are_restored_and_followed(start, bucket_path):
+    source = start("source", "--remote-upload-interval-ms=3s", "--remote-segment-bytes=32MiB")
+    topic, producer = source.create("events", 40, **TIERED), source.producer()
+    values = numbered(0, 3)
+
+    def point_time():
+        return (source.http("/v1/storage/status")["recovery_point"] or {}).get("time_ms", 0)
+
+    for value in values:
+        for partition in range(40):
+            producer.produce(topic, value, partition=partition)
+        assert producer.flush(30) == 0
+        since = now_ms()
+        eventually("a later recovery point", lambda since=since: point_time() > since)
+    source.kill()
+    assert list(bucket_path.rglob("*.bundle")) and len(list(bucket_path.rglob("*.segment"))) < 3 * 40
+    replica, restored = start("replica", *FOLLOW), start("restored", ONLY_ON_SYNC)
+    replica.run("storage", "sync")
+    assert {one["records"] for one in restored.restore()["partitions"]} == {"complete"}
+    for cluster in [replica, restored]:
+        assert sorted(cluster.attempt("consume", topic).stdout.encode().splitlines()) == sorted(values * 40)
