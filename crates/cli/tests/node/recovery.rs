@@ -241,7 +241,7 @@ fn the_offline_commands_reject_unsafe_changes() {
     std::fs::write(directory.join("format"), &format).unwrap();
     assert_eq!(contents(&directory), before);
 
-    // A change upgrades an earlier format.
+    // A change upgrades an earlier format, but 0.2.0 can still read the directory.
     std::fs::write(directory.join("format"), "1\n").unwrap();
     let id = "-T1uWl0PTtGwVfD1FhcSxA";
     assert!(
@@ -249,7 +249,7 @@ fn the_offline_commands_reject_unsafe_changes() {
             .status
             .success()
     );
-    assert_eq!(file(&fleet, 1, "format"), format);
+    assert_eq!(file(&fleet, 1, "format"), "5\n");
     fleet.launch("standalone", 1, &[]);
     assert_eq!(fleet.status()["cluster_id"], id);
 }
