@@ -294,7 +294,8 @@ def test_verify_finds_missing_truncated_and_corrupt_segments(start, bucket_path)
     assert list(bucket_path.rglob("*.point"))
     restored = start("restored", ONLY_ON_SYNC)
     assert "--skip-damaged" in restored.fails("cluster", "restore", "--from", restored.url)
-    assert restored.restore("--skip-damaged")["partitions"][-1]["records"] == "missing"
+    report = restored.restore("--skip-damaged")["partitions"]
+    assert [one["records"] for one in report if one["topic"] == "events"] == ["missing"]
 
 
 def test_a_copy_of_a_cluster_changes_nothing_in_the_bucket_until_it_has_its_own_id(start, bucket_path, tmp_path):
