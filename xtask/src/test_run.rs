@@ -381,8 +381,9 @@ fn summary(out: &mut impl Write, outcomes: &[Outcome], args: &Args) -> Result<()
     }
     list_skips(out, outcomes)?;
     // The end of a log may be all that a CI system keeps.
+    let names_failure = |line: &&String| line.split_whitespace().any(|word| word.starts_with("FAIL"));
     for outcome in outcomes {
-        for line in outcome.failures.iter().filter(|line| line.contains("FAIL")).take(NAMED_FAILURES) {
+        for line in outcome.failures.iter().filter(names_failure).take(NAMED_FAILURES) {
             writeln!(out, "{}: {:.300}", outcome.name, line.trim())?;
         }
     }
