@@ -44,6 +44,7 @@ impl CacheLeases {
         Self { kib, space: Arc::new(Semaphore::new(kib as usize)), held: Mutex::default() }
     }
 
+    /// The cast is exact, because `kib` is at most `u32::MAX`.
     fn permits(&self, part: &PartKey) -> u32 {
         part.1
             .as_ref()
