@@ -199,7 +199,7 @@ impl RemoteReader {
             (to, result.next_offset) = (to + size, header.next_offset());
         }
         result.bytes = bytes.slice(from..to);
-        match result.next_offset >= read.upper_bound {
+        match result.next_offset >= read.upper_bound.min(block.end) {
             true => self.cache.leases.release((*prefix, block.end)),
             false => _ = self.cache.leases.renew((*prefix, block.end)),
         }
