@@ -64,11 +64,8 @@ pub async fn run(connect: &ConnectArgs, args: &TopicRestoreArgs) -> anyhow::Resu
             args.new_name.as_ref().map(|name| format!(" as {name}")).unwrap_or_default(),
             storage::point_text(&response.recovery_point.clone().unwrap_or_default()),
         ));
-        if args.at.is_none() {
-            output::line(match response.was_deleted {
-                true => "records written after that recovery point may be missing",
-                false => "this is its latest state: records that were deleted earlier need --at",
-            });
+        if args.at.is_none() && !response.was_deleted {
+            output::line("this is its latest state: records that were deleted earlier need --at");
         }
         output::line("committed offsets are not restored, and ACLs apply by the topic's new name");
     }

@@ -34,6 +34,9 @@ pub struct PartitionCut {
     /// Whether the partition had more committed records, or may have: the point was written without waiting for them.
     #[serde(default, skip_serializing_if = "is_default")]
     pub incomplete: bool,
+    /// Whether the topic was about to be deleted, and the leader has confirmed that it had no later records.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub last: bool,
 }
 
 /// A deleted topic whose objects may still exist.

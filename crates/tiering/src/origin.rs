@@ -1,6 +1,6 @@
 //! Distinguishes a data directory from its copies, by recording where it was when its node last used the store.
 
-use chronik_base::Uuid;
+use chronik_base::{Timestamp, Uuid};
 use chronik_context::Node;
 use serde::{Deserialize, Serialize};
 
@@ -15,15 +15,16 @@ pub(crate) enum DirectoryOrigin {
     Copy,
     /// It was moved or restored in place, its volume was cloned, or the machine has rebooted.
     Uncertain,
-    /// It has not used this store with this cluster id.
-    Unused,
+    /// It has no recorded place for this cluster id: it is new, or version 0.2.0 was the last to run on it. The value
+    /// is its creation time, or 0 if that is unknown.
+    Unrecorded(Timestamp),
 }
 
 /// The contents of the file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DirectoryPlace {
     cluster: String,
-    url: String,
+
     /// The directory's creation time, which a copy of its files does not preserve.
     created_ns: Option<u128>,
     path: String,
@@ -36,10 +37,9 @@ pub(crate) struct DirectoryPlace {
 
 impl DirectoryPlace {
     /// Returns the recorded place, and the present one without a cluster. Blocks on disk I/O.
-    pub(crate) fn read(node: &Node, url: &str) -> (Self, Self) {
+    pub(crate) fn read(node: &Node) -> (Self, Self) {
         let bytes = node.host.read(&node.data_path.join(FILE)).ok().flatten().unwrap_or_default();
         let present = Self {
-            url: url.trim_end_matches('/').to_owned(),
             created_ns: node.host.disk().created_ns(&node.data_path),
             path: std::path::absolute(&node.data_path).unwrap_or_default().to_string_lossy().into_owned(),
             host: node.address.ip().to_string(),
@@ -72,8 +72,10 @@ impl DirectoryPlace {
             self.created_ns.zip(recorded.created_ns).is_some_and(|(now, before)| now != before);
         let has_moved =
             (&self.path, &self.host, &self.boot_id) != (&recorded.path, &recorded.host, &recorded.boot_id);
-        if (&self.cluster, &self.url) != (&recorded.cluster, &recorded.url) {
-            DirectoryOrigin::Unused
+        if self.cluster != recorded.cluster {
+            DirectoryOrigin::Unrecorded(
+                self.created_ns.and_then(|ns| (ns / 1_000_000).try_into().ok()).unwrap_or(0),
+            )
         } else if recorded.is_copy || (is_recreated && (has_moved || self.port != recorded.port)) {
             DirectoryOrigin::Copy
         } else if is_recreated || has_moved {
@@ -101,8 +103,7 @@ mod tests {
             (recreated(), Uncertain),
             (DirectoryPlace { path: other(), ..recreated() }, Copy),
             (DirectoryPlace { boot_id: other(), ..recreated() }, Copy),
-            (DirectoryPlace { cluster: other(), path: other(), ..recreated() }, Unused),
-            (DirectoryPlace { url: other(), path: other(), ..recreated() }, Unused),
+            (DirectoryPlace { cluster: other(), path: other(), ..recreated() }, Unrecorded(0)),
         ];
         for (present, expected) in table {
             assert_eq!(present.origin(&same()), expected, "{present:?}");

@@ -6,7 +6,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::{NodeId, mutant, random};
+use chronik_base::{NodeId, Timestamp, mutant, random};
+use chronik_log::PartitionKey;
 use chronik_remote::{PartitionPrefix, RecoveryPoint, RemoteError};
 use chronik_store::StoreError;
 
@@ -83,7 +84,13 @@ fn judge(own: DirectoryOrigin, peers: &PeerViews) -> Result<Option<DirectoryOrig
              endpoint, and for file:// one shared file system"
         )),
         Some(_) => Ok(Some(own)),
-        None => Ok(is_confirmed.then(|| views().map(|(_, view)| view.origin).fold(own, Ord::min))),
+        None => {
+            let origins = peers
+                .iter()
+                .flat_map(|(_, view)| view)
+                .map(|view| view.map_or(DirectoryOrigin::Unrecorded(0), |view| view.origin));
+            Ok(is_confirmed.then(|| origins.fold(own, Ord::min)))
+        }
     }
 }
 
@@ -110,12 +117,22 @@ impl OwnershipCheck<'_> {
         }
         let Some(origin) = self.compare_with_peers().await? else { return Ok(()) };
         let predecessor = self.recovered_point().await?;
-        if predecessor.is_none() {
-            self.check_contents().await?;
-        }
+        let latest = match &predecessor {
+            None => self.check_contents().await?,
+            Some(point) => Some(point.clone()),
+        };
         match origin {
             _ if mutant::is_planted("CopyOwnsBucket") => {}
             DirectoryOrigin::Copy => return Err(IS_COPY.to_owned()),
+            DirectoryOrigin::Unrecorded(created_ms) => {
+                let is_copy =
+                    latest.map_or(Some(false), |point| self.was_written_elsewhere(&point, created_ms));
+                let Some(is_copy) = is_copy else { return Ok(()) };
+                if is_copy {
+                    store.record_place(context, true);
+                    return Err(IS_COPY.to_owned());
+                }
+            }
             DirectoryOrigin::Uncertain if self.is_owner_running().await? => {
                 // A node of this cluster may have passed meanwhile.
                 match self.compare_with_peers().await? {
@@ -147,6 +164,31 @@ impl OwnershipCheck<'_> {
         Ok(())
     }
 
+    /// Returns whether other directories than this cluster's wrote `point`; the oldest of these is from `created_ms`. A
+    /// cluster writes a point after each start, and an in-sync replica has all records of its cluster's points.
+    /// The result is `None` while the replicas are starting.
+    fn was_written_elsewhere(&self, point: &RecoveryPoint, created_ms: Timestamp) -> Option<bool> {
+        let (context, image) = (self.context, self.context.metadata.image());
+        let is_younger_than_topics = image.topics().any(|topic| (1..created_ms).contains(&topic.created));
+        if created_ms >= point.time_ms || !is_younger_than_topics || self.store.recovered_point.is_some() {
+            return Some(created_ms >= point.time_ms);
+        }
+        let mut is_starting = image.broker(context.node.id).is_none_or(|broker| broker.fenced);
+        for topic in image.topics() {
+            for ((partition, state), cut) in
+                topic.partitions.iter().zip(point.cuts.get(&topic.id).into_iter().flatten())
+            {
+                match context.hosted(PartitionKey { topic_id: topic.id, partition }) {
+                    _ if !state.isr.contains(&context.node.id) => is_starting |= state.leader < 0,
+                    None => is_starting = true,
+                    Some(replica) if replica.local_log().log_end_offset() < cut.end => return Some(true),
+                    Some(_) => {}
+                }
+            }
+        }
+        (!is_starting || context.node.now_ms() > SILENCE_MS).then_some(false)
+    }
+
     /// Returns the latest recovery point if it is that of the quorum that `chronik cluster recover` has replaced.
     async fn recovered_point(&self) -> Result<Option<RecoveryPoint>, String> {
         let Some(number) = self.store.recovered_point else { return Ok(None) };
@@ -155,16 +197,16 @@ impl OwnershipCheck<'_> {
         Ok(point.map_err(|error| error.to_string())?.filter(|point| point.number == number))
     }
 
-    /// Checks that the store has this history's recovery point, or else its records.
-    async fn check_contents(&self) -> Result<(), String> {
+    /// Returns this history's latest recovery point. Without one, checks that the store has its records.
+    async fn check_contents(&self) -> Result<Option<RecoveryPoint>, String> {
         let image = self.context.metadata.image();
-        if self.store.own_recovery_point(&self.context.metadata).await?.is_some() {
-            return Ok(());
+        if let Some(point) = self.store.own_recovery_point(&self.context.metadata).await? {
+            return Ok(Some(point));
         }
         let live = image
             .remote_logs()
             .find(|((topic, _), remote)| remote.start < remote.end && image.topic_by_id(topic).is_some());
-        let Some(((topic, partition), remote)) = live else { return Ok(()) };
+        let Some(((topic, partition), remote)) = live else { return Ok(None) };
         let prefix = PartitionPrefix::new(image.cluster_id(), topic, partition);
         let checked =
             chronik_remote::verify_segments(&self.store.objects(), prefix, &remote, (remote.end, false))
@@ -173,7 +215,7 @@ impl OwnershipCheck<'_> {
             Some((.., error)) => {
                 Err(format!("{error}; is remote.storage.url the one that the records were uploaded to?"))
             }
-            None => Ok(()),
+            None => Ok(None),
         }
     }
 
@@ -265,24 +307,29 @@ async fn view_of(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::origin::DirectoryOrigin::{Copy, Original, Unused};
+    use crate::origin::DirectoryOrigin::{Copy, Original, Unrecorded};
 
     #[test]
     fn the_store_is_that_of_the_verified_nodes_or_of_a_majority() {
         let view = |sees_probe, is_verified, origin| Ok(Some(StoreView { sees_probe, is_verified, origin }));
         let silent = || Err("timed out".to_owned());
         let table = [
-            (vec![], Ok(Some(Unused))),
+            (vec![], Ok(Some(Unrecorded(5)))),
             (vec![silent(), silent()], Ok(None)),
-            (vec![Ok(None), silent()], Ok(Some(Unused))),
-            (vec![view(true, false, Copy), view(false, false, Unused)], Ok(Some(Copy))),
+            (vec![Ok(None), silent()], Ok(Some(Unrecorded(0)))),
+            (vec![view(true, false, Unrecorded(3)), silent()], Ok(Some(Unrecorded(3)))),
+            (vec![view(true, false, Copy), view(false, false, Unrecorded(5))], Ok(Some(Copy))),
             (vec![view(true, true, Original), view(true, false, Copy)], Ok(Some(Original))),
             (vec![view(true, true, Original), silent(), silent()], Ok(Some(Original))),
-            (vec![view(false, false, Unused), silent()], Err(())),
-            (vec![view(false, true, Original), view(true, false, Unused)], Err(())),
+            (vec![view(false, false, Unrecorded(5)), silent()], Err(())),
+            (vec![view(false, true, Original), view(true, false, Unrecorded(5))], Err(())),
         ];
         for (row, (views, expected)) in table.into_iter().enumerate() {
-            assert_eq!(judge(Unused, &(2..).zip(views).collect()).map_err(drop), expected, "row {row}");
+            assert_eq!(
+                judge(Unrecorded(5), &(2..).zip(views).collect()).map_err(drop),
+                expected,
+                "row {row}"
+            );
         }
     }
 }

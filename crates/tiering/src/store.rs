@@ -54,7 +54,7 @@ impl TieredStore {
         let config = &settings.fixed;
         let Some(url) = config.remote_storage_url.clone() else { return Ok(None) };
         let is_read_replica = config.remote_storage_follow.is_some();
-        let (recorded_place, place) = DirectoryPlace::read(node, &url);
+        let (recorded_place, place) = DirectoryPlace::read(node);
         let options = StoreOptions {
             url,
             endpoint: config.remote_storage_endpoint.clone(),
@@ -230,8 +230,9 @@ impl TieredStore {
         Err(format!(
             "the bucket has a later state of cluster {cluster}, so this cluster is a copy, or has lost metadata, and \
              writes nothing there; stop its nodes. Then `chronik cluster new-id` keeps this state, without the later \
-             uploads; if the other cluster is gone and this one has had no writes since, `chronik cluster recover` \
-             adopts them"
+             uploads, and `chronik storage detach` saves its objects from the other cluster's deletions, within \
+             remote.deletion.delay.ms; if the other cluster is gone and this one has had no writes since, `chronik \
+             cluster recover` adopts them"
         ))
     }
 

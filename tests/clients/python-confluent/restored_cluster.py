@@ -128,9 +128,9 @@ def start(tmp_path, bucket_path):
         pytest.skip("needs BROKER, the binary to start")
     clusters, ports = [], contextlib.ExitStack()
 
-    def start(name, *flags, nodes=1):
+    def start(name, *flags, nodes=1, url=f"file://{bucket_path}"):
         addresses = [reserve_address(ports) for _ in range(nodes)]
-        clusters.append(Cluster(tmp_path / name, f"file://{bucket_path}", addresses, flags))
+        clusters.append(Cluster(tmp_path / name, url, addresses, flags))
         return clusters[-1]
 
     yield start

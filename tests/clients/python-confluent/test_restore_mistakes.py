@@ -260,3 +260,66 @@ def test_slow_partitions_share_bundles_that_are_restored_and_followed(start, buc
     assert {one["records"] for one in restored.restore()["partitions"]} == {"complete"}
     for cluster in [replica, restored]:
         assert sorted(cluster.attempt("consume", topic).stdout.encode().splitlines()) == sorted(values * 40)
+
+
+@pytest.mark.parametrize("kind", ["another URL", "no recorded place", "no recorded place, and a later point"])
+def test_a_copy_is_detected_with(kind, start, bucket_path, tmp_path):
+    original = start("original", ONLY_ON_SYNC)
+    original.produce(original.create("events", **TIERED), numbered(0, 30))
+    original.produce(original.create("local"), [b"before"])
+    original.run("storage", "sync")
+    if kind != "another URL":
+        # As after version 0.2.0.
+        (tmp_path / "original/1/storage-owner.json").unlink()
+    shutil.copytree(tmp_path / "original", tmp_path / "copy")
+    if "later point" in kind:
+        original.produce("local", [b"after"])
+        original.run("storage", "sync")
+    original.stop(1)
+    (tmp_path / "alias").symlink_to(bucket_path)
+    before = objects(bucket_path)
+    copy = start("copy", ONLY_ON_SYNC, url=f"file://{tmp_path}/alias")
+    copy.run("topic", "delete", "events")
+    assert "storage claim" in copy.fails("storage", "purge")
+    assert objects(bucket_path) == before
+    start("original", ONLY_ON_SYNC).run("storage", "sync")
+
+
+def test_an_original_keeps_its_records_after_a_clone_has_taken_its_place(start, tmp_path):
+    original = start("original", ONLY_ON_SYNC)
+    original.produce(original.create("events", local_retention_ms=1, **TIERED), numbered(0, 30))
+    original.run("storage", "sync")
+    eventually("only remote records", lambda: original.usage("events")["local_bytes"] == 0)
+    original.stop(1)
+    shutil.copytree(tmp_path / "original", tmp_path / "clone")
+    clone = start("clone", ONLY_ON_SYNC)
+    clone.run("storage", "claim")
+    clone.run("topic", "delete", "events")
+    clone.run("storage", "sync")
+    original = start("original", ONLY_ON_SYNC)
+    eventually("the advice", lambda: "storage detach" in original.problems())
+    original.stop(1)
+    subprocess.run([os.environ["BROKER"], "cluster", "new-id", f"--data-dir={tmp_path}/original/1"], check=True)
+    original = start("original", ONLY_ON_SYNC)
+    original.run("storage", "detach")
+    clone.run("storage", "purge")
+    assert original.values("events") == numbered(0, 30)
+
+
+def test_a_deleted_topic_is_complete_only_if_its_last_upload_was_confirmed(start, tmp_path):
+    cluster = start("cluster", ONLY_ON_SYNC)
+    topics = [cluster.create(topic, **TIERED) for topic in ["idle", "written", "unsaved"]]
+    for topic in topics:
+        cluster.produce(topic, [b"first"])
+    cluster.run("storage", "sync")
+    cluster.run("topic", "delete", "idle")
+    cluster.produce("written", [b"second"])
+    cluster.run("topic", "delete", "written")
+    cluster.stop(1)
+    cluster = start("cluster", ONLY_ON_SYNC, url=f"file://{tmp_path}/other")
+    cluster.produce("unsaved", [b"second"])
+    cluster.run("topic", "delete", "unsaved")
+    cluster.stop(1)
+    cluster = start("cluster", ONLY_ON_SYNC)
+    reports = [cluster.run("topic", "restore", topic)["partitions"][0] for topic in topics]
+    assert [(one["records"], one["end_offset"]) for one in reports] == [("complete", 1), ("complete", 2), ("partial", 1)]

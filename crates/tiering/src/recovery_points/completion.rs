@@ -230,6 +230,7 @@ fn final_cut(report: Option<PartitionCut>, before: Option<&PartitionCut>, log: &
         PartitionCut {
             start: cut.start.max(log.start),
             tail: None,
+            last: false,
             incomplete: !mutant::is_planted("OfflineCutComplete"),
             ..cut
         }

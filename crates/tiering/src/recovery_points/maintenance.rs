@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_base::{Uuid, random};
-use chronik_remote::RequestedChange;
+use chronik_base::{NodeId, Uuid, random};
+use chronik_remote::{RecoveryPoint, RequestedChange};
 use chronik_status::{DetachResponse, PurgeResponse};
 
 use super::collector::Collector;
 use super::participant::{AttemptMode, Participant};
 use super::publish::Publisher;
-use crate::calls::{LogEnds, RemoteStorageCall};
+use crate::calls::{LEADER_TIMEOUT, LogEnds, RemoteStorageCall};
 use crate::context::{TICK, TieringContext};
 use crate::state::TieringState;
 
@@ -51,7 +51,13 @@ impl StoreMaintenance {
     pub(crate) async fn purge(&self) -> Result<PurgeResponse, String> {
         let (uploader, id) = (self.state.uploader()?, random::u64());
         uploader.store.writable().await?;
-        while self.request(id, RequestedChange::Erase).await? > 0 {
+        let started = tokio::time::Instant::now();
+        while let remaining @ 1.. = self.request(id, RequestedChange::Erase).await? {
+            if started.elapsed() >= LEADER_TIMEOUT {
+                return Err(format!(
+                    "{remaining} partitions are still erasing their deleted records: see `chronik storage status`, and retry"
+                ));
+            }
             tokio::time::sleep(TICK).await;
         }
         self.publisher.publish_now(uploader).await?;
@@ -86,31 +92,65 @@ impl StoreMaintenance {
     /// See [`crate::RemoteStorage::preserve`]. Runs on the metadata leader.
     pub(crate) async fn preserve(&self, topics: &[[u8; 16]]) -> Result<(), String> {
         let uploader = self.state.uploader()?.clone();
-        if self.state.deletion_delay_ms() == Some(0) || !uploader.store.is_writable() {
+        if self.state.deletion_delay_ms() == Some(0) {
             return Ok(());
         }
-        let (nodes, call) =
-            (self.context.upgraded_nodes()?, RemoteStorageCall::LogEnds { topics: topics.to_vec() });
-        let ends = self.participant.call_all::<LogEnds>(&nodes, &call).await;
-        let latest = tokio::time::timeout(PRESERVE_WAIT, self.state.latest.lock())
+        tokio::time::timeout(PRESERVE_WAIT, uploader.store.writable())
             .await
-            .map_err(|_| "a recovery point is delayed")?;
-        let saved =
-            |topic, index: i32| Some(latest.as_ref()?.cuts.get(&Uuid(topic))?.get(index as usize)?.end);
-        if ends
-            .into_iter()
-            .flat_map(|(_, ends)| ends.unwrap_or_default())
-            .all(|(topic, index, end)| end <= saved(topic, index).unwrap_or(0))
-        {
+            .map_err(|_| "the object store is not checked yet")??;
+        let nodes = self.context.upgraded_nodes()?;
+        if self.mark_last_cuts(&nodes, topics, false).await? {
             return Ok(());
         }
-        drop(latest);
         self.participant.call_all::<()>(&nodes, &RemoteStorageCall::Flush).await;
         let (publisher, mode) =
             (self.publisher.clone(), AttemptMode { is_scheduled: true, is_lenient: true });
         // A cut must not be cancelled while commits are paused.
         let published = tokio::spawn(async move { publisher.publish(&uploader, mode).await });
-        published.await.map_err(|error| error.to_string())?.map(drop)
+        published.await.map_err(|error| error.to_string())??;
+        match self.mark_last_cuts(&nodes, topics, true).await? {
+            true => Ok(()),
+            false => Err("the topic has newer records than the recovery point".to_owned()),
+        }
+    }
+
+    /// Returns whether the latest recovery point has all records that the leaders report. If so, or with `always`, repeats
+    /// that point, marking the partitions that it has whole.
+    async fn mark_last_cuts(
+        &self,
+        nodes: &[NodeId],
+        topics: &[[u8; 16]],
+        always: bool,
+    ) -> Result<bool, String> {
+        let mut latest = tokio::time::timeout(PRESERVE_WAIT, self.state.latest.lock())
+            .await
+            .map_err(|_| "a recovery point is delayed")?;
+        let ends = self
+            .participant
+            .call_all::<LogEnds>(nodes, &RemoteStorageCall::LogEnds { topics: topics.to_vec() })
+            .await;
+        let (mut cuts, mut has_all) =
+            (latest.as_ref().map(|point| point.cuts.clone()).unwrap_or_default(), true);
+        for (topic, index, end) in ends.into_iter().flat_map(|(_, ends)| ends.unwrap_or_default()) {
+            match cuts.get_mut(&Uuid(topic)).and_then(|cuts| cuts.get_mut(index as usize)) {
+                Some(cut) => {
+                    cut.last = end <= cut.end;
+                    has_all &= cut.last;
+                }
+                None => has_all &= end == 0,
+            }
+        }
+        // After a failure, the next attempt looks the latest point up.
+        if let Some(point) = latest.take_if(|point| (has_all || always) && point.cuts != cuts) {
+            let point = RecoveryPoint { number: point.number.saturating_add(1), cuts, ..point };
+            point
+                .publish(&*self.state.uploader()?.store.objects())
+                .await
+                .map_err(|error| error.to_string())?;
+            self.state.note_point(&point, point.time_ms);
+            *latest = Some(point);
+        }
+        Ok(has_all)
     }
 
     /// See [`crate::RemoteStorage::claim`].

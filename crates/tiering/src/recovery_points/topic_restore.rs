@@ -9,7 +9,7 @@ use chronik_base::{TopicId, random};
 use chronik_context::topic_names::{SCHEMAS_TOPIC, is_internal, is_reserved, is_tiered};
 use chronik_meta::{Command, Image, Topic, topic_name_problem};
 use chronik_remote::{RecoveryPoint, delete_topic};
-use chronik_status::{TopicRestoreRequest, TopicRestoreResponse};
+use chronik_status::{RestoredRecords, TopicRestoreRequest, TopicRestoreResponse};
 use tokio::sync::watch;
 
 use super::collector::Collector;
@@ -133,7 +133,17 @@ impl TopicRestorer {
                     return Err(error);
                 }
             };
-        partitions.iter_mut().for_each(|partition| partition.topic.clone_from(name));
+        let was_deleted = image.topic_by_id(&source.id).is_none();
+        for report in &mut partitions {
+            report.topic.clone_from(name);
+            let cut = point.cuts.get(&source.id).and_then(|cuts| cuts.get(report.partition as usize));
+            let may_lack_end = was_deleted && request.at_ms.is_none() && !cut.is_some_and(|cut| cut.last);
+            if may_lack_end && report.records == RestoredRecords::Complete {
+                report.records = RestoredRecords::Partial;
+                report.cause =
+                    Some("the upload of the last records before the deletion was not confirmed".to_owned());
+            }
+        }
         if let Some(mut topic) = topics.pop().filter(|_| !request.dry_run) {
             (topic.name, topic.id, topic.created) = (name.clone(), id, context.node.wall_ms());
             topic.configs = effective_configs(&point, &source, &context.settings.now().settings);
@@ -150,7 +160,7 @@ impl TopicRestorer {
         Ok(TopicRestoreResponse {
             done: !request.dry_run,
             running: false,
-            was_deleted: image.topic_by_id(&source.id).is_none(),
+            was_deleted,
             recovery_point: Some(context.describe(&point, point.time_ms)),
             copied_bytes: copied.load(Ordering::Relaxed),
             partitions,

@@ -60,7 +60,7 @@ pub(crate) fn cut(
         topic: partition.key().topic_id.0,
         partition: partition.index,
         epoch,
-        cut: PartitionCut { start: start.min(end), end, open, tail: None, incomplete },
+        cut: PartitionCut { start: start.min(end), end, open, incomplete, ..PartitionCut::default() },
         is_awaited: upload_end.is_some(),
         upload_end,
         is_bundled,
