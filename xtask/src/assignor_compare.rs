@@ -1,4 +1,4 @@
-//! `cargo xtask assignor-compare`: compares the balance and the moves of the consumer group assignors with those of
+//! `cargo xtask assignor-compare`: compares the balance and the moves of the group assignors with those of
 //! Apache Kafka, on seeded rebalances.
 
 use crate::apache_kafka::{self, KafkaDistribution};
@@ -9,7 +9,8 @@ use std::process::Command;
 
 /// The program that prints the cases with Kafka's assignments. Java runs it from source.
 const GENERATOR: &str = "xtask/src/assignor_compare/KafkaAssignments.java";
-const CASES: &str = "1000";
+/// The first 1,000 are of consumer groups, and the others of share groups.
+const CASES: &str = "1500";
 
 /// Prints the totals, and fails on a case in which Kafka does better.
 pub fn run() -> Result<()> {

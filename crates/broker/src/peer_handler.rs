@@ -7,8 +7,8 @@ use bytes::Bytes;
 use chronik_base::{BoxFuture, NodeId};
 use chronik_context::node_calls::{
     APPEND_AUDIT, APPEND_SHARED, BALANCE, BESIDE_BROKER, CHECK_TRUNCATIONS, DESCRIBE_QUORUM, FORWARD_REQUEST,
-    GET_END_OFFSETS, GET_LAG_HISTORY, GET_LOG_POSITIONS, GET_PRODUCERS, JOIN_TRANSACTION, READ_FOR_REPAIR,
-    READ_SHARED, REMOTE_STORAGE, SHARE_STATE, WRITE_MARKERS,
+    GET_END_OFFSETS, GET_LAG_HISTORY, GET_LOG_POSITIONS, GET_PRODUCERS, JOIN_TRANSACTION, PAUSE_SHARE_MEMBER,
+    READ_FOR_REPAIR, READ_SHARED, REMOTE_STORAGE, REPORT_QUEUES, SHARE_STATE, WRITE_MARKERS,
 };
 use chronik_partitions::{FIRST_REPLICATION_KIND, carries_records};
 use chronik_peer::{InboundLink, PeerEvent, PeerHandler, PeerInfo};
@@ -65,6 +65,8 @@ impl PeerHandler for BrokerPeerHandler {
                 Box::pin(parts.replicas.clone().handle_peer_call(from.node(), kind, payload))
             }
             SHARE_STATE => Box::pin(parts.shares.clone().handle_peer_call(payload)),
+            PAUSE_SHARE_MEMBER => at_once(parts.shares.handle_pause_call(from.node(), &payload)),
+            REPORT_QUEUES => Box::pin(parts.shares.clone().handle_report_call(payload)),
             BALANCE => Box::pin(parts.balancer.clone().respond_to_node(payload)),
             REMOTE_STORAGE => Box::pin(parts.remote_storage.clone().handle_peer_call(payload)),
             BESIDE_BROKER => match self.beside.get() {

@@ -28,6 +28,7 @@ Examples:
   chronik consume orders --key-separator : > orders.txt          (the input format of `chronik produce`)
   chronik consume orders --schema                                (Avro, Protobuf and JSON Schema, as JSON)
   chronik consume jobs --share-group workers --follow            (each record goes to one of the group's members)
+  chronik consume jobs --share-group workers -f --exec ./job.sh  (a worker that loses no record)
 
 --schema decodes values that reference a registered schema, in a prefix or in a header.
 Other values are printed unchanged.";
@@ -56,6 +57,10 @@ pub struct ConsumeArgs {
     #[arg(long, value_name = "GROUP", value_parser = arg_parsers::group)]
     #[arg(conflicts_with_all = ["partition", "from", "uncommitted"])]
     share_group: Option<String>,
+    /// Run this shell command for each record, which it gets on stdin. Exit code 0 accepts the record, 65 rejects it, and
+    /// any other releases it for a retry
+    #[arg(long, value_name = "COMMAND", requires = "share_group")]
+    pub(crate) exec: Option<String>,
     /// Wait for new records at the end of the log
     #[arg(long, short)]
     pub(crate) follow: bool,

@@ -1,6 +1,8 @@
-//! `chronik consume --share-group`: prints records as a member of a share group, and then accepts them.
+//! `chronik consume --share-group`: receives records as a member of a share group. Without `--exec`, it prints them and
+//! then accepts them.
 
 use std::io::Write;
+use std::os::unix::fs::FileTypeExt;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
@@ -8,8 +10,8 @@ use chronik_client::{AcquiredPartition, Client, ShareReader};
 use chronik_node::StopSignals;
 
 use crate::consume::{ConsumeArgs, show};
-use crate::output;
 use crate::schema::SchemaReader;
+use crate::{consume_exec, output};
 
 /// The maximum records per fetch. All must be printed before their locks expire.
 const FETCH_RECORDS: i32 = 500;
@@ -27,6 +29,16 @@ pub async fn run(
     group: &str,
     schemas: &mut Option<SchemaReader>,
 ) -> anyhow::Result<()> {
+    let is_piped = std::fs::metadata("/dev/stdout")
+        .is_ok_and(|file| file.file_type().is_fifo() || file.file_type().is_socket());
+    match &args.exec {
+        Some(script) => consume_exec::check(script)?,
+        None if is_piped => output::warning(
+            "records are accepted once they are in the pipe, so those that its reader does not process are lost; --exec \
+             COMMAND accepts a record only if the command succeeds",
+        ),
+        None => {}
+    }
     let mut reader = ShareReader::member(client, group, &args.topic).await?;
     let outcome = consume(args, &mut reader, group, schemas).await;
     let _ = tokio::time::timeout(LEAVE_TIMEOUT, reader.close()).await;
@@ -43,7 +55,8 @@ async fn consume(
     let max = args.max.unwrap_or(u64::MAX);
     let (mut left, mut healthy_at, mut idle_since) = (max, Instant::now(), None);
     while left > 0 {
-        let limit = i32::try_from(left).unwrap_or(i32::MAX).min(FETCH_RECORDS);
+        let limit =
+            i32::try_from(left).unwrap_or(i32::MAX).min(if args.exec.is_some() { 1 } else { FETCH_RECORDS });
         let fetched = tokio::select! {
             biased;
             _ = signals.next() => return Ok(()),
@@ -54,7 +67,13 @@ async fn consume(
             Err(error) if may_wait && ShareReader::may_retry(&error) => idle_since = None,
             Err(error) => return Err(error.into()),
             Ok(acquired) if !acquired.is_empty() => {
-                deliver(args, reader, &acquired, schemas, &mut left).await?;
+                match &args.exec {
+                    Some(script) => {
+                        left -=
+                            u64::from(consume_exec::deliver(args, script, reader, &acquired, schemas).await?)
+                    }
+                    None => deliver(args, reader, &acquired, schemas, &mut left).await?,
+                }
                 (healthy_at, idle_since) = (Instant::now(), None);
             }
             Ok(_) if args.follow => healthy_at = Instant::now(),

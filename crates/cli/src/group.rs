@@ -12,6 +12,7 @@ use clap::{Args, Subcommand};
 
 use crate::connect::{self, ConnectArgs, RejectionCounter};
 use crate::group_describe;
+use crate::group_redrive::{self, DeadLettersArgs, RedriveArgs};
 use crate::group_reset::{self, ResetOffsetsArgs};
 use crate::{arg_parsers, output};
 
@@ -22,6 +23,7 @@ const EXAMPLES: &str = "Examples:
   chronik group alter workers --set share.auto.offset.reset=earliest --set share.record.lock.duration.ms=45s
   chronik group reset-offsets billing --topic orders --to-earliest             (dry run)
   chronik group reset-offsets billing --topic orders:0,1 --shift-by -100 --execute
+  chronik group redrive workers --all
   chronik group delete-offsets billing --topic orders
   chronik group delete billing";
 
@@ -74,6 +76,10 @@ enum GroupCommand {
     },
     /// Reset the offsets of an empty group
     ResetOffsets(ResetOffsetsArgs),
+    /// List the dead letters of a share group that are not redriven yet
+    DeadLetters(DeadLettersArgs),
+    /// Produce the records of dead letters to their topics again, for every group that reads those
+    Redrive(RedriveArgs),
     /// Delete a group's offsets in topics that it no longer consumes
     DeleteOffsets {
         /// The group; a share group must have no active members
@@ -95,9 +101,10 @@ enum GroupCommand {
 pub fn run(args: &GroupArgs) -> ExitCode {
     connect::run(async {
         let client = match args.action {
-            GroupCommand::List { .. } | GroupCommand::Describe { .. } | GroupCommand::Configs { .. } => {
-                args.cluster.connect().await?
-            }
+            GroupCommand::List { .. }
+            | GroupCommand::Describe { .. }
+            | GroupCommand::Configs { .. }
+            | GroupCommand::DeadLetters(_) => args.cluster.connect().await?,
             _ => args.cluster.connect_to_change().await?,
         };
         match &args.action {
@@ -109,6 +116,10 @@ pub fn run(args: &GroupArgs) -> ExitCode {
             GroupCommand::Alter { group, set, unset } => alter(args, &client, group, set, unset).await,
             GroupCommand::DeleteOffsets { group, topic } => delete_offsets(args, &client, group, topic).await,
             GroupCommand::ResetOffsets(reset) => group_reset::run(args.cluster.json, &client, reset).await,
+            GroupCommand::DeadLetters(list) => group_redrive::list(args.cluster.json, &client, list).await,
+            GroupCommand::Redrive(redrive) => {
+                group_redrive::redrive(args.cluster.json, &client, redrive).await
+            }
             GroupCommand::Delete { groups } => delete(args, &client, groups).await,
         }
     })

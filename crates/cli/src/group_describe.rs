@@ -81,6 +81,20 @@ fn print(ConfiguredGroup { group, configs }: &ConfiguredGroup) {
     });
     let position = if is_share { "START" } else { "COMMITTED" };
     output::table(["TOPIC", "PARTITION", position, "END", "LAG", "CLIENT", "MEMBER"], rows);
+    if !group.queues.is_empty() {
+        let rows = group.queues.iter().map(|queue| {
+            let [ready, in_flight, delayed, dead, dropped] =
+                [queue.ready, queue.in_flight, queue.delayed, queue.dead, queue.dropped.total()]
+                    .map(|count| count.to_string());
+            let oldest = if queue.oldest_age_ms > 0 {
+                chronik_status::duration(queue.oldest_age_ms.unsigned_abs())
+            } else {
+                "-".to_owned()
+            };
+            [queue.topic.clone(), ready, in_flight, delayed, dead, dropped, oldest]
+        });
+        output::table(["QUEUE", "READY", "IN-FLIGHT", "DELAYED", "DEAD", "DROPPED", "OLDEST"], rows);
+    }
     if !group.members.is_empty() {
         let rows = group.members.iter().map(|member| {
             let instance = member.instance_id.clone().unwrap_or_else(|| "-".to_owned());

@@ -3,6 +3,7 @@
 mod members;
 mod offsets;
 mod problems;
+mod queues;
 mod share_warnings;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,6 +22,7 @@ use serde::Serialize;
 
 pub use self::offsets::GroupPositions;
 use self::offsets::share_offsets_in;
+pub use self::queues::{DroppedRecords, QueueCounts};
 use crate::read::{EARLIEST, LATEST};
 use crate::{Client, ClientError, To, TopicPartition};
 
@@ -113,7 +115,10 @@ pub struct GroupDescription {
     pub members: Vec<GroupMember>,
     /// The partitions that have a committed offset or are assigned to a member.
     pub offsets: Vec<GroupOffset>,
-    /// What may delay or drop the records of a share group. Empty without DescribeConfigs on the group.
+    /// The records of a share group by topic and state, if the brokers report them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub queues: Vec<QueueCounts>,
+    /// What delays or drops the records of a share group. Some warnings need DescribeConfigs on the group.
     pub warnings: Vec<String>,
 }
 
@@ -327,10 +332,15 @@ impl Client {
 
     async fn members_and_offsets(&self, group: &str) -> Result<GroupDescription, ClientError> {
         let mut description = self.members_of(group).await?;
-        description.set_offsets(match description.r#type {
-            GroupType::Share => self.share_offsets(group).await?,
+        let offsets = match description.r#type {
+            GroupType::Share => {
+                let described = self.share_offsets(group, true).await?;
+                description.queues = queues::queue_counts(&described.queues);
+                share_offsets_in(&described)
+            }
             _ => self.committed_offsets(group).await?.into_iter().map(committed_offset).collect(),
-        });
+        };
+        description.set_offsets(offsets);
         self.find_problems(&mut description).await?;
         Ok(description)
     }
@@ -382,8 +392,11 @@ impl Client {
     ) -> Result<BTreeMap<String, Vec<GroupOffset>>, ClientError> {
         let mut offsets = BTreeMap::new();
         if group_type == GroupType::Share {
-            for group in
-                self.describe_share_offsets(to, ids).await?.iter().filter(|group| group.error_code == 0)
+            for group in self
+                .describe_share_offsets(to, ids, false)
+                .await?
+                .iter()
+                .filter(|group| group.error_code == 0)
             {
                 offsets.insert(group.group_id.to_string(), share_offsets_in(group));
             }

@@ -20,6 +20,7 @@ mod partitioner;
 mod produce;
 mod quotas;
 mod read;
+mod redrive;
 mod registry;
 mod security;
 mod share;
@@ -38,8 +39,8 @@ pub use connection::greet;
 pub use error::{ClientError, Unreachable};
 pub use flags::{FlagsError, SecurityFlags, read_secret};
 pub use groups::{
-    GroupDescription, GroupListing, GroupMember, GroupOffset, GroupPositions, GroupSummary, GroupType,
-    TopologyTopics,
+    DroppedRecords, GroupDescription, GroupListing, GroupMember, GroupOffset, GroupPositions, GroupSummary,
+    GroupType, QueueCounts, TopologyTopics,
 };
 pub use http::{HttpError, HttpUrl, get_json, get_json_with_token, post_json};
 pub use http_scram::ScramParameters;
@@ -52,6 +53,7 @@ pub use read::{
     EARLIEST, FetchedPartition, LATEST, MAX_TIMESTAMP, PartitionFailure, PartitionFetch, ReadOptions,
     TopicReader,
 };
+pub use redrive::{DEAD_LETTER_TOPIC, DeadLetter, LetterRange, RedriveStep};
 pub use registry::{ReferredSchema, RegisteredSchema, SchemaReference, SchemaRegistry};
 pub use security::{Login, Security, SecuritySettings};
 pub use share::{AcknowledgeType, Acknowledgement, AcquiredPartition, ShareReader};

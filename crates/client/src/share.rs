@@ -33,6 +33,8 @@ const WAIT_MAX: Duration = Duration::from_millis(300);
 
 /// A consumer of one topic in a share group.
 pub struct ShareReader {
+    /// The delay of [`AcknowledgeType::ReleaseAfter`].
+    pub release_delay_ms: i64,
     client: Client,
     group: Str,
     topic: String,
@@ -94,6 +96,7 @@ impl ShareReader {
             source: None,
             is_idle: false,
             lock_timeout_ms: 0,
+            release_delay_ms: 0,
         })
     }
 
@@ -167,7 +170,7 @@ impl ShareReader {
             Duration::ZERO
         };
         for (leader, partitions) in leaders {
-            match self.fetch_from(leader, partitions.clone(), limit, each, &mut failure).await {
+            match self.fetch_from(leader, partitions.clone(), (0, limit), each, &mut failure).await {
                 Ok(acquired) if acquired.is_empty() => {}
                 Ok(acquired) => {
                     (self.is_idle, self.source) = (false, Some((leader, partitions)));
@@ -187,11 +190,13 @@ impl ShareReader {
         })
     }
 
-    /// Acquires up to `limit` more records from the leader that last had some, without waiting. Errors are left to the
-    /// next [`ShareReader::fetch`].
-    pub async fn fetch_more(&mut self, limit: i32) -> Vec<AcquiredPartition> {
+    /// Acquires up to `limit` more records from the leader that last had some, without waiting, for a response that has
+    /// `count` already. Errors are left to the next [`ShareReader::fetch`].
+    pub async fn fetch_more(&mut self, count: i32, limit: i32) -> Vec<AcquiredPartition> {
         let Some((leader, partitions)) = self.source.clone() else { return Vec::new() };
-        self.fetch_from(leader, partitions, limit, Duration::ZERO, &mut None).await.unwrap_or_default()
+        self.fetch_from(leader, partitions, (count, limit), Duration::ZERO, &mut None)
+            .await
+            .unwrap_or_default()
     }
 
     /// Returns the reader's partitions by leader, in the order of this turn. Offline partitions set `failure`.
@@ -237,7 +242,10 @@ impl ShareReader {
     }
 
     /// Sends a heartbeat if one is due. A member without partitions does not wait for the interval.
-    async fn heartbeat(&mut self) -> Result<(), ClientError> {
+    ///
+    /// # Errors
+    /// The request fails or is rejected.
+    pub async fn heartbeat(&mut self) -> Result<(), ClientError> {
         let is_due =
             |member: &&ShareMembership| member.assigned.is_empty() || member.heartbeat_at <= Instant::now();
         let Some(epoch) = self.membership.as_ref().filter(is_due).map(|member| member.epoch) else {
@@ -294,7 +302,7 @@ impl ShareReader {
         &mut self,
         leader: NodeId,
         partitions: Vec<i32>,
-        limit: i32,
+        (records_before, limit): (i32, i32),
         wait: Duration,
         failure: &mut Option<ClientError>,
     ) -> Result<Vec<AcquiredPartition>, ClientError> {
@@ -313,6 +321,7 @@ impl ShareReader {
             batch_size: limit,
             share_acquire_mode: RECORD_LIMIT,
             is_renew_ack: false,
+            records_before,
             topics: vec![FetchTopic { topic_id, partitions: partitions.iter().map(one).collect() }],
             forgotten_topics_data: if forgotten.partitions.is_empty() { Vec::new() } else { vec![forgotten] },
         };
@@ -363,7 +372,7 @@ impl ShareReader {
             let session = self.take_session(leader);
             // Epoch 0 opens a session, which only a fetch may do.
             let mut request = self.acknowledge_request(session.epoch.max(1));
-            request.is_renew_ack = is_renewal;
+            (request.is_renew_ack, request.release_delay_ms) = (is_renewal, self.release_delay_ms);
             request.topics.push(AcknowledgeTopic { topic_id: self.topic_id, partitions });
             let (code, message) = match self.client.send(To::Broker(leader), &request).await {
                 Ok(response) if response.error_code == 0 => {

@@ -86,7 +86,7 @@ group_settings! {
     /// The minimum time between two computations of the assignment of a consumer group.
     consumer_assignment_interval_ms: i32 = "consumer.assignment.interval.ms", ValueType::int_from(0), Millis,
         Node("group.consumer.assignment.interval.ms"), Some("group.consumer.min.assignment.interval.ms"), Some("group.consumer.max.assignment.interval.ms");
-    /// Accepted but has no effect: the coordinator computes assignments itself.
+    /// Compute the assignments of a large group in the background.
     consumer_assignor_offload_enable: bool = "consumer.assignor.offload.enable", ValueType::Bool, None,
         Fixed("true"), None, None, internal;
     /// A member of a share group is removed if it sends no heartbeat for this long.
@@ -98,7 +98,7 @@ group_settings! {
     /// The minimum time between two computations of the assignment of a share group.
     share_assignment_interval_ms: i32 = "share.assignment.interval.ms", ValueType::int_from(0), Millis,
         Node("group.share.assignment.interval.ms"), Some("group.share.min.assignment.interval.ms"), Some("group.share.max.assignment.interval.ms");
-    /// Accepted but has no effect: the coordinator computes assignments itself.
+    /// Compute the assignments of a large group in the background.
     share_assignor_offload_enable: bool = "share.assignor.offload.enable", ValueType::Bool, None,
         Fixed("true"), None, None, internal;
     /// How long a member holds an acquired record before the record becomes available again.
@@ -120,6 +120,22 @@ group_settings! {
     /// Allow members to renew their acquisition locks (KIP-1222).
     share_renew_acknowledge_enable: bool = "share.renew.acknowledge.enable", ValueType::Bool, None,
         Fixed("true"), None, None;
+    /// How long a record waits for its second delivery. With 0, every redelivery is immediate.
+    share_retry_backoff_ms: i32 = "share.retry.backoff.ms", ValueType::int_from(0), Millis,
+        Fixed("0"), None, None;
+    /// The factor by which that delay grows with each delivery.
+    share_retry_backoff_multiplier: f64 = "share.retry.backoff.multiplier", ValueType::Double { min: 1.0, max: 1000.0 }, None,
+        Fixed("2.0"), None, None;
+    /// The delay grows up to this.
+    share_retry_backoff_max_ms: i32 = "share.retry.backoff.max.ms", ValueType::int_from(0), Millis,
+        Fixed("3600000"), None, None;
+    /// Each record's delay is extended at random, by up to this part of it.
+    share_retry_backoff_jitter: f64 = "share.retry.backoff.jitter", ValueType::Double { min: 0.0, max: 1.0 }, None,
+        Fixed("0.0"), None, None;
+    /// The name of the record header with the time before which a share group does not deliver the record. If empty, no
+    /// record is delayed.
+    share_delay_header: String = "share.delay.header", ValueType::Text, None,
+        Fixed(""), None, None;
     /// The topic to which a share group writes records that were rejected or reached the delivery count limit
     /// (KIP-1191). If empty, there is none.
     errors_deadletterqueue_topic_name: String = "errors.deadletterqueue.topic.name", ValueType::Text, None,
@@ -160,6 +176,14 @@ group_settings! {
     /// Accepted but has no effect: there are no warm-up tasks.
     streams_acceptable_recovery_lag: i64 = "streams.acceptable.recovery.lag", ValueType::long_from(0), None,
         Fixed("10000"), None, None, internal;
+}
+
+/// The first data format in which share groups store due times.
+pub const DELAYS_DATA_FORMAT: u16 = 6;
+
+/// Returns whether a group config needs [`DELAYS_DATA_FORMAT`].
+pub fn is_delay_setting(name: &str) -> bool {
+    name.starts_with("share.retry.") || name.starts_with("share.delay.")
 }
 
 /// Returns every group config.

@@ -150,6 +150,11 @@ pub(crate) static KAFKA_DIFFERENCES: &[KafkaDifference] = &[
         why: "Members learn of a new assignment sooner.",
     },
     KafkaDifference {
+        name: "group.share.max.record.lock.duration.ms",
+        kafka: "`60000`",
+        why: "A group with long jobs needs no node setting.",
+    },
+    KafkaDifference {
         name: "group.share.min.heartbeat.interval.ms",
         kafka: "`5000`",
         why: "It equals the default interval.",

@@ -53,7 +53,10 @@ pub use describe::{
     describe_subscription, describe_topic,
 };
 pub use error::{ConfigError, ConfigErrors};
-pub use group::{GroupConfig, GroupSetting, ShareOffsetReset, group_setting, group_settings, validate_group};
+pub use group::{
+    DELAYS_DATA_FORMAT, GroupConfig, GroupSetting, ShareOffsetReset, group_setting, group_settings,
+    is_delay_setting, validate_group,
+};
 pub use ip_range::IpRange;
 pub use kafka_names::departs_from_kafka;
 pub use listeners::{ListenerConfig, Protocol};

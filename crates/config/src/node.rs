@@ -487,7 +487,7 @@ node_settings! {
     /// The minimum of the group config `share.record.lock.duration.ms`.
     group_share_min_record_lock_duration_ms: i32 = "group.share.min.record.lock.duration.ms", ValueType::Int { min: 1_000, max: 30_000 }, Millis, Some("15s"), AtStart, Groups;
     /// The maximum of the group config `share.record.lock.duration.ms`.
-    group_share_max_record_lock_duration_ms: i32 = "group.share.max.record.lock.duration.ms", ValueType::Int { min: 30_000, max: 3_600_000 }, Millis, Some("60s"), AtStart, Groups;
+    group_share_max_record_lock_duration_ms: i32 = "group.share.max.record.lock.duration.ms", ValueType::Int { min: 30_000, max: 3_600_000 }, Millis, Some("1h"), AtStart, Groups;
     /// Default for the group config `share.partition.max.record.locks`.
     group_share_partition_max_record_locks: i32 = "group.share.partition.max.record.locks", ValueType::Int { min: 100, max: 10_000 }, None, Some("2000"), AtStart, Groups;
     /// The minimum of the group config `share.partition.max.record.locks`.
@@ -613,6 +613,9 @@ node_settings! {
     metrics_groups_max: usize = "metrics.groups.max", ValueType::int_from(0), None, Some("2000"), Running, Observability;
     /// The maximum number of series of client metrics (KIP-714) that the node exports. Further ones are dropped.
     metrics_clients_max: usize = "metrics.clients.max", ValueType::Int { min: 0, max: 1_000_000 }, None, Some("10000"), AtStart, Observability;
+    /// Whether clients are offered the APIs for pushing their metrics (KIP-714). If not, librdkafka no longer logs
+    /// "Telemetry client instance id changed".
+    telemetry_enabled: bool = "telemetry.enabled", ValueType::Bool, None, Some("true"), AtStart, Observability;
     /// The maximum size of the metrics that a client pushes in one request, both as sent and decompressed.
     telemetry_max_bytes: usize = "telemetry.max.bytes", ValueType::int_from(1), Bytes, Some("1MiB"), AtStart, Observability;
     /// A request that takes longer than this is logged with a latency breakdown; 0 disables the slow request log. The

@@ -1,6 +1,7 @@
 //! Lists of consumer groups with their lag: all groups, those of a topic, and those that are furthest behind.
 
 mod group;
+mod queue;
 mod reset;
 mod survey;
 
@@ -34,6 +35,11 @@ pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
         .add(page(PATH, "console_groups").for_authenticated(), list)
         .add(page("/console/groups/{group}", "console_group").for_authenticated(), group::show)
         .add(page_form("/console/groups/{group}/offsets", "console_reset_group"), reset::reset)
+        .add(
+            page("/console/groups/{group}/dead-letters", "console_dead_letters").for_authenticated(),
+            queue::list,
+        )
+        .add(page_form("/console/groups/{group}/redrive", "console_redrive"), queue::redrive)
         .add(page_form("/console/groups/{group}/delete", "console_delete_group"), group::delete)
 }
 

@@ -159,6 +159,16 @@ families! {
     SHARE_PARTITIONS = gauge "chronik_share_partitions" [], "Share-partitions that are loaded on this node";
     SHARE_RECORDS_ACQUIRED = counter "chronik_share_records_acquired" [], "Records delivered to members of share groups, including redeliveries";
     SHARE_RECORDS_ACKNOWLEDGED = counter "chronik_share_records_acknowledged" ["type"], "Records that members of share groups acknowledged: accept, release, reject or renew";
+    SHARE_RECORDS = gauge "chronik_share_records" ["group", "topic", "state"], "Incomplete records of a share group, on its coordinator: ready, in_flight, delayed, or \
+         archiving until their dead letters are written";
+    SHARE_RECORDS_DEAD = counter "chronik_share_records_dead_lettered" ["group", "topic"], "Records that a share group has written to its dead-letter topic";
+    SHARE_RECORDS_DROPPED = counter "chronik_share_records_dropped" ["group", "topic", "reason"], "Records that a share group has neither accepted nor dead-lettered: rejected, delivery_limit, \
+         retention (or DeleteRecords) or compaction";
+    SHARE_INVALID_DUE_TIMES = counter "chronik_share_invalid_due_times" ["group", "topic"], "Records that were not delayed, because their due time is invalid";
+    SHARE_OLDEST_AGE = gauge "chronik_share_oldest_record_age_seconds" ["group", "topic"], "Age of a share group's oldest incomplete record";
+    SHARE_RETENTION_USED = gauge "chronik_share_retention_used_ratio" ["group", "topic"], "How much of retention.ms or retention.bytes that record has used, or will have at its due \
+         time; from 1 on it can be deleted";
+    SHARE_PARTITIONS_UNREPORTED = gauge "chronik_share_partitions_unreported" ["group", "topic"], "Partitions that the gauges of a share group lack, because their leaders did not respond in time";
     SHARE_DEAD_LETTERS = counter "chronik_share_dead_letters" ["outcome"], "Records for dead-letter topics: written, or dropped because the topic is missing or does not \
          allow them";
 }

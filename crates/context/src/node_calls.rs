@@ -39,3 +39,8 @@ pub const BALANCE: u8 = 62;
 pub const REMOTE_STORAGE: u8 = 63;
 /// Calls for services outside the broker, such as search.
 pub const BESIDE_BROKER: u8 = 64;
+/// Pauses a member of a share group during a last delivery; `broker/src/shares/isolation.rs` has the JSON.
+pub const PAUSE_SHARE_MEMBER: u8 = 65;
+/// Requests the counts of share-partitions from their leader. Each payload is a version followed by a
+/// DescribeShareGroupOffsets response with `queues`.
+pub const REPORT_QUEUES: u8 = 66;

@@ -94,6 +94,8 @@ pub(crate) struct GroupContext {
     pub(crate) metadata: Arc<dyn MetadataView>,
     /// Counts the changes of `metadata`, from 1. A group compares it with the last one that it saw.
     pub(crate) metadata_number: u64,
+    /// Counts the assignments of all groups.
+    pub(crate) job_count: u64,
     pub(crate) timers: TimerQueue,
     pub(crate) writes: BTreeMap<WriteToken, PendingWrite>,
     pub(crate) actions: Vec<Action>,
@@ -111,6 +113,7 @@ impl GroupContext {
             now: Now::default(),
             metadata: Arc::new(NoTopics),
             metadata_number: 1,
+            job_count: 0,
             timers: TimerQueue::default(),
             writes: BTreeMap::new(),
             actions: Vec::new(),

@@ -83,6 +83,14 @@ impl GroupCoordinator {
                 self.ctx.metadata = metadata;
                 self.ctx.metadata_number += 1;
             }
+            Event::Assigned(computed) => {
+                if let Some(group) = self.groups.get_mut(&computed.job.group)
+                    && let Some(modern) = group.modern_mut()
+                {
+                    modern.on_assigned(&mut self.ctx, *computed);
+                    group.write_changes(&mut self.ctx, None);
+                }
+            }
             Event::Tick => self.tick(),
         }
         std::mem::take(&mut self.ctx.actions)

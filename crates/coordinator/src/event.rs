@@ -6,6 +6,7 @@ use chronik_base::{ErrorCode, Timestamp, TopicId};
 
 use crate::departure::MemberDeparture;
 use crate::limits::LimitExceeded;
+use crate::modern::{AssignmentJob, ComputedAssignment};
 use crate::records::GroupRecord;
 use crate::request::{GroupRequest, TransactionalWrite};
 use crate::response::GroupResponse;
@@ -69,6 +70,8 @@ pub enum Event {
     },
     /// Topics, racks or group configs changed. Groups notice with their next heartbeat.
     MetadataChanged(Arc<dyn MetadataView>),
+    /// An [`Action::Assign`] has completed.
+    Assigned(Box<ComputedAssignment>),
     /// The deadline from [`GroupCoordinator::next_deadline`](crate::GroupCoordinator::next_deadline) was reached.
     Tick,
 }
@@ -100,6 +103,8 @@ pub enum Action {
         /// The records, never empty.
         records: Vec<GroupRecord>,
     },
+    /// Run the job without delaying other events, and report [`Event::Assigned`].
+    Assign(Box<AssignmentJob>),
     /// Reports that a member left its group. Informational only.
     MemberLeft(MemberDeparture),
     /// Reports that a request was rejected because it exceeded a limit. Informational only.

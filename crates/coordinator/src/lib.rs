@@ -72,8 +72,8 @@ pub use event::{Action, Event, Now, RequestId, WriteToken};
 pub use group_type::{GroupState, GroupType};
 pub use limits::{CoordinatorResource, LimitExceeded, ResourceLimits};
 pub use modern::{
-    GroupError, HeartbeatSender, ModernOperation, ModernRequest, ModernResponse, ResolvedRegex,
-    ShareProgress, is_modern_key,
+    AssignmentJob, ComputedAssignment, GroupError, HeartbeatSender, ModernOperation, ModernRequest,
+    ModernResponse, ResolvedRegex, ShareProgress, is_modern_key,
 };
 pub use records::{GroupMetadataRecord, GroupRecord, MemberRecord, OffsetCommitRecord};
 pub use request::{

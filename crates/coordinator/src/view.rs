@@ -42,6 +42,8 @@ pub struct GroupSettings {
     pub heartbeat_interval_ms: i32,
     /// `assignment.interval.ms`: the minimum time between two target assignments.
     pub assignment_interval_ms: u64,
+    /// With more assigned partitions and subscribed topics in all members, the caller computes the assignment.
+    pub inline_assignment_max: usize,
     /// `initial.rebalance.delay.ms`: how long the first assignment waits for more members.
     pub initial_delay_ms: u64,
     /// `max.size`: the maximum number of members.
@@ -62,6 +64,7 @@ impl Default for GroupSettings {
             session_timeout_ms: 45_000,
             heartbeat_interval_ms: 5_000,
             assignment_interval_ms: 0,
+            inline_assignment_max: usize::MAX,
             initial_delay_ms: 0,
             max_size: usize::MAX,
             standby_replicas: 0,

@@ -22,6 +22,7 @@
 
 mod access;
 mod audit;
+mod base64_record;
 mod cors;
 mod document;
 mod error;
@@ -58,6 +59,7 @@ use serde::Serialize;
 
 pub use access::{Guard, HttpPeer, OnAuthenticated, Writes};
 pub use audit::{AuditDetail, HttpAuditEvent, Recorder};
+pub use base64_record::{Base64Header, Base64Record};
 pub use cors::Origins;
 use document::{Document, Tag};
 pub use error::{ApiError, ErrorBody, NumberedError};

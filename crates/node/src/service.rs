@@ -30,6 +30,9 @@ pub trait Service: Send + Unpin + 'static {
     /// Signals that all frames of one read, `bytes` in total, were handled.
     fn end_of_read(&mut self, bytes: usize);
 
+    /// Signals that the client has closed its end. Pending requests still get their responses.
+    fn end_of_input(&self) {}
+
     /// Ready if more requests may be read. Otherwise the task is woken when they may.
     fn poll_unpressured(&mut self, cx: &mut Context<'_>) -> Poll<()>;
 }
@@ -113,6 +116,10 @@ impl Service for BrokerService {
             Ok(()) => Ok(owner),
             Err(limit) => Err(CloseReason { kind: "connection limit", detail: limit.to_string() }),
         }
+    }
+
+    fn end_of_input(&self) {
+        self.context.note_closed();
     }
 
     fn end_of_read(&mut self, bytes: usize) {

@@ -164,11 +164,16 @@ impl PartCache {
         !self.leases.renew(lease) && !is_busy && !self.has(key) && self.leases.try_ahead(lease, key)
     }
 
-    /// Keeps a part until its reader has passed it. Waits for space, unless the part is cached.
-    pub(crate) async fn lease(&self, lease: LeaseKey, key: &PartKey) {
+    /// Keeps a part until its reader has passed it. Waits for space, unless the part is cached, or fits into the
+    /// `read_bytes` of one read.
+    pub(crate) async fn lease(&self, lease: LeaseKey, key: &PartKey, read_bytes: usize) {
         let is_held = self.leases.renew(lease);
         self.leases.expire();
-        if !is_held && !self.leases.try_acquire(lease, key) && !self.has(key) {
+        if !is_held
+            && !self.leases.try_acquire(lease, key)
+            && !self.has(key)
+            && size_of(key) > read_bytes as u64
+        {
             self.leases.acquire(lease, key).await;
         }
     }

@@ -167,7 +167,7 @@ impl RemoteReader {
         };
         self.cache.leases.release((*prefix, read.offset));
         if is_small(&segment) {
-            self.cache.lease((*prefix, segment.end), &whole_key(prefix, &segment)).await;
+            self.cache.lease((*prefix, segment.end), &whole_key(prefix, &segment), read.max_bytes).await;
             self.prefetch(prefix, &manifest, &segment, &[]);
         }
         let (index, batches) = self.index(prefix, &segment).await?;
@@ -179,7 +179,7 @@ impl RemoteReader {
             Some(batches) => block.within(&batches),
             None => {
                 let key = block_key(prefix, &segment, block);
-                self.cache.lease((*prefix, block.end), &key).await;
+                self.cache.lease((*prefix, block.end), &key, read.max_bytes).await;
                 self.prefetch(prefix, &manifest, &segment, later);
                 self.block(key, *block).await?
             }

@@ -10,6 +10,7 @@ mod lenient;
 mod metadata;
 mod queues;
 mod records;
+mod redrive;
 mod schemas;
 mod tail;
 mod topics;
@@ -45,7 +46,7 @@ pub fn routes(registry: Arc<Registry>) -> Vec<Routes> {
     vec![
         records::add(topics::add(topics)).with_state(shared.clone()),
         groups::add(groups).with_state(shared.clone()),
-        queues::add(queues).with_state(shared),
+        redrive::add(queues::add(queues)).with_state(shared),
         v2::routes(registry.clone()),
         v3::routes(registry),
         metadata::routes(),

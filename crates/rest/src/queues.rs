@@ -14,7 +14,7 @@ use chronik_http::axum::extract::State;
 use chronik_http::axum::extract::rejection::BytesRejection;
 use chronik_http::axum::http::StatusCode;
 use chronik_http::schemars::JsonSchema;
-use chronik_http::{ApiError, CallerPresence, Json, Operation, Path, Query, Requester, Routes};
+use chronik_http::{ApiError, Base64Record, CallerPresence, Json, Operation, Path, Query, Requester, Routes};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use tokio::time::Instant;
@@ -27,11 +27,11 @@ use crate::tail::{TailBuffer, TailDecoder, TailRecord};
 const RECORDS_MAX: u16 = 500;
 
 /// A receive acquires this many records first, and from their size estimates how many more fit into [`TARGET_BYTES`].
-/// Releasing a surplus would use up delivery attempts, and a fetch limits only the compressed size.
+/// A fetch limits only the compressed size.
 const SAMPLE_RECORDS: usize = 8;
 const TARGET_BYTES: usize = 4 << 20;
 
-/// Records beyond this size of a response are released.
+/// Records beyond this size of a response are returned to the queue.
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
 
 /// The maximum wait of a receive.
@@ -39,6 +39,9 @@ const WAIT_MAX: Duration = Duration::from_secs(20);
 
 /// How long a receive continues after its wait, while it acquires only offsets without records.
 const GAP_GRACE: Duration = Duration::from_secs(1);
+
+/// The longest delay of a release: a year.
+const DELAY_MS_MAX: u64 = 365 * 24 * 3_600_000;
 
 /// The maximum length of a share group's member id.
 const MEMBER_ID_BYTES_MAX: usize = 36;
@@ -54,6 +57,8 @@ struct ReceiveQuery {
     limit: Option<u16>,
     #[serde(default)]
     timeout: u32,
+    #[serde(default)]
+    base64: bool,
 }
 
 /// The records that are now locked for the caller.
@@ -83,6 +88,8 @@ struct QueueRecord {
 struct ReceiptList {
     /// Up to 500 receipts. Those of one receive and partition succeed or fail together.
     receipts: Vec<String>,
+    /// For `release` only: the milliseconds until the next delivery, up to a year. It replaces the group's backoff.
+    delay_ms: Option<u64>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -151,6 +158,7 @@ pub(crate) fn add(mut routes: Routes<SharedRestState>) -> Routes<SharedRestState
                 "timeout",
                 "How long to wait for a record, in ms; 0 by default, and capped at 20,000",
             )
+            .query::<bool>("base64", Base64Record::ABOUT)
             .responds::<ReceivedRecords>("The records"),
         receive,
     );
@@ -234,8 +242,14 @@ async fn receive(
     let mut reader = open(&requester, &group, &topic).await?;
     check_no_body(body)?;
     let decoder = TailDecoder::new(&shared.registry, &requester, &topic);
-    let mut delivery =
-        QueueDelivery { decoder, caller: &caller, records: Vec::new(), bytes: 0, has_redelivery: false };
+    let mut delivery = QueueDelivery {
+        decoder,
+        has_base64: query.base64,
+        held: Vec::new(),
+        records: Vec::new(),
+        bytes: 0,
+        has_redelivery: false,
+    };
     let (limit, sample) = (usize::from(limit), usize::from(limit).min(SAMPLE_RECORDS));
     loop {
         let fetched = reader.fetch(sample as i32, deadline.saturating_duration_since(Instant::now())).await;
@@ -251,12 +265,15 @@ async fn receive(
         if count > 0 {
             let fitting = TARGET_BYTES / delivery.bytes.div_ceil(count).max(1);
             let more = limit.min(fitting).saturating_sub(count);
-            // A second fetch could put a record's last delivery together with other records.
+            // A second fetch would exceed the size that a redelivery's response may have.
             if more > 0 && outcome.is_ok() && !delivery.has_redelivery {
-                let acquired = reader.fetch_more(more as i32).await;
+                let acquired = reader.fetch_more(count as i32, more as i32).await;
                 // The next receive reports an unreadable batch.
                 let _ = delivery.add(&mut reader, &acquired, limit).await;
             }
+        }
+        if caller.has_left() {
+            give_back(&mut reader, std::mem::take(&mut delivery.held)).await;
         }
         let is_last = caller.ends_wait() || Instant::now() >= deadline + grace;
         match outcome {
@@ -274,21 +291,24 @@ async fn receive(
 /// The records of a receive's response.
 struct QueueDelivery<'a> {
     decoder: TailDecoder<'a>,
-    caller: &'a CallerPresence,
+    has_base64: bool,
+    /// What returns the records to the queue.
+    held: Vec<Acknowledgement>,
     records: Vec<Box<RawValue>>,
     bytes: usize,
     has_redelivery: bool,
 }
 
 impl QueueDelivery<'_> {
-    /// Renders the acquired records, up to `limit` in all. Releases those that do not fit, and acknowledges gaps.
+    /// Renders the acquired records, up to `limit` in all. Returns those that do not fit, and acknowledges gaps.
     async fn add(
         &mut self,
         reader: &mut ShareReader,
         acquired: &[AcquiredPartition],
         limit: usize,
     ) -> Result<(), ClientError> {
-        let (mut held, mut delivery_counts) = (TailBuffer::default(), Vec::new());
+        let (mut held, mut delivery_counts) =
+            (TailBuffer { has_base64: self.has_base64, ..TailBuffer::default() }, Vec::new());
         let (mut outcomes, mut read) = (Vec::new(), Ok(()));
         for one in acquired {
             read = read.and(one.visit(&mut outcomes, &mut |record, delivery_count| {
@@ -303,39 +323,72 @@ impl QueueDelivery<'_> {
         }
         // The caller decides about the records that it gets.
         outcomes.retain(|outcome| outcome.r#type != AcknowledgeType::Accept);
+        // An unreadable batch must reach the delivery limit.
+        for outcome in
+            outcomes.iter_mut().filter(|one| one.r#type == AcknowledgeType::Release && read.is_ok())
+        {
+            outcome.r#type = AcknowledgeType::Undelivered;
+        }
         for (mut line, delivery_count) in held.lines.into_iter().zip(delivery_counts) {
             let (member_id, topic_id) = (reader.member_id(), reader.topic_id());
             let receipt = Receipt { member_id, topic_id, partition: line.partition, offset: line.offset };
             self.has_redelivery |= delivery_count > 1;
-            let mut record = None;
             // A few encoded bytes may decode to a long value.
-            if self.bytes < RESPONSE_BYTES_MAX && !self.caller.has_left() {
-                let json = self.decoder.decode(&mut line).await.unwrap_or(line.json);
-                self.bytes += json.len();
-                record = receipt.attach(delivery_count, &json);
+            if self.bytes >= RESPONSE_BYTES_MAX {
+                outcomes.push(receipt.with(AcknowledgeType::Undelivered));
+                continue;
             }
-            match record {
-                Some(record) => self.records.push(record),
+            let json = self.decoder.decode(&mut line).await.unwrap_or(line.json);
+            self.bytes += json.len();
+            match receipt.attach(delivery_count, &json) {
+                Some(record) => {
+                    self.records.push(record);
+                    self.held.push(receipt.with(AcknowledgeType::Undelivered));
+                }
                 None => outcomes.push(receipt.with(AcknowledgeType::Release)),
             }
         }
-        // If this fails, the locks expire.
-        reader.acknowledge(&outcomes).await;
+        give_back(reader, outcomes).await;
         read
     }
+}
+
+/// Acknowledges offsets that the caller does not get. If this fails, their locks expire.
+async fn give_back(reader: &mut ShareReader, mut outcomes: Vec<Acknowledgement>) {
+    let failed = reader.acknowledge(&outcomes).await;
+    // A leader of version 0.2.0 can only release them.
+    outcomes.retain(|one| {
+        failed.iter().any(|(partition, error)| {
+            *partition == one.partition && error.code() == Some(ErrorCode::InvalidRequest)
+        })
+    });
+    for outcome in outcomes.iter_mut().filter(|one| one.r#type == AcknowledgeType::Undelivered) {
+        outcome.r#type = AcknowledgeType::Release;
+    }
+    reader.acknowledge(&outcomes).await;
 }
 
 async fn acknowledge(
     r#type: AcknowledgeType,
     requester: Requester,
     Path((group, topic)): QueuePath,
-    Json(ReceiptList { receipts }): Json<ReceiptList>,
+    Json(ReceiptList { receipts, delay_ms }): Json<ReceiptList>,
 ) -> Result<Json<ReceiptsApplied>, ApiError> {
     if receipts.len() > RECORDS_MAX.into() {
         let message = format!("{} receipts exceed the limit of {RECORDS_MAX}", receipts.len());
         return Err(ApiError::new(StatusCode::BAD_REQUEST, "bad_body", message).hint("split the request"));
     }
+    let r#type = match (r#type, delay_ms) {
+        (_, None) => r#type,
+        (AcknowledgeType::Release, Some(..=DELAY_MS_MAX)) => AcknowledgeType::ReleaseAfter,
+        (_, Some(delay_ms)) => {
+            let message =
+                format!("delay_ms is {delay_ms}: only release has a delay, of at most {DELAY_MS_MAX} ms");
+            return Err(ApiError::new(StatusCode::BAD_REQUEST, "bad_body", message));
+        }
+    };
     let mut reader = open(&requester, &group, &topic).await?;
+    reader.release_delay_ms = delay_ms.unwrap_or(0).cast_signed();
     let mut by_member: BTreeMap<&str, Vec<Acknowledgement>> = BTreeMap::new();
     for (at, text) in receipts.iter().enumerate() {
         let Some(receipt) = Receipt::parse(text).filter(|receipt| receipt.topic_id == reader.topic_id())

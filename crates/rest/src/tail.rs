@@ -15,7 +15,7 @@ use chronik_http::axum::extract::State;
 use chronik_http::axum::http::{HeaderMap, StatusCode};
 use chronik_http::axum::response::sse::{Event, Sse};
 use chronik_http::schemars::JsonSchema;
-use chronik_http::{ApiError, InProgress, Operation, Path, Query, Requester};
+use chronik_http::{ApiError, Base64Record, InProgress, Operation, Path, Query, Requester};
 use chronik_records::{Record, RecordPart};
 use chronik_schema_registry::{ParsedSchema, Registry, SchemaScope};
 use chronik_schemas::parse_stored_value;
@@ -59,6 +59,9 @@ pub(crate) struct TailRecord {
     /// The fields above that were not valid UTF-8, and whose invalid bytes were replaced.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     not_text: Vec<String>,
+    /// The exact bytes, with `base64=true`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    base64: Option<Base64Record>,
 }
 
 /// A record that was fetched but not sent yet.
@@ -76,12 +79,18 @@ pub(crate) struct PendingEvent {
 pub(crate) struct TailBuffer {
     pub(crate) lines: Vec<PendingEvent>,
     pub(crate) bytes: usize,
+    pub(crate) has_base64: bool,
 }
 
 impl TailBuffer {
     /// Adds a record. Returns false when the buffer is full: one fetched megabyte can decompress to a hundred.
     pub(crate) fn add(&mut self, partition: i32, record: &Record<'_>) -> bool {
-        let json = serde_json::to_string(&line_of(partition, record)).unwrap_or_default();
+        let headers = record.headers.to_copy().map(|header| (header.key, header.value));
+        let base64 = self
+            .has_base64
+            .then(|| Base64Record::new(record.key, record.value, headers, record.headers.len()));
+        let json =
+            serde_json::to_string(&TailRecord { base64, ..line_of(partition, record) }).unwrap_or_default();
         self.bytes += json.len().max(record.encoded_size());
         let encoded =
             record.written_by(RecordPart::Value).map(|value| (value.schema, value.bytes.into_owned()));
@@ -128,6 +137,8 @@ impl<'a> TailDecoder<'a> {
 pub(crate) struct TailQuery {
     #[serde(default)]
     from_start: bool,
+    #[serde(default)]
+    base64: bool,
 }
 
 pub(crate) fn operation() -> Operation {
@@ -139,6 +150,7 @@ pub(crate) fn operation() -> Operation {
     .for_authenticated()
     .path::<String>("topic", "The topic")
     .query::<bool>("from_start", "Start at the earliest offsets")
+    .query::<bool>("base64", Base64Record::ABOUT)
     .responds_as::<TailRecord>(
         "text/event-stream",
         "One event per record. The event id holds each partition's position: send it as \
@@ -212,6 +224,7 @@ pub(crate) async fn follow(
         topic,
         reader,
         sender,
+        begin.base64,
     )));
     Ok(Sse::new(events))
 }
@@ -223,6 +236,7 @@ async fn send(
     topic: String,
     mut reader: TopicReader,
     events: Sender<Event>,
+    has_base64: bool,
 ) {
     let mut resume_positions = reader.positions().clone();
     loop {
@@ -234,7 +248,7 @@ async fn send(
             let _ = events.send(Event::default().event("failure").data(ENDED)).await;
             return;
         }
-        let mut held = TailBuffer::default();
+        let mut held = TailBuffer { has_base64, ..TailBuffer::default() };
         let problem = reader.poll(|partition, record| held.add(partition, record)).await.err();
         if held.lines.is_empty() && problem.is_none() {
             // Detects a disconnected client.
@@ -304,6 +318,7 @@ fn line_of(partition: i32, record: &Record<'_>) -> TailRecord {
     let fields =
         [("key", is_binary(record.key)), ("value", is_binary(record.value)), ("headers", has_binary_header)];
     TailRecord {
+        base64: None,
         not_text: fields
             .into_iter()
             .filter(|(_, is_binary)| *is_binary)

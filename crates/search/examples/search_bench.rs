@@ -259,7 +259,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let mut times = Vec::new();
     for n in 0..101_u64 {
         let began = Instant::now();
-        let _ = search.latest("logs", &format!("key-{}", mix(n) % 1_000_000)).await;
+        let _ = search.latest("logs", &format!("key-{}", mix(n) % 1_000_000), false).await;
         times.push(began.elapsed().as_secs_f64() * 1000.0);
     }
     times.sort_by(f64::total_cmp);

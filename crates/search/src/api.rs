@@ -19,7 +19,7 @@ use crate::page::HitPage;
 use crate::problem::Problem;
 use crate::query::{Ast, HighlightOptions, HighlightTerms, QueryTarget, parse};
 use crate::render;
-use crate::shard::{HitOrder, Rank, RawHit, ReadStart, RecordsRequest, ShardError, ShardRequest};
+use crate::shard::{HitOrder, Rank, RawHit, RawRecord, ReadStart, RecordsRequest, ShardError, ShardRequest};
 use crate::time;
 use std::sync::Arc;
 
@@ -111,10 +111,12 @@ impl Search {
             timeout_ms: self.options.timeout_ms,
             now_ms,
             with_records: true,
+            with_base64: request.base64,
             query,
         };
         self.check_terms(&topic, &request.terms).await?;
         let HitPage { found: mut gathered, .. } = self.page(&topic, &shards).await.map_err(api_error)?;
+        check_base64(request.base64, gathered.hits.iter().map(|hit| &hit.record))?;
         let merged = gathered.aggregations.take();
         let counted = match &shards.aggregations {
             None => None,
@@ -174,7 +176,12 @@ impl Search {
     ///
     /// # Errors
     /// As for [`Search::search`], or no record has the key.
-    pub async fn latest(self: &Arc<Self>, topic: &str, key: &str) -> Result<KeyResponse, ApiError> {
+    pub async fn latest(
+        self: &Arc<Self>,
+        topic: &str,
+        key: &str,
+        with_base64: bool,
+    ) -> Result<KeyResponse, ApiError> {
         let topic = self.find_searched(topic)?;
         let began = Instant::now();
         let timeout_ms = self.options.timeout_ms;
@@ -182,6 +189,7 @@ impl Search {
             partitions: partitions(&topic, &[])?,
             order: HitOrder::Offset,
             limit: KEY_HITS,
+            with_base64,
             ..self.plain(&topic.id, Ast::Word(QueryTarget::Key, key.to_owned()))
         };
         let mut found = Gathered::default();
@@ -225,6 +233,7 @@ impl Search {
             };
             return Err(ApiError::new(StatusCode::NOT_FOUND, "unknown_key", message).hint(hint));
         };
+        check_base64(with_base64, [&record])?;
         Ok(KeyResponse {
             topic: topic.name,
             record: render::record(record),
@@ -242,6 +251,7 @@ impl Search {
         from: ReadStart,
         limit: usize,
         bytes_max: usize,
+        with_base64: bool,
     ) -> Result<RecordsResponse, ApiError> {
         let topic = self.find(topic)?;
         let index = usize::try_from(partition).unwrap_or(usize::MAX);
@@ -259,8 +269,10 @@ impl Search {
             from,
             limit,
             max_bytes: bytes_max.min(RECORDS_BYTES),
+            with_base64,
         };
         let read = self.read(&topic, request).await.map_err(api_error)?;
+        check_base64(with_base64, &read.records)?;
         Ok(RecordsResponse {
             topic: topic.name,
             partition,
@@ -291,7 +303,21 @@ impl Search {
             timeout_ms: self.options.timeout_ms,
             now_ms: now_ms(),
             with_records: true,
+            with_base64: false,
         }
+    }
+}
+
+/// Rejects records that lack their requested exact bytes.
+fn check_base64<'a>(
+    is_requested: bool,
+    records: impl IntoIterator<Item = &'a RawRecord>,
+) -> Result<(), ApiError> {
+    match is_requested && records.into_iter().any(|record| record.base64.is_none()) {
+        true => Err(api_error(ShardError::NotReady(
+            "a node runs a version without base64: complete the rolling upgrade".to_owned(),
+        ))),
+        false => Ok(()),
     }
 }
 

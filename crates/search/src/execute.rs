@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use chronik_base::TopicId;
+use chronik_http::Base64Record;
 use chronik_records::Batches;
 use tantivy::aggregation::agg_req::{AggregationVariants, Aggregations};
 use tantivy::aggregation::intermediate_agg_result::IntermediateAggregationResults;
@@ -236,7 +237,7 @@ impl Engine {
         response: &mut ShardResponse,
     ) {
         let order = request.order;
-        let mut reader = HitReader::new(&*self.host, id, self.max_decompressed, order, &found.hits);
+        let mut reader = HitReader::new(&*self.host, id, self.max_decompressed, request, &found.hits);
         let mut bytes = 0;
         let is_full = request.limit > 0 && found.hits.len() >= request.limit;
         response.upto = found.hits.last().copied().filter(|_| is_full);
@@ -349,7 +350,7 @@ pub(crate) fn read_records(
                     continue;
                 }
                 let json = schemas.json(host, &id, &record);
-                let mut record = raw(partition, &record);
+                let mut record = raw(partition, &record, request.with_base64);
                 record.value = json.or(record.value);
                 bytes += record.bytes();
                 let enough = response.records.len() >= request.limit
@@ -386,8 +387,11 @@ fn included(term: Option<Term>) -> std::ops::Bound<Term> {
     term.map_or(std::ops::Bound::Unbounded, std::ops::Bound::Included)
 }
 
-pub(crate) fn raw(partition: i32, record: &chronik_records::Record<'_>) -> RawRecord {
+pub(crate) fn raw(partition: i32, record: &chronik_records::Record<'_>, with_base64: bool) -> RawRecord {
+    let headers = record.headers.to_copy().map(|header| (header.key, header.value));
     RawRecord {
+        base64: with_base64
+            .then(|| Base64Record::new(record.key, record.value, headers, record.headers.len()).into()),
         partition,
         offset: record.offset,
         timestamp: record.timestamp,

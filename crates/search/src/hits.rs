@@ -9,7 +9,7 @@ use crate::batches::visit_records;
 use crate::execute::raw;
 use crate::host::{HostError, SearchHost};
 use crate::schemas::TopicSchemaCache;
-use crate::shard::{HitOrder, Rank, RawRecord};
+use crate::shard::{Rank, RawRecord, ShardRequest};
 
 /// The log read size when many records are needed.
 const READ_BYTES: usize = 256 << 10;
@@ -33,6 +33,7 @@ pub(crate) struct HitReader<'a> {
     early_bytes: usize,
     /// How many offsets a read may go back to include other hits. Adapts to the size of the records.
     span: i64,
+    with_base64: bool,
     /// Why records are missing. A record that is no longer in the log is not a problem; it is not a hit.
     pub(crate) problems: BTreeSet<String>,
 }
@@ -42,12 +43,12 @@ impl<'a> HitReader<'a> {
         host: &'a dyn SearchHost,
         topic: &'a TopicId,
         max_decompressed: usize,
-        order: HitOrder,
+        request: &ShardRequest,
         hits: &[Rank],
     ) -> Self {
         let mut outstanding: BTreeMap<i32, BTreeMap<i64, Rank>> = BTreeMap::new();
         for rank in hits {
-            outstanding.entry(rank.partition).or_default().insert(rank.offset_in(order), *rank);
+            outstanding.entry(rank.partition).or_default().insert(rank.offset_in(request.order), *rank);
         }
         Self {
             host,
@@ -58,6 +59,7 @@ impl<'a> HitReader<'a> {
             early: BTreeMap::new(),
             early_bytes: 0,
             span: 0,
+            with_base64: request.with_base64,
             problems: BTreeSet::new(),
         }
     }
@@ -119,7 +121,7 @@ impl<'a> HitReader<'a> {
             }
             let Ok(problem) = visit_records(batch.bytes(), self.max_decompressed, |record| {
                 if let Some(rank) = outstanding.get(&record.offset) {
-                    let mut shown = raw(partition, record);
+                    let mut shown = raw(partition, record, self.with_base64);
                     if let Some(json) = self.schemas.json(self.host, self.topic, record) {
                         shown.value = Some(json);
                     }

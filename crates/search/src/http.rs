@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use chronik_http::axum::extract::State;
-use chronik_http::{ApiError, Json, Operation, Path, Query, Requester, Routes};
+use chronik_http::{ApiError, Base64Record, Json, Operation, Path, Query, Requester, Routes};
 use serde::Deserialize;
 
 use crate::api::bad;
@@ -37,6 +37,8 @@ struct SearchQuery {
     cursor: Option<String>,
     #[serde(default)]
     highlight: bool,
+    #[serde(default)]
+    base64: bool,
     histogram: Option<String>,
     #[serde(default)]
     terms: String,
@@ -50,6 +52,15 @@ struct RecordsQuery {
     offset: Option<u64>,
     timestamp: Option<String>,
     limit: Option<u32>,
+    #[serde(default)]
+    base64: bool,
+}
+
+/// The parameters of a request for a key. Others are ignored.
+#[derive(Deserialize)]
+struct KeyQuery {
+    #[serde(default)]
+    base64: bool,
 }
 
 /// Returns the routes.
@@ -74,6 +85,7 @@ pub fn routes(search: Arc<Search>) -> Routes {
                 .query::<u32>("limit", "The maximum number of hits, up to 1000 (default 20)")
                 .query::<String>("cursor", "The `next` cursor of the previous response")
                 .query::<bool>("highlight", "Highlight the matches in the values")
+                .query::<bool>("base64", Base64Record::ABOUT)
                 .query::<String>("histogram", "Count records by time, in intervals such as 1m")
                 .query::<String>("terms", "Count records by the values of these comma-separated fields")
                 .query::<u32>("terms_limit", "The number of values per field, up to 1000 (default 10)")
@@ -108,6 +120,7 @@ pub fn routes(search: Arc<Search>) -> Routes {
                 "Start at the first record at or after this time, instead of an offset",
             )
             .query::<u32>("limit", "The maximum number of records, up to 10000 (default 100)")
+            .query::<bool>("base64", Base64Record::ABOUT)
             .responds::<RecordsResponse>("The records")
             .refuses(404, "The topic, partition or offset does not exist"),
             records,
@@ -121,6 +134,7 @@ pub fn routes(search: Arc<Search>) -> Routes {
             .path::<String>("topic", topic)
             .reads("topic")
             .path::<String>("key", "The key, as text")
+            .query::<bool>("base64", Base64Record::ABOUT)
             .responds::<KeyResponse>("The record")
             .refuses(404, "The topic does not exist, or no record has the key")
             .refuses(409, off),
@@ -153,6 +167,7 @@ async fn get(
         limit: query.limit,
         cursor: query.cursor,
         highlight: query.highlight,
+        base64: query.base64,
         histogram: query.histogram,
         terms: names.map(str::to_owned).collect(),
         terms_limit: query.terms_limit,
@@ -193,12 +208,16 @@ async fn records(
         return Err(bad("bad_limit", format!("invalid limit {limit}: expected 1 to {RECORDS_MAX}")));
     }
     let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-    search.records(&topic, partition, from, limit, caller.rights.read_bytes_max()).await.map(Json)
+    search
+        .records(&topic, partition, from, limit, caller.rights.read_bytes_max(), query.base64)
+        .await
+        .map(Json)
 }
 
 async fn key(
     State(search): State<Arc<Search>>,
     Path((topic, key)): Path<(String, String)>,
+    Query(query): Query<KeyQuery>,
 ) -> Result<Json<KeyResponse>, ApiError> {
-    search.latest(&topic, &key).await.map(Json)
+    search.latest(&topic, &key, query.base64).await.map(Json)
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use chronik_http::Base64Record;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -44,6 +45,9 @@ pub struct SearchRequest {
     pub cursor: Option<String>,
     /// Highlight the matches in the values.
     pub highlight: bool,
+    /// Add each record's exact key, value and headers, as the field `base64`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub base64: bool,
     /// Count records by time, in intervals such as `1m`, `1h` or `1d`.
     pub histogram: Option<String>,
     /// Count records by the values of these fields.
@@ -74,6 +78,9 @@ pub struct Record {
     /// The fields above that were not valid UTF-8, and whose invalid bytes were replaced.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub not_text: Vec<String>,
+    /// The exact bytes, with `base64=true`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub base64: Option<Base64Record>,
 }
 
 /// A matching record.

@@ -44,6 +44,7 @@ pub(crate) fn record(raw: RawRecord) -> Record {
         value,
         headers,
         not_text,
+        base64: raw.base64.map(|exact| *exact),
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::sync::OnceLock;
 
+use chronik_http::Base64Record;
 use serde::{Deserialize, Serialize};
 
 use crate::document::Paths;
@@ -81,6 +82,9 @@ pub(crate) struct ShardRequest {
     pub(crate) now_ms: i64,
     /// Whether to return the records themselves.
     pub(crate) with_records: bool,
+    /// Whether they have their exact bytes. Version 0.2.0 ignores this.
+    #[serde(default)]
+    pub(crate) with_base64: bool,
 }
 
 /// A record that was found or read.
@@ -94,6 +98,8 @@ pub(crate) struct RawRecord {
     #[serde(with = "crate::blob")]
     pub(crate) value: Option<Vec<u8>>,
     pub(crate) headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) base64: Option<Box<Base64Record>>,
     /// An upper bound on the number of JSON values in `value`, computed on first use.
     #[serde(skip)]
     pub(crate) json_values: OnceLock<usize>,
@@ -113,7 +119,10 @@ impl RawRecord {
                 }
                 _ => 0,
             });
-        64 + length(&self.key) + length(&self.value).max(8 * values) + headers
+        64 + length(&self.key)
+            + length(&self.value).max(8 * values)
+            + headers
+            + self.base64.as_ref().map_or(0, |exact| exact.bytes())
     }
 }
 
@@ -167,6 +176,8 @@ pub(crate) struct RecordsRequest {
     pub(crate) from: ReadStart,
     pub(crate) limit: usize,
     pub(crate) max_bytes: usize,
+    #[serde(default)]
+    pub(crate) with_base64: bool,
 }
 
 /// Where a read starts.

@@ -50,6 +50,13 @@ pub const MUTANTS: &[(&str, Focus)] = &[
     ("KeepStaleCopy", Only(LaggingFollower)),
     ("IdleFollowersBehind", Only(Idle)),
     ("MinIsrAwaitsWrite", Only(Idle)),
+    // Queues.
+    ("ClosedPollDelivers", Only(Queue)),
+    ("LimitPerPartition", Only(Queue)),
+    ("MemberNotPaused", Only(Queue)),
+    ("DropNotCounted", Only(Queue)),
+    ("DueTimeForgotten", Only(Queue)),
+    ("EmptyPageKept", Only(Queue)),
     // Transactions.
     ("MarkerTwice", Only(LateMarkers)),
     ("OldEndTaken", Only(LateMarkers)),

@@ -52,6 +52,8 @@ pub enum Episode {
     Ownership,
     /// Tiering is turned off while a new replica leads.
     TurnOff,
+    /// The workers of a queue crash, vanish and choke on poison, sometimes during a storm.
+    Queue,
 }
 
 impl Episode {
@@ -154,7 +156,7 @@ impl Plan {
         let has_victim = episodes.iter().any(|episode| episode.destroys_data()) || chance(15);
         let (uses_bucket, restores) =
             (episodes.iter().any(Episode::uses_bucket), episodes.contains(&Episode::Restore));
-        let is_unfinalized = !has_victim && !uses_bucket && chance(20);
+        let is_unfinalized = !has_victim && !uses_bucket && !episodes.contains(&Episode::Queue) && chance(20);
         let is_tiered = uses_bucket || (!is_unfinalized && chance(25));
         let topics = [
             (Topic::Events, true),

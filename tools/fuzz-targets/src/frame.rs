@@ -76,12 +76,12 @@ fn payloads(bytes: &Bytes) {
     }
     records! {
         group_records OffsetCommitKey OffsetCommitValue GroupMetadataKey GroupMetadataValue
-            ModernGroupKey ModernGroupEntryKey ShareStateKey;
+            ModernGroupKey ModernGroupEntryKey ShareStateKey SharePageKey;
         consumer_group_records ConsumerGroupMetadataValue ConsumerGroupMemberMetadataValue
             ConsumerGroupTargetAssignmentMetadataValue ConsumerGroupTargetAssignmentMemberValue
             ConsumerGroupCurrentMemberAssignmentValue ConsumerGroupRegularExpressionValue;
         share_group_records ShareGroupMetadataValue ShareGroupMemberMetadataValue
-            ShareGroupCurrentMemberAssignmentValue ShareStateValue ShareStateCall ShareStateResult;
+            ShareGroupCurrentMemberAssignmentValue ShareStateValue SharePage ShareStateCall ShareStateResult;
         streams_group_records StreamsGroupMetadataValue StreamsGroupMemberMetadataValue
             StreamsGroupTargetAssignmentMemberValue StreamsGroupCurrentMemberAssignmentValue;
     }

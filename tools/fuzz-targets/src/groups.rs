@@ -126,7 +126,7 @@ impl World {
         for action in actions {
             self.log_trace(&action);
             match action {
-                Action::MemberLeft(_) | Action::LimitExceeded(_) => {}
+                Action::Assign(_) | Action::MemberLeft(_) | Action::LimitExceeded(_) => {}
                 Action::Persist { token, records } | Action::PersistInTransaction { token, records, .. } => {
                     assert!(!records.is_empty(), "a write has records");
                     assert!(self.writes.back().is_none_or(|(last, ..)| *last < token), "tokens increase");

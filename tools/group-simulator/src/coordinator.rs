@@ -129,7 +129,7 @@ impl GroupWorld {
 
     // Events.
 
-    fn notify(&mut self, epoch: usize, event: Event) {
+    pub(crate) fn notify(&mut self, epoch: usize, event: Event) {
         let now = self.clock();
         if let Some(machine) = &mut self.coordinators[epoch].machine {
             let before = machine.group_states().next().filter(|(_, state)| *state != GroupState::Empty);
@@ -195,6 +195,10 @@ impl GroupWorld {
             match action {
                 Action::Reply { request, response } => self.reply(epoch, request, response),
                 Action::Persist { token, records } => self.append(epoch, token, records),
+                Action::Assign(job) => {
+                    let delay_ms = self.random.below(300);
+                    self.after(delay_ms, GroupWorldEvent::Assigned(epoch, Box::new(job.run())));
+                }
                 Action::MemberLeft(gone) => {
                     self.note(|| format!("c{epoch} removes {}: {}", gone.member, gone.why))
                 }

@@ -6,10 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_base::{ErrorCode, Random};
 use chronik_coordinator::share_partition::{
-    AcknowledgeType, DeliveryRange, DeliveryRules, RangeAcknowledgement, RecordAcquisition, SharePartition,
+    AcknowledgeType, DeliveryRange, DeliveryRules, RangeAcknowledgement, RecordAcquisition,
+    RedeliveryBackoff, SharePartition,
 };
 use chronik_coordinator::{ModernOperation, ModernResponse};
-use chronik_protocol::messages::share_group_records::{ShareStateCall, ShareStateValue};
+use chronik_protocol::messages::share_group_records::{SharePage, ShareStateCall, ShareStateValue};
 
 use crate::coordinator::modern;
 use crate::distributions::Distributions;
@@ -71,6 +72,7 @@ struct OpenedShareState {
     load: u64,
     machine: SharePartition,
     state: ShareStateValue,
+    pages: Vec<SharePage>,
     stored: u64,
     /// The revision in `state`. It is being written while it exceeds `stored`.
     writing: u64,
@@ -103,6 +105,13 @@ impl SharedTopics {
             delivery_limit: random.between(2, 5) as i16,
             max_locks: random.between(4, 30).cast_signed(),
             has_dead_letters: random.per_mille(500),
+            has_pages: random.per_mille(700),
+            backoff: RedeliveryBackoff {
+                initial_ms: random.below(2).cast_signed() * 20,
+                multiplier: 2.0,
+                max_ms: 100,
+                jitter: 0.5,
+            },
         };
         Self { rules, logs: BTreeMap::new(), leaders: Vec::new() }
     }
@@ -209,8 +218,8 @@ impl GroupWorld {
 
     fn write_dead_letters(&mut self, leader: usize) {
         let Some(opened) = &mut self.shares.leaders[leader].opened else { return };
-        let Some((range, _)) = opened.machine.next_dead_letters() else { return };
-        opened.machine.complete_dead_letters(range.first, range.last);
+        let Some((range, cause)) = opened.machine.next_dead_letters() else { return };
+        opened.machine.complete_dead_letters(range, cause, true);
         self.update_records(leader, range.first, range.last, |record| record.is_dead_letter = true);
     }
 
@@ -223,6 +232,7 @@ impl GroupWorld {
             return self.close_state(leader);
         }
         if let Some(opened) = &mut led.opened {
+            opened.machine.wall_ms = now.cast_signed();
             opened.machine.expire_locks(now);
             let stored = opened.stored;
             let due =
@@ -241,8 +251,7 @@ impl GroupWorld {
             None => ShareStateValue { leader_epoch: leader as i32, ..Default::default() },
             Some(opened) if opened.writing > opened.stored => opened.state.clone(),
             Some(opened) if opened.machine.revision() > opened.stored => {
-                (opened.state.end_offset, opened.state.pending) = opened.machine.snapshot();
-                opened.state.sequence += 1;
+                (opened.state, opened.pages) = opened.machine.next_write();
                 opened.writing = opened.machine.revision();
                 opened.state.clone()
             }
@@ -250,8 +259,16 @@ impl GroupWorld {
         };
         let ((topic, partition), is_open, epoch) =
             (led.partition, led.opened.is_none(), led.coordinator_epoch);
-        let call =
-            ShareStateCall { group_id: GROUP.into(), topic_id: topic_id(topic), partition, is_open, state };
+        let pages = led.opened.as_ref().map(|opened| opened.pages.clone()).unwrap_or_default();
+        let call = ShareStateCall {
+            pages,
+            must_exist: false,
+            group_id: GROUP.into(),
+            topic_id: topic_id(topic),
+            partition,
+            is_open,
+            state,
+        };
         let number = self.next_number();
         self.shares.leaders[leader].in_flight = Some(number);
         let caller = GroupCaller::Leader(leader, number);
@@ -269,17 +286,24 @@ impl GroupWorld {
             return;
         }
         match result.map(|response| *response) {
-            Ok(ModernResponse::ShareState(mut state)) => {
+            Ok(ModernResponse::ShareState(result)) if self.shares.leaders[leader].opened.is_none() => {
+                let mut state = result.state;
                 if self.has(GroupMutant::IncompleteForgotten) {
                     state.pending.clear();
                 } else if self.has(GroupMutant::DeliveryCountsReset) {
                     state.pending.iter_mut().for_each(|range| range.delivery_count = 0);
                 }
-                let machine = SharePartition::new(self.shares.rules, state.end_offset.max(0), &state.pending);
+                let machine = SharePartition::new(
+                    self.shares.rules,
+                    state.end_offset.max(0),
+                    state.clone(),
+                    &result.pages,
+                );
                 self.shares.leaders[leader].opened = Some(OpenedShareState {
                     load: number,
                     machine,
                     state,
+                    pages: Vec::new(),
                     stored: 0,
                     writing: 0,
                     reverts: Vec::new(),
@@ -375,8 +399,9 @@ impl GroupWorld {
                 let mut acquisition =
                     RecordAcquisition::new(id.clone(), wanted, self.random.per_mille(500), now);
                 log.offer(machine, &mut acquisition);
-                reply.revision = if acquisition.acquired.is_empty() { 0 } else { machine.revision() };
-                reply.acquired = acquisition.acquired;
+                reply.acquired = acquisition.finish_partition();
+                reply.revision = if reply.acquired.is_empty() { 0 } else { machine.revision() };
+                machine.note_response(&reply.acquired, acquisition.count);
                 for range in &reply.acquired {
                     self.note(|| format!("l{leader}: m{member} acquires {range:?}"));
                     self.check_records(leader, range.first, range.last, |record| {
@@ -472,6 +497,7 @@ impl GroupWorld {
 impl SharedLog {
     /// Passes batches to an acquisition until it is complete.
     fn offer(&self, machine: &mut SharePartition, acquisition: &mut RecordAcquisition) {
+        machine.activate_due(acquisition);
         while let Some(from) = machine.next_offset(acquisition)
             && let Some(&(first, last)) =
                 self.batches.get(self.batches.partition_point(|(_, last)| *last < from))

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use chronik_base::{ErrorCode, Random};
-use chronik_coordinator::{GroupRequest, GroupResponse, GroupSettings, GroupType, WriteToken};
+use chronik_coordinator::{
+    ComputedAssignment, GroupRequest, GroupResponse, GroupSettings, GroupType, WriteToken,
+};
 
 use crate::coordinator::{CoordinatorProcess, OffsetsLog};
 use crate::distributions::Distributions;
@@ -40,6 +42,7 @@ pub(crate) enum GroupWorldEvent {
     /// The log of the coordinator with this epoch is committed up to this length.
     Committed(usize, usize),
     Written(usize, WriteToken, Result<(), ErrorCode>),
+    Assigned(usize, Box<ComputedAssignment>),
     Load(usize),
     Resign(usize),
     MetadataArrives,
@@ -94,6 +97,7 @@ impl GroupWorld {
             heartbeat_interval_ms: HEARTBEAT_MS as i32,
             assignment_interval_ms: random.below(3) * 100,
             initial_delay_ms: random.below(2) * 50,
+            inline_assignment_max: random.below(20) as usize,
             standby_replicas: random.below(3) as usize,
             ..GroupSettings::default()
         };
@@ -184,6 +188,9 @@ impl GroupWorld {
             E::Response(..) | E::ShareResponse(..) => self.fail(format!("misdirected {event:?}")),
             E::Committed(epoch, length) => self.on_committed(epoch, length),
             E::Written(epoch, token, result) => self.on_written(epoch, token, result),
+            E::Assigned(epoch, computed) => {
+                self.notify(epoch, chronik_coordinator::Event::Assigned(computed))
+            }
             E::Load(epoch) => self.load(epoch),
             E::Resign(epoch) => self.resign(epoch),
             E::MetadataArrives => self.send_metadata(),

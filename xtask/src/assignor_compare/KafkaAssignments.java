@@ -3,6 +3,7 @@ import java.util.stream.*;
 import org.apache.kafka.common.Uuid;
 import org.apache.kafka.coordinator.group.api.assignor.*;
 import org.apache.kafka.coordinator.group.assignor.RangeAssignor;
+import org.apache.kafka.coordinator.group.assignor.SimpleAssignor;
 import org.apache.kafka.coordinator.group.assignor.UniformAssignor;
 
 /**
@@ -50,9 +51,10 @@ public class KafkaAssignments {
     public static void main(String[] arguments) {
         for (int seed = 0; seed < Integer.parseInt(arguments[0]); seed++) {
             Random random = new Random(new SplittableRandom(seed).nextLong());
-            ConsumerGroupPartitionAssignor assignor = seed % 4 == 0 ? new RangeAssignor() : new UniformAssignor();
+            boolean shares = seed >= 1000;
+            PartitionAssignor assignor = shares ? new SimpleAssignor() : seed % 4 == 0 ? new RangeAssignor() : new UniformAssignor();
             boolean all = random.nextBoolean();
-            List<Integer> sizes = new ArrayList<>(random.ints(1 + random.nextInt(8), 1, 40).boxed().toList());
+            List<Integer> sizes = new ArrayList<>(random.ints(1 + random.nextInt(shares ? 3 : 8), 1, shares ? 13 : 40).boxed().toList());
             Map<String, Subscription> members = new TreeMap<>();
             for (int count = 2 + random.nextInt(25); count > 0; count--) {
                 members.put("m" + (10 + random.nextInt(90)), subscription(random, sizes.size(), all));

@@ -9,6 +9,7 @@ use chronik_access::Principal;
 use chronik_auth::{Mechanism, SaslServer, SaslSuccess};
 use chronik_base::Timestamp;
 use chronik_base::sync::Mutex;
+use tokio::sync::SetOnce;
 
 use super::allowed::AuthorizationCache;
 use super::listener::ClientListener;
@@ -40,6 +41,8 @@ pub struct ConnectionContext {
     pub(super) allowed: Mutex<AuthorizationCache>,
     software: OnceLock<ClientSoftware>,
     was_refused: AtomicBool,
+    /// Set once the client has closed its end.
+    closed: SetOnce<()>,
     /// Type-erased node handles that deferred responses on this connection need.
     kept: OnceLock<Box<dyn Any + Send + Sync>>,
 }
@@ -98,6 +101,7 @@ impl ConnectionContext {
             allowed: Mutex::default(),
             software: OnceLock::new(),
             was_refused: AtomicBool::new(false),
+            closed: SetOnce::new(),
             kept: OnceLock::new(),
         }
     }
@@ -216,6 +220,19 @@ impl ConnectionContext {
     /// Returns whether the next frame is a SASL message without Kafka request framing.
     pub(crate) fn expects_bare_message(&self) -> bool {
         self.is_bare.load(Ordering::Acquire)
+    }
+
+    /// Records that the client has closed its end, so that its pending share fetches get no records.
+    pub fn note_closed(&self) {
+        let _ = self.closed.set(());
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.closed.initialized()
+    }
+
+    pub(crate) async fn closed(&self) {
+        self.closed.wait().await;
     }
 
     /// Records that a request was rejected because this node may have lost leadership of the partition.

@@ -7,11 +7,11 @@ use std::path::Path;
 
 use chronik_base::{ErrorCode, NodeId, TopicId};
 use chronik_config::{
-    AlterScope, ConfigChange, ConfigError, changed, kept, validate_dynamic, validate_group, validate_topic,
-    validate_topic_change,
+    AlterScope, ConfigChange, ConfigError, DELAYS_DATA_FORMAT, changed, is_delay_setting, kept,
+    validate_dynamic, validate_group, validate_topic, validate_topic_change,
 };
 use chronik_context::topic_names::{TRANSACTIONS_TOPIC, is_tiered};
-use chronik_meta::{Command, ConfigResourceKind, Configs, Image, topic_name_problem};
+use chronik_meta::{Command, ConfigResourceKind, Configs, Image, MetaError, topic_name_problem};
 use chronik_quorum::is_in_maintenance;
 
 use super::Administration;
@@ -247,6 +247,11 @@ impl<'a> ConfigTarget<'a> {
             }
             ConfigTarget::Group(name) => {
                 validate_group(&next, settings).map_err(refuse)?;
+                if image.data_format() < DELAYS_DATA_FORMAT.into()
+                    && next.keys().any(|name| is_delay_setting(name))
+                {
+                    return Err(MetaError::Held { level: image.level(), needed: DELAYS_DATA_FORMAT }.into());
+                }
                 check_size(name, &next, GROUP_BYTES_MAX)?;
                 let (kind, name) = (ConfigResourceKind::Group, name.to_owned());
                 Ok(Some(image.bind(Command::AlterResourceConfigs { kind, name, changes })))

@@ -193,7 +193,7 @@ serve! {
     DescribeGroups 0..=6, p15_describe_groups(groups), each, unrecorded;
     ListGroups 0..=5, p16_list_groups(groups), each, unrecorded;
     SaslHandshake 0..=1, p17_sasl_handshake(access), anyone, unrecorded;
-    ApiVersions 0..=5, p18_api_versions(node, cluster), anyone, unrecorded;
+    ApiVersions 0..=5, p18_api_versions(node, cluster, settings), anyone, unrecorded;
     CreateTopics 2..=7, p19_create_topics(administration, replicas, quotas), each, recorded;
     DeleteTopics 1..=6, p20_delete_topics(administration, quotas, remote_storage), each, recorded;
     DeleteRecords 0..=2, p21_delete_records(replicas, remote_storage), each, recorded;
@@ -248,7 +248,7 @@ serve! {
     RemoveRaftVoter 0..=0, p81_remove_raft_voter(metadata), cluster Alter, recorded;
     StreamsGroupHeartbeat 0..=1, p88_streams_group_heartbeat(groups, administration, quotas, audit), each, unrecorded;
     StreamsGroupDescribe 0..=1, p89_streams_group_describe(groups), each, unrecorded;
-    DescribeShareGroupOffsets 0..=1, p90_describe_share_group_offsets(groups), each, unrecorded;
+    DescribeShareGroupOffsets 0..=1, p90_describe_share_group_offsets(shares), each, unrecorded;
     AlterShareGroupOffsets 0..=0, p91_alter_share_group_offsets(groups), each, recorded;
     DeleteShareGroupOffsets 0..=0, p92_delete_share_group_offsets(groups), each, recorded;
     StreamsGroupTopologyDescriptionUpdate 0..=0, p93_streams_group_topology_description_update(groups), each, unrecorded;

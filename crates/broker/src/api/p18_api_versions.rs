@@ -1,6 +1,7 @@
 //! ApiVersions (18), versions 0 to 5: lists the supported APIs, from the dispatch table.
 //!
 //! - Any other version gets a version 0 response with `UNSUPPORTED_VERSION` and the supported range (KIP-511).
+//! - With `telemetry.enabled=false`, the two APIs for client metrics are omitted.
 //! - The client's software name and version are stored with its connection.
 //! - From version 5, a client may name the cluster and node that it expects: both or neither, else `INVALID_REQUEST`. A
 //!   mismatch gets `REBOOTSTRAP_REQUIRED` (KIP-1242).
@@ -10,12 +11,12 @@
 use std::sync::Arc;
 
 use chronik_base::ErrorCode;
-use chronik_context::Node;
+use chronik_context::{Node, NodeSettings};
 use chronik_meta::{FEATURES, FeatureLevel};
-use chronik_protocol::Str;
 use chronik_protocol::messages::api_versions::{
     ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
 };
+use chronik_protocol::{ApiKey, Str};
 
 use crate::access::ClientSoftware;
 use crate::call::Call;
@@ -27,6 +28,7 @@ pub(crate) fn handle(
     request: ApiVersionsRequest,
     node: &Arc<Node>,
     cluster: &Arc<Cluster>,
+    settings: &Arc<NodeSettings>,
 ) -> Outcome {
     let image = cluster.image();
     let names_node = request.node_id != -1;
@@ -51,8 +53,13 @@ pub(crate) fn handle(
     }
     let supported = FEATURES.iter().filter(|feature| call.version >= 4 || *feature.levels.start() > 0);
     let finalized = FEATURES.iter().map(|feature| (feature.name, wire(image.feature(feature.name))));
+    let mut api_keys = super::served_versions();
+    if !settings.fixed.telemetry_enabled {
+        let hidden = [ApiKey::GetTelemetrySubscriptions, ApiKey::PushTelemetry].map(|key| key as i16);
+        api_keys.retain(|api| !hidden.contains(&api.api_key));
+    }
     call.ready(&ApiVersionsResponse {
-        api_keys: super::served_versions(),
+        api_keys,
         supported_features: supported
             .map(|feature| SupportedFeatureKey {
                 name: Str::from_static(feature.name),

@@ -6,6 +6,8 @@
 //! - The last batch is acquired whole, even beyond `max_records`, unless version 2 requests the strict mode (KIP-1206).
 //!   The response always has whole batches, and `acquired_records` says which records the member holds.
 //! - From version 2, a request can renew locks instead of fetching (KIP-1222).
+//! - A redelivery's response has at most half as many records as the one before, and a last delivery is alone.
+//! - A fetch whose connection has closed gets no records, and counts no delivery.
 //! - Transaction markers are never returned. With `share.isolation.level=read_committed`, neither are aborted records.
 //! - With `min_bytes` 0 there is no wait. Its other values are alike, and `batch_size` has no effect.
 
@@ -68,7 +70,7 @@ pub(crate) fn handle(
             .iter()
             .map(move |batch| (key, (batch.first_offset, batch.last_offset, &batch.acknowledge_types[..])))
     });
-    let acknowledged = acknowledge(call, shares, &session, batches, request.is_renew_ack);
+    let acknowledged = acknowledge(call, shares, &session, batches, (request.is_renew_ack, 0));
     if request.share_session_epoch == FINAL_EPOCH && !is_sessionless(call) {
         shares.close_session(&session);
     }
@@ -102,10 +104,16 @@ pub(crate) fn handle(
         ),
         max_bytes: usize::try_from(max_bytes).unwrap_or(0).min(quotas.fetch_bytes_max(call)),
         max_records: request.max_records.into(),
+        records_before: request.records_before.max(0).into(),
         is_strict: request.share_acquire_mode == RECORD_LIMIT,
     };
     let acquisition_lock_timeout_ms = lock_duration_ms(shares, &session);
-    let fetch = ShareFetch::new(shares, session, partitions.into_iter(), limits);
+    let fetch = ShareFetch::new(
+        shares,
+        (session, call.requester.connection().clone()),
+        partitions.into_iter(),
+        limits,
+    );
     let (responder, cluster, connection) =
         (call.responder, cluster.clone(), call.requester.connection().clone());
     Outcome::Pending(Box::pin(async move {

@@ -3,6 +3,8 @@
 //!
 //! The acknowledgements of one partition take effect together or not at all. The response is sent once they are durable
 //! at the group coordinator. Session epoch -1 then closes the session, which releases the member's other records.
+//!
+//! Requests on behalf of HTTP clients have two more types: 100 releases with a delay, and 101 without counting the delivery.
 
 use std::sync::Arc;
 
@@ -49,7 +51,8 @@ pub(crate) fn handle(
             .iter()
             .map(move |batch| (key, (batch.first_offset, batch.last_offset, &batch.acknowledge_types[..])))
     });
-    let acknowledged = acknowledge(call, shares, &session, batches, request.is_renew_ack);
+    let acknowledged =
+        acknowledge(call, shares, &session, batches, (request.is_renew_ack, request.release_delay_ms));
     if request.share_session_epoch == FINAL_EPOCH && !is_sessionless(call) {
         shares.close_session(&session);
     }

@@ -5,6 +5,7 @@
 //! - The lag counts the offsets that are not complete. It is -1 if the partition's leader does not respond in time.
 //! - A request for all topics omits those that the client may not describe.
 //! - Duplicate groups are listed again, up to a limit.
+//! - With Chronik's own tag `include_queues`, the first group also has its records by state, in all visible topics.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,6 +27,7 @@ use crate::access::RequestContext;
 use crate::call::Call;
 use crate::groups::Groups;
 use crate::outcome::Outcome;
+use crate::shares::ShareGroups;
 use crate::util::text::arc;
 
 /// A group's progress by topic name and partition.
@@ -34,16 +36,28 @@ type GroupProgress = BTreeMap<(Arc<str>, i32), ShareProgress>;
 pub(crate) fn handle(
     call: &Call<'_>,
     request: DescribeShareGroupOffsetsRequest,
-    groups: &Arc<Groups>,
+    shares: &Arc<ShareGroups>,
 ) -> Outcome {
+    let groups = &shares.groups;
     let (mut met, mut repeats) = (BTreeSet::new(), Repeats::new());
     let requested =
         request.groups.into_iter().filter(|group| repeats.allow(met.insert(group.group_id.clone())));
     let requested: Vec<_> = requested
         .map(|group| (admit(call, groups, GroupType::Share, Operation::Describe, &group.group_id), group))
         .collect();
-    let (groups, requester) = (groups.clone(), call.requester.later());
+    let (groups, shares, requester) = (groups.clone(), shares.clone(), call.requester.later());
     call.spawn(async move {
+        let mut queues = Vec::new();
+        // First, because the leaders may drop deleted records, which changes the lag.
+        if let Some((Ok(()), group)) = requested.first().filter(|_| request.include_queues) {
+            let (id, all) =
+                (arc(&group.group_id), progress(&groups, &group.group_id).await.unwrap_or_default());
+            let visible = all.into_values().filter(|one| {
+                requester.now().sees(Operation::Describe, ResourceKind::Topic, &one.topic.name)
+            });
+            let visible = visible.map(|one| (id.clone(), one)).collect();
+            queues.extend(shares.reports(visible).await.into_iter().map(|(_, report)| report));
+        }
         let mut results = Vec::with_capacity(requested.len());
         for (admitted, group) in requested {
             let progress = match admitted {
@@ -60,10 +74,15 @@ pub(crate) fn handle(
                 Ok(progress) => describe(requester.now(), &groups, group, &progress, &ends),
                 Err(error) => {
                     let (error_code, error_message) = wire_error(error);
-                    GroupOffsets { group_id: group.group_id, topics: Vec::new(), error_code, error_message }
+                    GroupOffsets {
+                        group_id: group.group_id,
+                        error_code,
+                        error_message,
+                        ..GroupOffsets::default()
+                    }
                 }
             });
-            described.collect()
+            described.map(|group| GroupOffsets { queues: std::mem::take(&mut queues), ..group }).collect()
         };
         DescribeShareGroupOffsetsResponse {
             groups: chronik_tasks::spawn_blocking(build).await.unwrap_or_default(),
@@ -123,5 +142,5 @@ fn describe(
             topic_name,
         }
     });
-    GroupOffsets { group_id: group.group_id, topics: topics.collect(), error_code: 0, error_message: None }
+    GroupOffsets { group_id: group.group_id, topics: topics.collect(), ..GroupOffsets::default() }
 }

@@ -19,6 +19,9 @@ use crate::shares::{PendingAcknowledgement, ShareGroups, ShareSession};
 
 /// The maximum length of a member id, which is that of a UUID.
 const MEMBER_ID_MAX: usize = 36;
+/// Chronik's own acknowledge types.
+const RELEASE_AFTER: i8 = 100;
+const UNDELIVERED: i8 = 101;
 
 /// An acknowledgement batch: the first and the last offset, and one type for all or one for each.
 pub(super) type AcknowledgedRange<'a> = (i64, i64, &'a [i8]);
@@ -69,16 +72,21 @@ pub(super) fn may_read(call: &Call<'_>, shares: &ShareGroups, topic: TopicId) ->
 /// Applies a request's acknowledgements. Partitions without any are omitted.
 pub(super) fn acknowledge<'a>(
     call: &Call<'_>,
-    shares: &ShareGroups,
+    shares: &Arc<ShareGroups>,
     session: &ShareSession,
     partitions: impl Iterator<Item = (PartitionKey, AcknowledgedRange<'a>)>,
-    may_renew: bool,
+    (may_renew, delay_ms): (bool, i64),
 ) -> Acknowledgements<PendingAcknowledgement> {
+    let type_of = |code| match code {
+        RELEASE_AFTER if is_sessionless(call) => Some(AcknowledgeType::ReleaseAfter(delay_ms.max(0))),
+        UNDELIVERED if is_sessionless(call) => Some(AcknowledgeType::Undelivered),
+        _ => AcknowledgeType::from_code(code).filter(|action| may_renew || *action != AcknowledgeType::Renew),
+    };
     let mut batches: BTreeMap<PartitionKey, Vec<AcknowledgedRange<'_>>> = BTreeMap::new();
     partitions.for_each(|(key, batch)| batches.entry(key).or_default().push(batch));
     let apply = |key: PartitionKey, batches: &[AcknowledgedRange<'_>]| {
         may_read(call, shares, key.topic_id)?;
-        shares.acknowledge(session, key, &parse(batches, may_renew)?)
+        shares.acknowledge(session, key, &parse(batches, type_of)?)
     };
     batches.into_iter().map(|(key, batches)| (key, apply(key, &batches))).collect()
 }
@@ -99,7 +107,7 @@ pub(super) async fn confirm(pending: Acknowledgements<PendingAcknowledgement>) -
 /// Validates the batches of one partition, and joins consecutive offsets of one type.
 fn parse(
     batches: &[AcknowledgedRange<'_>],
-    may_renew: bool,
+    type_of: impl Fn(i8) -> Option<AcknowledgeType>,
 ) -> Result<Vec<RangeAcknowledgement>, GroupError> {
     let mut ranges: Vec<RangeAcknowledgement> = Vec::new();
     for &(first, last, types) in batches {
@@ -119,9 +127,7 @@ fn parse(
             )));
         }
         for (offset, code) in (first..=last).zip(types) {
-            let action = AcknowledgeType::from_code(*code)
-                .filter(|action| may_renew || *action != AcknowledgeType::Renew);
-            let action = action
+            let action = type_of(*code)
                 .ok_or_else(|| invalid(format!("Acknowledge type {code} is not valid in this request.")))?;
             let last = if types.len() == 1 { last } else { offset };
             match ranges.last_mut() {
@@ -179,10 +185,12 @@ mod tests {
 
     #[test]
     fn consecutive_offsets_of_one_type_are_joined() {
-        let ranges = parse(&[(0, 3, &[1, 1, 2, 1]), (4, 9, &[1]), (11, 11, &[1])], false).unwrap();
-        let ranges: Vec<_> =
-            ranges.iter().map(|range| (range.first, range.last, range.action as i8)).collect();
-        assert_eq!(ranges, [(0, 1, 1), (2, 2, 2), (3, 9, 1), (11, 11, 1)]);
+        let ranges =
+            parse(&[(0, 3, &[1, 1, 2, 1]), (4, 9, &[1]), (11, 11, &[1])], AcknowledgeType::from_code)
+                .unwrap();
+        let ranges: Vec<_> = ranges.iter().map(|range| (range.first, range.last, range.action)).collect();
+        use AcknowledgeType::{Accept, Release};
+        assert_eq!(ranges, [(0, 1, Accept), (2, 2, Release), (3, 9, Accept), (11, 11, Accept)]);
     }
 
     #[test]
@@ -195,11 +203,14 @@ mod tests {
             &[(0, 2, &[1, 1])],
             &[(0, 0, &[])],
             &[(0, 0, &[5])],
-            &[(0, 0, &[4])],
+            &[(0, 0, &[UNDELIVERED])],
         ];
         for batches in cases {
-            assert_eq!(parse(batches, false).unwrap_err().code, ErrorCode::InvalidRequest, "{batches:?}");
+            assert_eq!(
+                parse(batches, AcknowledgeType::from_code).unwrap_err().code,
+                ErrorCode::InvalidRequest,
+                "{batches:?}"
+            );
         }
-        assert!(parse(&[(0, 0, &[4])], true).is_ok());
     }
 }

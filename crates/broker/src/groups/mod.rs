@@ -43,6 +43,8 @@ pub(crate) struct ConsumerGroups {
     peers: Peers,
     departures: Departures,
     lags: LagHistory,
+    /// Held by the one assignment that runs in the background.
+    assignor: Arc<tokio::sync::Mutex<()>>,
     /// Shared with the transaction coordinators.
     pub(crate) limits: CoordinatorLimits,
 }
@@ -59,6 +61,7 @@ impl ConsumerGroups {
             peers,
             departures: Departures::default(),
             lags: LagHistory::default(),
+            assignor: Arc::default(),
         }
     }
 }
@@ -184,8 +187,21 @@ impl CoordinatorKind for ConsumerGroups {
         codec::decode(key, value)
     }
 
-    fn carry_out(groups: &Arc<Groups>, _shard: &Arc<Shard<Self>>, other: Action) {
+    fn carry_out(groups: &Arc<Groups>, shard: &Arc<Shard<Self>>, other: Action) {
         match other {
+            Action::Assign(job) => {
+                let (weak, shard, turn) =
+                    (Arc::downgrade(groups), Arc::downgrade(shard), groups.kind.assignor.clone());
+                groups.runtime.spawn(async move {
+                    let _turn = turn.lock().await;
+                    let computed = chronik_tasks::spawn_blocking(move || job.run()).await;
+                    if let (Ok(computed), Some(groups), Some(shard)) =
+                        (computed, weak.upgrade(), shard.upgrade())
+                    {
+                        shard.handle_event(&groups, Event::Assigned(Box::new(computed)));
+                    }
+                });
+            }
             Action::MemberLeft(gone) => groups.kind.departures.record(groups, &gone),
             Action::LimitExceeded(exceeded) => groups.kind.limits.report(&exceeded, groups.node.now_ms()),
             // The shard executes these: see `todo`.

@@ -4,11 +4,14 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
-use chronik_base::TopicId;
+use chronik_base::{Capacity, TopicId};
 use chronik_config::GroupConfig;
 use chronik_context::SettingsSnapshot;
 use chronik_coordinator::{GroupSettings, GroupType, MetadataView, TopicView};
 use chronik_meta::{ConfigResourceKind, Image, Topic, TopicChange};
+
+/// See [`GroupSettings::inline_assignment_max`].
+const INLINE_ASSIGNMENT_MAX: Capacity = Capacity::new(2_000, 3);
 
 /// The metadata and the settings as of the last change that matters to groups. Leaders and ISRs may be outdated.
 pub(crate) struct GroupsView {
@@ -48,6 +51,7 @@ impl GroupsView {
             || !Arc::ptr_eq(&self.settings, &settings)
             || before.resource_configs_differ(after, ConfigResourceKind::Group)
             || before.feature("share.version") != after.feature("share.version")
+            || before.data_format() != after.data_format()
             || racks(before) != racks(after);
         let topics_version = self.topics_version + i64::from(has_other_topics);
         matters.then(|| Self { image: after.clone(), settings, topics_version })
@@ -121,7 +125,13 @@ impl MetadataView for GroupsView {
                 node.group_streams_max_size,
             ),
         };
+        let offloads = if group_type == GroupType::Share {
+            own.share_assignor_offload_enable
+        } else {
+            own.consumer_assignor_offload_enable
+        };
         GroupSettings {
+            inline_assignment_max: if offloads { INLINE_ASSIGNMENT_MAX.get() } else { usize::MAX },
             session_timeout_ms: session.unsigned_abs().into(),
             heartbeat_interval_ms,
             assignment_interval_ms: assignment.unsigned_abs().into(),

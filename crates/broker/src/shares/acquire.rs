@@ -4,10 +4,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_base::{Capacity, Chunk, ErrorCode};
-use chronik_coordinator::share_partition::{RecordAcquisition, SharePartition};
+use chronik_coordinator::share_partition::RecordAcquisition;
 use chronik_log::{ReadOutcome, ReadRequest};
 use chronik_partitions::{FetchWait, Partition, PartitionReader, join_chunks, without_aborted};
 use chronik_records::Batches;
+
+use super::due_time;
+use super::partition::LoadedShareState;
 
 /// The size of one read.
 const READ_BYTES: Capacity = Capacity::new(1 << 20, 100);
@@ -21,7 +24,7 @@ pub(super) struct AcquiredBatches {
     pub(super) bytes: usize,
     /// Whether the attempt stopped at its work limit, for example in a long aborted transaction.
     pub(super) is_unfinished: bool,
-    /// Whether the attempt stopped at records that are being loaded from disk.
+    /// Whether the attempt stopped at records that are being loaded from disk, or must wait for a write of the state.
     pub(super) is_loading: bool,
 }
 
@@ -37,21 +40,24 @@ fn batches_of(read: ReadOutcome) -> Result<(Bytes, i64), ErrorCode> {
 pub(super) fn acquire(
     (reader, wait): (&PartitionReader, &Arc<FetchWait>),
     partition: &Arc<Partition>,
-    machine: &mut SharePartition,
+    loaded: &mut LoadedShareState,
     acquisition: &mut RecordAcquisition,
     (room, is_first): (usize, bool),
-    is_committed: bool,
+    max_decompressed: usize,
 ) -> Result<AcquiredBatches, ErrorCode> {
-    let bound = if is_committed { partition.last_stable_offset() } else { partition.high_watermark() };
-    let mut taken = AcquiredBatches::default();
-    for _ in 0..READS_MAX {
-        machine.skip(acquisition, partition.log_start() - 1);
+    let (bound, is_committed) = (loaded.readable_end(partition), loaded.is_read_committed());
+    let (machine, due_header) = (&mut loaded.machine, &loaded.config.share_delay_header);
+    let (mut taken, mut decoded) = (AcquiredBatches::default(), 0);
+    'reads: for _ in 0..READS_MAX {
+        machine.delete_before(partition.log_start());
+        machine.activate_due(acquisition);
         let Some(from) = machine.next_offset(acquisition).filter(|from| *from < bound) else {
+            taken.is_loading = machine.needs_write();
             return Ok(taken);
         };
         let left = room.saturating_sub(taken.bytes);
         // Read only as far as the member wants records, or else one batch that reaches beyond that.
-        let near = bound.min(from.saturating_add(acquisition.wanted));
+        let near = bound.min(from.saturating_add(acquisition.wanted()));
         let read = |upper_bound, max_bytes, at_least_one| {
             let request = ReadRequest {
                 offset: from,
@@ -88,7 +94,24 @@ pub(super) fn acquire(
             let header = batch.header();
             if header.attributes.is_control() {
                 machine.skip(acquisition, header.last_offset());
-            } else if machine.offer(acquisition, header.base_offset, header.last_offset()) {
+                continue;
+            }
+            machine.skip(acquisition, header.base_offset - 1);
+            let has_gaps = header.record_count <= header.last_offset_delta;
+            let is_unread = machine.end_offset() <= header.last_offset() && machine.reads_new();
+            if (has_gaps || !due_header.is_empty()) && is_unread && acquisition.wanted() > 0 {
+                if decoded >= READ_BYTES.get() {
+                    break 'reads;
+                }
+                decoded += due_time::admit(machine, &batch, due_header, max_decompressed);
+                machine.activate_due(acquisition);
+            }
+            // The rest of such a batch must not be acquired without its due times.
+            let is_partial = !due_header.is_empty() && machine.end_offset() <= header.last_offset();
+            if is_partial {
+                acquisition.exclude_unread();
+            }
+            if machine.offer(acquisition, header.base_offset, header.last_offset()) {
                 taken.bytes += batch.bytes().len();
                 taken.chunks.push(Chunk::Bytes(bytes.slice_ref(batch.bytes())));
             }

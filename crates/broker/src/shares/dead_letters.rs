@@ -44,14 +44,20 @@ impl ShareGroups {
         }) {
             let (group, topic, partition) = (&led.group, &led.partition.topic, led.partition.index);
             let may_log = || self.log_line.allow(self.groups.node.now_ms());
-            let last = match self.dead_letter_topic(&name).await {
+            let (last, is_written) = match self.dead_letter_topic(&name).await {
                 Ok(target) => {
-                    match self.write_next(&led, &target, DeadLetters { range, cause, copies }).await {
-                        Ok(last) => last,
+                    match self
+                        .write_next(&led, &target, DeadLetters { range, cause, copies, needs_key: false })
+                        .await
+                    {
+                        Ok(last) => (last, true),
                         Err(error) => {
                             if let Some(suppressed) = may_log() {
                                 tracing::warn!(suppressed, ?group, %topic, partition, dead_letter_topic = name, error, "failed to write dead letters; retrying");
                             }
+                            let error =
+                                format!("dead letters wait, because writing them to {name} fails: {error}");
+                            led.change(|loaded| loaded.dead_letter_error = Some(error));
                             tokio::time::sleep(RETRY).await;
                             continue;
                         }
@@ -63,10 +69,13 @@ impl ShareGroups {
                         tracing::error!(suppressed, ?group, %topic, partition, first = range.first, last = range.last, dead_letter_topic = name, remedy, "archived records without dead letters");
                     }
                     self.counters.dead_letters_dropped.inc_by(range.last.abs_diff(range.first) + 1);
-                    range.last
+                    (range.last, false)
                 }
             };
-            led.change(|loaded| loaded.machine.complete_dead_letters(range.first, last));
+            led.change(|loaded| {
+                loaded.dead_letter_error = None;
+                loaded.machine.complete_dead_letters(DeliveryRange { last, ..range }, cause, is_written);
+            });
         }
     }
 
@@ -106,8 +115,9 @@ impl ShareGroups {
         letters: DeadLetters,
     ) -> Result<i64, String> {
         let groups = &self.groups;
-        let max_bytes =
-            TopicConfig::resolve(&target.configs, &groups.settings.now().settings).max_message_bytes;
+        let config = TopicConfig::resolve(&target.configs, &groups.settings.now().settings);
+        let (max_bytes, letters) =
+            (config.max_message_bytes, DeadLetters { needs_key: config.cleanup_policy.compact, ..letters });
         let limits = (usize::try_from(max_bytes).unwrap_or(0), groups.settings.fixed.max_decompressed_bytes);
         let (source, wall_ms) = (led.clone(), groups.node.wall_ms());
         let read = letters.read(&groups.replicas, led).await.map_err(|error| error.to_string())?;
@@ -142,6 +152,8 @@ struct DeadLetters {
     cause: DeadLetterCause,
     /// Whether a letter has its record's key, value and headers.
     copies: bool,
+    /// Whether the topic is compacted. A letter without a key then gets `TOPIC-PARTITION-OFFSET`.
+    needs_key: bool,
 }
 
 impl DeadLetters {
@@ -174,7 +186,7 @@ impl DeadLetters {
     }
 
     /// Builds a batch of at most `max_bytes`, and returns it with the last offset that it covers. Records that were
-    /// deleted meanwhile get no letter.
+    /// deleted meanwhile, or cannot be decoded, get a letter without a copy.
     fn build(
         self,
         led: &LedSharePartition,
@@ -182,61 +194,77 @@ impl DeadLetters {
         (max_bytes, max_decompressed): (usize, usize),
         wall_ms: i64,
     ) -> Result<(BatchBuilder, i64), String> {
-        let range = self.range;
-        let mut builder = BatchBuilder::new(BatchOptions::default());
-        for batch in Batches::new(&bytes) {
-            let records = batch
-                .map_err(|error| error.to_string())?
-                .records(max_decompressed)
-                .map_err(|error| error.to_string())?;
-            for record in &records {
-                let record = record.map_err(|error| error.to_string())?;
-                if !(from..=range.last).contains(&record.offset) {
-                    continue;
+        let (range, own) = (self.range, OVERHEAD_BYTES + led.group.len());
+        let (mut builder, mut next) = (BatchBuilder::new(BatchOptions::default()), range.first);
+        // Adds the letters up to `last`, which is the offset of `record`. Returns whether all fit.
+        let mut add_through = |last: i64, record: Option<&Record<'_>>| {
+            while next <= last {
+                let copy = match record.filter(|_| next == last) {
+                    _ if !self.copies => Err(""),
+                    None => Err(" The record was not copied: it is deleted or unreadable."),
+                    Some(record) if own + record.encoded_size() > max_bytes => {
+                        Err(" The record was not copied: it exceeds this topic's max.message.bytes.")
+                    }
+                    Some(record) => Ok(record),
+                };
+                if !builder.is_empty()
+                    && builder.size() + own + copy.map_or(0, Record::encoded_size)
+                        > max_bytes.min(BATCH_BYTES)
+                {
+                    return Ok(false);
                 }
-                let own = OVERHEAD_BYTES + led.group.len();
-                let fits = own + record.encoded_size() <= max_bytes;
-                let size = own + if self.copies && fits { record.encoded_size() } else { 0 };
-                if !builder.is_empty() && builder.size() + size > max_bytes.min(BATCH_BYTES) {
-                    return Ok((builder, record.offset - 1));
-                }
-                self.append(&mut builder, led, &record, fits, wall_ms)?;
+                self.append(&mut builder, led, next, copy, wall_ms)?;
+                next += 1;
             }
+            Ok::<_, String>(true)
+        };
+        'batches: {
+            for records in Batches::new(&bytes).flatten().flat_map(|batch| batch.records(max_decompressed)) {
+                for record in
+                    records.iter().flatten().filter(|record| (from..=range.last).contains(&record.offset))
+                {
+                    if !add_through(record.offset, Some(&record))? {
+                        break 'batches;
+                    }
+                }
+            }
+            add_through(if next_offset > from { range.last.min(next_offset - 1) } else { range.last }, None)?;
         }
-        Ok((builder, if next_offset > from { range.last.min(next_offset - 1) } else { range.last }))
+        Ok((builder, next - 1))
     }
 
+    /// `copy` is the record to copy, or what the letter says about its absence.
     fn append(
         self,
         builder: &mut BatchBuilder,
         led: &LedSharePartition,
-        record: &Record<'_>,
-        fits: bool,
+        offset: i64,
+        copy: Result<&Record<'_>, &str>,
         wall_ms: i64,
     ) -> Result<(), String> {
         let cause = match self.cause {
             DeadLetterCause::Rejected => "Offset rejected by client.",
             DeadLetterCause::DeliveryLimit => "Offset delivery count exceeded the threshold.",
         };
-        let omission = if self.copies && !fits {
-            " The record was not copied: it exceeds this topic's max.message.bytes."
-        } else {
-            ""
-        };
+        let (copied, omission) = (copy.ok(), copy.err().unwrap_or_default());
         let own = [
             ("__dlq.errors.topic", led.partition.topic.to_string()),
             ("__dlq.errors.partition", led.partition.index.to_string()),
-            ("__dlq.errors.offset", record.offset.to_string()),
+            ("__dlq.errors.offset", offset.to_string()),
             ("__dlq.errors.group", led.group.to_string()),
             ("__dlq.errors.delivery.count", self.range.deliveries.to_string()),
             ("__dlq.errors.message", format!("{cause}{omission}")),
         ];
-        let copied = (self.copies && fits).then_some(record);
+
         let headers =
             copied.into_iter().flat_map(|record| record.headers).map(|header| (header.key, header.value));
         let headers: Vec<_> =
             headers.chain(own.iter().map(|(key, value)| (key.as_bytes(), Some(value.as_bytes())))).collect();
         let (key, value) = copied.map_or((None, None), |record| (record.key, record.value));
-        builder.append(wall_ms, key, value, &headers).map_err(|error| error.to_string())
+        let position =
+            self.needs_key.then(|| format!("{}-{}-{offset}", led.partition.topic, led.partition.index));
+        builder
+            .append(wall_ms, key.or(position.as_deref().map(str::as_bytes)), value, &headers)
+            .map_err(|error| error.to_string())
     }
 }

@@ -7,22 +7,27 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::{ErrorCode, Transport};
-use chronik_config::{GroupConfig, ShareOffsetReset};
+use chronik_config::{DELAYS_DATA_FORMAT, GroupConfig, ShareOffsetReset};
 use chronik_context::node_calls::SHARE_STATE;
 use chronik_context::topic_names::OFFSETS_TOPIC;
-use chronik_coordinator::share_partition::{DeliveryRules, SharePartition};
+use chronik_coordinator::share_partition::{DeliveryRules, RedeliveryBackoff, SharePartition};
 use chronik_coordinator::{ModernOperation, ModernResponse};
-use chronik_protocol::messages::share_group_records::{ShareStateCall, ShareStateResult, ShareStateValue};
+use chronik_protocol::messages::share_group_records::{
+    ShareStateCall, ShareStateResult, ShareStateValue, ShareTotals,
+};
 use chronik_protocol::{Str, decode_payload, encode_payload};
 use tokio::task::JoinHandle;
 
 use super::partition::LoadedShareState;
+use super::report::{DROP_REASONS, dropped};
 use super::{LedSharePartition, ShareGroups};
 
 /// How often the task checks leadership and configs when nothing else wakes it.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// A partition without fetches and locks is unloaded after this many milliseconds.
-const IDLE_MS: u64 = 60_000;
+/// A partition without fetches, reports and locks is unloaded after this many milliseconds.
+const IDLE_MS: u64 = 90_000;
+/// A partition logs its dropped records at most this often.
+const LOG_INTERVAL_MS: u64 = 10_000;
 /// The timeout of a call to a coordinator on another node.
 const CALL_TIMEOUT: Duration = Duration::from_secs(6);
 /// The backoff after a failed call. It doubles with each retry.
@@ -31,9 +36,9 @@ const RETRY_MOST: Duration = Duration::from_millis(500);
 /// The `share.version` from which groups have dead-letter topics.
 const DEAD_LETTERS_FROM: u16 = 2;
 
-pub(super) async fn run(shares: Arc<ShareGroups>, led: Arc<LedSharePartition>) {
+pub(super) async fn run(shares: Arc<ShareGroups>, led: Arc<LedSharePartition>, must_exist: bool) {
     let closed = tokio::select! {
-        result = drive(&shares, &led) => result.err().unwrap_or(ErrorCode::None),
+        result = drive(&shares, &led, must_exist) => result.err().unwrap_or(ErrorCode::None),
         () = shares.groups.node.closing() => ErrorCode::NotLeaderOrFollower,
     };
     *led.loaded.lock() = None;
@@ -48,10 +53,22 @@ pub(super) async fn run(shares: Arc<ShareGroups>, led: Arc<LedSharePartition>) {
 }
 
 /// Returns when the partition is idle.
-async fn drive(shares: &Arc<ShareGroups>, led: &Arc<LedSharePartition>) -> Result<(), ErrorCode> {
-    let groups = &shares.groups;
-    let opening = ShareStateValue { leader_epoch: led.leader_epoch, ..ShareStateValue::default() };
-    let mut state = shares.call_with_retries(led, true, &opening).await?;
+async fn drive(
+    shares: &Arc<ShareGroups>,
+    led: &Arc<LedSharePartition>,
+    must_exist: bool,
+) -> Result<(), ErrorCode> {
+    let (groups, key) = (&shares.groups, led.partition.key());
+    let call = ShareStateCall {
+        group_id: Str::from(led.group.clone()),
+        topic_id: key.topic_id,
+        partition: key.partition,
+        ..ShareStateCall::default()
+    };
+    let state = ShareStateValue { leader_epoch: led.leader_epoch, ..ShareStateValue::default() };
+    let ShareStateResult { state, pages, mut is_full, .. } = shares
+        .call_with_retries(led, &ShareStateCall { is_open: true, state, must_exist, ..call.clone() })
+        .await?;
     // The view may be behind a config that was set through another node just before the first fetch.
     if state.end_offset < 0 {
         groups.metadata.is_up_to_date(|| groups.node.now_ms()).await;
@@ -63,29 +80,50 @@ async fn drive(shares: &Arc<ShareGroups>, led: &Arc<LedSharePartition>) -> Resul
         // An unclean election or a reset may have put the end offset beyond the log.
         end => end.min(led.partition.log_end()),
     };
-    let machine = SharePartition::new(shares.rules(&config), end, &state.pending);
-    *led.loaded.lock() = Some(LoadedShareState { machine, config, view, used_ms: groups.node.now_ms() });
+    let (mut totals, mut logged, mut log_at_ms, mut written_ms) =
+        (state.totals.clone(), state.totals.clone(), 0, 0);
+    let machine = SharePartition::new(shares.rules(&config), end, state, &pages);
+    drop(pages);
+    if machine.end_offset() < end {
+        tracing::error!(group = ?led.group, topic = %led.partition.topic, partition = key.partition, offset = machine.end_offset(), "the stored state of a share-partition is damaged; delivering again from its start offset");
+    }
+    *led.loaded.lock() = Some(LoadedShareState {
+        machine,
+        config,
+        view,
+        dead_letter_error: None,
+        used_ms: groups.node.now_ms(),
+    });
     led.wake_fetches();
 
     let mut dead_letters: Option<JoinHandle<()>> = None;
     loop {
         check_leadership(led)?;
         let (now_ms, stored) = (groups.node.now_ms(), led.progress.borrow().stored);
+        if now_ms >= log_at_ms && totals != logged {
+            log_losses(led, &std::mem::replace(&mut logged, totals.clone()), &totals);
+            log_at_ms = now_ms + LOG_INTERVAL_MS;
+        }
         let step = led.change(|loaded| {
             shares.refresh_config(led, loaded);
             let machine = &mut loaded.machine;
             machine.expire_locks(now_ms);
-            let snapshot = (machine.revision() > stored).then(|| machine.snapshot());
-            (snapshot, machine.next_deadline(), machine.next_dead_letters().is_some())
+            machine.delete_before(led.partition.log_start());
+            machine.is_coordinator_full = is_full;
+            if is_full && now_ms >= written_ms + CHECK_INTERVAL.as_millis() as u64 {
+                machine.touch();
+            }
+            let write = (machine.revision() > stored).then(|| machine.next_write());
+            (write, machine.next_deadline(), machine.next_dead_letters().is_some())
         });
-        let ((snapshot, deadline, has_dead_letters), revision) =
-            step.ok_or(ErrorCode::NotLeaderOrFollower)?;
+        let ((write, deadline, has_dead_letters), revision) = step.ok_or(ErrorCode::NotLeaderOrFollower)?;
         if has_dead_letters && dead_letters.as_ref().is_none_or(JoinHandle::is_finished) {
             dead_letters = Some(groups.runtime.spawn(shares.clone().write_dead_letters(led.clone())));
         }
-        if let Some((end_offset, pending)) = snapshot {
-            state = ShareStateValue { sequence: state.sequence + 1, end_offset, pending, ..state };
-            shares.call_with_retries(led, false, &state).await?;
+        if let Some((state, pages)) = write {
+            let call = ShareStateCall { state, pages, ..call.clone() };
+            is_full = shares.call_with_retries(led, &call).await?.is_full;
+            (totals, written_ms) = (call.state.totals, now_ms);
             led.progress.send_modify(|progress| progress.stored = revision);
             if led.has_checks.swap(false, Ordering::SeqCst) {
                 led.wake_fetches();
@@ -101,6 +139,18 @@ async fn drive(shares: &Arc<ShareGroups>, led: &Arc<LedSharePartition>) -> Resul
         let sleep = deadline
             .map_or(CHECK_INTERVAL, |deadline| Duration::from_millis(deadline.saturating_sub(now_ms)));
         let _ = tokio::time::timeout(sleep.min(CHECK_INTERVAL), led.changed.notified()).await;
+    }
+}
+
+fn log_losses(led: &LedSharePartition, before: &ShareTotals, now: &ShareTotals) {
+    let (group, topic, partition) = (&led.group, &led.partition.topic, led.partition.index);
+    for ((reason, before), now) in DROP_REASONS.into_iter().zip(dropped(before)).zip(dropped(now)) {
+        if now > before {
+            tracing::warn!(?group, %topic, partition, reason, records = now - before, "share group dropped records without dead letters");
+        }
+    }
+    if let records @ 1.. = now.invalid_due - before.invalid_due {
+        tracing::warn!(?group, %topic, partition, records, "records have an invalid due time, and are not delayed; use milliseconds since the Unix epoch, or RFC 3339");
     }
 }
 
@@ -146,6 +196,13 @@ impl ShareGroups {
         DeliveryRules {
             lock_duration_ms: config.share_record_lock_duration_ms.unsigned_abs().into(),
             delivery_limit: i16::try_from(config.share_delivery_count_limit).unwrap_or(i16::MAX),
+            has_pages: self.groups.metadata.image().data_format() >= DELAYS_DATA_FORMAT.into(),
+            backoff: RedeliveryBackoff {
+                initial_ms: config.share_retry_backoff_ms.into(),
+                multiplier: config.share_retry_backoff_multiplier,
+                max_ms: config.share_retry_backoff_max_ms.into(),
+                jitter: config.share_retry_backoff_jitter,
+            },
             max_locks: config.share_partition_max_record_locks.into(),
             has_dead_letters: !config.errors_deadletterqueue_topic_name.is_empty()
                 && self.groups.metadata.image().feature("share.version") >= DEAD_LETTERS_FROM,
@@ -156,23 +213,16 @@ impl ShareGroups {
     async fn call_with_retries(
         &self,
         led: &LedSharePartition,
-        is_open: bool,
-        state: &ShareStateValue,
-    ) -> Result<ShareStateValue, ErrorCode> {
-        let key = led.partition.key();
-        let call = ShareStateCall {
-            group_id: Str::from(led.group.clone()),
-            topic_id: key.topic_id,
-            partition: key.partition,
-            is_open,
-            state: state.clone(),
-        };
+        call: &ShareStateCall,
+    ) -> Result<ShareStateResult, ErrorCode> {
         let mut retry = RETRY_FIRST;
         loop {
-            let error = match self.call(&call).await {
-                Ok(state) => return Ok(state),
+            let error = match self.call(call).await {
+                Ok(result) => return Ok(result),
                 // The group was deleted.
-                Err(ErrorCode::GroupIdNotFound) if !is_open => return Err(ErrorCode::FencedStateEpoch),
+                Err(ErrorCode::GroupIdNotFound) if !call.is_open || call.must_exist => {
+                    return Err(ErrorCode::FencedStateEpoch);
+                }
                 Err(ErrorCode::FencedLeaderEpoch) => return Err(ErrorCode::NotLeaderOrFollower),
                 Err(
                     error @ (ErrorCode::FencedStateEpoch
@@ -186,7 +236,7 @@ impl ShareGroups {
             if retry == RETRY_MOST
                 && let Some(suppressed) = self.log_line.allow(self.groups.node.now_ms())
             {
-                tracing::warn!(suppressed, group = ?led.group, topic = %led.partition.topic, partition = key.partition, error = error.name(), "failed to reach the coordinator of a share group; retrying");
+                tracing::warn!(suppressed, group = ?led.group, topic = %led.partition.topic, partition = call.partition, error = error.name(), "failed to reach the coordinator of a share group; retrying");
             }
             tokio::time::sleep(retry).await;
             retry = (retry * 2).min(RETRY_MOST);
@@ -194,7 +244,7 @@ impl ShareGroups {
         }
     }
 
-    async fn call(&self, call: &ShareStateCall) -> Result<ShareStateValue, ErrorCode> {
+    async fn call(&self, call: &ShareStateCall) -> Result<ShareStateResult, ErrorCode> {
         let groups = &self.groups;
         if !groups.has_topic() {
             groups.create_topic().await?;
@@ -210,14 +260,14 @@ impl ShareGroups {
             decoded.ok_or(ErrorCode::CoordinatorNotAvailable)?.1
         };
         match ErrorCode::from_code(result.error_code) {
-            Some(ErrorCode::None) => Ok(result.state),
+            Some(ErrorCode::None) => Ok(result),
             error => Err(error.unwrap_or(ErrorCode::UnknownServerError)),
         }
     }
 
     async fn execute(&self, call: ShareStateCall) -> ShareStateResult {
         match self.groups.execute(Arc::from(&*call.group_id), ModernOperation::ShareState(call)).await {
-            Ok(ModernResponse::ShareState(state)) => ShareStateResult { error_code: 0, state },
+            Ok(ModernResponse::ShareState(result)) => *result,
             Ok(_) => ShareStateResult::default(),
             Err(error) => ShareStateResult { error_code: error.code.code(), ..ShareStateResult::default() },
         }

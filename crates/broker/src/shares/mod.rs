@@ -6,8 +6,12 @@
 mod acquire;
 mod dead_letters;
 mod driver;
+mod due_time;
 mod fetch;
+mod isolation;
+mod metrics;
 mod partition;
+mod report;
 mod sessions;
 
 pub(crate) use fetch::{ShareFetch, ShareFetchLimits};
@@ -19,15 +23,14 @@ use std::sync::Arc;
 
 use chronik_base::sync::Mutex;
 use chronik_base::{ErrorCode, LogLimiter};
-use chronik_context::metric_families as families;
 use chronik_log::PartitionKey;
-use chronik_metrics::MetricsPage;
 use chronik_peer::Peers;
 use prometheus_client::metrics::counter::Counter;
 
 use crate::administration::Administration;
 use crate::audit::Audit;
 use crate::groups::Groups;
+use isolation::MemberPauses;
 use sessions::ShareSessions;
 
 /// The maximum number of loaded share-partitions on a node.
@@ -45,6 +48,7 @@ pub(crate) struct ShareGroups {
     peers: Peers,
     sessions: Mutex<ShareSessions>,
     partitions: Mutex<HashMap<SharePartitionKey, Arc<LedSharePartition>>>,
+    pauses: Mutex<MemberPauses>,
     counters: ShareCounters,
     log_line: LogLimiter,
 }
@@ -71,6 +75,7 @@ impl ShareGroups {
             audit,
             peers,
             sessions: Mutex::default(),
+            pauses: Mutex::default(),
             partitions: Mutex::default(),
             counters: ShareCounters::default(),
             log_line: LogLimiter::default(),
@@ -82,11 +87,13 @@ impl ShareGroups {
         self.partitions.lock().get(&(group.clone(), key)).cloned()
     }
 
-    /// Returns a share-partition that this node leads, and starts loading it if necessary.
+    /// Returns a share-partition that this node leads, and starts loading it if necessary. With `must_exist`, that
+    /// fails if the group has not read the partition.
     fn load(
         self: &Arc<Self>,
         group: &Arc<str>,
         key: PartitionKey,
+        must_exist: bool,
     ) -> Result<Arc<LedSharePartition>, ErrorCode> {
         let topic = self.groups.replicas.topics().by_id(key.topic_id).ok_or(ErrorCode::UnknownTopicId)?;
         let partition = topic.led(key.partition)?;
@@ -98,23 +105,9 @@ impl ShareGroups {
             None if partitions.len() >= PARTITIONS_MAX => return Err(ErrorCode::PolicyViolation),
             _ => {}
         }
-        let led = LedSharePartition::new(group.clone(), partition.clone(), epoch);
+        let led = LedSharePartition::new(self.groups.node.clone(), group.clone(), partition.clone(), epoch);
         partitions.insert(key, led.clone());
-        self.groups.runtime.spawn(driver::run(self.clone(), led.clone()));
+        self.groups.runtime.spawn(driver::run(self.clone(), led.clone(), must_exist));
         Ok(led)
-    }
-
-    pub(crate) fn write_metrics(&self, page: &mut MetricsPage) {
-        let counters = &self.counters;
-        page.value(&families::SHARE_SESSIONS, self.sessions.lock().len());
-        page.value(&families::SHARE_PARTITIONS, self.partitions.lock().len());
-        page.value(&families::SHARE_RECORDS_ACQUIRED, counters.acquired.get());
-        let types = ["accept", "release", "reject", "renew"].into_iter().zip(&counters.acknowledged);
-        page.lines(
-            &families::SHARE_RECORDS_ACKNOWLEDGED,
-            types.map(|(name, count)| ([name], count.get() as f64)),
-        );
-        let outcomes = [("written", &counters.dead_letters), ("dropped", &counters.dead_letters_dropped)];
-        page.lines(&families::SHARE_DEAD_LETTERS, outcomes.map(|(name, count)| ([name], count.get() as f64)));
     }
 }

@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use chronik_base::ErrorCode;
 use chronik_base::sync::Mutex;
+use chronik_base::{ErrorCode, Timestamp};
 use chronik_config::GroupConfig;
+use chronik_context::Node;
 use chronik_coordinator::GroupError;
 use chronik_coordinator::share_partition::{AcknowledgeType, RangeAcknowledgement, SharePartition};
 use chronik_log::PartitionKey;
@@ -22,6 +23,7 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A share-partition that this node leads.
 pub(crate) struct LedSharePartition {
+    node: Arc<Node>,
     pub(super) group: Arc<str>,
     pub(super) partition: Arc<Partition>,
     pub(super) leader_epoch: i32,
@@ -34,6 +36,8 @@ pub(crate) struct LedSharePartition {
     /// Wakes the driver.
     pub(super) changed: Notify,
     pub(super) progress: watch::Sender<StoreProgress>,
+    /// The start offset of the last report, and the timestamp of its record.
+    pub(super) oldest: Mutex<Option<(i64, Timestamp)>>,
 }
 
 pub(super) struct LoadedShareState {
@@ -41,8 +45,21 @@ pub(super) struct LoadedShareState {
     pub(super) config: GroupConfig,
     /// The view that `config` is from.
     pub(super) view: Arc<GroupsView>,
-    /// When a fetch last looked at the partition, on the monotonic clock.
+    /// When a fetch or a report last looked at the partition, on the monotonic clock.
     pub(super) used_ms: u64,
+    /// Why the pending dead letters are not written.
+    pub(super) dead_letter_error: Option<String>,
+}
+
+impl LoadedShareState {
+    pub(super) fn is_read_committed(&self) -> bool {
+        self.config.share_isolation_level == "read_committed"
+    }
+
+    /// Returns the offset below which the group may read.
+    pub(super) fn readable_end(&self, partition: &Partition) -> i64 {
+        if self.is_read_committed() { partition.last_stable_offset() } else { partition.high_watermark() }
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -54,8 +71,15 @@ pub(super) struct StoreProgress {
 }
 
 impl LedSharePartition {
-    pub(super) fn new(group: Arc<str>, partition: Arc<Partition>, leader_epoch: i32) -> Arc<Self> {
+    pub(super) fn new(
+        node: Arc<Node>,
+        group: Arc<str>,
+        partition: Arc<Partition>,
+        leader_epoch: i32,
+    ) -> Arc<Self> {
         Arc::new(Self {
+            node,
+            oldest: Mutex::default(),
             group,
             partition,
             leader_epoch,
@@ -81,21 +105,34 @@ impl LedSharePartition {
     }
 
     /// Runs `change` if the partition is loaded, and returns its result and the revision after it. Wakes the driver if
-    /// the state changed, and the waiting fetches if that made records available.
+    /// the state changed, and the waiting fetches if that made records available, or due sooner.
     pub(super) fn change<T>(&self, change: impl FnOnce(&mut LoadedShareState) -> T) -> Option<(T, u64)> {
         let mut guard = self.loaded.lock();
         let loaded = guard.as_mut()?;
-        let (revision, first) = (loaded.machine.revision(), loaded.machine.first_acquirable());
+        loaded.machine.wall_ms = self.node.wall_ms();
+        let observe = |machine: &SharePartition| {
+            (
+                machine.revision(),
+                machine.first_acquirable().unwrap_or(i64::MAX),
+                machine.next_due_ms().unwrap_or(i64::MAX),
+            )
+        };
+        let (revision, first, due_ms) = observe(&loaded.machine);
         let result = change(loaded);
-        let (new_revision, new_first) = (loaded.machine.revision(), loaded.machine.first_acquirable());
+        let (new_revision, new_first, new_due_ms) = observe(&loaded.machine);
         drop(guard);
         if new_revision != revision {
             self.changed.notify_one();
         }
-        if new_first.unwrap_or(i64::MAX) < first.unwrap_or(i64::MAX) {
+        if new_first < first || new_due_ms < due_ms {
             self.wake_fetches();
         }
         Some((result, new_revision))
+    }
+
+    /// See [`SharePartition::held_by`].
+    pub(super) fn held_by(&self, member: &str) -> (i64, bool) {
+        self.loaded.lock().as_ref().map(|loaded| loaded.machine.held_by(member)).unwrap_or_default()
     }
 
     pub(super) fn wake_fetches(&self) {
@@ -138,7 +175,7 @@ impl PendingAcknowledgement {
 impl ShareGroups {
     /// Applies a member's acknowledgements in one partition.
     pub(crate) fn acknowledge(
-        &self,
+        self: &Arc<Self>,
         session: &ShareSession,
         key: PartitionKey,
         acknowledgements: &[RangeAcknowledgement],
@@ -162,17 +199,26 @@ impl ShareGroups {
                     "Locks cannot be renewed: the group's share.renew.acknowledge.enable is false.",
                 ));
             }
-            loaded.machine.acknowledge(&session.member, acknowledgements, now_ms)
+            let delays = acknowledgements.iter().any(|one| matches!(one.action, AcknowledgeType::ReleaseAfter(1..)));
+if delays && !loaded.machine.rules.has_pages {
+  let message = "Delays need a later data format: upgrade every node, and run `chronik cluster upgrade finalize`.";
+  return Err(GroupError::new(ErrorCode::InvalidRequest, message));
+}
+loaded.machine.acknowledge(&session.member, acknowledgements, now_ms)
         });
         let (result, revision) = changed.ok_or_else(unknown)?;
         result?;
+        self.end_pause(session, false);
+        let [accepted, released, rejected, renewed] = &self.counters.acknowledged;
         for one in acknowledgements {
-            // Gaps are not records.
-            if let Some(count) =
-                (one.action as usize).checked_sub(1).and_then(|at| self.counters.acknowledged.get(at))
-            {
-                count.inc_by(one.last.abs_diff(one.first) + 1);
-            }
+            let count = match one.action {
+                AcknowledgeType::Gap | AcknowledgeType::Undelivered => continue,
+                AcknowledgeType::Accept => accepted,
+                AcknowledgeType::Release | AcknowledgeType::ReleaseAfter(_) => released,
+                AcknowledgeType::Reject => rejected,
+                AcknowledgeType::Renew => renewed,
+            };
+            count.inc_by(one.last.abs_diff(one.first) + 1);
         }
         Ok(PendingAcknowledgement(led, revision))
     }

@@ -2,7 +2,7 @@
 //! releases the member's records.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use chronik_base::ErrorCode;
 use chronik_coordinator::GroupError;
 use chronik_log::PartitionKey;
 
-use super::ShareGroups;
+use super::{LedSharePartition, ShareGroups};
 use crate::access::ConnectionContext;
 
 /// The session epoch that opens a session.
@@ -27,17 +27,28 @@ const SWEEP_INTERVAL: Duration = Duration::from_millis(200);
 pub(crate) struct ShareSession {
     pub(crate) group: Arc<str>,
     pub(crate) member: Arc<str>,
-    is_closed: Arc<AtomicBool>,
+    status: Arc<SessionStatus>,
+}
+
+#[derive(Debug, Default)]
+struct SessionStatus {
+    is_closed: AtomicBool,
+    drain_attempts: AtomicU32,
 }
 
 impl ShareSession {
     pub(crate) fn new(group: &str, member: &str) -> Self {
-        Self { group: group.into(), member: member.into(), is_closed: Arc::default() }
+        Self { group: group.into(), member: member.into(), status: Arc::default() }
     }
 
     /// Returns true once the session has ended, so that a waiting fetch acquires nothing more.
     pub(super) fn is_closed(&self) -> bool {
-        self.is_closed.load(Ordering::Acquire)
+        self.status.is_closed.load(Ordering::Acquire)
+    }
+
+    /// Counts the last deliveries in a row that have waited in vain for the member's other records.
+    pub(super) fn drain_attempts(&self) -> &AtomicU32 {
+        &self.status.drain_attempts
     }
 
     fn key(&self) -> (Arc<str>, Arc<str>) {
@@ -68,7 +79,7 @@ impl ShareSessions {
     fn remove(&mut self, key: &(Arc<str>, Arc<str>)) -> Option<SessionState> {
         let state = self.by_member.remove(key)?;
         self.partition_count -= state.partitions.len();
-        state.session.is_closed.store(true, Ordering::Release);
+        state.session.status.is_closed.store(true, Ordering::Release);
         Some(state)
     }
 }
@@ -146,16 +157,23 @@ impl ShareGroups {
     }
 
     /// Closes a session, and releases its records.
-    pub(crate) fn close_session(&self, session: &ShareSession) {
+    pub(crate) fn close_session(self: &Arc<Self>, session: &ShareSession) {
         let state = self.sessions.lock().remove(&session.key());
         state.iter().for_each(|state| self.release(state));
     }
 
-    fn release(&self, state: &SessionState) {
+    /// Returns the loaded partitions of a member's session.
+    pub(super) fn partitions_of(&self, session: &ShareSession) -> Vec<Arc<LedSharePartition>> {
+        let keys = self.sessions.lock().by_member.get(&session.key()).map(|state| state.partitions.clone());
+        keys.into_iter().flatten().filter_map(|key| self.loaded(&session.group, key)).collect()
+    }
+
+    fn release(self: &Arc<Self>, state: &SessionState) {
         let ShareSession { group, member, .. } = &state.session;
         for led in state.partitions.iter().filter_map(|key| self.loaded(group, *key)) {
             led.change(|loaded| loaded.machine.release_all(member));
         }
+        self.end_pause(&state.session, true);
     }
 
     /// Closes the sessions of closed connections. Runs while there are sessions.

@@ -60,8 +60,12 @@ fn a_share_group_is_configured_consumed_reset_and_deleted() {
         "group alter workers --set share.partition.max.record.locks=100 --set share.isolation.level=read_committed",
     );
     assert!(node.admin_with_input(&["produce", "jobs"], "x\n".repeat(100)).status.success());
+    assert_eq!(node.send("POST", "/v1/queues/workers/jobs/receive?limit=500", "", "").status, 200);
     let warnings = describe(&node, "workers")["warnings"].take();
-    assert!(warnings[0].to_string().contains("lag of jobs-0 exceeds") && warnings[1].is_null(), "{warnings}");
+    assert!(
+        warnings[0].to_string().contains("(100) records of jobs-0") && warnings[1].is_null(),
+        "{warnings}"
+    );
 
     run(&node, "group delete-offsets workers --topic jobs");
     assert_eq!(describe(&node, "workers")["offsets"], json!([]));

@@ -49,20 +49,30 @@ impl Client {
         &self,
         to: To<'_>,
         group_ids: Vec<Str>,
+        include_queues: bool,
     ) -> Result<Vec<DescribeShareGroupOffsetsResponseGroup>, ClientError> {
         let all_topics = |group_id| DescribeShareGroupOffsetsRequestGroup { group_id, topics: None };
-        let request =
-            DescribeShareGroupOffsetsRequest { groups: group_ids.into_iter().map(all_topics).collect() };
+        let request = DescribeShareGroupOffsetsRequest {
+            groups: group_ids.into_iter().map(all_topics).collect(),
+            include_queues,
+        };
         Ok(self.send(to, &request).await?.groups)
     }
 
-    pub(super) async fn share_offsets(&self, group: &str) -> Result<Vec<GroupOffset>, ClientError> {
-        let described = self.describe_share_offsets(To::Group(group), vec![Str::from(group)]).await?.pop();
+    pub(super) async fn share_offsets(
+        &self,
+        group: &str,
+        include_queues: bool,
+    ) -> Result<DescribeShareGroupOffsetsResponseGroup, ClientError> {
+        let described = self
+            .describe_share_offsets(To::Group(group), vec![Str::from(group)], include_queues)
+            .await?
+            .pop();
         let described = described.unwrap_or_default();
         ClientError::check(described.error_code, described.error_message.as_deref(), || {
             format!("group {group}")
         })?;
-        Ok(share_offsets_in(&described))
+        Ok(described)
     }
 
     /// Fetches the offsets of a group of any type. With `is_share`, a group that does not exist is a new share group.
@@ -73,7 +83,7 @@ impl Client {
         let mut positions = GroupPositions { group: group.to_owned(), is_share, committed: BTreeMap::new() };
         if self.is_share_group(group).await? {
             positions.is_share = true;
-            for offset in self.share_offsets(group).await? {
+            for offset in share_offsets_in(&self.share_offsets(group, false).await?) {
                 positions
                     .committed
                     .extend(offset.committed.map(|start| ((offset.topic, offset.partition), start)));

@@ -20,6 +20,10 @@ pub enum AcknowledgeType {
     Reject = 3,
     /// The record is still being processed, and its lock starts anew (KIP-1222).
     Renew = 4,
+    /// Inside a node only: a release with the delay of [`crate::ShareReader::release_delay_ms`].
+    ReleaseAfter = 100,
+    /// Inside a node only: the record never reached its worker, so the delivery does not count.
+    Undelivered = 101,
 }
 
 /// The outcome for a range of offsets.

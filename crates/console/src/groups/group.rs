@@ -21,7 +21,7 @@ use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::survey::{LagSum, qualifier};
-use super::{LAG_INTERVAL, PATH, in_path, path_of, reset};
+use super::{LAG_INTERVAL, PATH, in_path, path_of, queue, reset};
 use crate::SharedConsole;
 use crate::charts::{ChartUnit, chart};
 use crate::form::{Form, go_to};
@@ -71,6 +71,7 @@ pub(super) async fn show(
             (tiles(&group, &oldest))
             @let causes = causes(&group);
             @if !causes.is_empty() { ul.problems.causes { @for cause in causes { li { (prose(&cause)) } } } }
+            (queue::counts(&group, &configs))
             (lag_chart(&history))
         }
         div #partitions data-refresh="10" { (partitions(&requester, &group, &oldest, &query, may_reset)) }

@@ -5,13 +5,17 @@
 
 mod placement;
 mod quotas;
+mod shared;
 mod standby;
+mod task_state;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use placement::{Candidate, place};
+pub use shared::assign_shared;
 pub(crate) use standby::{StandbyMember, assign_standbys};
+pub(crate) use task_state::{ReportedOffsets, prefer_reported_state};
 
 /// A topic's number and a partition index.
 pub type NumberedPartition = (usize, i32);
@@ -143,40 +147,6 @@ fn range(members: &[AssignorMember], pools: &[TopicPool]) -> Vec<Vec<NumberedPar
             let quotas = (0..pool.members.len()).map(|seat| each + usize::from(seat < extra)).collect();
             for (index, seat) in (0..).zip(place(&candidates, quotas, &pool.racks(members))) {
                 assignment[pool.members[seat]].extend(topics.iter().map(|topic| (topic.number, index)));
-            }
-        }
-    }
-    assignment
-}
-
-/// The assignor of share groups. Like `uniform`, but a member that would get nothing shares a partition.
-pub(crate) fn assign_shared(members: &[AssignorMember], pools: &[TopicPool]) -> Vec<Vec<NumberedPartition>> {
-    let mut assignment = uniform(members, pools);
-    for pool in pools {
-        let idle: Vec<usize> =
-            pool.members.iter().copied().filter(|member| assignment[*member].is_empty()).collect();
-        if idle.is_empty() {
-            continue;
-        }
-        let partitions = pool.partitions().into_iter().map(|(index, topic)| ((topic.number, index), 0));
-        let mut sharers: BTreeMap<NumberedPartition, usize> = partitions.collect();
-        let most = idle.len().div_ceil(sharers.len().max(1));
-        for member in &idle {
-            let has_room =
-                |partition: &&NumberedPartition| sharers.get(*partition).is_some_and(|n| *n < most);
-            if let Some(partition) = members[*member].previous.iter().find(has_room) {
-                *sharers.entry(*partition).or_default() += 1;
-                assignment[*member].push(*partition);
-            }
-        }
-        let mut least_shared: BTreeSet<_> =
-            sharers.into_iter().map(|(partition, n)| (n, partition)).collect();
-        for member in idle {
-            if assignment[member].is_empty()
-                && let Some((count, partition)) = least_shared.pop_first()
-            {
-                assignment[member].push(partition);
-                least_shared.insert((count + 1, partition));
             }
         }
     }

@@ -136,7 +136,7 @@ impl ModernGroup {
         if old.is_none_or(|old| old.topics != resolved.topics) {
             self.changed.insert(RecordPart::Regex(resolved.regex.clone()));
             self.recharge();
-            if self.epoch == self.assignment_epoch {
+            if self.epoch == self.assignment_epoch || self.running_job.is_some() {
                 self.raise_epoch();
             }
         }

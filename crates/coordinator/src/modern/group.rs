@@ -41,6 +41,8 @@ pub(crate) struct ModernGroup {
     pub(super) next_assignment_ms: u64,
     /// Whether the last assignment failed, because it exceeded a limit of the node.
     pub(super) is_over_limit: bool,
+    /// The number of the assignment that the caller is computing.
+    pub(super) running_job: Option<u64>,
     /// A hash of the topics and configs that the target assignment is based on.
     pub(super) metadata_hash: i64,
     /// The [`GroupContext::metadata_number`] that `settings` and the hash were last checked against.
@@ -54,12 +56,14 @@ pub(crate) struct ModernGroup {
     pub(super) regexes: BTreeMap<Arc<str>, ResolvedRegex>,
     pub(super) streams: Option<Box<StreamsState>>,
     pub(crate) share_states: BTreeMap<(TopicId, i32), ShareStateValue>,
+    /// Their pages, by slot.
+    pub(super) share_pages: BTreeMap<((TopicId, i32), i32), Box<[u8]>>,
     /// The records that changed since the group last passed them on for writing.
     pub(crate) changed: BTreeSet<RecordPart>,
     /// The number of units in the target assignment.
     pub(super) unit_count: usize,
-    /// The number of incomplete ranges in `share_states`.
-    pub(super) range_count: usize,
+    /// The memory of the incomplete ranges in `share_states` and `share_pages`.
+    pub(super) range_bytes: usize,
     charge: Charge,
 }
 
@@ -105,6 +109,8 @@ impl ModernGroup {
             assignment_timestamp_ms: 0,
             next_assignment_ms: 0,
             is_over_limit: false,
+            running_job: None,
+            share_pages: BTreeMap::new(),
             metadata_hash: 0,
             metadata_number: 0,
             settings: GroupSettings::default(),
@@ -116,7 +122,7 @@ impl ModernGroup {
             share_states: BTreeMap::new(),
             changed: BTreeSet::from([RecordPart::Epoch]),
             unit_count: 0,
-            range_count: 0,
+            range_bytes: 0,
             charge: limits.charge([CoordinatorResource::Offsets, CoordinatorResource::GroupBytes], [0, 0]),
         })
     }
@@ -126,7 +132,7 @@ impl ModernGroup {
         let regexes: usize = self.regexes.values().map(regex_bytes).sum();
         let streams = self.streams.as_ref().map_or(0, |streams| streams.bytes());
         // The key of each share state has the group id.
-        let shares = self.range_count * size_of::<[i64; 3]>() + self.share_states.len() * self.id.len();
+        let shares = self.range_bytes + self.share_states.len() * self.id.len();
         self.charge.set([self.share_states.len(), self.unit_count * UNIT_BYTES + regexes + streams + shares]);
     }
 

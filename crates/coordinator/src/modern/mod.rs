@@ -11,15 +11,19 @@ mod describe;
 mod group;
 mod member;
 mod migration;
+mod partition_assignment;
 mod reconcile;
 mod records;
 mod request;
 mod share;
+mod share_state;
 mod streams;
 mod target;
+mod task_assignment;
 mod topology;
 
 pub(crate) use group::ModernGroup;
+pub use partition_assignment::{AssignmentJob, ComputedAssignment};
 pub use records::is_modern_key;
 pub(crate) use records::{RecordPart, encode_key};
 pub use request::{

@@ -32,7 +32,7 @@ impl ModernGroup {
             is_exclusive && member.revoking.keys().any(|unit| owned.is_none_or(|owned| owned.contains(unit)))
         };
         if may_still_own(member) {
-            return false;
+            return self.revoke_unsubscribed(ctx, id);
         }
         let target = &member.target;
         // A standby task that becomes active stays until it can be promoted, and so keeps its state up to date.
@@ -59,6 +59,29 @@ impl ModernGroup {
         if has_changed {
             self.changed.insert(RecordPart::Current(id.clone()));
         }
+        has_changed
+    }
+
+    /// Adds the partitions of topics that a revoking member no longer subscribes to. Returns whether there were any.
+    fn revoke_unsubscribed(&mut self, ctx: &GroupContext, id: &Arc<str>) -> bool {
+        let Some(member) = self.members.get_mut(id).filter(|member| !member.is_classic()) else {
+            return false;
+        };
+        let (names, target) = (member.profile().topics.clone(), &member.target);
+        let matched = member.profile().regex.as_ref().and_then(|regex| self.regexes.get(regex));
+        let is_unsubscribed = |unit: &WorkUnit| match unit {
+            (WorkSource::Topic(topic), _) if !target.contains(unit) => {
+                ctx.metadata.topic_by_id(*topic).is_some_and(|topic| {
+                    names.binary_search(&topic.name).is_err()
+                        && matched.is_none_or(|matched| matched.topics.binary_search(&topic.name).is_err())
+                })
+            }
+            _ => false,
+        };
+        let before = member.revoking.len();
+        member.revoking.extend(member.assigned.extract_if(.., |unit, _| is_unsubscribed(unit)));
+        let has_changed = member.revoking.len() > before;
+        self.changed.extend(has_changed.then(|| RecordPart::Current(id.clone())));
         has_changed
     }
 

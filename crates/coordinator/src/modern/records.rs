@@ -1,4 +1,4 @@
-//! The records of consumer, share and Streams groups in `__consumer_offsets`. They have Kafka's formats, except for two
+//! The records of consumer, share and Streams groups in `__consumer_offsets`. They have Kafka's formats, except for three
 //! types that Kafka stores elsewhere.
 //!
 //! Compaction keeps the last record of each key, so loading accepts the records of a group in any order.
@@ -7,7 +7,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_base::TopicId;
-use chronik_protocol::messages::group_records::{ModernGroupEntryKey, ModernGroupKey, ShareStateKey};
+use chronik_protocol::messages::group_records::{
+    ModernGroupEntryKey, ModernGroupKey, SharePageKey, ShareStateKey,
+};
 use chronik_protocol::messages::{
     consumer_group_records as consumer, share_group_records as share, streams_group_records as streams,
 };
@@ -38,6 +40,7 @@ pub(crate) enum RecordPart {
     Target(Arc<str>),
     TargetEpoch,
     Current(Arc<str>),
+    SharePage(TopicId, i32, i32),
     ShareState(TopicId, i32),
 }
 
@@ -53,7 +56,7 @@ type PartBuilder = fn(Arc<str>) -> RecordPart;
 const SHARE_STATE_KEY: i16 = 1000;
 
 /// The key versions. Those from 1000 are Chronik's own, and Kafka's tools skip them.
-static KEYS: [(i16, GroupType, PartBuilder); 19] = [
+static KEYS: [(i16, GroupType, PartBuilder); 20] = [
     (3, GroupType::Consumer, |_| RecordPart::Epoch),
     (5, GroupType::Consumer, RecordPart::Member),
     (6, GroupType::Consumer, |_| RecordPart::TargetEpoch),
@@ -73,6 +76,7 @@ static KEYS: [(i16, GroupType, PartBuilder); 19] = [
     (23, GroupType::Streams, |_| RecordPart::Topology),
     (SHARE_STATE_KEY, GroupType::Share, |_| RecordPart::ShareState(TopicId::ZERO, 0)),
     (1001, GroupType::Streams, |_| RecordPart::Description),
+    (1002, GroupType::Share, |_| RecordPart::SharePage(TopicId::ZERO, 0, 0)),
 ];
 
 /// Returns whether a key version belongs in a [`GroupRecord::Modern`](crate::GroupRecord::Modern).
@@ -96,6 +100,9 @@ pub(crate) fn encode_key(group: &Arc<str>, group_type: GroupType, part: &RecordP
         RecordPart::ShareState(topic_id, partition) => {
             encode_payload(&ShareStateKey { group, topic_id: *topic_id, partition: *partition }, *version)
         }
+        &RecordPart::SharePage(topic_id, partition, slot) => {
+            encode_payload(&SharePageKey { group, topic_id, partition, slot }, *version)
+        }
         _ => encode_payload(&ModernGroupKey { group }, *version),
     })
 }
@@ -104,6 +111,10 @@ fn decode_key(key: Bytes) -> Option<(Arc<str>, GroupType, RecordPart)> {
     let version = payload_version(&key).ok()?;
     let (_, group_type, build) = KEYS.iter().find(|(known, ..)| *known == version)?;
     let (group, part) = match build(Arc::default()) {
+        RecordPart::SharePage(..) => {
+            let key: SharePageKey = decode(key)?;
+            (key.group, RecordPart::SharePage(key.topic_id, key.partition, key.slot))
+        }
         RecordPart::ShareState(..) => {
             let key: ShareStateKey = decode(key)?;
             (key.group, RecordPart::ShareState(key.topic_id, key.partition))
@@ -133,6 +144,11 @@ impl ModernGroup {
             parts.push(RecordPart::Topology);
             parts.extend(streams.description.as_ref().map(|_| RecordPart::Description));
         }
+        parts.extend(
+            self.share_pages
+                .keys()
+                .map(|&((topic, partition), slot)| RecordPart::SharePage(topic, partition, slot)),
+        );
         parts.extend(self.regexes.keys().cloned().map(RecordPart::Regex));
         parts.extend(self.members.keys().flat_map(RecordPart::of_member));
         parts.extend(
@@ -171,6 +187,10 @@ impl ModernGroup {
             }),
             (RecordPart::Member(id), kind) => encode_profile(self.members.get(id)?.profile(), kind),
             (RecordPart::Target(id), kind) => encode_target(self.members.get(id)?, kind),
+            (&RecordPart::SharePage(topic, partition, slot), _) => {
+                let ranges = self.share_pages.get(&((topic, partition), slot))?.clone().into();
+                encode(&share::SharePage { slot, ranges })
+            }
             (RecordPart::Current(id), kind) => encode_current(self.members.get(id)?, kind),
             (RecordPart::ShareState(topic, partition), _) => {
                 encode(self.share_states.get(&(*topic, *partition))?)
@@ -239,6 +259,9 @@ impl ModernGroup {
             (RecordPart::ShareState(topic, partition), _) => {
                 self.set_share_state((topic, partition), Some(decode(value)?))
             }
+            (RecordPart::SharePage(topic, partition, slot), _) => {
+                self.set_share_page((topic, partition), slot, &decode::<share::SharePage>(value)?.ranges)
+            }
             (RecordPart::Member(_) | RecordPart::Target(_) | RecordPart::Current(_), _) => {}
         }
         self.changed.clear();
@@ -250,6 +273,9 @@ impl ModernGroup {
             RecordPart::Member(id) => drop(self.members.remove(id)),
             RecordPart::Regex(regex) => drop(self.regexes.remove(regex)),
             RecordPart::ShareState(topic, partition) => self.set_share_state((*topic, *partition), None),
+            RecordPart::SharePage(topic, partition, slot) => {
+                self.set_share_page((*topic, *partition), *slot, &[])
+            }
             RecordPart::Description => self.streams.iter_mut().for_each(|streams| streams.description = None),
             // These are deleted only together with their member or group.
             RecordPart::Epoch

@@ -9,7 +9,7 @@ use chronik_protocol::messages::consumer_group_heartbeat::{
 use chronik_protocol::messages::share_group_heartbeat::{
     ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
 };
-use chronik_protocol::messages::share_group_records::{ShareStateCall, ShareStateValue};
+use chronik_protocol::messages::share_group_records::{ShareStateCall, ShareStateResult, ShareTotals};
 use chronik_protocol::messages::streams_group_heartbeat::{
     StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, TopicInfo,
 };
@@ -105,8 +105,8 @@ pub enum ModernResponse {
     ShareDescription(Box<share_group_describe::DescribedGroup>),
     /// A described Streams group.
     StreamsDescription(Box<streams_group_describe::DescribedGroup>),
-    /// The state of an opened share-partition.
-    ShareState(ShareStateValue),
+    /// The result of opening or writing a share-partition.
+    ShareState(Box<ShareStateResult>),
     /// The progress of a share group, ordered by topic id and partition.
     ShareOffsets(Vec<ShareProgress>),
     /// For each topic, whether the share group had state to delete.
@@ -116,7 +116,7 @@ pub enum ModernResponse {
 }
 
 /// How far a share group has got in one partition.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct ShareProgress {
     /// The topic.
     pub topic: TopicView,
@@ -128,6 +128,8 @@ pub struct ShareProgress {
     pub start_offset: i64,
     /// The number of complete offsets above `start_offset`. The lag is the log end offset minus both.
     pub completed: i64,
+    /// The records that were not accepted.
+    pub totals: ShareTotals,
 }
 
 /// The failure of a [`ModernRequest`].
@@ -208,10 +210,7 @@ impl GroupCoordinator {
                 let (group, _) = self.modern_group(id, GroupType::Streams, false)?;
                 Ok(ModernResponse::StreamsDescription(Box::new(group.describe_streams(*with_description))))
             }
-            ModernOperation::ShareState(call) => {
-                let (group, ctx) = self.modern_group(id, GroupType::Share, call.is_open)?;
-                if call.is_open { group.open_share_state(ctx, call) } else { group.write_share_state(call) }
-            }
+            ModernOperation::ShareState(call) => self.share_state_call(id, call),
             ModernOperation::DescribeShareOffsets => {
                 let (group, ctx) = self.modern_group(id, GroupType::Share, false)?;
                 Ok(ModernResponse::ShareOffsets(group.share_progress(&*ctx.metadata).collect()))

@@ -1,4 +1,4 @@
-//! StreamsGroupHeartbeat, and the assignment of tasks (KIP-1071).
+//! StreamsGroupHeartbeat, and the state of a Streams group (KIP-1071).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hasher;
@@ -19,11 +19,8 @@ use super::member::{
 };
 use super::records::RecordPart;
 use super::request::{GroupError, HeartbeatSender, ModernResponse, require};
-use super::target::{MetadataHasher, TargetAssignment};
+use super::target::MetadataHasher;
 use super::topology::{self, ConfiguredTopology, StreamsStatus, inputs, task_count};
-use crate::assignor::{
-    Assignor, AssignorMember, NumberedPartition, PoolTopic, StandbyMember, TopicPool, assign_standbys,
-};
 use crate::context::GroupContext;
 use crate::coordinator::GroupCoordinator;
 use crate::group_type::GroupType;
@@ -32,6 +29,8 @@ use crate::view::{GroupSettings, MetadataView};
 
 /// The memory of a decoded topology, as a multiple of its encoded size. A name of one byte takes a `Str`.
 const DECODED_FACTOR: usize = 16;
+/// Kafka's heartbeat interval. An application fails once a source topic has been missing for two intervals.
+const KAFKA_HEARTBEAT_MS: i32 = 5_000;
 
 /// The part of a group that only Streams groups have.
 #[derive(Debug, Default)]
@@ -86,14 +85,14 @@ impl StreamsState {
         self.readers.get(topic).cloned()
     }
 
-    fn subtopology(&self, id: &str) -> Option<(usize, &Subtopology)> {
+    pub(super) fn subtopology(&self, id: &str) -> Option<(usize, &Subtopology)> {
         let all = &self.topology.subtopologies;
         let at = all.binary_search_by(|one| one.subtopology_id.as_str().cmp(id)).ok()?;
         Some((at, all.get(at)?))
     }
 
     /// Returns each subtopology's task count, which is 0 until all topics exist.
-    fn task_counts(&self) -> impl Iterator<Item = i32> {
+    pub(super) fn task_counts(&self) -> impl Iterator<Item = i32> {
         let count = |one| task_count(one, &self.configured.counts).filter(|_| self.is_ready()).unwrap_or(0);
         self.topology.subtopologies.iter().map(count)
     }
@@ -171,8 +170,8 @@ impl GroupCoordinator {
         let profile = updated_profile(old, sender, request);
         let has_moved = endpoint_of(&profile) != old.and_then(|old| endpoint_of(old.profile()));
         let id = group.put_member(ctx, old.map(|old| old.id.clone()), claim.member_id, profile)?;
-        let has_changed = group.advance(ctx, &id, claim.epoch, owned.as_ref())?;
         group.note_task_offsets(ctx, &id, request);
+        let has_changed = group.advance(ctx, &id, claim.epoch, owned.as_ref())?;
         group.note_shutdown(request);
         let has_endpoint = endpoint_of(group.member(&id)?.profile()).is_some();
         if let Some(streams) = group.streams.as_mut().filter(|_| has_moved || (has_changed && has_endpoint)) {
@@ -197,6 +196,11 @@ impl GroupCoordinator {
         }
         response.member_epoch = member.epoch;
         response.heartbeat_interval_ms = group.heartbeat_interval_ms(member);
+        if matches!(streams.configured.problem, Some((StreamsStatus::MissingSourceTopics, _))) {
+            let most = i32::try_from(group.settings.session_timeout_ms / 3).unwrap_or(i32::MAX);
+            response.heartbeat_interval_ms =
+                group.settings.heartbeat_interval_ms.max(KAFKA_HEARTBEAT_MS.min(most));
+        }
         response.task_offset_interval_ms = group.settings.task_offset_interval_ms;
         response.acceptable_recovery_lag = group.settings.acceptable_recovery_lag;
         response.status = Some(group.statuses(streams, member, sender.api_version));
@@ -263,7 +267,7 @@ impl ModernGroup {
         }
     }
 
-    /// Keeps the reported offsets for describing the group, if the node's limits have room for them.
+    /// Keeps the reported offsets for the assignor and for descriptions, if the node's limits have room for them.
     fn note_task_offsets(&mut self, ctx: &GroupContext, id: &str, request: &StreamsGroupHeartbeatRequest) {
         let Some(member) = self.members.get_mut(id) else { return };
         for (at, reported) in [&request.task_offsets, &request.task_end_offsets].into_iter().enumerate() {
@@ -343,84 +347,6 @@ impl ModernGroup {
             })
         });
         endpoints.collect()
-    }
-
-    /// The `sticky` assignor. Active tasks are balanced like partitions, with the processes that have a task's state in
-    /// the role of its racks.
-    pub(super) fn assign_tasks(&self) -> TargetAssignment {
-        let Some(streams) = self.streams.as_ref().filter(|_| !self.members.is_empty()) else {
-            return Vec::new();
-        };
-        // Alternate between processes, so that a few tasks do not all go to the threads of one.
-        let mut threads: BTreeMap<&str, usize> = BTreeMap::new();
-        let ranked = self.members.values().map(|member| {
-            let rank = threads.entry(member.profile().process_id()).or_default();
-            *rank += 1;
-            ((*rank, &member.id), &**member)
-        });
-        let members: Vec<&ModernMember> = ranked.collect::<BTreeMap<_, _>>().into_values().collect();
-        let numbered = |member: &ModernMember, is_active: bool| {
-            let tasks = by_subtopology(&member.target, is_active).filter_map(|(id, indexes)| {
-                let (number, _) = streams.subtopology(&id)?;
-                Some(indexes.into_iter().map(move |index| (number, index)))
-            });
-            tasks.flatten().collect::<Vec<NumberedPartition>>()
-        };
-
-        let mut topics: Vec<PoolTopic> = (streams.task_counts().enumerate())
-            .map(|(number, partitions)| PoolTopic {
-                number,
-                partitions,
-                racks: vec![Vec::new(); partitions.unsigned_abs() as usize],
-            })
-            .collect();
-        let mut with_state = Vec::new();
-        for member in &members {
-            let tasks = [numbered(member, false), numbered(member, true)].concat();
-            for (number, index) in &tasks {
-                let racks = topics
-                    .get_mut(*number)
-                    .and_then(|topic| topic.racks.get_mut(usize::try_from(*index).ok()?));
-                racks.into_iter().for_each(|racks| racks.push(member.profile().process_id().to_owned()));
-            }
-            with_state.push(tasks);
-        }
-        let inputs = members.iter().map(|member| AssignorMember {
-            rack: Some(member.profile().process_id().into()),
-            previous: numbered(member, true),
-        });
-        let pool = TopicPool { members: (0..members.len()).collect(), topics };
-        let active = Assignor::Uniform.assign(&inputs.collect::<Vec<_>>(), &[pool]);
-
-        let standby_members =
-            members.iter().zip(&active).zip(with_state).map(|((member, active), previous)| {
-                let tag =
-                    |name: &String| Some(&**member.profile().streams.as_ref()?.tags.get(name.as_str())?);
-                let tags = self.settings.rack_aware_tags.iter().map(tag).collect();
-                StandbyMember { process: member.profile().process_id(), tags, active, previous }
-            });
-        let all = &streams.topology.subtopologies;
-        let is_stateful =
-            |number: usize| all.get(number).is_some_and(|one| !one.state_changelog_topics.is_empty());
-        let standby = assign_standbys(
-            &standby_members.collect::<Vec<_>>(),
-            is_stateful,
-            self.settings.standby_replicas,
-        );
-
-        let ids: Vec<Arc<str>> = all.iter().map(|one| Arc::from(&*one.subtopology_id)).collect();
-        let units = |tasks: &[NumberedPartition], role: fn(Arc<str>) -> WorkSource| -> Vec<WorkUnit> {
-            tasks
-                .iter()
-                .filter_map(|(number, index)| Some((role(ids.get(*number)?.clone()), *index)))
-                .collect()
-        };
-        let targets = members.iter().zip(active.iter().zip(&standby)).map(|(member, (active, standby))| {
-            let target =
-                units(active, WorkSource::Active).into_iter().chain(units(standby, WorkSource::Standby));
-            (member.id.clone(), target.collect())
-        });
-        targets.collect()
     }
 }
 

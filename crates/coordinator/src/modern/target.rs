@@ -5,11 +5,13 @@ use std::hash::Hasher;
 use std::sync::Arc;
 
 use super::group::{ModernGroup, UNIT_BYTES};
-use super::member::{ModernMember, WorkSource, WorkUnit};
+use super::member::{MemberProfile, WorkUnit};
+use super::partition_assignment::{AssignedMember, AssignmentJob, ComputedAssignment};
 use super::records::RecordPart;
-use super::request::GroupError;
-use crate::assignor::{Assignor, AssignorMember, PoolTopic, TopicPool, assign_shared};
+use super::request::{GroupError, ResolvedRegex};
+use crate::assignor::Assignor;
 use crate::context::GroupContext;
+use crate::event::Action;
 use crate::group_type::GroupType;
 use crate::limits::CoordinatorResource;
 use crate::view::{MetadataView, TopicView};
@@ -58,27 +60,13 @@ impl ModernGroup {
         }
     }
 
-    /// Groups the members' positions by subscription.
-    fn subscriptions(&self, members: &[&ModernMember]) -> Vec<(BTreeSet<Arc<str>>, Vec<usize>)> {
-        let mut alike: BTreeMap<_, Vec<usize>> = BTreeMap::new();
-        for (at, member) in members.iter().enumerate() {
-            alike.entry((&member.profile().topics, &member.profile().regex)).or_default().push(at);
-        }
-        let subscriptions = alike.into_iter().map(|((names, regex), members)| {
-            let matched =
-                regex.iter().filter_map(|regex| self.regexes.get(regex)).flat_map(|found| &found.topics);
-            (names.iter().chain(matched).cloned().collect(), members)
-        });
-        subscriptions.collect()
-    }
-
     /// Returns the topics that any member reads.
     pub(crate) fn subscribed_topics(&self) -> BTreeSet<Arc<str>> {
         match &self.streams {
             Some(streams) if !self.members.is_empty() => streams.input_topics().map(Arc::from).collect(),
             _ => {
-                let members: Vec<_> = self.members.values().map(Box::as_ref).collect();
-                self.subscriptions(&members).into_iter().flat_map(|(topics, _)| topics).collect()
+                let profiles = self.members.values().map(|member| member.profile());
+                subscriptions(profiles, &self.regexes).into_iter().flat_map(|(topics, _)| topics).collect()
             }
         }
     }
@@ -88,20 +76,13 @@ impl ModernGroup {
     }
 
     pub(super) fn hash(&self, metadata: &dyn MetadataView) -> i64 {
-        let mut hasher = MetadataHasher::default();
         if let Some(streams) = &self.streams {
+            let mut hasher = MetadataHasher::default();
             streams.hash(&self.settings, &mut hasher);
             return hasher.finish().cast_signed();
         }
-        let has_racks = self.has_racks();
-        for topic in self.subscribed_topics().iter().filter_map(|name| metadata.topic(name)) {
-            hasher.write(&topic.id.0);
-            hasher.write(&topic.partitions.to_be_bytes());
-            for partition in (0..topic.partitions).filter(|_| has_racks) {
-                hasher.write(metadata.racks(topic.id, partition).join(",").as_bytes());
-            }
-        }
-        hasher.finish().cast_signed()
+        let topics = Vec::from_iter(self.subscribed_topics().iter().filter_map(|name| metadata.topic(name)));
+        hash_topics(metadata, &topics, self.has_racks())
     }
 
     /// Returns the assignor that most members prefer, or else the default.
@@ -112,21 +93,82 @@ impl ModernGroup {
         ctx.config.assignors.iter().rev().copied().max_by_key(votes).unwrap_or(Assignor::Uniform)
     }
 
-    /// Computes the target assignment if it is outdated and the assignment interval has passed.
+    /// Computes the target assignment if it is outdated and the assignment interval has passed. A large one is left to
+    /// the caller, and the changes until its result arrives go into the next.
     pub(super) fn assign_if_due(&mut self, ctx: &mut GroupContext) -> Result<(), GroupError> {
-        if self.epoch == self.assignment_epoch || ctx.now.monotonic_ms < self.next_assignment_ms {
+        self.running_job.take_if(|_| self.members.is_empty());
+        if self.epoch == self.assignment_epoch
+            || ctx.now.monotonic_ms < self.next_assignment_ms
+            || self.running_job.is_some()
+        {
             return Ok(());
         }
-        self.next_assignment_ms = ctx.after(self.settings.assignment_interval_ms.max(RETRY_MS));
-        self.is_over_limit = true;
-        let targets = match &self.streams {
-            Some(streams) => {
-                let count = if self.members.is_empty() { 0 } else { streams.task_count(&self.settings) };
-                self.admit_units(ctx, count)?;
-                self.assign_tasks()
-            }
-            None => self.assign_partitions(ctx)?,
+        if let Some(streams) = &self.streams {
+            let count = if self.members.is_empty() { 0 } else { streams.task_count(&self.settings) };
+            self.admit_units(ctx, count)?;
+            self.set_targets(ctx, self.epoch, self.assign_tasks(), self.hash(&*ctx.metadata));
+            return Ok(());
+        }
+        ctx.job_count += 1;
+        let members = self.members.values().map(|member| AssignedMember {
+            id: member.id.clone(),
+            profile: member.profile().clone(),
+            target: member.target.clone(),
+        });
+        let job = AssignmentJob {
+            group: self.id.clone(),
+            number: ctx.job_count,
+            epoch: self.epoch,
+            assignor: (self.group_type != GroupType::Share).then(|| self.assignor(ctx)),
+            members: members.collect(),
+            regexes: self.regexes.clone(),
+            metadata: ctx.metadata.clone(),
         };
+        let size = |AssignedMember { profile, target, .. }: &AssignedMember| {
+            let matched = profile.regex.as_ref().and_then(|regex| self.regexes.get(regex));
+            target.len() + profile.topics.len() + matched.map_or(0, |matched| matched.topics.len())
+        };
+        if job.members.iter().map(size).sum::<usize>() <= self.settings.inline_assignment_max {
+            return self.apply(ctx, job.run());
+        }
+        self.running_job = Some(job.number);
+        ctx.actions.push(Action::Assign(Box::new(job)));
+        Ok(())
+    }
+
+    /// Handles the result of an [`Action::Assign`].
+    pub(crate) fn on_assigned(&mut self, ctx: &mut GroupContext, computed: ComputedAssignment) {
+        if self.running_job.take_if(|number| *number == computed.job.number).is_some() {
+            if !Arc::ptr_eq(&computed.job.metadata, &ctx.metadata) {
+                // The next heartbeat compares the hash.
+                self.metadata_number = 0;
+            }
+            // The limit is reported, and a later heartbeat retries.
+            let _: Result<(), GroupError> = self.apply(ctx, computed);
+        }
+    }
+
+    fn apply(
+        &mut self,
+        ctx: &mut GroupContext,
+        ComputedAssignment { job, topics, metadata_hash }: ComputedAssignment,
+    ) -> Result<(), GroupError> {
+        self.admit_units(ctx, job.members.iter().map(|member| member.target.len()).sum())?;
+        if self.group_type == GroupType::Share {
+            topics.iter().try_for_each(|topic| self.add_share_topic(ctx, topic))?;
+        }
+        let mut targets = BTreeMap::from_iter(self.members.keys().map(|id| (id.clone(), BTreeSet::new())));
+        for AssignedMember { id, profile, target } in job.members {
+            // A static member may have returned with another id.
+            let id =
+                self.static_member(profile.instance_id.as_deref()).map_or(id, |member| member.id.clone());
+            targets.entry(id).and_modify(|own| own.extend(target));
+        }
+        self.set_targets(ctx, job.epoch, targets.into_iter().collect(), metadata_hash);
+        Ok(())
+    }
+
+    fn set_targets(&mut self, ctx: &GroupContext, epoch: i32, targets: TargetAssignment, metadata_hash: i64) {
         self.is_over_limit = false;
         self.unit_count = targets.iter().map(|(_, target)| target.len()).sum();
         for (id, target) in targets {
@@ -139,75 +181,46 @@ impl ModernGroup {
             self.members.values().filter_map(|member| member.profile().regex.as_ref()).collect();
         let unused = self.regexes.extract_if(.., |regex, _| !used.contains(regex));
         self.changed.extend(unused.map(|(regex, _)| RecordPart::Regex(regex)));
-        self.metadata_hash = self.hash(&*ctx.metadata);
-        self.assignment_epoch = self.epoch;
+        (self.metadata_hash, self.assignment_epoch) = (metadata_hash, epoch);
         self.assignment_timestamp_ms = ctx.now.wall_ms;
         self.next_assignment_ms = ctx.after(self.settings.assignment_interval_ms);
         self.changed.extend([RecordPart::Epoch, RecordPart::TargetEpoch]);
         self.recharge();
-        Ok(())
     }
 
-    fn admit_units(&self, ctx: &mut GroupContext, count: usize) -> Result<(), GroupError> {
+    /// The group counts as over the limit until its targets are set.
+    fn admit_units(&mut self, ctx: &mut GroupContext, count: usize) -> Result<(), GroupError> {
+        self.next_assignment_ms = ctx.after(self.settings.assignment_interval_ms.max(RETRY_MS));
+        self.is_over_limit = true;
         let growth = count.saturating_sub(self.unit_count).saturating_mul(UNIT_BYTES);
         Ok(ctx.admit(&self.id, &[(CoordinatorResource::GroupBytes, growth)])?)
     }
+}
 
-    fn assign_partitions(&mut self, ctx: &mut GroupContext) -> Result<TargetAssignment, GroupError> {
-        let metadata = ctx.metadata.clone();
-        let topics: Vec<TopicView> =
-            self.subscribed_topics().iter().filter_map(|name| metadata.topic(name)).collect();
-        self.admit_units(ctx, topics.iter().map(|topic| topic.partitions.unsigned_abs() as usize).sum())?;
-        if self.group_type == GroupType::Share {
-            topics.iter().try_for_each(|topic| self.add_share_topic(ctx, topic))?;
-        }
-        // Static members come first, so that `range` gives a restarted member the same partitions.
-        let mut members: Vec<&ModernMember> = self.members.values().map(Box::as_ref).collect();
-        members.sort_by_key(|member| (member.profile().instance_id.is_none(), &member.profile().instance_id));
-
-        let subscriptions = self.subscriptions(&members);
-        let mut subscribed_by: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
-        for (at, (names, _)) in subscriptions.iter().enumerate() {
-            names.iter().for_each(|name| subscribed_by.entry(name).or_default().push(at));
-        }
-        let has_racks = self.has_racks();
-        let mut pools: BTreeMap<Vec<usize>, Vec<PoolTopic>> = BTreeMap::new();
-        for (number, topic) in topics.iter().enumerate() {
-            let racks =
-                (0..topic.partitions).filter(|_| has_racks).map(|index| metadata.racks(topic.id, index));
-            let pool = pools.entry(subscribed_by.remove(&*topic.name).unwrap_or_default()).or_default();
-            pool.push(PoolTopic { number, partitions: topic.partitions, racks: racks.collect() });
-        }
-        let pools: Vec<TopicPool> = (pools.into_iter())
-            .map(|(subscribers, topics)| {
-                let members =
-                    subscribers.iter().filter_map(|at| subscriptions.get(*at)).flat_map(|(_, of)| of);
-                let mut members: Vec<usize> = members.copied().collect();
-                members.sort();
-                TopicPool { members, topics }
-            })
-            .filter(|pool| !pool.members.is_empty())
-            .collect();
-
-        let sources: Vec<WorkSource> = topics.iter().map(|topic| WorkSource::Topic(topic.id)).collect();
-        let numbers: BTreeMap<&WorkSource, usize> = sources.iter().zip(0..).collect();
-        let inputs: Vec<AssignorMember> = (members.iter())
-            .map(|member| {
-                let previous =
-                    member.target.iter().filter_map(|(source, index)| Some((*numbers.get(source)?, *index)));
-                AssignorMember { rack: member.profile().rack_id.clone(), previous: previous.collect() }
-            })
-            .collect();
-        let assignment = match self.group_type {
-            GroupType::Share => assign_shared(&inputs, &pools),
-            _ => self.assignor(ctx).assign(&inputs, &pools),
-        };
-        let targets = members.iter().zip(assignment).map(|(member, partitions)| {
-            let units = partitions
-                .into_iter()
-                .filter_map(|(number, index)| Some((sources.get(number)?.clone(), index)));
-            (member.id.clone(), units.collect())
-        });
-        Ok(targets.collect())
+/// Groups the members' positions by subscription.
+pub(super) fn subscriptions<'a>(
+    profiles: impl Iterator<Item = &'a MemberProfile>,
+    regexes: &BTreeMap<Arc<str>, ResolvedRegex>,
+) -> Vec<(BTreeSet<Arc<str>>, Vec<usize>)> {
+    let mut alike: BTreeMap<_, Vec<usize>> = BTreeMap::new();
+    for (at, profile) in profiles.enumerate() {
+        alike.entry((&profile.topics, &profile.regex)).or_default().push(at);
     }
+    let subscriptions = alike.into_iter().map(|((names, regex), members)| {
+        let matched = regex.iter().filter_map(|regex| regexes.get(regex)).flat_map(|found| &found.topics);
+        (names.iter().chain(matched).cloned().collect(), members)
+    });
+    subscriptions.collect()
+}
+
+pub(super) fn hash_topics(metadata: &dyn MetadataView, topics: &[TopicView], has_racks: bool) -> i64 {
+    let mut hasher = MetadataHasher::default();
+    for topic in topics {
+        hasher.write(&topic.id.0);
+        hasher.write(&topic.partitions.to_be_bytes());
+        for partition in (0..topic.partitions).filter(|_| has_racks) {
+            hasher.write(metadata.racks(topic.id, partition).join(",").as_bytes());
+        }
+    }
+    hasher.finish().cast_signed()
 }

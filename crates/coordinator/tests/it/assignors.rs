@@ -1,8 +1,10 @@
-//! The assignors of consumer groups.
+//! The assignors of consumer and share groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_coordinator::assignor::{Assignor, AssignorMember, NumberedPartition, PoolTopic, TopicPool};
+use chronik_coordinator::assignor::{
+    Assignor, AssignorMember, NumberedPartition, PoolTopic, TopicPool, assign_shared,
+};
 use proptest::prelude::*;
 
 type Assignment = Vec<Vec<NumberedPartition>>;
@@ -17,12 +19,28 @@ struct Rebalance {
 
 impl Rebalance {
     fn assign(&self, assignor: Assignor) -> Assignment {
-        self.assign_in_racks(assignor, |_| None, |_| Vec::new())
+        self.assign_in_racks(Some(assignor), |_| None, |_| Vec::new())
+    }
+
+    fn share(&self) -> Assignment {
+        self.assign_in_racks(None, |_| None, |_| Vec::new())
+    }
+
+    /// Returns the largest difference between the members of two partitions of a topic, and between two loads.
+    fn spreads(&self, assignment: &Assignment) -> (usize, usize) {
+        let spread = |counts: Vec<usize>| counts.iter().max().unwrap() - counts.iter().min().unwrap();
+        let sharers = |partition| assignment.iter().filter(|own| own.contains(&partition)).count();
+        let topics = self
+            .sizes
+            .iter()
+            .enumerate()
+            .map(|(topic, size)| spread((0..*size).map(|index| sharers((topic, index))).collect()));
+        (topics.max().unwrap(), spread(assignment.iter().map(Vec::len).collect()))
     }
 
     fn assign_in_racks(
         &self,
-        assignor: Assignor,
+        assignor: Option<Assignor>,
         rack: fn(usize) -> Option<String>,
         racks: fn(i32) -> Vec<String>,
     ) -> Assignment {
@@ -45,9 +63,12 @@ impl Rebalance {
             rack: rack(at).map(Into::into),
             previous: self.previous.get(at).cloned().unwrap_or_default(),
         });
-        let assignment = assignor.assign(&members.collect::<Vec<_>>(), &pools);
+        let members = Vec::from_iter(members);
+        let assignment =
+            assignor.map_or_else(|| assign_shared(&members, &pools), |one| one.assign(&members, &pools));
         let mut all = assignment.concat();
         all.sort_unstable();
+        all.dedup_by(|one, other| one == other && assignor.is_none());
         assert!(all.iter().eq(&expected), "every partition has exactly one owner");
         for (partitions, subscription) in assignment.iter().zip(&self.subscriptions) {
             assert!(partitions.iter().all(|(topic, _)| subscription.contains(topic)));
@@ -101,13 +122,30 @@ fn members_get_the_partitions_of_their_rack() {
     for assignor in Assignor::ALL {
         let rebalance = Rebalance { previous: alike(&[12, 12], 6).assign(assignor), ..alike(&[12, 12], 6) };
         let assignment = rebalance.assign_in_racks(
-            assignor,
+            Some(assignor),
             |member| Some((member % 3).to_string()),
             |index| vec![(index % 3).to_string()],
         );
         for (member, partitions) in assignment.iter().enumerate() {
             assert_eq!(partitions.len(), 4);
             assert!(partitions.iter().all(|(_, index)| *index as usize % 3 == member % 3), "{assignor:?}");
+        }
+    }
+}
+
+#[test]
+fn all_partitions_of_a_share_group_have_equally_many_members() {
+    for partitions in 1..14 {
+        let mut previous = Vec::new();
+        for members in (1..40).chain((1..40).rev()) {
+            let rebalance = Rebalance { previous, ..alike(&[partitions], members) };
+            previous = rebalance.share();
+            assert!(
+                rebalance.spreads(&previous) <= (0, 1) && !previous.contains(&Vec::new()),
+                "{previous:?}"
+            );
+            let again = Rebalance { previous: previous.clone(), ..rebalance };
+            assert_eq!(again.cost(&again.share()).1, 0, "nothing moves without a change");
         }
     }
 }
@@ -169,10 +207,17 @@ fn assignments_are_as_balanced_as_kafkas_with_no_more_moves() {
             rebalance.previous.push(partitions(previous));
             kafkas.push(partitions(next));
         }
-        let assignor = Assignor::ALL.into_iter().find(|known| known.name() == name).unwrap();
-        let (ours, theirs) = (rebalance.cost(&rebalance.assign(assignor)), rebalance.cost(&kafkas));
+        let assignor = Assignor::ALL.into_iter().find(|known| known.name() == name);
+        let assignment = assignor.map_or_else(|| rebalance.share(), |assignor| rebalance.assign(assignor));
+        let (mut ours, mut theirs) = (rebalance.cost(&assignment), rebalance.cost(&kafkas));
+        if assignor.is_none() {
+            // The members of a share group hold no state, so only the balance must match.
+            [ours.0, theirs.0] = [&assignment, &kafkas]
+                .map(|one| rebalance.spreads(one))
+                .map(|(sharers, loads)| 1_000 * sharers + loads);
+        }
         // Better balance may take more moves.
-        if ours > theirs {
+        if ours.0 > theirs.0 || (ours > theirs && assignor.is_some()) {
             worse.push((seed, name, ours, theirs));
         }
         let counts = [1, usize::from(ours.0 < theirs.0), usize::from(ours.1 > theirs.1), ours.1, theirs.1];
@@ -183,5 +228,5 @@ fn assignments_are_as_balanced_as_kafkas_with_no_more_moves() {
             "{name}: {cases} cases, {better} better balanced, {more_moves} with more moves; moves: {ours}, Kafka {theirs}"
         );
     }
-    assert_eq!((totals.len(), worse), (Assignor::ALL.len(), Vec::new()));
+    assert_eq!((totals.len(), worse), (Assignor::ALL.len() + 1, Vec::new()));
 }

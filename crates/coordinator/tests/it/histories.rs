@@ -194,7 +194,7 @@ impl World {
                 _ => None,
             };
             match action {
-                Action::MemberLeft(_) | Action::LimitExceeded(_) => {}
+                Action::Assign(_) | Action::MemberLeft(_) | Action::LimitExceeded(_) => {}
                 Action::Persist { token, records } | Action::PersistInTransaction { token, records, .. } => {
                     assert!(!records.is_empty());
                     assert!(self.writes.back().is_none_or(|(last, ..)| *last < token), "tokens increase");

@@ -216,7 +216,10 @@ impl<T: Socket, S: Service> Connection<T, S> {
                     self.take_requests();
                     read_bytes += count;
                 }
-                Poll::Ready(Ok(FillResult::End)) => self.ending = Some(ConnectionEnd::Client),
+                Poll::Ready(Ok(FillResult::End)) => {
+                    self.service.end_of_input();
+                    self.ending = Some(ConnectionEnd::Client);
+                }
                 Poll::Ready(Err(error)) => return Poll::Ready(ConnectionEnd::Socket(error)),
                 Poll::Pending => {
                     self.is_socket_empty = true;

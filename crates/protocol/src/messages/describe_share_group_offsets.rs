@@ -13,18 +13,27 @@ use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Request, Str, Versioned
 pub struct DescribeShareGroupOffsetsRequest {
     /// The groups.
     pub groups: Vec<DescribeShareGroupOffsetsRequestGroup>,
+    /// Chronik's own: whether to return `queues`.
+    pub include_queues: bool,
 }
 
 impl Decode for DescribeShareGroupOffsetsRequest {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         Reader::check_version("DescribeShareGroupOffsetsRequest", version, 0, 1)?;
         let flexible = true;
-        let out = Self {
+        let mut out = Self {
             groups: r.array(flexible, 2, "DescribeShareGroupOffsetsRequest.groups", |r| {
                 DescribeShareGroupOffsetsRequestGroup::decode(r, version)
             })?,
+            include_queues: false,
         };
-        r.skip_tags(flexible, "DescribeShareGroupOffsetsRequest")?;
+        r.tagged(flexible, "DescribeShareGroupOffsetsRequest", |r, tag| {
+            match tag {
+                10000 => out.include_queues = r.bool("DescribeShareGroupOffsetsRequest.include_queues")?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(out)
     }
 }
@@ -40,7 +49,13 @@ impl Encode for DescribeShareGroupOffsetsRequest {
         for item in &self.groups {
             item.encode(w, version);
         }
-        w.no_tags(flexible);
+        let has_include_queues = self.include_queues;
+        w.uvarint(u32::from(has_include_queues));
+        if has_include_queues {
+            w.tagged(10000, |w| {
+                w.bool(self.include_queues);
+            });
+        }
     }
 }
 
@@ -171,12 +186,14 @@ pub struct DescribeShareGroupOffsetsResponseGroup {
     pub error_code: i16,
     /// A human-readable description of the error; null on success.
     pub error_message: Option<Str>,
+    /// Chronik's own: the records of each partition by state.
+    pub queues: Vec<QueueReport>,
 }
 
 impl Decode for DescribeShareGroupOffsetsResponseGroup {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
-        let out = Self {
+        let mut out = Self {
             group_id: r.string(flexible, "DescribeShareGroupOffsetsResponseGroup.group_id")?,
             topics: r.array(flexible, 18, "DescribeShareGroupOffsetsResponseGroup.topics", |r| {
                 DescribeShareGroupOffsetsResponseTopic::decode(r, version)
@@ -184,8 +201,20 @@ impl Decode for DescribeShareGroupOffsetsResponseGroup {
             error_code: r.i16("DescribeShareGroupOffsetsResponseGroup.error_code")?,
             error_message: r
                 .nullable_string(flexible, "DescribeShareGroupOffsetsResponseGroup.error_message")?,
+            queues: Vec::new(),
         };
-        r.skip_tags(flexible, "DescribeShareGroupOffsetsResponseGroup")?;
+        r.tagged(flexible, "DescribeShareGroupOffsetsResponseGroup", |r, tag| {
+            match tag {
+                10000 => {
+                    out.queues =
+                        r.array(flexible, 76, "DescribeShareGroupOffsetsResponseGroup.queues", |r| {
+                            QueueReport::decode(r, version)
+                        })?
+                }
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(out)
     }
 }
@@ -200,7 +229,16 @@ impl Encode for DescribeShareGroupOffsetsResponseGroup {
         }
         w.i16(self.error_code);
         w.nullable_string(flexible, self.error_message.as_ref());
-        w.no_tags(flexible);
+        let has_queues = !self.queues.is_empty();
+        w.uvarint(u32::from(has_queues));
+        if has_queues {
+            w.tagged(10000, |w| {
+                w.length(flexible, Some(self.queues.len()));
+                for item in &self.queues {
+                    item.encode(w, version);
+                }
+            });
+        }
     }
 }
 
@@ -301,6 +339,91 @@ impl Encode for DescribeShareGroupOffsetsResponsePartition {
         }
         w.i16(self.error_code);
         w.nullable_string(flexible, self.error_message.as_ref());
+        w.no_tags(flexible);
+    }
+}
+
+/// Part of [`DescribeShareGroupOffsetsResponseGroup`].
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct QueueReport {
+    /// The topic's name.
+    pub topic_name: Str,
+    /// The partition's index.
+    pub partition_index: i32,
+    /// The start offset, plus the complete offsets above it.
+    pub position: i64,
+    /// Whether the partition's leader has responded. Otherwise only the totals are set.
+    pub is_current: bool,
+    /// Offsets that can be delivered.
+    pub ready: i64,
+    /// Records that a member holds.
+    pub in_flight: i64,
+    /// Records that wait for a retry or their due time.
+    pub delayed: i64,
+    /// Records that wait for their dead letter.
+    pub archiving: i64,
+    /// The age of the first incomplete record, or 0.
+    pub oldest_age_ms: i64,
+    /// How much of the topic's retention that record has used.
+    pub retention_percent: i32,
+    /// The total of records with a dead letter.
+    pub dead_lettered: i64,
+    /// The totals of dropped records: rejected, at the delivery limit, deleted and compacted.
+    pub dropped: Vec<i64>,
+    /// The total of records with an invalid due time.
+    pub invalid_due: i64,
+    /// What stops or endangers the partition's records.
+    pub problems: Vec<Str>,
+}
+
+impl Decode for QueueReport {
+    fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
+        let flexible = true;
+        let out = Self {
+            topic_name: r.string(flexible, "QueueReport.topic_name")?,
+            partition_index: r.i32("QueueReport.partition_index")?,
+            position: r.i64("QueueReport.position")?,
+            is_current: r.bool("QueueReport.is_current")?,
+            ready: r.i64("QueueReport.ready")?,
+            in_flight: r.i64("QueueReport.in_flight")?,
+            delayed: r.i64("QueueReport.delayed")?,
+            archiving: r.i64("QueueReport.archiving")?,
+            oldest_age_ms: r.i64("QueueReport.oldest_age_ms")?,
+            retention_percent: r.i32("QueueReport.retention_percent")?,
+            dead_lettered: r.i64("QueueReport.dead_lettered")?,
+            dropped: r.array(flexible, 8, "QueueReport.dropped", |r| r.i64("QueueReport.dropped"))?,
+            invalid_due: r.i64("QueueReport.invalid_due")?,
+            problems: r
+                .array(flexible, 1, "QueueReport.problems", |r| r.string(flexible, "QueueReport.problems"))?,
+        };
+        r.skip_tags(flexible, "QueueReport")?;
+        Ok(out)
+    }
+}
+
+impl Encode for QueueReport {
+    fn encode(&self, w: &mut Writer, _version: i16) {
+        let flexible = true;
+        w.string(flexible, &self.topic_name);
+        w.i32(self.partition_index);
+        w.i64(self.position);
+        w.bool(self.is_current);
+        w.i64(self.ready);
+        w.i64(self.in_flight);
+        w.i64(self.delayed);
+        w.i64(self.archiving);
+        w.i64(self.oldest_age_ms);
+        w.i32(self.retention_percent);
+        w.i64(self.dead_lettered);
+        w.length(flexible, Some(self.dropped.len()));
+        for item in &self.dropped {
+            w.i64(*item);
+        }
+        w.i64(self.invalid_due);
+        w.length(flexible, Some(self.problems.len()));
+        for item in &self.problems {
+            w.string(flexible, item);
+        }
         w.no_tags(flexible);
     }
 }

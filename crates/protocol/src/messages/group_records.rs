@@ -401,3 +401,44 @@ impl Encode for ShareStateKey {
         w.i32(self.partition);
     }
 }
+
+/// A record payload. On the wire, it is prefixed with its version.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct SharePageKey {
+    /// The group's id.
+    pub group: Str,
+    /// The topic's id (KIP-516), zero if unknown.
+    pub topic_id: Uuid,
+    /// The partition's index.
+    pub partition: i32,
+    /// The page's number. The numbers of deleted pages are reused.
+    pub slot: i32,
+}
+
+impl Decode for SharePageKey {
+    fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
+        Reader::check_version("SharePageKey", version, 1002, 1002)?;
+        let flexible = false;
+        let out = Self {
+            group: r.string(flexible, "SharePageKey.group")?,
+            topic_id: r.uuid("SharePageKey.topic_id")?,
+            partition: r.i32("SharePageKey.partition")?,
+            slot: r.i32("SharePageKey.slot")?,
+        };
+        Ok(out)
+    }
+}
+
+impl Versioned for SharePageKey {
+    const VERSIONS: RangeInclusive<i16> = 1002..=1002;
+}
+
+impl Encode for SharePageKey {
+    fn encode(&self, w: &mut Writer, _version: i16) {
+        let flexible = false;
+        w.string(flexible, &self.group);
+        w.uuid(self.topic_id);
+        w.i32(self.partition);
+        w.i32(self.slot);
+    }
+}

@@ -21,6 +21,8 @@ pub struct ShareAcknowledgeRequest {
     pub is_renew_ack: bool,
     /// The topics.
     pub topics: Vec<AcknowledgeTopic>,
+    /// Chronik's own: the delay of acknowledge type 100.
+    pub release_delay_ms: i64,
 }
 
 impl Default for ShareAcknowledgeRequest {
@@ -31,6 +33,7 @@ impl Default for ShareAcknowledgeRequest {
             share_session_epoch: 0,
             is_renew_ack: false,
             topics: Vec::new(),
+            release_delay_ms: 0,
         }
     }
 }
@@ -39,7 +42,7 @@ impl Decode for ShareAcknowledgeRequest {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         Reader::check_version("ShareAcknowledgeRequest", version, 1, 2)?;
         let flexible = true;
-        let out = Self {
+        let mut out = Self {
             group_id: r.nullable_string(flexible, "ShareAcknowledgeRequest.group_id")?,
             member_id: r.nullable_string(flexible, "ShareAcknowledgeRequest.member_id")?,
             share_session_epoch: r.i32("ShareAcknowledgeRequest.share_session_epoch")?,
@@ -47,8 +50,15 @@ impl Decode for ShareAcknowledgeRequest {
             topics: r.array(flexible, 17, "ShareAcknowledgeRequest.topics", |r| {
                 AcknowledgeTopic::decode(r, version)
             })?,
+            release_delay_ms: 0,
         };
-        r.skip_tags(flexible, "ShareAcknowledgeRequest")?;
+        r.tagged(flexible, "ShareAcknowledgeRequest", |r, tag| {
+            match tag {
+                10000 => out.release_delay_ms = r.i64("ShareAcknowledgeRequest.release_delay_ms")?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(out)
     }
 }
@@ -70,7 +80,13 @@ impl Encode for ShareAcknowledgeRequest {
         for item in &self.topics {
             item.encode(w, version);
         }
-        w.no_tags(flexible);
+        let has_release_delay_ms = self.release_delay_ms != 0;
+        w.uvarint(u32::from(has_release_delay_ms));
+        if has_release_delay_ms {
+            w.tagged(10000, |w| {
+                w.i64(self.release_delay_ms);
+            });
+        }
     }
 }
 

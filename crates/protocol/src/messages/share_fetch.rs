@@ -35,6 +35,8 @@ pub struct ShareFetchRequest {
     pub topics: Vec<FetchTopic>,
     /// Partitions to remove from the fetch session (KIP-227).
     pub forgotten_topics_data: Vec<ForgottenTopic>,
+    /// Chronik's own: the number of records that the same HTTP response has already.
+    pub records_before: i32,
 }
 
 impl Default for ShareFetchRequest {
@@ -52,6 +54,7 @@ impl Default for ShareFetchRequest {
             is_renew_ack: false,
             topics: Vec::new(),
             forgotten_topics_data: Vec::new(),
+            records_before: 0,
         }
     }
 }
@@ -60,7 +63,7 @@ impl Decode for ShareFetchRequest {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         Reader::check_version("ShareFetchRequest", version, 1, 2)?;
         let flexible = true;
-        let out = Self {
+        let mut out = Self {
             group_id: r.nullable_string(flexible, "ShareFetchRequest.group_id")?,
             member_id: r.nullable_string(flexible, "ShareFetchRequest.member_id")?,
             share_session_epoch: r.i32("ShareFetchRequest.share_session_epoch")?,
@@ -75,8 +78,15 @@ impl Decode for ShareFetchRequest {
             forgotten_topics_data: r.array(flexible, 17, "ShareFetchRequest.forgotten_topics_data", |r| {
                 ForgottenTopic::decode(r, version)
             })?,
+            records_before: 0,
         };
-        r.skip_tags(flexible, "ShareFetchRequest")?;
+        r.tagged(flexible, "ShareFetchRequest", |r, tag| {
+            match tag {
+                10000 => out.records_before = r.i32("ShareFetchRequest.records_before")?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(out)
     }
 }
@@ -108,7 +118,13 @@ impl Encode for ShareFetchRequest {
         for item in &self.forgotten_topics_data {
             item.encode(w, version);
         }
-        w.no_tags(flexible);
+        let has_records_before = self.records_before != 0;
+        w.uvarint(u32::from(has_records_before));
+        if has_records_before {
+            w.tagged(10000, |w| {
+                w.i32(self.records_before);
+            });
+        }
     }
 }
 

@@ -4,6 +4,7 @@
 
 use std::ops::RangeInclusive;
 
+use bytes::Bytes;
 use chronik_base::Uuid;
 
 use crate::{Decode, DecodeError, Encode, Reader, Str, Versioned, Writer};
@@ -205,13 +206,17 @@ pub struct ShareStateValue {
     pub end_offset: i64,
     /// The records below the end offset that are not complete.
     pub pending: Vec<PendingRange>,
+    /// Set if the incomplete records are in pages instead of `pending`.
+    pub paged: Option<PageSummary>,
+    /// Counts since the state was created.
+    pub totals: ShareTotals,
 }
 
 impl Decode for ShareStateValue {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         Reader::check_version("ShareStateValue", version, 0, 0)?;
         let flexible = true;
-        let out = Self {
+        let mut out = Self {
             create_timestamp: r.i64("ShareStateValue.create_timestamp")?,
             state_epoch: r.i32("ShareStateValue.state_epoch")?,
             leader_epoch: r.i32("ShareStateValue.leader_epoch")?,
@@ -219,8 +224,23 @@ impl Decode for ShareStateValue {
             end_offset: r.i64("ShareStateValue.end_offset")?,
             pending: r
                 .array(flexible, 19, "ShareStateValue.pending", |r| PendingRange::decode(r, version))?,
+            paged: None,
+            totals: ShareTotals::default(),
         };
-        r.skip_tags(flexible, "ShareStateValue")?;
+        r.tagged(flexible, "ShareStateValue", |r, tag| {
+            match tag {
+                0 => {
+                    out.paged = if r.present("ShareStateValue.paged")? {
+                        Some(PageSummary::decode(r, version)?)
+                    } else {
+                        None
+                    }
+                }
+                1 => out.totals = ShareTotals::decode(r, version)?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(out)
     }
 }
@@ -241,7 +261,23 @@ impl Encode for ShareStateValue {
         for item in &self.pending {
             item.encode(w, version);
         }
-        w.no_tags(flexible);
+        let has_paged = self.paged.is_some();
+        let has_totals = self.totals != ShareTotals::default();
+        w.uvarint(u32::from(has_paged) + u32::from(has_totals));
+        if has_paged {
+            w.tagged(0, |w| match &self.paged {
+                Some(value) => {
+                    w.i8(1);
+                    value.encode(w, version);
+                }
+                None => w.i8(-1),
+            });
+        }
+        if has_totals {
+            w.tagged(1, |w| {
+                self.totals.encode(w, version);
+            });
+        }
     }
 }
 
@@ -283,6 +319,114 @@ impl Encode for PendingRange {
     }
 }
 
+/// Part of [`ShareStateValue`].
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct PageSummary {
+    /// The first offset that is not complete.
+    pub start_offset: i64,
+    /// The number of offsets in all pages.
+    pub incomplete: i64,
+}
+
+impl Decode for PageSummary {
+    fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
+        let flexible = true;
+        let out = Self {
+            start_offset: r.i64("PageSummary.start_offset")?,
+            incomplete: r.i64("PageSummary.incomplete")?,
+        };
+        r.skip_tags(flexible, "PageSummary")?;
+        Ok(out)
+    }
+}
+
+impl Encode for PageSummary {
+    fn encode(&self, w: &mut Writer, _version: i16) {
+        let flexible = true;
+        w.i64(self.start_offset);
+        w.i64(self.incomplete);
+        w.no_tags(flexible);
+    }
+}
+
+/// Part of [`ShareStateValue`].
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ShareTotals {
+    /// Records with a dead letter.
+    pub dead_lettered: i64,
+    /// Records that were dropped because a member rejected them.
+    pub rejected: i64,
+    /// Records that were dropped at the delivery limit.
+    pub delivery_limit: i64,
+    /// Incomplete offsets that retention or DeleteRecords removed.
+    pub deleted: i64,
+    /// Records that compaction removed while they waited for a retry or their due time.
+    pub compacted: i64,
+    /// Records with an invalid due time.
+    pub invalid_due: i64,
+}
+
+impl Decode for ShareTotals {
+    fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
+        let flexible = true;
+        let out = Self {
+            dead_lettered: r.i64("ShareTotals.dead_lettered")?,
+            rejected: r.i64("ShareTotals.rejected")?,
+            delivery_limit: r.i64("ShareTotals.delivery_limit")?,
+            deleted: r.i64("ShareTotals.deleted")?,
+            compacted: r.i64("ShareTotals.compacted")?,
+            invalid_due: r.i64("ShareTotals.invalid_due")?,
+        };
+        r.skip_tags(flexible, "ShareTotals")?;
+        Ok(out)
+    }
+}
+
+impl Encode for ShareTotals {
+    fn encode(&self, w: &mut Writer, _version: i16) {
+        let flexible = true;
+        w.i64(self.dead_lettered);
+        w.i64(self.rejected);
+        w.i64(self.delivery_limit);
+        w.i64(self.deleted);
+        w.i64(self.compacted);
+        w.i64(self.invalid_due);
+        w.no_tags(flexible);
+    }
+}
+
+/// A record payload. On the wire, it is prefixed with its version.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct SharePage {
+    /// The page's number.
+    pub slot: i32,
+    /// The encoded ranges. In a call, a page without any is deleted.
+    pub ranges: Bytes,
+}
+
+impl Decode for SharePage {
+    fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
+        Reader::check_version("SharePage", version, 0, 0)?;
+        let flexible = true;
+        let out = Self { slot: r.i32("SharePage.slot")?, ranges: r.bytes(flexible, "SharePage.ranges")? };
+        r.skip_tags(flexible, "SharePage")?;
+        Ok(out)
+    }
+}
+
+impl Versioned for SharePage {
+    const VERSIONS: RangeInclusive<i16> = 0..=0;
+}
+
+impl Encode for SharePage {
+    fn encode(&self, w: &mut Writer, _version: i16) {
+        let flexible = true;
+        w.i32(self.slot);
+        w.bytes(flexible, &self.ranges);
+        w.no_tags(flexible);
+    }
+}
+
 /// A record payload. On the wire, it is prefixed with its version.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ShareStateCall {
@@ -296,20 +440,36 @@ pub struct ShareStateCall {
     pub is_open: bool,
     /// The state.
     pub state: ShareStateValue,
+    /// The pages that have changed since the previous sequence number.
+    pub pages: Vec<SharePage>,
+    /// Whether to open the state only if the group has read the partition.
+    pub must_exist: bool,
 }
 
 impl Decode for ShareStateCall {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         Reader::check_version("ShareStateCall", version, 0, 0)?;
         let flexible = true;
-        let out = Self {
+        let mut out = Self {
             group_id: r.string(flexible, "ShareStateCall.group_id")?,
             topic_id: r.uuid("ShareStateCall.topic_id")?,
             partition: r.i32("ShareStateCall.partition")?,
             is_open: r.bool("ShareStateCall.is_open")?,
             state: ShareStateValue::decode(r, version)?,
+            pages: Vec::new(),
+            must_exist: false,
         };
-        r.skip_tags(flexible, "ShareStateCall")?;
+        r.tagged(flexible, "ShareStateCall", |r, tag| {
+            match tag {
+                0 => {
+                    out.pages =
+                        r.array(flexible, 5, "ShareStateCall.pages", |r| SharePage::decode(r, version))?
+                }
+                1 => out.must_exist = r.bool("ShareStateCall.must_exist")?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(out)
     }
 }
@@ -326,7 +486,22 @@ impl Encode for ShareStateCall {
         w.i32(self.partition);
         w.bool(self.is_open);
         self.state.encode(w, version);
-        w.no_tags(flexible);
+        let has_pages = !self.pages.is_empty();
+        let has_must_exist = self.must_exist;
+        w.uvarint(u32::from(has_pages) + u32::from(has_must_exist));
+        if has_pages {
+            w.tagged(0, |w| {
+                w.length(flexible, Some(self.pages.len()));
+                for item in &self.pages {
+                    item.encode(w, version);
+                }
+            });
+        }
+        if has_must_exist {
+            w.tagged(1, |w| {
+                w.bool(self.must_exist);
+            });
+        }
     }
 }
 
@@ -337,17 +512,33 @@ pub struct ShareStateResult {
     pub error_code: i16,
     /// The state.
     pub state: ShareStateValue,
+    /// All pages of an opened state.
+    pub pages: Vec<SharePage>,
+    /// Whether the coordinator has no memory for more pages of the group.
+    pub is_full: bool,
 }
 
 impl Decode for ShareStateResult {
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         Reader::check_version("ShareStateResult", version, 0, 0)?;
         let flexible = true;
-        let out = Self {
+        let mut out = Self {
             error_code: r.i16("ShareStateResult.error_code")?,
             state: ShareStateValue::decode(r, version)?,
+            pages: Vec::new(),
+            is_full: false,
         };
-        r.skip_tags(flexible, "ShareStateResult")?;
+        r.tagged(flexible, "ShareStateResult", |r, tag| {
+            match tag {
+                0 => {
+                    out.pages =
+                        r.array(flexible, 5, "ShareStateResult.pages", |r| SharePage::decode(r, version))?
+                }
+                1 => out.is_full = r.bool("ShareStateResult.is_full")?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(out)
     }
 }
@@ -361,6 +552,21 @@ impl Encode for ShareStateResult {
         let flexible = true;
         w.i16(self.error_code);
         self.state.encode(w, version);
-        w.no_tags(flexible);
+        let has_pages = !self.pages.is_empty();
+        let has_is_full = self.is_full;
+        w.uvarint(u32::from(has_pages) + u32::from(has_is_full));
+        if has_pages {
+            w.tagged(0, |w| {
+                w.length(flexible, Some(self.pages.len()));
+                for item in &self.pages {
+                    item.encode(w, version);
+                }
+            });
+        }
+        if has_is_full {
+            w.tagged(1, |w| {
+                w.bool(self.is_full);
+            });
+        }
     }
 }

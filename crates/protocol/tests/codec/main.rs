@@ -246,12 +246,12 @@ proptest! {
 fn group_records_round_trip() {
     let cases = record_cases! {
         group_records OffsetCommitKey OffsetCommitValue GroupMetadataKey GroupMetadataValue
-            ModernGroupKey ModernGroupEntryKey ShareStateKey;
+            ModernGroupKey ModernGroupEntryKey ShareStateKey SharePageKey;
         consumer_group_records ConsumerGroupMetadataValue ConsumerGroupMemberMetadataValue
             ConsumerGroupTargetAssignmentMetadataValue ConsumerGroupTargetAssignmentMemberValue
             ConsumerGroupCurrentMemberAssignmentValue ConsumerGroupRegularExpressionValue;
         share_group_records ShareGroupMetadataValue ShareGroupMemberMetadataValue
-            ShareGroupCurrentMemberAssignmentValue ShareStateValue ShareStateCall ShareStateResult;
+            ShareGroupCurrentMemberAssignmentValue ShareStateValue SharePage ShareStateCall ShareStateResult;
         streams_group_records StreamsGroupMetadataValue StreamsGroupMemberMetadataValue
             StreamsGroupTargetAssignmentMemberValue StreamsGroupCurrentMemberAssignmentValue;
     };

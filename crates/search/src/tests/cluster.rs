@@ -50,8 +50,9 @@ async fn every_node_finds_the_same() {
     assert_eq!(responses[0].0.len(), 23);
     assert_eq!(responses[0], responses[1]);
     for node in [&one, &two] {
-        assert_eq!(node.search.latest("logs", "k28").await.unwrap().record.timestamp, 1028);
-        let records = node.search.records("logs", 1, ReadStart::Offset(4), 3, usize::MAX).await.unwrap();
+        assert_eq!(node.search.latest("logs", "k28", false).await.unwrap().record.timestamp, 1028);
+        let records =
+            node.search.records("logs", 1, ReadStart::Offset(4), 3, usize::MAX, false).await.unwrap();
         let offsets: Vec<i64> = records.records.iter().map(|record| record.offset).collect();
         assert_eq!((offsets, records.next_offset), (vec![4, 5, 6], 7));
     }
@@ -69,7 +70,12 @@ async fn unreachable_partitions_are_reported() {
     let searched: Vec<u32> = response.index.iter().map(|index| index.partition).collect();
     assert_eq!(searched, [0, 2]);
     assert_eq!(
-        one.search.records("logs", 1, ReadStart::Start, 1, usize::MAX).await.unwrap_err().status().as_u16(),
+        one.search
+            .records("logs", 1, ReadStart::Start, 1, usize::MAX, false)
+            .await
+            .unwrap_err()
+            .status()
+            .as_u16(),
         503
     );
 }

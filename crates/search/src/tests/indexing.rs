@@ -342,7 +342,8 @@ async fn a_damaged_batch_is_reported_by_searches_and_reads() {
             response.count == 2 && response.problems.concat().contains("unreadable records"),
             "{response:?}"
         );
-        let read = |limit| node.search.records("logs", 0, crate::shard::ReadStart::Start, limit, usize::MAX);
+        let read =
+            |limit| node.search.records("logs", 0, crate::shard::ReadStart::Start, limit, usize::MAX, false);
         assert!(read(1).await.is_ok() && read(3).await.is_err());
     }
 }

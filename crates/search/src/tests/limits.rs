@@ -42,7 +42,7 @@ async fn the_newest_of_large_records_are_served() {
     assert_eq!((places(&response), response.partial), (newest, false), "{:?}", response.problems);
     let (all, problems) = pages(&node, query("")).await;
     assert_eq!((all.len(), problems), (25, Vec::new()));
-    let latest = node.search.latest("logs", "k").await.unwrap();
+    let latest = node.search.latest("logs", "k", false).await.unwrap();
     assert_eq!((latest.record.offset, latest.partial), (24, false));
 }
 
@@ -134,7 +134,7 @@ async fn the_latest_of_a_key_is_the_latest_of_all_partitions() {
     fake.add(2, Some("k"), Some("newest"), 5000);
     let node = Node::start(&fake);
     node.run_search(SearchRequest { limit: Some(0), ..query("") }).await;
-    let latest = node.search.latest("logs", "k").await.unwrap();
+    let latest = node.search.latest("logs", "k", false).await.unwrap();
     assert_eq!((latest.record.partition, latest.record.value, latest.partial), (2, json!("newest"), false));
 }
 

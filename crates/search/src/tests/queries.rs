@@ -187,8 +187,8 @@ async fn the_latest_record_of_a_key_is_found() {
     fake.add(0, Some(&format!("{long}b")), Some("2"), 2);
     let node = Node::start(&fake);
     node.find("").await;
-    assert_eq!(node.search.latest("logs", "order-1").await.unwrap().record.offset, 2);
-    let found = node.search.latest("logs", &format!("{long}a")).await.unwrap();
+    assert_eq!(node.search.latest("logs", "order-1", false).await.unwrap().record.offset, 2);
+    let found = node.search.latest("logs", &format!("{long}a"), false).await.unwrap();
     assert_eq!(found.record.value, json!(1));
-    assert_eq!(node.search.latest("logs", "order").await.unwrap_err().status().as_u16(), 404);
+    assert_eq!(node.search.latest("logs", "order", false).await.unwrap_err().status().as_u16(), 404);
 }

@@ -179,11 +179,16 @@ impl SimulatedClient {
         }
     }
 
+    /// Returns the connection that the next request to a node uses.
+    pub fn connect(&mut self, node: NodeId) -> Arc<ConnectionContext> {
+        let open = || Arc::new(ConnectionContext::new(address_of(CLIENTS), address_of(node)));
+        self.connections.entry(node).or_insert_with(open).clone()
+    }
+
     async fn exchange<R: Request>(&mut self, node: NodeId, version: i16, request: &R) -> Reply<R::Response> {
         self.node = node;
-        let connection = self.connections.remove(&node);
-        let connection = connection
-            .unwrap_or_else(|| Arc::new(ConnectionContext::new(address_of(CLIENTS), address_of(node))));
+        let connection = self.connect(node);
+        self.connections.remove(&node);
         let frame = concat(&request_frame(version, 1, None, request)).split_off(4);
         let (machine, context) = (self.world.machine(node), connection.clone());
         let delivery = spawn(async move {

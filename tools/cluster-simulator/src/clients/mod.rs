@@ -6,6 +6,7 @@ pub mod consumer;
 mod group_member;
 mod offsets;
 pub mod producer;
+pub mod queue;
 mod share_consumer;
 mod transactions;
 

@@ -10,6 +10,7 @@ mod operator;
 use chronik_simulated_disk::Crash;
 
 use crate::checks::health::{ISOLATION_MS, check_isolation, check_reporting};
+use crate::clients::queue;
 use crate::host::tasks::{join_all, spawn};
 use crate::host::time::{after_ms, sleep_ms};
 use crate::host::{chance, pick, within};
@@ -48,6 +49,7 @@ pub async fn run(world: &'static World, episode: Episode) {
         Episode::Ownership if chance(33) => backups::copy_cluster(world).await,
         Episode::Ownership if chance(50) => backups::recover(world).await,
         Episode::Ownership => backups::wrong_store(world).await,
+        Episode::Queue => queue::run(world, chance(50).then(|| storm(world, within(6..20)))).await,
         Episode::TurnOff => backups::turn_off(world).await,
         Episode::LastReplica => data_loss::last_replica(world).await,
     }

@@ -113,7 +113,10 @@ fn a_last_delivery_is_made_alone_and_a_reset_does_not_fail_the_next_receive() {
     start_at_earliest(&node);
     for count in 1..5 {
         let received = receive(&node, "limit=10");
-        assert_eq!(deliveries(&received), json!([[0, count], [1, count]]));
+        assert_eq!(
+            deliveries(&received),
+            if count == 1 { json!([[0, 1], [1, 1]]) } else { json!([[0, count]]) }
+        );
         assert_eq!(apply(&node, "release", &received).0, 200);
     }
     assert_eq!(deliveries(&receive(&node, "limit=10")), json!([[0, 5]]));

@@ -212,3 +212,36 @@ fn limits_reject_a_member_and_release_their_charges() {
     group.beat("a", -1, &[]).unwrap();
     assert_eq!(limits.used(CoordinatorResource::GroupBytes), GROUP.len());
 }
+
+#[test]
+fn a_revoking_member_loses_a_topic_that_it_unsubscribes_from() {
+    let mut group = LoggedGroup::new(4);
+    group.beat("a", 0, &[]).unwrap();
+    group.beat("b", 0, &[]).unwrap();
+    assert_eq!(group.beat("a", 2, &[0, 1, 2, 3]), assigned(2, &[0, 1]));
+    let request = ConsumerGroupHeartbeatRequest {
+        subscribed_topic_names: Some(Vec::new()),
+        ..full("a", 2, &[0, 1, 2, 3])
+    };
+    assert_eq!(group.heartbeat(request), assigned(2, &[]));
+}
+
+#[test]
+fn the_joins_during_a_large_assignment_share_the_next_one() {
+    let mut group = LoggedGroup::new(1);
+    group.cluster.settings.inline_assignment_max = 0;
+    group.set_topic("t", 3);
+    let finish_job = |group: &mut LoggedGroup| {
+        assert_eq!(group.jobs.len(), 1);
+        let actions = group.harness.handle(Event::Assigned(Box::new(group.jobs.remove(0).run())));
+        group.complete(actions);
+    };
+    assert_eq!(
+        ["a", "b", "c"].map(|member| group.beat(member, 0, &[])),
+        [1; 3].map(|epoch| assigned(epoch, &[]))
+    );
+    finish_job(&mut group);
+    assert_eq!(group.beat("b", 1, &[]), assigned(2, &[]));
+    finish_job(&mut group);
+    assert_eq!((group.beat("c", 1, &[]), group.jobs.len()), (assigned(4, &[2]), 0));
+}

@@ -56,6 +56,7 @@ struct LoggedGroup {
     harness: Harness,
     cluster: Cluster,
     log: Vec<GroupRecord>,
+    jobs: Vec<AssignmentJob>,
 }
 
 /// A member's epoch, and its partitions of `t` if the response has an assignment.
@@ -64,7 +65,8 @@ type Beat = Result<(i32, Option<Vec<i32>>), ErrorCode>;
 impl LoggedGroup {
     /// Creates a cluster with topic `t`.
     fn new(partitions: i32) -> Self {
-        let mut group = Self { harness: Harness::new(), cluster: Cluster::default(), log: Vec::new() };
+        let mut group =
+            Self { harness: Harness::new(), cluster: Cluster::default(), log: Vec::new(), jobs: Vec::new() };
         group.set_topic("t", partitions);
         group
     }
@@ -77,6 +79,11 @@ impl LoggedGroup {
     fn complete(&mut self, actions: Vec<Action>) -> Option<GroupResponse> {
         let actions = self.harness.persist_all(actions);
         self.log.extend(writes(&actions).into_iter().flat_map(|(_, records)| records).cloned());
+        self.jobs.extend(
+            actions.iter().filter_map(|action| {
+                if let Action::Assign(job) = action { Some(*job.clone()) } else { None }
+            }),
+        );
         actions.into_iter().find_map(|action| match action {
             Action::Reply { request, response } if request == self.harness.last() => Some(response),
             _ => None,

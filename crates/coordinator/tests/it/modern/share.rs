@@ -7,8 +7,26 @@ use chronik_protocol::messages::share_group_records::{ShareStateCall, ShareState
 
 use super::*;
 
-const RULES: DeliveryRules =
-    DeliveryRules { lock_duration_ms: 1_000, delivery_limit: 3, max_locks: 100, has_dead_letters: false };
+const RULES: DeliveryRules = DeliveryRules {
+    lock_duration_ms: 1_000,
+    delivery_limit: 3,
+    max_locks: 100,
+    has_dead_letters: false,
+    has_pages: false,
+    backoff: RedeliveryBackoff { initial_ms: 0, multiplier: 1.0, max_ms: 0, jitter: 0.0 },
+};
+const PAGED: DeliveryRules = DeliveryRules { has_pages: true, ..RULES };
+
+fn starting_at(rules: DeliveryRules, end: i64) -> SharePartition {
+    SharePartition::new(rules, end, ShareStateValue::default(), &[])
+}
+
+/// Loads the first write of a partition.
+fn reloaded(rules: DeliveryRules, mut partition: SharePartition) -> SharePartition {
+    let (state, mut pages) = partition.next_write();
+    pages.retain(|page| !page.ranges.is_empty());
+    SharePartition::new(rules, state.end_offset, state, &pages)
+}
 
 /// Acquires from a log of 200 records in batches of 10. Returns the first and last offsets and the delivery counts.
 fn acquire(
@@ -18,10 +36,11 @@ fn acquire(
     is_strict: bool,
 ) -> Vec<(i64, i64, i16)> {
     let mut acquisition = RecordAcquisition::new(member.into(), wanted, is_strict, 0);
+    partition.activate_due(&acquisition);
     while let Some(offset) = partition.next_offset(&acquisition).filter(|offset| *offset < 200) {
         partition.offer(&mut acquisition, offset / 10 * 10, offset / 10 * 10 + 9);
     }
-    acquisition.acquired.iter().map(|range| (range.first, range.last, range.deliveries)).collect()
+    acquisition.finish_partition().iter().map(|range| (range.first, range.last, range.deliveries)).collect()
 }
 
 fn acknowledge(
@@ -36,7 +55,7 @@ fn acknowledge(
 
 #[test]
 fn only_the_strict_mode_splits_batches() {
-    let mut partition = SharePartition::new(RULES, 0, &[]);
+    let mut partition = starting_at(RULES, 0);
     assert_eq!(acquire(&mut partition, "a", 15, true), [(0, 14, 1)]);
     assert_eq!(acquire(&mut partition, "b", 7, false), [(15, 29, 1)]);
     assert_eq!(acquire(&mut partition, "c", 500, true), [(30, 99, 1)], "the lock limit");
@@ -48,7 +67,7 @@ fn only_the_strict_mode_splits_batches() {
 
 #[test]
 fn acknowledgements_apply_together_and_only_for_the_holder() {
-    let mut partition = SharePartition::new(RULES, 0, &[]);
+    let mut partition = starting_at(RULES, 0);
     acquire(&mut partition, "a", 5, true);
     acquire(&mut partition, "b", 5, true);
     assert_eq!(
@@ -66,23 +85,22 @@ fn acknowledgements_apply_together_and_only_for_the_holder() {
 
 #[test]
 fn the_last_delivery_is_made_alone_and_then_the_record_is_a_dead_letter() {
-    let mut partition = SharePartition::new(DeliveryRules { has_dead_letters: true, ..RULES }, 198, &[]);
+    let mut partition = starting_at(DeliveryRules { has_dead_letters: true, ..RULES }, 198);
     for expected in [(198, 199, 1), (198, 199, 2), (198, 198, 3), (199, 199, 3)] {
         assert_eq!(acquire(&mut partition, "a", 10, false), [expected]);
         partition.release_all("a");
     }
     assert_eq!(acquire(&mut partition, "a", 10, false), []);
-    let (end, pending) = partition.snapshot();
-    let mut partition = SharePartition::new(RULES, end, &pending);
+    let mut partition = reloaded(RULES, partition);
     let letters = (DeliveryRange { first: 198, last: 199, deliveries: 3 }, DeadLetterCause::DeliveryLimit);
     assert_eq!(partition.next_dead_letters(), Some(letters));
-    partition.complete_dead_letters(198, 199);
-    assert_eq!(partition.snapshot(), (200, Vec::new()));
+    partition.complete_dead_letters(letters.0, letters.1, true);
+    assert_eq!((partition.start_offset(), partition.totals().dead_lettered), (200, 2));
 }
 
 #[test]
 fn a_late_revert_keeps_the_records_of_the_members_next_fetch() {
-    let mut partition = SharePartition::new(RULES, 0, &[]);
+    let mut partition = starting_at(RULES, 0);
     assert_eq!(acquire(&mut partition, "a", 5, true), [(0, 4, 1)]);
     // The member opens a new session while its first fetch waits for the coordinator.
     partition.release_all("a");
@@ -95,12 +113,13 @@ fn a_late_revert_keeps_the_records_of_the_members_next_fetch() {
 
 #[test]
 fn offsets_that_compaction_removed_are_complete() {
-    let mut partition = SharePartition::new(RULES, 0, &[]);
+    let mut partition = starting_at(RULES, 0);
     acquire(&mut partition, "a", 20, true);
     partition.release_all("a");
     let mut acquisition = RecordAcquisition::new("a".into(), 50, true, 0);
     assert!(partition.offer(&mut acquisition, 12, 13) && partition.offer(&mut acquisition, 5_000, 5_001));
-    let (end, pending) = partition.snapshot();
+    let (ShareStateValue { end_offset: end, pending, totals, .. }, _) = partition.next_write();
+    assert_eq!(totals.compacted, 18);
     let pending: Vec<_> = pending.iter().map(|range| (range.first_offset, range.last_offset)).collect();
     assert_eq!((end, pending), (5_002, vec![(12, 13), (5_000, 5_001)]));
 }
@@ -108,13 +127,80 @@ fn offsets_that_compaction_removed_are_complete() {
 /// Pull request 21051.
 #[test]
 fn acquired_ranges_do_not_overlap_after_a_reload() {
-    let mut partition = SharePartition::new(RULES, 0, &[]);
+    let mut partition = starting_at(RULES, 0);
     acquire(&mut partition, "a", 25, true);
     acknowledge(&mut partition, "a", &[(3, 12, Accept), (13, 14, Release), (18, 21, Reject)]).unwrap();
-    let (end, pending) = partition.snapshot();
-    let mut partition = SharePartition::new(RULES, end, &pending);
+    let mut partition = reloaded(RULES, partition);
     assert_eq!(acquire(&mut partition, "b", 4, true), [(0, 2, 2), (13, 13, 2)]);
     assert_eq!(acquire(&mut partition, "c", 9, false), [(14, 17, 2), (22, 24, 2), (25, 29, 1)]);
+}
+
+#[test]
+fn each_redelivery_halves_the_response_across_partitions() {
+    let mut partitions = [0; 4].map(|end| starting_at(DeliveryRules { delivery_limit: 5, ..RULES }, end));
+    let sizes = [0; 5].map(|now_ms| {
+        let mut acquisition = RecordAcquisition::new("a".into(), 500, false, now_ms);
+        let acquired = partitions.each_mut().map(|partition| {
+            partition.offer(&mut acquisition, 0, 99);
+            acquisition.finish_partition()
+        });
+        for (partition, acquired) in partitions.iter_mut().zip(acquired) {
+            partition.note_response(&acquired, acquisition.count);
+            partition.release_all("a");
+        }
+        acquisition.count
+    });
+    assert_eq!(sizes, [400, 200, 100, 50, 1]);
+}
+
+#[test]
+fn the_write_of_an_acknowledgement_is_small_with_any_number_in_flight() {
+    let mut partition = starting_at(PAGED, 0);
+    partition.offer(&mut RecordAcquisition::new("a".into(), 500, false, 0), 0, 1_999);
+    for offset in (0..2_000).map(|step| step * 761 % 2_000) {
+        acknowledge(&mut partition, "a", &[(offset, offset, Accept)]).unwrap();
+        let (state, pages) = partition.next_write();
+        assert!(
+            state.pending.is_empty() && pages.len() <= 2 && pages.iter().all(|page| page.ranges.len() < 200)
+        );
+    }
+    assert_eq!(partition.start_offset(), 2_000);
+}
+
+#[test]
+fn the_backoff_grows_to_its_maximum_and_keeps_its_jitter_there() {
+    let backoff = RedeliveryBackoff { initial_ms: 100, multiplier: 3.0, max_ms: 900, jitter: 0.5 };
+    let bounds =
+        [1, 2, 3, 25].map(|deliveries| [0.0, 1.0].map(|random| backoff.delay_ms(deliveries, random)));
+    assert_eq!(bounds, [[100, 150], [300, 450], [600, 900], [600, 900]]);
+}
+
+#[test]
+fn delayed_records_take_no_locks_and_are_counted_if_retention_takes_them() {
+    let mut partition = starting_at(PAGED, 0);
+    partition.admit(199, (0..200).map(|offset| (offset, (offset < 199).then_some(1_000 - offset / 100))));
+    assert_eq!(acquire(&mut partition, "a", 500, true), [(199, 199, 1)]);
+    let mut partition = reloaded(PAGED, partition);
+    for (wall_ms, expected) in [(998, (199, 199, 2)), (999, (100, 198, 1))] {
+        partition.wall_ms = wall_ms;
+        assert_eq!(acquire(&mut partition, "a", 500, true), [expected]);
+    }
+    partition.delete_before(205);
+    assert_eq!(partition.counts(), IncompleteCounts { in_flight: 100, ..Default::default() });
+    assert_eq!((partition.totals().deleted, partition.totals().invalid_due), (105, 1));
+}
+
+#[test]
+fn an_earlier_state_moves_into_pages_and_lost_pages_lose_no_record() {
+    let mut partition = starting_at(RULES, 0);
+    acquire(&mut partition, "a", 9, true);
+    acknowledge(&mut partition, "a", &[(0, 2, Accept), (5, 6, Accept)]).unwrap();
+    let (state, pages) = reloaded(PAGED, partition).next_write();
+    assert_eq!(
+        acquire(&mut SharePartition::new(PAGED, 9, state.clone(), &pages), "a", 4, true),
+        [(3, 4, 2), (7, 8, 2)]
+    );
+    assert_eq!(acquire(&mut SharePartition::new(PAGED, 9, state, &[]), "a", 4, true), [(3, 6, 1)]);
 }
 
 fn beat(group: &mut LoggedGroup, member: &str, epoch: i32) -> (i32, Vec<i32>) {
@@ -139,10 +225,16 @@ fn call(
     is_open: bool,
     state: ShareStateValue,
 ) -> Result<ShareStateValue, ErrorCode> {
-    let call =
-        ShareStateCall { group_id: GROUP.into(), topic_id: T, partition, is_open, state: state.clone() };
+    let call = ShareStateCall {
+        group_id: GROUP.into(),
+        topic_id: T,
+        partition,
+        is_open,
+        state: state.clone(),
+        ..Default::default()
+    };
     group.execute(ModernOperation::ShareState(call)).map(|response| match response {
-        ModernResponse::ShareState(opened) => opened,
+        ModernResponse::ShareState(opened) if is_open => opened.state,
         _ => state,
     })
 }

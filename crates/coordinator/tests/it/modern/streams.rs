@@ -177,3 +177,55 @@ fn the_topology_changes_only_while_the_group_is_empty() {
     group.pass(45_000);
     assert_eq!(StreamsMember::new("b", changed).beat(&mut group), Ok((vec![], vec![])));
 }
+
+#[test]
+fn a_missing_source_topic_gets_kafkas_heartbeat_interval() {
+    let mut group = LoggedGroup::new(1);
+    group.cluster.settings.heartbeat_interval_ms = 1_000;
+    group.set_topic("t", 1);
+    let join = ModernOperation::StreamsHeartbeat(
+        HeartbeatSender::default(),
+        Box::new(StreamsMember::new("a", topology()).0),
+    );
+    let Ok(ModernResponse::StreamsHeartbeat(response, _)) = group.execute(join) else { panic!() };
+    assert_eq!(response.heartbeat_interval_ms, 5_000);
+}
+
+#[test]
+fn restarted_instances_get_the_tasks_whose_state_they_report() {
+    for seed in 0..100 {
+        let (mut random, mut group) = (chronik_base::Random::new(seed), LoggedGroup::new(6));
+        group.cluster.settings.initial_delay_ms = random.pick(&[0, 50]);
+        group.set_topic("c", 6);
+        let mut partitions = [0, 1, 2, 3, 4, 5];
+        random.shuffle(&mut partitions);
+        let one = Subtopology {
+            subtopology_id: "0".into(),
+            source_topics: vec!["t".into()],
+            state_changelog_topics: vec![internal("c")],
+            ..Default::default()
+        };
+        let mut members =
+            Vec::from_iter(["a", "b", "c"].into_iter().zip(partitions.chunks(2)).map(|(id, own)| {
+                let mut member =
+                    StreamsMember::new(id, Topology { epoch: 0, subtopologies: vec![one.clone()] });
+                // An instance may also have outdated state of other tasks.
+                let known = (0..6).filter(|partition| own.contains(partition) || random.chance(30));
+                let offsets = known.map(|partition| TaskOffset {
+                    subtopology_id: "0".into(),
+                    partition,
+                    offset: if own.contains(&partition) { 90_000 } else { 10 },
+                });
+                member.0.task_offsets = Some(offsets.collect());
+                member
+            }));
+        for _ in 0..5 {
+            members.iter_mut().for_each(|member| drop(member.beat(&mut group).unwrap()));
+            group.pass(50);
+        }
+        for (member, own) in members.iter().zip(partitions.chunks_mut(2)) {
+            own.sort();
+            assert_eq!(member.0.active_tasks.as_ref().unwrap()[0].partitions, own, "seed {seed}");
+        }
+    }
+}

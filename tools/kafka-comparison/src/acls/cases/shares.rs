@@ -109,6 +109,7 @@ async fn acknowledge(client: &Client, topics: &Topics) -> Result<Outcome, Client
         partitions: vec![partition.clone()],
     };
     let request = ShareAcknowledgeRequest {
+        release_delay_ms: 0,
         group_id: Some(SHARE_GROUP),
         member_id: Some(MEMBER),
         share_session_epoch: 1,
@@ -135,7 +136,7 @@ fn offsets(names_topics: bool) -> DescribeShareGroupOffsetsRequest {
         topics: names_topics.then(|| REQUESTED.map(topic).into()),
     };
     let groups = [SHARE_GROUP, EMPTY_SHARE_GROUP, Str::from_static(MISSING[1])];
-    DescribeShareGroupOffsetsRequest { groups: groups.map(group).into() }
+    DescribeShareGroupOffsetsRequest { include_queues: false, groups: groups.map(group).into() }
 }
 
 fn offsets_described(_: &Topics, response: DescribeShareGroupOffsetsResponse, outcome: &mut Outcome) {

@@ -275,6 +275,7 @@ pub fn acknowledge(random: &mut Random) -> RequestTemplate {
             .collect();
         let partitions = vec![AcknowledgePartition { partition_index, acknowledgement_batches }];
         ShareAcknowledgeRequest {
+            release_delay_ms: 0,
             group_id: Some(namespace.name(sender.group)),
             member_id: Some(sender.id(namespace)),
             share_session_epoch: session_epoch(sender, namespace),
@@ -304,7 +305,7 @@ pub fn offsets(random: &mut Random) -> RequestTemplate {
             }]
         });
         let groups = vec![DescribeShareGroupOffsetsRequestGroup { group_id: namespace.name(group), topics }];
-        DescribeShareGroupOffsetsRequest { groups }
+        DescribeShareGroupOffsetsRequest { include_queues: false, groups }
     };
     RequestTemplate::new(ANY_VERSION, make, |_, _| {})
 }

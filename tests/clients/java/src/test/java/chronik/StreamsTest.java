@@ -56,6 +56,10 @@ class StreamsTest extends Clients {
 
   /** Starts an instance of the application, without local state. */
   private KafkaStreams start(String protocol, String guarantee) throws Exception {
+    return start(protocol, guarantee, Files.createTempDirectory(state, "instance"));
+  }
+
+  private KafkaStreams start(String protocol, String guarantee, Path directory) {
     var builder = new StreamsBuilder();
     builder.<String, String>stream(name)
         .flatMapValues(line -> List.of(line.split(" ")))
@@ -68,7 +72,7 @@ class StreamsTest extends Clients {
     config.put(StreamsConfig.BOOTSTRAP_SERVERS_CONFIG, SharedBroker.bootstrap());
     config.put(StreamsConfig.DEFAULT_KEY_SERDE_CLASS_CONFIG, Serdes.StringSerde.class);
     config.put(StreamsConfig.DEFAULT_VALUE_SERDE_CLASS_CONFIG, Serdes.StringSerde.class);
-    config.put(StreamsConfig.STATE_DIR_CONFIG, Files.createTempDirectory(state, "instance").toString());
+    config.put(StreamsConfig.STATE_DIR_CONFIG, directory.toString());
     config.put(StreamsConfig.COMMIT_INTERVAL_MS_CONFIG, 100);
     config.put(StreamsConfig.PROCESSING_GUARANTEE_CONFIG, guarantee);
     config.put(StreamsConfig.REPLICATION_FACTOR_CONFIG, 1);
@@ -164,6 +168,31 @@ class StreamsTest extends Clients {
     eventually(List.of(List.of(4, 0)), () -> tasks(second));
     write("to be or not to do");
     waitFor(Map.of("to", 4L, "be", 3L, "or", 2L, "not", 2L, "do", 1L));
+  }
+
+  @Test
+  void restartedInstancesGetTheTasksWhoseStateTheyHave() throws Exception {
+    var owners = new HashMap<String, Set<String>>();
+    var runs = 0L;
+    for (var order : List.of(List.of("a", "b"), List.of("b", "a"))) {
+      var instances = new HashMap<String, KafkaStreams>();
+      for (var id : order) {
+        instances.put(id, start("streams", StreamsConfig.AT_LEAST_ONCE, state.resolve(id)));
+        until("tasks of " + id, () -> tasks(instances.get(id)).equals(List.of(List.of(4 / instances.size(), 0))));
+      }
+      eventually(List.of(List.of(2, 0), List.of(2, 0)), () -> tasks(instances.get("a"), instances.get("b")));
+      write("a b c d e f");
+      runs++;
+      waitFor(Map.of("a", runs, "b", runs, "c", runs, "d", runs, "e", runs, "f", runs));
+      instances.forEach(
+          (id, instance) -> {
+            var active = instance.metadataForLocalThreads().iterator().next().activeTasks().stream();
+            var stateful = Set.copyOf(active.map(task -> task.taskId().toString()).filter(task -> task.startsWith("1_")).toList());
+            assertEquals(owners.computeIfAbsent(id, first -> stateful), stateful);
+          });
+      instances.values().parallelStream().forEach(StreamsTest::leave);
+      waitForGroup(GroupType.STREAMS, GroupState.EMPTY);
+    }
   }
 
   @Test
