@@ -158,6 +158,19 @@ groups:
         annotations:
           summary: "Consumer group {{ $labels.group }} has a growing lag of {{ $value }} records on {{ $labels.topic }}"
           description: "The group's consumers are too slow, too few, or not running."
+      - alert: ChronikQueueNearRetention
+        expr: max by (group, topic) (chronik_share_retention_used_ratio) >= 0.75
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Retention may delete records of {{ $labels.topic }} that share group {{ $labels.group }} has not completed"
+          description: "Raise the topic's retention, or add workers."
+      - alert: ChronikQueueDropsRecords
+        expr: sum by (group, topic, reason) (increase(chronik_share_records_dropped_total{reason!="rejected"}[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Share group {{ $labels.group }} has dropped records of {{ $labels.topic }}: {{ $labels.reason }}"
+          description: "`chronik group describe` shows the totals and what is wrong."
 
   - name: chronik-capacity
     rules:

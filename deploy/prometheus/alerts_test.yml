@@ -173,3 +173,14 @@ tests:
             exp_annotations:
               summary: "The certificate CN=a of a expires within two weeks"
               description: "Rotate the certificate by replacing its file. The node reloads it automatically."
+
+  - name: a queue nears its retention, and then drops records
+    interval: 1m
+    input_series:
+      - {series: 'chronik_share_retention_used_ratio{instance="a",group="g",topic="t"}', values: '0.5x5 0.8x20'}
+      - {series: 'chronik_share_records_dropped_total{instance="a",group="g",topic="t",reason="retention"}', values: '4x15 9x10'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: ChronikQueueNearRetention, exp_alerts: []}
+      - {eval_time: 12m, alertname: ChronikQueueDropsRecords, exp_alerts: []}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname=~"ChronikQueue.*",alertstate="firing"})', eval_time: 20m, exp_samples: [{labels: '{}', value: 2}]}

@@ -15,8 +15,7 @@ pub struct Base64Record {
     /// The headers in their order, including repeated names.
     pub headers: Vec<Base64Header>,
     /// The number of headers beyond the first 10,000, which are omitted.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub headers_omitted: Option<usize>,
+    pub headers_omitted: usize,
 }
 
 /// A record header, in Base64.
@@ -43,7 +42,7 @@ impl Base64Record {
         let headers = Vec::from_iter(
             headers.map(|(name, value)| Base64Header { name: encode(name), value: value.map(encode) }),
         );
-        let headers_omitted = header_count.checked_sub(headers.len()).filter(|count| *count > 0);
+        let headers_omitted = header_count.saturating_sub(headers.len());
         Self { key: key.map(encode), value: value.map(encode), headers, headers_omitted }
     }
 

@@ -90,23 +90,29 @@ impl Search {
     /// Handles another node's [`SearchHost::call`].
     pub fn handle_peer_call(self: &Arc<Self>, payload: &Bytes) -> BoxFuture<Result<Bytes, String>> {
         let request = match payload.split_first() {
-            Some((&VERSION, rest)) => postcard::from_bytes(rest).map_err(|error| error.to_string()),
+            Some((&VERSION, rest)) => postcard::take_from_bytes(rest)
+                .map(|(request, rest)| (request, postcard::from_bytes(rest).unwrap_or(false)))
+                .map_err(|error| error.to_string()),
             _ => Err("unsupported search request version".to_owned()),
         };
         let search = self.clone();
         Box::pin(async move {
-            let response = match request? {
-                SearchPeerRequest::Search(request) => {
-                    SearchPeerResponse::Search(search.search_here(request).await)
-                }
-                SearchPeerRequest::Records(request) => {
-                    SearchPeerResponse::Records(search.read_here(request).await)
-                }
+            let (request, with_base64) = request?;
+            let mut response = match request {
+                SearchPeerRequest::Search(request) => SearchPeerResponse::Search(
+                    search.search_here(ShardRequest { with_base64, ..request }).await,
+                ),
+                SearchPeerRequest::Records(request) => SearchPeerResponse::Records(
+                    search.read_here(RecordsRequest { with_base64, ..request }).await,
+                ),
                 SearchPeerRequest::Fields(topic) => SearchPeerResponse::Fields(search.fields_here(&topic)),
             };
-            let SearchPeerResponse::Search(Ok(found)) = &response else { return encode(&response) };
-            let codes = found.problems.iter().map(|problem| problem.kind.code().to_owned()).collect();
-            encode(&(&response, ResponseTrailer { format: FORMAT, codes }))
+            let exact =
+                Vec::from_iter(response.records_mut().into_iter().filter_map(|record| record.base64.take()));
+            let problems =
+                if let SearchPeerResponse::Search(Ok(found)) = &response { &found.problems[..] } else { &[] };
+            let codes = problems.iter().map(|problem| problem.kind.code().to_owned()).collect();
+            encode(&(&response, ResponseTrailer { format: FORMAT, codes }, exact))
         })
     }
 
@@ -360,13 +366,25 @@ impl Search {
         request: &SearchPeerRequest,
         timeout: Duration,
     ) -> Result<(SearchPeerResponse, Option<ResponseTrailer>), ShardError> {
-        let payload = encode(request).map_err(ShardError::Failed)?;
+        let with_base64 = match request {
+            SearchPeerRequest::Search(request) => request.with_base64,
+            SearchPeerRequest::Records(request) => request.with_base64,
+            SearchPeerRequest::Fields(_) => false,
+        };
+        let payload = encode(&(request, with_base64)).map_err(ShardError::Failed)?;
         let response = self.host.call(node, payload, timeout).await.map_err(ShardError::NotReady)?;
         match response.split_first() {
             Some((&VERSION, rest)) => {
-                let (response, rest) =
+                let (mut response, rest): (SearchPeerResponse, _) =
                     postcard::take_from_bytes(rest).map_err(|error| ShardError::Failed(error.to_string()))?;
-                Ok((response, postcard::from_bytes(rest).ok()))
+                let (trailer, rest) = postcard::take_from_bytes(rest).ok().unzip();
+                let exact: Vec<_> = postcard::from_bytes(rest.unwrap_or_default()).unwrap_or_default();
+                response
+                    .records_mut()
+                    .into_iter()
+                    .zip(exact)
+                    .for_each(|(record, exact)| record.base64 = Some(exact));
+                Ok((response, trailer))
             }
             _ => Err(ShardError::Failed("unsupported search response version".to_owned())),
         }

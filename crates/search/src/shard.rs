@@ -82,8 +82,9 @@ pub(crate) struct ShardRequest {
     pub(crate) now_ms: i64,
     /// Whether to return the records themselves.
     pub(crate) with_records: bool,
-    /// Whether they have their exact bytes. Version 0.2.0 ignores this.
-    #[serde(default)]
+    /// Whether they have their exact bytes. Between nodes, the flag and the bytes follow their messages, where version
+    /// 0.2.0 ignores them.
+    #[serde(skip)]
     pub(crate) with_base64: bool,
 }
 
@@ -98,7 +99,7 @@ pub(crate) struct RawRecord {
     #[serde(with = "crate::blob")]
     pub(crate) value: Option<Vec<u8>>,
     pub(crate) headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip)]
     pub(crate) base64: Option<Box<Base64Record>>,
     /// An upper bound on the number of JSON values in `value`, computed on first use.
     #[serde(skip)]
@@ -176,7 +177,7 @@ pub(crate) struct RecordsRequest {
     pub(crate) from: ReadStart,
     pub(crate) limit: usize,
     pub(crate) max_bytes: usize,
-    #[serde(default)]
+    #[serde(skip)]
     pub(crate) with_base64: bool,
 }
 
@@ -219,6 +220,16 @@ pub(crate) enum SearchPeerResponse {
     Search(Result<ShardResponse, ShardError>),
     Records(Result<ShardRecordsResponse, ShardError>),
     Fields(Result<Paths, ShardError>),
+}
+
+impl SearchPeerResponse {
+    pub(crate) fn records_mut(&mut self) -> Vec<&mut RawRecord> {
+        match self {
+            Self::Search(Ok(found)) => found.hits.iter_mut().map(|hit| &mut hit.record).collect(),
+            Self::Records(Ok(read)) => read.records.iter_mut().collect(),
+            _ => Vec::new(),
+        }
+    }
 }
 
 /// Why a node cannot serve a request.

@@ -231,7 +231,7 @@ def test_every_route_returns_exact_bytes(start):
     ]
     value = base64.b64encode(b'{ "n": 1.0 }\x80').decode()
     exact = [{"name": "Yg==", "value": "/w=="}, {"name": "YQ==", "value": None}, {"name": "Yg==", "value": ""}]
-    assert [one["base64"] for one in records] == [{"key": "aw==", "value": value, "headers": exact}] * 5
+    assert [one["base64"] for one in records] == [{"key": "aw==", "value": value, "headers": exact, "headers_omitted": 0}] * 5
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     with opener.open(f"http://{queue.cluster.bootstrap}/v1/topics/jobs/tail?from_start=true&base64=true") as events:
         assert value in next(line for line in events if line.startswith(b"data")).decode()

@@ -50,9 +50,10 @@ async fn every_node_finds_the_same() {
     assert_eq!(responses[0].0.len(), 23);
     assert_eq!(responses[0], responses[1]);
     for node in [&one, &two] {
-        assert_eq!(node.search.latest("logs", "k28", false).await.unwrap().record.timestamp, 1028);
+        let latest = node.search.latest("logs", "k28", true).await.unwrap().record;
+        assert_eq!((latest.timestamp, latest.base64.unwrap().key.as_deref()), (1028, Some("azI4")));
         let records =
-            node.search.records("logs", 1, ReadStart::Offset(4), 3, usize::MAX, false).await.unwrap();
+            node.search.records("logs", 1, ReadStart::Offset(4), 3, usize::MAX, true).await.unwrap();
         let offsets: Vec<i64> = records.records.iter().map(|record| record.offset).collect();
         assert_eq!((offsets, records.next_offset), (vec![4, 5, 6], 7));
     }

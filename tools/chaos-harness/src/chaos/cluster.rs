@@ -245,6 +245,9 @@ fn arguments(mode: Mode, number: usize, addresses: &[String]) -> Vec<String> {
         "10",
         "--checkpoint-interval-ms",
         "2000",
+        // A killed Streams instance keeps its tasks for a session.
+        "--group-streams-session-timeout-ms",
+        "6000",
         "--log-cleaner-backoff-ms",
         "500",
     ];
