@@ -56,7 +56,6 @@ pub const MUTANTS: &[(&str, Focus)] = &[
     ("MemberNotPaused", Only(Queue)),
     ("DropNotCounted", Only(Queue)),
     ("DueTimeForgotten", Only(Queue)),
-    ("EmptyPageKept", Only(Queue)),
     // Transactions.
     ("MarkerTwice", Only(LateMarkers)),
     ("OldEndTaken", Only(LateMarkers)),

@@ -96,13 +96,18 @@ impl Assignor {
     /// A pool names a position that is not in `members`.
     pub fn assign(self, members: &[AssignorMember], pools: &[TopicPool]) -> Vec<Vec<NumberedPartition>> {
         match self {
-            Assignor::Uniform => uniform(members, pools),
+            Assignor::Uniform => uniform(members, pools, vec![Vec::new(); members.len()]),
             Assignor::Range => range(members, pools),
         }
     }
 }
 
-fn uniform(members: &[AssignorMember], pools: &[TopicPool]) -> Vec<Vec<NumberedPartition>> {
+/// Adds the partitions of `pools` to an assignment.
+fn uniform(
+    members: &[AssignorMember],
+    pools: &[TopicPool],
+    mut assignment: Vec<Vec<NumberedPartition>>,
+) -> Vec<Vec<NumberedPartition>> {
     let mut owners = BTreeMap::new();
     for (position, member) in members.iter().enumerate().rev() {
         owners.extend(member.previous.iter().map(|partition| (*partition, position)));
@@ -118,8 +123,7 @@ fn uniform(members: &[AssignorMember], pools: &[TopicPool]) -> Vec<Vec<NumberedP
             candidates.collect()
         })
         .collect();
-    let quotas = quotas::balance(members.len(), pools, &candidates);
-    let mut assignment = vec![Vec::new(); members.len()];
+    let quotas = quotas::balance(assignment.iter().map(Vec::len).collect(), pools, &candidates);
     for (at, (pool, quotas)) in pools.iter().zip(quotas).enumerate() {
         let placed = place(&candidates[at], quotas, &pool.racks(members));
         for ((index, topic), seat) in partitions[at].iter().zip(placed) {

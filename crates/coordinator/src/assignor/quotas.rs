@@ -17,9 +17,12 @@ const SEARCH_STEPS_MAX: usize = 2_000_000;
 /// Partition counts by pool and seat.
 type Counts = Vec<Vec<usize>>;
 
-/// Returns the quotas by pool and seat.
-pub(super) fn balance(members: usize, pools: &[TopicPool], candidates: &[Vec<Candidate<'_>>]) -> Counts {
-    let mut loads = vec![0; members];
+/// Returns the quotas by pool and seat. `loads` has the number of other partitions of each member.
+pub(super) fn balance(
+    mut loads: Vec<usize>,
+    pools: &[TopicPool],
+    candidates: &[Vec<Candidate<'_>>],
+) -> Counts {
     let mut previous: Counts = pools.iter().map(|pool| vec![0; pool.members.len()]).collect();
     for (at, pool) in pools.iter().enumerate() {
         for seat in candidates[at].iter().filter_map(|candidate| candidate.owner) {

@@ -406,6 +406,7 @@ fn decode_profile(value: Bytes, group_type: GroupType) -> Option<MemberProfile> 
                 subscribed_topic_names,
             } = decode(value)?;
             consumer::ConsumerGroupMemberMetadataValue {
+                instance_id: None,
                 rack_id,
                 client_id,
                 client_host,

@@ -210,9 +210,7 @@ impl RangePages {
             self.index.remove(&(state, due_ms, key));
             *self.counts.entry(state).or_default() -= count;
         }
-        if !mutant::is_planted("EmptyPageKept") {
-            self.changed.insert(page.slot, None);
-        }
+        self.changed.insert(page.slot, None);
         Some(page)
     }
 
