@@ -76,12 +76,19 @@ pub async fn deliver(
     Ok(status.is_some())
 }
 
-/// Checks the syntax of a script before any record is acquired.
+/// Checks the syntax and the first command of a script, so that restarts after a typing error use up no deliveries.
 pub fn check(script: &str) -> anyhow::Result<()> {
     anyhow::ensure!(!script.trim().is_empty(), "--exec is empty, and would accept every record");
     let status =
         Command::new("sh").args(["-n", "-c", script]).status().context("--exec needs the program sh")?;
     anyhow::ensure!(status.success(), "--exec {script:?} is not a valid shell command");
+    let is_plain = |word: &&str| word.chars().all(|c| c.is_alphanumeric() || "/._-".contains(c));
+    if let Some(program) = script.split_whitespace().next().filter(is_plain) {
+        let test =
+            if program.contains('/') { r#"test -f "$0" && test -x "$0""# } else { r#"command -v -- "$0""# };
+        let found = Command::new("sh").args(["-c", test, program]).output()?;
+        anyhow::ensure!(found.status.success(), "the shell cannot find or execute {program} in --exec");
+    }
     Ok(())
 }
 

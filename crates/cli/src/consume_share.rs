@@ -42,15 +42,19 @@ pub async fn run(
     let mut reader = ShareReader::member(client, group, &args.topic).await?;
     let outcome = consume(args, &mut reader, group, schemas).await;
     let _ = tokio::time::timeout(LEAVE_TIMEOUT, reader.close()).await;
-    outcome
+    if outcome? {
+        output::note(&format!("no records are available; {}", idle_cause(client, group, &args.topic).await));
+    }
+    Ok(())
 }
 
+/// Returns whether it ended without finding any record.
 async fn consume(
     args: &ConsumeArgs,
     reader: &mut ShareReader,
     group: &str,
     schemas: &mut Option<SchemaReader>,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<bool> {
     let mut signals = StopSignals::install(false).context("failed to install signal handlers")?;
     let max = args.max.unwrap_or(u64::MAX);
     let (mut left, mut healthy_at, mut idle_since) = (max, Instant::now(), None);
@@ -59,7 +63,7 @@ async fn consume(
             i32::try_from(left).unwrap_or(i32::MAX).min(if args.exec.is_some() { 1 } else { FETCH_RECORDS });
         let fetched = tokio::select! {
             biased;
-            _ = signals.next() => return Ok(()),
+            _ = signals.next() => return Ok(false),
             fetched = reader.fetch(limit, IDLE_EXIT) => fetched,
         };
         let may_wait = healthy_at.elapsed() < args.cluster.timeout();
@@ -88,14 +92,26 @@ async fn consume(
             Ok(_) => healthy_at = Instant::now(),
         }
     }
-    if left == max && max > 0 {
-        output::note(&format!(
-            "no records are available; a new share group starts at the end of the topic, and `chronik group \
-             reset-offsets {group} --topic {} --to-earliest --execute` rewinds it",
-            args.topic
-        ));
+    Ok(left == max && max > 0)
+}
+
+/// Returns why a member got no records.
+async fn idle_cause(client: &Client, group: &str, topic: &str) -> String {
+    let queues = client.describe_group(group).await.map(|group| group.queues).unwrap_or_default();
+    match queues
+        .iter()
+        .find(|queue| queue.topic == topic)
+        .map(|queue| (queue.delayed, queue.in_flight, queue.ready))
+    {
+        None | Some((0, 0, 0)) => format!(
+            "a new share group starts at the end of the topic. To deliver all records, including completed ones, run \
+             `chronik group reset-offsets {group} --topic {topic} --to-earliest --execute`"
+        ),
+        Some((delayed, in_flight, ready)) => format!(
+            "{delayed} delayed, {in_flight} in flight, and {ready} ready for other members. A crashed member keeps its \
+             partitions for share.session.timeout.ms, and --follow waits"
+        ),
     }
-    Ok(())
 }
 
 /// Prints the acquired records. Accepts those that were written, and releases the others.

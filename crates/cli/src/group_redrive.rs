@@ -24,15 +24,16 @@ pub struct DeadLettersArgs {
 
 /// Arguments of `chronik group redrive`.
 #[derive(Args)]
+#[command(group = clap::ArgGroup::new("selection").args(["letters", "all"]).required(true))]
 pub struct RedriveArgs {
     /// The share group
     #[arg(value_parser = arg_parsers::group)]
     group: String,
     /// Ids from `chronik group dead-letters`, such as 0:17, or ranges such as 0:17-40
-    #[arg(value_name = "LETTER", value_delimiter = ',', required_unless_present = "all")]
+    #[arg(value_name = "LETTER", value_delimiter = ',')]
     letters: Vec<LetterRange>,
     /// Redrive all letters that are not redriven yet
-    #[arg(long, conflicts_with = "letters")]
+    #[arg(long)]
     all: bool,
 }
 
@@ -86,15 +87,19 @@ pub async fn redrive(is_json: bool, client: &Client, args: &RedriveArgs) -> anyh
     if is_json {
         output::json(&serde_json::json!({ "redriven": redriven, "failed": failed, "failures": failures }));
     } else {
-        failures.iter().for_each(|one| {
-            output::error(&format!("letter {}: {}", one.id, one.error.as_deref().unwrap_or_default()))
-        });
+        for alike in failures.chunk_by(|one, next| one.error == next.error) {
+            if let [DeadLetter { id, error: Some(error), .. }, others @ ..] = alike {
+                let more =
+                    if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+                output::error(&format!("letter {id}{more}: {error}"));
+            }
+        }
         output::line(&format!("{} redriven, {failed} failed", count(redriven as u64, "letter", "letters")));
         output::note(match (redriven, failed) {
             (0, 0) => {
                 "nothing to redrive: `chronik group dead-letters` lists the letters that are not redriven yet"
             }
-            (0, _) => "a failed letter can be redriven again",
+            (0, _) => "the failed letters stay listed",
             _ => {
                 "every group that reads these topics gets the records again, with the header __dlq.redrive.group"
             }

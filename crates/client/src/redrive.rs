@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use chronik_base::ErrorCode;
-use chronik_records::{BatchBuilder, BatchOptions};
+use chronik_records::{BatchBuilder, BatchOptions, Compression};
 use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::time::Instant;
@@ -43,6 +43,19 @@ fn refused(group: &str, code: ErrorCode, message: String) -> ClientError {
     ClientError::Refused { what: format!("group {group}"), code: code.code(), message: Some(message) }
 }
 
+/// Names the required permissions in an authorization error.
+fn with_permissions(mut error: ClientError) -> ClientError {
+    let is_denied = matches!(
+        error.code(),
+        Some(ErrorCode::GroupAuthorizationFailed | ErrorCode::TopicAuthorizationFailed)
+    );
+    if let (true, ClientError::Refused { message, .. }) = (is_denied, &mut error) {
+        *message = Some("a redrive needs Describe and DescribeConfigs on the group, Read on the group GROUP.redrive and on the \
+             dead-letter topic, and Write on the topic; see `chronik acl allow`".to_owned());
+    }
+    error
+}
+
 impl Client {
     /// Lists up to `limit` dead letters of a share group that are not redriven yet, and with `executes` redrives them.
     /// Without `selected` ranges, it covers the whole dead-letter topic.
@@ -57,7 +70,10 @@ impl Client {
         executes: bool,
     ) -> Result<RedriveStep, ClientError> {
         let until = Instant::now() + STEP_TIME;
-        let configs = self.configs(ConfigOwner::Group(group), Some(&[DEAD_LETTER_TOPIC])).await?;
+        let configs = self
+            .configs(ConfigOwner::Group(group), Some(&[DEAD_LETTER_TOPIC]))
+            .await
+            .map_err(with_permissions)?;
         let topic = configs
             .iter()
             .find_map(|config| config.value.as_deref())
@@ -66,17 +82,17 @@ impl Client {
                 refused(
                     group,
                     ErrorCode::InvalidConfig,
-                    format!("it has no dead-letter topic; the group config {DEAD_LETTER_TOPIC} names one"),
+                    format!("it does not exist, or has no dead-letter topic; the group config {DEAD_LETTER_TOPIC} names one"),
                 )
             })?;
-        let partitions = self.topic(topic, false).await?.partitions;
+        let partitions = self.topic(topic, false).await.map_err(with_permissions)?.partitions;
         let all = partitions.keys().map(|&partition| LetterRange { partition, first: 0, last: i64::MAX });
         let mut ranges = if selected.is_empty() { all.collect() } else { VecDeque::from(selected.to_vec()) };
         let keys = Vec::from_iter(BTreeSet::from_iter(
             ranges.iter().map(|range| (topic.to_owned(), range.partition)),
         ));
         let (starts, ends) = (self.offsets_at(&keys, EARLIEST).await?, self.offsets_at(&keys, LATEST).await?);
-        let mut finished = self.finished_letters(group, topic).await?;
+        let mut finished = self.finished_letters(group, topic).await.map_err(with_permissions)?;
         for range in &mut ranges {
             let (key, partition) = ((topic.to_owned(), range.partition), range.partition);
             let (start, end) = starts.get(&key).zip(ends.get(&key)).ok_or_else(|| {
@@ -93,12 +109,22 @@ impl Client {
                     ),
                 }
             })?;
+            if !selected.is_empty() && range.first >= *end {
+                return Err(refused(
+                    group,
+                    ErrorCode::OffsetOutOfRange,
+                    format!("{topic} has no letter {partition}:{}", range.first),
+                ));
+            }
             finished.entry(partition).or_default().add(0, *start);
             // A record that fails again gets a new letter, which is for the next redrive.
             range.last = range.last.min(end - 1);
         }
-        let sources =
-            if executes { self.group_positions(group, true).await?.committed } else { BTreeMap::new() };
+        let sources = if executes {
+            self.share_topics(group).await.map_err(with_permissions)?
+        } else {
+            BTreeMap::new()
+        };
         let step = RedriveStep { dead_letter_topic: topic.to_owned(), ..RedriveStep::default() };
         let mut redriver = Redriver { client: self, group, topic, sources, until, step };
         while let Some(range) = ranges.front_mut() {
@@ -110,7 +136,8 @@ impl Client {
             } else if room == 0 || Instant::now() >= until {
                 break;
             } else {
-                range.first = redriver.advance(*range, finished, room, executes).await?;
+                range.first =
+                    redriver.advance(*range, finished, room, executes).await.map_err(with_permissions)?;
             }
         }
         let remaining =
@@ -123,8 +150,9 @@ struct Redriver<'a> {
     client: &'a Client,
     group: &'a str,
     topic: &'a str,
-    /// The partitions that the group reads. Whoever can write a letter must not choose any other.
-    sources: BTreeMap<TopicPartition, i64>,
+    /// The topics that the group reads, each with its creation time if the brokers report it. A forged letter must not
+    /// reach any other.
+    sources: BTreeMap<String, Option<i64>>,
     until: Instant,
     step: RedriveStep,
 }
@@ -192,7 +220,7 @@ impl Redriver<'_> {
             let (batch, _) = found.split_at_mut(count);
             let next = batch.last().map_or(end, |last| last.offset + 1);
             let outcome = match finished.with(from, next) {
-                _ if !self.sources.contains_key(&target) => Err(refused(
+                _ if !self.sources.contains_key(&target.0) => Err(refused(
                     self.group,
                     ErrorCode::InvalidRequest,
                     format!("it does not read {}-{}, or you may not describe that topic", target.0, target.1),
@@ -200,7 +228,7 @@ impl Redriver<'_> {
                 None => Err(refused(
                     self.group,
                     ErrorCode::OffsetMetadataTooLarge,
-                    "too many scattered letters are redriven: redrive or delete the older ones first"
+                    "too many scattered letters are redriven: redrive the older ones first, or remove them with DeleteRecords"
                         .to_owned(),
                 )),
                 Some(more) => self.produce(&target, batch).await.map(|()| *finished = more),
@@ -236,18 +264,30 @@ impl Redriver<'_> {
         let invalid = |error: chronik_records::BuildError| {
             refused(self.group, ErrorCode::InvalidRecord, error.to_string())
         };
-        let mut batch = BatchBuilder::new(BatchOptions::default());
-        for FoundLetter { letter, job, .. } in letters {
-            let job = match job {
-                Some(job) => job,
-                None => &self.original(letter).await?,
-            };
-            job.append_to(&mut batch, self.group).map_err(invalid)?;
+        let mut outcome = Ok(());
+        for compression in [Compression::None, Compression::Zstd] {
+            let mut batch =
+                BatchBuilder::new(BatchOptions { encoding: compression.into(), ..BatchOptions::default() });
+            for FoundLetter { letter, job, .. } in letters {
+                let job = match job {
+                    Some(job) => job,
+                    None => &self.original(letter).await?,
+                };
+                job.append_to(&mut batch, self.group).map_err(invalid)?;
+            }
+            outcome = self
+                .client
+                .produce(topic, *partition, batch.finish().map_err(invalid)?, -1, STEP_TIME)
+                .await
+                .map(drop);
+            // A record may fit only compressed.
+            if letters.len() > 1
+                || !outcome.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::MessageTooLarge))
+            {
+                break;
+            }
         }
-        self.client
-            .produce(topic, *partition, batch.finish().map_err(invalid)?, -1, STEP_TIME)
-            .await
-            .map(drop)
+        outcome
     }
 
     /// Reads the record of a letter that has no copy.
@@ -258,9 +298,11 @@ impl Redriver<'_> {
         };
         while is_unread(&reader) && Instant::now() < self.until + STEP_TIME {
             let read = reader.poll(|_, record| {
-                // A record that is newer than the letter is from another topic of that name.
+                // A topic that is newer than the letter has other records.
+                let created_ms =
+                    self.sources.get(&letter.topic).copied().flatten().unwrap_or(record.timestamp);
                 job = JobCopy::of(record)
-                    .filter(|_| record.offset == letter.offset && record.timestamp <= letter.timestamp);
+                    .filter(|_| record.offset == letter.offset && created_ms <= letter.timestamp);
                 false
             });
             match read.await {
@@ -269,7 +311,7 @@ impl Redriver<'_> {
             };
         }
         job.ok_or_else(|| {
-            let message = "the letter has no copy (errors.deadletterqueue.copy.record.enable), and its record is deleted, unreadable, or newer than the letter";
+            let message = "the letter has no copy (errors.deadletterqueue.copy.record.enable), and its record is deleted or unreadable";
             refused(self.group, ErrorCode::OffsetOutOfRange, message.to_owned())
         })
     }

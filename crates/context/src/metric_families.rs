@@ -166,8 +166,8 @@ families! {
          retention (or DeleteRecords) or compaction";
     SHARE_INVALID_DUE_TIMES = counter "chronik_share_invalid_due_times" ["group", "topic"], "Records that were not delayed, because their due time is invalid";
     SHARE_OLDEST_AGE = gauge "chronik_share_oldest_record_age_seconds" ["group", "topic"], "Age of a share group's oldest incomplete record";
-    SHARE_RETENTION_USED = gauge "chronik_share_retention_used_ratio" ["group", "topic"], "How much of retention.ms or retention.bytes that record has used, or will have at its due \
-         time; from 1 on it can be deleted";
+    SHARE_RETENTION_USED = gauge "chronik_share_retention_used_ratio" ["group", "topic"], "How much of retention.ms or retention.bytes its incomplete records have used, or need until \
+         their due times, up to 10; from 1 on they can be deleted";
     SHARE_PARTITIONS_UNREPORTED = gauge "chronik_share_partitions_unreported" ["group", "topic"], "Partitions that the gauges of a share group lack, because their leaders did not respond in time";
     SHARE_DEAD_LETTERS = counter "chronik_share_dead_letters" ["outcome"], "Records for dead-letter topics: written, or dropped because the topic is missing or does not \
          allow them";

@@ -414,6 +414,10 @@ async fn acknowledge(
         }
     }
     match cause {
+        Some(cause) if delay_ms.is_some() && cause.code() == Some(ErrorCode::InvalidRequest) => {
+            Err(not_applied(cause, &failed, total)
+                .hint("after an upgrade, delay_ms needs `chronik cluster upgrade finalize`"))
+        }
         Some(cause) => Err(not_applied(cause, &failed, total)),
         None => {
             let lock_timeout_ms =

@@ -1,7 +1,6 @@
 """Queues lose no job when workers fail, and have retries, delays and redrive."""
 
 import base64
-import os
 import socket
 import subprocess
 import sys
@@ -125,7 +124,7 @@ def test_dropped_jobs_are_counted_logged_and_announced(start):
     for outcome in ["reject", "release", "release"]:
         queue.apply(outcome, queue.receive("limit=1"))
     queue.restart()
-    eventually("the warning", lambda: "the oldest needs 80% of retention.ms" in queue.warnings())
+    eventually("the warning", lambda: "need 80% of retention.ms" in queue.warnings())
     assert queue.metric("chronik_share_retention_used_ratio") == 0.8
     assert 8 * 3600 <= queue.metric("chronik_share_oldest_record_age_seconds") < 9 * 3600
     queue.cluster.run("topic", "empty", "jobs")
@@ -245,7 +244,8 @@ def test_exec_acknowledges_by_exit_code_and_a_pipe_warns(start):
     result = queue.cluster.attempt(*consume, "--max=4", "--exec", "echo $JOB_OFFSET; sh")
     assert (result.stdout.split(), queue.counts("ready", "rejected")) == (["0", "1", "2", "2"], [0, 1])
     queue.add("job")
-    assert "cannot find" in queue.cluster.fails(*consume, "--exec", os.devnull + "/missing")
+    for script in ["./missing"] * 5 + ["true; ./missing"]:
+        assert "cannot find" in queue.cluster.fails(*consume, "--exec", script)
     piped = queue.cluster.attempt(*consume, "--max=1")
     assert piped.stdout == "job\n" and "--exec" in piped.stderr
 
@@ -256,3 +256,48 @@ def test_a_setting_hides_the_telemetry_apis(start, enabled):
     script = f"import confluent_kafka as k; k.Producer({{'bootstrap.servers': '{cluster.bootstrap}', 'debug': 'feature'}}).list_topics()"
     log = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True, timeout=60).stderr
     assert ("(71) Versions" in log) == (enabled == "true")
+
+
+def test_the_first_receive_starts_the_partitions_of_all_leaders(start):
+    queue = Queue(start("cluster", nodes=3), "share.auto.offset.reset=earliest", partitions=3)
+    queue.cluster.run("group", "delete", "workers")
+    queue.add(*({"value": number, "partition": number % 3} for number in range(30)))
+    queue.apply("acknowledge", queue.receive("timeout=20000"))
+    # This route requests no counts, which would start them too.
+    plan = {"to": "earliest"}
+    until("all start offsets", lambda: len(queue.cluster.http("/v1/groups/workers/offsets", plan)["offsets"]) == 3)
+    until("the counts", lambda: queue.counts("ready") == [29])
+
+
+def test_a_letter_without_a_copy_finds_its_record_by_the_age_of_the_topic(start):
+    queue = Queue(start("cluster"), LETTERS, "share.auto.offset.reset=earliest")
+    queue.add(*[{"value": "job", "timestamp": now_ms() + 60_000}] * 2)
+    queue.apply("reject", queue.receive())
+    until("the letters", lambda: queue.counts("dead") == [2])
+    assert "0 failed" not in queue.page("/console/groups/workers/redrive", b"all=false")
+    assert "no letter 0:5" in queue.cluster.fails("group", "redrive", "workers", "0:5")
+    assert queue.cluster.run("group", "redrive", "workers", "0:1")["redriven"] == 1
+    queue.cluster.run("topic", "delete", "jobs")
+    queue.cluster.produce(queue.cluster.create("jobs"), [b"other"], timestamp=now_ms() - 60_000)
+    queue.receive()
+    assert "has no copy" in queue.cluster.fails("group", "redrive", "workers", "--all")
+
+
+def test_a_job_that_fits_only_compressed_is_copied_and_redriven(start):
+    queue, value = Queue(start("cluster"), LETTERS, COPIES), "x" * 3_000_000
+    queue.add("small")
+    queue.cluster.produce("jobs", [value.encode()], queue.cluster.producer(compression_type="zstd", message_max_bytes=4_000_000))
+    queue.apply("reject", queue.receive())
+    until("the letters", lambda: queue.counts("dead") == [2])
+    queue.cluster.run("topic", "empty", "jobs")
+    assert queue.cluster.run("group", "redrive", "workers", "--all")["redriven"] == 2
+    assert [len(one["value"]) for one in queue.receive()] == [5, len(value)]
+
+
+def test_long_delays_and_a_loop_of_letters_are_explained(start):
+    queue = Queue(start("cluster"), DUE, LETTERS)
+    queue.add(*({"value": "job", "headers": {"due": str(now_ms() + hours * HOUR_MS)}} for hours in [1, 720]))
+    queue.cluster.http("/v1/queues/workers/dlq.jobs/receive", {})
+    assert "shorter delays" in queue.warnings() and "its own dead-letter topic" in queue.warnings()
+    note = queue.cluster.attempt("consume", "jobs", "--share-group=workers", "--exec=cat").stderr
+    assert "2 delayed" in note and "reset-offsets" not in note

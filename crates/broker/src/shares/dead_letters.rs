@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_config::TopicConfig;
+use chronik_config::{CompressionType, TopicConfig};
 use chronik_coordinator::share_partition::{DeadLetterCause, DeliveryRange};
 use chronik_log::{ReadError, ReadRequest};
 use chronik_meta::Topic;
 use chronik_partitions::Replicas;
 use chronik_protocol::Str;
-use chronik_records::{BatchBuilder, BatchOptions, Batches, Record};
+use chronik_records::{BatchBuilder, BatchOptions, Batches, Compression, Record};
 
 use super::{LedSharePartition, ShareGroups};
 use crate::audit_topic::append_at_leader;
@@ -47,7 +47,11 @@ impl ShareGroups {
             let (last, is_written) = match self.dead_letter_topic(&name).await {
                 Ok(target) => {
                     match self
-                        .write_next(&led, &target, DeadLetters { range, cause, copies, needs_key: false })
+                        .write_next(
+                            &led,
+                            &target,
+                            DeadLetters { range, cause, copies, needs_key: false, may_compress: false },
+                        )
                         .await
                     {
                         Ok(last) => (last, true),
@@ -116,8 +120,12 @@ impl ShareGroups {
     ) -> Result<i64, String> {
         let groups = &self.groups;
         let config = TopicConfig::resolve(&target.configs, &groups.settings.now().settings);
-        let (max_bytes, letters) =
-            (config.max_message_bytes, DeadLetters { needs_key: config.cleanup_policy.compact, ..letters });
+        let may_compress =
+            matches!(config.compression_type, CompressionType::Producer | CompressionType::Zstd);
+        let (max_bytes, letters) = (
+            config.max_message_bytes,
+            DeadLetters { needs_key: config.cleanup_policy.compact, may_compress, ..letters },
+        );
         let limits = (usize::try_from(max_bytes).unwrap_or(0), groups.settings.fixed.max_decompressed_bytes);
         let (source, wall_ms) = (led.clone(), groups.node.wall_ms());
         let read = letters.read(&groups.replicas, led).await.map_err(|error| error.to_string())?;
@@ -154,6 +162,8 @@ struct DeadLetters {
     copies: bool,
     /// Whether the topic is compacted. A letter without a key then gets `TOPIC-PARTITION-OFFSET`.
     needs_key: bool,
+    /// Whether the topic keeps a batch in Zstandard.
+    may_compress: bool,
 }
 
 impl DeadLetters {
@@ -203,6 +213,24 @@ impl DeadLetters {
                     _ if !self.copies => Err(""),
                     None => Err(" The record was not copied: it is deleted or unreadable."),
                     Some(record) if own + record.encoded_size() > max_bytes => {
+                        if !builder.is_empty() {
+                            return Ok(false);
+                        }
+                        // It may fit alone and compressed.
+                        let compressed = || {
+                            let mut alone = BatchBuilder::new(BatchOptions {
+                                encoding: Compression::Zstd.into(),
+                                ..BatchOptions::default()
+                            });
+                            self.append(&mut alone, led, last, Ok(record), wall_ms).map(|()| alone)
+                        };
+                        if self.may_compress
+                            && own + record.encoded_size() <= max_decompressed
+                            && compressed()?.finish().is_ok_and(|batch| batch.len() <= max_bytes)
+                        {
+                            (builder, next) = (compressed()?, next + 1);
+                            return Ok(false);
+                        }
                         Err(" The record was not copied: it exceeds this topic's max.message.bytes.")
                     }
                     Some(record) => Ok(record),

@@ -66,9 +66,12 @@ async fn drive(
         ..ShareStateCall::default()
     };
     let state = ShareStateValue { leader_epoch: led.leader_epoch, ..ShareStateValue::default() };
-    let ShareStateResult { state, pages, mut is_full, .. } = shares
+    let ShareStateResult { state, pages, mut is_full, is_new_topic, .. } = shares
         .call_with_retries(led, &ShareStateCall { is_open: true, state, must_exist, ..call.clone() })
         .await?;
+    if is_new_topic {
+        shares.start_topic(led);
+    }
     // The view may be behind a config that was set through another node just before the first fetch.
     if state.end_offset < 0 {
         groups.metadata.is_up_to_date(|| groups.node.now_ms()).await;

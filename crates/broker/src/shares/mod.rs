@@ -88,7 +88,7 @@ impl ShareGroups {
     }
 
     /// Returns a share-partition that this node leads, and starts loading it if necessary. With `must_exist`, that
-    /// fails if the group has not read the partition.
+    /// fails if the group has no state for the topic.
     fn load(
         self: &Arc<Self>,
         group: &Arc<str>,

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::{ErrorCode, NodeId, Timestamp, Transport};
-use chronik_config::TopicConfig;
+use chronik_config::{ShareOffsetReset, TopicConfig};
 use chronik_context::node_calls::REPORT_QUEUES;
 use chronik_coordinator::ShareProgress;
 use chronik_log::ReadRequest;
@@ -31,6 +31,7 @@ pub(super) const LEADER_WAIT: Duration = Duration::from_secs(3);
 const SCAN_BYTES: usize = 256 << 10;
 /// How many reads may return only markers and aborted records, in the search for the oldest record.
 const OLDEST_READS_MAX: usize = 16;
+const PERCENT_MAX: f64 = 1_000.0;
 
 /// Reports, each with its group.
 pub(crate) type QueueReports = Vec<(Str, QueueReport)>;
@@ -40,6 +41,10 @@ pub(super) const DROP_REASONS: [&str; 4] = ["rejected", "delivery_limit", "reten
 
 pub(super) fn dropped(totals: &ShareTotals) -> [i64; 4] {
     [totals.rejected, totals.delivery_limit, totals.deleted, totals.compacted]
+}
+
+fn blank(topic: &str, partition_index: i32, position: i64) -> QueueReport {
+    QueueReport { topic_name: topic.into(), partition_index, position, ..QueueReport::default() }
 }
 
 fn set_totals(report: &mut QueueReport, totals: &ShareTotals) {
@@ -68,20 +73,43 @@ fn decode(payload: Bytes) -> Option<QueueReports> {
 }
 
 impl ShareGroups {
-    /// Returns the reports of the partitions that their groups have read, sorted.
+    /// Returns the reports of these partitions, sorted. It omits those that will start at their end.
     pub(crate) async fn reports(self: Arc<Self>, partitions: Vec<(Arc<str>, ShareProgress)>) -> QueueReports {
-        let (image, mut by_leader) = (self.groups.metadata.image(), BTreeMap::<NodeId, QueueReports>::new());
-        for (group, progress) in partitions.into_iter().filter(|(_, progress)| progress.start_offset >= 0) {
-            let leader =
-                image.partition(&progress.topic.name, progress.partition).map_or(-1, |state| state.leader);
-            let mut report = QueueReport {
-                topic_name: progress.topic.name.into(),
-                partition_index: progress.partition,
-                position: progress.start_offset + progress.completed,
-                ..QueueReport::default()
-            };
+        let starts_at_end = |group: &str| {
+            self.groups.view().config(group).share_auto_offset_reset == ShareOffsetReset::Latest
+        };
+        let known = partitions
+            .into_iter()
+            .filter(|(group, progress)| progress.start_offset >= 0 || !starts_at_end(group));
+        let stored = Vec::from_iter(known.map(|(group, progress)| {
+            let mut report =
+                blank(&progress.topic.name, progress.partition, progress.start_offset + progress.completed);
             set_totals(&mut report, &progress.totals);
-            by_leader.entry(leader).or_default().push((group.into(), report));
+            (group.into(), report)
+        }));
+        self.request_reports(stored).await
+    }
+
+    /// Makes the leaders of a topic's partitions choose their start offsets now. A worker may not fetch from all of them
+    /// soon, and a later start would skip the records until then.
+    pub(super) fn start_topic(self: &Arc<Self>, led: &LedSharePartition) {
+        let (image, name) = (self.groups.metadata.image(), &led.partition.topic);
+        let others = image
+            .topic(name)
+            .into_iter()
+            .flat_map(|topic| topic.partitions.iter())
+            .filter(|(index, _)| *index != led.partition.index);
+        let reports = others.map(|(index, _)| (led.group.clone().into(), blank(name, index, -1))).collect();
+        self.groups.runtime.spawn(self.clone().request_reports(reports));
+    }
+
+    async fn request_reports(self: Arc<Self>, stored: QueueReports) -> QueueReports {
+        let (image, mut by_leader) = (self.groups.metadata.image(), BTreeMap::<NodeId, QueueReports>::new());
+        for (group, mut report) in stored {
+            report.topic_created_ms = image.topic(&report.topic_name).map_or(0, |topic| topic.created);
+            let leader =
+                image.partition(&report.topic_name, report.partition_index).map_or(-1, |state| state.leader);
+            by_leader.entry(leader).or_default().push((group, report));
         }
         let mut calls = JoinSet::new();
         for (leader, stored) in by_leader {
@@ -148,7 +176,7 @@ impl ShareGroups {
         let partition = self.groups.replicas.topics().partition(&report.topic_name, report.partition_index);
         let partition =
             partition.filter(|partition| partition.is_leader()).ok_or(ErrorCode::NotLeaderOrFollower)?;
-        if report.position >= partition.latest()? {
+        if report.position >= 0 && report.position >= partition.latest()? {
             return Ok(());
         }
         let led = self.load(group, partition.key(), true)?;
@@ -173,13 +201,18 @@ impl ShareGroups {
                 true => Some("no new records are read, because the waiting ones fill the coordinator's memory: raise max.group.bytes.per.node".into()),
                 false => Some("no new records are read, because the partition has the maximum of waiting ones: add partitions, or use shorter delays".into()),
             });
-            (machine.start_offset(), machine.first_due_ms(), loaded.is_read_committed())
+            (machine.start_offset(), [machine.first_due_ms(), machine.last_due_ms()], loaded.is_read_committed())
         });
         let ((start, due_ms, is_committed), revision) = counted.ok_or(ErrorCode::None)?;
         led.stored(revision, started).await?;
         let start = start.max(partition.log_start());
-        if let Some(timestamp) = self.first_timestamp(&led, start, is_committed).await? {
-            self.add_retention(report, &partition, (start, timestamp, due_ms));
+        match self.first_timestamp(&led, start, is_committed).await {
+            Ok(Some(timestamp)) => self.add_retention(report, &partition, (start, timestamp), due_ms),
+            Ok(None) | Err(ErrorCode::OffsetOutOfRange) => {}
+            Err(error) => report.problems.push(
+                format!("its oldest record is unreadable ({}): see `chronik cluster status`", error.name())
+                    .into(),
+            ),
         }
         Ok(())
     }
@@ -273,7 +306,8 @@ impl ShareGroups {
         &self,
         report: &mut QueueReport,
         partition: &Partition,
-        (offset, timestamp, due_ms): (i64, Timestamp, Timestamp),
+        (offset, timestamp): (i64, Timestamp),
+        [due_ms, last_due_ms]: [Timestamp; 2],
     ) {
         let age_at = |time_ms: i64| if timestamp < 0 { 0 } else { time_ms.saturating_sub(timestamp).max(0) };
         report.oldest_age_ms = age_at(self.groups.node.wall_ms());
@@ -288,10 +322,14 @@ impl ShareGroups {
         });
         let bytes =
             remote_bytes + partition.local_log().estimated_bytes(local_start, partition.log_end()) as f64;
-        let percent =
-            |used: f64, limit: i64| if limit < 0 { 0 } else { (100.0 * used / limit.max(1) as f64) as i32 };
+        let percent = |used: f64, limit: i64| {
+            if limit < 0 { 0 } else { (100.0 * used / limit.max(1) as f64).min(PERCENT_MAX) as i32 }
+        };
         // A delayed record cannot leave before its due time.
-        let age_ms = report.oldest_age_ms.max(age_at(due_ms));
+        let age_ms = report
+            .oldest_age_ms
+            .max(age_at(due_ms))
+            .max(last_due_ms.saturating_sub(self.groups.node.wall_ms()));
         report.retention_percent =
             percent(age_ms as f64, config.retention_ms).max(percent(bytes, config.retention_bytes));
     }

@@ -75,6 +75,17 @@ impl Client {
         Ok(described)
     }
 
+    /// Returns the topics of a share group, each with its creation time if the brokers report it.
+    pub(crate) async fn share_topics(
+        &self,
+        group: &str,
+    ) -> Result<BTreeMap<String, Option<i64>>, ClientError> {
+        let described = self.share_offsets(group, true).await?;
+        let created =
+            described.queues.iter().map(|one| (one.topic_name.to_string(), Some(one.topic_created_ms)));
+        Ok(described.topics.iter().map(|topic| (topic.topic_name.to_string(), None)).chain(created).collect())
+    }
+
     /// Fetches the offsets of a group of any type. With `is_share`, a group that does not exist is a new share group.
     ///
     /// # Errors

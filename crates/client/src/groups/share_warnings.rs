@@ -37,6 +37,9 @@ impl Client {
         }
         let max_locks = value_of(&configs, MAX_LOCKS).and_then(|value| value.parse().ok());
         warnings.extend(max_locks.and_then(|max_locks| lock_limit(&group.queues, max_locks)));
+        if group.offsets.iter().any(|offset| Some(&*offset.topic) == value_of(&configs, DEAD_LETTER_TOPIC)) {
+            warnings.push("the group reads its own dead-letter topic, so a failed record returns forever; use another group".to_owned());
+        }
         warnings.extend(self.dead_letter_warning(&configs).await);
         Ok(warnings)
     }
@@ -103,8 +106,13 @@ fn lock_limit(queues: &[QueueCounts], max_locks: i64) -> Option<String> {
 fn queue_warnings(queue: &QueueCounts) -> Vec<String> {
     let (QueueCounts { topic, dropped, .. }, mut warnings) = (queue, Vec::new());
     if queue.retention_percent >= RETENTION_PERCENT_MAX {
-        warnings.push(format!("retention may delete incomplete records of {topic}: the oldest needs {}% of retention.ms or retention.bytes; \
-             raise them, or add workers", queue.retention_percent));
+        let remedy = match (queue.ready, queue.delayed) {
+            (_, 0) => "add workers",
+            (0, _) => "use shorter delays",
+            _ => "add workers or use shorter delays",
+        };
+        warnings.push(format!("retention may delete incomplete records of {topic}: they need {}% of retention.ms or retention.bytes; \
+             raise those, or {remedy}", queue.retention_percent));
     }
     let reasons = [
         (dropped.rejected, "rejected"),

@@ -63,7 +63,7 @@ pub(super) async fn redrive(
     form: Form,
 ) -> Result<ConsolePage, PageError> {
     let letters = selected(&form)?;
-    if letters.is_empty() && form.text("all").is_none() {
+    if letters.is_empty() && form.text("all") != Some("true") {
         return page(
             &requester,
             &group,

@@ -25,6 +25,9 @@ pub(super) const UNIT_BYTES: usize = 256;
 /// A member that waits for the assignor or for other members sends heartbeats this many times as often.
 const WAITING_SPEEDUP: i32 = 10;
 
+/// A partition, and the slot of a page in its state.
+type PageKey = ((TopicId, i32), i32);
+
 /// A consumer, share or Streams group.
 #[derive(Debug)]
 pub(crate) struct ModernGroup {
@@ -56,8 +59,8 @@ pub(crate) struct ModernGroup {
     pub(super) regexes: BTreeMap<Arc<str>, ResolvedRegex>,
     pub(super) streams: Option<Box<StreamsState>>,
     pub(crate) share_states: BTreeMap<(TopicId, i32), ShareStateValue>,
-    /// Their pages, by slot.
-    pub(super) share_pages: BTreeMap<((TopicId, i32), i32), Box<[u8]>>,
+    /// Their pages.
+    pub(super) share_pages: BTreeMap<PageKey, Box<[u8]>>,
     /// The records that changed since the group last passed them on for writing.
     pub(crate) changed: BTreeSet<RecordPart>,
     /// The number of units in the target assignment.

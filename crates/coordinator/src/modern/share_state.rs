@@ -41,6 +41,8 @@ impl GroupCoordinator {
         let (group, ctx) = self.modern_group(id, GroupType::Share, call.is_open && !call.must_exist)?;
         let mut result = ShareStateResult::default();
         if call.is_open {
+            let mut states = group.share_states.range((call.topic_id, 0)..=(call.topic_id, i32::MAX));
+            result.is_new_topic = states.all(|(_, state)| state.state_epoch == 0);
             (result.state, result.pages) = group.open_share_state(ctx, call)?;
         } else {
             group.write_share_state(call)?;
@@ -145,11 +147,7 @@ impl ModernGroup {
         call: &ShareStateCall,
     ) -> Result<(ShareStateValue, Vec<SharePage>), GroupError> {
         let key = (call.topic_id, call.partition);
-        let is_read = self
-            .share_states
-            .get(&key)
-            .map_or(self.share_state_count(key.0) > 0, |state| state.end_offset >= 0);
-        if call.must_exist && !is_read {
+        if call.must_exist && self.share_state_count(key.0) == 0 {
             return Err(ErrorCode::FencedStateEpoch.into());
         }
         let mut state = self.share_state(ctx, key)?;

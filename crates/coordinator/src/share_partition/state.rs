@@ -189,6 +189,11 @@ impl SharePartition {
         self.stored.oldest().first().map_or(0, |range| range.due_ms)
     }
 
+    /// Returns the latest due time, or 0.
+    pub fn last_due_ms(&self) -> Timestamp {
+        self.stored.iter().map(|range| range.due_ms).max().unwrap_or(0)
+    }
+
     /// Returns the number of records that a member holds, and whether any is a last delivery.
     pub fn held_by(&self, member: &str) -> (i64, bool) {
         let held = self.select(0, i64::MAX, |state| is_held_by(state, member));

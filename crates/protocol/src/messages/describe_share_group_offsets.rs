@@ -207,7 +207,7 @@ impl Decode for DescribeShareGroupOffsetsResponseGroup {
             match tag {
                 10000 => {
                     out.queues =
-                        r.array(flexible, 76, "DescribeShareGroupOffsetsResponseGroup.queues", |r| {
+                        r.array(flexible, 84, "DescribeShareGroupOffsetsResponseGroup.queues", |r| {
                             QueueReport::decode(r, version)
                         })?
                 }
@@ -350,7 +350,9 @@ pub struct QueueReport {
     pub topic_name: Str,
     /// The partition's index.
     pub partition_index: i32,
-    /// The start offset, plus the complete offsets above it.
+    /// When the topic was created, or 0.
+    pub topic_created_ms: i64,
+    /// The start offset, plus the complete offsets above it; -1 before the first fetch.
     pub position: i64,
     /// Whether the partition's leader has responded. Otherwise only the totals are set.
     pub is_current: bool,
@@ -382,6 +384,7 @@ impl Decode for QueueReport {
         let out = Self {
             topic_name: r.string(flexible, "QueueReport.topic_name")?,
             partition_index: r.i32("QueueReport.partition_index")?,
+            topic_created_ms: r.i64("QueueReport.topic_created_ms")?,
             position: r.i64("QueueReport.position")?,
             is_current: r.bool("QueueReport.is_current")?,
             ready: r.i64("QueueReport.ready")?,
@@ -406,6 +409,7 @@ impl Encode for QueueReport {
         let flexible = true;
         w.string(flexible, &self.topic_name);
         w.i32(self.partition_index);
+        w.i64(self.topic_created_ms);
         w.i64(self.position);
         w.bool(self.is_current);
         w.i64(self.ready);

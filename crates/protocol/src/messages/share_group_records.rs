@@ -442,7 +442,7 @@ pub struct ShareStateCall {
     pub state: ShareStateValue,
     /// The pages that have changed since the previous sequence number.
     pub pages: Vec<SharePage>,
-    /// Whether to open the state only if the group has read the partition.
+    /// Whether to open the state only if the group has one for the topic.
     pub must_exist: bool,
 }
 
@@ -516,6 +516,8 @@ pub struct ShareStateResult {
     pub pages: Vec<SharePage>,
     /// Whether the coordinator has no memory for more pages of the group.
     pub is_full: bool,
+    /// Whether this was the first time that any partition of the topic was opened.
+    pub is_new_topic: bool,
 }
 
 impl Decode for ShareStateResult {
@@ -527,6 +529,7 @@ impl Decode for ShareStateResult {
             state: ShareStateValue::decode(r, version)?,
             pages: Vec::new(),
             is_full: false,
+            is_new_topic: false,
         };
         r.tagged(flexible, "ShareStateResult", |r, tag| {
             match tag {
@@ -535,6 +538,7 @@ impl Decode for ShareStateResult {
                         r.array(flexible, 5, "ShareStateResult.pages", |r| SharePage::decode(r, version))?
                 }
                 1 => out.is_full = r.bool("ShareStateResult.is_full")?,
+                2 => out.is_new_topic = r.bool("ShareStateResult.is_new_topic")?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -554,7 +558,8 @@ impl Encode for ShareStateResult {
         self.state.encode(w, version);
         let has_pages = !self.pages.is_empty();
         let has_is_full = self.is_full;
-        w.uvarint(u32::from(has_pages) + u32::from(has_is_full));
+        let has_is_new_topic = self.is_new_topic;
+        w.uvarint(u32::from(has_pages) + u32::from(has_is_full) + u32::from(has_is_new_topic));
         if has_pages {
             w.tagged(0, |w| {
                 w.length(flexible, Some(self.pages.len()));
@@ -566,6 +571,11 @@ impl Encode for ShareStateResult {
         if has_is_full {
             w.tagged(1, |w| {
                 w.bool(self.is_full);
+            });
+        }
+        if has_is_new_topic {
+            w.tagged(2, |w| {
+                w.bool(self.is_new_topic);
             });
         }
     }

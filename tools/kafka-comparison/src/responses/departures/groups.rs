@@ -163,6 +163,17 @@ pub(super) static DIVERGING: &[Departure] = &[
 
 pub(super) static DEPARTURES: &[Departure] = &[
     Departure {
+        what: "Backoff and due times",
+        why: "Kafka has none",
+        rules: &[Rule {
+            apis: &[ApiKey::DescribeConfigs],
+            paths: &["results.configs[\"share.retry.*", "results.configs[\"share.delay.*"],
+            kafka: &["no entry"],
+            chronik: &["an entry"],
+            when: |_| true,
+        }],
+    },
+    Departure {
         what: "Member that waits for partitions or tasks",
         why: "Kafka returns the full interval, so each step of a rebalance takes that long",
         rules: &[Rule {

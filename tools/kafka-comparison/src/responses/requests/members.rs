@@ -32,7 +32,7 @@ const SETTINGS: &[(&str, &str)] = &[
     ("share.heartbeat.interval.ms", "7000"),
     ("share.session.timeout.ms", "44999"),
     ("share.record.lock.duration.ms", "20000"),
-    ("share.record.lock.duration.ms", "60001"),
+    ("share.record.lock.duration.ms", "3600001"),
     ("share.delivery.count.limit", "2"),
     ("share.delivery.count.limit", "11"),
     ("share.partition.max.record.locks", "99"),
