@@ -24,7 +24,6 @@ pub(crate) enum DirectoryOrigin {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DirectoryPlace {
     cluster: String,
-
     /// The directory's creation time, which a copy of its files does not preserve.
     created_ns: Option<u128>,
     path: String,

@@ -121,8 +121,10 @@ impl OwnershipCheck<'_> {
             None => self.check_contents().await?,
             Some(point) => Some(point.clone()),
         };
+        // A bucket that is younger than its latest point is itself a copy, which no cluster has used yet.
+        let is_unused = latest.as_ref().is_some_and(|point| store.created_ms > Some(point.time_ms));
         match origin {
-            _ if mutant::is_planted("CopyOwnsBucket") => {}
+            _ if is_unused || mutant::is_planted("CopyOwnsBucket") => {}
             DirectoryOrigin::Copy => return Err(IS_COPY.to_owned()),
             DirectoryOrigin::Unrecorded(created_ms) => {
                 let is_copy =

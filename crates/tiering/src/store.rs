@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use chronik_base::sync::Mutex;
-use chronik_base::{Uuid, mutant, random};
+use chronik_base::{Timestamp, Uuid, mutant, random};
 use chronik_context::{Metadata, Node, NodeSettings};
 use chronik_meta::Lineage;
 use chronik_remote::{DiskCache, RecoveryPoint, RemoteError, RemoteReader};
@@ -37,6 +37,8 @@ pub struct TieredStore {
     pub(crate) needs_check: Notify,
     /// The recovery point of the quorum that `chronik cluster recover` has replaced.
     pub(crate) recovered_point: Option<u64>,
+    /// When the directory of a `file://` bucket was created.
+    pub(crate) created_ms: Option<Timestamp>,
     recorded_place: Mutex<DirectoryPlace>,
     place: DirectoryPlace,
 }
@@ -55,6 +57,10 @@ impl TieredStore {
         let Some(url) = config.remote_storage_url.clone() else { return Ok(None) };
         let is_read_replica = config.remote_storage_follow.is_some();
         let (recorded_place, place) = DirectoryPlace::read(node);
+        let created_ms = url
+            .strip_prefix("file://")
+            .and_then(|path| node.host.disk().created_ns(path.as_ref()))
+            .and_then(|ns| (ns / 1_000_000).try_into().ok());
         let options = StoreOptions {
             url,
             endpoint: config.remote_storage_endpoint.clone(),
@@ -87,6 +93,7 @@ impl TieredStore {
             problem: Mutex::default(),
             needs_check: Notify::new(),
             recovered_point,
+            created_ms,
             recorded_place: Mutex::new(recorded_place),
             place,
         };

@@ -285,6 +285,24 @@ def test_a_copy_is_detected_with(kind, start, bucket_path, tmp_path):
     start("original", ONLY_ON_SYNC).run("storage", "sync")
 
 
+@pytest.mark.parametrize("has_place", [True, False])
+def test_only_the_first_copy_owns_a_copied_bucket(has_place, start, bucket_path, tmp_path):
+    original = start("original", ONLY_ON_SYNC)
+    original.produce(original.create("events", **TIERED), numbered(0, 30))
+    original.run("storage", "sync")
+    original.stop(1)
+    if not has_place:
+        (tmp_path / "original/1/storage-owner.json").unlink()
+    shutil.copytree(tmp_path / "original", tmp_path / "copy")
+    time.sleep(0.05)  # creation times are coarse
+    url = f"file://{shutil.copytree(bucket_path, tmp_path / 'copied-bucket')}"
+    copy = start("copy", ONLY_ON_SYNC, url=url)
+    copy.run("storage", "sync")
+    assert copy.values("events") == numbered(0, 30)
+    shutil.copytree(tmp_path / "copy", tmp_path / "second")
+    assert "storage claim" in start("second", ONLY_ON_SYNC, url=url).fails("storage", "sync")
+
+
 def test_an_original_keeps_its_records_after_a_clone_has_taken_its_place(start, tmp_path):
     original = start("original", ONLY_ON_SYNC)
     original.produce(original.create("events", local_retention_ms=1, **TIERED), numbered(0, 30))
