@@ -45,8 +45,33 @@ fn number(lines: &[Line], field: &str) -> Option<i64> {
     lines.iter().find(|line| line.field == field)?.value.parse().ok()
 }
 
+/// Returns the number of records that a ShareFetch response has acquired.
+fn acquired(exchange: &Exchange) -> i64 {
+    let term = |line: &Line| match (line.field.as_str(), line.value.parse::<i64>()) {
+        ("first_offset", Ok(first)) => -first,
+        ("last_offset", Ok(last)) => last + 1,
+        _ => 0,
+    };
+    exchange.response.iter().map(term).sum()
+}
+
 /// The departures after which the servers' groups differ, so that the history ends.
 pub(super) static DIVERGING: &[Departure] = &[
+    Departure {
+        what: "Redeliveries",
+        why: "Kafka throttles only the later ones, within one node",
+        rules: &[Rule {
+            apis: &[ApiKey::ShareFetch],
+            paths: &["responses.partitions*"],
+            kafka: &[ANYTHING],
+            chronik: &[ANYTHING],
+            when: |context| {
+                let is_again = |line: &Line| line.field == "delivery_count" && line.value != "1";
+                context.kafka.response.iter().any(is_again)
+                    && acquired(context.chronik) < acquired(context.kafka)
+            },
+        }],
+    },
     Departure {
         what: "Streams member that must give up further tasks after a revocation",
         why: "Kafka raises its epoch by one",
