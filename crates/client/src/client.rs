@@ -389,6 +389,22 @@ impl Client {
         self.coordinator_of(GROUP, group).await
     }
 
+    /// Repeats an attempt until the request timeout while it fails transiently, as at a coordinator that is starting.
+    pub(crate) async fn retry_transient<T, F: Future<Output = Result<T, ClientError>>>(
+        &self,
+        attempt: impl Fn() -> F,
+    ) -> Result<T, ClientError> {
+        let mut backoff = RetryBackoff::new(self.shared.options.request_timeout);
+        loop {
+            let result = attempt().await;
+            let is_transient =
+                matches!(&result, Err(ClientError::Refused { code, .. }) if is_retriable(*code));
+            if !is_transient || !backoff.pause().await {
+                return result;
+            }
+        }
+    }
+
     async fn coordinator_of(&self, key_type: i8, name: &str) -> Result<NodeId, ClientError> {
         let mut backoff = RetryBackoff::new(self.shared.options.request_timeout);
         loop {

@@ -23,6 +23,10 @@ type Described = Result<GroupDescription, ClientError>;
 impl Client {
     /// Describes the members of a group of any type.
     pub(super) async fn members_of(&self, group: &str) -> Described {
+        self.retry_transient(|| self.members_of_any_type(group)).await
+    }
+
+    async fn members_of_any_type(&self, group: &str) -> Described {
         let coordinator = To::Broker(self.coordinator(group).await?);
         let classic = self.members_as(GroupType::Classic, coordinator, group).await;
         // Before version 6, DescribeGroups reports a missing group as dead.
@@ -40,7 +44,7 @@ impl Client {
 
     /// Returns whether the group exists and is a share group.
     pub(super) async fn is_share_group(&self, group: &str) -> Result<bool, ClientError> {
-        match self.members_as(GroupType::Share, To::Group(group), group).await {
+        match self.retry_transient(|| self.members_as(GroupType::Share, To::Group(group), group)).await {
             Err(error) if is_of_other_type(&error) => Ok(false),
             // The group exists, and reads a topic that the principal may not describe.
             Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => Ok(true),

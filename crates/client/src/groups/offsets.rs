@@ -133,10 +133,14 @@ impl Client {
             }
         }
         let request = AlterShareGroupOffsetsRequest { group_id: Str::from(group), topics };
-        let response = self.send(To::Group(group), &request).await?;
-        ClientError::check(response.error_code, response.error_message.as_deref(), || {
-            format!("group {group}")
-        })?;
+        let alter = || async {
+            let response = self.send(To::Group(group), &request).await?;
+            ClientError::check(response.error_code, response.error_message.as_deref(), || {
+                format!("group {group}")
+            })?;
+            Ok(response)
+        };
+        let response = self.retry_transient(alter).await?;
         let mut rejections = Vec::new();
         for topic in &response.responses {
             for one in &topic.partitions {

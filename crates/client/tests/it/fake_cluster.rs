@@ -9,6 +9,7 @@ use chronik_base::{Chunk, ErrorCode};
 use chronik_client::{
     Client, ClientError, ClientOptions, EARLIEST, LATEST, ReadOptions, To, partition_for_key,
 };
+use chronik_protocol::messages::alter_share_group_offsets::AlterShareGroupOffsetsResponse;
 use chronik_protocol::messages::api_versions::{ApiVersion, ApiVersionsResponse};
 use chronik_protocol::messages::create_topics::CreateTopicsRequest;
 use chronik_protocol::messages::fetch::{FetchRequest, FetchResponse, FetchableTopicResponse, PartitionData};
@@ -26,6 +27,7 @@ use chronik_protocol::messages::metadata::{
 use chronik_protocol::messages::produce::{
     PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceResponse,
 };
+use chronik_protocol::messages::share_group_describe::ShareGroupDescribeResponse;
 use chronik_protocol::{ApiKey, Decode, Encode, Reader, RequestHeader, Str, response_frame};
 use chronik_records::{BatchBuilder, BatchOptions, set_position};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -37,7 +39,7 @@ struct FakeBroker {
     port: u16,
     /// The batches of the only partition, each with its end offset.
     log: Vec<(i64, Bytes)>,
-    /// Error codes for the next Produce responses.
+    /// Error codes for the next Produce and share group responses.
     rejections: Vec<ErrorCode>,
     /// Error codes for the next FindCoordinator responses.
     lost_coordinator: Vec<ErrorCode>,
@@ -107,7 +109,7 @@ fn reply(frame: Bytes, state: &mut FakeBroker) -> Vec<Chunk> {
     match key {
         ApiKey::ApiVersions => {
             let version = if state.old { 0 } else { version };
-            let keys = [(0, 12), (1, 12), (2, 11), (3, 13), (10, 5), (12, 4), (18, 4)];
+            let keys = [(0, 12), (1, 12), (2, 11), (3, 13), (10, 5), (12, 4), (18, 4), (77, 1), (91, 0)];
             let api_keys = keys
                 .map(|(api_key, max_version)| ApiVersion { api_key, min_version: 0, max_version })
                 .to_vec();
@@ -168,6 +170,17 @@ fn reply(frame: Bytes, state: &mut FakeBroker) -> Vec<Chunk> {
                 ..Default::default()
             };
             let response = ProduceResponse { responses: vec![topic], ..Default::default() };
+            frame(version, &|w| response.encode(w, version))
+        }
+        ApiKey::ShareGroupDescribe => {
+            let mut response = ShareGroupDescribeResponse::default();
+            response.groups.resize_with(1, Default::default);
+            response.groups[0].error_code = state.rejections.pop().map_or(0, ErrorCode::code);
+            frame(version, &|w| response.encode(w, version))
+        }
+        ApiKey::AlterShareGroupOffsets => {
+            let error_code = state.rejections.pop().map_or(0, ErrorCode::code);
+            let response = AlterShareGroupOffsetsResponse { error_code, ..Default::default() };
             frame(version, &|w| response.encode(w, version))
         }
         ApiKey::Fetch => {
@@ -309,6 +322,17 @@ async fn the_coordinator_is_waited_for() {
     let client = Client::connect(options).await.unwrap();
     let request = HeartbeatRequest { group_id: Str::from("g"), ..Default::default() };
     assert_eq!(client.send(To::Group("g"), &request).await.unwrap().error_code, 25);
+}
+
+#[tokio::test]
+async fn an_offset_reset_waits_for_a_starting_coordinator() {
+    let rejections =
+        vec![ErrorCode::NotCoordinator, ErrorCode::GroupIdNotFound, ErrorCode::CoordinatorNotAvailable];
+    let (broker, options) = start(FakeBroker { rejections, ..FakeBroker::default() }).await;
+    let client = Client::connect(options).await.unwrap();
+    let positions = client.group_positions("g", true).await.unwrap();
+    client.reset_offsets(&positions, &[]).await.unwrap();
+    assert!(broker.lock().unwrap().rejections.is_empty());
 }
 
 #[tokio::test]
