@@ -267,6 +267,7 @@ async fn receive(
             let more = limit.min(fitting).saturating_sub(count);
             // A second fetch would exceed the size that a redelivery's response may have.
             if more > 0 && outcome.is_ok() && !delivery.has_redelivery {
+                // The casts are exact: `count + more` is at most `limit`.
                 let acquired = reader.fetch_more(count as i32, more as i32).await;
                 // The next receive reports an unreadable batch.
                 let _ = delivery.add(&mut reader, &acquired, limit).await;
