@@ -99,7 +99,7 @@ fn earliest(args: &ConsumeArgs) -> Result<bool> {
     let mut all = ScenarioResult::default();
     for (name, cold) in passes {
         if *cold {
-            drop_page_cache()?;
+            drop_page_cache("--cache cold")?;
         }
         if interrupt::requested() {
             break;
@@ -224,12 +224,14 @@ fn finish(
     Ok(stream)
 }
 
-fn drop_page_cache() -> Result<()> {
+/// Empties the page cache of this machine. `option` is named in errors.
+pub fn drop_page_cache(option: &str) -> Result<()> {
     const CONTROL: &str = "/proc/sys/vm/drop_caches";
     // Only clean pages are dropped; writing the dirty ones out first makes the whole log cold.
-    let synced = std::process::Command::new("sync").status().context("running sync for --cache cold")?;
+    let synced =
+        std::process::Command::new("sync").status().with_context(|| format!("running sync for {option}"))?;
     if !synced.success() {
         bail!("sync ended with {synced}");
     }
-    std::fs::write(CONTROL, "1").with_context(|| format!("writing {CONTROL} for --cache cold (needs root)"))
+    std::fs::write(CONTROL, "1").with_context(|| format!("writing {CONTROL} for {option} (needs root)"))
 }

@@ -4,43 +4,42 @@
 
 mod batches;
 mod connection;
+mod device;
 mod disk;
 mod fetch;
 mod interval;
+mod load;
+mod phases;
 mod produce;
 mod report;
+mod schedule;
+mod tail;
 mod topic;
 
 use crate::args::{Acks, Compression, Target};
-use crate::histogram::Latencies;
 use crate::procfs::Watch;
 use crate::units::{Bytes, Span};
 use crate::{interrupt, print, server, session};
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use batches::EventBatches;
 use chronik_client::{Client, ClientError, ClientOptions};
 use clap::Args;
 use connection::Connector;
-use interval::Interval;
-use parking_lot::Mutex;
-use report::{ReplayKind, ReplayOutput, ReplayResult, SinglePassResult};
+use device::DeviceCounters;
+use phases::Replay;
+use report::{ReplayOutput, ReplayResult};
 use serde::Serialize;
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
-use tokio::task::JoinSet;
+use std::time::Duration;
 
 /// How long the broker may go without responding.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// How often a running load checks for Ctrl-C and for a silent broker.
-const TICK: Duration = Duration::from_millis(100);
-/// With `--once`, how long the servers' usage still counts after a phase, because they may defer work.
-const DEFERRED_WORK: Duration = Duration::from_millis(500);
 const BATCH_SIZE_MIN: Bytes = Bytes(512);
 const BATCH_SIZE_MAX: Bytes = Bytes(16 << 20);
 const FETCH_SIZE_MAX: Bytes = Bytes(64 << 30);
+const REQUEST_SIZE_MAX: Bytes = Bytes(64 << 20);
+const RATE_MAX: Bytes = Bytes(16 << 30);
 
 /// Arguments of `replay`.
 #[derive(Args, Serialize, Clone)]
@@ -51,7 +50,7 @@ pub struct ReplayArgs {
     #[command(flatten)]
     #[serde(flatten)]
     target: Target,
-    /// Size of a batch before compression, from 512 bytes to 16MiB. Each request has one batch.
+    /// Size of a batch before compression, from 512 bytes to 16MiB.
     #[arg(long, default_value = "16KiB", value_name = "SIZE")]
     batch_size: Bytes,
     /// Compression codec.
@@ -66,6 +65,36 @@ pub struct ReplayArgs {
     /// Produce requests in flight per connection.
     #[arg(long, default_value_t = 16, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     max_in_flight: u32,
+    /// Batches in a request, each for another random partition of the leader, as from a producer with keys.
+    #[arg(long, default_value_t = 1, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    partitions_per_request: u32,
+    /// Produces this much per second before compression, such as 30MB. Latency starts at the scheduled send time.
+    #[arg(long, value_name = "SIZE", conflicts_with = "fetch")]
+    rate: Option<Bytes>,
+    /// Consumer groups that follow the producers and commit their offsets.
+    #[arg(long, default_value_t = 0, conflicts_with = "fetch", value_parser = clap::value_parser!(u32).range(0..=1_000))]
+    groups: u32,
+    /// Connections to each partition leader, for each group and for the backlog. At most one per partition is used.
+    #[arg(long, default_value_t = 1, conflicts_with = "fetch", value_parser = clap::value_parser!(u32).range(1..=1_000))]
+    consumers: u32,
+    /// How often each consumer of a group commits.
+    #[arg(long, default_value = "1s", value_name = "DURATION", requires = "groups")]
+    commit_interval: Span,
+    /// Produces this much first, and reads it beside the producers. The measurement ends early once it is drained.
+    #[arg(long, value_name = "SIZE", conflicts_with = "fetch")]
+    backlog: Option<Bytes>,
+    /// Produces the backlog with one batch of this size per request (default: the requests of the load).
+    #[arg(long, value_name = "SIZE", requires = "backlog")]
+    backlog_batch_size: Option<Bytes>,
+    /// Empties this machine's page cache before the backlog is read. Requires root.
+    #[arg(long, requires = "backlog")]
+    drop_caches: bool,
+    /// Reports the bytes, writes and flushes of the block device that holds this directory, including a final sync.
+    #[arg(long, value_name = "DIR", conflicts_with = "fetch")]
+    device: Option<PathBuf>,
+    /// Also reports throughput and latency for every interval of this length.
+    #[arg(long, value_name = "DURATION", conflicts_with = "fetch")]
+    series: Option<Span>,
     /// Measures Fetch: produces this much before compression, reads it once, and then reads it repeatedly.
     #[arg(long, value_name = "SIZE", num_args = 0..=1, default_missing_value = "256MiB")]
     fetch: Option<Bytes>,
@@ -92,18 +121,34 @@ pub struct ReplayArgs {
 impl ReplayArgs {
     fn check(&self) -> Result<()> {
         session::check_duration(self.duration.0)?;
-        ensure!(
-            (BATCH_SIZE_MIN..=BATCH_SIZE_MAX).contains(&self.batch_size),
-            "--batch-size {}: must be between {BATCH_SIZE_MIN} and {BATCH_SIZE_MAX}",
-            self.batch_size
-        );
-        if let Some(size) = self.fetch {
-            ensure!(
-                (self.batch_size..=FETCH_SIZE_MAX).contains(&size),
-                "--fetch {size}: must be between --batch-size ({}) and {FETCH_SIZE_MAX}",
-                self.batch_size
-            );
+        let (batch_size, per_request) = (self.batch_size, self.partitions_per_request);
+        let request_size = Bytes(batch_size.0.saturating_mul(per_request as usize));
+        let backlog_min = self.backlog_batch_size.unwrap_or(batch_size);
+        for (option, size, min, reason, max) in [
+            ("--batch-size", Some(batch_size), BATCH_SIZE_MIN, "", BATCH_SIZE_MAX),
+            ("--backlog-batch-size", self.backlog_batch_size, BATCH_SIZE_MIN, "", BATCH_SIZE_MAX),
+            ("--fetch", self.fetch, batch_size, " (--batch-size)", FETCH_SIZE_MAX),
+            ("--backlog", self.backlog, backlog_min, " (one batch)", FETCH_SIZE_MAX),
+            ("--rate", self.rate, request_size, " (one request per second)", RATE_MAX),
+        ] {
+            if let Some(size) = size.filter(|size| !(min..=max).contains(size)) {
+                bail!("{option} {size}: must be between {min}{reason} and {max}");
+            }
         }
+        ensure!(
+            self.target.use_existing || per_request <= self.target.partitions.unsigned_abs(),
+            "--partitions-per-request {per_request}: the topic has {} partitions; raise --partitions",
+            self.target.partitions
+        );
+        ensure!(
+            request_size <= REQUEST_SIZE_MAX,
+            "--partitions-per-request {per_request}: a request of {request_size} exceeds {REQUEST_SIZE_MAX}; \
+             lower it or --batch-size"
+        );
+        if let Some(step) = self.series.filter(|step| !(load::TICK..=self.duration.0).contains(&step.0)) {
+            bail!("--series {step}: must be between {:?} and --duration ({})", load::TICK, self.duration);
+        }
+        self.device.as_deref().map(DeviceCounters::read).transpose()?;
         ensure!(self.acks != Acks::None, "--acks 0: replay counts and checks responses; use 1 or all");
         if let Some((key, _)) = self.target.settings.first() {
             bail!(
@@ -130,7 +175,9 @@ pub fn run(args: &ReplayArgs) -> Result<bool> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let client = runtime.block_on(Client::connect(options))?;
     let is_created = runtime.block_on(topic::create(&client, &args.target))?;
-    let measured = runtime.block_on(replay(args, &client, &connector, &batches));
+    let measured =
+        runtime.block_on(Replay { args, client: &client, connector: &connector, batches: &batches }.run());
+    runtime.block_on(tail::delete_groups(&client, args));
     if is_created
         && !args.target.keep_topic
         && let Err(error) = runtime.block_on(topic::delete(&client, &args.target))
@@ -159,45 +206,6 @@ pub fn print_disk_rate(directory: &Path) -> Result<bool> {
     print::json(&disk::measure(directory)?).map(|()| true)
 }
 
-async fn replay(
-    args: &ReplayArgs,
-    client: &Client,
-    connector: &Connector,
-    batches: &EventBatches,
-) -> Result<ReplayOutput> {
-    let leaders = topic::leaders(client, &args.target).await?;
-    let producers = produce::connect(args, connector, &leaders, batches).await?;
-    let Some(size) = args.fetch else {
-        let mut load = RunningLoad::new(ReplayKind::Produce, args)?;
-        for producer in producers {
-            load.tasks.spawn(producer.run(load.meter.clone(), u64::MAX));
-        }
-        return load.measure_for_duration(args, batches).await;
-    };
-    let mut fill = RunningLoad::new(ReplayKind::Produce, args)?;
-    let requests = (size.0 / args.batch_size.0).div_ceil(producers.len().max(1));
-    for producer in producers {
-        fill.tasks.spawn(producer.run(fill.meter.clone(), requests as u64));
-    }
-    let produced = fill.measure_to_end(args, batches).await?;
-    // With acks=1, the high watermark may still be behind, and the rest is not read.
-    let filled = topic::leaders(client, &args.target).await?;
-    let read = async |repeat: bool| {
-        let consumers = fetch::connect(args, connector, &leaders, &filled).await?;
-        let mut load = RunningLoad::new(ReplayKind::Fetch, args)?;
-        for consumer in consumers {
-            load.tasks.spawn(consumer.run(load.meter.clone(), repeat));
-        }
-        anyhow::Ok(load)
-    };
-    // Unlike the repeated reads, the first pass may read from the disk.
-    let fetched = read(false).await?.measure_to_end(args, batches).await?;
-    if args.once {
-        return Ok(ReplayOutput::SinglePass(Box::new(SinglePassResult::of(produced, fetched))));
-    }
-    read(true).await?.measure_for_duration(args, batches).await
-}
-
 /// The broker responded with an error code, or with the wrong records.
 #[derive(Debug)]
 struct Rejected(String);
@@ -208,6 +216,14 @@ impl Rejected {
             Self(match error.code() {
                 Some(chronik_base::ErrorCode::MessageTooLarge) => {
                     format!("{error}; lower --batch-size, or raise max.message.bytes with --topic-config")
+                }
+                Some(chronik_base::ErrorCode::OffsetOutOfRange) => {
+                    format!("{error}; if retention deleted unread records, raise it with --topic-config")
+                }
+                Some(chronik_base::ErrorCode::NotLeaderOrFollower) => {
+                    format!(
+                        "{error}; replay does not follow a leader change, so repeat it on a stable cluster"
+                    )
                 }
                 _ => error.to_string(),
             })
@@ -223,122 +239,6 @@ impl std::fmt::Display for Rejected {
 
 impl std::error::Error for Rejected {}
 
-/// What the connections have completed.
-struct Totals {
-    /// One sample per request.
-    latencies: Latencies,
-    records: u64,
-    /// The size of the batches as they were sent.
-    wire_bytes: u64,
-}
-
-impl Totals {
-    fn new() -> Result<Self> {
-        Ok(Self { latencies: Latencies::new()?, records: 0, wire_bytes: 0 })
-    }
-}
-
-/// The state that the connections of a load share.
-struct Meter {
-    totals: Mutex<Totals>,
-    stopped: AtomicBool,
-    responded: AtomicBool,
-}
-
-impl Meter {
-    /// Counts a response.
-    fn record(&self, sent: Instant, records: u64, wire_bytes: usize) {
-        let latency_ns = sent.elapsed().as_nanos() as u64;
-        self.responded.store(true, Ordering::Relaxed);
-        let mut totals = self.totals.lock();
-        totals.latencies.record(latency_ns);
-        totals.records += records;
-        totals.wire_bytes += wire_bytes as u64;
-    }
-
-    /// Returns whether the connections must send no more requests.
-    fn is_stopped(&self) -> bool {
-        self.stopped.load(Ordering::Relaxed) || interrupt::requested()
-    }
-
-    fn take(&self) -> Result<Totals> {
-        Ok(std::mem::replace(&mut *self.totals.lock(), Totals::new()?))
-    }
-}
-
-/// One task per connection. Dropping the load closes the connections.
-struct RunningLoad {
-    kind: ReplayKind,
-    meter: Arc<Meter>,
-    tasks: JoinSet<Result<()>>,
-    /// Starts when the totals were last empty.
-    interval: Interval,
-    last_response: Instant,
-}
-
-impl RunningLoad {
-    fn new(kind: ReplayKind, args: &ReplayArgs) -> Result<Self> {
-        let meter =
-            Meter { totals: Mutex::new(Totals::new()?), stopped: false.into(), responded: false.into() };
-        Ok(Self {
-            kind,
-            meter: Arc::new(meter),
-            tasks: JoinSet::new(),
-            interval: Interval::start(&args.server_pids)?,
-            last_response: Instant::now(),
-        })
-    }
-
-    /// Waits for `limit`, or until all connections have ended. Fails as soon as one of them does.
-    async fn wait(&mut self, limit: Duration) -> Result<()> {
-        let started = Instant::now();
-        while let Some(rest) = limit.checked_sub(started.elapsed()) {
-            match tokio::time::timeout(rest.min(TICK), self.tasks.join_next()).await {
-                Ok(Some(ended)) => ended.context("running a connection")??,
-                Ok(None) => break,
-                Err(_) => {}
-            }
-            if self.meter.responded.swap(false, Ordering::Relaxed) {
-                self.last_response = Instant::now();
-            }
-            ensure!(
-                self.last_response.elapsed() < TIMEOUT,
-                "the broker has not responded for {TIMEOUT:?}; check its log"
-            );
-        }
-        Ok(())
-    }
-
-    /// Counts all responses, until the connections have ended.
-    async fn measure_to_end(mut self, args: &ReplayArgs, batches: &EventBatches) -> Result<ReplayResult> {
-        self.wait(Duration::MAX).await?;
-        let ended = self.interval.end()?;
-        if args.once {
-            tokio::time::sleep(DEFERRED_WORK).await;
-        }
-        ended.result(self.kind, &self.meter.take()?, args, batches)
-    }
-
-    /// Counts the responses that arrive between the end of the warm-up and the end of the duration.
-    async fn measure_for_duration(
-        mut self,
-        args: &ReplayArgs,
-        batches: &EventBatches,
-    ) -> Result<ReplayOutput> {
-        if !args.warmup.0.is_zero() {
-            self.wait(args.warmup.0).await?;
-            self.interval = Interval::start(&args.server_pids)?;
-            self.meter.take()?;
-        }
-        self.wait(args.duration.0).await?;
-        let totals = self.meter.take()?;
-        let result = self.interval.end()?.result(self.kind, &totals, args, batches);
-        self.meter.stopped.store(true, Ordering::Relaxed);
-        self.wait(Duration::MAX).await?;
-        Ok(ReplayOutput::Timed(Box::new(result?)))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use crate::args::{Cli, Command};
@@ -352,7 +252,18 @@ mod tests {
             args.check().map_err(|error| format!("{error:#}"))
         };
         assert_eq!(check("--fetch --batch-size 16MiB --acks 1"), Ok(()));
-        for wrong in ["--batch-size 511", "--batch-size 17MiB", "--fetch 1KiB", "--acks 0", "--duration 0s"] {
+        for wrong in [
+            "--batch-size 511",
+            "--batch-size 17MiB",
+            "--fetch 1KiB",
+            "--acks 0",
+            "--duration 0s",
+            "--rate 30",
+            "--backlog 1KiB",
+            "--partitions-per-request 7",
+            "--series 0s",
+            "--device /no/such/directory",
+        ] {
             assert!(check(wrong).unwrap_err().starts_with(wrong), "{wrong}");
         }
         assert!(check("-X linger.ms=5").unwrap_err().starts_with("-X linger.ms"));

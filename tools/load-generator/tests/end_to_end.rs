@@ -349,6 +349,37 @@ fn replayed_requests_are_counted_and_checked() {
     assert_eq!(broker.topics(), Vec::<String>::new());
 }
 
+/// A keyed load at a fixed rate counts every record once, and its groups fetch and commit.
+#[test]
+fn a_keyed_replay_is_followed_by_committing_groups() {
+    let broker = Broker::start();
+    let options = "--rate 200KB --batch-size 1KiB --partitions-per-request 4 --connections 3 --groups 2 \
+        --consumers 2 --commit-interval 0s --series 100ms --warmup 0s --duration 10m";
+    let run = broker.replay(&options.split(' ').collect::<Vec<_>>());
+    broker.wait_for_records(3_000);
+    run.signal("INT");
+    let (code, result) = json(run);
+    assert_eq!(code, 0, "{result}");
+    let figure = |pointer: &str| result.pointer(pointer).unwrap().as_f64().unwrap();
+    // Three records fit into a batch.
+    assert_eq!(figure("/records"), figure("/requests") * 4.0 * 3.0, "{result}");
+    assert!(figure("/requests") <= 1.0 + figure("/seconds") * 200e3 / (4.0 * 750.0), "{result}");
+    assert!((1.0..=2.0 * figure("/records")).contains(&figure("/groups/records")), "{result}");
+    assert!(figure("/groups/commit_latency/count") > 0.0 && figure("/series/0/seconds") >= 0.1, "{result}");
+    assert_eq!(broker.topics(), Vec::<String>::new());
+}
+
+/// The measurement ends when the backlog has been read, and the producers' records are not part of it.
+#[test]
+fn a_backlog_is_drained_beside_the_producers() {
+    let broker = Broker::start();
+    let options = "--backlog 8MiB --backlog-batch-size 64KiB --consumers 2 --warmup 0s --duration 10m";
+    let (code, result) = json(broker.replay(&options.split(' ').collect::<Vec<_>>()));
+    assert!(code == 0 && result["backlog"]["drained"] == true, "{result}");
+    let records = |of: &Value| of["records"].as_u64().unwrap();
+    assert_eq!(records(&result) + records(&result["backlog"]), broker.appended(), "{result}");
+}
+
 /// `replay --once` fetches exactly what it produced, and reports both phases.
 #[test]
 fn a_single_pass_measures_produce_and_the_first_fetch() {

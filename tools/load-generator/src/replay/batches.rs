@@ -22,7 +22,7 @@ pub struct EventBatches {
     /// The number of records in each.
     pub records: u64,
     /// The size of each before compression.
-    uncompressed_bytes: usize,
+    pub uncompressed_bytes: usize,
 }
 
 impl EventBatches {

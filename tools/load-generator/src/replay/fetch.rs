@@ -1,8 +1,9 @@
-//! Fetches the same range of each partition repeatedly. Only the headers of batches are read.
+//! Fetches a range of each partition, or follows its end. Only the headers of batches are read.
 
 use super::connection::{Connection, Connector};
+use super::load::{Meter, RunningLoad};
 use super::topic::PartitionLeader;
-use super::{Meter, Rejected, ReplayArgs};
+use super::{Rejected, ReplayArgs};
 use anyhow::{Result, ensure};
 use chronik_base::Chunk;
 use chronik_client::protocol::Str;
@@ -11,7 +12,8 @@ use chronik_records::{BatchScanError, Batches};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
+use tokio::sync::mpsc;
 
 /// The Java consumer's defaults for `fetch.max.bytes`, `max.partition.fetch.bytes` and `fetch.max.wait.ms`.
 const MAX_BYTES: i32 = 50 << 20;
@@ -23,13 +25,19 @@ pub struct ReplayConsumer {
     connection: Connection,
     topic: Str,
     version: i16,
-    /// The offsets to read in each partition. No range is empty.
+    /// The unread offsets of each partition. No range is empty.
     ranges: BTreeMap<i32, Range<i64>>,
+    /// The fetch session (KIP-227). The epoch is -1 for none, and 0 to create one.
+    session_id: i32,
+    session_epoch: i32,
+    /// The partitions whose position the last response changed.
+    advanced: Vec<i32>,
 }
 
-/// Opens connections that share the records which were appended between `before` and `after`.
+/// Opens up to `connections` per leader, which share the records which were appended between `before` and `after`.
 pub async fn connect(
     args: &ReplayArgs,
+    connections: u32,
     connector: &Connector,
     before: &[PartitionLeader],
     after: &[PartitionLeader],
@@ -40,35 +48,74 @@ pub async fn connect(
     for leader in after {
         let ranges = leader.ends.iter().filter_map(|(index, end)| Some((*index, **starts.get(index)?..*end)));
         let ranges: Vec<_> = ranges.filter(|(_, range)| !range.is_empty()).collect();
-        let connections = ranges.len().min(args.connections as usize);
+        let connections = ranges.len().min(connections as usize);
         for first in 0..connections {
             consumers.push(ReplayConsumer {
                 connection: connector.connect(&leader.address).await?,
                 topic: Str::from(&args.target.topic),
                 version,
                 ranges: ranges.iter().skip(first).step_by(connections).cloned().collect(),
+                session_id: 0,
+                session_epoch: -1,
+                advanced: Vec::new(),
             });
         }
     }
     Ok(consumers)
 }
 
+/// Reads the consumers' ranges once, or with `repeat` until the load stops.
+pub fn start(consumers: Vec<ReplayConsumer>, repeat: bool) -> Result<RunningLoad<()>> {
+    let mut load = RunningLoad::new()?;
+    for consumer in consumers {
+        load.spawn(consumer.run(load.meter.clone(), repeat));
+    }
+    Ok(load)
+}
+
 impl ReplayConsumer {
-    /// Reads the ranges once, or with `repeat` until the load stops.
-    pub async fn run(mut self, meter: Arc<Meter>, repeat: bool) -> Result<()> {
-        let mut unread = self.ranges.clone();
-        while !unread.is_empty() && !meter.is_stopped() {
-            self.fetch(&mut unread, &meter).await?;
-            unread.retain(|_, range| !range.is_empty());
-            if unread.is_empty() && repeat {
-                unread = self.ranges.clone();
+    async fn run(mut self, meter: Arc<Meter>, repeat: bool) -> Result<()> {
+        let all = self.ranges.clone();
+        while !self.ranges.is_empty() && !meter.is_stopped() {
+            self.fetch(&meter).await?;
+            self.ranges.retain(|_, range| !range.is_empty());
+            if self.ranges.is_empty() && repeat {
+                self.ranges = all.clone();
             }
         }
         Ok(())
     }
 
-    async fn fetch(&mut self, unread: &mut BTreeMap<i32, Range<i64>>, meter: &Meter) -> Result<()> {
-        let partitions = unread.iter().map(|(&partition, range)| FetchPartition {
+    /// Reads in a fetch session until the load stops, and sends its positions to `commits` at every interval.
+    pub async fn follow(
+        mut self,
+        meter: Arc<Meter>,
+        commit_interval: Duration,
+        commits: mpsc::Sender<Vec<(i32, i64)>>,
+    ) -> Result<()> {
+        self.session_epoch = 0;
+        let mut committed = Instant::now();
+        while !meter.is_stopped() {
+            self.fetch(&meter).await?;
+            if committed.elapsed() >= commit_interval && commits.try_send(self.positions()).is_ok() {
+                committed = Instant::now();
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the next offset of each partition.
+    pub fn positions(&self) -> Vec<(i32, i64)> {
+        self.ranges.iter().map(|(&partition, range)| (partition, range.start)).collect()
+    }
+
+    async fn fetch(&mut self, meter: &Meter) -> Result<()> {
+        let mut listed = std::mem::take(&mut self.advanced);
+        if self.session_id == 0 {
+            listed = self.ranges.keys().copied().collect();
+        }
+        let listed = listed.iter().filter_map(|partition| self.ranges.get_key_value(partition));
+        let partitions = listed.map(|(&partition, range)| FetchPartition {
             partition,
             fetch_offset: range.start,
             partition_max_bytes: PARTITION_MAX_BYTES,
@@ -80,22 +127,29 @@ impl ReplayConsumer {
             max_wait_ms: MAX_WAIT_MS,
             min_bytes: 1,
             max_bytes: MAX_BYTES,
-            topics: vec![topic],
+            session_id: self.session_id,
+            session_epoch: self.session_epoch,
+            topics: if topic.partitions.is_empty() { Vec::new() } else { vec![topic] },
             ..Default::default()
         };
         let sent = Instant::now();
         let response = self.connection.call(self.version, &request).await?;
         Rejected::check(response.error_code, None, || "fetching".to_owned())?;
+        if response.session_id != 0 {
+            (self.session_id, self.session_epoch) =
+                (response.session_id, self.session_epoch.checked_add(1).unwrap_or(1));
+        }
         let (mut records, mut bytes) = (0, 0);
         for partition in response.responses.iter().flat_map(|topic| &topic.partitions) {
             let what = || format!("fetching from partition {}", partition.partition_index);
             Rejected::check(partition.error_code, None, what)?;
-            let Some(range) = unread.get_mut(&partition.partition_index) else { continue };
+            let Some(range) = self.ranges.get_mut(&partition.partition_index) else { continue };
             let start = range.start;
             // Decoded records are one chunk in memory.
             let Some([Chunk::Bytes(batches)]) = partition.records.as_deref() else { continue };
             bytes += advance(range, batches).map_err(|error| Rejected(format!("{}: {error}", what())))?;
             records += range.start.abs_diff(start);
+            self.advanced.push(partition.partition_index);
         }
         // An empty response, as when the client is throttled, is no progress.
         if records > 0 {

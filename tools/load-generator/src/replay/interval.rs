@@ -1,8 +1,9 @@
 //! The measured interval of a replay: its length, and the resources that were used in it.
 
+use super::ReplayArgs;
 use super::batches::EventBatches;
+use super::load::Totals;
 use super::report::{ReplayKind, ReplayResult, SCHEMA, ServerCost};
-use super::{ReplayArgs, Totals};
 use crate::args::Acks;
 use crate::interrupt;
 use crate::machine::ProcessorWatch;
@@ -93,6 +94,12 @@ impl EndedInterval<'_> {
             client_cores_busy,
             processor_time,
             disk: None,
+            unsent_requests: None,
+            device: None,
+            groups: None,
+            backlog: None,
+            deleted_fraction: None,
+            series: Vec::new(),
         })
     }
 }

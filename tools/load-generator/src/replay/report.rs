@@ -1,6 +1,7 @@
 //! The result of a replay. MB are 10⁶ bytes of record batches before compression, unless stated otherwise.
 
 use super::ReplayArgs;
+use super::device::DeviceUse;
 use super::disk::DiskRate;
 use crate::result::{Latency, ProcessUse, ProcessorTime};
 use serde::Serialize;
@@ -105,7 +106,7 @@ pub struct ReplayResult {
     pub megabytes_per_second: f64,
     /// The rate after compression, without the framing of requests and of TLS.
     pub wire_megabytes_per_second: f64,
-    /// From the start of sending a request to the end of its response.
+    /// From the start of sending a request, or with `--rate` from its scheduled time, to the end of its response.
     pub latency: Latency,
     /// Absent without `--server-pids`.
     pub server: Option<ServerCost>,
@@ -115,6 +116,57 @@ pub struct ReplayResult {
     pub processor_time: Option<ProcessorTime>,
     /// Absent without `--disk-rate`.
     pub disk: Option<DiskRate>,
+    /// With `--rate`: requests that were due at the end but not sent. More than a few mean that the rate is too high.
+    pub unsent_requests: Option<u64>,
+    /// Absent without `--device`. Includes a sync after the interval.
+    pub device: Option<DeviceUse>,
+    /// Absent without `--groups`.
+    pub groups: Option<TailResult>,
+    /// Absent without `--backlog`.
+    pub backlog: Option<BacklogResult>,
+    /// The fraction of the topic's records that retention had deleted at the end. Absent with `--fetch`.
+    pub deleted_fraction: Option<f64>,
+    /// Empty without `--series`.
+    pub series: Vec<SeriesPoint>,
+}
+
+/// What the tailing consumer groups did together.
+#[derive(Serialize)]
+pub struct TailResult {
+    /// Records that were fetched.
+    pub records: u64,
+    /// The producers' rate times the number of groups, if they keep up.
+    pub megabytes_per_second: f64,
+    /// One sample per OffsetCommit request.
+    pub commit_latency: Latency,
+}
+
+/// The reading of the backlog.
+#[derive(Serialize)]
+pub struct BacklogResult {
+    /// Records that were fetched.
+    pub records: u64,
+    /// The rate before compression.
+    pub megabytes_per_second: f64,
+    /// False if the run ended first.
+    pub drained: bool,
+}
+
+/// The Produce responses since the previous point.
+#[derive(Serialize)]
+pub struct SeriesPoint {
+    /// The time since the start of the measurement.
+    pub seconds: f64,
+    /// The rate before compression.
+    pub megabytes_per_second: f64,
+    /// The median latency. Like the next two, it is 0 if no response arrived.
+    pub p50_ms: f64,
+    /// The 99th percentile.
+    pub p99_ms: f64,
+    /// The maximum.
+    pub max_ms: f64,
+    /// Absent without `--device`.
+    pub device: Option<DeviceUse>,
 }
 
 /// What the server processes used together. The kernel's background writeback is not included.
@@ -174,6 +226,31 @@ impl ReplayResult {
                  max {max_ms:.2}"
             ),
         ];
+        if let Some(unsent @ 1..) = self.unsent_requests {
+            lines.push(format!("  unsent       {unsent} requests were behind schedule at the end"));
+        }
+        if let Some(TailResult { megabytes_per_second, commit_latency, .. }) = &self.groups {
+            let Latency { count, p99_ms, .. } = commit_latency;
+            lines.push(format!(
+                "  groups       {megabytes_per_second:.1} MB/s   {count} commits, p99 {p99_ms:.2} ms"
+            ));
+        }
+        if let Some(BacklogResult { megabytes_per_second, drained, .. }) = self.backlog {
+            let note = if drained { "" } else { "   not drained" };
+            lines.push(format!("  backlog      {megabytes_per_second:.1} MB/s{note}"));
+        }
+        if let Some(fraction) = self.deleted_fraction.filter(|fraction| *fraction > 0.0) {
+            lines.push(format!("  retention    {:.0}% of the records deleted", fraction * 100.0));
+        }
+        if let Some(device) = &self.device {
+            lines.push(format!(
+                "  device       {:.2} bytes per byte received   {:.0} writes/s   {:.0} flushes/s   {:.1} MB/s read",
+                device.written_bytes_per_byte_received.unwrap_or_default(),
+                device.writes_per_second,
+                device.flushes_per_second,
+                device.read_megabytes_per_second
+            ));
+        }
         if let Some(server) = &self.server {
             let ServerCost { cpu_ms_per_megabyte, cores_busy, .. } = server;
             lines.push(format!("  server       {cpu_ms_per_megabyte:.2} ms CPU/MB   {cores_busy:.2} cores"));
@@ -197,6 +274,11 @@ impl ReplayResult {
                 disk.buffered_megabytes_per_second,
                 direct.map_or("unsupported".to_owned(), |rate| format!("{rate:.0}")),
                 disk.directory
+            ));
+        }
+        for SeriesPoint { seconds, megabytes_per_second: rate, p50_ms, p99_ms, max_ms, .. } in &self.series {
+            lines.push(format!(
+                "  {seconds:8.1} s   {rate:.1} MB/s   p50 {p50_ms:.2}   p99 {p99_ms:.2}   max {max_ms:.2}"
             ));
         }
         lines.join("\n")

@@ -5,11 +5,12 @@ use crate::args::Target;
 use crate::interrupt;
 use anyhow::{Context, Result, bail, ensure};
 use chronik_base::ErrorCode;
-use chronik_client::{Client, LATEST, NewTopic};
+use chronik_client::{Client, EARLIEST, LATEST, NewTopic};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-const RETRY_BACKOFF: Duration = Duration::from_millis(20);
+/// The pause between attempts while a cluster is not ready.
+pub const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 
 /// A broker and the partitions that it leads.
 pub struct PartitionLeader {
@@ -49,6 +50,17 @@ pub async fn delete(client: &Client, target: &Target) -> Result<()> {
     let what = || format!("deleting topic {} of this run", target.topic);
     let outcomes = client.delete_topics(std::slice::from_ref(&target.topic)).await.with_context(what)?;
     outcomes.into_iter().try_for_each(|(_, outcome)| outcome).with_context(what)
+}
+
+/// Returns the fraction of the topic's records that have been deleted, or `None` if its offsets are unavailable.
+pub async fn deleted_fraction(client: &Client, target: &Target) -> Option<f64> {
+    let partitions = client.topic(&target.topic, false).await.ok()?.partitions;
+    let sum = async |time| {
+        let offsets =
+            client.offsets_by_partition(&target.topic, partitions.keys().copied(), time, false).await;
+        offsets.ok()?.into_values().map(|offset| offset.ok().flatten()).sum::<Option<i64>>()
+    };
+    Some(sum(EARLIEST).await? as f64 / sum(LATEST).await?.max(1) as f64)
 }
 
 /// Waits until every partition has a leader that serves requests.
