@@ -25,7 +25,7 @@ pub fn run(args: &Args) -> Result<()> {
     let settings = kafka_settings().chain([everyone]);
     let mut setup = args.comparison.prepare("chronik-acl-compare", settings)?;
     let ComparisonSetup { kafka, chronik: broker, directory, .. } = &mut setup;
-    kafka.start(false)?;
+    kafka.start()?;
     let password_file = directory.join("password");
     fs::write(&password_file, PASSWORD).with_context(|| format!("writing {}", password_file.display()))?;
     let mut command = chronik(broker.clone());

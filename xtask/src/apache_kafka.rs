@@ -4,14 +4,15 @@
 //! `server.properties` of the stock distribution. `JAVA`, `KAFKA_HEAP_OPTS` and `KAFKA_JVM_PERFORMANCE_OPTS`
 //! override the program and its flags.
 
-use crate::{maven, shell};
+use crate::maven;
+use crate::shell::{self, write};
 use anyhow::{Context, Result, ensure};
 use chronik_node_launcher::{Node, free_ports};
 use std::fs;
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 const KAFKA_VERSION: &str = "4.4.0";
 const LOG4J_VERSION: &str = "2.25.3";
@@ -22,7 +23,7 @@ const PERFORMANCE_OPTIONS: &str = "-server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 
 /// Clusters listen on separate ports and never meet, so they can share an id.
 const CLUSTER_ID: &str = "AChronikXtaskClusterAA";
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(120);
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Node `n` serves clients on `base_port + n`, and its controller listens this much higher.
 const CONTROLLER_PORT_OFFSET: u16 = 10;
 
@@ -92,6 +93,14 @@ impl KafkaDistribution {
         write(&self.directory.join("VERSION"), &format!("{KAFKA_VERSION}\n"))
     }
 
+    /// Returns the version that was downloaded.
+    pub fn version(&self) -> Result<String> {
+        Ok(fs::read_to_string(self.directory.join("VERSION"))
+            .context("reading Kafka's VERSION")?
+            .trim()
+            .to_owned())
+    }
+
     /// Returns the directory of the jars.
     pub fn libs(&self) -> PathBuf {
         self.directory.join("libs")
@@ -124,7 +133,6 @@ pub struct KafkaCluster {
     /// `key=value` lines that override the stock settings.
     settings: Vec<String>,
     nodes: Vec<Node>,
-    tls: Option<(String, PathBuf)>,
     /// A directory of classes that is added to the class path.
     plugins: Option<PathBuf>,
 }
@@ -140,7 +148,6 @@ impl KafkaCluster {
             // Frees the space of deleted topics before the next measurement fills the disk.
             settings: vec!["log.segment.delete.delay.ms=1000".to_owned()],
             nodes: Vec::new(),
-            tls: None,
             plugins: None,
         })
     }
@@ -149,19 +156,6 @@ impl KafkaCluster {
     pub fn with_settings(mut self, settings: impl IntoIterator<Item = String>) -> Self {
         self.settings.extend(settings);
         self
-    }
-
-    /// Adds a TLS listener to a single-node cluster. `keystore` is a PEM file with the key and certificate.
-    pub fn with_tls(mut self, keystore: &Path, authority: &Path) -> Self {
-        let (plain, tls, controller) = (self.address(1), self.address(2), self.controller_address(1));
-        self.tls = Some((tls.clone(), authority.to_owned()));
-        self.with_settings([
-            format!("listeners=PLAINTEXT://{plain},SSL://{tls},CONTROLLER://{controller}"),
-            format!("advertised.listeners=PLAINTEXT://{plain},SSL://{tls}"),
-            "listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL".to_owned(),
-            "ssl.keystore.type=PEM".to_owned(),
-            format!("ssl.keystore.location={}", keystore.display()),
-        ])
     }
 
     /// Makes the nodes accept client metrics. Compiles the plugin for that into `directory`.
@@ -174,38 +168,37 @@ impl KafkaCluster {
         Ok(self.with_settings(["metric.reporters=DiscardingReporter".to_owned()]))
     }
 
-    /// Returns the address of the TLS listener and the CA certificate for its clients.
-    pub fn tls(&self) -> Option<(String, PathBuf)> {
-        self.tls.clone()
-    }
-
     /// Returns the client addresses of all nodes, separated by commas.
     pub fn bootstrap(&self) -> String {
         (1..=self.size).map(|id| self.address(id)).collect::<Vec<_>>().join(",")
     }
 
-    /// Returns the process ids of the running nodes.
-    pub fn pids(&self) -> Vec<u32> {
-        self.nodes.iter().filter_map(Node::pid).collect()
+    /// Returns the nodes, once the cluster has been started.
+    pub fn nodes(&mut self) -> &mut [Node] {
+        &mut self.nodes
     }
 
     /// Returns the log directory of a node.
-    pub fn data_dir(&self, id: usize) -> PathBuf {
+    fn data_dir(&self, id: usize) -> PathBuf {
         self.home(id).join("data")
     }
 
-    /// Starts all nodes and waits until they accept connections. Returns the time at which the first process
-    /// was spawned, which is after the storage was formatted.
-    pub fn start(&mut self, keep_data: bool) -> Result<SystemTime> {
-        if keep_data { self.kill() } else { self.stop() }?;
+    /// Starts all nodes on empty directories, and waits until they accept connections.
+    pub fn start(&mut self) -> Result<()> {
+        self.stop()?;
         self.nodes = (1..=self.size).map(|id| self.configure(id)).collect::<Result<_>>()?;
-        let spawned_at = SystemTime::now();
-        self.nodes.iter_mut().try_for_each(Node::spawn)?;
+        self.start_stopped_nodes()
+    }
+
+    /// Starts the nodes that are not running on their existing data, and waits until they accept connections.
+    pub fn start_stopped_nodes(&mut self) -> Result<()> {
+        let starts = |node: &Node| node.log().matches("Kafka Server started").count();
+        let stopped = (1..).zip(&mut self.nodes).filter(|(_, node)| node.pid().is_none());
+        let mut stopped: Vec<_> = stopped.map(|(id, node)| (id, starts(node), node)).collect();
+        stopped.iter_mut().try_for_each(|(_, _, node)| node.spawn())?;
         let deadline = Instant::now() + STARTUP_TIMEOUT;
-        for (id, node) in (1..).zip(&mut self.nodes) {
-            // `Node::wait_for_log` polls too often: it would slow down the startup that is being measured.
-            while !node.log().contains("Kafka Server started") || TcpStream::connect(node.address()).is_err()
-            {
+        for (id, earlier_starts, node) in stopped {
+            while starts(node) == earlier_starts || TcpStream::connect(node.address()).is_err() {
                 node.check_running().with_context(|| format!("starting Kafka node {id}"))?;
                 ensure!(
                     Instant::now() < deadline,
@@ -215,34 +208,13 @@ impl KafkaCluster {
                 std::thread::sleep(POLL_INTERVAL);
             }
         }
-        Ok(spawned_at)
-    }
-
-    /// Kills all nodes with SIGKILL and keeps their data.
-    pub fn kill(&mut self) -> Result<()> {
-        self.nodes.iter_mut().try_for_each(Node::kill)
+        Ok(())
     }
 
     /// Kills all nodes and removes their data and logs.
     pub fn stop(&mut self) -> Result<()> {
-        self.kill()?;
+        self.nodes.iter_mut().try_for_each(Node::kill)?;
         shell::remove_directory(&self.directory)
-    }
-
-    /// Kills one node with SIGKILL.
-    pub fn kill_node(&mut self, id: usize) -> Result<()> {
-        self.node(id)?.kill()
-    }
-
-    /// Restarts a killed node on an empty log directory, without waiting until it is ready.
-    pub fn start_node_empty(&mut self, id: usize) -> Result<()> {
-        self.node(id)?.wipe()?;
-        self.format_storage(id)?;
-        self.node(id)?.spawn()
-    }
-
-    fn node(&mut self, id: usize) -> Result<&mut Node> {
-        self.nodes.get_mut(id.wrapping_sub(1)).with_context(|| format!("Kafka node {id} does not exist"))
     }
 
     fn home(&self, id: usize) -> PathBuf {
@@ -257,14 +229,12 @@ impl KafkaCluster {
         self.address(CONTROLLER_PORT_OFFSET + id)
     }
 
-    /// Writes a node's properties and formats its storage, unless it is already formatted.
+    /// Writes a node's properties and formats its storage.
     fn configure(&self, id: u16) -> Result<Node> {
         let home = self.home(id.into());
         let properties = home.join("server.properties");
         write(&properties, &self.properties(id))?;
-        if !self.data_dir(id.into()).join("meta.properties").is_file() {
-            self.format_storage(id.into())?;
-        }
+        self.format_storage(id.into())?;
         let mut java = self.distribution.java();
         if let Some(plugins) = &self.plugins {
             // The last class path wins.
@@ -327,11 +297,6 @@ share.coordinator.state.topic.min.isr={min_isr}
     }
 }
 
-fn write(path: &Path, text: &str) -> Result<()> {
-    let created = path.parent().map_or(Ok(()), fs::create_dir_all);
-    created.and_then(|()| fs::write(path, text)).with_context(|| format!("writing {}", path.display()))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -350,17 +315,14 @@ mod tests {
     fn kafka_is_downloaded_started_restarted_and_stopped() {
         let run = shell::target_dir().unwrap().join("kafka-test");
         let mut cluster = KafkaCluster::new(KafkaDistribution::fetch(None).unwrap(), 1, &run).unwrap();
-        cluster.start(false).unwrap();
-        assert_eq!(cluster.pids().len(), 1);
+        cluster.start().unwrap();
         let marker = cluster.data_dir(1).join("marker");
         fs::write(&marker, "").unwrap();
-        cluster.start(true).unwrap();
+        cluster.nodes()[0].kill().unwrap();
+        cluster.start_stopped_nodes().unwrap();
         assert!(marker.exists() && TcpStream::connect(cluster.bootstrap()).is_ok());
-        cluster.kill_node(1).unwrap();
-        cluster.start_node_empty(1).unwrap();
-        assert!(!marker.exists() && cluster.data_dir(1).join("meta.properties").exists());
         cluster.stop().unwrap();
-        assert!(cluster.pids().is_empty() && TcpStream::connect(cluster.bootstrap()).is_err());
+        assert!(TcpStream::connect(cluster.bootstrap()).is_err());
         assert!(!cluster.data_dir(1).exists());
     }
 }

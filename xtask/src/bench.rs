@@ -1,288 +1,263 @@
-//! `cargo xtask bench`: runs the benchmark matrix on Chronik in each mode, on Apache Kafka and on the
-//! baseline server, and generates the report.
-//!
-//! Each run writes one result file. chronik-bench builds the report from these files alone, and decides which
-//! server is ahead. An interrupted benchmark resumes where it stopped.
+//! `cargo xtask bench`: measures a table of rows on this build, another build and Apache Kafka, in alternating
+//! rounds, and generates the report.
 
-mod against;
-mod against_table;
 mod awake;
-mod certificates;
+mod brokers;
 mod cpus;
-mod growth;
-mod interference;
-mod kafka;
-mod matrix;
-mod measures;
-mod replay;
-mod replay_table;
+mod figures;
+mod loads;
+mod report;
 mod results;
-#[path = "../../tools/load-generator/src/run_queue.rs"]
-mod run_queue;
+mod rows;
 mod runner;
-mod security;
-mod servers;
-mod transactions;
-mod warmup;
+mod tables;
+mod volume;
 
 use crate::apache_kafka::KafkaDistribution;
 use crate::shell;
 use anyhow::{Context, Result, ensure};
-use clap::builder::ArgPredicate;
-use matrix::{RUN_ORDER, Row, Setup, sections};
-use measures::Tools;
-use results::{Plan, Results, select_rows};
-use run_queue::RunQueue;
-use runner::{AvailableServers, Runner};
+use loads::Tools;
+use results::{Conditions, Plan, Results, Subject};
+use rows::Row;
+use runner::Runner;
 use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::time::{Duration, Instant};
+
+/// The results behind the published report, relative to the repository.
+const PUBLISHED_RESULTS: &str = "benchmarks/results/report.jsonl";
+const PUBLISHED_REPORT: &str = "docs/benchmarks";
+const ROUNDS: u32 = 3;
+const KAFKA_WARMUP_SECONDS: u32 = 15;
 
 #[derive(clap::Args)]
 pub struct Args {
-    /// Runs part of the matrix for a second each, as a smoke test. The report goes to the target directory.
-    #[arg(long)]
-    quick: bool,
-    /// Runs the `chronik-bench replay` rows instead of the matrix, with the broker on one core, and prints tables
-    /// of MB/s and CPU per MB. The results go to the target directory.
-    #[arg(long, conflicts_with_all = ["fresh", "report_only", "minutes", "baseline"])]
-    replay: bool,
-    /// With --replay: an earlier broker binary to compare with.
-    #[arg(long, requires = "replay", value_name = "PATH")]
-    previous: Option<PathBuf>,
-    /// Runs the headline workloads instead of the matrix, alternating between this build and another Chronik binary,
-    /// and prints the ratios. Takes about ten minutes: the defaults are 6 rounds of 4 s, after a warm-up of 1 s.
-    #[arg(long, value_name = "PATH")]
-    #[arg(conflicts_with_all = ["quick", "replay", "fresh", "report_only", "minutes", "baseline", "without", "results"])]
-    against: Option<PathBuf>,
-    /// With --against: prints JSON instead of a table.
-    #[arg(long, requires = "against")]
-    json: bool,
-    /// Runs only the rows whose names start with NAME (see --list).
-    #[arg(long = "row", value_delimiter = ',', value_name = "NAME")]
-    rows: Vec<String>,
     /// Lists the rows and exits.
     #[arg(long)]
     list: bool,
-    /// Number of runs of each row on each server.
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
-    #[arg(default_value_if("against", ArgPredicate::IsPresent, "6"))]
-    rounds: u32,
-    /// Measured duration of each run, in seconds.
-    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
-    #[arg(default_value_if("against", ArgPredicate::IsPresent, "4"))]
-    seconds: u64,
-    /// Warm-up before each run, in seconds.
-    #[arg(long, default_value_t = 3.0, default_value_if("against", ArgPredicate::IsPresent, "1"))]
-    warmup: f64,
+    /// Runs only the rows whose names start with NAME.
+    #[arg(long = "row", value_delimiter = ',', value_name = "NAME")]
+    rows: Vec<String>,
+    /// Skips `kafka`, only `kafka-fsync`, or the rows whose names start with NAME.
+    #[arg(long, value_delimiter = ',', value_name = "NAME")]
+    without: Vec<String>,
+    /// Also measures another Chronik binary, and prints the ratios. Skips `retention` unless --row names it.
+    #[arg(long, value_name = "PATH")]
+    against: Option<PathBuf>,
+    /// Runs of each row on each subject (default: 3).
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1_000))]
+    rounds: Option<u32>,
+    /// Measured seconds of each timed run, except `failover` and `retention` (default: see --list).
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
+    seconds: Option<u32>,
+    /// Unmeasured seconds at the start of each timed run (default: see --list).
+    #[arg(long, value_name = "SECONDS")]
+    warmup: Option<u32>,
+    /// Limits Kafka's warm-up before a row. A new cluster gets twice as much again for each node (default: 15).
+    #[arg(long, value_name = "SECONDS")]
+    kafka_warmup: Option<u32>,
+    /// A smoke test: one round of a second, with little data. Implies --fresh.
+    #[arg(long, conflicts_with = "publish")]
+    quick: bool,
     /// Keeps the CPUs from idling, for virtual machines whose host is slow to reschedule them.
     #[arg(long)]
     keep_awake: bool,
-    /// Starts no new run after this many minutes. Run the same command again to resume.
+    /// Repeats the selected rows instead of resuming.
     #[arg(long)]
-    minutes: Option<u64>,
-    /// Servers to skip.
-    #[arg(long, value_delimiter = ',', value_name = "NAME")]
-    without: Vec<OptionalServer>,
-    /// Directory for result files (default: benchmarks/results, or the target directory with --quick).
+    fresh: bool,
+    /// Replaces the report in docs/benchmarks. A run without options that select or time rows does so anyway.
+    #[arg(long)]
+    publish: bool,
+    /// Regenerates the report in docs/benchmarks from benchmarks/results, without measuring.
+    #[arg(long, conflicts_with_all = ["fresh", "quick", "rows", "without", "against"])]
+    report_only: bool,
+    /// Prints every run as JSON instead of tables.
+    #[arg(long)]
+    json: bool,
+    /// Directory for results, unpublished reports and the brokers' data (default: bench in the target directory).
     #[arg(long, value_name = "DIR")]
     results: Option<PathBuf>,
-    /// Removes all existing results first.
-    #[arg(long, conflicts_with = "rows")]
-    fresh: bool,
-    /// Generates the report from the existing results, without running anything.
-    #[arg(long, conflicts_with = "fresh")]
-    report_only: bool,
     /// Directory that Apache Kafka is downloaded to (default: kafka in the target directory).
-    #[arg(long, env = "CHRONIK_KAFKA")]
+    #[arg(long, env = "CHRONIK_KAFKA", value_name = "DIR")]
     kafka: Option<PathBuf>,
-    /// The baseline server binary (default: built from tools/baseline-server).
-    #[arg(long, alias = "floor", value_name = "PATH")]
-    baseline: Option<PathBuf>,
-    /// The broker binary (default: built from this workspace).
-    #[arg(long, visible_alias = "binary", value_name = "PATH")]
-    broker: Option<PathBuf>,
+    /// The chronik binary (default: built from this workspace).
+    #[arg(long, alias = "broker", value_name = "PATH")]
+    binary: Option<PathBuf>,
     /// The chronik-bench binary (default: built from this workspace).
     #[arg(long, value_name = "PATH")]
     generator: Option<PathBuf>,
 }
 
-/// A server that `--without` can skip.
-#[derive(clap::ValueEnum, Clone, Copy, PartialEq)]
-enum OptionalServer {
-    Kafka,
-    #[value(alias = "floor")]
-    Baseline,
+impl Args {
+    fn plan(&self) -> Plan {
+        Plan {
+            seconds: self.seconds.or(self.quick.then_some(1)),
+            warmup_seconds: self.warmup.or(self.quick.then_some(0)),
+            kafka_warmup_seconds: self.kafka_warmup.unwrap_or(if self.quick {
+                0
+            } else {
+                KAFKA_WARMUP_SECONDS
+            }),
+            quick: self.quick,
+            keep_awake: self.keep_awake,
+        }
+    }
+
+    fn selected_rows(&self) -> Result<Vec<Row>> {
+        let mut rows = rows::all();
+        let skipped = self.without.iter().filter(|name| !["kafka", "kafka-fsync"].contains(&name.as_str()));
+        let named =
+            self.rows.iter().map(|name| ("--row", name)).chain(skipped.map(|name| ("--without", name)));
+        for (option, name) in named {
+            let exists = rows.iter().any(|row| row.name.starts_with(name));
+            ensure!(exists, "{option} {name}: no row name starts with that; see --list");
+        }
+        rows.retain(|row| {
+            let is_in = |names: &[String]| names.iter().any(|name| row.name.starts_with(name));
+            let is_default = self.rows.is_empty() && !(row.is_long() && self.against.is_some());
+            (is_default || is_in(&self.rows)) && !is_in(&self.without)
+        });
+        ensure!(!rows.is_empty(), "--without {}: no row remains; skip fewer", self.without.join(","));
+        Ok(rows)
+    }
+
+    fn subjects(&self) -> Vec<Subject> {
+        let skips = |name: &str| self.without.iter().any(|skipped| skipped == name);
+        let is_selected = |subject: &Subject| match subject {
+            Subject::Chronik | Subject::Disk => true,
+            Subject::Other => self.against.is_some(),
+            Subject::Kafka => !skips("kafka"),
+            Subject::KafkaFsync => !skips("kafka") && !skips("kafka-fsync"),
+        };
+        Subject::ALL.into_iter().filter(is_selected).collect()
+    }
+
+    /// An experiment must not replace the published report by accident.
+    fn publishes(&self) -> bool {
+        let is_complete = self.rows.is_empty() && self.without.is_empty() && self.against.is_none();
+        let timing = [self.rounds, self.seconds, self.warmup, self.kafka_warmup];
+        self.publish || (is_complete && !self.quick && timing.iter().all(Option::is_none))
+    }
+
+    fn tools(&self) -> Result<Tools> {
+        let given = |option: &str, path: &Option<PathBuf>| {
+            let Some(path) = path else { return Ok(None) };
+            ensure!(path.is_file(), "{option} {}: no such file; pass the path of a binary", path.display());
+            // A bare file name would be looked up in `PATH`.
+            Ok(Some(std::path::absolute(path)?))
+        };
+        let other = given("--against", &self.against)?;
+        let generator = given("--generator", &self.generator)?;
+        let chronik = match given("--binary", &self.binary)? {
+            Some(path) => path,
+            None => shell::build_broker()?.join("chronik"),
+        };
+        let generator = match generator {
+            Some(path) => path,
+            None => shell::build_release(&["chronik-bench"])?.join("chronik-bench"),
+        };
+        Ok(Tools { chronik, other, generator })
+    }
 }
 
-const INTRO: &[&str] = &[
-    "`cargo xtask bench` generates this page from the files in `benchmarks/results/`. It also writes an interactive version to \
-     `target/bench/report/report.html`. Figures are medians of the rounds, with the minimum and maximum in parentheses. Totals and failures are sums over the \
-     rounds, and `max ms` is the highest of any round. The servers alternate within each round.",
-    "**Durability differs.** Chronik acknowledges `acks=all` after an fsync on every in-sync replica, and `acks=1` once the leader has written to the page \
-     cache. Apache Kafka, with its default settings, acknowledges both from the page cache, as does `Chronik, flush=os`. The baseline server does only the \
-     minimum that a Produce request needs: read the frame, verify the checksum, append, optionally fsync, and respond.",
-    "**Throughput and latency.** Throughput counts the messages acknowledged in the measured interval. In a closed loop, latency starts when a message is sent. \
-     At a fixed rate, it starts at the scheduled send time, so stalls are included in full.",
-    "**† marks rows in which Apache Kafka had not warmed up.** These rows can understate Kafka by orders of magnitude (see \"Kafka's warm-up\" in \
-     `performance.md`). Do not use them to compare the servers. They are excluded from every count of wins.",
-];
-
-const CLOSING: &[&str] = &[
-    "To reproduce this report, run the following on an idle machine (see `running.md`):",
-    "    cargo xtask bench --fresh",
-];
-
-/// Performs the runs that have no result yet, and writes the report.
+/// Performs the runs that have no result yet, and writes the report. Fails if a run did, but not for a bad figure.
 pub fn run(args: &Args) -> Result<()> {
-    let plan = Plan {
-        seconds: if args.quick { args.seconds.min(1) } else { args.seconds },
-        warmup_seconds: if args.quick { args.warmup.min(0.5) } else { args.warmup },
-        quick: args.quick,
-        keep_awake: args.keep_awake,
-    };
-    if args.replay {
-        return replay::run(args, plan);
-    }
-    if let Some(other) = &args.against {
-        return against::run(args, other, plan);
-    }
-    let sections = sections();
+    let (root, rows, plan) = (shell::root()?, args.selected_rows()?, args.plan());
     if args.list {
-        for section in &sections {
-            shell::line(section.title);
-            for row in &section.rows {
-                shell::line(format_args!(
-                    "  {:28} {}{}",
-                    row.name,
-                    row.title,
-                    if row.quick { "   (quick)" } else { "" }
-                ));
-            }
+        for row in &rows {
+            shell::line(format_args!("{:18} {}\n{:18} {}", row.name, row.title, "", row.arguments(plan)));
         }
         return Ok(());
     }
-    let home = shell::target_dir()?.join("bench");
-    let root = shell::root()?;
-    let kept = root.join("benchmarks/results");
-    let directory = match &args.results {
-        Some(directory) => directory.clone(),
-        None if args.quick => home.join("results"),
-        None => kept.clone(),
-    };
-    // A smoke test checks the current code, so earlier results are discarded.
-    let is_trial = args.quick && !args.report_only;
-    let results = Results::open(&directory, (!args.report_only).then_some(plan), args.fresh || is_trial)?;
-    let mut rows =
-        if args.report_only { Vec::new() } else { select_rows(&sections, &args.rows, args.quick)? };
-    let generator = match &args.generator {
-        Some(given) => given.clone(),
-        None => build_generator(&mut rows)?,
-    };
-    let measured = if args.report_only { Ok(()) } else { measure(args, &rows, &results, plan, &generator) };
-    // Write the report even if some runs failed.
-    let published = directory == kept;
-    let docs = if published { root.join("docs/benchmarks") } else { home.join("report") };
-    let page = home.join("report/report.html");
-    results.write_layout(&sections, CLOSING, INTRO)?;
-    report(&generator, &directory, &docs, &page)?;
-    measured
-}
-
-/// Builds chronik-bench, with TLS if any row needs it. Drops those rows if OpenSSL is missing.
-fn build_generator(rows: &mut Vec<Row>) -> Result<PathBuf> {
-    let wants_tls = rows.iter().any(|row| row.setup == Setup::Secured);
-    let has_openssl = || {
-        let found = Command::new("pkg-config").args(["--exists", "openssl"]).status();
-        found.is_ok_and(|status| status.success()) || std::env::var_os("OPENSSL_DIR").is_some()
-    };
-    let options: &[&str] =
-        if wants_tls && has_openssl() { &["--features", "chronik-bench/tls"] } else { &[] };
-    if wants_tls && options.is_empty() {
-        shell::step("skipping the TLS rows: pkg-config cannot find OpenSSL (install libssl-dev)");
-        rows.retain(|row| row.setup != Setup::Secured);
+    if args.report_only {
+        let results = Results::read(&root.join(PUBLISHED_RESULTS));
+        let results =
+            results.context("--report-only needs published results; run `cargo xtask bench` first")?;
+        return report::write(&results, &root.join(PUBLISHED_REPORT));
     }
-    Ok(shell::build_release_with(&["chronik-bench"], options)?.join("chronik-bench"))
-}
-
-fn report(generator: &Path, directory: &Path, docs: &Path, page: &Path) -> Result<()> {
-    let charts = docs.join("charts");
-    if charts.is_dir() {
-        // Remove the charts of rows that no longer exist.
-        std::fs::remove_dir_all(&charts).with_context(|| format!("removing {}", charts.display()))?;
+    let home = match &args.results {
+        Some(directory) => std::path::absolute(directory)?,
+        None => shell::target_dir()?.join("bench"),
+    };
+    let results = measure(args, &rows, &home)?;
+    match args.json {
+        true => shell::line(serde_json::to_string(&results)?),
+        false => shell::line(tables::for_terminal(&results)),
     }
-    let markdown = docs.join("report.md");
-    let mut command = Command::new(generator);
-    command.arg("report").arg(directory).arg("--markdown").arg(&markdown);
-    command.arg("--charts").arg(&charts).arg("--html").arg(page);
-    shell::run(&mut command)
+    if args.publishes() {
+        results.write(&root.join(PUBLISHED_RESULTS))?;
+    }
+    report::write(
+        &results,
+        &if args.publishes() { root.join(PUBLISHED_REPORT) } else { home.join("report") },
+    )?;
+    let failed = results.runs.iter().filter(|run| run.error.is_some()).count();
+    ensure!(failed == 0, "{failed} runs failed; see the errors above, and repeat the command to retry them");
+    Ok(())
 }
 
-/// Returns the broker to measure, and builds it unless `--broker` names one.
-fn broker_binary(args: &Args) -> Result<PathBuf> {
-    let chronik = match &args.broker {
-        Some(given) => given.clone(),
-        None => shell::build_broker()?.join("chronik"),
-    };
-    ensure!(chronik.is_file(), "broker binary {} does not exist (--broker)", chronik.display());
-    Ok(chronik)
-}
-
-/// Returns the broker and a chronik-bench without TLS, and builds those that the arguments do not name.
-fn tools(args: &Args) -> Result<Tools> {
-    let generator = args.generator.clone().map_or_else(|| build_generator(&mut Vec::new()), Ok)?;
-    ensure!(generator.is_file(), "chronik-bench binary {} does not exist (--generator)", generator.display());
-    Ok(Tools { generator, chronik: broker_binary(args)?, quick: args.quick })
-}
-
-fn measure(args: &Args, rows: &[Row], results: &Results, plan: Plan, generator: &Path) -> Result<()> {
-    let is_needed = |server, side: &str| {
-        !args.without.contains(&server)
-            && rows.iter().flat_map(|row| row.sides).any(|name| name.starts_with(side))
-    };
-    let chronik = broker_binary(args)?;
-    let kafka =
-        is_needed(OptionalServer::Kafka, "kafka").then(|| KafkaDistribution::fetch(args.kafka.as_deref()));
-    let kafka = kafka.transpose().context("Apache Kafka is unavailable (--without kafka skips it)")?;
-    let baseline = match (is_needed(OptionalServer::Baseline, "floor"), &args.baseline) {
-        (false, _) => None,
-        (true, Some(given)) => Some(given.clone()),
-        (true, None) => {
-            Some(shell::build_release(&["chronik-baseline-server"])?.join("chronik-baseline-server"))
-        }
-    };
-    let run = shell::target_dir()?.join("bench/run");
-    std::fs::create_dir_all(&run).with_context(|| format!("creating {}", run.display()))?;
-    let there = |row: &Row| {
-        let is_there = |side: &&&str| match **side {
-            "kafka" => kafka.is_some(),
-            "floor" | "floor-flush" => baseline.is_some(),
-            _ => true,
-        };
-        row.sides.iter().filter(is_there).count()
-    };
-    let rounds = if args.quick { 1 } else { args.rounds };
-    let mut queue =
-        RunQueue::new(rows.iter().map(there).sum::<usize>() * rounds as usize, |line| shell::note(line));
-    queue.deadline = args.minutes.map(|minutes| Instant::now() + Duration::from_secs(minutes * 60));
-    let mut runner = Runner {
-        results,
-        plan,
-        rounds,
-        tools: Tools { generator: generator.to_owned(), chronik: chronik.clone(), quick: plan.quick },
-        run: run.clone(),
-        missed: 0,
-    };
-    let servers = AvailableServers { chronik, kafka, baseline };
+/// Returns the results of the selected rows, subjects and rounds, including those of an earlier attempt.
+fn measure(args: &Args, rows: &[Row], home: &Path) -> Result<Results> {
+    let (tools, subjects, plan) = (args.tools()?, args.subjects(), args.plan());
+    let needs_kafka =
+        subjects.contains(&Subject::Kafka) && rows.iter().any(|row| row.runs_on(Subject::Kafka));
+    let kafka = needs_kafka.then(|| KafkaDistribution::fetch(args.kafka.as_deref())).transpose();
+    let kafka = kafka.context("Apache Kafka is unavailable (--without kafka skips it)")?;
+    let conditions = Conditions::observe(plan, &tools.chronik, tools.other.as_deref(), &tools.generator)?;
+    let file = home.join(conditions.file_name());
+    let mut results =
+        if file.exists() { Results::read(&file)? } else { Results { conditions, runs: Vec::new() } };
+    if let Some(kafka) = &kafka {
+        results.conditions.kafka = Some(kafka.version()?);
+    }
+    let is_selected = |name: &str| rows.iter().any(|row| row.name == name);
+    results
+        .runs
+        .retain(|run| !is_selected(&run.row) || !(args.fresh || args.quick || run.figures.is_empty()));
+    shell::note(format_args!("results: {}", file.display()));
     if plan.keep_awake {
         awake::keep_awake()?;
     }
-    for turn in RUN_ORDER {
-        let rows: Vec<&Row> = rows.iter().filter(|row| (row.setup, row.sweep) == turn).collect();
-        if !rows.is_empty() {
-            runner.measure(&mut queue, &rows, servers.sides(turn.0, &run)?)?;
+    let rounds = args.rounds.unwrap_or(if args.quick { 1 } else { ROUNDS });
+    let mut runner = Runner::new(tools, plan, kafka, home)?;
+    runner.run(&runner::schedule(rows, &subjects, rounds), &mut results, &file)?;
+    results
+        .runs
+        .retain(|run| is_selected(&run.row) && subjects.contains(&run.subject) && run.round <= rounds);
+    Ok(results)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::Parser;
+
+    #[derive(Parser)]
+    struct BenchCommand {
+        #[command(flatten)]
+        args: Args,
+    }
+
+    fn parse(options: &str) -> Args {
+        BenchCommand::parse_from(["bench"].into_iter().chain(options.split_whitespace())).args
+    }
+
+    #[test]
+    fn rows_are_selected_by_prefix() {
+        let names = |options| {
+            parse(options).selected_rows().map(|rows| Vec::from_iter(rows.iter().map(|row| row.name)))
+        };
+        assert_eq!(names("--row bulk --without kafka,bulk-16").unwrap(), ["bulk-256k"]);
+        assert!(names("").unwrap().contains(&"retention"));
+        assert!(!names("--against old").unwrap().contains(&"retention"));
+        assert!(names("--without kafak").unwrap_err().to_string().starts_with("--without kafak"));
+    }
+
+    #[test]
+    fn experiments_are_not_published() {
+        assert!(parse("--binary new --fresh").publishes() && parse("--seconds 9 --publish").publishes());
+        for options in
+            ["--quick", "--row one", "--without kafka", "--against old", "--seconds 1", "--rounds 1"]
+        {
+            assert!(!parse(options).publishes(), "{options}");
         }
     }
-    ensure!(runner.missed == 0, "{} Chronik runs could not run; see the errors above", runner.missed);
-    Ok(())
 }

@@ -54,8 +54,7 @@ enum Command {
     Dist(dist::Args),
     /// Builds the release binary and streams real data through it, with a kill -9 in mid-stream.
     Demo(demo::DemoArgs),
-    /// Benchmarks Chronik in every mode against Apache Kafka and the baseline server, and writes the report;
-    /// with --against, compares the headline workloads with another Chronik binary.
+    /// Benchmarks Chronik beside Apache Kafka or another Chronik binary, and writes the report.
     Bench(bench::Args),
     /// Sends the same requests to Chronik and Apache Kafka under the same ACLs, and compares the responses.
     AclCompare(acl_compare::Args),

@@ -28,7 +28,7 @@ pub fn run(args: &Args) -> Result<()> {
     let settings = ["group.initial.rebalance.delay.ms=0", "quorum.append.linger.ms=0"].map(str::to_owned);
     let mut setup = args.comparison.prepare("chronik-response-compare", settings)?;
     let ComparisonSetup { kafka, chronik: broker, directory, .. } = &mut setup;
-    kafka.start(false)?;
+    kafka.start()?;
     let mut command = chronik(broker.clone());
     // With `flush=disk`, an `acks=1` record is readable only after its fsync.
     command.args(["standalone", "--group-initial-rebalance-delay-ms", "0", "--flush", "os"]);

@@ -219,6 +219,12 @@ pub fn is_installed(program: &str) -> bool {
     std::env::split_paths(&path).any(|dir| dir.join(program).is_file())
 }
 
+/// Writes a file, and creates its directory first.
+pub fn write(path: &Path, text: &str) -> Result<()> {
+    let created = path.parent().map_or(Ok(()), std::fs::create_dir_all);
+    created.and_then(|()| std::fs::write(path, text)).with_context(|| format!("writing {}", path.display()))
+}
+
 /// Removes a directory tree, if it exists.
 pub fn remove_directory(path: &Path) -> Result<()> {
     match path.exists() {

@@ -59,14 +59,22 @@ pub(crate) fn head(
     if names.iter().all(|name| name.is_empty()) {
         return;
     }
-    let mut x = LEFT;
-    for (index, name) in names.iter().enumerate() {
+    legend(out, (LEFT, 22.0), names.iter().copied().enumerate());
+}
+
+/// Draws series names in a row, each with the colour of its index.
+pub(crate) fn legend<'a>(
+    out: &mut String,
+    (mut x, y): (f64, f64),
+    names: impl Iterator<Item = (usize, &'a str)>,
+) {
+    for (index, name) in names {
         let _ = writeln!(
             out,
-            "<rect x=\"{x:.1}\" y=\"22\" width=\"9\" height=\"9\" fill=\"{}\"/>",
+            "<rect x=\"{x:.1}\" y=\"{y}\" width=\"9\" height=\"9\" fill=\"{}\"/>",
             colour(index)
         );
-        text(out, x + 13.0, 31.0, "start", name);
+        text(out, x + 13.0, y + 9.0, "start", name);
         x += 13.0 + LETTER * name.chars().count() as f64 + 12.0;
     }
 }

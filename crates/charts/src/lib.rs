@@ -7,11 +7,13 @@ mod frame;
 mod history;
 mod lines;
 mod page;
+mod ranges;
 
 pub use bars::Bars;
 pub use history::HistoryChart;
 pub use lines::{Axis, Chart, Series, svg};
 pub use page::{ReportElement, ReportPage};
+pub use ranges::{RangeChart, RangeMark, RangePanel};
 
 /// Formats a number for an axis label: `950`, `1.5k`, `12M`.
 pub fn short(value: f64) -> String {

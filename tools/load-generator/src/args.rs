@@ -128,7 +128,7 @@ pub struct Output {
     /// A name for the run, for reports.
     #[arg(long)]
     pub label: Option<String>,
-    /// The rate that this tool reaches with these settings against the baseline server, in msg/s.
+    /// The highest rate that this tool has reached with these settings on any broker, in msg/s.
     #[arg(long, value_name = "RATE", value_parser = rate)]
     pub generator_ceiling: Option<f64>,
     /// Directory in which fsync latency is measured before the run.

@@ -3,7 +3,7 @@
 use crate::compare_runs::{FIGURES, Spread, spread};
 use crate::histogram::Latencies;
 use crate::report_page_data::{Layout, Results, Section, Side};
-use crate::report_page_text::{Block, owned, stream_names, suffix};
+use crate::report_page_text::{Block, stream_names, suffix};
 use crate::result::{RunResult, SaturationStep};
 use chronik_charts::{Axis, Bars, Chart, Series, svg};
 use std::cmp::Ordering;
@@ -71,8 +71,8 @@ fn file_name(title: &str) -> String {
 /// Returns a figure of a row and side, from the first stream that has it.
 fn value(section: &Section, row: usize, side: &Side, results: &Results, figure: &str) -> Option<Spread> {
     let figure = FIGURES.iter().find(|known| known.name == figure)?;
-    let runs = owned(results, section.rows.get(row)?, side);
-    stream_names(&runs).iter().find_map(|stream| spread(&runs, stream, figure))
+    let runs = results.runs(section.rows.get(row)?, side);
+    stream_names(runs).iter().find_map(|stream| spread(runs, stream, figure))
 }
 
 fn lines(
@@ -86,8 +86,7 @@ fn lines(
         name: side.title.clone(),
         points: (0..section.rows.len())
             .filter_map(|row| {
-                // A line cannot mark single points, so those of a side that had not warmed up are omitted.
-                let x = section.rows.get(row).filter(|row| !row.not_warmed_up.contains_key(&side.name))?.x?;
+                let x = section.rows.get(row)?.x?;
                 Some((x, value(section, row, side, results, figure)?.median))
             })
             .collect(),
@@ -113,7 +112,7 @@ fn bars(section: &Section, layout: &Layout, results: &Results, figure: &str, y_t
             .map(|side| value(section, index, side, results, figure).map(|found| found.median))
             .collect();
         if values.iter().any(Option::is_some) {
-            groups.push((row.label(), values));
+            groups.push((row.title.clone(), values));
         }
     }
     Bars {
@@ -132,7 +131,7 @@ fn saturations(section: &Section, layout: &Layout, results: &Results) -> Vec<Cha
             .sides
             .iter()
             .filter_map(|side| {
-                let runs = results.runs(&row.name, &side.name);
+                let runs = results.runs(row, side);
                 let saturation = runs.iter().rev().find_map(|run| run.saturation.as_ref())?;
                 // If a rate was tried twice, use the better attempt.
                 let mut steps: Vec<_> = saturation.steps.iter().collect();
@@ -152,7 +151,7 @@ fn saturations(section: &Section, layout: &Layout, results: &Results) -> Vec<Cha
             .collect();
         if !series.is_empty() {
             charts.push(Chart {
-                title: row.label(),
+                title: row.title.clone(),
                 x_title: "messages per second".to_owned(),
                 y_title: "p99, ms".to_owned(),
                 x_axis: Axis::Linear,
@@ -172,16 +171,16 @@ fn distributions(section: &Section, layout: &Layout, results: &Results) -> Vec<C
     for row in &section.rows {
         let mut series = Vec::new();
         for side in &layout.sides {
-            let runs = owned(results, row, side);
-            for stream in stream_names(&runs) {
-                if let Some(points) = distribution(&runs, &stream) {
-                    series.push(Series { name: format!("{}{}", side.title, suffix(&runs, &stream)), points });
+            let runs = results.runs(row, side);
+            for stream in stream_names(runs) {
+                if let Some(points) = distribution(runs, &stream) {
+                    series.push(Series { name: format!("{}{}", side.title, suffix(runs, &stream)), points });
                 }
             }
         }
         if !series.is_empty() {
             charts.push(Chart {
-                title: row.label(),
+                title: row.title.clone(),
                 x_title: "exceeded by one message in N".to_owned(),
                 y_title: "ms".to_owned(),
                 x_axis: Axis::Logarithmic,
@@ -216,7 +215,7 @@ fn times(section: &Section, layout: &Layout, results: &Results) -> Vec<Chart> {
         for (index, y_title) in ["messages per second", "max latency, ms"].iter().enumerate() {
             let mut series = Vec::new();
             for side in &layout.sides {
-                let runs = owned(results, row, side);
+                let runs = results.runs(row, side);
                 let Some(run) = runs.last() else { continue };
                 for stream in &run.streams {
                     let points: Vec<(f64, f64)> = stream
@@ -230,7 +229,7 @@ fn times(section: &Section, layout: &Layout, results: &Results) -> Vec<Chart> {
                         .collect();
                     if points.iter().any(|point| point.1 > 0.0) {
                         series.push(Series {
-                            name: format!("{}{}", side.title, suffix(&runs, &stream.name)),
+                            name: format!("{}{}", side.title, suffix(runs, &stream.name)),
                             points,
                         });
                     }
@@ -238,7 +237,7 @@ fn times(section: &Section, layout: &Layout, results: &Results) -> Vec<Chart> {
             }
             if !series.is_empty() {
                 charts.push(Chart {
-                    title: row.label(),
+                    title: row.title.clone(),
                     x_title: "seconds".to_owned(),
                     y_title: (*y_title).to_owned(),
                     x_axis: Axis::Linear,

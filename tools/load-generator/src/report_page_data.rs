@@ -1,48 +1,19 @@
-//! The inputs of a report: result files, measurements taken by other tools, and the layout.
+//! The inputs of a report: result files and the layout.
 
-use crate::compare_runs::Spread;
 use crate::result::{RunResult, SCHEMA};
 use crate::units::read_text;
 use anyhow::{Context, Result, ensure};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// The `schema` value of a measurement file.
-pub const MEASURE_SCHEMA: &str = "chronik-measure/1";
 /// The name of the layout file in the results directory.
 pub const LAYOUT: &str = "layout.json";
-
-/// Figures from outside chronik-bench, such as a failover gap or a startup time, or the reason why a run
-/// failed.
-#[derive(Serialize, Deserialize, Clone, Debug, Default)]
-pub struct Measure {
-    /// [`MEASURE_SCHEMA`].
-    pub schema: String,
-    /// The time of the measurement, in UTC.
-    #[serde(default)]
-    pub started_at: String,
-    /// Figures by name. The names include the units.
-    #[serde(default)]
-    pub values: BTreeMap<String, f64>,
-    /// The reason why there are no figures.
-    #[serde(default)]
-    pub error: Option<String>,
-}
-
-/// The content of one result file.
-#[derive(Clone, Debug)]
-pub enum Entry {
-    /// A result of chronik-bench.
-    Run(Box<RunResult>),
-    /// A measurement by another tool.
-    Measure(Measure),
-}
 
 /// All result files of a directory, by row and side.
 #[derive(Debug, Default)]
 pub struct Results {
-    by_row_and_side: BTreeMap<(String, String), Vec<Entry>>,
+    by_row_and_side: BTreeMap<(String, String), Vec<RunResult>>,
 }
 
 /// The structure of a report.
@@ -69,9 +40,6 @@ pub struct Side {
     pub name: String,
     /// The title shown in the report.
     pub title: String,
-    /// Another side with the same durability, to compare with.
-    #[serde(default)]
-    pub equals: Option<String>,
 }
 
 /// A group of related rows.
@@ -104,30 +72,6 @@ pub struct Row {
     pub over_time: bool,
     /// The sides that the row runs on, each with the durability of an acknowledgement.
     pub sides: BTreeMap<String, String>,
-    /// Names and titles of a measurement's figures; empty for chronik-bench runs.
-    #[serde(default)]
-    pub figures: Vec<(String, String)>,
-    /// Whether a higher value is better, by figure name. Figures that are not listed are not compared.
-    #[serde(default)]
-    pub more_is_better: BTreeMap<String, bool>,
-    /// Sides that had not warmed up, each with the reason. Such a row is excluded from the counts of wins.
-    #[serde(default)]
-    pub not_warmed_up: BTreeMap<String, String>,
-}
-
-impl Row {
-    /// Returns the title, marked with a dagger if a side had not warmed up.
-    pub fn label(&self) -> String {
-        if self.not_warmed_up.is_empty() { self.title.clone() } else { format!("{} †", self.title) }
-    }
-
-    /// Returns the title of `side`, with a note if that side had not warmed up in this row.
-    pub fn side_label(&self, side: &Side) -> String {
-        match self.not_warmed_up.contains_key(&side.name) {
-            true => format!("{} (not warmed up)", side.title),
-            false => side.title.clone(),
-        }
-    }
 }
 
 impl Results {
@@ -136,7 +80,7 @@ impl Results {
     ///
     /// # Errors
     ///
-    /// A `.json` file is neither a result nor a measurement.
+    /// A `.json` file is not valid.
     pub fn load(folder: &Path) -> Result<Self> {
         let mut results = Self::default();
         let mut paths = Vec::new();
@@ -156,46 +100,18 @@ impl Results {
         Ok(results)
     }
 
-    /// Returns the files of a row and side.
-    pub fn entries(&self, row: &str, side: &str) -> &[Entry] {
-        self.by_row_and_side.get(&(row.to_owned(), side.to_owned())).map(Vec::as_slice).unwrap_or_default()
-    }
-
-    /// Returns the chronik-bench runs of a row and side.
-    pub fn runs(&self, row: &str, side: &str) -> Vec<&RunResult> {
-        let entries = self.entries(row, side).iter();
-        entries
-            .filter_map(|entry| match entry {
-                Entry::Run(run) => Some(&**run),
-                Entry::Measure(_) => None,
-            })
-            .collect()
-    }
-
-    /// Returns the external measurements of a row and side.
-    pub fn measures(&self, row: &str, side: &str) -> Vec<&Measure> {
-        let entries = self.entries(row, side).iter();
-        entries
-            .filter_map(|entry| match entry {
-                Entry::Run(_) => None,
-                Entry::Measure(measure) => Some(measure),
-            })
-            .collect()
-    }
-
-    /// Returns the spread of one figure over those measurements.
-    pub fn measured(&self, row: &str, side: &str, figure: &str) -> Option<Spread> {
-        let measures = self.measures(row, side).into_iter();
-        Spread::of(&measures.filter_map(|measure| measure.values.get(figure).copied()).collect::<Vec<_>>())
+    /// Returns the runs of a row and side.
+    pub fn runs(&self, row: &Row, side: &Side) -> &[RunResult] {
+        self.by_row_and_side
+            .get(&(row.name.clone(), side.name.clone()))
+            .map(Vec::as_slice)
+            .unwrap_or_default()
     }
 
     /// Returns all runs, sorted by name.
     pub fn all_runs(&self) -> impl Iterator<Item = (&str, &str, &RunResult)> {
         self.by_row_and_side.iter().flat_map(|((row, side), entries)| {
-            entries.iter().filter_map(move |entry| match entry {
-                Entry::Run(run) => Some((row.as_str(), side.as_str(), &**run)),
-                Entry::Measure(_) => None,
-            })
+            entries.iter().map(move |run| (row.as_str(), side.as_str(), run))
         })
     }
 
@@ -204,9 +120,9 @@ impl Results {
         let mut sides: Vec<Side> = Vec::new();
         let mut sections: BTreeMap<String, Vec<Row>> = BTreeMap::new();
         for ((row, side), entries) in &self.by_row_and_side {
-            let Some(Entry::Run(run)) = entries.first() else { continue };
+            let Some(run) = entries.first() else { continue };
             if !sides.iter().any(|known| known.name == *side) {
-                sides.push(Side { name: side.clone(), title: side.clone(), equals: None });
+                sides.push(Side { name: side.clone(), title: side.clone() });
             }
             let rows = sections.entry(run.command.clone()).or_default();
             match rows.iter_mut().find(|known| known.name == *row) {
@@ -230,7 +146,7 @@ impl Results {
 }
 
 /// Parses a file. Returns `None` if it belongs to another tool.
-fn parse(text: &str) -> Result<Option<Entry>> {
+fn parse(text: &str) -> Result<Option<RunResult>> {
     #[derive(Deserialize)]
     struct Head {
         #[serde(default)]
@@ -238,8 +154,7 @@ fn parse(text: &str) -> Result<Option<Entry>> {
     }
     let head: Head = serde_json::from_str(text)?;
     Ok(match head.schema.as_str() {
-        SCHEMA => Some(Entry::Run(Box::new(serde_json::from_str(text)?))),
-        MEASURE_SCHEMA => Some(Entry::Measure(serde_json::from_str(text)?)),
+        SCHEMA => Some(serde_json::from_str(text)?),
         other => {
             ensure!(!other.starts_with("chronik-bench/"), "schema {other:?}; this version reads {SCHEMA:?}");
             None
@@ -280,6 +195,6 @@ mod tests {
         assert!(parse("{\"schema\":\"chronik-bench/9\"}").is_err());
         assert!(parse("{\"schema\":\"plan/1\"}").unwrap().is_none());
         let run = RunResult { schema: SCHEMA.to_owned(), ..RunResult::default() };
-        assert!(matches!(parse(&serde_json::to_string(&run).unwrap()), Ok(Some(Entry::Run(_)))));
+        assert!(matches!(parse(&serde_json::to_string(&run).unwrap()), Ok(Some(_))));
     }
 }

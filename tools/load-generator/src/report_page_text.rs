@@ -3,8 +3,7 @@
 use crate::compare::number;
 use crate::compare_runs::{FIGURES, Spread, spread};
 use crate::report_page_charts::pictures;
-use crate::report_page_data::{Entry, Layout, Results, Row, Section, Side};
-use crate::report_page_standings::standings;
+use crate::report_page_data::{Layout, Results, Row, Section, Side};
 use crate::result::{RunResult, Stream};
 use std::collections::BTreeSet;
 
@@ -50,20 +49,11 @@ const COLUMNS: [&str; 11] = [
 pub fn blocks(layout: &Layout, results: &Results) -> Vec<Block> {
     let mut out: Vec<Block> = layout.intro.iter().cloned().map(Block::Text).collect();
     out.extend(conditions(results));
-    out.extend(standings(layout, results));
     for section in &layout.sections {
         out.push(Block::Heading(section.title.clone()));
         out.extend(section.text.iter().cloned().map(Block::Text));
-        out.extend(warmup_notes(section, layout));
-        let (runs, measures): (Vec<&Row>, Vec<&Row>) =
-            section.rows.iter().partition(|row| row.figures.is_empty());
-        if !runs.is_empty() {
-            let rows = runs.iter().flat_map(|row| run_lines(row, layout, results)).collect();
-            out.push(Block::Table { columns: COLUMNS.map(str::to_owned).to_vec(), rows });
-        }
-        for row in measures {
-            out.push(measure_table(row, layout, results));
-        }
+        let rows = section.rows.iter().flat_map(|row| run_lines(row, layout, results)).collect();
+        out.push(Block::Table { columns: COLUMNS.map(str::to_owned).to_vec(), rows });
         out.extend(pictures(section, layout, results));
     }
     out.extend(costs(layout, results));
@@ -76,16 +66,6 @@ pub fn blocks(layout: &Layout, results: &Results) -> Vec<Block> {
         });
     }
     out
-}
-
-/// Explains the daggers of a section, once for each side and reason.
-fn warmup_notes(section: &Section, layout: &Layout) -> Vec<Block> {
-    let reasons: BTreeSet<_> = section.rows.iter().flat_map(|row| &row.not_warmed_up).collect();
-    let note = |(name, reason): (&String, &String)| {
-        let side = layout.sides.iter().find(|side| side.name == *name)?;
-        Some(Block::Text(format!("† {} had not warmed up: {reason}.", side.title)))
-    };
-    reasons.into_iter().filter_map(note).collect()
 }
 
 /// Describes the machine, the tool versions and the fsync latency.
@@ -136,6 +116,7 @@ fn no_knee(runs: &[RunResult]) -> String {
     let limits = runs.iter().filter_map(|run| run.saturation.as_ref()).map(|found| found.p99_limit_ms);
     match limits.reduce(f64::max) {
         Some(limit) => format!("no rate kept p99 within {limit} ms"),
+        None if runs.is_empty() => NOT_MEASURED.to_owned(),
         None => "no messages".to_owned(),
     }
 }
@@ -145,21 +126,12 @@ fn run_lines(row: &Row, layout: &Layout, results: &Results) -> Vec<(String, Vec<
     let mut lines = Vec::new();
     for side in layout.sides.iter() {
         let Some(meaning) = row.sides.get(&side.name) else { continue };
-        let runs = owned(results, row, side);
-        if runs.is_empty() {
-            let why = results.measures(&row.name, &side.name).iter().find_map(|known| known.error.clone());
-            let mut cells = vec![row.label(), row.side_label(side)];
-            cells.push(why.map_or(NOT_MEASURED.to_owned(), |why| format!("could not run: {why}")));
-            cells.resize(COLUMNS.len() - 1, NOTHING.to_owned());
-            cells.push(meaning.clone());
-            lines.push((side.title.clone(), cells));
-            continue;
+        let runs = results.runs(row, side);
+        for name in stream_names(runs) {
+            lines.push((side.title.clone(), stream_line(row, side, meaning, runs, &name)));
         }
-        for name in stream_names(&runs) {
-            lines.push((side.title.clone(), stream_line(row, side, meaning, &runs, &name)));
-        }
-        if stream_names(&runs).is_empty() {
-            let mut cells = vec![row.label(), row.side_label(side), no_knee(&runs)];
+        if stream_names(runs).is_empty() {
+            let mut cells = vec![row.title.clone(), side.title.clone(), no_knee(runs)];
             cells.resize(COLUMNS.len() - 1, NOTHING.to_owned());
             cells.push(meaning.clone());
             lines.push((side.title.clone(), cells));
@@ -188,8 +160,8 @@ fn stream_line(row: &Row, side: &Side, meaning: &str, runs: &[RunResult], name: 
     let total: u64 = streams.iter().map(|stream| stream.messages).sum();
     let failed: u64 = streams.iter().map(|stream| stream.whole_run.failed + stream.counts.unsent).sum();
     vec![
-        format!("{}{}", row.label(), suffix(runs, name)),
-        row.side_label(side),
+        format!("{}{}", row.title, suffix(runs, name)),
+        side.title.clone(),
         shown(figure("msg/s")),
         median(Spread::of(&megabytes)),
         number(total as f64),
@@ -202,37 +174,13 @@ fn stream_line(row: &Row, side: &Side, meaning: &str, runs: &[RunResult], name: 
     ]
 }
 
-fn measure_table(row: &Row, layout: &Layout, results: &Results) -> Block {
-    let mut columns = vec!["workload".to_owned(), "server".to_owned()];
-    columns.extend(row.figures.iter().map(|(_, title)| title.clone()));
-    columns.push("rounds".to_owned());
-    let mut rows = Vec::new();
-    for side in layout.sides.iter().filter(|side| row.sides.contains_key(&side.name)) {
-        let found = results.measures(&row.name, &side.name);
-        let mut cells = vec![row.label(), row.side_label(side)];
-        for (name, _) in &row.figures {
-            cells.push(match results.measured(&row.name, &side.name, name) {
-                Some(s) if s.runs < 2 => number(s.median),
-                Some(s) => format!("{} ({} to {})", number(s.median), number(s.min), number(s.max)),
-                None => match found.iter().find_map(|known| known.error.clone()) {
-                    Some(why) => format!("could not run: {why}"),
-                    None => NOT_MEASURED.to_owned(),
-                },
-            });
-        }
-        cells.push(found.iter().filter(|known| known.error.is_none()).count().to_string());
-        rows.push((side.title.clone(), cells));
-    }
-    Block::Table { columns, rows }
-}
-
 /// Returns the table of CPU, memory, disk writes and context switches of every load.
 fn costs(layout: &Layout, results: &Results) -> Vec<Block> {
     let mut rows = Vec::new();
     for section in &layout.sections {
-        for row in section.rows.iter().filter(|row| row.figures.is_empty()) {
+        for row in &section.rows {
             for side in layout.sides.iter().filter(|side| row.sides.contains_key(&side.name)) {
-                rows.extend(cost_line(section, row, side, &results.runs(&row.name, &side.name)));
+                rows.extend(cost_line(section, row, side, results.runs(row, side)));
             }
         }
     }
@@ -260,14 +208,9 @@ fn costs(layout: &Layout, results: &Results) -> Vec<Block> {
     ]
 }
 
-fn cost_line(
-    section: &Section,
-    row: &Row,
-    side: &Side,
-    runs: &[&RunResult],
-) -> Option<(String, Vec<String>)> {
+fn cost_line(section: &Section, row: &Row, side: &Side, runs: &[RunResult]) -> Option<(String, Vec<String>)> {
     let median = |value: &dyn Fn(&RunResult) -> Option<f64>| {
-        let values: Vec<f64> = runs.iter().filter_map(|run| value(run)).filter(|v| v.is_finite()).collect();
+        let values: Vec<f64> = runs.iter().filter_map(value).filter(|v| v.is_finite()).collect();
         Spread::of(&values).map_or(NOTHING.to_owned(), |found| number(found.median))
     };
     if !runs.iter().any(|run| !run.servers.is_empty() || run.server_cpu_us_per_message.is_some()) {
@@ -280,8 +223,8 @@ fn cost_line(
         (if written > 0 { written } else { sum("consume") }) as f64
     };
     let cells = vec![
-        format!("{}: {}", section.title, row.label()),
-        row.side_label(side),
+        format!("{}: {}", section.title, row.title),
+        side.title.clone(),
         median(&|run| run.server_cpu_us_per_message),
         median(&|run| Some(run.client.cpu_seconds * 1e6 / messages(run))),
         median(&|run| {
@@ -352,17 +295,6 @@ fn alike(warnings: &[(String, &str)]) -> Vec<String> {
     groups.into_iter().map(sentence).collect()
 }
 
-/// Returns copies of the runs of a row and side, as `compare_runs` needs them.
-pub fn owned(results: &Results, row: &Row, side: &Side) -> Vec<RunResult> {
-    let entries = results.entries(&row.name, &side.name).iter();
-    entries
-        .filter_map(|entry| match entry {
-            Entry::Run(run) => Some((**run).clone()),
-            Entry::Measure(_) => None,
-        })
-        .collect()
-}
-
 /// Returns the stream names of the runs, in order.
 pub fn stream_names(runs: &[RunResult]) -> Vec<String> {
     let mut names: Vec<String> = Vec::new();
@@ -382,7 +314,6 @@ pub fn suffix(runs: &[RunResult], name: &str) -> String {
 #[cfg(test)]
 pub mod tests {
     use super::*;
-    use crate::report_page_data::Measure;
     use crate::result::{Latency, SCHEMA};
 
     /// Returns a run with the given rate and p99.
@@ -404,7 +335,7 @@ pub mod tests {
 
     /// Returns a layout with one row on two sides.
     pub fn layout() -> Layout {
-        let side = |name: &str| Side { name: name.to_owned(), title: name.to_uppercase(), equals: None };
+        let side = |name: &str| Side { name: name.to_owned(), title: name.to_uppercase() };
         let sides = ["chronik", "kafka"];
         Layout {
             title: "Report".to_owned(),
@@ -456,17 +387,6 @@ pub mod tests {
     }
 
     #[test]
-    fn a_side_that_had_not_warmed_up_is_marked() {
-        let mut layout = layout();
-        layout.sections[0].rows[0].not_warmed_up.insert("kafka".to_owned(), "too short".to_owned());
-        let blocks = blocks(&layout, &results("marked", &[]));
-        assert!(rows(&blocks)[0].starts_with("acks=1 †|CHRONIK|"));
-        assert!(rows(&blocks)[1].starts_with("acks=1 †|KAFKA (not warmed up)|"));
-        let note = "† KAFKA had not warmed up: too short.";
-        assert!(blocks.iter().any(|block| matches!(block, Block::Text(text) if text == note)));
-    }
-
-    #[test]
     fn warnings_that_differ_in_figures_alone_stand_together() {
         let at = |place: &str| format!("{place}, chronik");
         let warnings = [
@@ -478,17 +398,6 @@ pub mod tests {
             alike(&warnings),
             ["2 runs, such as a, chronik: 0.5 cores were busy", "c, chronik: the disk is full"]
         );
-    }
-
-    #[test]
-    fn a_run_that_could_not_be_made_says_why() {
-        let why = Measure {
-            schema: "chronik-measure/1".to_owned(),
-            error: Some("no such codec".to_owned()),
-            ..Measure::default()
-        };
-        let results = results("refused", &[("a.kafka.1.json", serde_json::to_string(&why).unwrap())]);
-        assert!(rows(&blocks(&layout(), &results))[1].contains("could not run: no such codec"));
     }
 
     #[test]

@@ -54,7 +54,7 @@ pub struct RunResult {
     /// Latency over load; only for `saturate`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub saturation: Option<Saturation>,
-    /// The rate that this tool reaches against the baseline server with these settings
+    /// The highest rate that this tool has reached on any broker with these settings
     /// (`--generator-ceiling`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub generator_ceiling_messages_per_second: Option<f64>,

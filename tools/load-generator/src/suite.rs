@@ -1,14 +1,15 @@
 //! `chronik-bench suite`: runs a sequence of loads against one broker, each in a child process.
 
 use crate::print;
-use crate::run_queue::{LoadOutcome, LoadProcess, RunQueue};
 use crate::security::SecurityArgs;
 use crate::suite_plan::{BUILT_IN, Suite};
 use crate::units::servers;
 use anyhow::{Context, Result, bail};
 use clap::Args;
-use std::path::PathBuf;
-use std::process::Command;
+use serde_json::Value;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::Instant;
 
 /// Arguments of `suite`.
 #[derive(Args)]
@@ -61,30 +62,29 @@ pub fn run(args: &SuiteArgs) -> Result<bool> {
     std::fs::create_dir_all(&args.results).with_context(|| format!("creating {}", args.results.display()))?;
     let program = std::env::current_exe().context("locating the chronik-bench executable")?;
     let (mut clean, mut not_run) = (true, Vec::new());
-    let mut queue = RunQueue::new(turns.len(), |line| print::note(line));
-    queue.rerun = args.fresh;
-    for turn in &turns {
+    for (position, turn) in (1..).zip(&turns) {
         let label = format!("{} round {}", turn.name, turn.round);
-        let mut aborted = false;
-        let outcome = queue.execute(&label, &turn.output, || {
-            let mut command = Command::new(&program);
-            command.args(&turn.arguments).args(args.security.as_flags());
-            match LoadProcess::start(&mut command, &turn.output)?.wait()? {
-                LoadOutcome::Passed => Ok("passed".to_owned()),
-                LoadOutcome::Failed => {
-                    clean = false;
-                    Ok(format!("FAILED: see failures in {}", turn.output.display()))
-                }
-                LoadOutcome::Aborted(status) => {
-                    aborted = true;
-                    bail!("{label} ended with {status}; run the same command to resume")
-                }
+        let report =
+            |status: &str| print::note(format_args!("{position:>4}/{} {label}: {status}", turns.len()));
+        if !args.fresh && is_complete(&turn.output) {
+            report("already complete");
+            continue;
+        }
+        let (mut command, started) = (Command::new(&program), Instant::now());
+        command.args(&turn.arguments).args(args.security.as_flags()).arg("--output").arg(&turn.output);
+        let status =
+            command.stdin(Stdio::null()).stdout(Stdio::null()).status().context("starting chronik-bench")?;
+        match status.code() {
+            Some(0) => report(&format!("passed ({:.0} s)", started.elapsed().as_secs_f64())),
+            Some(1) => {
+                report(&format!("FAILED: see failures in {}", turn.output.display()));
+                clean = false;
             }
-        });
-        match outcome {
-            Err(error) if aborted => return Err(error),
-            Err(_) => not_run.push(label),
-            Ok(()) => {}
+            Some(2) => {
+                report("could not run");
+                not_run.push(label);
+            }
+            _ => bail!("{label} ended with {status}; run the same command to resume"),
         }
     }
     if !not_run.is_empty() {
@@ -92,4 +92,24 @@ pub fn run(args: &SuiteArgs) -> Result<bool> {
     }
     print::note(format_args!("results in {}", args.results.display()));
     Ok(clean)
+}
+
+/// Returns whether the file holds the result of a run that was not interrupted.
+fn is_complete(path: &Path) -> bool {
+    let result = std::fs::read(path).ok().and_then(|bytes| serde_json::from_slice::<Value>(&bytes).ok());
+    result.is_some_and(|result| result.get("schema").is_some() && result["interrupted"] != true)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn torn_and_interrupted_results_are_incomplete() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for (end, expected) in [("", false), ("true}", false), ("false}", true)] {
+            std::fs::write(&file, format!(r#"{{"schema":"s","interrupted":{end}"#)).unwrap();
+            assert_eq!(is_complete(file.path()), expected, "{end}");
+        }
+    }
 }

@@ -1,6 +1,5 @@
 //! Suite definitions: the file format and the built-in suites.
 
-use crate::run_queue::result_path;
 use crate::units::read_text;
 use anyhow::{Context, Result, bail, ensure};
 use serde::Deserialize;
@@ -109,7 +108,7 @@ impl Suite {
         let mut turns = Vec::new();
         for round in 1..=self.rounds {
             for run in &self.runs {
-                let output = result_path(folder, &run.name, None, round);
+                let output = folder.join(format!("{}.{round}.json", run.name));
                 let mut arguments = vec![run.command.clone()];
                 arguments.extend(["--bootstrap-server".to_owned(), bootstrap.to_owned()]);
                 arguments.extend(self.common.iter().chain(&run.options).cloned());

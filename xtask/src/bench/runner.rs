@@ -1,324 +1,293 @@
-//! Runs the rows of one setup, alternating between the servers in each round.
+//! Orders the runs, and performs them. Chronik starts anew for each run, while Kafka keeps its warm JVMs.
 
-use super::certificates::Certificates;
-use super::interference::Interference;
-use super::matrix::{Row, RowKind, Setup};
-use super::measures::{Tools, idle_connection, printed};
-use super::results::{Plan, Results};
-use super::run_queue::{LoadOutcome, LoadProcess, RunQueue};
-use super::servers::{Nodes, QUOTA_WINDOWS, Server};
-use super::warmup::{NOT_STEADY, Warmup, figure_of_load};
+use super::brokers::{self, JvmTicks};
+use super::cpus::{self, CoreAssignment};
+use super::figures::{Figure, number, rounded};
+use super::loads::{RowLoad, Tools};
+use super::results::{BenchRun, Plan, Results, Subject, WARM_JIT_FRACTION};
+use super::rows::{Procedure, Row};
+use super::volume::Volume;
 use crate::apache_kafka::{KafkaCluster, KafkaDistribution};
 use crate::shell;
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
+use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
-use std::time::Duration;
+use std::process::Command;
+use std::time::{Duration, Instant};
 
-/// A server under test, started on first use.
-pub struct Side {
-    server: Box<dyn Server>,
-    is_up: bool,
-    /// The row that the running processes were last warmed up for, and whether its runs agreed.
-    warmed_up: Option<(String, bool)>,
+const FSYNC: &str = "flush.messages=1";
+const NO_FSYNC: &str = "flush.messages=9223372036854775807";
+/// The length of one of Kafka's warm-up runs. Shorter ones would mostly create and delete topics.
+const WARMUP_RUN_SECONDS: u32 = 6;
+const RETRY_BACKOFF: Duration = Duration::from_secs(3);
+
+/// A run to perform.
+#[derive(Clone, Copy)]
+pub struct PlannedRun<'a> {
+    row: &'a Row,
+    subject: Subject,
+    round: u32,
 }
 
-/// The servers that are available to measure.
-pub struct AvailableServers {
-    pub chronik: PathBuf,
-    pub kafka: Option<KafkaDistribution>,
-    pub baseline: Option<PathBuf>,
+/// Groups the rows by the Kafka cluster that they need, and lets another subject begin each round.
+pub fn schedule<'a>(rows: &'a [Row], subjects: &[Subject], rounds: u32) -> Vec<PlannedRun<'a>> {
+    let mut rows = Vec::from_iter(rows);
+    // The shared topic is never deleted, so its rows are the last on their cluster.
+    rows.sort_by_key(|row| (!row.runs_on(Subject::Kafka), row.is_long(), row.nodes, row.shares_topic));
+    let mut runs = Vec::new();
+    for row in rows {
+        let subjects: Vec<_> = subjects.iter().filter(|subject| row.runs_on(**subject)).collect();
+        for round in 1..=rounds {
+            let rotated = subjects.iter().cycle().skip(round as usize - 1).take(subjects.len());
+            let due = rotated.filter(|&&&subject| round == 1 || !row.runs_once(subject));
+            runs.extend(due.map(|&&subject| PlannedRun { row, subject, round }));
+        }
+    }
+    runs
 }
 
-impl AvailableServers {
-    /// Configures the servers of a setup, with their data under `run`. Does not start them.
-    pub fn sides(&self, setup: Setup, run: &Path) -> Result<Vec<Side>> {
-        let chronik = &self.chronik;
-        if setup == Setup::Secured {
-            return self.secured(run);
-        }
-        let mut servers: Vec<Box<dyn Server>> =
-            vec![Box::new(Nodes::chronik("chronik", setup, chronik, run, None)?)];
-        if matches!(setup, Setup::Standalone | Setup::ThreeNodes) {
-            if let Some(distribution) = &self.kafka {
-                servers.push(Box::new(KafkaCluster::new(distribution.clone(), setup.nodes(), run)?));
-            }
-            servers.push(Box::new(Nodes::chronik("chronik-os", setup, chronik, run, None)?));
-            if let Some(baseline) = &self.baseline {
-                for side in ["floor", "floor-flush"] {
-                    servers.push(Box::new(Nodes::baseline(side, setup, baseline, run)?));
-                }
-            }
-        }
-        Ok(servers.into_iter().map(Side::new).collect())
-    }
-
-    /// Configures one node of each server, with the same certificate.
-    fn secured(&self, run: &Path) -> Result<Vec<Side>> {
-        let certificates = Certificates::make(&self.chronik, &run.join("certificates"))?;
-        let run = run.join("secured");
-        let chronik = Nodes::chronik("chronik", Setup::Secured, &self.chronik, &run, Some(&certificates))?;
-        let mut sides = vec![Side::new(Box::new(chronik))];
-        if let Some(distribution) = &self.kafka {
-            let kafka = KafkaCluster::new(distribution.clone(), 1, &run)?
-                .with_tls(&certificates.both, &certificates.authority)
-                .with_settings([format!("quota.window.num={QUOTA_WINDOWS}")]);
-            sides.push(Side::new(Box::new(kafka)));
-        }
-        Ok(sides)
-    }
+/// A Kafka cluster that outlives its runs.
+struct WarmKafka {
+    cluster: KafkaCluster,
+    /// The last row that it was warmed up for.
+    row: Option<&'static str>,
+    has_fsynced: bool,
+    topics: u32,
+    has_shared_topic: bool,
 }
 
-impl Side {
-    /// Wraps a server that is not running.
-    pub fn new(server: Box<dyn Server>) -> Self {
-        Self { server, is_up: false, warmed_up: None }
-    }
-
-    fn takes(&self, row: &Row) -> bool {
-        row.sides.contains(&self.server.side())
-    }
-
-    fn stop(&mut self) -> Result<()> {
-        self.is_up = false;
-        self.warmed_up = None;
-        self.server.stop()
-    }
+pub struct Runner {
+    tools: Tools,
+    plan: Plan,
+    distribution: Option<KafkaDistribution>,
+    kafka: Option<WarmKafka>,
+    /// Holds the brokers' data and logs.
+    data: PathBuf,
+    _lock: File,
 }
 
-/// State shared by all rows.
-pub struct Runner<'a> {
-    pub results: &'a Results,
-    pub plan: Plan,
-    pub rounds: u32,
-    pub tools: Tools,
-    /// The parent of the servers' data directories.
-    pub run: PathBuf,
-    /// Number of Chronik runs that could not run.
-    pub missed: usize,
-}
-
-impl Runner<'_> {
-    /// Measures the rows of one setup. If a run fails, the reason is recorded and the others continue.
-    pub fn measure(&mut self, queue: &mut RunQueue, rows: &[&Row], mut sides: Vec<Side>) -> Result<()> {
-        for (index, row) in rows.iter().enumerate() {
-            for round in 1..=self.rounds {
-                for side in sides.iter_mut().filter(|side| side.takes(row)) {
-                    self.run_once(queue, row, side, round)?;
-                }
-            }
-            // Stop servers that are no longer needed, so that they do not affect the others.
-            let rest = rows.get(index + 1..).unwrap_or_default();
-            for side in sides.iter_mut().filter(|side| side.is_up && !rest.iter().any(|row| side.takes(row)))
-            {
-                side.stop()?;
-            }
-        }
-        Ok(())
+impl Runner {
+    /// Removes the data that an interrupted benchmark has left in `home`.
+    pub fn new(
+        tools: Tools,
+        plan: Plan,
+        distribution: Option<KafkaDistribution>,
+        home: &Path,
+    ) -> Result<Self> {
+        let (data, lock) = (home.join("bench-brokers"), home.join("bench.lock"));
+        shell::write(&lock, "")?;
+        let lock = File::open(lock)?;
+        lock.try_lock()
+            .with_context(|| format!("another benchmark is using {}; wait for it", home.display()))?;
+        brokers::remove_in_parallel(&data)?;
+        std::fs::create_dir(&data).with_context(|| format!("creating {}", data.display()))?;
+        Ok(Self { tools, plan, distribution, kafka: None, data, _lock: lock })
     }
 
-    fn run_once(&mut self, queue: &mut RunQueue, row: &Row, side: &mut Side, round: u32) -> Result<()> {
-        let name = side.server.side();
-        let label = format!("{:28} {name:12} round {round}", row.name);
-        let path = self.results.path(&row.name, name, round);
-        let outcome = queue.execute(&label, &path, || self.warm_up_and_measure(row, side, round));
-        if let Err(error) = outcome {
-            self.missed += usize::from(name.starts_with("chronik"));
-            let reason = format!("{error:#}");
-            self.results.record_error(row, name, round, reason.lines().last().unwrap_or("unknown error"))?;
-            // The server's state is unknown, so the next row starts a new one.
-            side.stop()?;
-        }
-        Ok(())
-    }
-
-    fn warm_up_and_measure(&self, row: &Row, side: &mut Side, round: u32) -> Result<String> {
-        let needs_new_server = !matches!(
-            row.kind,
-            RowKind::Load | RowKind::Killed | RowKind::PartOf { .. } | RowKind::Handshakes | RowKind::Greedy
-        );
-        if needs_new_server {
-            side.stop()?;
-        }
-        let is_steady = row.warmup_load().map_or(Ok(true), |load| self.up(&load, side))?;
-        let summary = match row.kind {
-            RowKind::Handshakes | RowKind::Greedy => {
-                let values = self.interference(row, &*side.server, &round.to_string()).measure()?;
-                self.keep(row, side, round, &values)?
-            }
-            _ if row.figures().is_empty() => self.load(row, side, round)?,
-            _ => {
-                let values = self.tools.measure(row, &mut *side.server, round)?;
-                side.stop()?;
-                self.keep(row, side, round, &values)?
-            }
+    /// Performs the runs that `results` lacks, and saves it to `file` after each. A failed run is a result too.
+    pub fn run(&mut self, runs: &[PlannedRun<'_>], results: &mut Results, file: &Path) -> Result<()> {
+        let is_missing = |planned: &&PlannedRun<'_>| {
+            results.rounds(planned.row.name, planned.subject).all(|run| run.round != planned.round)
         };
-        if is_steady {
-            return Ok(summary);
+        let missing: Vec<_> = runs.iter().filter(is_missing).collect();
+        let (started, total, complete) = (Instant::now(), runs.len(), runs.len() - missing.len());
+        if complete > 0 {
+            shell::note(format_args!(
+                "resuming: {complete} of {total} runs are complete (--fresh repeats them)"
+            ));
         }
-        self.results.mark_not_warmed_up(row, side.server.side(), round, NOT_STEADY)?;
-        Ok(format!("{summary}; {NOT_STEADY}"))
-    }
-
-    fn interference<'a>(&'a self, row: &'a Row, server: &'a dyn Server, run: &'a str) -> Interference<'a> {
-        Interference { tools: &self.tools, row, server, plan: self.plan, run }
-    }
-
-    /// Writes the figures and returns a summary.
-    fn keep(&self, row: &Row, side: &Side, round: u32, values: &[(&str, f64)]) -> Result<String> {
-        self.results.measured(row, side.server.side(), round, values)?;
-        let said: Vec<String> = values.iter().map(|(name, value)| format!("{name} {value:.1}")).collect();
-        Ok(said.join(", "))
-    }
-
-    /// Starts a server on an empty directory, unless it is running, and warms up Kafka with the load. Returns false
-    /// if the warm-up runs never agreed.
-    fn up(&self, load: &Row, side: &mut Side) -> Result<bool> {
-        if !side.is_up {
-            side.server.start(false)?;
-            side.is_up = true;
+        for (position, &planned) in (complete + 1..).zip(missing) {
+            let PlannedRun { row, subject, round } = planned;
+            if row.is_long() {
+                shell::note(format_args!("{} takes {} s", row.name, row.seconds(self.plan)));
+            }
+            let mut run = match self.check_machine(row).map(|()| self.measure(planned)) {
+                Ok(Ok(run)) => run,
+                Ok(Err(error)) => BenchRun { error: Some(format!("{error:#}")), ..BenchRun::default() },
+                Err(reason) => BenchRun { skipped: Some(format!("{reason:#}")), ..BenchRun::default() },
+            };
+            run.figures.values_mut().for_each(|value| *value = rounded(*value, 4));
+            let seconds = started.elapsed().as_secs();
+            let progress = format!("{position:3}/{total} {:2}:{:02}", seconds / 60, seconds % 60);
+            shell::note(format_args!(
+                "{progress} {:16} {:16} round {round}: {}",
+                row.name,
+                subject.title(),
+                status(row, &run)
+            ));
+            results.runs.push(BenchRun { row: row.name.to_owned(), subject, round, ..run });
+            results.write(file)?;
         }
-        let new_jvms = match &side.warmed_up {
-            _ if side.server.side() != "kafka" => return Ok(true),
-            Some((name, is_steady)) if *name == load.name => return Ok(*is_steady),
-            Some(_) => 0,
-            None => load.setup.nodes(),
+        self.kafka.take().map_or(Ok(()), |mut kafka| brokers::discard(kafka.cluster.nodes()))
+    }
+
+    /// Fails if this machine or user cannot run the row.
+    fn check_machine(&self, row: &Row) -> Result<()> {
+        CoreAssignment::new(row.is_replay())?;
+        if row.drops_caches() {
+            let control = File::options().write(true).open("/proc/sys/vm/drop_caches");
+            control.context("cannot empty the page cache (needs root)")?;
+        }
+        row.on_volume.then(|| Volume::create(&self.data)).transpose().map(drop)
+    }
+
+    fn measure(&mut self, planned: PlannedRun<'_>) -> Result<BenchRun> {
+        let PlannedRun { row, subject, round } = planned;
+        let is_obsolete = |kafka: &mut WarmKafka| {
+            kafka.cluster.nodes().len() != usize::from(row.nodes) || !row.runs_on(Subject::Kafka)
         };
-        let is_steady = Warmup::new(new_jvms, self.plan.quick)
-            .until_steady(|number| self.warmup_run(load, &*side.server, &format!("warm-up-{number}")))
-            .context("warming up Apache Kafka")?;
-        side.warmed_up = Some((load.name.clone(), is_steady));
-        Ok(is_steady)
-    }
-
-    /// Runs a load without keeping its result, and returns the figure that two runs must agree on.
-    fn warmup_run(&self, load: &Row, server: &dyn Server, run: &str) -> Result<Option<f64>> {
-        if matches!(load.kind, RowKind::Handshakes | RowKind::Greedy) {
-            return self.interference(load, server, run).peak_rate();
+        if let Some(mut kafka) = self.kafka.take_if(is_obsolete) {
+            brokers::discard(kafka.cluster.nodes())?;
         }
-        let mut command = self.command(load, server, run)?;
-        command.stdin(Stdio::null()).stdout(Stdio::piped());
-        let result = printed(command.spawn().context("starting chronik-bench")?)?;
-        server.discard_data()?;
-        shell::output(&mut Command::new("sync"))?;
-        Ok(figure_of_load(&result))
-    }
-
-    /// Runs one chronik-bench load.
-    fn load(&self, row: &Row, side: &mut Side, round: u32) -> Result<String> {
-        let mut idle = Vec::new();
-        if let RowKind::Beside { partitions, connections } = row.kind {
-            if partitions > 0 {
-                self.tools.fill(row, &*side.server, partitions, partitions.into())?;
+        // The previous run's writes and deletions must not reach the disk during this one.
+        shell::run(Command::new("sync").arg("-f").arg(&self.data))?;
+        match subject {
+            Subject::Disk => self.tools.disk_rate(&self.data),
+            Subject::Chronik => self.measure_chronik(&self.tools.chronik, planned),
+            Subject::Other => {
+                self.measure_chronik(self.tools.other.as_ref().context("--against is missing")?, planned)
             }
-            let address = side.server.bootstrap();
-            idle = (0..connections).map(|_| idle_connection(&address)).collect::<Result<_>>()?;
-        }
-        if row.kind == RowKind::Killed {
-            // Make the server create the state that its first consumer group needs.
-            let mut command = self.tools.command("consume", row, &*side.server);
-            command.args(["--messages", "1000", "--topic", "first-group"]);
-            shell::output(&mut command).context("running a first consumer group")?;
-        }
-        let name = side.server.side();
-        let output = self.results.path(&row.name, name, round);
-        let mut command = self.command(row, &*side.server, &round.to_string())?;
-        if let Some(rate) = self.ceiling(row, round) {
-            command.args(["--generator-ceiling", &format!("{rate:.0}")]);
-        }
-        let load = LoadProcess::start(command.stderr(Stdio::piped()), &output)?;
-        if row.kind == RowKind::Killed {
-            // Kill during the measurement, allowing time to set up topics, groups and connections.
-            std::thread::sleep(Duration::from_secs_f64(self.plan.warmup_seconds + 3.0));
-            side.server.kill_node(2)?;
-        }
-        let outcome = load.wait();
-        compact_result(&output)?;
-        drop(idle);
-        match row.kind {
-            // Restart all nodes for the following rows.
-            RowKind::Killed => {
-                side.server.kill()?;
-                side.server.start(true)?;
-                side.warmed_up = None;
+            Subject::Kafka | Subject::KafkaFsync => {
+                // After a failure the cluster's state is unknown, so it is dropped.
+                let mut kafka = self.kafka.take().map_or_else(|| self.start_kafka(row), Ok)?;
+                if kafka.row != Some(row.name) {
+                    self.warm_up(&mut kafka, row, NO_FSYNC)?;
+                }
+                let flush = if subject == Subject::KafkaFsync { FSYNC } else { NO_FSYNC };
+                // The first fsync invalidates the compiled append path.
+                if flush == FSYNC && !std::mem::replace(&mut kafka.has_fsynced, true) {
+                    self.warm_up(&mut kafka, row, FSYNC)?;
+                }
+                let run = self.run_on_kafka(&mut kafka, row, flush, Some(round))?;
+                self.kafka = Some(kafka);
+                Ok(run)
             }
-            RowKind::Beside { .. } => side.stop()?,
-            _ => side.server.discard_data()?,
-        }
-        // Write back this server's dirty pages before the next server runs.
-        shell::output(&mut Command::new("sync"))?;
-        let rate = self.results.rate(&row.name, name, round);
-        let rate = rate.map_or("no rate".to_owned(), |rate| format!("{rate:.0} msg/s"));
-        match outcome? {
-            LoadOutcome::Passed => Ok(rate),
-            LoadOutcome::Failed => Ok(format!("{rate}, FAILED: see failures in {}", output.display())),
-            LoadOutcome::Aborted(status) => bail!("chronik-bench ended with {status}"),
         }
     }
 
-    /// Returns the command for a row's load on a running server.
-    fn command(&self, row: &Row, server: &dyn Server, run: &str) -> Result<Command> {
-        let side = server.side();
-        let (name, options) = row.arguments.split_first().context("the row has no command")?;
-        let mut command = self.tools.command(name, row, server);
-        command.arg("--disk-probe").arg(&self.run);
-        // The baseline server does not support Fetch, so records cannot be read back.
-        let readable = !side.starts_with("floor");
-        command.args(options.iter().filter(|option| readable || *option != "--verify"));
-        self.size(&mut command, row, name);
-        if row.setup == Setup::ThreeNodes {
-            command.args(["--topic-config", "min.insync.replicas=2"]);
-        }
-        if let RowKind::PartOf { saturation, percent } = row.kind {
-            // A smoke test on a busy machine may find no knee, and must continue anyway.
-            let knee = self.results.knee(saturation, side, self.rounds);
-            let knee = knee.or(self.plan.quick.then_some(2000.0));
-            let knee = knee.with_context(|| format!("{saturation} found no knee to derive the rate from"))?;
-            command.args(["--rate", &format!("{:.0}", knee * f64::from(percent) / 100.0)]);
-        }
-        // Each run has its own topic, because the previous one may still be being deleted.
-        command.args(["--topic", &format!("{}-{side}-{run}", row.name)]);
-        command.args(["--label", &format!("{}, {side}", row.title)]);
-        // The resource usage of a killed process cannot be read.
-        let pids = if row.kind == RowKind::Killed { Vec::new() } else { server.pids() };
-        for pid in pids {
-            command.args(["--server-pids", &pid.to_string()]);
-        }
-        Ok(command)
+    fn measure_chronik(
+        &self,
+        binary: &Path,
+        PlannedRun { row, round, .. }: PlannedRun<'_>,
+    ) -> Result<BenchRun> {
+        let Self { tools, plan, data, .. } = self;
+        let cores = CoreAssignment::new(row.is_replay())?;
+        let nodes = &mut brokers::start_chronik(binary, row, &cores, &data.join(row.name))?;
+        let mut load =
+            RowLoad { tools, plan: *plan, row, nodes, client_cores: cores.client(), data, topic: row.name };
+        let run = load.measure(round, &["--keep-topic"]);
+        brokers::discard(nodes)?;
+        run
     }
 
-    /// Adds the options for the duration of the load, or for the amount that it reads.
-    fn size(&self, command: &mut Command, row: &Row, name: &str) {
-        let Plan { seconds, warmup_seconds, quick, .. } = self.plan;
-        if name == "consume" {
-            command.args(["--messages", if quick { "50000" } else { "2000000" }]);
-            return;
-        }
-        // Long enough for the slowest server to elect a new leader.
-        let seconds =
-            if row.kind == RowKind::Killed { seconds.max(if quick { 8 } else { 25 }) } else { seconds };
-        if !row.arguments.iter().any(|argument| argument == "--warmup") {
-            command.args(["--warmup", &format!("{:.0}ms", warmup_seconds * 1000.0)]);
-        }
-        command.args(["--duration", &format!("{seconds}s")]);
-        if name == "saturate" {
-            let (factor, refine) = if quick { ("4", "1") } else { ("3", "3") };
-            command.args(["--factor", factor, "--refine", refine]);
+    fn start_kafka(&self, row: &Row) -> Result<WarmKafka> {
+        let distribution = self.distribution.clone().context("Apache Kafka is unavailable")?;
+        // None of these waits is part of what the rows measure.
+        let settings = [
+            "group.initial.rebalance.delay.ms=0",
+            "log.initial.task.delay.ms=0",
+            "log.segment.delete.delay.ms=200",
+        ];
+        let mut cluster =
+            KafkaCluster::new(distribution, row.nodes, &self.data)?.with_settings(settings.map(String::from));
+        cluster.start()?;
+        Ok(WarmKafka { cluster, row: None, has_fsynced: false, topics: 0, has_shared_topic: false })
+    }
+
+    /// Runs the row's load until the JIT compiler is nearly idle, or the time is up.
+    fn warm_up(&self, kafka: &mut WarmKafka, row: &Row, flush: &str) -> Result<()> {
+        let shares = if kafka.row.replace(row.name).is_none() { 1 + 2 * u64::from(row.nodes) } else { 1 };
+        let started = Instant::now();
+        loop {
+            let jit =
+                self.run_on_kafka(kafka, row, flush, None).map(|run| run.jit_fraction.unwrap_or_default());
+            // A cold JVM can be so slow that requests time out.
+            let status = jit
+                .as_ref()
+                .map_or_else(|error| format!("{error:#}"), |jit| format!("{:.0}% JIT", jit * 100.0));
+            shell::note(format_args!("{:13} {:16} warming up Kafka: {status}", "", row.name));
+            let is_late = started.elapsed().as_secs() >= shares * u64::from(self.plan.kafka_warmup_seconds);
+            if is_late || jit.as_ref().is_ok_and(|jit| *jit <= WARM_JIT_FRACTION) {
+                return jit.map(drop).context("warming up");
+            }
+            if jit.is_err() {
+                std::thread::sleep(RETRY_BACKOFF);
+            }
         }
     }
 
-    /// Returns the rate that the generator reached against the baseline server in the same round, with the
-    /// same linger.
-    fn ceiling(&self, row: &Row, round: u32) -> Option<f64> {
-        let linger = row.name.strip_prefix("standalone-acks-")?.split_once("linger-")?.1;
-        self.results.rate(&format!("standalone-acks-1-linger-{linger}"), "floor", round)
+    /// Performs a round, or without one a warm-up run, in which the compiler may use every core.
+    fn run_on_kafka(
+        &self,
+        kafka: &mut WarmKafka,
+        row: &Row,
+        flush: &str,
+        round: Option<u32>,
+    ) -> Result<BenchRun> {
+        let Self { tools, data, .. } = self;
+        let cores = CoreAssignment::new(row.is_replay() && round.is_some())?;
+        let nodes = kafka.cluster.nodes();
+        for (index, node) in nodes.iter().enumerate() {
+            cpus::pin_process(node.pid().context("a Kafka node has exited")?, cores.broker(index))?;
+        }
+        let mut plan = self.plan;
+        if round.is_none() && !plan.quick {
+            (plan.seconds, plan.warmup_seconds) = (Some(WARMUP_RUN_SECONDS), Some(0));
+        } else if row.shares_topic {
+            // Its files exist since the warm-up runs.
+            plan.warmup_seconds.get_or_insert(1);
+        }
+        kafka.topics += 1;
+        let topic = &if row.shares_topic { "shared".to_owned() } else { format!("run{}", kafka.topics) };
+        let mut load = RowLoad { tools, plan, row, nodes, client_cores: cores.client(), data, topic };
+        let options: &[&str] = if !row.shares_topic {
+            &["--topic-config", flush]
+        } else if std::mem::replace(&mut kafka.has_shared_topic, true) {
+            load.set_topic_config(flush)?;
+            &["--use-existing"]
+        } else {
+            &["--topic-config", flush, "--keep-topic"]
+        };
+        let before = JvmTicks::read(load.nodes)?;
+        let mut run = match round {
+            Some(round) => load.measure(round, options)?,
+            None => load.run_command(options)?,
+        };
+        if row.procedure == Procedure::Failover && round.is_some() {
+            kafka.cluster.start_stopped_nodes()?;
+            return Ok(run);
+        }
+        run.jit_fraction = Some(rounded(JvmTicks::read(load.nodes)?.jit_fraction(&before), 2));
+        if !row.shares_topic {
+            brokers::wait_for_deletion(&mut kafka.cluster, topic)?;
+        }
+        Ok(run)
     }
 }
 
-/// Prepares a result file to be committed: removes the path of this checkout, indentation and line breaks.
-fn compact_result(result: &Path) -> Result<()> {
-    let Ok(text) = std::fs::read_to_string(result) else { return Ok(()) };
-    let root = format!("{}/", shell::root()?.display());
-    let compact: String = text.replace(&root, "").lines().map(str::trim_start).collect();
-    std::fs::write(result, compact + "\n").with_context(|| format!("writing {}", result.display()))
+/// Describes a run in a progress line.
+fn status(row: &Row, run: &BenchRun) -> String {
+    let shown = [row.headline, Figure::MegabytesPerSecond, Figure::P99Ms, Figure::DeviceBytesPerByte];
+    let figures = run.figures.iter().filter(|(figure, _)| shown.contains(figure));
+    let figures: Vec<_> =
+        figures.map(|(figure, value)| format!("{} {}", figure.title(), number(*value))).collect();
+    run.problem().unwrap_or_else(|| figures.join("; "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use Subject::{Chronik, Kafka, KafkaFsync};
+
+    #[test]
+    fn subjects_alternate_and_each_kafka_cluster_starts_once() {
+        let rows = super::super::rows::all();
+        let runs = schedule(&rows, &[Chronik, Kafka, KafkaFsync], 2);
+        let order =
+            |name| Vec::from_iter(runs.iter().filter(|run| run.row.name == name).map(|run| run.subject));
+        assert_eq!(order("one-acks-1"), [Chronik, Kafka, Kafka, Chronik]);
+        assert_eq!(order("one-acks-all"), [Chronik, Kafka, KafkaFsync, Kafka, KafkaFsync, Chronik]);
+        assert_eq!(order("retention"), [Chronik]);
+        assert!(runs.iter().filter(|run| run.subject == Kafka).is_sorted_by_key(|run| run.row.nodes));
+    }
 }

@@ -348,8 +348,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         "chronik-chaos-harness",
         &["chronik-base", "chronik-client", "chronik-node-launcher", "chronik-records"],
     ),
-    ("chronik-baseline-server", &["chronik-base", "chronik-protocol", "chronik-records"]),
-    ("xtask", &["chronik-node-launcher"]),
+    ("xtask", &["chronik-charts", "chronik-node-launcher"]),
 ];
 
 /// Crates whose output depends only on their input.
