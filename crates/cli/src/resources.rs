@@ -1,10 +1,11 @@
-//! Applies the control group's memory limit to the settings, and logs the result.
+//! Applies the limits on memory and open files to the settings, and logs the result.
 
 use chronik_config::{NodeConfig, SettingSource, Settings};
 use chronik_node::MemoryLimit;
 
-/// Lowers the defaults to the memory limit, if there is one, and returns that too.
+/// Fits the defaults to the limits. Also returns the memory limit, if there is one.
 pub fn fit(settings: Settings) -> (Settings, Option<MemoryLimit>) {
+    let settings = settings.with_file_limit(chronik_node::raise_open_file_limit());
     match MemoryLimit::of_this_process() {
         Some(limit) => (settings.within_memory(limit.bytes), Some(limit)),
         None => (settings, None),

@@ -22,6 +22,7 @@ mod container;
 mod describe;
 mod error;
 mod file;
+mod file_limit;
 mod group;
 mod ip_range;
 mod kafka;

@@ -185,9 +185,9 @@ node_settings! {
     flush: Flush = "flush", ValueType::Choice(Flush::WORDS), None, Some("disk"), AtStart, Durability;
     /// The maximum delay before records produced with `acks=1` or `acks=0` are fsynced.
     flush_ms: u64 = "flush.ms", ValueType::Long { min: 1, max: 3_600_000 }, Millis, Some("1s"), AtStart, Durability;
-    /// Memory for records that are in the journal but not yet in their segments; it also serves tail reads. A
-    /// checkpoint starts when it is half full, and appends wait when it is full. A replica that is catching up pauses
-    /// while this much copied data awaits an fsync.
+    /// Memory for records that are in the journal but not yet in their segments; it also serves tail reads. They
+    /// are written there when it is half full, and appends wait when it is full. A replica that is catching up pauses
+    /// while this much copied data awaits an fsync. At most 64 MiB take effect per log directory, and less on a small disk.
     journal_memory_bytes: u64 = "journal.memory.bytes", ValueType::Long { min: 1 << 20, max: 1 << 40 }, Bytes, Some("32MiB"), AtStart, Durability;
     /// The size at which the journal rolls over to a new file.
     journal_segment_bytes: u64 = "journal.segment.bytes", ValueType::Long { min: 1 << 20, max: 1 << 40 }, Bytes, Some("16MiB"), AtStart, Durability;
@@ -222,7 +222,8 @@ node_settings! {
     queued_max_request_bytes: usize = "queued.max.request.bytes", ValueType::Long { min: 1 << 20, max: 1 << 40 }, Bytes, Some("128MiB"), AtStart, Limits;
     /// The maximum bytes of requests that await responses on one connection. A single request may be larger.
     connection_queued_max_bytes: usize = "connection.queued.max.bytes", ValueType::int_from(1024), Bytes, Some("16MiB"), AtStart, Limits;
-    /// The maximum number of open log files. The least recently used are closed.
+    /// The maximum number of open log files. The least recently used are closed, so allow two for each busy partition. The
+    /// default rises to a quarter of `ulimit -Hn`, up to 16384.
     max_open_files: usize = "max.open.files", ValueType::int_from(16), None, Some("2048"), AtStart, Limits;
     /// The maximum number of partitions in the cluster, not counting replicas, and therefore on any node. Creating more
     /// is rejected.

@@ -47,7 +47,7 @@ mod stop_signal;
 mod tls;
 mod tls_records;
 
-pub use chronik_platform::{MemoryLimit, abstract_socket_address};
+pub use chronik_platform::{MemoryLimit, abstract_socket_address, raise_open_file_limit};
 pub use clock::SystemClock;
 pub use connection::{Connection, ConnectionEnd, ConnectionLimits, REQUEST_OVERHEAD_BYTES};
 pub use control::{CoarseClock, Control, Phase};
