@@ -12,7 +12,11 @@ pub(crate) struct LogCounters {
     pub(crate) flushes: AtomicU64,
     pub(crate) flush_us: AtomicU64,
     pub(crate) flush_us_max: AtomicU64,
+    /// When the last fsync for appends ended, on the monotonic clock.
+    pub(crate) flushed_at_ms: AtomicU64,
     pub(crate) checkpoints: AtomicU64,
+    /// The logs that changed since the last checkpoint, or that the running one covers.
+    pub(crate) changed_logs: AtomicU64,
     /// Producer ids, each counted once for every partition that remembers it.
     pub(crate) producer_ids: AtomicU64,
     pub(crate) producer_id_rejections: AtomicU64,

@@ -36,7 +36,7 @@ struct Threads {
     writer: Option<JoinHandle>,
     /// The flushers and the watchdog.
     flushers: Vec<JoinHandle>,
-    /// The checkpointer, the cleaner and the scrubber.
+    /// The checkpointer, the spiller, the cleaner and the scrubber.
     background: Vec<JoinHandle>,
 }
 
@@ -68,6 +68,7 @@ impl LogManager {
             ],
             background: vec![
                 start("log-checkpoint", &dir, &house, Housekeeping::run_checkpointer)?,
+                start("log-spill", &dir, &house, Housekeeping::run_spiller)?,
                 start("log-cleaner", &dir, &cleaner, Cleaner::run)?,
                 start("log-scrubber", &dir, &scrubber, Scrubber::run)?,
             ],
@@ -376,6 +377,21 @@ pub(crate) mod tests {
         let manager = open(&folder);
         let log = manager.create_partition(KEY, Arc::default()).unwrap();
         (folder, manager, log)
+    }
+
+    /// Storage without any threads, and `count` logs that each have one written record.
+    pub(crate) fn without_threads(
+        count: i32,
+    ) -> (tempfile::TempDir, Arc<Housekeeping>, Vec<Arc<PartitionLog>>) {
+        let folder = tempfile::tempdir().unwrap();
+        let (dir, clock) = (DataDir::unlocked(folder.path()), Arc::new(ManualClock::new(0)));
+        let (house, _) =
+            recovery::open(&dir, Arc::new(OsDisk), clock, LogOptions::default(), Arc::new(Deaf)).unwrap();
+        let create =
+            |partition| house.create_partition(PartitionKey { partition, ..KEY }, Arc::default()).unwrap();
+        let logs = (0..count).map(create).inspect(|log| append(log, 100)).collect();
+        house.journal.write_queued();
+        (folder, house, logs)
     }
 
     /// Appends one record of `size` bytes.

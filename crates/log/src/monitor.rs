@@ -10,6 +10,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
+use chronik_base::sync::Mutex;
+
 use crate::disk::{Disk, DiskFile, OpenMode};
 
 /// An operation whose duration depends on the size of a file may take this many times longer than the others.
@@ -93,13 +95,21 @@ struct MonitoredFile {
     monitor: Arc<DiskMonitor>,
     /// Whether the file belongs to a partition, so that an fsync may have a whole segment to write.
     is_bulk: bool,
+    /// Whether an fsync of such a file has failed. Held during one: several threads share the handle, and the system
+    /// reports a failure to only one of them.
+    has_failed: Mutex<bool>,
 }
 
 impl Disk for MonitoredDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
         let file = self.monitor.small.run(|| self.disk.open(path, mode))?;
         let is_bulk = path.ancestors().nth(2).is_some_and(|dir| dir.ends_with("partitions"));
-        Ok(Arc::new(MonitoredFile { file, monitor: self.monitor.clone(), is_bulk }))
+        Ok(Arc::new(MonitoredFile {
+            file,
+            monitor: self.monitor.clone(),
+            is_bulk,
+            has_failed: Mutex::new(false),
+        }))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -170,8 +180,14 @@ impl DiskFile for MonitoredFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        let pending = if self.is_bulk { &self.monitor.bulk } else { &self.monitor.small };
-        pending.run(|| self.file.sync_data())
+        if !self.is_bulk {
+            return self.monitor.small.run(|| self.file.sync_data());
+        }
+        let mut has_failed = self.has_failed.lock();
+        if *has_failed {
+            return Err(io::Error::other("an earlier fsync of this file failed"));
+        }
+        self.monitor.bulk.run(|| self.file.sync_data()).inspect_err(|_| *has_failed = true)
     }
 
     fn len(&self) -> io::Result<u64> {
@@ -202,6 +218,19 @@ impl DiskFile for MonitoredFile {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_failed_fsync_of_a_segment_fails_the_later_ones() {
+        let (disk, dir) = (chronik_simulated_disk::SimulatedDisk::new(1), Path::new("/data/partitions/0"));
+        disk.create_dir_all(dir).unwrap();
+        let monitored = MonitoredDisk { disk: Arc::new(disk.clone()), monitor: Arc::default() };
+        let file = monitored.open(&dir.join("0.log"), OpenMode::Create).unwrap();
+        let results = [false, true, false].map(|fails| {
+            disk.fail_flushes(fails);
+            file.sync_data().is_ok()
+        });
+        assert_eq!(results, [true, false, false]);
+    }
 
     #[test]
     fn only_the_age_of_a_single_operation_counts() {

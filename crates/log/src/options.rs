@@ -16,12 +16,10 @@ pub enum FlushMode {
 /// An optimisation of the flush policy, which a benchmark can turn off to measure its gain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FlushHeuristic {
-    /// An fsync of few entries waits for more, if they are known to arrive.
+    /// An fsync of few requests waits for more, if they are known to arrive.
     CommitDelay,
-    /// Bulk producers yield to small appends of other topics.
-    MixedLoad,
-    /// Direct writes that no request waits for are fsynced every few megabytes.
-    EarlyFsync,
+    /// Bulk producers wait while the queue is long.
+    QueueLimit,
     /// Small batches go directly to their segment if their partition gets many per group commit.
     DirectByVolume,
 }
@@ -36,7 +34,7 @@ pub struct LogOptions {
     /// Setting `journal.segment.bytes`: the journal rolls to a new file at this size.
     pub journal_segment_bytes: u64,
     /// Setting `journal.memory.bytes`: memory for batches that are in the journal but not yet in their segment. A
-    /// checkpoint starts at half of it, and appends wait at the limit. It also bounds how far a replica copies ahead of
+    /// spill starts at half of it, and appends wait at the limit. It also bounds how far a replica copies ahead of
     /// the disk.
     pub journal_memory_bytes: u64,
     /// Setting `checkpoint.interval.ms`: the maximum interval between checkpoints while there are changes.

@@ -1,57 +1,87 @@
-//! Requests from the other storage threads to the checkpointer.
+//! Requests from the other storage threads to the checkpointer and the spiller.
 
 use std::time::Duration;
 
 use chronik_base::sync::{Condvar, Mutex};
 
-/// The work requested since the checkpointer last woke.
+/// The work requested since its thread last woke.
 #[derive(Clone, Copy, Default, PartialEq)]
-pub(crate) struct CheckpointerWork {
+pub(crate) struct RequestedWork {
     /// Spill batches from memory to their segments.
-    pub(crate) spill: bool,
+    spill: bool,
+    /// Whether spilling has been allowed. This flag is never cleared.
+    may_spill: bool,
+    /// Check whether the journal is due for a checkpoint.
+    journal_grew: bool,
+    /// Write a checkpoint at once.
     pub(crate) checkpoint: bool,
     /// Stop. This flag is never cleared.
     pub(crate) stop: bool,
 }
 
-/// The checkpointer's mailbox.
+/// The mailbox of both threads.
 #[derive(Default)]
-pub(crate) struct CheckpointerRequests {
-    pending: Mutex<CheckpointerWork>,
-    wake: Condvar,
+pub(crate) struct BackgroundRequests {
+    pending: Mutex<RequestedWork>,
+    checkpointer: Condvar,
+    spiller: Condvar,
 }
 
-impl CheckpointerRequests {
+impl BackgroundRequests {
     pub(crate) fn request_spill(&self) {
-        self.update(|pending| pending.spill = true);
+        self.update(&self.spiller, |pending| pending.spill = true);
+    }
+
+    pub(crate) fn allow_spills(&self) {
+        self.update(&self.spiller, |pending| pending.may_spill = true);
+    }
+
+    pub(crate) fn note_journal_growth(&self) {
+        self.update(&self.checkpointer, |pending| pending.journal_grew = true);
     }
 
     pub(crate) fn request_checkpoint(&self) {
-        self.update(|pending| pending.checkpoint = true);
+        self.update(&self.checkpointer, |pending| pending.checkpoint = true);
     }
 
     pub(crate) fn stop(&self) {
-        self.update(|pending| pending.stop = true);
+        self.update(&self.checkpointer, |pending| pending.stop = true);
+        self.spiller.notify_all();
     }
 
-    fn update(&self, update: impl FnOnce(&mut CheckpointerWork)) {
+    fn update(&self, thread: &Condvar, update: impl FnOnce(&mut RequestedWork)) {
         let mut pending = self.pending.lock();
         let before = *pending;
         update(&mut pending);
-        // Every journal write repeats its request until the checkpointer has caught up.
+        // Every journal write repeats its request until the thread has caught up.
         if *pending != before {
-            self.wake.notify_all();
+            thread.notify_all();
         }
     }
 
-    /// Waits for a request, for at most `timeout`.
-    pub(crate) fn wait(&self, timeout: Duration) -> CheckpointerWork {
+    /// Returns the requests without taking them.
+    pub(crate) fn pending(&self) -> RequestedWork {
+        *self.pending.lock()
+    }
+
+    /// Waits for a request to the checkpointer, for at most `timeout`.
+    pub(crate) fn wait(&self, timeout: Duration) -> RequestedWork {
         let mut pending = self.pending.lock();
-        if !pending.spill && !pending.checkpoint && !pending.stop {
-            pending = self.wake.wait_for(pending, timeout);
+        if !pending.journal_grew && !pending.checkpoint && !pending.stop {
+            pending = self.checkpointer.wait_for(pending, timeout);
         }
         let taken = *pending;
-        *pending = CheckpointerWork { stop: taken.stop, ..CheckpointerWork::default() };
+        (pending.journal_grew, pending.checkpoint) = (false, false);
         taken
+    }
+
+    /// Waits for a request to spill. Returns false when stopped.
+    pub(crate) fn wait_for_spill(&self) -> bool {
+        let mut pending = self.pending.lock();
+        while !(pending.stop || (pending.spill && pending.may_spill)) {
+            pending = self.spiller.wait(pending);
+        }
+        pending.spill = false;
+        !pending.stop
     }
 }

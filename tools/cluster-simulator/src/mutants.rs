@@ -6,6 +6,7 @@ use crate::runner::Focus::{self, *};
 /// Each mutant's name, and what exposes it soonest.
 pub const MUTANTS: &[(&str, Focus)] = &[
     ("LostWakeup", Wakeups),
+    ("SpillSkipsRest", Only(Elections)),
     // Disk faults and deletion.
     ("LostSegmentSkipped", Only(DamagedFile)),
     ("CopyStartsInBatch", Only(DamagedFile)),

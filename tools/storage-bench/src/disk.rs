@@ -1,8 +1,10 @@
 //! A disk that takes the time of a real one, and discards its data.
 
 use std::cell::RefCell;
+use std::collections::HashMap;
 use std::fs::File;
 use std::io::{self, IoSlice};
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,24 +13,32 @@ use std::time::{Duration, Instant};
 use chronik_log::disk::{Disk, DiskFile, OpenMode, OsDisk};
 use parking_lot::Mutex;
 
-/// The size of the requests into which a transfer is split. Those of concurrent transfers alternate.
-const REQUEST_BYTES: u64 = 1 << 20;
+/// The largest operation. Those of concurrent transfers alternate in turns of four.
+const OPERATION_BYTES: u64 = 256 << 10;
+const PAGE_BYTES: u64 = 4 << 10;
 /// Beyond this many unflushed bytes of a file, a write waits for the device, as when Linux throttles it.
 const DIRTY_BYTES_MAX: u64 = 16 << 20;
 
-/// A device that transfers one request after the other. A direct write and an fsync each add their latency.
-pub struct TimedDisk(Arc<Device>);
+/// A device with a budget of bytes and one of operations. A read and an fsync each add its latency.
+pub struct TimedDisk {
+    device: Arc<Device>,
+    /// By inode, so that unflushed bytes outlast a handle.
+    files: Mutex<HashMap<u64, Arc<TimedFile>>>,
+}
 
 struct Device {
-    fsync: Duration,
-    bytes_per_second: f64,
-    busy_until: Mutex<Instant>,
+    latency: Duration,
+    /// Bytes and operations per second, and until when each budget is used up.
+    budgets: [f64; 2],
+    busy_until: Mutex<[Instant; 2]>,
 }
 
 struct TimedFile {
     device: Arc<Device>,
     length: AtomicU64,
     dirty: AtomicU64,
+    /// The length at the last fsync. A change costs a write of metadata.
+    synced_length: AtomicU64,
 }
 
 thread_local! {
@@ -37,32 +47,36 @@ thread_local! {
 }
 
 impl TimedDisk {
-    pub fn new(fsync: Duration, megabytes_per_second: u32) -> Self {
-        let bytes_per_second = f64::from(megabytes_per_second) * 1e6;
-        Self(Arc::new(Device { fsync, bytes_per_second, busy_until: Mutex::new(Instant::now()) }))
+    pub fn new(latency: Duration, megabytes_per_second: u32, operations_per_second: u32) -> Self {
+        let budgets = [f64::from(megabytes_per_second) * 1e6, f64::from(operations_per_second)];
+        let device = Arc::new(Device { latency, budgets, busy_until: Mutex::new([Instant::now(); 2]) });
+        Self { device, files: Mutex::default() }
     }
 }
 
 impl Device {
-    fn transfer(&self, mut bytes: u64, latency: Duration) {
-        loop {
-            let (now, request) = (Instant::now(), bytes.min(REQUEST_BYTES));
-            bytes -= request;
-            let mut busy_until = self.busy_until.lock();
-            *busy_until =
-                now.max(*busy_until) + Duration::from_secs_f64(request as f64 / self.bytes_per_second);
-            let wait = *busy_until - now;
-            drop(busy_until);
-            if bytes == 0 {
-                return std::thread::sleep(wait + latency);
-            }
-            std::thread::sleep(wait);
+    /// Charges both budgets, and returns how long the transfer takes.
+    fn charge(&self, bytes: u64) -> Duration {
+        let (now, mut busy_until) = (Instant::now(), self.busy_until.lock());
+        let costs = [bytes.next_multiple_of(PAGE_BYTES), bytes.div_ceil(OPERATION_BYTES)];
+        for ((until, cost), budget) in busy_until.iter_mut().zip(costs).zip(self.budgets) {
+            *until = now.max(*until) + Duration::from_secs_f64(cost as f64 / budget);
         }
+        busy_until[0].max(busy_until[1]) - now
+    }
+
+    fn transfer(&self, mut bytes: u64, latency: Duration) {
+        while bytes > 4 * OPERATION_BYTES {
+            bytes -= 4 * OPERATION_BYTES;
+            std::thread::sleep(self.charge(4 * OPERATION_BYTES));
+        }
+        std::thread::sleep(self.charge(bytes) + latency);
     }
 }
 
 impl DiskFile for TimedFile {
-    fn read_at(&self, _: &mut [u8], _: u64) -> io::Result<usize> {
+    fn read_at(&self, buffer: &mut [u8], _: u64) -> io::Result<usize> {
+        self.device.transfer(buffer.len() as u64, self.device.latency);
         Ok(0)
     }
 
@@ -81,7 +95,11 @@ impl DiskFile for TimedFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.device.transfer(self.dirty.swap(0, Ordering::Relaxed), self.device.fsync);
+        let length = self.len()?;
+        if self.synced_length.swap(length, Ordering::Relaxed) != length {
+            self.device.charge(PAGE_BYTES);
+        }
+        self.device.transfer(self.dirty.swap(0, Ordering::Relaxed), self.device.latency);
         Ok(())
     }
 
@@ -107,8 +125,19 @@ impl DiskFile for TimedFile {
 /// Names are kept in the real file system, as empty files.
 impl Disk for TimedDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
+        let is_new = !path.exists();
         OsDisk.open(path, mode)?;
-        Ok(Arc::new(TimedFile { device: self.0.clone(), length: 0.into(), dirty: 0.into() }))
+        let (inode, mut files) = (path.metadata()?.ino(), self.files.lock());
+        if is_new {
+            files.remove(&inode);
+        }
+        let empty = || TimedFile {
+            device: self.device.clone(),
+            length: 0.into(),
+            dirty: 0.into(),
+            synced_length: 0.into(),
+        };
+        Ok(files.entry(inode).or_insert_with(|| Arc::new(empty())).clone())
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -128,7 +157,7 @@ impl Disk for TimedDisk {
     }
 
     fn sync_dir(&self, _: &Path) -> io::Result<()> {
-        self.0.transfer(0, self.0.fsync);
+        self.device.transfer(PAGE_BYTES, self.device.latency);
         Ok(())
     }
 

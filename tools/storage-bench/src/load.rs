@@ -16,7 +16,6 @@ use chronik_log::{DataDir, LogListener, LogManager, LogOptions, LogProgress, Par
 use chronik_records::{BatchBuilder, BatchOptions};
 use parking_lot::{Condvar, Mutex};
 
-const PARTITIONS: i32 = 6;
 const RECORD_BYTES: usize = 250;
 /// What a connection reads at a time, and the amount from which it yields to a backlog.
 const READ_BYTES: usize = 64 << 10;
@@ -29,6 +28,9 @@ const WARM_UP: Duration = Duration::from_millis(400);
 #[derive(Clone, Copy)]
 pub struct Producer {
     pub batch_bytes: usize,
+    pub partitions: i32,
+    /// The batches of one request, each for another partition.
+    pub per_request: usize,
     pub pace: Pace,
     /// `acks=all` instead of `acks=1`.
     pub awaits_fsync: bool,
@@ -39,7 +41,7 @@ pub struct Producer {
 pub enum Pace {
     /// Whenever it has fewer batches in flight.
     InFlight(usize),
-    /// On a schedule, from which its latency counts.
+    /// So many requests on a schedule, from which their latency counts.
     PerSecond(u32),
 }
 
@@ -72,7 +74,7 @@ impl Clock for Elapsed {
 /// The batches in flight, each with its end offset and send time.
 #[derive(Default)]
 struct Outstanding {
-    by_partition: [VecDeque<(i64, Instant)>; PARTITIONS as usize],
+    by_partition: BTreeMap<i32, VecDeque<(i64, Instant)>>,
     count: usize,
     latencies: Vec<Duration>,
 }
@@ -93,7 +95,7 @@ impl Connections {
             let outstanding = &mut *connection.outstanding.lock();
             let before = outstanding.count;
             for (log, end) in progress.iter().filter(|(log, _)| log.key().topic_id == Uuid([index; 16])) {
-                let sent = &mut outstanding.by_partition[log.key().partition as usize];
+                let sent = outstanding.by_partition.entry(log.key().partition).or_default();
                 while let Some((_, at)) = sent.pop_front_if(|(offset, _)| *offset <= *end) {
                     outstanding.count -= 1;
                     outstanding.latencies.push(now - at);
@@ -144,12 +146,16 @@ impl Connection {
                     }
                     _ => break,
                 };
-                let Some(log) = turn.next() else { break };
-                log.expect_fsync(self.producer.awaits_fsync);
-                let end = log.append_leader(batch.clone(), 0, 0)?.last_offset + 1;
-                outstanding.by_partition[log.key().partition as usize].push_back((end, sent));
-                outstanding.count += 1;
-                read += batch.len();
+                for log in turn.by_ref().take(self.producer.per_request) {
+                    log.expect_fsync(self.producer.awaits_fsync);
+                    let end = log.append_leader(batch.clone(), 0, 0)?.last_offset + 1;
+                    outstanding.by_partition.entry(log.key().partition).or_default().push_back((end, sent));
+                    outstanding.count += 1;
+                    read += batch.len();
+                }
+                if self.producer.awaits_fsync {
+                    manager.request_flush();
+                }
             }
             if read == 0 {
                 self.wake.wait_for(&mut outstanding, pause);
@@ -157,9 +163,6 @@ impl Connection {
             }
             drop(outstanding);
             while now.elapsed() < RECEIVE_PER_KIB * (read >> 10) as u32 {}
-            if self.producer.awaits_fsync {
-                manager.request_flush();
-            }
             manager.kick();
             let mut outstanding = self.outstanding.lock();
             if read >= BULK_BYTES && manager.has_backlog() {
@@ -209,8 +212,8 @@ pub fn run(
             let (manager, is_over) = (&manager, &is_over);
             threads.push(Builder::new().name("producer".to_owned()).spawn_scoped(scope, move || {
                 let key = |partition| PartitionKey { topic_id: Uuid([index; 16]), partition };
-                let logs =
-                    (0..PARTITIONS).map(|partition| manager.create_partition(key(partition), Arc::default()));
+                let logs = (0..connection.producer.partitions)
+                    .map(|partition| manager.create_partition(key(partition), Arc::default()));
                 connection.produce(manager, &logs.collect::<Result<Vec<_>, _>>()?, is_over)
             }));
         }

@@ -92,6 +92,7 @@ const LOG: DependencyTable = &[
             "monitor",
             "options",
             "partition",
+            "policy",
             "queue",
             "segment",
             "parallel",

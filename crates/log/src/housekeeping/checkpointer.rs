@@ -1,6 +1,6 @@
-//! The checkpointer thread: spills batches to their segments, writes checkpoints, monitors free space and applies
-//! retention.
+//! The checkpointer thread: writes checkpoints, monitors free space and applies retention.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use super::full_disk::FullDisk;
@@ -16,35 +16,51 @@ impl Housekeeping {
     pub(crate) fn run_checkpointer(&self) {
         self.remove_deleted();
         self.remove_old_copies(self.shared.clock.wall_ms());
+        // Spills may need the space that this has freed.
+        self.shared.requests.allow_spills();
         let mut last_checkpoint = self.shared.clock.monotonic_ms();
-        let (mut last_retention, mut last_space_check) = (last_checkpoint, last_checkpoint);
+        let (mut last_retention, last_space_check) = (last_checkpoint, Cell::new(last_checkpoint));
         let mut full_disk = FullDisk::default();
+        let watch_space = || {
+            self.shared.close_unused_files();
+            let now = self.shared.clock.monotonic_ms();
+            if self.shared.options.keeps_reserve
+                && now.saturating_sub(last_space_check.get()) >= SPACE_CHECK_MS
+            {
+                last_space_check.set(now);
+                self.journal.check_free_space();
+            }
+        };
         loop {
             let work = self.shared.requests.wait(TICK);
             if work.stop {
                 return;
             }
-            self.shared.close_unused_files();
-            if !self.storage.is_full() && (work.spill || self.exceeds_spill_threshold()) {
-                self.spill_all();
-            }
+            watch_space();
             let now = self.shared.clock.monotonic_ms();
-            if self.shared.options.keeps_reserve && now.saturating_sub(last_space_check) >= SPACE_CHECK_MS {
-                last_space_check = now;
-                self.journal.check_free_space();
-            }
-            let due = now.saturating_sub(last_checkpoint) >= self.shared.options.checkpoint_interval_ms;
-            let wants_checkpoint = work.checkpoint || (due && self.partitions.has_changes());
-            if wants_checkpoint {
-                last_checkpoint = now;
-            }
-            if self.storage.is_full() {
-                self.handle_full_disk(&mut full_disk, wants_checkpoint || work.spill);
-            } else if wants_checkpoint
-                && let Err(e) = self.checkpoint(false)
+            let (age, interval) =
+                (now.saturating_sub(last_checkpoint), self.shared.options.checkpoint_interval_ms);
+            let is_due =
+                self.journal.is_checkpoint_due() || (age >= interval && self.partitions.has_changes());
+            let wants_checkpoint = work.checkpoint || is_due;
+            let attempted = if self.storage.is_full() {
+                self.handle_full_disk(&mut full_disk, wants_checkpoint);
+                Ok(wants_checkpoint)
+            } else if work.checkpoint || self.journal.is_checkpoint_overdue() {
+                self.checkpoint(false).map(|()| true)
+            } else if is_due {
+                self.paced_checkpoint(&watch_space)
+            } else {
+                Ok(false)
+            };
+            if let Err(e) = &attempted
                 && !e.is_full()
+                && !self.storage.is_poisoned()
             {
                 tracing::warn!(error = %e, "checkpoint failed; the journal keeps growing");
+            }
+            if attempted.unwrap_or(true) {
+                last_checkpoint = now;
             }
             self.journal.drop_idle_spares(now);
             if now.saturating_sub(last_retention) >= self.shared.options.retention_check_ms {

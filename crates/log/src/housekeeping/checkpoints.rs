@@ -2,20 +2,28 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use chronik_base::sync::MutexGuard;
 
 use super::partitions::each_once;
-use super::spill::BUSY_CHECK_INTERVAL;
 use super::{DELETED, Housekeeping};
 use crate::checkpoint::{Block, CheckpointFile, PartitionCheckpoint};
-use crate::counters::count;
+use crate::counters::{count, uncount};
 use crate::error::LogError;
 use crate::fault::StorageFault;
 use crate::ids::PartitionKey;
 use crate::parallel::map_chunks;
 use crate::partition::PartitionLog;
+use crate::policy::{PAUSE, Schedule};
 
 /// Number of threads that fsync segments for a checkpoint.
 const FLUSHERS: usize = 4;
+/// Under a light load, a paced checkpoint takes this long for each log.
+const MS_PER_LOG: u64 = 30;
+
+/// What a paced checkpoint calls in its pauses. `None` if the checkpoint runs at full speed.
+type Pacing<'a> = Option<&'a dyn Fn()>;
 
 /// A partition and its checkpointed state.
 type CheckpointEntry = (PartitionKey, Option<PartitionCheckpoint>);
@@ -30,18 +38,50 @@ impl Housekeeping {
     /// Spills all written batches to their segments, fsyncs them, persists the state of each changed partition, and
     /// releases the older journal files.
     pub(crate) fn checkpoint(&self, clean: bool) -> Result<(), LogError> {
-        self.checkpoint_all(&mut self.checkpoint.lock(), clean)
+        self.checkpoint_all(&mut self.lock_checkpoint(), clean, None).map(drop)
     }
 
-    fn checkpoint_all(&self, file: &mut CheckpointFile, clean: bool) -> Result<(), LogError> {
+    /// Writes a checkpoint that is spread over the following appends, and calls `in_pause` meanwhile. Returns false if it
+    /// was abandoned for more urgent work.
+    pub(super) fn paced_checkpoint(&self, in_pause: &dyn Fn()) -> Result<bool, LogError> {
+        if self.has_urgent_work() {
+            return Ok(false);
+        }
+        self.checkpoint_all(&mut self.checkpoint.lock(), false, Some(in_pause))
+    }
+
+    fn lock_checkpoint(&self) -> MutexGuard<'_, CheckpointFile> {
+        count(&self.checkpoint_waiters, 1);
+        let file = self.checkpoint.lock();
+        uncount(&self.checkpoint_waiters, 1);
+        file
+    }
+
+    /// Returns whether a truncation, a deletion, a full disk or a shutdown would have to wait for a paced checkpoint.
+    fn has_urgent_work(&self) -> bool {
+        let requested = self.shared.requests.pending();
+        requested.checkpoint || requested.stop || self.checkpoint_waiters.load(Ordering::Relaxed) > 0
+    }
+
+    fn check_not_poisoned(&self) -> Result<(), LogError> {
+        if self.storage.is_poisoned() {
+            return Err(StorageFault::Failed("an earlier write or fsync failed".into()).into());
+        }
+        Ok(())
+    }
+
+    fn checkpoint_all(
+        &self,
+        file: &mut CheckpointFile,
+        clean: bool,
+        pacing: Pacing<'_>,
+    ) -> Result<bool, LogError> {
         // All appends to these partitions are written below, so any directories that they recreate can then be removed.
         // Partitions deleted after this point may still have pending appends.
         let silent = self.partitions.deleted();
         self.finish_deletions();
-        if self.storage.is_poisoned() {
-            return Err(StorageFault::Failed("an earlier write or fsync failed".into()).into());
-        }
-        let replay_from = self.journal.begin_checkpoint();
+        self.check_not_poisoned()?;
+        let (replay_from, replay_bytes) = self.journal.begin_checkpoint();
         if !self.journal.write_and_wait() {
             return Err(StorageFault::Unwritten.into());
         }
@@ -52,23 +92,35 @@ impl Housekeeping {
         // Restored on failure, so that the next attempt includes them.
         let changed = dirty.clone();
         let partitions = if all { self.partitions.all() } else { dirty };
-        let written = self.write_checkpoint(file, replay_from, clean, all, &deleted, partitions);
-        if let Err(e) = written {
+        let stored = match pacing {
+            Some(in_pause) => self.store_paced(&partitions, in_pause),
+            None => self.store(&partitions).map(Some),
+        };
+        let written = stored.and_then(|stored| {
+            let Some(stored) = stored else {
+                self.journal.add_replay_bytes(replay_bytes);
+                return Ok(false);
+            };
+            let records = deleted.iter().map(|key| (*key, None)).chain(stored).collect();
+            self.write_block(file, &Block { replay_from, clean, records }, all, &partitions).map(|()| true)
+        });
+        if !matches!(written, Ok(true)) {
             for partition in &changed {
                 let mut state = partition.lock();
                 // This includes partitions that the attempt did not reach, which are no longer listed.
                 state.dirty = false;
                 partition.mark_dirty(&mut state);
             }
-            if let LogError::Io { source, .. } = &e
+            if let Err(e @ LogError::Io { source, .. }) = &written
                 && e.is_full()
             {
                 self.journal.refuse_for_space(Some(source), &e.to_string());
             }
-            return Err(e);
+            return written;
         }
         count(&self.shared.counters.checkpoints, 1);
         self.journal.end_checkpoint(replay_from, clean);
+        self.shared.counters.changed_logs.store(self.partitions.changed_count(), Ordering::Relaxed);
         for key in &silent {
             // The directory has its original name only if the last run stopped before renaming it.
             for name in [key.to_string(), format!("{key}{DELETED}")] {
@@ -80,7 +132,7 @@ impl Housekeeping {
             self.remove_old_copies(self.shared.clock.wall_ms());
         }
         self.partitions.forget_deleted(&silent);
-        Ok(())
+        Ok(true)
     }
 
     /// Returns whether the next block must contain all partitions and replace the file.
@@ -92,25 +144,20 @@ impl Housekeeping {
         file.wants_all() || self.journal.ensure_there(file.replay_from()).is_err()
     }
 
-    fn write_checkpoint(
+    /// Writes `block`, which has the records of `partitions`.
+    fn write_block(
         &self,
         file: &mut CheckpointFile,
-        replay_from: u64,
-        clean: bool,
+        block: &Block,
         all: bool,
-        deleted: &[PartitionKey],
-        partitions: Vec<Arc<PartitionLog>>,
+        partitions: &[Arc<PartitionLog>],
     ) -> Result<(), LogError> {
-        let mut records = Vec::with_capacity(partitions.len() + deleted.len());
-        records.extend(deleted.iter().map(|key| (*key, None)));
-        let stored = map_chunks(&partitions, FLUSHERS, |some| self.store_all(some));
-        let stored = stored.map_err(|e| self.not_stored(e))?;
-        records.extend(stored.into_iter().flatten());
-        let block = Block { replay_from, clean, records };
+        // Another thread's fsync may have received the error that concerns these segments.
+        self.check_not_poisoned()?;
         let path = self.shared.root.join("checkpoint");
-        let bytes = file.write(&*self.shared.disk, &block, all).map_err(LogError::io("write", path))?;
+        let bytes = file.write(&*self.shared.disk, block, all).map_err(LogError::io("write", path))?;
         count(&self.shared.counters.checkpoint_bytes, bytes);
-        for partition in &partitions {
+        for partition in partitions {
             let mut state = partition.lock();
             state.settled_segment = state.storing_segment;
             drop(state);
@@ -136,7 +183,7 @@ impl Housekeeping {
         let own =
             Arc::new(PendingCheckpoint { partition: partition.clone(), is_noted: AtomicBool::new(false) });
         self.to_note.lock().push(own.clone());
-        let mut file = self.checkpoint.lock();
+        let mut file = self.lock_checkpoint();
         if own.is_noted.load(Ordering::Acquire) {
             return Ok(());
         }
@@ -154,31 +201,56 @@ impl Housekeeping {
 
     fn note(&self, file: &mut CheckpointFile, some: &[Arc<PendingCheckpoint>]) -> Result<(), LogError> {
         if self.wants_all(file) {
-            self.checkpoint_all(file, false)?;
+            self.checkpoint_all(file, false, None)?;
         } else {
             let partitions = each_once(some.iter().map(|one| one.partition.clone()).collect());
-            let replay_from = file.replay_from();
-            self.write_checkpoint(file, replay_from, false, false, &[], partitions)?;
+            let block =
+                Block { replay_from: file.replay_from(), clean: false, records: self.store(&partitions)? };
+            self.write_block(file, &block, false, &partitions)?;
         }
         some.iter().for_each(|one| one.is_noted.store(true, Ordering::Release));
         Ok(())
     }
 
-    pub(super) fn store_all(
+    /// Spills and fsyncs logs, several at once, and returns their records.
+    fn store(&self, partitions: &[Arc<PartitionLog>]) -> Result<Vec<CheckpointEntry>, LogError> {
+        let stored = map_chunks(partitions, FLUSHERS, |some| {
+            let mut records = Vec::with_capacity(some.len());
+            for partition in some {
+                records.extend(partition.store()?.map(|record| (partition.key(), Some(record))));
+                self.journal.check_relief();
+            }
+            Ok(records)
+        });
+        Ok(stored.map_err(|e| self.not_stored(e))?.into_iter().flatten().collect())
+    }
+
+    /// Like [`Housekeeping::store`], on a schedule. Returns `None` if there is more urgent work.
+    fn store_paced(
         &self,
         partitions: &[Arc<PartitionLog>],
-    ) -> Result<Vec<CheckpointEntry>, LogError> {
-        let mut records = Vec::with_capacity(partitions.len());
-        for (done, partition) in (1..).zip(partitions) {
-            if let Some(record) = partition.store()? {
-                records.push((partition.key(), Some(record)));
+        in_pause: &dyn Fn(),
+    ) -> Result<Option<Vec<CheckpointEntry>>, LogError> {
+        let work = partitions.len() as u64;
+        let time =
+            Duration::from_millis((work * MS_PER_LOG).min(self.shared.options.checkpoint_interval_ms / 2));
+        let schedule = Schedule { work, bytes: self.journal.checkpoint_spread(), time };
+        let (mut records, mut done, mut pauses) = (Vec::with_capacity(partitions.len()), 0, 0);
+        while done < partitions.len() {
+            if self.has_urgent_work() {
+                return Ok(None);
             }
-            if done % BUSY_CHECK_INTERVAL == 0 {
-                self.spill_busy();
+            let due = (schedule.due(self.journal.replay_bytes(), pauses) + 1).min(work) as usize;
+            if let Some(some) = partitions.get(done..due).filter(|some| !some.is_empty()) {
+                records.extend(self.store(some)?);
+                done = due;
+            } else {
+                chronik_base::thread::sleep(PAUSE);
+                pauses += 1;
+                in_pause();
             }
-            self.journal.check_relief();
         }
-        Ok(records)
+        Ok(Some(records))
     }
 }
 
@@ -187,7 +259,46 @@ mod tests {
     use std::time::{Duration, Instant};
 
     use super::*;
-    use crate::manager::tests::{a_log, append};
+    use crate::manager::tests::{a_log, append, without_threads};
+
+    #[test]
+    fn a_paced_checkpoint_stores_one_log_after_the_other() {
+        let (_folder, house, logs) = without_threads(4);
+        let stored = std::cell::RefCell::new(Vec::new());
+        let count_stored =
+            || stored.borrow_mut().push(logs.iter().filter(|log| !log.holds_more_than(0)).count());
+        assert!(house.paced_checkpoint(&count_stored).unwrap());
+        count_stored();
+        stored.borrow_mut().dedup();
+        assert_eq!(stored.take(), [1, 2, 3, 4]);
+    }
+
+    #[test]
+    fn a_paced_checkpoint_yields_to_urgent_work_and_leaves_everything_to_the_next() {
+        let causes: [fn(&Housekeeping); 3] = [
+            |house| house.shared.requests.request_checkpoint(),
+            |house| house.shared.requests.stop(),
+            |house| count(&house.checkpoint_waiters, 1),
+        ];
+        for cause in causes {
+            let (_folder, house, logs) = without_threads(4);
+            let pending = || (house.journal.replay_bytes(), house.checkpoint.lock().replay_from());
+            let before = pending();
+            assert!(!house.paced_checkpoint(&|| cause(&house)).unwrap());
+            assert_eq!((pending(), house.partitions.take_changed().len()), (before, logs.len()));
+        }
+    }
+
+    #[test]
+    fn checkpoints_are_further_apart_while_many_logs_change() {
+        let due_after_40_mb = |count| {
+            let (_folder, house, _logs) = without_threads(count);
+            house.storage.note_stored(1 << 40);
+            house.journal.add_replay_bytes(40_000_000);
+            house.journal.is_checkpoint_due()
+        };
+        assert_eq!([100, 200].map(due_after_40_mb), [true, false]);
+    }
 
     /// A replica may be reassigned during a truncation.
     #[test]

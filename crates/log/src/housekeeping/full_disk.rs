@@ -40,6 +40,11 @@ impl Housekeeping {
     pub(super) fn handle_full_disk(&self, full: &mut FullDisk, wants_checkpoint: bool) {
         let now = self.shared.clock.instant();
         let is_new = full.outage.is_none();
+        if is_new {
+            // Retention deletes only flushed records.
+            self.journal.request_flush();
+            self.journal.kick();
+        }
         let outage = full.outage.get_or_insert(Outage {
             needs_checkpoint: false,
             deleted: 0,

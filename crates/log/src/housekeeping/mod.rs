@@ -11,6 +11,7 @@ mod spill;
 
 use std::io;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use chronik_base::Clock;
@@ -47,8 +48,8 @@ pub(crate) struct Housekeeping {
     checkpoint: Mutex<CheckpointFile>,
     /// Partitions waiting for that lock to get a checkpoint of their own.
     to_note: Mutex<Vec<Arc<PendingCheckpoint>>>,
-    /// Total bytes appended at the last check for busy logs. Held while those logs are spilled.
-    busy_looked_at: Mutex<u64>,
+    /// The threads that wait for that lock. A paced checkpoint yields to them.
+    checkpoint_waiters: AtomicU64,
     /// Deleted logs that still have their memory and their directory name.
     deleting: Mutex<Vec<Arc<PartitionLog>>>,
     scrubber: Arc<scrubber::ScrubberMailbox>,
@@ -79,7 +80,7 @@ impl Housekeeping {
                 partitions: Arc::default(),
                 checkpoint: Mutex::new(checkpoint),
                 to_note: Mutex::default(),
-                busy_looked_at: Mutex::default(),
+                checkpoint_waiters: AtomicU64::new(0),
                 deleting: Mutex::default(),
                 scrubber: Arc::default(),
             }
@@ -150,6 +151,7 @@ impl Housekeeper for Housekeeping {
 
     fn note_changed(&self, log: &Arc<PartitionLog>) {
         self.partitions.note_changed(log);
+        self.shared.counters.changed_logs.fetch_max(self.partitions.changed_count(), Ordering::Relaxed);
     }
 
     fn checkpoint_one(&self, log: &Arc<PartitionLog>) -> Result<(), LogError> {

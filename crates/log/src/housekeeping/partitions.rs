@@ -35,10 +35,10 @@ impl PartitionLogs {
         all
     }
 
-    /// Returns the logs that match `is_selected`, in any order.
+    /// Returns the logs that match `is_selected`, oldest first.
     pub(super) fn those(&self, is_selected: impl Fn(&PartitionLog) -> bool) -> Vec<Arc<PartitionLog>> {
-        let logs = self.logs.read();
-        logs.values().filter(|log| is_selected(log)).cloned().collect()
+        let selected = self.logs.read().values().filter(|log| is_selected(log)).cloned().collect();
+        each_once(selected)
     }
 
     /// Returns the number of logs.
@@ -96,6 +96,10 @@ impl PartitionLogs {
     /// Marks a partition as changed since its last checkpoint.
     pub(crate) fn note_changed(&self, log: &Arc<PartitionLog>) {
         self.changed.lock().push(log.clone());
+    }
+
+    pub(super) fn changed_count(&self) -> u64 {
+        self.changed.lock().len() as u64
     }
 
     pub(crate) fn changed(&self) -> Vec<Arc<PartitionLog>> {

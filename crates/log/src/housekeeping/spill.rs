@@ -1,47 +1,140 @@
-//! Spilling: writing batches from memory to their segments.
+//! The spiller thread: writes batches from memory to their segments.
 
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use chronik_base::Capacity;
 
 use super::Housekeeping;
 use crate::disk::is_full;
 use crate::partition::PartitionLog;
+use crate::policy::{PAUSE, Schedule};
 
 /// A pass over many logs checks for busy logs each time it has processed this many.
-pub(super) const BUSY_CHECK_INTERVAL: usize = 32;
+const BUSY_CHECK_INTERVAL: usize = 32;
+/// The most that one log spills at a time. A journal fsync may have to wait for that much.
+const PIECE_BYTES: Capacity<u64> = Capacity::new(512 << 10, 300);
+/// The same when memory is running out, and throughput matters more.
+const URGENT_PIECE_BYTES: Capacity<u64> = Capacity::new(4 << 20, 3_000);
+/// The duration of a pass under a light load.
+const PASS_TIME: Duration = Duration::from_secs(1);
+
+/// The progress of a pass over all logs.
+struct Pass {
+    schedule: Schedule,
+    /// The journal's total bytes when the pass began, and at the last check for busy logs.
+    began_at: u64,
+    checked_at: u64,
+    /// The memory that it has spilled.
+    spilled: u64,
+    pauses: u64,
+}
 
 impl Housekeeping {
-    /// Returns whether memory usage requires a spill. Batches that a checkpoint has already spilled count too, because
-    /// they stay in the tails until evicted.
-    pub(super) fn exceeds_spill_threshold(&self) -> bool {
-        let (counters, limit) = (&self.shared.counters, self.journal.memory_limit());
-        counters.unspilled.load(Ordering::Relaxed) > limit / 2
-            || counters.tail_bytes.load(Ordering::Relaxed) > limit
+    /// Runs the spiller until stopped.
+    pub(crate) fn run_spiller(&self) {
+        while self.shared.requests.wait_for_spill() {
+            while self.journal.needs_spill() {
+                // All groups up to here are in their segments afterwards.
+                let groups = self.journal.tails();
+                let logs = self.partitions.those(|log| log.holds_more_than(0));
+                if self.spill_in_turn(&logs).is_none() {
+                    break;
+                }
+                self.shrink_tails(groups);
+                if logs.is_empty() {
+                    break;
+                }
+            }
+        }
     }
 
-    /// Spills all logs, and shrinks the in-memory tails to the cache limit.
-    pub(crate) fn spill_all(&self) {
-        self.spill_in_turn(|_| true, || self.spill_busy());
-    }
-
-    /// Spills the logs that match `may_go`, and shrinks the tails.
+    /// Spills the changed logs that match `may_go`, during recovery.
     pub(crate) fn spill_those(&self, may_go: impl Fn(&PartitionLog) -> bool) {
-        self.spill_in_turn(may_go, || {});
-    }
-
-    fn spill_in_turn(&self, may_go: impl Fn(&PartitionLog) -> bool, now_and_then: impl Fn()) {
-        // All groups up to here are in their segments afterwards.
-        let groups = self.journal.tails();
-        for (done, partition) in (1..).zip(self.partitions.changed()) {
-            if may_go(&partition) && !self.spill_one(&partition) {
+        for log in self.partitions.changed().iter().filter(|log| may_go(log)) {
+            if self.check_spill(log, log.spill()).is_none() {
                 return;
             }
-            if done % BUSY_CHECK_INTERVAL == 0 {
-                now_and_then();
-            }
-            // Relieve backpressure without waiting for the remaining partitions.
-            self.journal.check_relief();
         }
+    }
+
+    fn journal_bytes(&self) -> u64 {
+        self.shared.counters.journal_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Begins a pass that spills at twice the rate of the journal.
+    fn begin_pass(&self) -> Pass {
+        let work = self.journal.memory_limit() / 2;
+        let schedule = Schedule { work, bytes: work / 2, time: PASS_TIME };
+        Pass { schedule, began_at: self.journal_bytes(), checked_at: 0, spilled: 0, pauses: 0 }
+    }
+
+    /// Runs a pass. Returns `None` if spilling must stop.
+    fn spill_in_turn(&self, logs: &[Arc<PartitionLog>]) -> Option<()> {
+        let mut pass = self.begin_pass();
+        for (done, log) in (1..).zip(logs) {
+            self.spill_log(log, &mut pass)?;
+            if done % BUSY_CHECK_INTERVAL == 0 {
+                self.spill_busy(logs.len(), &mut pass)?;
+            }
+        }
+        Some(())
+    }
+
+    /// Spills, out of turn, the logs that hold more than four times the average of the `count` in the pass.
+    ///
+    /// A pass over thousands of new logs takes seconds. Meanwhile a few busy logs would fill the memory and put
+    /// backpressure on every connection.
+    fn spill_busy(&self, count: usize, pass: &mut Pass) -> Option<()> {
+        let has_changes = self.journal_bytes() - pass.checked_at >= self.journal.memory_limit() / 8;
+        if !has_changes || !self.journal.is_spill_urgent() {
+            return Some(());
+        }
+        pass.checked_at = self.journal_bytes();
+        let much = 4 * self.shared.counters.unspilled.load(Ordering::Relaxed) / count as u64;
+        self.partitions.those(|log| log.holds_more_than(much)).iter().try_for_each(|log| {
+            // Evict previously spilled batches to make room in the cache.
+            log.evict(i64::MAX);
+            self.spill_log(log, pass)
+        })
+    }
+
+    /// Spills what a log holds when its turn comes.
+    fn spill_log(&self, log: &PartitionLog, pass: &mut Pass) -> Option<()> {
+        let end = log.written_offset();
+        loop {
+            let most = self.await_turn(pass)?;
+            let spilled = self.check_spill(log, log.spill_piece(most))?;
+            pass.spilled += spilled;
+            self.journal.check_relief();
+            if spilled == 0 || log.lock().stored.end >= end {
+                return Some(());
+            }
+        }
+    }
+
+    /// Waits until the next piece is due, and returns its size.
+    fn await_turn(&self, pass: &mut Pass) -> Option<u64> {
+        while !(self.shared.requests.pending().stop || self.storage.is_full() || self.storage.is_poisoned()) {
+            // Producers must wait for an overdue checkpoint, or the journal would grow without limit.
+            if !self.journal.is_checkpoint_overdue() {
+                if self.journal.is_spill_urgent() {
+                    return Some(URGENT_PIECE_BYTES.get());
+                }
+                if pass.spilled <= pass.schedule.due(self.journal_bytes() - pass.began_at, pass.pauses) {
+                    return Some(PIECE_BYTES.get());
+                }
+            }
+            chronik_base::thread::sleep(PAUSE);
+            pass.pauses += 1;
+        }
+        None
+    }
+
+    /// Evicts up to `groups` of the oldest groups, until the tails are within the cache limit.
+    fn shrink_tails(&self, groups: usize) {
         let cache = self.journal.memory_limit() / 4;
         for _ in 0..groups {
             if self.shared.counters.tail_bytes.load(Ordering::Relaxed) <= cache {
@@ -54,47 +147,20 @@ impl Housekeeping {
         }
     }
 
-    /// Spills, out of turn, the logs that hold more than twice the average.
-    ///
-    /// A pass over thousands of logs takes seconds. Meanwhile a few busy logs would fill the memory and put
-    /// backpressure on every connection.
-    pub(super) fn spill_busy(&self) {
-        let Some(mut looked_at) = self.busy_looked_at.try_lock() else { return };
-        let (counters, limit) = (&self.shared.counters, self.journal.memory_limit());
-        let appended = self.shared.queue.appended_bytes();
-        let unspilled = counters.unspilled.load(Ordering::Relaxed);
-        let has_changes = appended.saturating_sub(*looked_at) >= limit / 8;
-        // Once a checkpoint is overdue the pass comes first, or the journal would grow without limit.
-        if unspilled <= limit / 2 || !has_changes || self.journal.is_checkpoint_overdue() {
-            return;
-        }
-        *looked_at = appended;
-        let much = 2 * unspilled / self.partitions.count().max(1) as u64;
-        for partition in self.partitions.those(|log| log.holds_more_than(much)) {
-            // Evict previously spilled batches to make room in the cache.
-            let stored = partition.lock().stored.end;
-            partition.evict(stored);
-            if !self.spill_one(&partition) {
-                return;
-            }
-            self.journal.check_relief();
-        }
-    }
-
-    /// Spills one log. Returns false if the write fails.
-    fn spill_one(&self, partition: &Arc<PartitionLog>) -> bool {
-        match partition.spill() {
-            Ok(()) => true,
+    /// Handles the failure of a spill.
+    fn check_spill<T>(&self, partition: &PartitionLog, result: io::Result<T>) -> Option<T> {
+        match result {
+            Ok(spilled) => Some(spilled),
             Err(e) if is_full(&e) => {
                 // Nothing is lost: the batches are in the journal and stay in memory.
                 let cause = format!("writing segments of partition {} failed: {e}", partition.key());
                 self.journal.refuse_for_space(Some(&e), &cause);
-                false
+                None
             }
             Err(e) => {
                 self.journal
                     .poison(&format!("writing segments of partition {} failed: {e}", partition.key()));
-                false
+                None
             }
         }
     }
@@ -103,38 +169,44 @@ impl Housekeeping {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::PartitionKey;
-    use crate::manager::tests::{a_log, append};
+    use crate::manager::tests::{append, without_threads};
 
-    /// `pass` processes some logs, and ends before it reaches a quiet one and a busy one.
-    fn the_busy_log_goes_out_of_turn(pass: impl Fn(&Housekeeping, &[Arc<PartitionLog>])) {
-        let (_folder, manager, first) = a_log();
-        let house = &manager.house;
-        // Keep the checkpointer from interfering.
-        house.shared.requests.stop();
-        let log = |partition| {
-            let log = manager.create_partition(PartitionKey { partition, ..first.key() }, Arc::default());
-            log.inspect(|log| append(log, 100)).unwrap()
-        };
-        let logs: Vec<_> = (1..=BUSY_CHECK_INTERVAL as i32 + 2).map(log).collect();
-        assert!(house.journal.write_and_wait());
+    fn fill(house: &Housekeeping, log: &Arc<PartitionLog>, bytes: u64) {
+        (0..bytes / 4_000).for_each(|_| append(log, 4_000));
+        house.journal.write_queued();
+    }
+
+    /// The pass ends before it reaches a quiet log and a busy one.
+    #[test]
+    fn a_busy_log_does_not_wait_until_all_others_are_spilled() {
+        let (_folder, house, logs) = without_threads(BUSY_CHECK_INTERVAL as i32 + 2);
         let [before @ .., quiet, busy] = logs.as_slice() else { panic!() };
-        (0..house.journal.memory_limit() * 3 / 4 / 4_000).for_each(|_| append(busy, 4_000));
-        assert!(house.journal.write_and_wait());
-        pass(house, before);
+        fill(&house, busy, house.journal.memory_limit() * 3 / 4);
+        house.spill_in_turn(before).unwrap();
         assert!(quiet.holds_more_than(0));
         assert!(!busy.holds_more_than(0));
     }
 
     #[test]
-    fn a_busy_log_does_not_wait_until_all_others_are_spilled() {
-        the_busy_log_goes_out_of_turn(|house, some| {
-            house.spill_in_turn(|log| some.iter().any(|one| one.key() == log.key()), || house.spill_busy());
-        });
+    fn a_pass_pauses_unless_the_journal_grows_or_memory_runs_out() {
+        let (_folder, house, logs) = without_threads(1);
+        let pauses_for_a_mebibyte = |grown: u64| {
+            let mut pass = Pass { spilled: 1 << 20, ..house.begin_pass() };
+            fill(&house, &logs[0], grown);
+            house.await_turn(&mut pass).unwrap();
+            pass.pauses
+        };
+        assert_eq!([0, 512 << 10, 24 << 20, 0].map(pauses_for_a_mebibyte), [13, 0, 0, 0]);
     }
 
+    /// Recovery skips the journal entries before that position.
     #[test]
-    fn a_busy_log_does_not_wait_for_a_checkpoint_of_all_others() {
-        the_busy_log_goes_out_of_turn(|house, some| drop(house.store_all(some).unwrap()));
+    fn a_partly_spilled_log_keeps_its_journal_position() {
+        let (_folder, house, logs) = without_threads(1);
+        let (log, before) = (&logs[0], logs[0].lock().stored.applied);
+        fill(&house, log, 40_000);
+        log.spill_piece(10_000).unwrap();
+        let stored = log.lock().stored;
+        assert_eq!((stored.end, stored.applied), (4, before));
     }
 }

@@ -6,11 +6,10 @@
 //! segments is done, because its records span the journal and the segments and must be reported in order.
 
 use std::collections::HashMap;
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use super::Journal;
-use super::flusher::{DirtySegment, sync_names};
+use super::flusher::{DirtySegment, DirtySegments, sync_names};
 use crate::disk::OpenMode;
 use crate::entry::JournalPosition;
 use crate::listener::LogProgress;
@@ -24,7 +23,7 @@ pub(crate) struct BulkFlushes {
     /// Number of completed flushes.
     done: u64,
     /// The segments of the collecting flush.
-    segments: Vec<DirtySegment>,
+    segments: DirtySegments,
     /// Bytes of copied history in the collecting flush.
     copied: u64,
     /// Whether the previous flush is in progress.
@@ -52,18 +51,11 @@ impl BulkFlushes {
 
     /// Adds segments to fsync, which hold `copied` bytes of copied history. Their partitions' progress must go through
     /// [`BulkFlushes::defer`].
-    pub(crate) fn add(&mut self, segments: Vec<DirtySegment>, copied: u64) {
+    pub(crate) fn add(&mut self, segments: DirtySegments, copied: u64) {
         let flush = self.collecting();
         self.copied += copied;
-        for segment in segments {
-            self.needs.insert(segment.partition.serial(), flush);
-            let is_same = |s: &DirtySegment| {
-                s.segment == segment.segment && Arc::ptr_eq(&s.partition, &segment.partition)
-            };
-            if !self.segments.iter().any(is_same) {
-                self.segments.push(segment);
-            }
-        }
+        self.needs.extend(segments.keys().map(|(serial, _)| (*serial, flush)));
+        self.segments.extend(segments);
     }
 
     /// Called after a journal fsync. Takes the progress that must wait for segments, and leaves what can be reported
@@ -88,7 +80,7 @@ impl BulkFlushes {
         self.busy = true;
         self.copied_before = std::mem::take(&mut self.copied);
         self.covers = covered;
-        Some(std::mem::take(&mut self.segments))
+        Some(std::mem::take(&mut self.segments).into_values().collect())
     }
 
     /// Returns the progress to report before the flush in progress, whose fsyncs have finished, counts as complete.

@@ -1,6 +1,7 @@
 //! The flusher thread: one fsync of the journal serves all waiting appends. Directly written segments are fsynced by
 //! other threads (`bulk.rs`).
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -31,15 +32,16 @@ pub(crate) struct DirtySegment {
     pub(crate) segment: i64,
 }
 
+/// By the partition's serial number, and the segment.
+pub(crate) type DirtySegments = BTreeMap<(u64, i64), DirtySegment>;
+
 /// Data that is written but not yet flushed.
 #[derive(Default)]
 struct PendingFlush {
     progress: Vec<LogProgress>,
     journals: Vec<(u64, Arc<dyn DiskFile>)>,
-    segments: Vec<DirtySegment>,
-    /// Bytes written directly to the segments.
-    direct_bytes: u64,
-    /// The part of those bytes that is copied history, which no request waits for.
+    segments: DirtySegments,
+    /// Bytes of copied history, which no request waits for.
     copied_bytes: u64,
     sequence: u64,
     end: JournalPosition,
@@ -66,7 +68,7 @@ struct FlushState {
     /// Entries up to this sequence number were rolled back.
     skipped: u64,
     waits: bool,
-    /// The flusher waits until this many entries are written and unflushed.
+    /// The flusher waits until this many requests are written and unflushed.
     enough: u64,
     group_commit: GroupCommit,
     /// When the last flush began.
@@ -95,6 +97,8 @@ pub(crate) struct FlushCoordinator {
     done: Condvar,
     stopped: Condvar,
     requested: AtomicU64,
+    /// The number of requests since the last fsync began.
+    requests: AtomicU64,
     /// The sequence number in `synced`, readable without the lock.
     synced: AtomicU64,
     /// Unflushed bytes of history copied directly to segments.
@@ -116,6 +120,7 @@ impl FlushCoordinator {
             done: Condvar::default(),
             stopped: Condvar::default(),
             requested: AtomicU64::new(0),
+            requests: AtomicU64::new(0),
             synced: AtomicU64::new(0),
             copied_bytes: AtomicU64::new(0),
             is_over: Arc::default(),
@@ -125,7 +130,13 @@ impl FlushCoordinator {
 
     /// Requests a flush of the entries up to `sequence`.
     pub(crate) fn request(&self, sequence: u64) {
+        count(&self.requests, 1);
         self.requested.fetch_max(sequence, Ordering::SeqCst);
+    }
+
+    /// Returns how many requests the next fsync would serve. One request may have entries for many partitions.
+    fn waiters(&self, state: &FlushState) -> u64 {
+        state.written.saturating_sub(state.synced.0).min(self.requests.load(Ordering::Relaxed).max(1))
     }
 
     /// Wakes the flusher if it has work.
@@ -145,8 +156,8 @@ impl FlushCoordinator {
     fn is_due(&self, state: &mut FlushState) -> bool {
         let requested = self.requested.load(Ordering::SeqCst);
         let synced = state.synced.0;
-        let enough = state.written.saturating_sub(synced) >= state.enough.max(1) && requested > synced;
-        let is_due = state.waits && (enough || self.exceeds_flush_threshold(&state.unflushed));
+        let enough = self.waiters(state) >= state.enough.max(1) && requested > synced;
+        let is_due = state.waits && enough;
         state.waits &= !is_due;
         is_due
     }
@@ -168,11 +179,6 @@ impl FlushCoordinator {
         state
     }
 
-    /// Returns whether enough data is pending to start an fsync without a request.
-    fn exceeds_flush_threshold(&self, unflushed: &PendingFlush) -> bool {
-        self.shared.policy.starts_early(unflushed.direct_bytes)
-    }
-
     /// Registers a journal file whose contents are all unflushed.
     pub(crate) fn note_journal(&self, file: u64, handle: &Arc<dyn DiskFile>) {
         let mut state = self.state.lock();
@@ -188,16 +194,12 @@ impl FlushCoordinator {
         is_copied: bool,
     ) {
         let mut state = self.state.lock();
-        state.unflushed.direct_bytes += bytes;
         if is_copied {
             state.unflushed.copied_bytes += bytes;
             count(&self.copied_bytes, bytes);
         }
-        let known = |s: &DirtySegment| s.segment == segment && Arc::ptr_eq(&s.partition, partition);
-        if !state.unflushed.segments.iter().rev().any(known) {
-            let dirty = DirtySegment { partition: partition.clone(), segment };
-            state.unflushed.segments.push(dirty);
-        }
+        let dirty = || DirtySegment { partition: partition.clone(), segment };
+        state.unflushed.segments.entry((partition.serial(), segment)).or_insert_with(dirty);
     }
 
     /// Records a written group. Returns false if flushing has stopped permanently.
@@ -339,18 +341,19 @@ impl FlushCoordinator {
             let now = self.shared.clock.monotonic_ms();
             let age = state.unflushed.since_ms.map(|since| now.saturating_sub(since));
             let overdue = age.is_some_and(|age| age >= flush_ms);
-            if something && (requested || overdue || self.exceeds_flush_threshold(&state.unflushed)) {
-                let entries = state.written - state.synced.0;
+            if something && (requested || overdue) {
+                let waiters = self.waiters(&state);
                 let since_last = state
                     .began
                     .map_or(Duration::MAX, |began| self.shared.clock.instant().duration_since(began));
-                if let Some(group_commit) = state.group_commit.wait(entries, since_last) {
-                    (state.waits, state.enough) = (true, group_commit.entries);
+                if let Some(group_commit) = state.group_commit.wait(waiters, since_last) {
+                    (state.waits, state.enough) = (true, group_commit.requests);
                     state = self.wake.wait_for(state, group_commit.at_most);
                     state.enough = 0;
                     continue;
                 }
-                state.group_commit.began(entries);
+                state.group_commit.began(waiters);
+                self.requests.store(0, Ordering::Relaxed);
                 state.began = Some(self.shared.clock.instant());
                 state.generation += 1;
                 (state.waits, state.busy) = (false, true);
@@ -471,6 +474,7 @@ impl Journal {
     pub(crate) fn count_flush(&self, took: Duration) {
         let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         count(&self.shared.counters.flushes, 1);
+        self.shared.counters.flushed_at_ms.store(self.shared.clock.monotonic_ms(), Ordering::Relaxed);
         count(&self.shared.counters.flush_us, micros);
         self.shared.counters.flush_us_max.fetch_max(micros, Ordering::Relaxed);
     }

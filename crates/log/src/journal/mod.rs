@@ -7,6 +7,7 @@ mod direct;
 mod failures;
 mod files;
 mod flusher;
+mod growth;
 mod pressure;
 mod spares;
 mod watchdog;
@@ -132,12 +133,10 @@ impl Journal {
         self.flush.stop();
     }
 
-    /// Starts a checkpoint by rolling the journal. Returns the new file's number; once the checkpoint completes,
-    /// recovery needs no earlier file.
-    pub(crate) fn begin_checkpoint(&self) -> u64 {
-        let replay_from = self.shared.queue.leave_file();
-        self.replay_since_checkpoint.store(0, Ordering::Relaxed);
-        replay_from
+    /// Starts a checkpoint by rolling the journal. Returns the new file's number, and the replay size of the earlier
+    /// files, which recovery no longer needs once the checkpoint completes.
+    pub(crate) fn begin_checkpoint(&self) -> (u64, u64) {
+        (self.shared.queue.leave_file(), self.replay_since_checkpoint.swap(0, Ordering::Relaxed))
     }
 
     /// Completes a checkpoint by releasing the files before `replay_from`. With `delete_all`, none is kept for
@@ -151,9 +150,9 @@ impl Journal {
         self.remove_before(replay_from, delete_all);
     }
 
-    /// Records the number of bytes that recovery replayed.
-    pub(crate) fn note_replayed(&self, bytes: u64) {
-        self.replay_since_checkpoint.store(bytes, Ordering::Relaxed);
+    /// Adds bytes that the next recovery would replay.
+    pub(crate) fn add_replay_bytes(&self, bytes: u64) {
+        self.replay_since_checkpoint.fetch_add(bytes, Ordering::Relaxed);
     }
 
     /// Records whether the recovered journal has a torn tail.

@@ -2,7 +2,13 @@
 
 use std::sync::atomic::Ordering;
 
+use chronik_base::Capacity;
+
 use super::Journal;
+use super::watchdog::CONGESTED_AFTER_MS;
+
+/// The most that waits for a spill to begin, whatever the memory limit.
+const SPILL_BYTES_MAX: Capacity<u64> = Capacity::new(32 << 20, 32 << 10);
 
 /// A reason for connections to stop reading.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -11,7 +17,7 @@ pub(super) enum Backpressure {
     Memory,
     /// Too much copied history is unflushed. More would delay the fsyncs that requests wait for.
     History,
-    /// The queue is long and the load is mixed.
+    /// The queue is so long that small appends would wait behind bulk ones.
     Backlog,
 }
 
@@ -23,6 +29,19 @@ impl Journal {
     /// Returns the limit on unspilled bytes.
     pub(crate) fn memory_limit(&self) -> u64 {
         self.shared.options.journal_memory_bytes.min(self.storage.min_free_bytes()).max(64 << 10)
+    }
+
+    /// Returns whether memory usage requires a spill. Batches that a checkpoint has already spilled count too, because
+    /// they stay in the tails until evicted.
+    pub(crate) fn needs_spill(&self) -> bool {
+        let (counters, limit) = (&self.shared.counters, self.memory_limit());
+        counters.unspilled.load(Ordering::Relaxed) > (limit / 2).min(SPILL_BYTES_MAX.get())
+            || counters.tail_bytes.load(Ordering::Relaxed) > limit
+    }
+
+    /// Returns whether so much memory waits for the disk that spilling must not pause.
+    pub(crate) fn is_spill_urgent(&self) -> bool {
+        self.is_over(Backpressure::Memory, 3)
     }
 
     /// Returns whether connections should stop reading.
@@ -37,8 +56,8 @@ impl Journal {
     /// Returns whether no more history should be read.
     pub(crate) fn copy_pressure(&self) -> bool {
         let pressed = self.is_pressed(Backpressure::History);
-        if pressed {
-            // No other caller may request this flush.
+        if pressed || self.is_over(Backpressure::History, 1) {
+            // No other caller may request this flush, which overlaps the copying.
             self.request_flush();
             self.flush.kick();
         }
@@ -80,9 +99,9 @@ impl Journal {
         self.is_over(kind, quarters) && self.takes_writes()
     }
 
-    /// Returns whether any backpressure may be in effect.
+    /// Returns whether any backpressure that waits for a slow disk may be in effect.
     pub(super) fn is_over_any_limit(&self) -> bool {
-        Backpressure::ALL.into_iter().any(|kind| self.is_over(kind, 3))
+        [Backpressure::Memory, Backpressure::History].into_iter().any(|kind| self.is_over(kind, 3))
     }
 
     fn is_over(&self, kind: Backpressure, quarters: u64) -> bool {
@@ -93,7 +112,7 @@ impl Journal {
             }
             Backpressure::History => self.flush.copied_bytes() > limit(),
             Backpressure::Backlog => {
-                shared.policy.has_backlog(shared.queue.bytes(), || shared.clock.monotonic_ms())
+                shared.policy.has_backlog(shared.queue.bytes()) && !shared.monitor.exceeds(CONGESTED_AFTER_MS)
             }
         }
     }

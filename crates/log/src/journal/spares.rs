@@ -10,12 +10,9 @@ use std::sync::Arc;
 use chronik_base::sync::Mutex;
 
 use super::Journal;
-use super::writer::FILES_PER_CHECKPOINT;
 use crate::disk::{DiskFile, OpenMode};
 use crate::entry::{ENTRY_HEADER, FILE_HEADER, JournalEntryKind, encode_file_header, encode_header};
 
-/// Maximum number of spare files: as many as are written between two checkpoints.
-const MOST: usize = FILES_PER_CHECKPOINT as usize + 1;
 /// Spare files are deleted after being unused for this long.
 const IDLE_MS: u64 = 60_000;
 /// File extension of spare files.
@@ -55,14 +52,16 @@ impl Journal {
     /// Keeps an obsolete journal file as a spare, or removes it.
     pub(crate) fn retire_journal(&self, number: u64) -> io::Result<()> {
         let path = self.path(number);
-        let mut spares = self.spares.kept.lock();
         let length = self.shared.disk.file_len(&path).unwrap_or(0);
         // A short file would soon have to grow anyway.
         let useful = length >= self.storage.journal_file_bytes(&self.shared.options) / 8;
-        if spares.files.len() >= MOST || !useful || self.storage.is_full() {
+        // The writer needs this lock, so it is not held during a slow removal.
+        let kept = self.spares.kept.lock().files.len();
+        if kept >= self.files_per_checkpoint() || !useful || self.storage.is_full() {
             return self.shared.disk.remove(&path);
         }
         let spare = path.with_extension(EXTENSION);
+        let mut spares = self.spares.kept.lock();
         self.shared.disk.rename(&path, &spare)?;
         spares.files.push(Spare { path: spare, length });
         spares.used_ms = self.shared.clock.monotonic_ms();

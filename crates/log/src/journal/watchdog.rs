@@ -9,7 +9,7 @@ use super::Journal;
 
 const TICK_MS: u64 = 100;
 /// How long one disk operation may pause the connections to leaders, which also carry heartbeat responses.
-const CONGESTED_AFTER_MS: u64 = 200;
+pub(super) const CONGESTED_AFTER_MS: u64 = 200;
 /// How long one disk operation may delay work for the node's other log directories.
 pub(super) const ISOLATED_AFTER_MS: u64 = 1_000;
 
@@ -32,7 +32,7 @@ impl Journal {
         monitor.is_slow.store(is_stalled || waiting_ms >= ISOLATED_AFTER_MS, SeqCst);
         monitor.is_congested.store(is_congested, SeqCst);
         monitor.rejects_producers.store(is_stalled || (is_congested && delays_others), SeqCst);
-        if is_congested {
+        if is_congested || monitor.exceeds(CONGESTED_AFTER_MS) {
             self.listener.on_pressure_relieved();
         }
         if waiting_ms >= ISOLATED_AFTER_MS {

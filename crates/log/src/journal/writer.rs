@@ -1,7 +1,6 @@
 //! The writer thread. For each group it writes the direct batches to their segments, then the journal entries in one
 //! write.
 
-use std::collections::HashSet;
 use std::io::{self, IoSlice};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -43,9 +42,6 @@ const ALLOCATION: Capacity<u64> = Capacity::new(16 << 20, 4 << 10);
 /// Size of a flush mark entry.
 const MARK: usize = ENTRY_HEADER + 8;
 
-/// Number of journal files between checkpoints.
-pub(crate) const FILES_PER_CHECKPOINT: u64 = 8;
-
 impl Journal {
     /// Writes groups until the queue is stopped.
     pub(crate) fn run_writer(&self) {
@@ -67,7 +63,7 @@ impl Journal {
             self.fail_group(group);
             return;
         }
-        let (has_direct, is_mixed) = (!group.directs.is_empty(), is_mixed(&group));
+        let has_direct = !group.directs.is_empty();
         let written = loop {
             // A retry has no batches.
             let direct = if has_direct { self.write_direct(&mut group) } else { Ok(()) };
@@ -91,9 +87,6 @@ impl Journal {
         };
         count(&self.shared.counters.groups, 1);
         let now = self.shared.clock.monotonic_ms();
-        if is_mixed {
-            self.shared.policy.observe_mixed_load(now);
-        }
         let tail_bytes = self.keep_tails(&group, start);
         self.shared.queue.release(&group);
         let progress: Vec<LogProgress> = group.parts.drain(..).map(|p| (p.partition, p.end)).collect();
@@ -146,31 +139,16 @@ impl Journal {
 
     /// Checks the limits that a write may have reached.
     fn after_write(&self, written: u64) {
-        let unspilled = self.shared.counters.unspilled.load(Ordering::Relaxed);
-        let limit = self.memory_limit();
-        let replay = self.replay_since_checkpoint.load(Ordering::Relaxed);
-        if replay >= self.checkpoint_bytes() {
-            self.shared.requests.request_checkpoint();
-        } else if unspilled > limit / 2 {
+        if self.is_checkpoint_due() {
+            self.shared.requests.note_journal_growth();
+        }
+        if self.needs_spill() {
             self.shared.requests.request_spill();
         }
         if self.storage.wrote(written).is_some() {
             self.check_free_space();
         }
         self.check_relief();
-    }
-
-    /// Returns the replay size that triggers a checkpoint, which bounds crash recovery time. The first checkpoints come
-    /// sooner, because each provides files to recycle.
-    pub(crate) fn checkpoint_bytes(&self) -> u64 {
-        let made = self.shared.counters.checkpoints.load(Ordering::Relaxed);
-        (made + 1).min(FILES_PER_CHECKPOINT) * self.storage.journal_file_bytes(&self.shared.options)
-    }
-
-    /// Returns whether twice the usual limit was written since the last checkpoint began.
-    pub(crate) fn is_checkpoint_overdue(&self) -> bool {
-        let most = FILES_PER_CHECKPOINT * self.storage.journal_file_bytes(&self.shared.options);
-        self.replay_since_checkpoint.load(Ordering::Relaxed) > 2 * most
     }
 
     /// Creates a new journal file.
@@ -276,15 +254,4 @@ impl Journal {
         }
         total
     }
-}
-
-/// Returns whether a group has direct batches, and entries of a topic without any. A bulk producer also sends an
-/// occasional small batch, so its own topic does not count.
-fn is_mixed(group: &AppendGroup<PartitionLog>) -> bool {
-    if group.directs.is_empty() || group.parts.len() < 2 {
-        return false;
-    }
-    let parts = group.directs.iter().filter_map(|direct| group.parts.get(direct.part as usize));
-    let in_bulk: HashSet<_> = parts.map(|part| part.partition.key().topic_id).collect();
-    group.parts.iter().any(|part| !in_bulk.contains(&part.partition.key().topic_id))
 }

@@ -320,6 +320,11 @@ impl PartitionLog {
         self.shared.monitor.is_congested.load(Ordering::Relaxed)
     }
 
+    /// Returns whether appends to the log's directory were fsynced within the last 100 ms.
+    pub fn has_recent_fsync(&self) -> bool {
+        self.shared.clock.monotonic_ms() < self.shared.counters.flushed_at_ms.load(Ordering::Relaxed) + 100
+    }
+
     /// Returns an id of the log's directory, which is unique among the open ones.
     pub fn dir_id(&self) -> usize {
         Arc::as_ptr(&self.shared).addr()

@@ -309,7 +309,12 @@ impl PartitionLog {
             let mut state = self.lock();
             // The position is meaningless if the segments were replaced meanwhile.
             if state.version == version {
-                state.remember(ReadHint { offset: next_offset, segment: segment.base, position: end });
+                state.remember(ReadHint {
+                    from: offset,
+                    offset: next_offset,
+                    segment: segment.base,
+                    position: end,
+                });
             }
         }
         let chunk = file.chunk(start, end - start).map_err(LogError::io("read", &path))?;
@@ -447,7 +452,11 @@ fn confirmed_position(
 impl LogState {
     /// Returns the tail's batches, from the one containing `offset`.
     fn tail_from(&self, offset: i64, max_bytes: usize, limit: i64, at_least_one: bool) -> Vec<TailBatch> {
-        let first = self.tail.partition_point(|b| b.last_offset < offset);
+        // Most readers are at the end, where a binary search would miss the CPU's cache at every step.
+        let first = match self.tail.iter().rev().take(4).position(|b| b.last_offset < offset) {
+            Some(after) => self.tail.len() - after,
+            None => self.tail.partition_point(|b| b.last_offset < offset),
+        };
         let mut bytes = 0;
         let mut taken = 0;
         for batch in self.tail.iter().skip(first) {
@@ -468,10 +477,15 @@ impl LogState {
     }
 
     fn remember(&mut self, hint: ReadHint) {
-        const KEPT: Capacity = Capacity::new(4, 1);
+        /// Two for each reader: where its last read began, and where it ended.
+        const KEPT: Capacity = Capacity::new(64, 1);
         // A read is repeated after its load, and while its fetch waits for more.
         if self.hint(hint.offset, hint.segment) == Some(hint.position) {
             return;
+        }
+        // A fast reader replaces its own hints, not those of the others.
+        if let Some(passed) = self.hints.iter().find(|last| last.offset == hint.from).map(|last| last.from) {
+            self.hints.retain(|old| old.offset != passed);
         }
         if self.hints.len() == KEPT.get() {
             self.hints.remove(0);

@@ -18,7 +18,7 @@ use crate::monitor::DiskMonitor;
 use crate::options::LogOptions;
 use crate::policy::FlushPolicy;
 use crate::queue::JournalQueue;
-use crate::requests::CheckpointerRequests;
+use crate::requests::BackgroundRequests;
 
 /// The first serial number of the next directory, so that the copies of a moved log differ.
 static SERIAL_RANGES: AtomicU64 = AtomicU64::new(1);
@@ -61,7 +61,7 @@ pub(crate) struct LogShared {
     pub(crate) counters: LogCounters,
     /// See [`LogManager::set_max_producer_ids`](crate::LogManager::set_max_producer_ids).
     pub(crate) max_producer_ids: AtomicU64,
-    pub(crate) requests: CheckpointerRequests,
+    pub(crate) requests: BackgroundRequests,
     pub(super) files: FileCache,
     /// The size of the [copies](PartitionLog::save_copy_from) of truncated records.
     pub(super) copy_bytes: AtomicU64,
@@ -86,7 +86,7 @@ impl LogShared {
             queue,
             counters: LogCounters::default(),
             max_producer_ids: AtomicU64::new(u64::MAX),
-            requests: CheckpointerRequests::default(),
+            requests: BackgroundRequests::default(),
             files: FileCache::new(options.max_open_files),
             copy_bytes: AtomicU64::new(0),
             settling: Mutex::default(),

@@ -82,6 +82,8 @@ impl TailBatch {
 /// The position at which a sequential reader will resume.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReadHint {
+    /// The offset at which the read began.
+    pub(crate) from: i64,
     pub(crate) offset: i64,
     pub(crate) segment: i64,
     pub(crate) position: u64,

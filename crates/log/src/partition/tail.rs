@@ -5,14 +5,16 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use chronik_base::{Capacity, ErrorCode, invariant};
+use chronik_base::{Capacity, ErrorCode, invariant, mutant};
 
 use super::state::TailBatch;
 use super::{LogState, PartitionLog, StoredEnd};
 use crate::counters::{count, uncount};
 use crate::disk::{OpenMode, flush};
 use crate::entry::{ENTRY_HEADER, JournalEntryKind, JournalPosition};
+use crate::files::FileKind;
 use crate::index::{ENTRY_SIZE, IndexCursor};
+use crate::options::FlushMode;
 use crate::queue::{AppendGroup, NONE, PartitionEntries};
 use crate::segment::Sealed;
 
@@ -115,30 +117,67 @@ impl PartitionLog {
         self.spill_locked()
     }
 
+    /// Spills about `most` bytes at most, and returns their memory. From a quarter of that size they are fsynced, so that
+    /// little is left for the checkpoint. Smaller writes accumulate in the page cache.
+    pub(crate) fn spill_piece(&self, most: u64) -> io::Result<u64> {
+        let _io = self.lock_io();
+        let memory = self.spill_up_to(most, u64::MAX)?;
+        if memory >= most / 4 && self.shared.options.flush == FlushMode::Disk {
+            let segment = self.lock().stored.segment;
+            let file = self.shared.files.get_if_open(self.file_key(segment, FileKind::Log));
+            // Under the I/O lock: a checkpoint's later fsync would succeed.
+            if let Some(Err(error)) = file.map(|file| flush(&*file))
+                && let Ok(housekeeper) = self.shared.housekeeper()
+            {
+                housekeeper
+                    .storage_failed(&format!("writing segments of partition {} failed: {error}", self.key));
+            }
+        }
+        Ok(memory)
+    }
+
     /// Like `spill`, for a caller that holds the I/O lock.
     pub(crate) fn spill_locked(&self) -> io::Result<()> {
+        self.spill_up_to(u64::MAX, PIECE_BYTES.get()).map(drop)
+    }
+
+    /// Spills batches until their memory reaches `most`, with an fsync after each `piece_bytes`. Returns that memory.
+    fn spill_up_to(&self, most: u64, piece_bytes: u64) -> io::Result<u64> {
+        let mut memory = 0;
         let (batches, stored, interval) = {
             let mut state = self.lock();
             if state.deleted || state.spilled == state.tail.len() {
                 state.stored.applied = state.applied;
-                return Ok(());
+                return Ok(0);
             }
-            let batches: Vec<TailBatch> = state.tail.iter().skip(state.spilled).cloned().collect();
-            let stored = StoredEnd { applied: state.applied, ..state.stored };
+            let mut batches = Vec::new();
+            for batch in state.tail.iter().skip(state.spilled) {
+                memory += batch.memory();
+                batches.push(batch.clone());
+                if memory >= most {
+                    break;
+                }
+            }
+            let mut stored = state.stored;
+            if state.spilled + batches.len() == state.tail.len() {
+                stored.applied = state.applied;
+            }
             (batches, stored, state.options.index_interval_bytes)
         };
-        let spilled = self.write_batches(&batches, stored, interval)?;
-        let memory: u64 = batches.iter().map(TailBatch::memory).sum();
+        let spilled = self.write_batches(&batches, stored, interval, piece_bytes)?;
         let mut state = self.lock();
         state.stored = spilled.stored;
         state.sealed.extend(spilled.sealed);
         state.spilled += batches.len();
+        if memory >= most && mutant::is_planted("SpillSkipsRest") {
+            state.spilled = state.tail.len();
+        }
         for segment in spilled.touched {
             state.note_dirty_segment(segment);
         }
         drop(state);
         uncount(&self.shared.counters.unspilled, memory);
-        Ok(())
+        Ok(memory)
     }
 
     /// Writes batches to their segment positions, in order, and updates the indexes.
@@ -147,6 +186,7 @@ impl PartitionLog {
         batches: &[TailBatch],
         mut stored: StoredEnd,
         interval: u64,
+        piece_bytes: u64,
     ) -> io::Result<Spilled> {
         let mut sealed = Vec::new();
         let mut touched = Vec::new();
@@ -155,7 +195,7 @@ impl PartitionLog {
         let mut run: Vec<&TailBatch> = Vec::new();
         for batch in batches {
             if batch.segment != stored.segment {
-                self.write_run(&mut run)?;
+                self.write_run(&mut run, piece_bytes)?;
                 if stored.position > 0 {
                     stored.index.seal(stored.segment, stored.end, stored.position, &mut index);
                     self.end_index(stored.segment, index_from, &mut index)?;
@@ -186,7 +226,7 @@ impl PartitionLog {
             }
             if batch.bytes.is_empty() {
                 // A direct batch is already in its segment.
-                self.write_run(&mut run)?;
+                self.write_run(&mut run, piece_bytes)?;
             } else {
                 run.push(batch);
             }
@@ -195,7 +235,7 @@ impl PartitionLog {
             stored.end = batch.last_offset + 1;
             stored.position = batch.end_position();
         }
-        self.write_run(&mut run)?;
+        self.write_run(&mut run, piece_bytes)?;
         self.write_index(stored.segment, index_from, &mut index)?;
         Ok(Spilled { stored, sealed, touched })
     }
@@ -246,7 +286,7 @@ impl PartitionLog {
 
     /// Writes contiguous batches. A large run reaches the disk piece by piece, because a journal fsync, and with it every
     /// `acks=all` request, must wait for whatever is in the disk's queue.
-    fn write_run(&self, run: &mut Vec<&TailBatch>) -> io::Result<()> {
+    fn write_run(&self, run: &mut Vec<&TailBatch>, piece_bytes: u64) -> io::Result<()> {
         let Some(first) = run.first() else { return Ok(()) };
         let file = self.segment_file(first.segment, OpenMode::Create)?;
         let mut rest = run.as_slice();
@@ -254,7 +294,7 @@ impl PartitionLog {
             let mut bytes = 0;
             let fits = |batch: &&&TailBatch| {
                 bytes += u64::from(batch.size);
-                bytes <= PIECE_BYTES.get()
+                bytes <= piece_bytes
             };
             let count_of_piece = rest.iter().take_while(fits).count().max(1);
             let (piece, others) = rest.split_at(count_of_piece);

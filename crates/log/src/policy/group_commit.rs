@@ -1,22 +1,22 @@
 //! Adaptive group commit: decides when to delay an fsync so that it covers more writes.
 //!
-//! An fsync costs the same for one entry as for a hundred. Under heavy load, each fsync covers the writes that arrived
+//! An fsync costs the same for one request as for a hundred. Under heavy load, each fsync covers the writes that arrived
 //! during the previous one. But a few thousand independent small batches per second would each get their own fsync,
 //! which takes a large share of a small machine, and cloud disks limit IOPS. So an fsync that closely follows another
-//! waits for more entries, but only if they are known to arrive. A producer that waits for each response is never
+//! waits for more requests, but only if they are known to arrive. A producer that waits for each response is never
 //! delayed for writes that will not come.
 
 use std::time::Duration;
 
-/// Limits fsyncs of few entries to 1/`SPACING` of the time: they start at least this many fsync durations apart.
+/// Limits fsyncs of few requests to 1/`SPACING` of the time: they start at least this many fsync durations apart.
 const SPACING: u32 = 5;
 /// Upper bound on the enforced interval between such fsyncs.
 const INTERVAL_MAX: Duration = Duration::from_millis(1);
-/// An fsync with this many entries waits for no more.
+/// An fsync with this many requests waits for no more.
 const ENOUGH: u64 = 4;
 /// Number of fsyncs per measurement window.
 const WINDOW: u32 = 32;
-/// One window in this many is a probe: its fsyncs wait for the maximum delay to measure how many entries arrive.
+/// One window in this many is a probe: its fsyncs wait for the maximum delay to measure how many requests arrive.
 const TRIAL_EVERY: u32 = 256;
 
 /// The conditions that end a commit delay.
@@ -24,8 +24,8 @@ const TRIAL_EVERY: u32 = 256;
 pub(crate) struct CommitDelay {
     /// The maximum delay.
     pub(crate) at_most: Duration,
-    /// The number of entries that ends the delay early.
-    pub(crate) entries: u64,
+    /// The number of requests that ends the delay early.
+    pub(crate) requests: u64,
 }
 
 /// Group commit statistics from recent fsyncs.
@@ -33,11 +33,11 @@ pub(crate) struct CommitDelay {
 pub(crate) struct GroupCommit {
     /// Moving average of the fsync duration.
     flush: Duration,
-    /// Entries that a delayed fsync can expect. A value up to 1 disables the delay.
+    /// Requests that a delayed fsync can expect. A value up to 1 disables the delay.
     expected: u64,
     /// The current window; 0 is a probe.
     window: u32,
-    /// Fsyncs in the current window, and the entries that they covered.
+    /// Fsyncs in the current window, and the requests that they covered.
     flushes: u32,
     found: u64,
     never_delays: bool,
@@ -48,19 +48,19 @@ impl GroupCommit {
         Self { never_delays: !delays, ..Self::default() }
     }
 
-    /// Returns the commit delay, if any, for an fsync of `waiting` entries when the last one started `since_last` ago.
+    /// Returns the commit delay, if any, for an fsync of `waiting` requests when the last one started `since_last` ago.
     pub(crate) fn wait(&self, waiting: u64, since_last: Duration) -> Option<CommitDelay> {
-        let entries = if self.window == 0 { ENOUGH } else { self.expected };
-        if waiting >= entries || self.never_delays {
+        let requests = if self.window == 0 { ENOUGH } else { self.expected };
+        if waiting >= requests || self.never_delays {
             return None;
         }
         let at_most = (self.flush * SPACING).min(INTERVAL_MAX).checked_sub(since_last)?;
-        (!at_most.is_zero()).then_some(CommitDelay { at_most, entries })
+        (!at_most.is_zero()).then_some(CommitDelay { at_most, requests })
     }
 
-    /// Records the start of an fsync that covers `entries`.
-    pub(crate) fn began(&mut self, entries: u64) {
-        self.found += entries.min(ENOUGH);
+    /// Records the start of an fsync that covers `requests`.
+    pub(crate) fn began(&mut self, requests: u64) {
+        self.found += requests.min(ENOUGH);
         self.flushes += 1;
         if self.flushes < WINDOW {
             return;
@@ -101,15 +101,15 @@ mod tests {
 
     /// The result of one simulated second.
     struct Outcome {
-        /// Entries from synchronous producers, and from independent arrivals.
+        /// Requests from synchronous producers, and from independent arrivals.
         closed: u64,
         open: u64,
         flushes: u64,
-        /// Latency from an entry to its flush, in microseconds.
+        /// Latency from a request to its flush, in microseconds.
         mean_latency: u64,
     }
 
-    /// Simulates synchronous producers, plus `per_second` independent entries at random times.
+    /// Simulates synchronous producers, plus `per_second` independent requests at random times.
     fn load(mut group_commit: Option<GroupCommit>, producers: usize, per_second: u64) -> Outcome {
         let mut random = Random::new(7);
         let mut coming: BinaryHeap<Reverse<(u64, bool)>> = BinaryHeap::new();
@@ -178,7 +178,7 @@ mod tests {
             let (flushes, before) = (group_commit.flushes, alone.flushes);
             assert!(
                 flushes * 10 < before * 7,
-                "{per_second} entries: {flushes} flushes, without waiting {before}"
+                "{per_second} requests: {flushes} flushes, without waiting {before}"
             );
             assert!(group_commit.mean_latency < alone.mean_latency + 250, "{} µs", group_commit.mean_latency);
         }

@@ -3,21 +3,17 @@
 //! No decision affects durability. `docs/benchmarks/performance.md` has the measured gain of each [`FlushHeuristic`].
 
 mod group_commit;
+mod pace;
 #[cfg(test)]
 mod tests;
-
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::entry::MAX_PAYLOAD;
 use crate::options::{FlushHeuristic, LogOptions};
 pub(crate) use group_commit::GroupCommit;
+pub(crate) use pace::{PAUSE, Schedule};
 
-/// The queue length at which bulk producers wait under mixed load: 1 MiB.
+/// The queue length at which bulk producers wait: 1 MiB.
 const BACKLOG_UNITS: u64 = 16;
-/// The direct writes that are fsynced without a request: 4 MiB.
-const EARLY_UNITS: u64 = 64;
-/// A load counts as mixed for this long after it was last observed.
-const MIXED_MS: u64 = 10_000;
 
 /// Decides from the options and the recent load. Its sizes are multiples of `journal.direct.bytes`.
 #[derive(Debug)]
@@ -25,7 +21,6 @@ pub(crate) struct FlushPolicy {
     /// `journal.direct.bytes`: the amount that is worth an fsync of its own.
     unit: u64,
     without: Option<FlushHeuristic>,
-    mixed_until_ms: AtomicU64,
 }
 
 /// What the policy remembers about a partition.
@@ -48,11 +43,7 @@ pub(crate) struct AppendBacklog {
 
 impl FlushPolicy {
     pub(crate) fn new(options: &LogOptions) -> Self {
-        Self {
-            unit: options.direct_bytes.clamp(256, MAX_PAYLOAD / 2) as u64,
-            without: options.without,
-            mixed_until_ms: AtomicU64::new(0),
-        }
+        Self { unit: options.direct_bytes.clamp(256, MAX_PAYLOAD / 2) as u64, without: options.without }
     }
 
     fn uses(&self, heuristic: FlushHeuristic) -> bool {
@@ -64,19 +55,12 @@ impl FlushPolicy {
         GroupCommit::new(self.uses(FlushHeuristic::CommitDelay))
     }
 
-    /// Observes a journal write that has direct batches, and small ones of another topic.
-    pub(crate) fn observe_mixed_load(&self, now_ms: u64) {
-        if self.uses(FlushHeuristic::MixedLoad) {
-            self.mixed_until_ms.store(now_ms + MIXED_MS, Ordering::Relaxed);
-        }
-    }
-
     /// Returns whether a batch of `size` bytes goes directly to its segment, instead of being written twice.
     ///
     /// That costs an fsync of the segment, so the partition must get a unit per group commit. It does when it has two
     /// units unflushed: one in the current fsync, and one for the next. The first batches after an fsync have none
-    /// before them, so the decision holds for a while. Tiny batches never qualify: each would cost a marker, and a
-    /// system call per reader.
+    /// before them, so each batch that qualifies earns two more. A brief peak must not earn many: their fsyncs would
+    /// use up a cloud volume's operations. Tiny batches never qualify: each would cost a marker, and a system call per reader.
     ///
     /// Without a producer that waits for fsyncs, they are so rare that any steady load has two units unflushed. A direct
     /// write is then worth its extra system call only if a unit is queued.
@@ -96,7 +80,7 @@ impl FlushPolicy {
         let AppendBacklog { unflushed, unwritten, expects_fsync } = backlog();
         if unflushed.saturating_add(size) >= 2 * self.unit && (expects_fsync || unwritten + size > self.unit)
         {
-            load.direct_credit = 8 * self.unit;
+            load.direct_credit = (load.direct_credit + 3 * size).min(8 * self.unit);
         }
         let is_direct = load.direct_credit > 0;
         load.direct_credit = load.direct_credit.saturating_sub(size);
@@ -105,13 +89,7 @@ impl FlushPolicy {
 
     /// Returns whether bulk producers must wait because `queued` bytes are unwritten. All appends are written in one
     /// order, so a small one waits for everything before it.
-    pub(crate) fn has_backlog(&self, queued: u64, now_ms: impl FnOnce() -> u64) -> bool {
-        queued > BACKLOG_UNITS * self.unit && now_ms() < self.mixed_until_ms.load(Ordering::Relaxed)
-    }
-
-    /// Returns whether `direct_bytes` of unflushed direct writes start an fsync without a request. An fsync's duration
-    /// grows with its data, and later ones queue behind it.
-    pub(crate) fn starts_early(&self, direct_bytes: u64) -> bool {
-        direct_bytes > EARLY_UNITS * self.unit && self.uses(FlushHeuristic::EarlyFsync)
+    pub(crate) fn has_backlog(&self, queued: u64) -> bool {
+        queued > BACKLOG_UNITS * self.unit && self.uses(FlushHeuristic::QueueLimit)
     }
 }

@@ -23,8 +23,8 @@ fn a_batch_is_direct_if_its_partition_gets_enough_per_group_commit() {
         (64 * KIB, 0, 100),
         (64 * KIB - 1, 0, 0),
         (16 * KIB, 112 * KIB - 1, 0),
-        (16 * KIB, 112 * KIB, 32),
-        (4 * KIB, u64::MAX, 100),
+        (16 * KIB, 112 * KIB, 3),
+        (4 * KIB, u64::MAX, 3),
         (4 * KIB - 1, u64::MAX, 0),
     ];
     for (size, unflushed, expected) in table {
@@ -35,7 +35,7 @@ fn a_batch_is_direct_if_its_partition_gets_enough_per_group_commit() {
 
 #[test]
 fn a_small_batch_with_acks_1_is_direct_only_if_the_writer_thread_is_needed_anyway() {
-    let table = [(MIB, 0, 0), (MIB, 48 * KIB, 0), (MIB, 48 * KIB + 1, 32), (0, MIB, 0)];
+    let table = [(MIB, 0, 0), (MIB, 48 * KIB, 0), (MIB, 48 * KIB + 1, 3), (0, MIB, 0)];
     for (row, (unflushed, unwritten, expected)) in table.into_iter().enumerate() {
         let backlog = AppendBacklog { unflushed, unwritten, expects_fsync: false };
         assert_eq!(direct_batches(16 * KIB, backlog), expected, "row {row}");
@@ -43,19 +43,17 @@ fn a_small_batch_with_acks_1_is_direct_only_if_the_writer_thread_is_needed_anywa
 }
 
 #[test]
-fn bulk_yields_only_under_mixed_load() {
-    let policy = policy();
-    assert!(!policy.has_backlog(2 * MIB, || 5_000));
-    policy.observe_mixed_load(5_000);
-    let table =
-        [(MIB, 5_000, false), (MIB + 1, 5_000, true), (MIB + 1, 14_999, true), (MIB + 1, 15_000, false)];
-    for (row, (queued, now_ms, expected)) in table.into_iter().enumerate() {
-        assert_eq!(policy.has_backlog(queued, || now_ms), expected, "row {row}");
-    }
+fn a_busy_partition_stays_direct_across_fsyncs() {
+    let (policy, mut load) = (policy(), PartitionLoad::default());
+    let direct_per_commit = [12, 12, 12, 4, 4, 4, 4, 4, 4].map(|batches| {
+        let backlog =
+            |before: u64| AppendBacklog { unflushed: before * 16 * KIB, unwritten: 0, expects_fsync: true };
+        (0..batches).filter(|before| policy.is_direct(16 * KIB, || backlog(*before), &mut load)).count()
+    });
+    assert_eq!(direct_per_commit, [5, 12, 12, 4, 4, 4, 4, 0, 0]);
 }
 
 #[test]
-fn direct_writes_are_fsynced_every_few_megabytes() {
-    let policy = policy();
-    assert_eq!([4 * MIB, 4 * MIB + 1].map(|bytes| policy.starts_early(bytes)), [false, true]);
+fn bulk_yields_while_a_mebibyte_is_queued() {
+    assert_eq!([MIB, MIB + 1].map(|queued| policy().has_backlog(queued)), [false, true]);
 }

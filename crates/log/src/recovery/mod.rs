@@ -292,7 +292,7 @@ fn settle(house: &Housekeeping, files: &[u64]) -> Result<(), LogError> {
         .collect();
     house.journal.note_tails(progress);
     let bytes = files.iter().filter_map(|f| house.shared.disk.file_len(&house.journal.path(*f)).ok()).sum();
-    house.journal.note_replayed(bytes);
+    house.journal.add_replay_bytes(bytes);
     Ok(())
 }
 

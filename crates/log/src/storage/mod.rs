@@ -244,6 +244,11 @@ impl NodeStorage {
         self.space.journal_file_bytes(options)
     }
 
+    /// See [`Space::journal_allowance`].
+    pub(crate) fn journal_allowance(&self) -> u64 {
+        self.space.journal_allowance()
+    }
+
     /// Accounts for written bytes, and checks free space if due. Returns `Some(free)` if it is below the minimum.
     pub(crate) fn wrote(&self, bytes: u64) -> Option<u64> {
         self.space.wrote(&*self.disk, &self.root, bytes)

@@ -40,9 +40,14 @@ impl Space {
         (self.most_free.load(Ordering::Relaxed) / 8).clamp(RESERVE_MIN, RESERVE_MAX)
     }
 
+    /// Returns the disk space that the journal may use to make checkpoints cheaper.
+    pub(crate) fn journal_allowance(&self) -> u64 {
+        self.most_free.load(Ordering::Relaxed) / 32
+    }
+
     /// Returns the size at which the journal rolls. On a small disk the journal must leave space for the segments.
     pub(crate) fn journal_file_bytes(&self, options: &LogOptions) -> u64 {
-        options.journal_segment_bytes.min(self.most_free.load(Ordering::Relaxed) / 32).max(256 << 10)
+        options.journal_segment_bytes.min(self.journal_allowance()).max(256 << 10)
     }
 
     /// Records the space that would be available if the logs were empty.

@@ -215,6 +215,19 @@ fn only_sequential_readers_get_readahead() {
 }
 
 #[test]
+fn many_readers_get_readahead_beside_a_fast_one() {
+    let (disk, dir) = (ModelledCache::default(), tempfile::tempdir().unwrap());
+    let (_manager, log) = history(&disk, dir.path());
+    let slow = [1, 3, 5, 7, 9, 11];
+    for offset in slow.into_iter().chain(14..BATCHES) {
+        log.load(&request(offset, 1));
+    }
+    for offset in slow {
+        assert_ne!(log.load(&request(offset + 1, 1)).readahead_bytes, 0, "{offset}");
+    }
+}
+
+#[test]
 fn a_loaded_read_satisfies_only_requests_that_it_fits() {
     let (disk, dir) = (ModelledCache::default(), tempfile::tempdir().unwrap());
     let (_manager, log) = history(&disk, dir.path());

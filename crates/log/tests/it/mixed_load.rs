@@ -21,12 +21,12 @@ struct Met {
 }
 
 impl Met {
-    fn new(small: PartitionKey) -> Self {
+    fn new() -> Self {
         let disk = SimulatedDisk::new(21);
         let options = LogOptions { flush_ms: 60_000, ..LogOptions::default() };
         let (manager, _, listener) = open_on(Arc::new(disk.clone()), Path::new("/data"), options);
         let held = hold_writer(&disk);
-        let [bulk, small] = [key(0), small]
+        let [bulk, small] = [key(0), OTHER]
             .map(|key| manager.create_partition(key, topic(PartitionOptions::default())).unwrap());
         // The writer may have taken the first of them with the partitions' definitions.
         for _ in 0..2 {
@@ -59,8 +59,8 @@ impl Drop for Met {
 }
 
 #[test]
-fn bulk_waits_for_the_next_write_under_mixed_load() {
-    let met = Met::new(OTHER);
+fn bulk_waits_for_the_next_write() {
+    let met = Met::new();
     assert!(!met.manager.has_backlog(), "nothing is queued");
     assert!(met.has_backlog());
     until("the end of the backlog is reported", || met.listener.reliefs() > 0);
@@ -68,13 +68,8 @@ fn bulk_waits_for_the_next_write_under_mixed_load() {
 }
 
 #[test]
-fn a_single_producer_is_not_a_mixed_load() {
-    assert!(!Met::new(key(1)).has_backlog());
-}
-
-#[test]
 fn small_appends_never_wait_for_a_segment_flush() {
-    let met = Met::new(OTHER);
+    let met = Met::new();
     met.disk.stall_flushes(Some(50_000));
     met.manager.request_flush();
     met.manager.kick();

@@ -41,6 +41,20 @@ fn a_hung_disk_rejects_appends_instead_of_pausing_connections_and_loses_none() {
 }
 
 #[test]
+fn a_long_queue_of_a_hung_disk_neither_pauses_nor_rejects_producers_before_memory_is_full() {
+    let disk = SimulatedDisk::new(1);
+    let options = LogOptions { io_timeout_ms: Some(600_000), has_other_dirs: true, ..small_options() };
+    let (manager, _, listener) = open_on(Arc::new(disk.clone()), Path::new("/data"), options);
+    let log = manager.create_partition(key(0), Arc::default()).unwrap();
+    manager.checkpoint().unwrap();
+    let _held = hold_writer(&disk);
+    log.append_leader(batch(1, 100_000, 0), 0, 0).unwrap();
+    manager.kick();
+    until("relieved", || listener.reliefs() > 0 && !manager.has_backlog());
+    assert!(!log.is_congested());
+}
+
+#[test]
 fn a_read_from_a_hung_disk_does_not_rely_on_samples_of_the_page_cache() {
     let disk = SimulatedDisk::new(1);
     let options = LogOptions { io_timeout_ms: Some(500), ..small_options() };
