@@ -97,7 +97,7 @@ mod in_memory {
 
     impl Socket for DuplexStream {
         fn poll_send_file(&mut self, cx: &mut Context<'_>, range: &FileRange) -> Poll<io::Result<u64>> {
-            let mut piece = vec![0; range.length.min(4096) as usize];
+            let mut piece = vec![0; range.length.min(64 << 10) as usize];
             let read = pread(range.file.as_fd(), &mut piece[..], range.position)?;
             if read == 0 {
                 return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()));

@@ -23,7 +23,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::Chunk;
+use chronik_base::{Chunk, FileRange};
 use chronik_broker::{CloseReason, Outcome, Response};
 use chronik_peer::SendQueue;
 use tokio::time::{Instant, Sleep};
@@ -39,7 +39,7 @@ use reader::{BadLength, FillResult, FrameReader};
 /// No more requests are accepted while more than this many bytes of unsent responses are in memory: 512 KiB.
 const UNSENT_BYTES_MAX: usize = 512 << 10;
 
-/// After reading this many bytes in one turn, the task yields to others on its thread: 512 KiB.
+/// After reading this many bytes in one turn, or sending as many from files, the task yields to others on its thread: 512 KiB.
 const TURN_BYTES_MAX: usize = 512 << 10;
 
 /// An empty response queue keeps capacity for this many entries, and frees the rest.
@@ -165,7 +165,16 @@ impl<T: Socket, S: Service> Connection<T, S> {
             self.is_registered = true;
             self.control.set_waker(cx.waker());
         }
-        let mut read_bytes = 0;
+        let (mut read_bytes, mut file_bytes) = (0, 0);
+        // A fast consumer would otherwise occupy the thread for a whole response.
+        let mut send_file = |socket: &mut T, cx: &mut Context<'_>, range: &FileRange| {
+            if file_bytes >= TURN_BYTES_MAX as u64 {
+                return end_turn(cx);
+            }
+            let sent = ready!(socket.poll_send_file(cx, range))?;
+            file_bytes += sent;
+            Poll::Ready(Ok(sent))
+        };
         loop {
             if self.control.is_draining() && self.ending.is_none() {
                 self.ending = Some(ConnectionEnd::Draining);
@@ -178,7 +187,7 @@ impl<T: Socket, S: Service> Connection<T, S> {
             }
             self.admit();
             let mut sent_bytes = 0;
-            let mut sent = self.output.poll_send(&mut self.socket, cx, T::poll_send_file, &mut sent_bytes);
+            let mut sent = self.output.poll_send(&mut self.socket, cx, &mut send_file, &mut sent_bytes);
             if matches!(sent, Poll::Ready(Ok(()))) {
                 // The TLS layer may still have buffered data.
                 sent = Pin::new(&mut self.socket).poll_flush(cx);
@@ -201,8 +210,7 @@ impl<T: Socket, S: Service> Connection<T, S> {
                 continue;
             }
             if read_bytes >= TURN_BYTES_MAX {
-                cx.waker().wake_by_ref();
-                return Poll::Pending;
+                return end_turn(cx);
             }
             let room = ready!(self.lease.poll_room(self.request_bytes(), self.reader.missing(), cx));
             match self.reader.poll_fill(&mut self.socket, room, cx) {
@@ -456,6 +464,12 @@ impl<T: Socket, S: Service> Future for Connection<T, S> {
             (poll, _) => poll,
         }
     }
+}
+
+/// Resumes the task after the runtime has polled its sockets. A task that wakes itself would run dozens of turns first.
+fn end_turn<T>(cx: &mut Context<'_>) -> Poll<T> {
+    let _ = std::pin::pin!(tokio::task::yield_now()).poll(cx);
+    Poll::Pending
 }
 
 /// Throttles the client for the response's throttle time, unless it is already throttled for longer.

@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::task::Waker;
 use std::time::Duration;
 
-use chronik_base::FileRange;
 use proptest::prelude::*;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::sync::oneshot;
@@ -28,7 +27,7 @@ struct ServiceProbe {
 
 /// The first byte of a request (its kind) and the second (its number) select the response: `r`eady, `p`ending until the
 /// test releases it, `o`rdered only then (and handled as its remaining bytes specify), `n`one, `c`lose, `l`ast
-/// response, `b`ig response, `f`ile.
+/// response, `b`ig response, `f`ile, large `F`ile.
 struct Echo(Arc<ServiceProbe>);
 
 const BIG: usize = 100_000;
@@ -88,6 +87,12 @@ impl Service for Echo {
                     Bytes::from_static(b"!").into(),
                 ];
                 Outcome::Ready(Response { chunks, ..Response::default() })
+            }
+            Some(b'F') => {
+                let range =
+                    FileRange { file: Arc::new(tempfile::tempfile().unwrap()), position: 0, length: 4 << 20 };
+                range.file.set_len(range.length).unwrap();
+                Outcome::Ready(Response { chunks: vec![Chunk::File(range)], ..Response::default() })
             }
             _ => Outcome::Ready(response(&request)),
         }
@@ -174,6 +179,17 @@ impl Fixture {
 
     async fn end(self) -> ConnectionEnd {
         timeout(Duration::from_secs(5), self.task).await.unwrap().unwrap()
+    }
+}
+
+#[tokio::test]
+async fn a_large_response_is_sent_in_turns() {
+    let (mut fixture, mut buffer, mut received) = (start(8 << 20, LIMITS), vec![0; 8 << 20], 0);
+    fixture.send(b"F").await;
+    while received < 4 << 20 {
+        let turn = timeout(Duration::from_secs(20), fixture.client.read(&mut buffer)).await.unwrap().unwrap();
+        assert!((1..=2 * TURN_BYTES_MAX).contains(&turn), "{turn} bytes");
+        received += turn;
     }
 }
 

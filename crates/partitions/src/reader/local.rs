@@ -18,6 +18,10 @@ use crate::partition::state::Partition;
 /// The maximum number of blocking threads per log directory that load for consumers, and for followers.
 const CONSUMER_THREADS: Capacity = Capacity::new(16, 1);
 const FOLLOWER_THREADS: Capacity = Capacity::new(8, 1);
+/// While producers use the disk, it gets only this many loads of at least [`LARGE_BYTES`] at once, because their fsyncs
+/// wait behind them.
+const LARGE_LOADS: usize = 3;
+const LARGE_BYTES: usize = 256 << 10;
 /// The maximum number of queued and running loads of one partition.
 const PARTITION_LOADS_MAX: Capacity = Capacity::new(8, 1);
 /// The maximum number of kept results, each of which holds its files open.
@@ -28,6 +32,8 @@ const KEEP: Duration = Duration::from_secs(2);
 /// Reads partitions for one kind of client. Each kind has its own threads, so consumers cannot delay replication.
 pub(crate) struct LocalReads {
     pub(crate) threads: DirThreads,
+    /// The permits that such a large load takes.
+    large_permits: u32,
     /// Whether a completed load wakes the partition's feeds.
     wakes_feeds: bool,
     loads: Mutex<Loads>,
@@ -62,6 +68,7 @@ impl LocalReads {
         });
         Arc::new(Self {
             threads: DirThreads::new(threads_max),
+            large_permits: (threads_max / LARGE_LOADS).max(1) as u32,
             wakes_feeds,
             loads: Mutex::new(Loads { cache, reading_ahead: HashSet::new(), is_expiring: false }),
             started: Counter::default(),
@@ -107,10 +114,15 @@ impl LocalReads {
         None
     }
 
+    fn permits(&self, log: &PartitionLog, bytes: usize) -> u32 {
+        if bytes >= LARGE_BYTES && log.has_recent_fsync() { self.large_permits } else { 1 }
+    }
+
     async fn load(self: Arc<Self>, partition: Arc<Partition>, request: ReadRequest) {
         let read = {
-            let (_permit, log) =
-                (self.threads.of(&partition.log).acquire_owned().await, partition.log.clone());
+            let log = partition.log.clone();
+            let _permits =
+                self.threads.of(&log).acquire_many_owned(self.permits(&log, request.max_bytes)).await;
             chronik_tasks::spawn_blocking(move || log.load(&request)).await.ok()
         };
         let ahead = read.as_ref().filter(|read| read.readahead_bytes > 0);
@@ -141,7 +153,8 @@ impl LocalReads {
     /// Keeps the disk busy while the client processes its records, unless loads are waiting for a thread.
     async fn read_ahead(&self, log: Arc<PartitionLog>, offset: i64, bytes: u64) {
         let address = Arc::as_ptr(&log).addr();
-        let Ok(_permit) = self.threads.of(&log).try_acquire_owned() else { return };
+        let permits = self.permits(&log, bytes as usize);
+        let Ok(_permits) = self.threads.of(&log).try_acquire_many_owned(permits) else { return };
         if self.loads.lock().reading_ahead.insert(address) {
             let _ = chronik_tasks::spawn_blocking(move || log.read_ahead(offset, bytes)).await;
             self.loads.lock().reading_ahead.remove(&address);
