@@ -57,6 +57,9 @@ struct ColdReads<'a> {
     bytes: usize,
 }
 
+/// The topic of the previous partition in a pass over the session, which spares its lookup and authorization.
+type LastTopic<'a> = Option<(&'a TopicRef, Arc<chronik_partitions::Topic>)>;
+
 /// The first version that supports fetching from followers (KIP-392).
 const FOLLOWERS_FROM: i16 = 11;
 /// The first version whose response names the current leader (KIP-951).
@@ -176,14 +179,18 @@ impl Fetch {
     /// Registers `wait` with every partition that does not have it. Each call must pass the same one.
     pub(crate) fn watch(&mut self, wait: &Arc<FetchWait>) {
         let mut attempted = std::mem::take(&mut self.attempted);
-        for (at, known) in self.session.lock().partitions().iter().enumerate() {
+        let (session, mut last) = (self.session.lock(), None);
+        for (at, known) in session.partitions().iter().enumerate() {
             match attempted.get_mut(at).and_then(|part| part.idle_source(known)) {
                 Some(source) if source.is_watched => {}
                 Some(source) => {
                     source.partition.watchers.add(wait);
                     source.is_watched = true;
                 }
-                None => self.find(&known.partition).iter().for_each(|partition| partition.watchers.add(wait)),
+                None => self
+                    .find(&known.partition, &mut last)
+                    .iter()
+                    .for_each(|partition| partition.watchers.add(wait)),
             }
         }
         self.attempted = attempted;
@@ -249,7 +256,7 @@ impl Fetch {
         let mut attempted = std::mem::take(&mut self.attempted).into_iter();
         let mut session = self.session.lock();
         let mut parts = Vec::with_capacity(session.partitions().len());
-        let mut bytes = 0;
+        let (mut bytes, mut last) = (0, None);
         let (mut failed, mut more, mut is_open) = (false, false, false);
         for known in session.partitions() {
             let (found, source) = if let Some(mut part) = attempted.next()
@@ -258,7 +265,7 @@ impl Fetch {
             {
                 (PartitionRead { is_drained: true, ..part.data.into() }, part.source)
             } else {
-                self.find_and_read(known, bytes, &mut cold)
+                self.find_and_read(known, &mut last, bytes, &mut cold)
             };
             let (data, size, is_drained) = (found.data, found.bytes, found.is_drained);
             bytes += size;
@@ -291,9 +298,7 @@ impl Fetch {
         if parts.iter().any(|part| part.is_drained) && self.shared.cluster.is_isolated() {
             self.disclaim_leadership(&mut parts);
         }
-        session.record_sent(
-            parts.iter().map(|part| (part.reference.clone(), sent_state(&part.data), part.bytes > 0)),
-        );
+        session.record_sent(parts.iter().map(|part| (sent_state(&part.data), part.bytes > 0)));
         drop(session);
         if bytes == 0 && !failed {
             // A consumer that polls instead of waiting will then find these records on its next fetch.
@@ -387,13 +392,13 @@ impl Fetch {
         addresses.map(endpoint).collect()
     }
 
-    fn find(&self, reference: &PartitionRef) -> Result<Arc<Partition>, ErrorCode> {
+    fn find_topic(&self, topic: &TopicRef) -> Result<Arc<chronik_partitions::Topic>, ErrorCode> {
         let topics = &self.shared.replicas.topics();
         let may_read = |name: &str| {
             let is_allowed = self.consumer.requester.now().may(Operation::Read, ResourceKind::Topic, name);
             if is_allowed { Ok(()) } else { Err(ErrorCode::TopicAuthorizationFailed) }
         };
-        let topic = match &reference.topic {
+        Ok(match topic {
             TopicRef::Name(name) => {
                 may_read(name)?;
                 topics.by_name(name).ok_or(ErrorCode::UnknownTopicOrPartition)?
@@ -403,6 +408,17 @@ impl Fetch {
                 may_read(&topic.name)?;
                 topic
             }
+        })
+    }
+
+    fn find<'a>(
+        &self,
+        reference: &'a PartitionRef,
+        last: &mut LastTopic<'a>,
+    ) -> Result<Arc<Partition>, ErrorCode> {
+        let (_, topic) = match last {
+            Some(same) if *same.0 == reference.topic => same,
+            _ => last.insert((&reference.topic, self.find_topic(&reference.topic)?)),
         };
         let found = if self.consumer.version >= FOLLOWERS_FROM {
             topic.replica(reference.partition)
@@ -432,13 +448,14 @@ impl Fetch {
     }
 
     /// Authorizes and reads one partition, for a response that already has `bytes`.
-    fn find_and_read(
+    fn find_and_read<'a>(
         &self,
-        known: &SessionPartition,
+        known: &'a SessionPartition,
+        last: &mut LastTopic<'a>,
         bytes: usize,
         cold: &mut ColdReads<'_>,
     ) -> (PartitionRead, Option<PartitionSource>) {
-        let partition = match self.find(&known.partition) {
+        let partition = match self.find(&known.partition, last) {
             Ok(partition) => partition,
             Err(error) => return (failed(known.partition.partition, error).into(), None),
         };

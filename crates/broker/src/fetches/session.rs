@@ -125,28 +125,16 @@ impl FetchSession {
         self.partitions.iter().map(|known| PARTITION_BYTES + name(known)).sum()
     }
 
-    /// Records the state sent to the client. Partitions that returned data move to the end, so that a busy partition
-    /// does not starve the others.
-    pub(crate) fn record_sent(
-        &mut self,
-        sent: impl IntoIterator<Item = (PartitionRef, SentPartitionState, bool)>,
-    ) {
-        let mut served = Vec::new();
-        for (partition, now, with_data) in sent {
-            if let Some(&at) = self.positions.get(&partition)
-                && let Some(known) = self.partitions.get_mut(at)
-            {
-                known.sent = Some(now);
-                if with_data {
-                    served.push(at);
-                }
-            }
+    /// Records the state sent to the client for each partition in order, and whether it returned data. Those move to the
+    /// end, so that a busy partition does not starve the others.
+    pub(crate) fn record_sent(&mut self, sent: impl IntoIterator<Item = (SentPartitionState, bool)>) {
+        let mut moved = vec![false; self.partitions.len()];
+        for ((known, moved), (now, with_data)) in self.partitions.iter_mut().zip(&mut moved).zip(sent) {
+            (known.sent, *moved) = (Some(now), with_data);
         }
-        if served.is_empty() || served.len() == self.partitions.len() {
+        if moved.is_sorted() || !self.is_lasting {
             return;
         }
-        let mut moved = vec![false; self.partitions.len()];
-        served.iter().for_each(|&at| moved[at] = true);
         let (back, front): (Vec<_>, Vec<_>) =
             std::mem::take(&mut self.partitions).into_iter().zip(moved).partition(|(_, moved)| *moved);
         self.partitions = front.into_iter().chain(back).map(|(partition, _)| partition).collect();
@@ -302,10 +290,10 @@ mod tests {
 
     #[test]
     fn partitions_that_got_data_go_to_the_end() {
-        let mut session = FetchSession::default();
+        let mut session = FetchSession::lasting();
         session.update((0..4).map(|p| (reference("t", p), PARAMS)));
         let sent = SentPartitionState { high_watermark: 1, log_start_offset: 0 };
-        session.record_sent([(reference("t", 0), sent, true), (reference("t", 2), sent, false)]);
+        session.record_sent([true, false, false, false].map(|with_data| (sent, with_data)));
         assert_eq!(order(&session), [1, 2, 3, 0]);
         session.forget([reference("t", 2)]);
         assert_eq!(order(&session), [1, 3, 0]);
