@@ -69,6 +69,9 @@ pub struct Args {
     /// Regenerates the report in docs/benchmarks from benchmarks/results, without measuring.
     #[arg(long, conflicts_with_all = ["fresh", "quick", "rows", "without", "against"])]
     report_only: bool,
+    /// Adds a remark to the report's method, such as how --binary was built.
+    #[arg(long, value_name = "TEXT", conflicts_with = "report_only")]
+    note: Option<String>,
     /// Prints every run as JSON instead of tables.
     #[arg(long)]
     json: bool,
@@ -177,7 +180,10 @@ pub fn run(args: &Args) -> Result<()> {
         Some(directory) => std::path::absolute(directory)?,
         None => shell::target_dir()?.join("bench"),
     };
-    let results = measure(args, &rows, &home)?;
+    let mut results = measure(args, &rows, &home)?;
+    if let Some(first) = results.runs.first_mut() {
+        first.notes.extend(args.note.clone());
+    }
     match args.json {
         true => shell::line(serde_json::to_string(&results)?),
         false => shell::line(tables::for_terminal(&results)),

@@ -4,7 +4,7 @@ use super::figures::Figure;
 use super::results::{Plan, Subject};
 use super::volume;
 
-const SMALL: &str = "--message-size 256 --concurrency 128 --linger 0ms";
+const SMALL: &str = "--message-size 256 --concurrency 128";
 const MANY_CONNECTIONS: &str = "replay --connections 50 --max-in-flight 5";
 const KEYED: &str = "--batch-size 1KiB --partitions-per-request 16";
 /// `--quick` divides amounts of data, and the length of the long row, by this.
@@ -135,15 +135,21 @@ pub fn sections() -> Vec<Section> {
 }
 
 fn small_messages() -> Section {
-    let row = |name, title, nodes, command: &str| Row {
+    let lingering = |name, title, nodes, command: &str, linger_ms: u32| Row {
         nodes,
         seconds: 2,
-        ..Row::new(name, title, Figure::MessagesPerSecond, &format!("{command} {SMALL}"))
+        ..Row::new(
+            name,
+            title,
+            Figure::MessagesPerSecond,
+            &format!("{command} {SMALL} --linger {linger_ms}ms"),
+        )
     };
+    let row = |name, title, nodes, command| lingering(name, title, nodes, command, 0);
     let consume = "consume --consumers 3 --messages {size}";
     Section {
         title: "Small messages",
-        text: "librdkafka keeps 128 messages of 256 bytes in flight to six partitions, with `linger.ms=0`. Every node \
+        text: "librdkafka keeps 128 messages of 256 bytes in flight to six partitions, with `linger.ms=0` unless stated. Every node \
             has a replica, and the client and all nodes share the CPUs. A tailing consumer's latency is from send to \
             receipt. The mixed row shows the higher latency of its two producers."
             .to_owned(),
@@ -155,6 +161,8 @@ fn small_messages() -> Section {
             row("two-acks-all", "two nodes, acks=all", 2, "produce --acks all"),
             row("three-acks-1", "three nodes, acks=1", 3, "produce --acks 1"),
             row("three-acks-all", "three nodes, acks=all", 3, "produce --acks all"),
+            lingering("one-linger", "one node, acks=all, linger 1 ms", 1, "produce --acks all", 1),
+            lingering("three-linger", "three nodes, acks=all, linger 1 ms", 3, "produce --acks all", 1),
             row("mixed", "mixed acks=1 and all", 1, "mixed --share 1=50 --share all=50 --no-consumers"),
             row("tail", "tailing consumer, acks=1", 1, "mixed --share 1=100 --no-group"),
             Row {
@@ -172,8 +180,8 @@ fn keyed(name: &'static str, title: &'static str, options: &str) -> Row {
 
 fn many_partitions(name: &'static str, title: &'static str) -> Row {
     let command = format!("{MANY_CONNECTIONS} {KEYED} --partitions 2000 --rate 30MB");
-    // The first writes create each partition's files.
-    Row { shares_topic: true, warmup_seconds: 4, ..Row::new(name, title, Figure::P99Ms, &command) }
+    // Chronik's first checkpoint must fall into the measurement.
+    Row { shares_topic: true, warmup_seconds: 17, ..Row::new(name, title, Figure::P99Ms, &command) }
 }
 
 fn keyed_load() -> Section {
@@ -210,6 +218,12 @@ fn cloud_volume() -> Section {
         many_partitions("volume-2000", "volume, 2,000 partitions"),
         Row { headline, ..keyed("volume-90-keyed", "volume, 90 MB/s keyed", "--rate 90MB") },
         Row::new("volume-90-16k", "volume, 90 MB/s in 16 KiB", headline, &batches),
+        Row::new(
+            "volume-90-wide",
+            "volume, 90 MB/s in 16 × 16 KiB",
+            headline,
+            &format!("{batches} --partitions-per-request 16"),
+        ),
     ];
     Section {
         title: "Cloud volume",
