@@ -418,6 +418,40 @@ pub(crate) mod tests {
         (folder, manager, log)
     }
 
+    /// The clock stands still, so the last fsync is always recent.
+    #[test]
+    fn beside_producers_each_read_of_a_backlog_is_loaded_first() {
+        let (_folder, manager, log) = a_log();
+        (0..3).for_each(|_| append(&log, 300_000));
+        manager.checkpoint().unwrap();
+        log.evict(i64::MAX);
+        let at = |offset| crate::ReadRequest {
+            offset,
+            max_bytes: 1,
+            upper_bound: 3,
+            at_least_one: true,
+            is_committed: false,
+            verifies: false,
+        };
+        log.load(&at(0));
+        assert!(log.try_read(&at(1)).is_none());
+        assert_eq!(log.load(&at(1)).outcome.unwrap().0.next_offset, 2);
+        let cold =
+            Vec::from_iter(log.lock().hints.iter().filter(|hint| hint.is_cold).map(|hint| hint.offset));
+        assert_eq!(cold, [2]);
+    }
+
+    #[test]
+    fn a_full_journal_file_is_little_larger_than_its_nominal_size() {
+        let (_folder, house, logs) = without_threads(1);
+        let (file, nominal) =
+            (logs[0].lock().applied.file, house.storage.journal_file_bytes(&house.shared.options));
+        (0..nominal / 4_000).for_each(|_| append(&logs[0], 4_000));
+        house.journal.write_queued();
+        let length = OsDisk.file_len(&house.journal.path(file)).unwrap();
+        assert!((nominal..nominal / 10 * 11).contains(&length), "{length}");
+    }
+
     /// As when retention runs between a truncation and its index rebuild.
     #[test]
     fn a_segment_that_ends_before_its_index_is_made_again_is_found_by_time() {

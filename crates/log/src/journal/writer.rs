@@ -39,6 +39,9 @@ pub(super) struct JournalFile {
 /// Preallocation step. Each step makes one fsync slower.
 const ALLOCATION: Capacity<u64> = Capacity::new(16 << 20, 4 << 10);
 
+/// One page of zeros.
+static PADDING: [u8; 4 << 10] = [0; _];
+
 /// Size of a flush mark entry.
 const MARK: usize = ENTRY_HEADER + 8;
 
@@ -198,7 +201,9 @@ impl Journal {
         slices.extend(group.chunks.iter().map(|c| IoSlice::new(c)));
         let end = journal.at.position + before + group.journal_bytes;
         if end > journal.allocated {
-            let step = ALLOCATION.get().min(self.storage.journal_file_bytes(&self.shared.options));
+            let file_bytes = self.storage.journal_file_bytes(&self.shared.options);
+            // A file ends a little after its nominal size.
+            let step = ALLOCATION.get().min(if end > file_bytes { file_bytes / 64 } else { file_bytes });
             // Do not preallocate the last free space of a full disk.
             let step = if self.storage.is_full() { 1 } else { step };
             journal.allocated = end.next_multiple_of(step);
@@ -208,6 +213,12 @@ impl Journal {
         let last = end_entry(group.file);
         if end < journal.former {
             slices.push(IoSlice::new(&last));
+            // The kernel would first read a partly overwritten page that has left its cache.
+            let (used, page) = (end + last.len() as u64, PADDING.len() as u64);
+            if used / page > (journal.at.position + last.len() as u64 - 1) / page {
+                let padding = used.next_multiple_of(page).min(journal.former).saturating_sub(used);
+                slices.push(IoSlice::new(PADDING.get(..padding as usize).unwrap_or_default()));
+            }
         }
         if let Err(e) = file.write_at(&mut slices, journal.at.position) {
             // Part of the group may be in the file. The group is failed, so recovery must not find it.

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
-use chronik_base::{Chunk, FileRange};
+use chronik_base::{Capacity, Chunk, FileRange};
 use chronik_records::{BatchHeader, HEADER_SIZE};
 
 use super::{AbortedTransaction, PartitionLog, ReadPlan};
@@ -24,6 +24,10 @@ const LOAD_BYTES_MAX: usize = 8 << 20;
 /// fsync may have to wait behind them.
 const READAHEAD_READS: u64 = 8;
 const READAHEAD_BYTES_MAX: u64 = 2 << 20;
+/// After a load of this size, the page cache is sampled this far ahead, beyond any readahead.
+const BACKLOG_READ_BYTES: Capacity<u64> = Capacity::new(256 << 10, 300);
+const BACKLOG_SAMPLE_BYTES: u64 = 4 << 20;
+
 /// The arguments of [`PartitionLog::read`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadRequest {
@@ -118,6 +122,7 @@ impl PartitionLog {
         let limited = ReadRequest { max_bytes: request.max_bytes.min(LOAD_BYTES_MAX), ..*request };
         let is_sequential = self.lock().hints.iter().any(|hint| hint.offset == request.offset);
         let outcome = self.read_request(ReadMode::Blocking, &limited);
+        self.note_loaded(request.offset);
         let bytes = outcome.as_ref().map_or(0, |(plan, _)| if is_sequential { plan.bytes as u64 } else { 0 });
         let readahead_bytes = (READAHEAD_READS * bytes).min(READAHEAD_BYTES_MAX);
         LoadedRead { log: Arc::downgrade(self), request: *request, version, outcome, readahead_bytes }
@@ -137,6 +142,17 @@ impl PartitionLog {
         {
             self.damage_since(version, fault.into_error(&self.segment_path(hint.segment)));
         }
+        self.note_loaded(offset);
+    }
+
+    /// Returns whether a read at `offset` must not even try the page cache. Each miss makes the kernel read ahead, so a fetch
+    /// of many partitions would fill the disk's queue ahead of the producers' fsyncs.
+    pub(super) fn must_load(&self, offset: i64) -> bool {
+        self.lock().hints.iter().any(|hint| hint.is_cold && hint.offset == offset) && self.has_recent_fsync()
+    }
+
+    fn note_loaded(&self, offset: i64) {
+        self.lock().hints.iter_mut().for_each(|hint| hint.is_cold &= hint.offset != offset);
     }
 
     #[inline]
@@ -199,6 +215,15 @@ impl ReadFile {
         } else {
             Err(ScanFault::Io(io::ErrorKind::WouldBlock.into()))
         }
+    }
+
+    /// Returns whether `read` was a large load, and what follows it before byte `stored` is not in the page cache.
+    pub(super) fn has_cold_backlog(&self, read: Range<u64>, stored: u64) -> bool {
+        let sample = read.end + BACKLOG_SAMPLE_BYTES;
+        // Near the end, an earlier sample or readahead would make the rest look cached.
+        self.mode == ReadMode::Blocking
+            && read.end - read.start >= BACKLOG_READ_BYTES.get()
+            && (sample >= stored || !self.file.is_cached(sample, 1))
     }
 
     /// Returns a range as a response chunk, or its bytes if there is no OS file.

@@ -89,6 +89,9 @@ impl PartitionLog {
                 ReadLocation::Nothing => return Ok(ReadPlan { next_offset: offset, ..ReadPlan::default() }),
                 ReadLocation::Memory(batches) => (None, self.plan_of(mode, &batches, offset).map(Some)),
                 ReadLocation::Stored(segment, hint) => {
+                    if hint.is_some() && mode.is_cached() && self.must_load(from) {
+                        return Err(would_block().into());
+                    }
                     let (segment, begin) = self.lock().damage.intact_part(segment, from)?;
                     let read = self.read_stored(
                         mode,
@@ -306,11 +309,13 @@ impl PartitionLog {
             .map_err(|fault| fault.into_error(&path))?;
         self.check_range(segment, version, &file, start, end, next_offset)?;
         if end < segment.size {
+            let is_cold = file.has_cold_backlog(start..end, segment.size);
             let mut state = self.lock();
             // The position is meaningless if the segments were replaced meanwhile.
             if state.version == version {
                 state.remember(ReadHint {
                     from: offset,
+                    is_cold,
                     offset: next_offset,
                     segment: segment.base,
                     position: end,

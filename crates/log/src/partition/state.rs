@@ -84,6 +84,8 @@ impl TailBatch {
 pub(crate) struct ReadHint {
     /// The offset at which the read began.
     pub(crate) from: i64,
+    /// Whether the reader drains a backlog from the disk, and its next read has not been loaded.
+    pub(crate) is_cold: bool,
     pub(crate) offset: i64,
     pub(crate) segment: i64,
     pub(crate) position: u64,
