@@ -185,6 +185,11 @@ impl FlushCoordinator {
         state.journal = Some((file, handle.clone()));
     }
 
+    /// Forgets the current journal file, which gets no more writes.
+    pub(super) fn forget_journal(&self) {
+        self.state.lock().journal = None;
+    }
+
     /// Records a direct write to a segment.
     pub(crate) fn note_direct(
         &self,

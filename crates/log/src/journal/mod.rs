@@ -147,6 +147,7 @@ impl Journal {
         if delete_all {
             self.drop_spares();
         }
+        self.close_before(replay_from);
         self.remove_before(replay_from, delete_all);
     }
 

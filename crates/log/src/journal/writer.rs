@@ -154,6 +154,15 @@ impl Journal {
         self.check_relief();
     }
 
+    /// Closes the last written file if it precedes `first`, so that removing it frees its space. A busy writer is about to
+    /// do that itself.
+    pub(super) fn close_before(&self, first: u64) {
+        if let Some(mut journal) = self.file.try_lock().filter(|journal| journal.at.file < first) {
+            self.flush.forget_journal();
+            journal.file = None;
+        }
+    }
+
     /// Creates a new journal file.
     pub(super) fn new_journal(&self, number: u64) -> io::Result<OpenedJournalFile> {
         let file = self.shared.disk.open(&self.path(number), OpenMode::Create)?;
@@ -264,5 +273,21 @@ impl Journal {
             total += part.partition.keep_tail(part, group, &ends);
         }
         total
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::manager::tests::without_threads;
+
+    /// A full disk may get no further write, and needs that space to resume.
+    #[test]
+    fn a_checkpoint_closes_the_file_that_it_releases() {
+        let (_folder, house, _logs) = without_threads(1);
+        let file = Arc::downgrade(house.journal.file.lock().file.as_ref().unwrap());
+        house.checkpoint(false).unwrap();
+        // Only the pending fsync still has it.
+        assert_eq!(file.strong_count(), 1);
     }
 }

@@ -89,9 +89,9 @@ impl Service for Echo {
                 Outcome::Ready(Response { chunks, ..Response::default() })
             }
             Some(b'F') => {
-                let range =
-                    FileRange { file: Arc::new(tempfile::tempfile().unwrap()), position: 0, length: 4 << 20 };
-                range.file.set_len(range.length).unwrap();
+                let file = tempfile::tempfile().unwrap();
+                file.set_len(4 << 20).unwrap();
+                let range = FileRange { file: Arc::new(file), position: 0, length: 4 << 20 };
                 Outcome::Ready(Response { chunks: vec![Chunk::File(range)], ..Response::default() })
             }
             _ => Outcome::Ready(response(&request)),
