@@ -80,6 +80,9 @@ fn main() -> ExitCode {
         Ok(_) => ExitCode::from(1),
         Err(error) => {
             print::note(format_args!("chronik-bench: {error:#}"));
+            if format!("{error:#}").contains("Too many open files") {
+                print::note(format_args!("chronik-bench: raise `ulimit -n`, or use fewer connections"));
+            }
             ExitCode::from(2)
         }
     }

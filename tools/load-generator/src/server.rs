@@ -54,7 +54,10 @@ pub fn probe(bootstrap: &str, security: &Security) -> Result<Server> {
             Err(error) => reasons.push(format!("{address}: {error}")),
         }
     }
-    bail!("cannot reach a Kafka broker ({}); check --bootstrap-server", reasons.join("; "))
+    bail!(
+        "cannot reach a Kafka broker ({}); check --bootstrap-server and any credentials",
+        reasons.join("; ")
+    )
 }
 
 /// Returns the options for connections that do not use librdkafka.

@@ -51,7 +51,7 @@ impl FromStr for Bytes {
     fn from_str(text: &str) -> Result<Self, String> {
         match units::bytes(text).map(usize::try_from) {
             Some(Ok(bytes)) => Ok(Bytes(bytes)),
-            _ => Err(format!("\"{text}\" is not a size such as 256, 1KiB or 1.5MB")),
+            _ => Err(format!("\"{text}\" is not a size such as 256, 1KiB or 1.5MB, or is too large")),
         }
     }
 }

@@ -369,6 +369,22 @@ fn a_keyed_replay_is_followed_by_committing_groups() {
     assert_eq!(broker.topics(), Vec::<String>::new());
 }
 
+#[test]
+fn a_series_includes_a_stall_and_the_end_of_the_run() {
+    let broker = Broker::start();
+    for step in ["100ms", "10m"] {
+        let before = broker.appended();
+        let run =
+            broker.replay(&["--rate", "500KB", "--series", step, "--warmup", "0s", "--duration", "10m"]);
+        broker.wait_for_records(before + 100);
+        broker.stall(Duration::from_millis(500));
+        run.signal("INT");
+        let (_, result) = json(run);
+        let points = result["series"].as_array().unwrap();
+        assert!(!points.is_empty() && points.iter().all(|point| point["max_ms"] != 0.0), "{result}");
+    }
+}
+
 /// The measurement ends when the backlog has been read, and the producers' records are not part of it.
 #[test]
 fn a_backlog_is_drained_beside_the_producers() {

@@ -123,8 +123,28 @@ impl<T: Send + 'static> RunningLoad<T> {
 
     /// Sends no more requests, and waits for those in flight.
     pub async fn stop(&mut self) -> Result<Vec<T>> {
+        self.stop_within(TIMEOUT).await
+    }
+
+    async fn stop_within(&mut self, limit: Duration) -> Result<Vec<T>> {
         self.meter.stopped.store(true, Ordering::Relaxed);
-        self.wait(Duration::MAX).await?;
+        self.wait(limit).await?;
+        ensure!(
+            !self.check()?,
+            "requests are unacknowledged {limit:?} after the end; lower --max-in-flight, or raise any quota"
+        );
         Ok(std::mem::take(&mut self.ended))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_load_that_does_not_drain_fails() {
+        let mut load = RunningLoad::<()>::new().unwrap();
+        load.spawn(std::future::pending());
+        assert!(load.stop_within(TICK).await.unwrap_err().to_string().contains("unacknowledged"));
     }
 }

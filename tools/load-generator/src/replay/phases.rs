@@ -174,7 +174,11 @@ impl Replay<'_> {
         let (records, seconds) = (backlog.meter.take()?.records, started.elapsed().as_secs_f64());
         drop(backlog);
         let (_connections, unsent_requests) = producers.stop().await?;
-        totals.add(&producers.load.meter.take()?)?;
+        let part = producers.load.meter.take()?;
+        totals.add(&part)?;
+        if args.series.is_some() && started.elapsed() >= series.last + TICK {
+            series.push(self, &part)?;
+        }
         let tail = groups.take(started.elapsed(), record_bytes)?;
         let result = interval.end()?.result(ReplayKind::Produce, &totals, args, batches)?;
         groups.load.stop().await?;
@@ -188,6 +192,7 @@ impl Replay<'_> {
                 records,
                 megabytes_per_second: records as f64 * bytes / 1e6 / seconds,
                 drained: is_drained,
+                too_short: is_drained && seconds < 1.0,
             }),
             deleted_fraction: topic::deleted_fraction(client, &args.target).await,
             series: series.points,
@@ -224,6 +229,10 @@ impl TimeSeries {
     }
 
     fn push(&mut self, replay: &Replay<'_>, part: &Totals) -> Result<()> {
+        // A stall has no latency yet. The next point covers it.
+        if part.records == 0 {
+            return Ok(());
+        }
         let now = self.started.elapsed();
         let seconds = now.saturating_sub(self.last).as_secs_f64();
         let device = replay.args.device.as_deref().map(DeviceCounters::read).transpose()?;

@@ -7,13 +7,13 @@ use super::schedule::Schedule;
 use super::topic::PartitionLeader;
 use super::{Rejected, ReplayArgs, TIMEOUT};
 use crate::args::Acks;
-use crate::random;
+use crate::{print, random};
 use anyhow::{Result, ensure};
 use bytes::Bytes;
 use chronik_base::Random;
 use chronik_client::protocol::Str;
 use chronik_client::protocol::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Instant;
 use tokio::sync::{Semaphore, mpsc};
 
@@ -169,6 +169,12 @@ impl ReplayProducer {
         let receive = async {
             while let Some((request, due, _slot)) = in_flight.recv().await {
                 let response = reader.next::<ProduceRequest>(self.version, request.correlation_id).await?;
+                if response.throttle_time_ms > 0 {
+                    static WARNING: Once = Once::new();
+                    WARNING.call_once(|| {
+                        print::note(format_args!("chronik-bench: a quota throttles this client"))
+                    });
+                }
                 let results = response.responses.first().map_or(&[][..], |topic| &topic.partition_responses);
                 let (found, expected) = (results.len(), self.batches_per_request);
                 ensure!(found == expected, "a Produce response has {found} partitions instead of {expected}");

@@ -150,6 +150,8 @@ pub struct BacklogResult {
     pub megabytes_per_second: f64,
     /// False if the run ended first.
     pub drained: bool,
+    /// True if it lasted under a second, which makes all rates unreliable.
+    pub too_short: bool,
 }
 
 /// The Produce responses since the previous point.
@@ -159,7 +161,7 @@ pub struct SeriesPoint {
     pub seconds: f64,
     /// The rate before compression.
     pub megabytes_per_second: f64,
-    /// The median latency. Like the next two, it is 0 if no response arrived.
+    /// The median latency.
     pub p50_ms: f64,
     /// The 99th percentile.
     pub p99_ms: f64,
@@ -235,8 +237,14 @@ impl ReplayResult {
                 "  groups       {megabytes_per_second:.1} MB/s   {count} commits, p99 {p99_ms:.2} ms"
             ));
         }
-        if let Some(BacklogResult { megabytes_per_second, drained, .. }) = self.backlog {
-            let note = if drained { "" } else { "   not drained" };
+        if let Some(BacklogResult { megabytes_per_second, drained, too_short, .. }) = self.backlog {
+            let note = if too_short {
+                "   too short for reliable rates; raise --backlog"
+            } else if drained {
+                ""
+            } else {
+                "   not drained"
+            };
             lines.push(format!("  backlog      {megabytes_per_second:.1} MB/s{note}"));
         }
         if let Some(fraction) = self.deleted_fraction.filter(|fraction| *fraction > 0.0) {

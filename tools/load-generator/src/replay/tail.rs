@@ -7,9 +7,10 @@ use super::topic::PartitionLeader;
 use super::{Rejected, ReplayArgs, TIMEOUT, fetch, topic};
 use crate::interrupt;
 use anyhow::Result;
+use chronik_base::ErrorCode;
 use chronik_client::protocol::Str;
 use chronik_client::protocol::messages::delete_groups::DeleteGroupsRequest;
-use chronik_client::{Client, To};
+use chronik_client::{Client, ClientError, To};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
@@ -78,6 +79,10 @@ impl TailingGroups {
     }
 }
 
+fn is_denied(error: &ClientError) -> bool {
+    matches!(error.code(), Some(ErrorCode::GroupAuthorizationFailed | ErrorCode::TopicAuthorizationFailed))
+}
+
 /// A consumer's connection to its group coordinator.
 struct OffsetCommitter {
     client: Client,
@@ -91,6 +96,11 @@ impl OffsetCommitter {
         let started = Instant::now();
         loop {
             match self.commit(positions).await {
+                Err(error) if error.downcast_ref().is_some_and(is_denied) => {
+                    return Err(
+                        error.context("--groups needs Read on the topic, and on the groups chronik-bench*")
+                    );
+                }
                 Err(_) if started.elapsed() < TIMEOUT && !interrupt::requested() => {
                     tokio::time::sleep(topic::RETRY_BACKOFF).await;
                 }
@@ -111,7 +121,8 @@ impl OffsetCommitter {
     async fn commit(&self, positions: &[(i32, i64)]) -> Result<()> {
         let offsets: Vec<_> =
             positions.iter().map(|&(partition, offset)| ((self.topic.clone(), partition), offset)).collect();
-        match self.client.commit_offsets(&self.group, offsets).await?.first() {
+        match self.client.commit_offsets(&self.group, offsets).await?.pop() {
+            Some(error) if is_denied(&error) => Err(error.into()),
             Some(error) => {
                 Err(Rejected(format!("committing the offsets of group {}: {error}", self.group)).into())
             }
