@@ -513,3 +513,30 @@ async fn a_feed_has_priority_once_producers_may_wait_for_its_follower() {
     follower.close();
     leader.close();
 }
+
+/// The other replica has both records. This one is elected while the second is still queued.
+#[test]
+fn a_leader_recovers_if_a_full_disk_rejects_records_from_before_its_election() {
+    let disk = SimulatedDisk::new(1);
+    let data_dir = DataDir::unlocked(Path::new("/data"));
+    let mut world = World::on(Arc::new(disk.clone()), data_dir, tempfile::tempdir().unwrap());
+    let elect = |leader| Event::Metadata { leader, is_new_epoch: true, both_in_sync: true };
+    [elect(2), Event::Followed, Event::Flushed].iter().for_each(|event| world.happen(event));
+    let (held, release) = std::sync::mpsc::channel::<()>();
+    disk.meanwhile(".journal", move || _ = release.recv());
+    [Event::Followed, elect(1)].iter().for_each(|event| world.happen(event));
+    let (partition, epoch) = (&world.partition, world.partition.leader_epoch());
+    let streams_from = |log_end| {
+        let (stream, last_epoch) = (world.stream(), epoch - 1);
+        let request =
+            chronik_replica::SubscriptionRequest { epoch, stream, log_end, flushed_end: log_end, last_epoch };
+        let subscriber = Subscriber { node: 2, is_eligible: true };
+        let response = partition.handle_subscription(subscriber, 0, &request, 1_000, &mut Wakers::default());
+        matches!(response, SubscriptionResponse::Stream { .. })
+    };
+    assert!(!streams_from(2));
+    partition.on_failed(1, &mut Wakers::default());
+    assert!(streams_from(1));
+    assert_eq!(partition.epoch_start(), 1);
+    drop(held);
+}

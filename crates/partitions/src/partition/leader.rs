@@ -70,6 +70,10 @@ impl Partition {
             if !matches!(response, SubscriptionResponse::Stream { .. }) {
                 return response;
             }
+            // A full disk may still roll back records from before the election, and this follower would keep them.
+            if subscription.log_end.min(leader.epoch_start()) > self.log.written_offset() {
+                return SubscriptionResponse::Refused(SubscriptionRefusal::NotLeader);
+            }
             let start = StreamStart {
                 node: follower.node,
                 epoch: subscription.epoch,
