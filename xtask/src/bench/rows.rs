@@ -149,7 +149,7 @@ fn small_messages() -> Section {
     let consume = "consume --consumers 3 --messages {size}";
     Section {
         title: "Small messages",
-        text: "librdkafka keeps 128 messages of 256 bytes in flight to six partitions, with `linger.ms=0` unless stated. Every node \
+        text: "librdkafka keeps 128 messages of 256 bytes in flight to six partitions, with `linger.ms=0` unless a row says 1 ms. Every node \
             has a replica, and the client and all nodes share the CPUs. A tailing consumer's latency is from send to \
             receipt. The mixed row shows the higher latency of its two producers."
             .to_owned(),
@@ -161,8 +161,8 @@ fn small_messages() -> Section {
             row("two-acks-all", "two nodes, acks=all", 2, "produce --acks all"),
             row("three-acks-1", "three nodes, acks=1", 3, "produce --acks 1"),
             row("three-acks-all", "three nodes, acks=all", 3, "produce --acks all"),
-            lingering("one-linger", "one node, acks=all, linger 1 ms", 1, "produce --acks all", 1),
-            lingering("three-linger", "three nodes, acks=all, linger 1 ms", 3, "produce --acks all", 1),
+            lingering("one-linger", "one node, acks=all, 1 ms", 1, "produce --acks all", 1),
+            lingering("three-linger", "three nodes, acks=all, 1 ms", 3, "produce --acks all", 1),
             row("mixed", "mixed acks=1 and all", 1, "mixed --share 1=50 --share all=50 --no-consumers"),
             row("tail", "tailing consumer, acks=1", 1, "mixed --share 1=100 --no-group"),
             Row {
