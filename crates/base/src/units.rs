@@ -2,7 +2,11 @@
 
 use std::time::Duration;
 
-/// Parses `30s`, `500ms`, `1.5h` or `7 days`. A plain number is in seconds. Returns `None` for invalid input.
+/// The longest duration: Kafka's protocol has signed 64-bit milliseconds.
+const MILLIS_MAX: u64 = i64::MAX as u64;
+
+/// Parses `30s`, `500ms`, `1.5h` or `7 days`. A plain number is in seconds, a month (`mo`) has 30 days, and a year 365.
+/// Returns `None` for invalid input.
 pub fn duration(text: &str) -> Option<Duration> {
     let (number, unit) = split(text)?;
     let nanos = match unit.as_str() {
@@ -13,9 +17,18 @@ pub fn duration(text: &str) -> Option<Duration> {
         "h" | "hour" | "hours" => 3_600_000_000_000,
         "d" | "day" | "days" => 86_400_000_000_000,
         "w" | "week" | "weeks" => 604_800_000_000_000,
+        "mo" | "month" | "months" => 30 * 86_400_000_000_000,
+        "y" | "yr" | "year" | "years" => 365 * 86_400_000_000_000,
         _ => return None,
     };
-    number.times(nanos).map(Duration::from_nanos)
+    // Nanoseconds overflow after 584 years.
+    let in_millis = || number.times(nanos / 1_000_000).filter(|millis| (1..=MILLIS_MAX).contains(millis));
+    number.times(nanos).map(Duration::from_nanos).or_else(|| in_millis().map(Duration::from_millis))
+}
+
+/// Returns the number of a duration such as `6M`, which [`duration`] reads as minutes, but which often means months.
+pub fn ambiguous_minutes(text: &str) -> Option<&str> {
+    duration(text).and(text.trim().strip_suffix('M')).map(str::trim_end)
 }
 
 /// Parses `256`, `16KB` (10³), `1KiB` or `1k` (2¹⁰), or `1.5 GiB`. Returns `None` for invalid input, including a
@@ -89,6 +102,9 @@ mod tests {
             ("2 min", 120_000),
             ("7 days", 604_800_000),
             ("1 Week", 604_800_000),
+            ("6mo", 15_552_000_000),
+            ("1.5 years", 47_304_000_000),
+            ("6M", 360_000),
             ("1_000ms", 1_000),
             (" 5s ", 5_000),
         ] {

@@ -143,7 +143,8 @@ ignored with a warning, in the log and in `chronik config`, because it may belon
 An empty variable is treated as unset.
 
 **Units.** Plain numbers are in the unit shown in the table, as in Kafka. Sizes may be written as `64MiB`, `64Mi` or `64M` (powers of 1024), `64MB` (powers of 1000) or
-`1.5GiB`, and durations as `500ms`, `5s`, `10min`, `2h`, `7d` or `2 weeks`. The file may be UTF-8 or UTF-16, with Unix or Windows line endings.
+`1.5GiB`, and durations as `500ms`, `5s`, `10min`, `2h`, `7d`, `2 weeks`, `6mo` or `1y`. A month has 30 days, and a year 365.
+`6M` is ambiguous: it is rejected in retention times, and elsewhere means minutes, with a warning. The file may be UTF-8 or UTF-16, with Unix or Windows line endings.
 
 ## Listen addresses
 
@@ -162,7 +163,7 @@ const KAFKA: &str = "
 ## Coming from Kafka
 
 Settings that also exist in Kafka keep their name and meaning. `--config` also accepts Kafka's `server.properties`: a file that is named `*.properties` or sets
-`process.roles` or `zookeeper.connect`, and has no quoted values, is read as Java properties. [Migrate from Kafka](../guides/migrate-from-kafka.md) describes how such a
+`process.roles` or `zookeeper.connect`, and has no quoted values, is read as Java properties. [Kafka's configuration](kafka-configuration.md) describes how such a
 file, and the `KAFKA_*` variables of a container, are translated.
 
 In TOML, flags and environment variables, these settings have a different name:

@@ -170,7 +170,7 @@ fn not_a_number(kind: ValueType, unit: Unit, style: Style) -> String {
             "; use a number of bytes, or a size such as 64KiB, 1.5GiB or 64MB".to_owned()
         }
         (Style::Human, unit) => format!(
-            "; use a number of {unit}, or a duration such as 500ms, 5s, 10min, 2h or 7d that is a whole \
+            "; use a number of {unit}, or a duration such as 500ms, 5s, 10min, 2h, 7d or 6mo that is a whole \
              number of them"
         ),
     };
