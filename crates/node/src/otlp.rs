@@ -31,18 +31,22 @@ impl Export {
         if destinations.is_empty() {
             return Ok(None);
         }
-        let status = status.clone();
+        // An export that outlasts the shutdown must not keep the node's files open.
+        let (status, weak_broker) = (Arc::downgrade(status), Arc::downgrade(broker));
         let has_traces = endpoints.traces.is_some();
         let started = chronik_otlp::Exporter::start(chronik_otlp::OtlpOptions {
             endpoints,
             node_id: broker.node_id(),
+            cluster_id: Box::new(move || {
+                let id = weak_broker.upgrade()?.quorum().image().cluster_id();
+                (!id.is_zero()).then_some(id)
+            }),
             version: env!("CARGO_PKG_VERSION"),
             metrics_interval: std::time::Duration::from_millis(config.otlp_metrics_interval_ms),
             sections: crate::metric_sections(),
-            cardinality_limits: chronik_broker::CLIENT_FAMILIES
-                .map(|name| (name, config.metrics_clients_max))
-                .to_vec(),
-            page: Box::new(move || chronik_http::NodeStatus::metrics(&*status)),
+            page: Box::new(move || {
+                status.upgrade().map(|status| chronik_http::NodeStatus::metrics(&*status)).unwrap_or_default()
+            }),
             runtime: tokio::runtime::Handle::current(),
         });
         let exporter = match started {
@@ -64,7 +68,7 @@ impl Export {
         Ok(Some(Self { exporter }))
     }
 
-    /// Flushes the remaining data, for at most a few seconds. Blocks the thread.
+    /// Flushes the remaining data, for at most a second. Blocks the thread.
     pub(crate) fn stop(self) {
         self.exporter.stop();
     }

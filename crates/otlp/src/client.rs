@@ -1,87 +1,185 @@
-//! The exporter's HTTP client: one connection per request, on the node's runtime.
+//! Sends the requests of one signal to the collector, retries them, and logs failures.
 
-use std::io;
-use std::time::Duration;
+use std::io::{self, Write};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
-use async_trait::async_trait;
 use bytes::Bytes;
+use chronik_base::{KeyedLogLimiter, LogKeyOverflow};
 use chronik_http_client::{read_body, root_cause};
-use opentelemetry_http::{HttpClient, HttpError, Request, Response};
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use opentelemetry_proto::tonic::collector::metrics::v1::ExportMetricsServiceResponse;
+use prost::Message;
+use reqwest::header::{CONTENT_ENCODING, CONTENT_TYPE, RETRY_AFTER};
 use reqwest::{Client, Url};
-use tokio::runtime::Handle;
+use tokio::sync::watch;
 
 use crate::endpoints::CollectorEndpoint;
 
-/// The timeout of one request to the collector: 10 s.
-const TIME_LIMIT: Duration = Duration::from_secs(10);
+/// The delay before the first retry. It doubles with each further one.
+const FIRST_BACKOFF: Duration = Duration::from_millis(250);
+
+/// No retry starts later than this after the first attempt.
+const RETRY_PERIOD: Duration = Duration::from_secs(30);
+
+/// How often a lasting failure is logged.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The maximum size of a collector's response, in bytes.
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
-/// An invalid collector address.
+/// Why the exporter cannot start.
 #[derive(Debug, thiserror::Error)]
-#[error("{from} = {url:?}: expected http://HOST:PORT, such as http://127.0.0.1:4318 (TLS is not supported)")]
-pub struct BadEndpoint {
-    from: &'static str,
-    url: String,
+pub enum OtlpError {
+    /// The endpoint is not valid.
+    #[error(
+        "{from} = {url:?}: expected http://HOST:PORT, such as http://127.0.0.1:4318 (TLS is not supported)"
+    )]
+    Endpoint {
+        /// The setting or the environment variable.
+        from: &'static str,
+        /// The rejected URL.
+        url: String,
+    },
+    /// The HTTP client cannot be built.
+    #[error("cannot export traces and metrics: {0}")]
+    Client(#[from] io::Error),
 }
 
-/// Sends each request to the address in its URI.
-#[derive(Clone, Debug)]
+/// A failed attempt.
+struct ExportFailure {
+    cause: String,
+    /// The shortest delay before a retry; `None` if OTLP forbids one.
+    retry_after: Option<Duration>,
+}
+
+impl From<io::Error> for ExportFailure {
+    fn from(error: io::Error) -> Self {
+        Self { cause: error.to_string(), retry_after: Some(Duration::ZERO) }
+    }
+}
+
+/// Uses one connection per request.
+#[derive(Debug)]
 pub(crate) struct CollectorClient {
     client: Client,
-    runtime: Handle,
+    endpoint: CollectorEndpoint,
+    stopping: watch::Receiver<bool>,
+    started: Instant,
+    warnings: KeyedLogLimiter,
+    has_warned: AtomicBool,
 }
 
 impl CollectorClient {
-    pub(crate) fn new(runtime: Handle) -> io::Result<Self> {
-        let builder = chronik_http_client::builder(None)?.timeout(TIME_LIMIT).pool_max_idle_per_host(0);
-        Ok(Self { client: builder.build().map_err(root_cause)?, runtime })
-    }
-}
-
-/// Validates an endpoint.
-pub(crate) fn check(endpoint: &CollectorEndpoint) -> Result<(), BadEndpoint> {
-    match Url::parse(&endpoint.url) {
-        Ok(url) if url.scheme() == "http" => Ok(()),
-        _ => Err(BadEndpoint { from: endpoint.from, url: endpoint.url.clone() }),
-    }
-}
-
-#[async_trait]
-impl HttpClient for CollectorClient {
-    /// The library calls this from its own threads, which have no runtime.
-    async fn send_bytes(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
-        Ok(self.runtime.spawn(exchange(self.client.clone(), request)).await??)
-    }
-}
-
-async fn exchange(client: Client, request: Request<Bytes>) -> io::Result<Response<Bytes>> {
-    let request = reqwest::Request::try_from(request).map_err(root_cause)?;
-    let mut received = client.execute(request).await.map_err(root_cause)?;
-    let mut response = Response::new(Bytes::from(read_body(&mut received, RESPONSE_BYTES_MAX).await?));
-    *response.status_mut() = received.status();
-    *response.headers_mut() = received.headers().clone();
-    Ok(response)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn endpoints_are_addresses() {
-        for good in ["http://127.0.0.1:4318/v1/traces", "http://collector"] {
-            assert!(check(&CollectorEndpoint { url: good.to_owned(), from: "otlp.endpoint" }).is_ok());
+    pub(crate) fn new(
+        endpoint: CollectorEndpoint,
+        stopping: watch::Receiver<bool>,
+    ) -> Result<Self, OtlpError> {
+        if !Url::parse(&endpoint.url).is_ok_and(|url| url.scheme() == "http") {
+            return Err(OtlpError::Endpoint { from: endpoint.from, url: endpoint.url });
         }
-        for bad in ["https://collector:4318", "collector:4318", "127.0.0.1", "", "http://"] {
-            let error = check(&CollectorEndpoint { url: bad.to_owned(), from: "otlp.endpoint" })
-                .unwrap_err()
-                .to_string();
-            assert!(
-                error.starts_with("otlp.endpoint") && error.contains("expected http://HOST:PORT"),
-                "{error}"
+        let builder = chronik_http_client::builder(None)?
+            .default_headers(endpoint.requests.headers.clone())
+            .timeout(endpoint.requests.timeout)
+            .pool_max_idle_per_host(0);
+        Ok(Self {
+            client: builder.build().map_err(root_cause)?,
+            endpoint,
+            stopping,
+            started: Instant::now(),
+            warnings: KeyedLogLimiter::new(LOG_INTERVAL, 2, LogKeyOverflow::Share),
+            has_warned: AtomicBool::new(false),
+        })
+    }
+
+    /// Encodes and compresses a request. That takes too long for a worker thread.
+    pub(crate) fn encode(&self, request: &impl Message) -> Bytes {
+        let plain = request.encode_to_vec();
+        if !self.endpoint.requests.uses_gzip {
+            return plain.into();
+        }
+        let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+        // Writing to a vector can't fail.
+        encoder.write_all(&plain).and_then(|()| encoder.finish()).unwrap_or_default().into()
+    }
+
+    /// Waits for `delay`, or until the exporter is stopped or dropped. Returns whether it still runs.
+    pub(crate) async fn pause(&self, delay: Duration) -> bool {
+        let mut stopping = self.stopping.clone();
+        tokio::time::timeout(delay, stopping.wait_for(|is_stopping| *is_stopping)).await.is_err()
+    }
+
+    /// Sends the result of [`Self::encode`]. Returns false if the collector stayed unavailable.
+    pub(crate) async fn send(&self, body: Bytes) -> bool {
+        let (began, mut backoff) = (Instant::now(), FIRST_BACKOFF);
+        while let Err(ExportFailure { cause, retry_after }) = self.attempt(body.clone()).await {
+            let Some(retry_after) = retry_after else {
+                self.warn(&cause, "dropped");
+                return true;
+            };
+            // The jitter keeps the nodes from retrying together.
+            let delay = retry_after.max(backoff + Duration::from_millis(chronik_base::random::u64() % 250));
+            let is_in_time = delay < RETRY_PERIOD.saturating_sub(began.elapsed());
+            if is_in_time {
+                self.warn(&cause, "retrying");
+            }
+            if !is_in_time || !self.pause(delay).await {
+                self.warn(&cause, "dropped");
+                return false;
+            }
+            backoff *= 2;
+        }
+        if self.has_warned.swap(false, Ordering::Relaxed) {
+            tracing::info!(endpoint = %self.endpoint.url, "OTLP export recovered");
+        }
+        true
+    }
+
+    async fn attempt(&self, body: Bytes) -> Result<(), ExportFailure> {
+        let mut request = self.client.post(&self.endpoint.url).header(CONTENT_TYPE, "application/x-protobuf");
+        if self.endpoint.requests.uses_gzip {
+            request = request.header(CONTENT_ENCODING, "gzip");
+        }
+        let mut response = request.body(body).send().await.map_err(root_cause)?;
+        let status = response.status();
+        if status.is_success() {
+            // A retry would duplicate what the collector has accepted.
+            return check_accepted(&read_body(&mut response, RESPONSE_BYTES_MAX).await.unwrap_or_default());
+        }
+        let seconds = response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
+        let is_retriable = matches!(status.as_u16(), 429 | 502..=504);
+        Err(ExportFailure {
+            cause: format!("HTTP {status}"),
+            retry_after: is_retriable.then(|| Duration::from_secs(seconds.unwrap_or(0))),
+        })
+    }
+
+    fn warn(&self, error: &str, outcome: &str) {
+        if let Some(suppressed) = self.warnings.allow(outcome, "", self.started.elapsed()) {
+            self.has_warned.store(true, Ordering::Relaxed);
+            tracing::warn!(
+                endpoint = %self.endpoint.url,
+                setting = self.endpoint.from,
+                error,
+                outcome,
+                suppressed,
+                "OTLP export failed; check that the collector accepts OTLP over HTTP at this endpoint"
             );
         }
+    }
+}
+
+/// Fails if a response reports a partial success. The responses for metrics and traces have the same encoding.
+fn check_accepted(response: &[u8]) -> Result<(), ExportFailure> {
+    match ExportMetricsServiceResponse::decode(response).ok().and_then(|response| response.partial_success) {
+        Some(partial) if partial.rejected_data_points > 0 => Err(ExportFailure {
+            cause: format!(
+                "the collector rejected {} items: {:.500}",
+                partial.rejected_data_points, partial.error_message
+            ),
+            retry_after: None,
+        }),
+        _ => Ok(()),
     }
 }

@@ -1,5 +1,7 @@
 //! The export endpoints: `otlp.endpoint`, or the standard OpenTelemetry environment variables.
 
+use crate::request_options::ExportRequestOptions;
+
 /// Chronik's own setting.
 const SETTING: &str = "otlp.endpoint";
 
@@ -10,6 +12,7 @@ pub struct CollectorEndpoint {
     pub url: String,
     /// The setting or the environment variable that it comes from.
     pub from: &'static str,
+    pub(crate) requests: ExportRequestOptions,
 }
 
 /// The endpoint of each signal; `None` if it is not exported.
@@ -38,16 +41,15 @@ impl Endpoints {
             if is_set_to(exporter, "none") {
                 return None;
             }
-            let below = |base: &str, from| CollectorEndpoint {
-                url: format!("{}/v1/{path}", base.trim_end_matches('/')),
-                from,
-            };
-            if let Some(base) = setting {
-                return Some(below(base, SETTING));
-            }
             const SHARED: &str = "OTEL_EXPORTER_OTLP_ENDPOINT";
-            let own = variable(own).map(|url| CollectorEndpoint { url, from: own });
-            own.or_else(|| variable(SHARED).map(|base| below(&base, SHARED)))
+            let below = |base: &str| format!("{}/v1/{path}", base.trim_end_matches('/'));
+            let (url, from) = match (setting, variable(own)) {
+                (Some(base), _) => (below(base), SETTING),
+                (None, Some(url)) => (url, own),
+                (None, None) => (below(&variable(SHARED)?), SHARED),
+            };
+            let requests = ExportRequestOptions::find(&path.to_ascii_uppercase(), variable);
+            Some(CollectorEndpoint { url, from, requests })
         };
         Self {
             traces: find("traces", "OTEL_TRACES_EXPORTER", "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT"),

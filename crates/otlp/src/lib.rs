@@ -1,27 +1,39 @@
 //! Exports produce request traces and all metrics to a collector, using OTLP over HTTP. Requires the `otlp` feature,
 //! and a collector configured by `otlp.endpoint` or OpenTelemetry's environment variables.
 //!
-//! Exporting never blocks requests. A trace is built after its response was sent, and a library thread exports traces
-//! and metrics later. Traces that the collector does not accept are dropped.
+//! Exporting never blocks requests. A trace is built after its response was sent, and a library thread exports it later.
+//! That thread's queue is bounded, so traces are dropped while the collector is unavailable.
 
 mod client;
 mod endpoints;
 mod metrics;
+mod points;
 mod reading;
+mod request_options;
+mod resource;
+mod traces;
 
 use std::net::SocketAddr;
-use std::time::{Duration, SystemTime};
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
 
 use chronik_metrics::Section;
 use opentelemetry::trace::{Span, SpanKind, TraceContextExt, Tracer, TracerProvider};
-use opentelemetry::{Context, Key, KeyValue};
-use opentelemetry_otlp::{ExporterBuildError, SpanExporter, WithExportConfig, WithHttpConfig};
-use opentelemetry_sdk::Resource;
-use opentelemetry_sdk::metrics::SdkMeterProvider;
+use opentelemetry::{Context, KeyValue};
 use opentelemetry_sdk::trace::{SdkTracer, SdkTracerProvider};
+use tokio::runtime::Handle;
+use tokio::sync::watch;
 
-use client::{BadEndpoint, CollectorClient};
+use client::CollectorClient;
+pub use client::OtlpError;
 pub use endpoints::{CollectorEndpoint, Endpoints};
+use metrics::MetricExport;
+pub use resource::ClusterIdSource;
+use resource::NodeResource;
+use traces::TraceExport;
+
+/// How long a shutdown waits for the last traces and metrics together.
+const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Exporter options.
 pub struct OtlpOptions {
@@ -29,54 +41,27 @@ pub struct OtlpOptions {
     pub endpoints: Endpoints,
     /// This node's id, for the collector.
     pub node_id: i32,
+    /// Distinguishes this node from those with the same id in other clusters.
+    pub cluster_id: ClusterIdSource,
     /// The node's version.
     pub version: &'static str,
     /// The export interval for metrics.
     pub metrics_interval: Duration,
     /// All metric families.
     pub sections: Vec<Section>,
-    /// The maximum number of series of the families that may exceed the library's default of 2,000, by name.
-    pub cardinality_limits: Vec<(&'static str, usize)>,
     /// Returns the current metrics as OpenMetrics text.
     pub page: Box<dyn Fn() -> String + Send + Sync>,
     /// The runtime for connections to the collector.
-    pub runtime: tokio::runtime::Handle,
-}
-
-/// Why the exporter cannot start.
-#[derive(Debug, thiserror::Error)]
-pub enum OtlpError {
-    /// The endpoint is not valid.
-    #[error(transparent)]
-    Endpoint(#[from] BadEndpoint),
-    /// The HTTP client cannot be built.
-    #[error("cannot export traces and metrics: {0}")]
-    Client(std::io::Error),
-    /// The library failed to build an exporter.
-    #[error("cannot export traces and metrics: {0}")]
-    Exporter(#[from] ExporterBuildError),
+    pub runtime: Handle,
 }
 
 /// Exports until it is dropped or stopped.
 pub struct Exporter {
     traces: SdkTracerProvider,
     tracer: SdkTracer,
-    metrics: SdkMeterProvider,
-}
-
-/// Builds the OpenTelemetry resource. The environment (`OTEL_SERVICE_NAME`, `OTEL_RESOURCE_ATTRIBUTES`) overrides these
-/// values.
-fn resource(node_id: i32, version: &'static str) -> Resource {
-    let provided = Resource::builder().build();
-    let own = [
-        KeyValue::new("service.name", "chronik"),
-        KeyValue::new("service.version", version),
-        KeyValue::new("service.instance.id", i64::from(node_id)),
-    ];
-    let is_set =
-        |key: &Key| provided.get(key).is_some_and(|value| !value.as_str().starts_with("unknown_service"));
-    let missing: Vec<KeyValue> = own.into_iter().filter(|one| !is_set(&one.key)).collect();
-    Resource::builder().with_attributes(missing).build()
+    /// Each signal holds a receiver until its last export has ended.
+    stopping: watch::Sender<bool>,
+    runtime: Handle,
 }
 
 impl Exporter {
@@ -85,40 +70,23 @@ impl Exporter {
     /// # Errors
     /// Fails if an endpoint is invalid. An unreachable collector is only logged later.
     pub fn start(options: OtlpOptions) -> Result<Self, OtlpError> {
-        let OtlpOptions {
-            endpoints,
-            node_id,
-            version,
-            metrics_interval,
-            sections,
-            cardinality_limits,
-            page,
-            runtime,
-        } = options;
-        endpoints.iter().try_for_each(client::check)?;
-        let client = CollectorClient::new(runtime).map_err(OtlpError::Client)?;
-        let resource = resource(node_id, version);
-        let mut traces = SdkTracerProvider::builder().with_resource(resource.clone());
-        if let Some(endpoint) = endpoints.traces {
-            let exporter = SpanExporter::builder()
-                .with_http()
-                .with_http_client(client.clone())
-                .with_endpoint(endpoint.url)
-                .build()?;
-            traces = traces.with_batch_exporter(exporter);
+        let OtlpOptions { endpoints, sections, page, runtime, .. } = options;
+        let stopping = watch::Sender::new(false);
+        let client = |endpoint| CollectorClient::new(endpoint, stopping.subscribe());
+        let trace_client = endpoints.traces.map(client).transpose()?;
+        let metric_client = endpoints.metrics.map(client).transpose()?;
+        let resource = Arc::new(NodeResource::new(options.node_id, options.version, options.cluster_id));
+        let mut traces = SdkTracerProvider::builder();
+        if let Some(client) = trace_client.map(Arc::new) {
+            let export = TraceExport { client, resource: resource.clone(), runtime: runtime.clone() };
+            traces = traces.with_batch_exporter(export);
+        }
+        if let Some(client) = metric_client {
+            let export = MetricExport { client, resource, sections, page, started: SystemTime::now() };
+            runtime.spawn(Arc::new(export).run(options.metrics_interval));
         }
         let traces = traces.build();
-        let metrics = metrics::start(
-            client,
-            endpoints.metrics,
-            resource,
-            metrics_interval,
-            &sections,
-            cardinality_limits,
-            page,
-        )?;
-        let tracer = traces.tracer("chronik");
-        Ok(Self { traces, tracer, metrics })
+        Ok(Self { tracer: traces.tracer("chronik"), traces, stopping, runtime })
     }
 
     /// Records the trace of a completed produce request from `peer`, given its start time and the microseconds after
@@ -151,12 +119,14 @@ impl Exporter {
         context.span().end_with_timestamp(at);
     }
 
-    /// Flushes pending data. Blocks for at most five seconds.
+    /// Flushes pending data, without retries. Blocks for at most one second, so a worker thread must not call it.
     pub fn stop(&self) {
-        for stopped in [self.traces.shutdown(), self.metrics.shutdown()] {
-            if let Err(error) = stopped {
-                tracing::warn!(%error, "failed to flush OTLP traces and metrics on shutdown");
-            }
+        let deadline = Instant::now() + STOP_TIMEOUT;
+        self.stopping.send_replace(true);
+        let traces = self.traces.shutdown_with_timeout(STOP_TIMEOUT);
+        let ended = async { tokio::time::timeout_at(deadline.into(), self.stopping.closed()).await };
+        if self.runtime.block_on(ended).is_err() || traces.is_err() {
+            tracing::warn!(timeout = ?STOP_TIMEOUT, "failed to flush OTLP traces and metrics on shutdown");
         }
     }
 }

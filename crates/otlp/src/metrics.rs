@@ -1,109 +1,74 @@
-//! Maps each metric family to an OpenTelemetry instrument, whose values are read from the exposition at export time.
+//! Exports the node's metrics periodically.
 
-use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
-use chronik_base::sync::Mutex;
-use chronik_metrics::{Family, MetricType, Section};
-use opentelemetry::KeyValue;
-use opentelemetry::metrics::{AsyncInstrument, Meter, MeterProvider};
-use opentelemetry_otlp::{ExporterBuildError, MetricExporter, WithExportConfig, WithHttpConfig};
-use opentelemetry_sdk::Resource;
-use opentelemetry_sdk::metrics::{Instrument, PeriodicReader, SdkMeterProvider, Stream};
+use bytes::Bytes;
+use chronik_metrics::Section;
+use opentelemetry_proto::tonic::collector::metrics::v1::ExportMetricsServiceRequest;
+use opentelemetry_proto::tonic::common::v1::InstrumentationScope;
+use opentelemetry_proto::tonic::metrics::v1::{Metric, ResourceMetrics, ScopeMetrics};
+use opentelemetry_proto::tonic::resource::v1::Resource;
+use prost::Message;
 
 use crate::client::CollectorClient;
-use crate::endpoints::CollectorEndpoint;
-use crate::reading::{ParsedSample, read};
+use crate::points::ExpositionPoints;
+use crate::resource::NodeResource;
 
-/// One exposition serves all instruments that are read within this time: 1 s.
-const PAGE_AGE_MAX: Duration = Duration::from_secs(1);
+/// A request is complete at this size. Collectors reject large ones, by default those above 20 MiB.
+const REQUEST_BYTES: usize = 1 << 20;
 
-/// The samples of one exposition, by metric name.
-type SamplesByName = Arc<HashMap<String, Vec<ParsedSample>>>;
-
-/// Caches the most recent exposition.
-struct SampleCache {
-    source: Box<dyn Fn() -> String + Send + Sync>,
-    last: Mutex<Option<(Instant, SamplesByName)>>,
+pub(crate) struct MetricExport {
+    pub(crate) client: CollectorClient,
+    pub(crate) resource: Arc<NodeResource>,
+    pub(crate) sections: Vec<Section>,
+    pub(crate) page: Box<dyn Fn() -> String + Send + Sync>,
+    pub(crate) started: SystemTime,
 }
 
-impl SampleCache {
-    fn now(&self) -> SamplesByName {
-        let mut last = self.last.lock();
-        match &*last {
-            Some((at, page)) if at.elapsed() < PAGE_AGE_MAX => page.clone(),
-            _ => {
-                let page = Arc::new(read(&(self.source)()));
-                *last = Some((Instant::now(), page.clone()));
-                page
+impl MetricExport {
+    /// Exports every `interval`, and once more when the exporter stops.
+    pub(crate) async fn run(self: Arc<Self>, interval: Duration) {
+        let (mut is_running, mut previous) = (true, Instant::now());
+        while is_running {
+            is_running = self.client.pause(interval.saturating_sub(previous.elapsed())).await;
+            previous = Instant::now();
+            let export = self.clone();
+            for body in chronik_tasks::spawn_blocking(move || export.bodies()).await.unwrap_or_default() {
+                // The values are cumulative, so the next export makes up for the rest.
+                if !self.client.send(body).await {
+                    break;
+                }
             }
         }
     }
 
-    /// Reports all samples with this name to the library.
-    fn observe(&self, name: &str, observer: &dyn AsyncInstrument<f64>) {
-        for reading in self.now().get(name).into_iter().flatten() {
-            let labels =
-                reading.labels.iter().map(|(label, value)| KeyValue::new(label.clone(), value.clone()));
-            observer.observe(reading.value, &labels.collect::<Vec<_>>());
-        }
-    }
-}
-
-/// Starts exporting all `sections` every `interval`.
-pub(crate) fn start(
-    client: CollectorClient,
-    endpoint: Option<CollectorEndpoint>,
-    resource: Resource,
-    interval: Duration,
-    sections: &[Section],
-    cardinality_limits: Vec<(&'static str, usize)>,
-    source: Box<dyn Fn() -> String + Send + Sync>,
-) -> Result<SdkMeterProvider, ExporterBuildError> {
-    let mut provider =
-        SdkMeterProvider::builder().with_resource(resource).with_view(move |instrument: &Instrument| {
-            let (_, limit) = cardinality_limits.iter().find(|(name, _)| *name == instrument.name())?;
-            Stream::builder().with_cardinality_limit(*limit).build().ok()
-        });
-    if let Some(endpoint) = endpoint {
-        let exporter = MetricExporter::builder()
-            .with_http()
-            .with_http_client(client)
-            .with_endpoint(endpoint.url)
-            .build()?;
-        provider = provider.with_reader(PeriodicReader::builder(exporter).with_interval(interval).build());
-    }
-    let provider = provider.build();
-    let meter = provider.meter("chronik");
-    let pages = Arc::new(SampleCache { source, last: Mutex::new(None) });
-    for family in sections.iter().flat_map(|section| section.families) {
-        register(&meter, family, &pages);
-    }
-    Ok(provider)
-}
-
-/// Registers a family. A histogram exports only its count and sum, because the library cannot accept pre-aggregated
-/// buckets.
-fn register(meter: &Meter, family: &'static Family, pages: &Arc<SampleCache>) {
-    let add = |is_counter: bool, name: String, line: String| {
-        let pages = pages.clone();
-        if is_counter {
-            let builder = meter.f64_observable_counter(name).with_description(family.help);
-            builder.with_callback(move |observer| pages.observe(&line, observer)).build();
-        } else {
-            let builder = meter.f64_observable_gauge(name).with_description(family.help);
-            builder.with_callback(move |observer| pages.observe(&line, observer)).build();
-        }
-    };
-    match family.kind {
-        MetricType::Gauge => add(false, family.name.to_owned(), family.line_name()),
-        MetricType::Counter => add(true, family.name.to_owned(), family.line_name()),
-        MetricType::Histogram => {
-            for part in ["count", "sum"] {
-                let name = format!("{}_{part}", family.name);
-                add(true, name.clone(), name);
+    fn bodies(&self) -> Vec<Bytes> {
+        let points = ExpositionPoints::new(&(self.page)(), self.started, SystemTime::now());
+        let families = self.sections.iter().flat_map(|section| section.families);
+        let families = families.flat_map(|family| [Some(**family), family.deprecated()]).flatten();
+        let mut metrics = families.flat_map(|family| points.metrics(&family)).peekable();
+        let mut bodies = Vec::new();
+        while metrics.peek().is_some() {
+            let (mut batch, mut bytes) = (Vec::new(), 0);
+            while let Some(metric) = metrics.next_if(|_| bytes < REQUEST_BYTES) {
+                bytes += metric.encoded_len();
+                batch.push(metric);
             }
+            bodies.push(self.client.encode(&self.request(batch)));
+        }
+        bodies
+    }
+
+    fn request(&self, metrics: Vec<Metric>) -> ExportMetricsServiceRequest {
+        let scope = InstrumentationScope { name: "chronik".to_owned(), ..Default::default() };
+        let resource = Resource { attributes: self.resource.attributes().attributes.0, ..Default::default() };
+        ExportMetricsServiceRequest {
+            resource_metrics: vec![ResourceMetrics {
+                resource: Some(resource),
+                scope_metrics: vec![ScopeMetrics { scope: Some(scope), metrics, ..Default::default() }],
+                ..Default::default()
+            }],
         }
     }
 }
