@@ -5,11 +5,15 @@ groups:
   - name: chronik-availability
     rules:
       - alert: ChronikNodeDown
-        expr: up{job="chronik"} == 0
+        # A target that leaves service discovery has no `up`. Unlike a decommissioned node, it is still registered.
+        expr: >-
+          up{job="chronik"} == 0
+          or max by (job) (sum without (state) (chronik_brokers)) > count by (job) (up{job="chronik"})
+          or absent(up{job="chronik"})
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} is down or unreachable"
+          summary: '{{ or $labels.instance "A node without a scrape target" }} is down or unreachable'
           description: "Leadership fails over for the partitions that have replicas on other nodes."
       - alert: ChronikNotReady
         expr: chronik_ready == 0

@@ -28,6 +28,26 @@ tests:
       - {eval_time: 20m, alertname: ChronikStorageStalled, exp_alerts: []}
       - {eval_time: 20m, alertname: ChronikStorageFailed, exp_alerts: []}
 
+  - name: a target disappears, its node is unregistered after three hours, and then the last target disappears
+    interval: 1m
+    input_series:
+      - {series: 'up{job="chronik",instance="a"}', values: '1x190 stale'}
+      - {series: 'up{job="chronik",instance="b"}', values: '1x4 stale'}
+      - {series: 'chronik_brokers{job="chronik",instance="a",state="live"}', values: '2x4 1x185 stale'}
+      - {series: 'chronik_brokers{job="chronik",instance="a",state="fenced"}', values: '0x4 1x175 0x9 stale'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: ChronikNodeDown, exp_alerts: []}
+      - eval_time: 7m
+        alertname: ChronikNodeDown
+        exp_alerts: &without-target
+          - exp_labels: {severity: critical, job: chronik}
+            exp_annotations:
+              summary: "A node without a scrape target is down or unreachable"
+              description: "Leadership fails over for the partitions that have replicas on other nodes."
+      - {eval_time: 179m, alertname: ChronikNodeDown, exp_alerts: *without-target}
+      - {eval_time: 185m, alertname: ChronikNodeDown, exp_alerts: []}
+      - {eval_time: 193m, alertname: ChronikNodeDown, exp_alerts: *without-target}
+
   - name: a node is down
     interval: 30s
     input_series:

@@ -79,8 +79,9 @@ test_rules_are_evaluated_without_errors() {
 test_a_healthy_node_fires_no_alerts() {
   evaluated() { prometheus_get /api/v1/rules | grep -q '"health":"ok"'; }
   until_true evaluated
-  prometheus_get /api/v1/alerts >"$work/alerts"
-  grep -q '"alerts":\[\]' "$work/alerts" || { cat "$work/alerts"; return 1; }
+  # ChronikNodeDown is pending until the first scrape.
+  quiet() { prometheus_get /api/v1/alerts >"$work/alerts" && grep -q '"alerts":\[\]' "$work/alerts"; }
+  until_true quiet || { cat "$work/alerts"; return 1; }
 }
 
 test_queries_of_the_dashboard_are_valid() {
