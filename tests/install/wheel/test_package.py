@@ -28,7 +28,11 @@ def test_the_command_is_on_the_path() -> None:
 def test_the_tag_names_the_glibc_that_the_binary_needs() -> None:
     versions = subprocess.check_output(["readelf", "--version-info", chronik.BINARY], text=True)
     minor = max(int(minor) for minor in re.findall(r"GLIBC_2\.(\d+)", versions))
-    assert os.environ["PACKAGE"].endswith(f"-py3-none-manylinux_2_{max(minor, 17)}_{platform.machine()}.whl")
+    names = ["manylinux2014", "manylinux_2_17"] if minor <= 17 else [f"manylinux_2_{minor}"]
+    platforms = [f"{name}_{platform.machine()}" for name in names]
+    assert os.environ["PACKAGE"].endswith(f"-py3-none-{'.'.join(platforms)}.whl")
+    description = importlib.metadata.distribution("chronik").read_text("WHEEL") or ""
+    assert re.findall(r"Tag: py3-none-(\w+)", description) == platforms
 
 
 def test_it_is_private_and_has_its_documents_and_no_dependencies() -> None:

@@ -18,12 +18,13 @@ pub fn build(release: &Release) -> Result<PathBuf> {
     copy(&documents.join("docs"), &tree.join("chronik/docs"))?;
 
     let name = format!("chronik-{}", release.version);
-    let tag = tag(release.glibc, release.architecture.name());
+    let platforms = platforms(release.glibc, release.architecture.name());
+    let tags: String = platforms.iter().map(|platform| format!("Tag: py3-none-{platform}\n")).collect();
     let info = tree.join(format!("{name}.dist-info"));
     write(&info.join("METADATA"), &metadata(release.version, &read(&sources.join("README.md"))?))?;
     write(
         &info.join("WHEEL"),
-        &format!("Wheel-Version: 1.0\nGenerator: xtask\nRoot-Is-Purelib: false\nTag: {tag}\n"),
+        &format!("Wheel-Version: 1.0\nGenerator: xtask\nRoot-Is-Purelib: false\n{tags}"),
     )?;
     copy(&sources.join("entry_points.txt"), &info.join("entry_points.txt"))?;
     // PEP 639 and PEP 770 name these directories.
@@ -34,7 +35,7 @@ pub fn build(release: &Release) -> Result<PathBuf> {
     }
     release.normalize(&tree)?;
 
-    let wheel = release.out.join(format!("{name}-{tag}.whl"));
+    let wheel = release.out.join(format!("{name}-py3-none-{}.whl", platforms.join(".")));
     // A wheel of an earlier run must not pass the check below.
     let _ = fs::remove_file(&wheel);
     let mut pack = release.command(python_tools("wheel", TOOLS)?.join("python"));
@@ -43,11 +44,13 @@ pub fn build(release: &Release) -> Result<PathBuf> {
     Ok(wheel)
 }
 
-/// Returns the tag of a wheel for any Python 3 with at least this glibc (PEP 600).
-fn tag(glibc: (u32, u32), architecture: &str) -> String {
+/// Returns the platform tags for at least this glibc (PEP 600), sorted as in the wheel's name.
+fn platforms(glibc: (u32, u32), architecture: &str) -> Vec<String> {
     // pip knows no older tag for aarch64.
     let (major, minor) = glibc.max((2, 17));
-    format!("py3-none-manylinux_{major}_{minor}_{architecture}")
+    // Only this alias matches in pip before 20.3, and with `--platform manylinux2014_…`.
+    let alias = (glibc <= (2, 17)).then(|| format!("manylinux2014_{architecture}"));
+    alias.into_iter().chain([format!("manylinux_{major}_{minor}_{architecture}")]).collect()
 }
 
 /// Returns the core metadata. PyPI rejects a package with a `Private ::` classifier.
@@ -78,7 +81,7 @@ mod tests {
 
     #[test]
     fn the_tag_names_the_oldest_glibc_that_pip_knows() {
-        assert_eq!(tag((2, 28), "x86_64"), "py3-none-manylinux_2_28_x86_64");
-        assert_eq!(tag((2, 9), "aarch64"), "py3-none-manylinux_2_17_aarch64");
+        assert_eq!(platforms((2, 28), "x86_64"), ["manylinux_2_28_x86_64"]);
+        assert_eq!(platforms((2, 9), "aarch64"), ["manylinux2014_aarch64", "manylinux_2_17_aarch64"]);
     }
 }
