@@ -14,15 +14,22 @@ image:
   tag: ""
   # sha256:..., which takes precedence over the tag.
   digest: ""
-  pullPolicy: IfNotPresent
+  # The default is Never for the repository `chronik`, which is not ours in public registries, and otherwise IfNotPresent.
+  pullPolicy: ""
 imagePullSecrets: []
 
 fullnameOverride: ""
+# For every object and pod. The volume claims have persistence.labels instead.
+commonLabels: {}
 # Fixed after installation.
 clusterDomain: cluster.local
 
 # Node settings by name, such as `log.retention.hours: 72`. Put secret settings in extraEnv.
 config: {}
+
+apply:
+  # The text of a file for `chronik apply`, as from `--set-file apply.file=cluster.yaml`. Each node applies it at startup.
+  file: ""
 
 # One volume per pod. These values are fixed after installation.
 persistence:
@@ -31,6 +38,9 @@ persistence:
   size: 20Gi
   # The default is the cluster's default class.
   storageClass: ""
+  # For the volume claims.
+  annotations: {}
+  labels: {}
 
 # The node sizes its memory pools and threads from the limits. Unused memory serves as page cache.
 resources:
@@ -92,9 +102,33 @@ listeners:
     # For each Service. {id}, {ordinal}, {pod} and {host} are replaced.
     annotations: {}
     loadBalancerSourceRanges: []
+    # Kubernetes cannot change the class of an existing Service.
+    loadBalancerClass: ""
   # For Prometheus, if metrics.serviceMonitor is enabled.
   metrics:
     port: 9095
+
+service:
+  # Keep pods that are not ready in the bootstrap Service, so that clients can connect when all disks are full.
+  publishNotReadyAddresses: true
+  # For the bootstrap Service, NAME-http and NAME-headless.
+  annotations: {}
+  httpAnnotations: {}
+  headlessAnnotations: {}
+
+# For the console, the schema registry and the REST API. Kafka clients need listeners.external.
+ingress:
+  enabled: false
+  className: ""
+  hosts: []
+  # A Secret with the certificate of these hosts.
+  tlsSecret: ""
+  annotations: {}
+  # Allow an Ingress although the internal listener requires no password.
+  allowAnonymous: false
+
+# After each change, run a Job that replaces the outdated pods whose node does not run. It gets a Role to delete them.
+replaceBrokenPods: true
 
 # The Jobs that run before and after each upgrade and rollback.
 scaling:
@@ -108,6 +142,7 @@ scaling:
   waitForPods: 15m
   # Reject `kubectl scale`, with a cluster-scoped ValidatingAdmissionPolicy.
   admissionPolicy: false
+  # For the pods of all Jobs.
   podAnnotations: {}
 
 metrics:
@@ -161,5 +196,9 @@ securityContext:
   readOnlyRootFilesystem: true
   capabilities: {drop: [ALL]}
 extraEnv: []
+# The node's envFrom, such as [{secretRef: {name: bucket}}].
+extraEnvFrom: []
 extraVolumes: []
 extraVolumeMounts: []
+# Further containers in each node's pod. Their securityContext defaults to the one above.
+sidecars: []

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 BROKER = os.environ["BROKER"]
-CONTROLLERS = "statefulset,job,garbagecollector,serviceaccount,root-ca-cert-publisher,pvc-protection,disruption"
+CONTROLLERS = "statefulset,job,garbagecollector,serviceaccount,root-ca-cert-publisher,pvc-protection,disruption,endpointslice"
 ZONE = "topology.kubernetes.io/zone"
 # The Kubernetes nodes and their zones. The last one has none.
 NODES = {"worker-a": "zone-a", "worker-b": "zone-b", "worker-c": "zone-c", "unlabelled": None}

@@ -1,7 +1,7 @@
 """Schedules the pods of one namespace, and runs their containers as local processes.
 
 Only addresses and paths are translated: each pod gets a loopback address for its DNS name and its listeners, and a
-directory in which the container's volumes are linked at their mount paths.
+directory in which the container's volumes are linked at their mount paths. An image with the tag `missing` never starts.
 """
 
 import base64
@@ -30,6 +30,8 @@ class Kubelet:
         self.placement: dict[str, str] = {}
         # These pods stay pending.
         self.unschedulable: set[str] = set()
+        # Whether a node that exits by itself is an error.
+        self.expects_crashes = False
         self.errors: list[str] = []
         self.stopping = threading.Event()
         self.thread = threading.Thread(target=self.watch)
@@ -79,7 +81,7 @@ class Pod:
         self.log_file = self.directory / "log"
         self.log_file.touch()
         self.projected: dict[str, dict[str, str]] = {}
-        self.is_ready = False
+        self.is_running = self.is_ready = False
         self.deleted = threading.Event()
         self.thread = threading.Thread(target=self.run)
 
@@ -111,6 +113,8 @@ class Pod:
     def run_containers(self) -> None:
         spec = self.manifest["spec"]
         [main], setup = spec["containers"], spec.get("initContainers", [])
+        if main["image"].endswith(":missing"):
+            return
         if spec["restartPolicy"] == "Never":
             self.report("Running")
             is_complete = all(self.execute(container) == 0 for container in [*setup, main])
@@ -120,18 +124,25 @@ class Pod:
             while self.execute(container) != 0:
                 if self.deleted.wait(1):
                     return
-        self.report("Running")
         while not self.deleted.is_set():
+            self.is_running = True
+            self.report("Running")
             code = self.execute(main)
+            self.is_running = self.is_ready = False
             # SIGTERM during startup, as when a removed voter restarts as an observer, gives 143.
             if code not in (0, 143) or not self.deleted.is_set():
-                self.kubelet.errors.append(f"{self.name} exited with {code}:\n{self.log()[-2000:]}")
+                self.report("Running")
+                if not self.kubelet.expects_crashes:
+                    self.kubelet.errors.append(f"{self.name} exited with {code}:\n{self.log()[-2000:]}")
                 self.deleted.wait(1)
 
     def report(self, phase: str) -> None:
         now = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
         ready = {"type": "Ready", "status": str(self.is_ready), "lastTransitionTime": now}
-        patch = {"metadata": {"uid": self.uid}, "status": {"phase": phase, "conditions": [ready]}}
+        state = {"running" if self.is_running else "waiting": {}}
+        container = {"name": self.manifest["spec"]["containers"][0]["name"], "ready": self.is_ready, "state": state}
+        status = {"phase": phase, "conditions": [ready], "containerStatuses": [container]}
+        patch = {"metadata": {"uid": self.uid}, "status": status}
         self.api.send("PATCH", f"{self.path}/status", patch)
 
     def command(self, container: Json) -> tuple[list[str], dict[str, str]]:
@@ -221,6 +232,8 @@ class Pod:
         found = self.api.find(path) if reference.get("optional") else until(path, lambda: self.api.find(path))
         if not found:
             return {}
+        if "binaryData" in found:
+            return {key: base64.b64decode(text).decode() for key, text in found["binaryData"].items()}
         items = reference.get("items") or [{"key": key, "path": key} for key in found["data"]]
         present = [item for item in items if item["key"] in found["data"] or not reference.get("optional")]
         return {item["path"]: decode(found["data"][item["key"]]) for item in present}

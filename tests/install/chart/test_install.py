@@ -12,6 +12,7 @@ from kubelet import Pod
 from release import CHART, REPO, Release
 
 VALUES = Path(__file__).parent / "values"
+RELEASED = Path(__file__).parent / "released/chronik-0.2.0.tgz"
 HELMS = ["helm", pytest.param("helm3", marks=pytest.mark.long)]
 
 
@@ -27,10 +28,15 @@ def rendered(name: str) -> dict[str, Json]:
     return {f"{one['kind']}/{one['metadata']['name']}": one for one in yaml.safe_load_all(result.stdout) if one}
 
 
-def settings(release: Release, ordinal: int) -> str:
-    """Runs a pod's init container, and returns what `chronik config` prints in its main container."""
+def bound_pod(release: Release, ordinal: int) -> Pod:
     pod = Pod(release.kubelet, until("the pod", lambda: release.api.find(f"{release.base}/pods/chronik-{ordinal}")))
     assert pod.bind()
+    return pod
+
+
+def settings(release: Release, ordinal: int) -> str:
+    """Runs a pod's init container, and returns what `chronik config` prints in its main container."""
+    pod = bound_pod(release, ordinal)
     spec = pod.manifest["spec"]
     assert pod.execute(spec["initContainers"][0]) == 0, pod.log()
     _, env = pod.command(spec["containers"][0])
@@ -92,6 +98,10 @@ def test_install_and_upgrade(release: Release, name: str) -> None:
     ("config.sasl.users=a", "sasl.users is secret"),
     ("config.ssl.key.password=a", "ssl.key.password is secret"),
     ("fullnameOverride=on", "fullnameOverride"),
+    (r"commonLabels.app\.kubernetes\.io/name=a", "sets app.kubernetes.io/name itself"),
+    ("ingress.enabled=true", "set ingress.hosts"),
+    ("ingress.enabled=true,ingress.hosts={a.example.com}", "without a password"),
+    ("listeners.external.enabled=true,listeners.external.type=NodePort,listeners.external.loadBalancerClass=a", "has no effect"),
     ("config.peers=a", "derives peers from replicas"),
     ("config.node.id=1", "derives node.id from"),
 ])
@@ -99,6 +109,83 @@ def test_bad_values_are_rejected(values: str, reason: str) -> None:
     result = template("--set", values)
     assert result.returncode != 0
     assert reason in result.stderr[result.stderr.index("Error"):]
+
+
+@pytest.mark.parametrize("release", HELMS, indirect=True)
+@pytest.mark.parametrize("mode", ["--reuse-values", "--reset-then-reuse-values"])
+def test_the_released_chart_upgrades_and_rolls_back(release: Release, mode: str) -> None:
+    flags = ["--no-hooks", "--disable-openapi-validation"]
+    release.helm("install", "chronik", RELEASED, *flags)
+    notes = release.helm("upgrade", "chronik", CHART, mode, "--set=commonLabels.team=billing", *flags)
+    # The previous default, IfNotPresent, is among the reused values.
+    assert ("public registry" in notes) == (mode == "--reuse-values")
+    assert release.api.call("GET", f"{release.base}/services/chronik")["spec"]["publishNotReadyAddresses"]
+    assert release.api.find(f"{release.base}/serviceaccounts/chronik-repair")
+    release.helm("rollback", "chronik", "--no-hooks")
+
+
+@pytest.mark.parametrize(("values", "policy"), [
+    ("image.tag=next", "Never"),
+    ("image.repository=registry.invalid/chronik", "IfNotPresent"),
+    ("image.pullPolicy=Always", "Always"),
+])
+def test_the_default_image_is_never_pulled(values: str, policy: str) -> None:
+    manifests = template("--set", values).stdout
+    assert re.findall(r"imagePullPolicy: (\w+)", manifests) == [policy] * 5
+
+
+def test_labels_annotations_and_containers_reach_their_objects() -> None:
+    objects = rendered("platform")
+    for name, one in objects.items():
+        assert one["metadata"]["labels"]["team"] == ("grafana" if "dashboard" in name else "billing"), name
+        if pod := one.get("spec", {}).get("template"):
+            assert pod["metadata"]["labels"].items() >= {("team", "streaming"), ("cost-centre", "42")}, name
+    for name in ("chronik", "chronik-http", "chronik-headless"):
+        assert objects[f"Service/{name}"]["metadata"]["annotations"] == {"example.com/for": name}
+    assert objects["Service/chronik-0-external"]["spec"]["loadBalancerClass"] == "example.com/internal"
+    spec = objects["StatefulSet/chronik"]["spec"]
+    claim = {"name": "data", "annotations": {"example.com/backup": "daily"}, "labels": {"tier": "gold"}}
+    assert spec["volumeClaimTemplates"][0]["metadata"] == claim
+    node, sidecar = spec["template"]["spec"]["containers"]
+    assert (node["envFrom"], sidecar["name"]) == ([{"secretRef": {"name": "bucket"}}], "agent")
+    backend = objects["Ingress/chronik"]["spec"]["rules"][0]["http"]["paths"][0]["backend"]["service"]
+    assert objects[f"Service/{backend['name']}"]["spec"]["ports"][0]["name"] == backend["port"]["name"]
+
+
+def test_clients_can_bootstrap_while_no_pod_is_ready(release: Release) -> None:
+    def routed(service: str) -> list[bool]:
+        slices = f"/apis/discovery.k8s.io/v1/namespaces/{release.namespace}/endpointslices"
+        found = release.api.call("GET", f"{slices}?labelSelector=kubernetes.io/service-name={service}")["items"]
+        return [endpoint["conditions"]["ready"] for one in found for endpoint in one["endpoints"] or []]
+
+    release.helm(*release.arguments({"replicas": 1}), "--no-hooks")
+    pod = bound_pod(release, 0)
+    pod.report("Running")
+    # An endpoint cannot be a loopback address. Nothing connects to this one.
+    release.api.call("PATCH", f"{pod.path}/status", {"status": {"podIP": "192.0.2.1"}})
+    assert until("the endpoints", lambda: routed("chronik")) == [True]
+    assert until("the endpoints", lambda: routed("chronik-http")) == [False]
+
+
+def test_the_repair_job_deletes_only_outdated_pods_whose_node_does_not_run(release: Release) -> None:
+    def repair_pods() -> list[Json]:
+        listed = release.api.call("GET", f"{release.base}/pods?labelSelector=app.kubernetes.io/component=repair")
+        return [pod for pod in listed["items"] if pod["spec"]["containers"][0]["image"].endswith(":next")]
+
+    release.helm(*release.arguments({"replicas": 4}), "--no-hooks")
+    for ordinal, state in enumerate([(True, True), (True, False), (False, False)]):
+        pod = bound_pod(release, ordinal)
+        pod.is_running, pod.is_ready = state
+        pod.report("Running")
+    bound_pod(release, 3)
+    # The rolling update waits for the new pod 4.
+    release.helm(*release.arguments({"replicas": 5, "image.tag": "next"}), "--no-hooks")
+    until("pod 4", lambda: release.api.call("GET", release.stateful_set)["status"]["replicas"] == 5)
+    [manifest] = until("the Job", repair_pods)
+    arguments, env = Pod(release.kubelet, manifest).command(manifest["spec"]["containers"][0])
+    result = json.loads(subprocess.check_output([*arguments, "--wait=1s", "--json"], env=env))
+    assert result == {"deleted": ["chronik-2", "chronik-3"], "unready": ["chronik-1"]}
+    assert "repair" not in template("--set=replaceBrokenPods=false").stdout
 
 
 def test_numbers_are_exact_or_rejected() -> None:
@@ -111,6 +198,7 @@ def test_changes_that_would_break_the_cluster_are_rejected(release: Release) -> 
     release.helm(*release.arguments({"scaling.admissionPolicy": True}), "--no-hooks")
     for values, reason in [
         ({"persistence.size": "40Gi"}, "enlarge-the-volumes"),
+        ({"persistence.annotations": {"a": "b"}}, "enlarge-the-volumes"),
         ({"listeners.peer.port": 9099}, "cannot change from 9093 to 9099"),
         ({"fullnameOverride": "other"}, "would start a new cluster"),
     ]:

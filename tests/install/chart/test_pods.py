@@ -1,6 +1,7 @@
 """Runs the chart's pods and hooks, while the real controllers roll and scale them."""
 
 import base64
+import json
 import socket
 import ssl
 import urllib.request
@@ -68,6 +69,45 @@ def replace_pod(release: Release, name: str, *, loses_volume: bool = False) -> N
 def test_replicas_alone_scales_up_and_down(release: Release) -> None:
     with start(release, {"replicas": 1}) as traffic:
         scale(release, traffic, [(3, 3), (1, 1)])
+
+
+@pytest.mark.parametrize(("fault", "flags"), [
+    ({"config": {"no.such.setting": 1}}, []),
+    pytest.param({"image.tag": "missing"}, ["--wait"], marks=pytest.mark.long),
+])
+def test_an_upgrade_repairs_all_pods(release: Release, fault: dict[str, object], flags: list[str]) -> None:
+    release.run_pods()
+    release.kubelet.expects_crashes = True
+    release.helm(*release.arguments(fault), "--no-hooks")
+    broken = [release.pod(f"chronik-{ordinal}") for ordinal in range(3)]
+    release.helm(*release.arguments({"config": CONFIG}), *flags)
+    release.settle()
+    assert all(pod.deleted.is_set() for pod in broken)
+
+
+@pytest.mark.parametrize(("replicas", "factor"), [(1, 1), pytest.param(3, 2, marks=pytest.mark.long)])
+def test_the_nodes_apply_the_declared_topics(release: Release, replicas: int, factor: int) -> None:
+    release.run_pods()
+    values = {"replicas": replicas, "replicationFactor": factor, "auth.enabled": True, "config": CONFIG}
+    for topic in ("orders", "payments"):
+        release.apply(values | {"apply.file": f"# {{{{ größe }}}}\r\ntopics:\r\n  - {{name: {topic}, partitions: 2}}"})
+        until(topic, lambda name=topic: name in release.chronik("topic", "list"))
+    topics = json.loads(release.chronik("export", "--only=topics", "--json"))["topics"]
+    assert {one["name"]: one["replication_factor"] for one in topics} == {"orders": factor, "payments": factor}
+
+
+def test_http_accepts_every_name_of_the_release(release: Release) -> None:
+    def status(host: str) -> int:
+        url = f"http://{release.kubelet.address(0)}:{release.ports['internal']}/subjects"
+        return http(urllib.request.Request(url, headers={"Host": f"{host}:9092"}))[0]
+
+    release.run_pods()
+    ingress = {"enabled": True, "hosts": ["chronik.example.com"], "allowAnonymous": True}
+    release.apply({"replicas": 1, "clusterDomain": "corp.example", "ingress": ingress})
+    names = [f"{name}.{release.namespace}" for name in ("chronik", "chronik-http", "chronik-0.chronik-headless")]
+    names += [f"chronik-http.{release.namespace}.svc.corp.example", "chronik-0.chronik-headless", "chronik.example.com"]
+    assert {name: status(name) for name in names} == dict.fromkeys(names, 200)
+    assert status("chronik.other") == 421
 
 
 @pytest.mark.long
@@ -151,7 +191,7 @@ def test_kubectl_scale_loses_nothing(release: Release) -> None:
         until("the reason", lambda: "run `helm upgrade` with more `replicas`" in release.pod("chronik-3").log())
         for replicas in (1, 0):
             kubectl_scale(replicas)
-            until("the pods", lambda n=replicas: len(release.api.call("GET", f"{release.base}/pods")["items"]) == n)
+            until("the pods", lambda n=replicas: release.api.call("GET", release.stateful_set)["status"]["replicas"] == n)
         kubectl_scale(3)
         release.settle()
         check(release, traffic, 3, 3)

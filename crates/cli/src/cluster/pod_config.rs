@@ -1,14 +1,14 @@
 //! `chronik cluster pod-config`: the init container of the Helm chart. It writes the configuration file of one pod.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context;
-use chronik_client::{ClientTls, Security, TlsSource, TrustStore, get_json_with_token, read_secret};
 use clap::Args;
 use serde_json::Value;
 
+use super::kubernetes::KubernetesApi;
 use crate::connect::ConnectArgs;
 use crate::{input, output};
 
@@ -82,13 +82,14 @@ async fn rack(args: &PodConfigArgs, timeout: Duration) -> anyhow::Result<Option<
     else {
         return Ok(None);
     };
-    let server = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
-    let object = read_node(&server, account, node, timeout).await.with_context(|| {
+    let api = KubernetesApi::new(host, port, account, timeout)?;
+    let object = api.get(&format!("/api/v1/nodes/{node}")).await.with_context(|| {
         format!(
             "failed to read the Kubernetes node {node}, which has the rack; the pod must reach the API server, \
              and its service account must be allowed to get nodes (the chart's rack.createClusterRole)"
         )
     })?;
+    let object = object.with_context(|| format!("the Kubernetes node {node} does not exist"))?;
     let labels = object.pointer("/metadata/labels");
     match labels.and_then(|labels| labels.get(label)).and_then(Value::as_str) {
         None | Some("") => anyhow::bail!(
@@ -97,13 +98,6 @@ async fn rack(args: &PodConfigArgs, timeout: Duration) -> anyhow::Result<Option<
         ),
         Some(zone) => Ok(Some(zone.to_owned())),
     }
-}
-
-async fn read_node(server: &str, account: &Path, node: &str, timeout: Duration) -> anyhow::Result<Value> {
-    let token = read_secret(&account.join("token").to_string_lossy())?;
-    let trust = TrustStore { source: TlsSource::File(account.join("ca.crt")), password: None };
-    let security = Security::new(Some(&ClientTls { trust: Some(trust), ..ClientTls::default() }), None)?;
-    Ok(get_json_with_token(&security, &token, server, &format!("/api/v1/nodes/{node}"), timeout).await?)
 }
 
 /// Formats the setting. A label value needs no escaping in TOML.

@@ -38,6 +38,11 @@
 {{- if $values.auth.enabled -}}
 {{- $_ := set $settings "security" "required" -}}
 {{- end -}}
+{{- if ($values.apply).file -}}
+{{- $_ := set $settings "apply.file" "/etc/chronik/apply/cluster.yaml" -}}
+{{- /* A new cluster creates the declared topics before the Job sets the cluster-wide default. */ -}}
+{{- $_ := set $settings "default.replication.factor" (min $values.replicas $values.replicationFactor) -}}
+{{- end -}}
 {{- if $values.tls.enabled -}}
 {{- $_ := set $settings "tls.certificate" "/etc/chronik/tls/tls.crt" -}}
 {{- $_ := set $settings "tls.key" "/etc/chronik/tls/tls.key" -}}
@@ -85,7 +90,12 @@ peers = [{{ range $index, $address := $voters }}{{ if $index }}, {{ end }}"{{ ad
 {{- else }}
 join = {{ toJson $voters }}
 {{- end }}
-{{- $hosts := list (include "chronik.serviceHost" $root) (include "chronik.podHost" .) }}
+{{- $service := include "chronik.fullname" $root }}
+{{- $pod := printf "%s-%d" $service $ordinal }}
+{{- $names := list $service (print $service "-http") (print $service "-headless") (print $pod "." $service "-headless") }}
+{{- if $listeners.external.enabled }}{{ $names = append $names (print $pod "-external") }}{{ end }}
+{{- $hosts := include "chronik.dnsNames" (prepend $names $root) | fromJsonArray }}
+{{- if ($root.Values.ingress).enabled }}{{ $hosts = concat $hosts ($root.Values.ingress.hosts | default list) }}{{ end }}
 {{- $advertised := list }}
 {{- range $name := include "chronik.listeners" $root | splitList " " }}
 {{- $host := include "chronik.podHost" $ }}

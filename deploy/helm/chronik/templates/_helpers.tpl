@@ -1,3 +1,5 @@
+{{/* `helm upgrade --reuse-values` omits the values that the installed chart lacks, so templates must not require new ones. */}}
+
 {{/* The name of the StatefulSet, short enough for every suffix. */}}
 {{- define "chronik.fullname" -}}
 {{- $name := ternary .Release.Name (printf "%s-chronik" .Release.Name) (contains "chronik" .Release.Name) -}}
@@ -24,6 +26,9 @@ app.kubernetes.io/component: broker
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
+{{- with .Values.commonLabels }}
+{{ toYaml . }}
+{{- end }}
 {{- end -}}
 
 {{/* Takes (list ROOT NAME-SUFFIX [EXTRA-LABELS]). */}}
@@ -33,7 +38,34 @@ name: {{ include "chronik.fullname" $root }}{{ index . 1 }}
 namespace: {{ $root.Release.Namespace | quote }}
 labels:
   {{- $extra := ternary (last .) dict (eq (len .) 3) | default dict }}
-  {{- merge (include "chronik.labels" $root | fromYaml) $extra | toYaml | nindent 2 }}
+  {{- $labels := include "chronik.labels" $root | fromYaml }}
+  {{- range $key, $value := $extra }}
+  {{- if or (not (hasKey $labels $key)) (hasKey ($root.Values.commonLabels | default dict) $key) }}
+  {{- $_ := set $labels $key $value }}
+  {{- end }}
+  {{- end }}
+  {{- toYaml $labels | nindent 2 }}
+{{- end -}}
+
+{{/* The annotations in an object's metadata, if there are any. Takes a map. */}}
+{{- define "chronik.annotations" -}}
+{{- with . }}
+  annotations: {{- toYaml . | nindent 4 }}
+{{- end }}
+{{- end -}}
+
+{{/* Takes (list ROOT COMPONENT), as does the next one. */}}
+{{- define "chronik.podLabels" -}}
+{{- $values := (first .).Values -}}
+{{- $own := set (include "chronik.releaseLabels" (first .) | fromYaml) "app.kubernetes.io/component" (last .) -}}
+{{ merge $own ($values.podLabels | default dict) ($values.commonLabels | default dict) | toYaml }}
+{{- end -}}
+
+{{- define "chronik.jobPodMetadata" -}}
+labels: {{- include "chronik.podLabels" . | nindent 2 }}
+{{- with (first .).Values.scaling.podAnnotations }}
+annotations: {{- toYaml . | nindent 2 }}
+{{- end }}
 {{- end -}}
 
 {{/* The fields that all containers share. */}}
@@ -44,9 +76,25 @@ image: {{ printf "%s@%s" $image.repository $image.digest | quote }}
 {{- else -}}
 image: {{ printf "%s:%s" $image.repository ($image.tag | default .Chart.AppVersion) | quote }}
 {{- end }}
-imagePullPolicy: {{ $image.pullPolicy }}
+{{- /* The default name resolves to a public registry, where it is not ours. */}}
+imagePullPolicy: {{ $image.pullPolicy | default (ternary "Never" "IfNotPresent" (eq $image.repository "chronik")) }}
 terminationMessagePolicy: FallbackToLogsOnError
 securityContext: {{- toYaml .Values.securityContext | nindent 2 }}
+{{- end -}}
+
+{{- define "chronik.jobContainer" -}}
+{{ include "chronik.container" . }}
+resources:
+  requests: {cpu: 50m, memory: 64Mi}
+  limits: {cpu: "1", memory: 512Mi}
+{{- end -}}
+
+{{- define "chronik.serviceAccountVolume" -}}
+- name: service-account
+  projected:
+    sources:
+      - serviceAccountToken: {path: token}
+      - configMap: {name: kube-root-ca.crt, items: [{key: ca.crt, path: ca.crt}]}
 {{- end -}}
 
 {{/* The fields that all pods share. */}}
@@ -75,6 +123,16 @@ securityContext: {{- toYaml .Values.podSecurityContext | nindent 2 }}
 
 {{- define "chronik.serviceHost" -}}
 {{ include "chronik.fullname" . }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- end -}}
+
+{{/* Every form in which the cluster's DNS resolves these names, as JSON. Takes (list ROOT NAME...). */}}
+{{- define "chronik.dnsNames" -}}
+{{- $names := list -}}
+{{- range $name := rest . -}}
+{{- $qualified := print $name "." (first $).Release.Namespace -}}
+{{- $names = concat $names (list $name $qualified (print $qualified ".svc") (print $qualified ".svc." (first $).Values.clusterDomain)) -}}
+{{- end -}}
+{{ toJson $names }}
 {{- end -}}
 
 {{- define "chronik.podDomain" -}}
@@ -126,6 +184,10 @@ securityContext: {{- toYaml .Values.podSecurityContext | nindent 2 }}
 {{ (get $values.listeners (last .)).protocol | default $derived }}
 {{- end -}}
 
+{{- define "chronik.httpScheme" -}}
+{{ include "chronik.protocol" (list . "internal") | hasSuffix "SSL" | ternary "https" "http" }}
+{{- end -}}
+
 {{/* The names of the open listeners, separated by spaces. */}}
 {{- define "chronik.listeners" -}}
 internal peer{{ if .Values.listeners.external.enabled }} external{{ end }}{{ if .Values.metrics.serviceMonitor.enabled }} metrics{{ end }}
@@ -138,5 +200,9 @@ internal peer{{ if .Values.listeners.external.enabled }} external{{ end }}{{ if 
 
 {{/* The values that an installed release cannot change, as JSON. */}}
 {{- define "chronik.fixedValues" -}}
-{{ dict "persistence" .Values.persistence "clusterDomain" .Values.clusterDomain "listeners.peer.port" .Values.listeners.peer.port | toJson }}
+{{- $persistence := omit .Values.persistence "annotations" "labels" -}}
+{{- range $field, $entries := pick .Values.persistence "annotations" "labels" -}}
+{{- if $entries }}{{ $_ := set $persistence $field $entries }}{{ end -}}
+{{- end -}}
+{{ dict "persistence" $persistence "clusterDomain" .Values.clusterDomain "listeners.peer.port" .Values.listeners.peer.port | toJson }}
 {{- end -}}

@@ -1,8 +1,8 @@
 {{- if and .Values.tls.enabled .Values.tls.certManager.issuerRef }}
 {{- $name := include "chronik.fullname" . }}
 {{- /* The wildcard covers future pods, so that they need not wait for a new certificate. */}}
-{{- $names := list $name (printf "%s.%s" $name .Release.Namespace) (printf "%s.%s.svc" $name .Release.Namespace)
-  (include "chronik.serviceHost" .) (print "*." (include "chronik.podDomain" .)) }}
+{{- $names := include "chronik.dnsNames" (list . $name (print $name "-http")) | fromJsonArray }}
+{{- $names = append $names (print "*." (include "chronik.podDomain" .)) }}
 {{- $addresses := list }}
 {{- range $ordinal := until (ternary (int .Values.replicas) 0 .Values.listeners.external.enabled) }}
 {{- $host := include "chronik.externalHost" (list $ $ordinal) }}

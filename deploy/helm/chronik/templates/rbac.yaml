@@ -3,9 +3,7 @@ apiVersion: v1
 kind: ServiceAccount
 metadata:
   {{- include "chronik.metadata" (list . "") | nindent 2 }}
-  {{- with .Values.serviceAccount.annotations }}
-  annotations: {{- toYaml . | nindent 4 }}
-  {{- end }}
+  {{- include "chronik.annotations" .Values.serviceAccount.annotations }}
 automountServiceAccountToken: false
 {{- end }}
 {{- if and .Values.rack.enabled (eq .Values.rack.source "node") .Values.rack.createClusterRole }}

@@ -40,12 +40,7 @@ spec:
   backoffLimit: {{ ternary 0 2 $job.isEarly }}
   ttlSecondsAfterFinished: 86400
   template:
-    metadata:
-      labels:
-        {{- merge (dict "app.kubernetes.io/component" "scaling") (include "chronik.releaseLabels" $ | fromYaml) ($.Values.podLabels | default dict) | toYaml | nindent 8 }}
-      {{- with $scaling.podAnnotations }}
-      annotations: {{- toYaml . | nindent 8 }}
-      {{- end }}
+    metadata: {{- include "chronik.jobPodMetadata" (list $ "scaling") | nindent 6 }}
     spec:
       {{- include "chronik.pod" $ | nindent 6 }}
       restartPolicy: Never
@@ -55,11 +50,8 @@ spec:
       {{ $field }}:
         {{- range $steps }}
         - name: {{ .name }}
-          {{- include "chronik.container" $ | nindent 10 }}
+          {{- include "chronik.jobContainer" $ | nindent 10 }}
           args: {{- toYaml .args | nindent 12 }}
-          resources:
-            requests: {cpu: 50m, memory: 64Mi}
-            limits: {cpu: "1", memory: 512Mi}
           volumeMounts:
             - {name: pods, mountPath: /etc/chronik/pods, readOnly: true}
             - {name: secrets, mountPath: /etc/chronik/secrets, readOnly: true}

@@ -1,5 +1,6 @@
 {{- $name := include "chronik.fullname" . }}
 {{- $readsNode := and .Values.rack.enabled (eq .Values.rack.source "node") }}
+{{- $declared := (.Values.apply).file | default "" }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -15,10 +16,10 @@ spec:
     matchLabels: {{- include "chronik.selector" . | nindent 6 }}
   template:
     metadata:
-      labels: {{- merge (include "chronik.selector" . | fromYaml) (.Values.podLabels | default dict) | toYaml | nindent 8 }}
+      labels: {{- include "chronik.podLabels" (list . "broker") | nindent 8 }}
       annotations:
         {{- /* Adding or removing observers restarts no pod. */}}
-        {{- $config := print (include "chronik.podConfig" (list . 0)) (toJson .Values.listeners.external.hosts) }}
+        {{- $config := print (include "chronik.podConfig" (list . 0)) (toJson .Values.listeners.external.hosts) $declared }}
         {{- merge (dict "checksum/config" (sha256sum $config)) (.Values.podAnnotations | default dict) | toYaml | nindent 8 }}
     spec:
       {{- include "chronik.pod" . | nindent 6 }}
@@ -87,6 +88,9 @@ spec:
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
+          {{- with .Values.extraEnvFrom }}
+          envFrom: {{- toYaml . | nindent 12 }}
+          {{- end }}
           ports:
             {{- range include "chronik.listeners" . | splitList " " }}
             - {name: {{ . }}, containerPort: {{ int (get $.Values.listeners .).port }}}
@@ -109,9 +113,16 @@ spec:
             {{- if .Values.tls.enabled }}
             - {name: tls, mountPath: /etc/chronik/tls, readOnly: true}
             {{- end }}
+            {{- if $declared }}
+            - {name: apply, mountPath: /etc/chronik/apply, readOnly: true}
+            {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
+        {{- range .Values.sidecars }}
+        {{- $sidecar := deepCopy . }}
+        - {{ set $sidecar "securityContext" (dig "securityContext" $.Values.securityContext $sidecar) | toJson }}
+        {{- end }}
       volumes:
         - {name: pods, configMap: {name: {{ $name }}}}
         - {name: config, emptyDir: {}}
@@ -126,11 +137,10 @@ spec:
         - {name: tls, secret: {secretName: {{ include "chronik.tlsSecret" . | quote }}, defaultMode: 288}}
         {{- end }}
         {{- if $readsNode }}
-        - name: service-account
-          projected:
-            sources:
-              - serviceAccountToken: {path: token}
-              - configMap: {name: kube-root-ca.crt, items: [{key: ca.crt, path: ca.crt}]}
+        {{- include "chronik.serviceAccountVolume" . | nindent 8 }}
+        {{- end }}
+        {{- if $declared }}
+        - {name: apply, configMap: {name: {{ $name }}-apply}}
         {{- end }}
         {{- if not .Values.persistence.enabled }}
         - {name: data, emptyDir: {}}
@@ -140,11 +150,16 @@ spec:
         {{- end }}
   {{- if .Values.persistence.enabled }}
   volumeClaimTemplates:
-    # These fields are immutable, so they contain no version.
+    # These fields are immutable, so they contain neither a version nor commonLabels.
     - apiVersion: v1
       kind: PersistentVolumeClaim
       metadata:
         name: data
+        {{- range $field := list "annotations" "labels" }}
+        {{- with get $.Values.persistence $field }}
+        {{ $field }}: {{ toJson . }}
+        {{- end }}
+        {{- end }}
       spec:
         accessModes: [ReadWriteOnce]
         {{- with .Values.persistence.storageClass }}

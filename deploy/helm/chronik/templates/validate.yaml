@@ -27,7 +27,25 @@
 {{- fail "networkPolicy.from would restrict nothing: set networkPolicy.enabled=true, or remove it" -}}
 {{- end -}}
 
+{{- range $key, $_ := .Values.commonLabels -}}
+{{- if regexMatch `^(app\.kubernetes\.io/(name|instance|component|version|managed-by)|helm\.sh/chart)$` $key -}}
+{{- fail (printf "commonLabels: the chart sets %s itself: remove it" $key) -}}
+{{- end -}}
+{{- end -}}
+
+{{- if (.Values.ingress).enabled -}}
+{{- if not .Values.ingress.hosts -}}
+{{- fail "ingress.enabled needs a host name: set ingress.hosts, such as {chronik.example.com}" -}}
+{{- end -}}
+{{- if not (or (include "chronik.protocol" (list . "internal") | hasPrefix "SASL") .Values.ingress.allowAnonymous) -}}
+{{- fail "the Ingress would serve clients without a password: set auth.enabled=true with a SASL protocol on the internal listener, or ingress.allowAnonymous=true if the Ingress authenticates them" -}}
+{{- end -}}
+{{- end -}}
+
 {{- if $external.enabled -}}
+{{- if and $external.loadBalancerClass (ne $external.type "LoadBalancer") -}}
+{{- fail (printf "listeners.external.loadBalancerClass has no effect with type %s: use type LoadBalancer, or remove it" $external.type) -}}
+{{- end -}}
 {{- if and $external.loadBalancerSourceRanges (ne $external.type "LoadBalancer") -}}
 {{- fail (printf "listeners.external.loadBalancerSourceRanges would restrict nothing with type %s: use type LoadBalancer, or remove it" $external.type) -}}
 {{- end -}}
@@ -69,7 +87,7 @@
 {{- range $key, $wanted := include "chronik.fixedValues" $ | fromJson -}}
 {{- $current := get (fromJson $installed) $key | toJson -}}
 {{- if ne $current (toJson $wanted) -}}
-{{- $remedy := ternary ". To enlarge the volumes, see docs/guides/kubernetes.md#enlarge-the-volumes" "" (eq $key "persistence") -}}
+{{- $remedy := ternary ". To enlarge or annotate the volumes, see docs/guides/kubernetes.md#enlarge-the-volumes" "" (eq $key "persistence") -}}
 {{- fail (printf "%s cannot change from %s to %s after installation: restore it%s" $key $current (toJson $wanted) $remedy) -}}
 {{- end -}}
 {{- end -}}

@@ -4,6 +4,11 @@ podLabels:
 podAnnotations:
 resources:
 extraEnv:
+commonLabels:
+service:
+ingress:
+apply:
+sidecars:
 metrics:
   dashboard:
     enabled: true
