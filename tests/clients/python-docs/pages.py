@@ -26,10 +26,11 @@ PRELUDE = """set -e -o pipefail; trap 'echo "line $LINENO failed with exit code 
 
 @dataclass
 class Outcome:
-    """The exit code of a page's script, or `None` after a timeout, and all its output."""
+    """The exit code of a page's script, or `None` after a timeout, and what it printed."""
 
     exit_code: int | None
     output: str
+    errors: str
 
 
 def script_of(markdown: str) -> str:
@@ -120,14 +121,14 @@ def run(markdown: str, home: Path, timeout: float = 80) -> Outcome:
         # The page would otherwise change the data of a broker that is not its own.
         raise RuntimeError(f"ports {used} are in use; free them, or allow `{' '.join(UNSHARE)}`")
     (home / "page.sh").write_text(PRELUDE + script)
-    with open(home / "output.log", "wb") as output:
+    with open(home / "output.log", "wb") as output, open(home / "errors.log", "wb") as errors:
         process = subprocess.Popen(
             command,
             env=prepare_home(home),
             cwd=home / "work",
             stdin=subprocess.DEVNULL,
             stdout=output,
-            stderr=output,
+            stderr=errors,
             start_new_session=True,
         )
     try:
@@ -137,4 +138,4 @@ def run(markdown: str, home: Path, timeout: float = 80) -> Outcome:
     finally:
         kill_session(process.pid)
         process.wait()
-    return Outcome(exit_code, (home / "output.log").read_text(errors="replace"))
+    return Outcome(exit_code, *((home / name).read_text(errors="replace") for name in ("output.log", "errors.log")))

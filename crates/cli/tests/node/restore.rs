@@ -17,8 +17,14 @@ use crate::common::{run, stderr, stdout};
 use crate::fleet::{Fleet, wait_until};
 use crate::runbook::Runbook;
 
-const SECTIONS: [&str; 4] =
-    ["Take a backup", "Restore the cluster", "Restore a copy at new addresses", "Restore one node"];
+/// `tests/clients/python-docs` runs the first.
+const SECTIONS: [&str; 5] = [
+    "Try it on one machine",
+    "Take a backup",
+    "Restore the cluster",
+    "Restore a copy at new addresses",
+    "Restore one node",
+];
 
 fn section(heading: &str) -> Runbook {
     Runbook::section("backup-and-restore", heading, &SECTIONS)

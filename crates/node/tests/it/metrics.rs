@@ -90,7 +90,9 @@ fn rules_and_dashboard_query_existing_metrics() {
 fn the_docs_name_existing_metrics() {
     let names = line_names();
     let guides = std::fs::read_dir(root().join("docs/guides")).unwrap().map(|entry| entry.unwrap().path());
-    for path in guides.chain([root().join("crates/node/src/jmx_equivalents.md")]) {
+    let reference =
+        ["disks", "security", "tiered-storage"].map(|name| root().join(format!("docs/reference/{name}.md")));
+    for path in guides.chain(reference).chain([root().join("crates/node/src/jmx_equivalents.md")]) {
         let page = path.display();
         let text = std::fs::read_to_string(&path).unwrap();
         let words = text.split(|c: char| !(c.is_ascii_alphanumeric() || c == '_'));
