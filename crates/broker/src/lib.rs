@@ -47,7 +47,7 @@ pub use api::served_apis;
 pub use audit::HttpChange;
 pub use broker::{Broker, BrokerError, BrokerOptions};
 pub use chronik_base::random::uuid as random_uuid;
-pub use chronik_context::metric_families::{CLIENT_FAMILIES, METRIC_SECTIONS};
+pub use chronik_context::metric_families::METRIC_SECTIONS;
 pub use chronik_context::node_calls::BESIDE_BROKER;
 pub use chronik_context::{INTERNAL_LISTENER, KAFKA_LISTENER, QuorumMembership, endpoint_name};
 pub use chronik_partitions::{

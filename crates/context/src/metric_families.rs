@@ -227,9 +227,6 @@ families! {
     CLIENT_DROPPED = counter "chronik_client_dropped_points" [], "Pushed data points that were dropped because of metrics.clients.max or the limits of one push";
 }
 
-/// The names of the families whose number of series is limited by `metrics.clients.max`.
-pub const CLIENT_FAMILIES: [&str; 2] = [CLIENT_GAUGE.name, CLIENT_COUNTER.name];
-
 /// All metric families of the broker, by section.
 pub const METRIC_SECTIONS: &[Section] = &[
     REQUEST_SECTION,
