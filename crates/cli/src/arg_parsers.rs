@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use chronik_base::units;
 use chronik_client::GroupType;
-use chronik_config::ValueType;
 
 /// The maximum timeout of a request, which carries its milliseconds in 32 bits.
 const WAIT_MAX: Duration = Duration::from_millis(i32::MAX as u64);
@@ -93,19 +92,15 @@ pub fn group_type(text: &str) -> Result<GroupType, String> {
     GroupType::from_name(text.trim()).ok_or_else(|| format!("expected one of {}", types()))
 }
 
-/// Parses a group config into its name and its value in wire form. Durations may have a unit.
+/// Parses a time into milliseconds since the Unix epoch.
 ///
 /// # Errors
-/// A message that describes the expected form. The broker validates names and ranges.
-pub fn group_config(text: &str) -> Result<(String, String), String> {
-    let (name, value) =
-        pair(text).ok_or("expected NAME=VALUE, for example share.record.lock.duration.ms=45s")?;
-    if !name.ends_with(".ms") || value.trim().parse::<i64>().is_ok() {
-        return Ok((name, value));
+/// The text is no time, or a duration with the unit `M`, which may mean minutes or months.
+pub fn time(text: &str) -> Result<i64, String> {
+    match units::ambiguous_minutes(text.rsplit('-').next().unwrap_or(text)) {
+        Some(n) => Err(format!("the unit M is ambiguous: write {n}mo for months, or {n}min for minutes")),
+        None => chronik_client::timestamp::parse(text),
     }
-    let duration =
-        units::duration(&value).ok_or("expected milliseconds, or a duration such as 500ms or 45s")?;
-    Ok((name, duration.as_millis().to_string()))
 }
 
 /// Parses a record header into its name and value.
@@ -116,25 +111,8 @@ pub fn header(text: &str) -> Result<(String, String), String> {
     pair(text).ok_or_else(|| "expected NAME=VALUE, for example trace=abc".to_owned())
 }
 
-/// Parses a topic config into its name and its value in wire form. Sizes and durations may have a unit.
-///
-/// # Errors
-/// The value is invalid. Configs unknown to this build are validated by the broker.
-pub fn topic_config(text: &str) -> Result<(String, String), String> {
-    let (name, value) =
-        pair(text).ok_or("expected NAME=VALUE, for example retention.ms=86400000 or retention.ms=1d")?;
-    let is_number = |kind| matches!(kind, ValueType::Int { .. } | ValueType::Long { .. });
-    match chronik_config::topic_setting(&name).filter(|setting| is_number(setting.kind)) {
-        // Pass plain numbers through: other brokers may have different limits.
-        Some(setting) if value.trim().parse::<i64>().is_err() => {
-            let value = setting.normalize(&value).map_err(|error| error.to_string())?;
-            Ok((name, value))
-        }
-        _ => Ok((name, value)),
-    }
-}
-
-fn pair(text: &str) -> Option<(String, String)> {
+/// Splits `NAME=VALUE`.
+pub fn pair(text: &str) -> Option<(String, String)> {
     let (name, value) = text.split_once('=')?;
     (!name.trim().is_empty()).then(|| (name.trim().to_owned(), value.to_owned()))
 }
@@ -143,11 +121,11 @@ fn pair(text: &str) -> Option<(String, String)> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Separator(pub Vec<u8>);
 
-/// Parses a separator, with kcat's escapes: `\t`, `\n`, `\r`, `\xNN`, and `\\` for a backslash.
+/// Resolves kcat's escapes: `\t`, `\n`, `\r`, `\xNN`, and `\\` for a backslash.
 ///
 /// # Errors
-/// The reason why the separator is invalid.
-pub fn separator(text: &str) -> Result<Separator, String> {
+/// `\x` has no digits.
+pub fn unescape(text: &str) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::new();
     let mut rest = text.as_bytes();
     while let Some((first, after)) = rest.split_first() {
@@ -165,6 +143,15 @@ pub fn separator(text: &str) -> Result<Separator, String> {
         bytes.push(byte);
         rest = rest.get(length..).unwrap_or(after);
     }
+    Ok(bytes)
+}
+
+/// Parses a separator, with the escapes of [`unescape`].
+///
+/// # Errors
+/// The reason why the separator is invalid.
+pub fn separator(text: &str) -> Result<Separator, String> {
+    let bytes = unescape(text)?;
     match bytes.as_slice() {
         [] => Err("the separator cannot be empty: use for example : or \\t".to_owned()),
         bytes if bytes.contains(&b'\n') => {
@@ -234,22 +221,6 @@ mod tests {
         assert_eq!(wait("500ms"), Ok(Duration::from_millis(500)));
         for wrong in ["", "0", "soon", "-1", "99999999999999999999", "4 weeks"] {
             assert!(wait(wrong).is_err(), "{wrong}");
-        }
-    }
-
-    #[test]
-    fn configs_of_topics_take_units() {
-        for (typed, name, value) in [
-            ("retention.ms=7d", "retention.ms", "604800000"),
-            ("retention.ms=-1", "retention.ms", "-1"),
-            ("segment.bytes=64MiB", "segment.bytes", "67108864"),
-            ("cleanup.policy=compact", "cleanup.policy", "compact"),
-            ("of.another.broker=1d", "of.another.broker", "1d"),
-        ] {
-            assert_eq!(topic_config(typed), Ok((name.to_owned(), value.to_owned())), "{typed}");
-        }
-        for wrong in ["retention.ms", "=1", "retention.ms=soon", "retention.ms="] {
-            assert!(topic_config(wrong).is_err(), "{wrong}");
         }
     }
 }

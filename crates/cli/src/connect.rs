@@ -5,11 +5,15 @@ use std::process::ExitCode;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use anyhow::{Context, anyhow};
+use anyhow::{Context, anyhow, ensure};
 use chronik_base::ErrorCode;
-use chronik_client::{Client, ClientError, ClientOptions, Login, Security, SecurityFlags, SecuritySettings};
+use chronik_client::{
+    Client, ClientError, ClientOptions, ClientProperties, Login, Security, SecurityFlags, SecuritySettings,
+};
+use chronik_config::{COMMAND_CONFIG_VARIABLE, PROFILE_VARIABLE};
 use clap::Args;
 
+use crate::profile::store::{self, ProfileStore};
 use crate::{arg_parsers, output};
 
 /// The bootstrap servers used if neither a flag nor the client properties specify any.
@@ -25,13 +29,17 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const NODE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Flags that select the cluster and the output format.
-#[derive(Args)]
+#[derive(Args, Default)]
 pub struct ConnectArgs {
-    /// Bootstrap servers [default: bootstrap.servers in --command-config, otherwise localhost:9092]
-    #[arg(long, value_name = "HOST:PORT[,...]", global = true)]
+    /// Bootstrap servers [default: those of the profile or --command-config, otherwise localhost:9092]
+    #[arg(long, short, value_name = "HOST:PORT[,...]", global = true)]
     bootstrap_server: Option<String>,
+    /// Use the servers and credentials of this profile [default: CHRONIK_PROFILE, or the one that `chronik profile use`
+    /// selected, unless -b or --command-config is given]
+    #[arg(long, value_name = "NAME", value_parser = store::profile_name, global = true)]
+    profile: Option<String>,
     /// Client properties file, as for Kafka's tools: brokers, authentication, TLS. Flags override it
-    #[arg(long, value_name = "FILE", env = chronik_config::COMMAND_CONFIG_VARIABLE, global = true)]
+    #[arg(long, value_name = "FILE", env = COMMAND_CONFIG_VARIABLE, global = true)]
     command_config: Option<String>,
     /// Authenticate as this user, with sasl.mechanism from --command-config, otherwise SCRAM-SHA-512
     #[arg(long, value_name = "NAME", requires = "user_password_file", global = true)]
@@ -58,6 +66,8 @@ pub struct ClientSettings {
     servers: Vec<String>,
     /// The source of `servers`.
     origin: String,
+    /// The profile that the properties come from.
+    pub profile: Option<String>,
     client_id: Option<String>,
     timeout: Duration,
     connect_timeout: Duration,
@@ -83,17 +93,65 @@ impl ConnectArgs {
         settings.as_ref().map_err(|error| anyhow!("{error}"))
     }
 
+    /// Returns the settings that a profile has without any flags, and warns about properties that have no effect.
+    pub fn settings_of_profile(name: &str, properties: &ClientProperties) -> anyhow::Result<ClientSettings> {
+        Self::default().combine(properties, Some(name))
+    }
+
     fn read_settings(&self) -> anyhow::Result<ClientSettings> {
+        let Some(name) = self.selected_profile()? else {
+            let file = SecurityFlags { command_config: self.command_config.as_deref(), ..Default::default() };
+            return self.combine(&file.properties()?, None);
+        };
+        let properties = ProfileStore::locate()?.read(&name)?;
+        let settings = self.combine(&properties, Some(&name))?;
+        let listed = properties.without_protocol(properties.bootstrap_servers()?.unwrap_or_default());
+        let own = chronik_base::parse_servers(&listed)?;
+        if let Some(other) = settings.servers.iter().find(|server| !own.contains(server)) {
+            anyhow::bail!(
+                "{other} is not a server of profile {name} ({listed}), and must not get its credentials: omit \
+                 --profile or --bootstrap-server, or create a profile for that server"
+            );
+        }
+        Ok(settings)
+    }
+
+    /// Returns the profile that applies. A flag overrides the environment, which overrides `chronik profile use`.
+    fn selected_profile(&self) -> anyhow::Result<Option<String>> {
+        let file = self.command_config.as_deref().filter(|path| !path.is_empty());
+        let has_file_flag = file.is_some() && file != std::env::var(COMMAND_CONFIG_VARIABLE).ok().as_deref();
+        if has_file_flag {
+            ensure!(self.profile.is_none(), "--profile and --command-config both select a cluster: omit one");
+        }
+        if has_file_flag || self.profile.is_some() || self.bootstrap_server.is_some() {
+            return Ok(self.profile.clone());
+        }
+        match (store::from_environment(), file) {
+            (Some(_), Some(_)) => Err(anyhow!(
+                "{PROFILE_VARIABLE} and {COMMAND_CONFIG_VARIABLE} both select a cluster: unset one"
+            )),
+            (None, None) => ProfileStore::locate().map_or(Ok(None), |store| store.current()),
+            (name, _) => Ok(name),
+        }
+    }
+
+    /// Combines the flags with the properties of a profile or of `--command-config`.
+    fn combine(
+        &self,
+        properties: &ClientProperties,
+        profile: Option<&str>,
+    ) -> anyhow::Result<ClientSettings> {
+        let source = profile.map(|name| format!("profile {name}")).or_else(|| self.command_config.clone());
         let flags = SecurityFlags {
-            command_config: self.command_config.as_deref(),
+            command_config: source.as_deref(),
             user: self.user.as_deref(),
             user_password_file: self.user_password_file.as_deref(),
             ca: self.ca.as_deref(),
         };
         let path = flags.command_config.unwrap_or_default();
-        let properties = flags.properties()?;
         let (servers, origin) = match (self.bootstrap_server.as_deref(), properties.bootstrap_servers()) {
             (Some(servers), _) => (servers, "--bootstrap-server".to_owned()),
+            (None, Ok(Some(servers))) if profile.is_some() => (servers, path.to_owned()),
             (None, Ok(Some(servers))) => (servers, format!("bootstrap.servers in {path}")),
             (None, Ok(None)) => (DEFAULT_SERVERS, "the default".to_owned()),
             (None, Err(reason)) => return Err(flags.invalid(reason).into()),
@@ -119,11 +177,12 @@ impl ConnectArgs {
                 servers => servers?,
             },
             origin,
+            profile: profile.map(str::to_owned),
             client_id: text("client.id"),
             timeout,
             connect_timeout: timeout
                 .min(millis("socket.connection.setup.timeout.ms")?.unwrap_or(CONNECT_TIMEOUT)),
-            security: flags.settings_with(&properties)?,
+            security: flags.settings_with(properties)?,
             registry_login: properties.registry_login().map_err(|reason| flags.invalid(reason).to_string()),
             registry_url: text("schema.registry.url"),
             acks: text("acks"),
@@ -155,7 +214,11 @@ impl ConnectArgs {
             request_timeout: settings.timeout,
             security: self.security()?,
         };
-        Ok(Client::connect(options).await?)
+        let connected = Client::connect(options).await;
+        match &settings.profile {
+            Some(name) => connected.with_context(|| format!("profile {name}")),
+            None => Ok(connected?),
+        }
     }
 
     /// Connects for a destructive command, and first prints which cluster it targets.

@@ -10,16 +10,18 @@ use chronik_protocol::Str;
 use chronik_protocol::messages::delete_groups::DeleteGroupsRequest;
 use clap::{Args, Subcommand};
 
+use crate::config_changes::{self, ConfigAssignment};
 use crate::connect::{self, ConnectArgs, RejectionCounter};
 use crate::group_describe;
 use crate::group_redrive::{self, DeadLettersArgs, RedriveArgs};
 use crate::group_reset::{self, ResetOffsetsArgs};
-use crate::{arg_parsers, output};
+use crate::{arg_parsers, group_lag, output};
 
 const EXAMPLES: &str = "Examples:
   chronik group list --state Stable
   chronik group list --type share,streams
   chronik group describe billing
+  chronik group lag
   chronik group alter workers --set share.auto.offset.reset=earliest --set share.record.lock.duration.ms=45s
   chronik group reset-offsets billing --topic orders --to-earliest             (dry run)
   chronik group reset-offsets billing --topic orders:0,1 --shift-by -100 --execute
@@ -55,6 +57,11 @@ enum GroupCommand {
         #[arg(required = true)]
         groups: Vec<String>,
     },
+    /// Show the total lag of groups, largest first. Only partitions with a committed offset count
+    Lag {
+        /// Groups [default: all]
+        groups: Vec<String>,
+    },
     /// Show all configs of a group, which need not exist
     Configs {
         /// The group
@@ -67,9 +74,9 @@ enum GroupCommand {
         #[arg(value_parser = arg_parsers::group)]
         group: String,
         /// Set a config; durations may have a unit (consumer.session.timeout.ms=1m)
-        #[arg(long, value_name = "NAME=VALUE", value_parser = arg_parsers::group_config)]
+        #[arg(long, value_name = "NAME=VALUE", value_parser = config_changes::assignment)]
         #[arg(required_unless_present = "unset")]
-        set: Vec<(String, String)>,
+        set: Vec<ConfigAssignment>,
         /// Reset a config to the broker's default
         #[arg(long, value_name = "NAME")]
         unset: Vec<String>,
@@ -103,6 +110,7 @@ pub fn run(args: &GroupArgs) -> ExitCode {
         let client = match args.action {
             GroupCommand::List { .. }
             | GroupCommand::Describe { .. }
+            | GroupCommand::Lag { .. }
             | GroupCommand::Configs { .. }
             | GroupCommand::DeadLetters(_) => args.cluster.connect().await?,
             _ => args.cluster.connect_to_change().await?,
@@ -112,6 +120,7 @@ pub fn run(args: &GroupArgs) -> ExitCode {
             GroupCommand::Describe { groups } => {
                 group_describe::run(args.cluster.json, &client, groups).await
             }
+            GroupCommand::Lag { groups } => group_lag::run(args.cluster.json, &client, groups).await,
             GroupCommand::Configs { group } => configs(args, &client, group).await,
             GroupCommand::Alter { group, set, unset } => alter(args, &client, group, set, unset).await,
             GroupCommand::DeleteOffsets { group, topic } => delete_offsets(args, &client, group, topic).await,
@@ -174,9 +183,10 @@ async fn alter(
     args: &GroupArgs,
     client: &Client,
     group: &String,
-    set: &[(String, String)],
+    set: &[ConfigAssignment],
     unset: &[String],
 ) -> anyhow::Result<ExitCode> {
+    let set = &config_changes::review(set, unset);
     let mut altered = client.alter_configs(ConfigOwner::Group(group), set, unset, false).await;
     if let Err(ClientError::Refused { code, message, .. }) = &mut altered
         && *code == ErrorCode::GroupAuthorizationFailed.code()
@@ -185,6 +195,7 @@ async fn alter(
     }
     altered?;
     print_done(args, "altered", vec![group]);
+    config_changes::print(set, args.cluster.json);
     if let Some(warning) = client.dead_letter_warning(set).await {
         output::warning(&warning);
     }

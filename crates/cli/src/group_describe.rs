@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use crate::connect::RejectionCounter;
 use crate::group::{hint, named};
+use crate::group_lag::TotalLag;
 use crate::output;
 use crate::topic_describe::ConfigOverride;
 
@@ -16,6 +17,8 @@ struct ConfiguredGroup {
     #[serde(flatten)]
     group: GroupDescription,
     configs: Vec<ConfigOverride>,
+    #[serde(flatten)]
+    lag: TotalLag,
 }
 
 /// Prints groups.
@@ -30,7 +33,8 @@ pub async fn run(is_json: bool, client: &Client, groups: &[String]) -> anyhow::R
                 let set = if is_classic { Vec::new() } else { client.group_overrides(group).await? };
                 let configs =
                     set.into_iter().map(|(name, value)| ConfigOverride { name, value: Some(value) });
-                all.push(ConfiguredGroup { group: described, configs: configs.collect() });
+                let lag = TotalLag::of(&described.offsets);
+                all.push(ConfiguredGroup { group: described, configs: configs.collect(), lag });
             }
             Err(ClientError::Refused { code, message, .. }) => {
                 let message = hint(client, code, group).await.or(message);
@@ -47,8 +51,13 @@ pub async fn run(is_json: bool, client: &Client, groups: &[String]) -> anyhow::R
     Ok(rejections.exit_code())
 }
 
-fn print(ConfiguredGroup { group, configs }: &ConfiguredGroup) {
-    output::line(&format!("group {} ({}), {} members", group.group, group.state, group.members.len()));
+fn print(ConfiguredGroup { group, configs, lag }: &ConfiguredGroup) {
+    output::line(&format!(
+        "group {} ({}), {} members, total lag {lag}",
+        group.group,
+        group.state,
+        group.members.len()
+    ));
     if let Some(epoch) = group.epoch {
         let assignor =
             if group.protocol.is_empty() { String::new() } else { format!(", assignor {}", group.protocol) };

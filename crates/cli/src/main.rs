@@ -1,10 +1,13 @@
 //! The `chronik` binary: starts a node, shows its settings, and administers any Kafka cluster.
 
 mod acl;
+mod apply;
 mod arg_parsers;
 mod cluster;
 mod completions;
 mod config;
+mod config_changes;
+mod config_listing;
 mod connect;
 mod consume;
 mod consume_exec;
@@ -12,15 +15,19 @@ mod consume_share;
 mod elect;
 mod group;
 mod group_describe;
+mod group_lag;
 mod group_redrive;
 mod group_reset;
 mod health;
 mod home;
 mod input;
+mod kafka_tools;
 mod log;
 mod names;
 mod output;
 mod produce;
+mod profile;
+mod quota;
 mod reassignment;
 #[cfg(test)]
 mod reference;
@@ -35,8 +42,12 @@ mod systemd;
 mod tls;
 mod topic;
 mod topic_describe;
+mod topic_offsets;
+mod topic_producers;
 mod topic_reassign;
 mod topic_restore;
+mod topic_size;
+mod topic_trim;
 mod transaction;
 mod user;
 mod version;
@@ -58,7 +69,7 @@ const EXAMPLES: &str = "Examples:
   chronik standalone                                 run a broker on localhost:9092, with data in ./chronik-data
   chronik standalone --ephemeral --listen 127.0.0.1:0
                                                      run a test broker on a free port; data is deleted on exit
-  chronik topic create orders --partitions 6         on localhost:9092, or any --bootstrap-server
+  chronik topic create orders --partitions 6         on localhost:9092, or any -b HOST:PORT or --profile
   echo hello | chronik produce orders
   chronik consume orders --follow
   chronik search logs 'level:error' --since 1h
@@ -77,9 +88,9 @@ enum TopLevelCommand {
     /// Run a node of a replicated cluster
     #[command(after_help = standalone::RAFT_CLUSTER, after_long_help = standalone::RAFT_CLUSTER_LONG)]
     RaftCluster(SettingArgs),
-    /// Create, list, describe, alter and delete topics
+    /// Create, list, describe, alter, trim and delete topics
     Topic(topic::TopicArgs),
-    /// Show cluster health, reassign replicas, and manage nodes and voters
+    /// Show cluster health, change broker configs, and manage nodes, disks and voters
     Cluster(cluster::ClusterArgs),
     /// Show, synchronize and verify tiered storage
     Storage(storage::StorageArgs),
@@ -91,11 +102,23 @@ enum TopLevelCommand {
     User(user::UserArgs),
     /// Manage access control lists (ACLs)
     Acl(acl::AclArgs),
+    /// List, set and delete client quotas
+    Quota(quota::QuotaArgs),
+    /// List, register, check and delete schemas
+    Schema(schema::SchemaCommandArgs),
+    /// Store and select the connection settings of clusters
+    Profile(profile::ProfileArgs),
+    /// Create and update topics, configs, ACLs, quotas and schemas from a file
+    Apply(apply::ApplyArgs),
+    /// Show what `apply` would change, with an exit code for CI
+    Diff(apply::DiffArgs),
+    /// Print topics, configs, ACLs, quotas and schemas as a file for `apply`
+    Export(apply::ExportArgs),
     /// Generate TLS certificates for development
     Tls(tls::TlsArgs),
     /// Send the lines of standard input to a topic
     Produce(produce::ProduceArgs),
-    /// Print the records of a topic
+    /// Print the records of topics
     Consume(consume::ConsumeArgs),
     /// Search the records of an indexed topic
     Search(search::SearchArgs),
@@ -124,6 +147,9 @@ struct SettingArgs {
 }
 
 fn main() -> ExitCode {
+    if let Some(code) = kafka_tools::run_by_program_name() {
+        return code;
+    }
     let mut matches = command().get_matches();
     let cli = match Cli::from_arg_matches_mut(&mut matches.clone()) {
         Ok(cli) => cli,
@@ -143,9 +169,15 @@ fn main() -> ExitCode {
         TopLevelCommand::Transaction(args) => transaction::run(&args),
         TopLevelCommand::User(args) => user::run(&args),
         TopLevelCommand::Acl(args) => acl::run(&args),
+        TopLevelCommand::Quota(args) => quota::run(&args),
+        TopLevelCommand::Schema(args) => schema::run(&args),
+        TopLevelCommand::Profile(args) => profile::run(&args),
+        TopLevelCommand::Apply(args) => apply::apply(&args),
+        TopLevelCommand::Diff(args) => apply::diff(&args),
+        TopLevelCommand::Export(args) => apply::export(&args),
         TopLevelCommand::Tls(args) => tls::run(&args),
         TopLevelCommand::Produce(args) => produce::run(&args),
-        TopLevelCommand::Consume(args) => consume::run(&args),
+        TopLevelCommand::Consume(args) => consume::run(args),
         TopLevelCommand::Search(args) => search::run(&args),
         TopLevelCommand::Log(args) => log::run(&args),
         TopLevelCommand::Config(args) => config::run(&args, &action_matches),

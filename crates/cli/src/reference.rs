@@ -89,6 +89,20 @@ fn row(arg: &Arg) -> String {
 }
 
 #[test]
+fn every_listed_equivalent_is_a_valid_command() {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/command-equivalents.md");
+    let page = std::fs::read_to_string(path).unwrap();
+    let spans = page.lines().filter(|line| line.starts_with('|')).flat_map(|row| row.split('`'));
+    let commands: Vec<&str> = spans.filter(|span| span.starts_with("chronik ")).collect();
+    assert!(!commands.is_empty());
+    let mut root = crate::command();
+    for command in commands {
+        let parsed = root.try_get_matches_from_mut(command.replace('\'', "").split(' '));
+        assert!(parsed.is_ok(), "{command}: {}", parsed.unwrap_err());
+    }
+}
+
+#[test]
 fn the_stored_page_is_current() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/cli.md");
     let page = render();

@@ -7,22 +7,28 @@ use chronik_client::{Client, ClientError, NewTopic};
 use clap::{Args, Subcommand};
 use serde::Serialize;
 
+use crate::config_changes::{self, ConfigAssignment};
+use crate::config_listing::{self, ConfigFilterArgs};
 use crate::connect::{self, ConnectArgs, RejectionCounter};
 use crate::elect::{self, ElectArgs};
-use crate::topic_describe;
+use crate::topic_offsets::{self, TopicPartitionsArgs};
 use crate::topic_reassign::{self, ReassignArgs};
 use crate::topic_restore::{self, TopicRestoreArgs};
-use crate::{arg_parsers, names, output};
+use crate::topic_trim::{self, TrimArgs};
+use crate::{arg_parsers, names, output, topic_describe, topic_producers, topic_size};
 
 const EXAMPLES: &str = "Examples:
-  chronik topic create orders --partitions 6 --config retention.ms=604800000
+  chronik topic create orders --partitions 6 --config retention.ms=7d
   chronik topic create logs --search
   chronik topic list --json
   chronik topic describe orders
+  chronik topic configs orders retention.ms
+  chronik topic size
   chronik topic alter orders --partitions 12 --set cleanup.policy=compact --unset retention.ms
   chronik topic reassign orders --to-nodes 1,2,4 --watch
   chronik topic reassign orders --replicas 0=1,2,3 1=2,3,1
   chronik topic reassign --plan plan.json            (in the format of kafka-reassign-partitions)
+  chronik topic trim orders --to-datetime 30d        (deletes the records that are older)
   chronik topic empty orders                         (deletes its records, keeps its configs and offsets)
   chronik topic restore orders --at 2h --as orders-before
   chronik topic delete orders --bootstrap-server kafka1:9092,kafka2:9092";
@@ -53,12 +59,39 @@ enum TopicCommand {
         #[arg(value_parser = topic_name)]
         names: Vec<String>,
     },
+    /// Show a topic's effective configs and their sources
+    Configs {
+        /// The topic
+        #[arg(value_parser = topic_name)]
+        name: String,
+        #[command(flatten)]
+        filter: ConfigFilterArgs,
+    },
+    /// Show the disk space that topics use on the brokers, largest first
+    Size {
+        /// Topics [default: all, including internal ones]
+        #[arg(value_parser = topic_name)]
+        names: Vec<String>,
+    },
+    /// Show the start and end offsets of partitions, and their offsets at a time
+    Offsets {
+        #[command(flatten)]
+        selection: TopicPartitionsArgs,
+        /// Also show the first record at or after a time, or the end if there is none: 2026-01-31T12:00:00Z, 1h (ago),
+        /// or milliseconds since the Unix epoch
+        #[arg(long, value_name = "TIME", value_parser = arg_parsers::time)]
+        at: Option<i64>,
+    },
+    /// Show the idempotent producers of partitions, and where their open transactions start
+    Producers(TopicPartitionsArgs),
     /// Add partitions, set and unset configs
     Alter(AlterTopicArgs),
     /// Start, cancel or watch a partition reassignment
     Reassign(ReassignArgs),
     /// Run a preferred leader election, or an unclean election for partitions without a leader
     Elect(ElectArgs),
+    /// Delete the records before an offset or a time
+    Trim(TrimArgs),
     /// Delete all records of topics, but keep the topics
     Empty {
         /// Topics
@@ -90,8 +123,8 @@ struct CreateTopicArgs {
     #[arg(long, short, value_name = "N", value_parser = arg_parsers::positive::<i16>)]
     replication_factor: Option<i16>,
     /// A topic config; sizes and durations may have a unit (retention.ms=7d)
-    #[arg(long, short, value_name = "NAME=VALUE", value_parser = arg_parsers::topic_config)]
-    config: Vec<(String, String)>,
+    #[arg(long, short, value_name = "NAME=VALUE", value_parser = config_changes::assignment)]
+    config: Vec<ConfigAssignment>,
     /// Index the topic's records for search (search.enabled=true)
     #[arg(long)]
     search: bool,
@@ -112,8 +145,8 @@ struct AlterTopicArgs {
     #[arg(long, short, value_name = "N", value_parser = arg_parsers::positive::<i32>)]
     partitions: Option<i32>,
     /// Set a config; sizes and durations may have a unit (segment.bytes=64MiB)
-    #[arg(long, value_name = "NAME=VALUE", value_parser = arg_parsers::topic_config)]
-    set: Vec<(String, String)>,
+    #[arg(long, value_name = "NAME=VALUE", value_parser = config_changes::assignment)]
+    set: Vec<ConfigAssignment>,
     /// Reset a config to the broker's default
     #[arg(long, value_name = "NAME")]
     unset: Vec<String>,
@@ -123,15 +156,29 @@ struct AlterTopicArgs {
 pub fn run(args: &TopicArgs) -> ExitCode {
     connect::run(async {
         let client = match args.action {
-            TopicCommand::Create(_) | TopicCommand::List { .. } | TopicCommand::Describe { .. } => {
-                args.cluster.connect().await?
-            }
+            TopicCommand::Create(_)
+            | TopicCommand::List { .. }
+            | TopicCommand::Describe { .. }
+            | TopicCommand::Configs { .. }
+            | TopicCommand::Size { .. }
+            | TopicCommand::Offsets { .. }
+            | TopicCommand::Producers(_) => args.cluster.connect().await?,
             _ => args.cluster.connect_to_change().await?,
         };
+        let is_json = args.cluster.json;
         match &args.action {
             TopicCommand::Create(create) => self::create(args, &client, create).await,
             TopicCommand::List { internal } => list(args, &client, *internal).await,
             TopicCommand::Describe { names } => topic_describe::run(&args.cluster, &client, names).await,
+            TopicCommand::Configs { name, filter } => {
+                config_listing::of_topic(is_json, &client, name, filter).await
+            }
+            TopicCommand::Size { names } => topic_size::run(is_json, &client, names).await,
+            TopicCommand::Offsets { selection, at } => {
+                topic_offsets::run(is_json, &client, selection, *at).await
+            }
+            TopicCommand::Producers(selection) => topic_producers::run(is_json, &client, selection).await,
+            TopicCommand::Trim(trim) => topic_trim::run(is_json, &client, trim).await,
             TopicCommand::Reassign(reassign) => topic_reassign::run(&args.cluster, &client, reassign).await,
             TopicCommand::Elect(elect) => elect::run(&args.cluster, &client, elect).await,
             TopicCommand::Restore(restore) => topic_restore::run(&args.cluster, restore).await,
@@ -157,12 +204,13 @@ fn print_done<'a>(args: &TopicArgs, done: &'static str, topics: impl Iterator<It
 }
 
 async fn create(args: &TopicArgs, client: &Client, create: &CreateTopicArgs) -> anyhow::Result<ExitCode> {
+    let configs = config_changes::review(&create.config, &[]);
     let searchable = ("search.enabled".to_owned(), "true".to_owned());
     let topic = |name: &String| NewTopic {
         name: name.clone(),
         partitions: create.partitions,
         replicas: create.replication_factor,
-        configs: create.config.iter().chain(create.search.then_some(&searchable)).cloned().collect(),
+        configs: configs.iter().chain(create.search.then_some(&searchable)).cloned().collect(),
         ..NewTopic::default()
     };
     let topics: Vec<NewTopic> = create.names.iter().map(topic).collect();
@@ -177,6 +225,9 @@ async fn create(args: &TopicArgs, client: &Client, create: &CreateTopicArgs) -> 
     }
     let done = if create.validate_only { "could create" } else { "created" };
     print_done(args, done, created.iter().map(String::as_str));
+    if !created.is_empty() {
+        config_changes::print(&configs, args.cluster.json);
+    }
     Ok(rejections.exit_code())
 }
 
@@ -220,9 +271,11 @@ async fn alter(args: &TopicArgs, client: &Client, alter: &AlterTopicArgs) -> any
         alter.partitions.is_some() || !alter.set.is_empty() || !alter.unset.is_empty(),
         "nothing to alter: specify --partitions, --set or --unset"
     );
-    if !alter.set.is_empty() || !alter.unset.is_empty() {
-        let altered = client.alter_topic(name, &alter.set, &alter.unset).await;
-        names::note(client, altered, name, &mut rejections).await?;
+    let set = config_changes::review(&alter.set, &alter.unset);
+    let mut has_altered_configs = false;
+    if !set.is_empty() || !alter.unset.is_empty() {
+        let altered = client.alter_topic(name, &set, &alter.unset).await;
+        has_altered_configs = names::note(client, altered, name, &mut rejections).await?;
     }
     if let Some(count) = alter.partitions.filter(|_| rejections.is_empty()) {
         let added = client.add_partitions(name, count).await;
@@ -230,6 +283,11 @@ async fn alter(args: &TopicArgs, client: &Client, alter: &AlterTopicArgs) -> any
     }
     if rejections.is_empty() {
         print_done(args, "altered", std::iter::once(name.as_str()));
+    } else if has_altered_configs {
+        output::note(&format!("only the configs of {name} were altered"));
+    }
+    if has_altered_configs {
+        config_changes::print(&set, args.cluster.json);
     }
     Ok(rejections.exit_code())
 }

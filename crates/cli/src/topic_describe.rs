@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use chronik_base::NodeId;
-use chronik_client::{Client, ClientError, To};
+use chronik_client::{Client, ClientError, ConfigOwner, To};
 use chronik_placement::{Ongoing, listed};
 use chronik_protocol::Str;
 use chronik_protocol::messages::describe_configs::DescribeConfigsResourceResult;
@@ -14,9 +14,6 @@ use serde::Serialize;
 
 use crate::connect::{ConnectArgs, RejectionCounter, error_name};
 use crate::{names, output};
-
-/// The DescribeConfigs source of a topic-level override.
-const SET_FOR_THE_TOPIC: i8 = 1;
 
 #[derive(Serialize)]
 struct TopicDetails {
@@ -155,13 +152,13 @@ pub async fn largest_batch(client: &Client, name: &str) -> Option<(usize, &'stat
 }
 
 /// Returns a topic's config overrides.
-async fn configs_of(client: &Client, name: &str) -> anyhow::Result<Vec<ConfigOverride>> {
+pub async fn configs_of(client: &Client, name: &str) -> anyhow::Result<Vec<ConfigOverride>> {
     let configs = match client.topic_configs(name, None).await {
         // A principal may be allowed to describe a topic but not its configs.
         Err(ClientError::Refused { .. }) => Vec::new(),
         configs => configs?,
     };
-    let set = configs.iter().filter(|config| config.config_source == SET_FOR_THE_TOPIC).map(|config| {
+    let set = configs.iter().filter(|config| ConfigOwner::Topic(name).overrides(config)).map(|config| {
         ConfigOverride {
             name: config.name.to_string(),
             value: config.value.as_ref().map(ToString::to_string),

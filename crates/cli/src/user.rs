@@ -69,7 +69,7 @@ pub fn run(args: &UserArgs) -> ExitCode {
 }
 
 /// Prompts for a new password. On a terminal it is entered twice, without echo.
-fn prompt_password(name: &str) -> anyhow::Result<Secret> {
+pub fn prompt_password(name: &str) -> anyhow::Result<Secret> {
     if !std::io::stdin().is_terminal() {
         let mut line = String::new();
         std::io::stdin().read_line(&mut line).context("failed to read the password")?;

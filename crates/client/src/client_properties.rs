@@ -80,7 +80,8 @@ impl ClientProperties {
         Ok(Self::from_pairs(pairs))
     }
 
-    fn from_pairs(pairs: impl IntoIterator<Item = (String, String)>) -> Self {
+    /// Creates properties from names and values.
+    pub fn from_pairs(pairs: impl IntoIterator<Item = (String, String)>) -> Self {
         let property = |(name, value)| (name, Property { value, is_used: Cell::new(false) });
         Self(pairs.into_iter().map(property).collect())
     }
@@ -94,6 +95,11 @@ impl ClientProperties {
         let property = self.0.get(name)?;
         property.is_used.set(true);
         Some(&property.value)
+    }
+
+    /// Returns all names and values, including secrets, without marking them as used.
+    pub fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.iter().map(|(name, property)| (name.as_str(), property.value.as_str()))
     }
 
     /// Returns the names of the unread properties, in alphabetical order.

@@ -16,7 +16,10 @@ const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 const GROUP: i8 = 32;
 
-/// The DescribeConfigs source of a group's override.
+/// The DescribeConfigs sources of dynamic values.
+const SET_FOR_THE_TOPIC: i8 = 1;
+const SET_FOR_THE_BROKER: i8 = 2;
+const SET_FOR_ALL_BROKERS: i8 = 3;
 const SET_FOR_THE_GROUP: i8 = 8;
 
 /// The operations of IncrementalAlterConfigs.
@@ -37,6 +40,17 @@ pub enum ConfigOwner<'a> {
 }
 
 impl ConfigOwner<'_> {
+    /// Returns whether a config's value is set for this resource, rather than inherited.
+    pub fn overrides(self, config: &DescribeConfigsResourceResult) -> bool {
+        let source = match self {
+            Self::Topic(_) => SET_FOR_THE_TOPIC,
+            Self::Broker(_) => SET_FOR_THE_BROKER,
+            Self::AllBrokers => SET_FOR_ALL_BROKERS,
+            Self::Group(_) => SET_FOR_THE_GROUP,
+        };
+        config.config_source == source
+    }
+
     fn resource(self) -> (i8, Str) {
         match self {
             Self::Topic(name) => (TOPIC, Str::from(name)),
@@ -69,7 +83,31 @@ impl Client {
         let (resource_type, resource_name) = of.resource();
         let configuration_keys = keys.map(|keys| keys.iter().map(|key| Str::from_static(key)).collect());
         let resource = DescribeConfigsResource { resource_type, resource_name, configuration_keys };
-        let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
+        self.described_configs(of, DescribeConfigsRequest { resources: vec![resource], ..Default::default() })
+            .await
+    }
+
+    /// Describes all configs, with their documentation and the values that they override (synonyms).
+    ///
+    /// # Errors
+    /// Fails if the request fails or is rejected.
+    pub async fn documented_configs(
+        &self,
+        of: ConfigOwner<'_>,
+    ) -> Result<Vec<DescribeConfigsResourceResult>, ClientError> {
+        let (resource_type, resource_name) = of.resource();
+        let resources =
+            vec![DescribeConfigsResource { resource_type, resource_name, configuration_keys: None }];
+        let request =
+            DescribeConfigsRequest { resources, include_synonyms: true, include_documentation: true };
+        self.described_configs(of, request).await
+    }
+
+    async fn described_configs(
+        &self,
+        of: ConfigOwner<'_>,
+        request: DescribeConfigsRequest,
+    ) -> Result<Vec<DescribeConfigsResourceResult>, ClientError> {
         // Only the broker itself knows its static configuration.
         let to = if let ConfigOwner::Broker(id) = of { To::Broker(id) } else { To::Any };
         let response = self.send(to, &request).await?;

@@ -177,6 +177,21 @@ pub async fn get_json_with_token<T: DeserializeOwned>(
     exchange(security, Some(token), address, Method::GET, path, Bytes::new(), limit).await
 }
 
+/// Like [`get_json_with_token`], for a DELETE with a body.
+///
+/// # Errors
+/// Fails if there is no valid response within `limit`.
+pub async fn delete_with_token(
+    security: &Security,
+    token: &Secret,
+    address: &str,
+    path: &str,
+    body: &Value,
+    limit: Duration,
+) -> Result<Value, HttpError> {
+    exchange(security, Some(token), address, Method::DELETE, path, body.to_string().into(), limit).await
+}
+
 /// POSTs `body` to `path` on the node at `address`, and decodes the response.
 ///
 /// # Errors
@@ -192,11 +207,11 @@ pub async fn post_json<T: DeserializeOwned>(
     exchange(security, None, address, Method::POST, path, body.into(), limit).await
 }
 
-fn unreadable(address: &str, path: &str, reason: String) -> HttpError {
+pub(crate) fn unreadable(address: &str, path: &str, reason: String) -> HttpError {
     HttpError::Unreadable { address: address.to_owned(), path: path.to_owned(), reason }
 }
 
-async fn exchange<T: DeserializeOwned>(
+pub(crate) async fn exchange<T: DeserializeOwned>(
     security: &Security,
     token: Option<&Secret>,
     address: &str,
@@ -218,7 +233,7 @@ async fn exchange<T: DeserializeOwned>(
     }
 }
 
-fn refused(address: &str, path: &str, status: StatusCode, body: &[u8]) -> HttpError {
+pub(crate) fn refused(address: &str, path: &str, status: StatusCode, body: &[u8]) -> HttpError {
     let json: Option<Value> = serde_json::from_slice(body).ok();
     let code = json.as_ref().and_then(|json| json.get("error_code")).and_then(Value::as_u64);
     // A 404 with a specific error code refers to a resource, not to the route.

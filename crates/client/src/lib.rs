@@ -14,6 +14,7 @@ mod groups;
 mod http;
 mod http_scram;
 mod json_record;
+mod log_dirs;
 mod member;
 mod offset_moves;
 mod partitioner;
@@ -42,10 +43,11 @@ pub use groups::{
     DroppedRecords, GroupDescription, GroupListing, GroupMember, GroupOffset, GroupPositions, GroupSummary,
     GroupType, QueueCounts, TopologyTopics,
 };
-pub use http::{HttpError, HttpUrl, get_json, get_json_with_token, post_json};
+pub use http::{HttpError, HttpUrl, delete_with_token, get_json, get_json_with_token, post_json};
 pub use http_scram::ScramParameters;
 pub use json_record::{JsonRecord, json_headers};
-pub use member::Consumer;
+pub use log_dirs::{LogDirDescription, LogDirReplica};
+pub use member::{Consumer, GroupMembership};
 pub use offset_moves::{MoveTo, OffsetMove};
 pub use partitioner::partition_for_key;
 pub use produce::ProduceAck;
@@ -54,7 +56,10 @@ pub use read::{
     TopicReader,
 };
 pub use redrive::{DEAD_LETTER_TOPIC, DeadLetter, LetterRange, RedriveStep};
-pub use registry::{ReferredSchema, RegisteredSchema, SchemaReference, SchemaRegistry};
+pub use registry::{
+    CompatibilityVerdict, ReferredSchema, RegisteredSchema, RegistryApi, RegistrySetting, SchemaDefinition,
+    SchemaReference, SchemaRegistry, SubjectSchema,
+};
 pub use security::{Login, Security, SecuritySettings};
 pub use share::{AcknowledgeType, Acknowledgement, AcquiredPartition, ShareReader};
 pub use topics::{NewTopic, Outcomes};

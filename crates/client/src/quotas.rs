@@ -44,20 +44,39 @@ impl Client {
         key: QuotaKey,
         limit: Option<f64>,
     ) -> Result<(), ClientError> {
+        self.alter_quotas(entity, &[(key, limit)], false).await
+    }
+
+    /// Sets and removes (`None`) quotas of one entity, all or none of them, or only validates the change.
+    ///
+    /// # Errors
+    /// Fails if the change is rejected.
+    pub async fn alter_quotas(
+        &self,
+        entity: &QuotaEntity,
+        changes: &[(QuotaKey, Option<f64>)],
+        validate_only: bool,
+    ) -> Result<(), ClientError> {
         let part = |(kind, name): (&EntityKind, &Option<String>)| wire::QuotaEntity {
             entity_type: Str::from_static(kind.name()),
             entity_name: name.as_ref().map(Str::from),
         };
-        let change = QuotaChange {
+        let change = |(key, limit): &(QuotaKey, Option<f64>)| QuotaChange {
             key: Str::from_static(key.name()),
             value: limit.unwrap_or_default(),
             remove: limit.is_none(),
         };
-        let entry = QuotaChanges { entity: entity.iter().map(part).collect(), ops: vec![change] };
-        let request = AlterClientQuotasRequest { entries: vec![entry], validate_only: false };
+        let entry = QuotaChanges {
+            entity: entity.iter().map(part).collect(),
+            ops: changes.iter().map(change).collect(),
+        };
+        let request = AlterClientQuotasRequest { entries: vec![entry], validate_only };
         let response = self.send(To::Controller, &request).await?;
         response.entries.iter().try_for_each(|entry| {
-            ClientError::check(entry.error_code, entry.error_message.as_deref(), || format!("quota {key}"))
+            ClientError::check(entry.error_code, entry.error_message.as_deref(), || {
+                let keys: Vec<&str> = changes.iter().map(|(key, _)| key.name()).collect();
+                format!("quota {}", keys.join(", "))
+            })
         })
     }
 }

@@ -1,16 +1,27 @@
 //! A client for schema registries with Confluent's API: the cluster's built-in registry or an external one.
 
+mod settings;
+mod subjects;
+mod within;
+
 use std::collections::HashSet;
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use chronik_base::SchemaName;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use reqwest::Method;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::{HttpError, HttpUrl, Login, Security, SecuritySettings, get_json, post_json};
+pub use self::settings::RegistrySetting;
+pub use self::subjects::{CompatibilityVerdict, SchemaDefinition, SubjectSchema};
+pub use self::within::RegistryApi;
+use crate::http::exchange;
+use crate::{HttpError, HttpUrl, Login, Security, SecuritySettings};
 
 /// The maximum number of transitive references of a schema.
 const REFERENCES_MAX: usize = 1_000;
@@ -40,7 +51,7 @@ pub struct ReferredSchema {
 }
 
 /// A reference from a new schema.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct SchemaReference {
     /// The reference name: a file in Protobuf, a type name in Avro, a URL in JSON Schema.
     pub name: String,
@@ -55,6 +66,8 @@ pub struct SchemaReference {
 pub struct SchemaRegistry {
     endpoints: Vec<RegistryServer>,
     limit: Duration,
+    /// The in-process transport, for a client inside a node.
+    within: Option<Arc<dyn RegistryApi>>,
 }
 
 /// One of the registry's servers.
@@ -93,7 +106,7 @@ impl SchemaRegistry {
     /// node.
     pub fn of_cluster(servers: Vec<String>, security: &Security, limit: Duration) -> Self {
         let server = |address| RegistryServer { address, base: String::new(), security: security.clone() };
-        Self { endpoints: servers.into_iter().map(server).collect(), limit }
+        Self { endpoints: servers.into_iter().map(server).collect(), limit, within: None }
     }
 
     /// Creates a client for an external registry. `https` uses the TLS configuration of `settings`, and `login`
@@ -113,7 +126,7 @@ impl SchemaRegistry {
             let base = url.path.trim_end_matches('/').to_owned();
             Ok(RegistryServer { address: url.address.clone(), base, security })
         };
-        Ok(Self { endpoints: urls.iter().map(server).collect::<Result<_, _>>()?, limit })
+        Ok(Self { endpoints: urls.iter().map(server).collect::<Result<_, _>>()?, limit, within: None })
     }
 
     /// Fetches a schema by id, preferring its registration under `subject`. Returns `None` if it does not exist.
@@ -178,14 +191,7 @@ impl SchemaRegistry {
         text: &str,
         references: &[SchemaReference],
     ) -> Result<RegisteredSchema, HttpError> {
-        let mut found = Vec::new();
-        for SchemaReference { name, subject, version } in references {
-            let version = match version {
-                Some(version) => *version,
-                None => self.latest_version(subject).await?,
-            };
-            found.push(ReferenceJson { name: name.clone(), subject: subject.clone(), version });
-        }
+        let found = self.with_versions(references).await?;
         let path = format!("/subjects/{}/versions", encoded(subject));
         let body = json!({"schemaType": kind, "schema": text, "references": found});
         let GivenId { id } = self.send_request(&path, Some(&body)).await?;
@@ -197,6 +203,19 @@ impl SchemaRegistry {
             references: Some(found),
         };
         self.with_references(id, registered).await
+    }
+
+    /// Gives each reference without a version the latest one of its subject.
+    async fn with_versions(&self, references: &[SchemaReference]) -> Result<Vec<ReferenceJson>, HttpError> {
+        let mut found = Vec::new();
+        for SchemaReference { name, subject, version } in references {
+            let version = match version {
+                Some(version) => *version,
+                None => self.latest_version(subject).await?,
+            };
+            found.push(ReferenceJson { name: name.clone(), subject: subject.clone(), version });
+        }
+        Ok(found)
     }
 
     async fn latest_version(&self, subject: &str) -> Result<i32, HttpError> {
@@ -240,19 +259,31 @@ impl SchemaRegistry {
         Ok(RegisteredSchema { id, kind, text: found.schema, references })
     }
 
-    /// Sends a request to the first server that responds.
+    /// Sends a POST if there is a body, otherwise a GET.
     async fn send_request<T: DeserializeOwned>(
         &self,
         path: &str,
         body: Option<&Value>,
     ) -> Result<T, HttpError> {
+        self.send(if body.is_some() { Method::POST } else { Method::GET }, path, body).await
+    }
+
+    /// Sends a request to the first server that responds.
+    async fn send<T: DeserializeOwned>(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<T, HttpError> {
+        let body = Bytes::from(body.map(Value::to_string).unwrap_or_default());
+        if let Some(api) = &self.within {
+            return within::send(&**api, method, path, body).await;
+        }
         let mut problem = None;
         for RegistryServer { address, base, security } in &self.endpoints {
             let path = format!("{base}{path}");
-            let response = match body {
-                Some(body) => post_json(security, address, &path, body, self.limit).await,
-                None => get_json(security, address, &path, self.limit).await,
-            };
+            let response =
+                exchange(security, None, address, method.clone(), &path, body.clone(), self.limit).await;
             match response {
                 Err(HttpError::Refused { status, .. }) if status < 500 => return response,
                 Err(error) => problem = problem.or(Some(error)),

@@ -46,7 +46,8 @@ fn parse_at(text: &str, now: i64) -> Result<i64, String> {
         None => span(text),
     };
     match ago {
-        Some(ago) => Ok(now.saturating_sub(i64::try_from(ago.as_millis()).unwrap_or(i64::MAX))),
+        // Negative timestamps have special meanings in Kafka's protocol.
+        Some(ago) => Ok(now.saturating_sub(i64::try_from(ago.as_millis()).unwrap_or(i64::MAX)).max(0)),
         None => date_time(text).ok_or_else(|| EXPECTED.to_owned()),
     }
 }
@@ -124,6 +125,7 @@ mod tests {
             ("now-15m", 4_100_000),
             ("15m", 4_100_000),
             ("1 hour", 1_400_000),
+            ("100y", 0),
         ] {
             assert_eq!(parse_at(text, 5_000_000), Ok(time), "{text}");
         }

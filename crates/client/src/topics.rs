@@ -108,15 +108,25 @@ impl Client {
     /// # Errors
     /// Fails if the cluster is unreachable or the topic does not exist.
     pub async fn empty_topic(&self, name: &str) -> Result<Vec<ClientError>, ClientError> {
+        let ends = self.topic(name, false).await?.partitions.into_keys().map(|index| (index, END)).collect();
+        Ok(self.delete_records(name, &ends).await?.into_values().collect())
+    }
+
+    /// Deletes the records before an offset, in each of these partitions. Returns the errors of rejected partitions.
+    ///
+    /// # Errors
+    /// Fails if a partition does not exist or a leader is unreachable. Other leaders may have deleted their records.
+    pub async fn delete_records(
+        &self,
+        name: &str,
+        offsets: &BTreeMap<i32, i64>,
+    ) -> Result<BTreeMap<i32, ClientError>, ClientError> {
         let mut by_leader: BTreeMap<NodeId, Vec<DeleteRecordsPartition>> = BTreeMap::new();
-        for &partition_index in self.topic(name, false).await?.partitions.keys() {
+        for (&partition_index, &offset) in offsets {
             let leader = self.leader(name, partition_index).await?;
-            by_leader
-                .entry(leader)
-                .or_default()
-                .push(DeleteRecordsPartition { partition_index, offset: END });
+            by_leader.entry(leader).or_default().push(DeleteRecordsPartition { partition_index, offset });
         }
-        let mut rejections = Vec::new();
+        let mut rejections = BTreeMap::new();
         for (leader, partitions) in by_leader {
             let topics = vec![DeleteRecordsTopic { name: Str::from(name), partitions }];
             let request = DeleteRecordsRequest { topics, timeout_ms: self.timeout_ms() };
@@ -134,7 +144,9 @@ impl Client {
                         .then_some("its cleanup.policy is compact only, or it is a read replica's mirror")
                 };
                 let what = || format!("{name}-{}", partition.partition_index);
-                rejections.extend(ClientError::check(code, why, what).err());
+                if let Err(error) = ClientError::check(code, why, what) {
+                    rejections.insert(partition.partition_index, error);
+                }
             }
         }
         Ok(rejections)

@@ -219,6 +219,9 @@ pub const CONFIG_FILE_VARIABLE: &str = "CHRONIK_CONFIG";
 /// environment in which a node is started.
 pub const COMMAND_CONFIG_VARIABLE: &str = "CHRONIK_COMMAND_CONFIG";
 
+/// The environment variable that selects a profile of the CLI.
+pub const PROFILE_VARIABLE: &str = "CHRONIK_PROFILE";
+
 impl ValueType {
     /// Shorthand for a [`ValueType::Int`] from `min` up.
     pub const fn int_from(min: i64) -> ValueType {

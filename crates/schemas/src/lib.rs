@@ -9,6 +9,7 @@ mod json_text;
 mod json_value;
 mod parsed;
 mod protobuf;
+mod reason;
 
 pub use avro::AvroSchema;
 pub use frame::frame;
@@ -18,3 +19,4 @@ pub use parsed::{
     ComparisonLimit, InvalidSchema, JsonForm, ParsedSchema, ReferencedSchema, SchemaMismatch, SchemaType,
 };
 pub use protobuf::ProtobufSchema;
+pub use reason::readable_reason;

@@ -40,8 +40,8 @@ pub async fn run(connect: &ConnectArgs, args: &BalanceArgs) -> anyhow::Result<Ex
         anyhow::ensure!(
             others.is_empty(),
             "{MODE} is {mode} for all brokers, but these brokers have an override, which applies when \
-             they are the metadata leader: {}. Delete it with `kafka-configs.sh --alter --entity-type \
-             brokers --entity-name ID --delete-config {MODE}`",
+             they are the metadata leader: {}. Delete it with `chronik cluster alter --node ID --unset \
+             {MODE}`",
             listed(&others)
         );
     }

@@ -1,14 +1,20 @@
 //! `chronik cluster`: shows the cluster's state and manages its nodes.
 
 mod balance;
+mod brokers;
+mod configs;
 mod cordon;
 mod drain;
+mod kubernetes;
 mod lag;
+mod log_dirs;
+mod move_replicas;
 mod offline;
 mod pod_config;
 mod promote;
 mod rebalance;
 mod render;
+mod replace_pods;
 mod restore;
 mod safe_to_stop;
 mod scale;
@@ -20,6 +26,8 @@ mod view;
 mod voters;
 
 pub use lag::of_moves as lag_of_moves;
+pub use log_dirs::describe as describe_log_dirs;
+pub use voters::quorum as describe_quorum;
 
 use std::process::ExitCode;
 
@@ -32,6 +40,10 @@ use crate::connect::{self, ConnectArgs};
 const EXAMPLES: &str = "Examples:
   chronik cluster status                      show cluster health, problems and remedies
   chronik cluster status --wait 5m            wait until the cluster is healthy
+  chronik cluster configs --changed           show the brokers' configs that are not at their default
+  chronik cluster alter --set log.retention.ms=30d
+  chronik cluster log-dirs                    show the brokers' disks and their free space
+  chronik cluster move-replicas --node 1 --from /disk1 --to /disk2
   chronik cluster safe-to-stop 2              exit with 0 if the cluster stays available without node 2
   chronik cluster maintenance enable 2        keep leadership off node 2
   chronik cluster upgrade status              show the versions, and whether the upgrade is finalized
@@ -63,6 +75,16 @@ pub struct ClusterArgs {
 enum ClusterCommand {
     /// Show cluster health, with problems and their remedies
     Status(status::StatusArgs),
+    /// List the live brokers with their advertised addresses
+    Brokers,
+    /// Show the effective configs of the running brokers, and their sources
+    Configs(configs::BrokerConfigsArgs),
+    /// Set and unset broker configs without a restart, for the cluster or one node
+    Alter(configs::AlterBrokersArgs),
+    /// Show the brokers' log directories, or the replicas in them
+    LogDirs(log_dirs::LogDirsArgs),
+    /// Move replicas to another log directory of their node
+    MoveReplicas(move_replicas::MoveReplicasArgs),
     /// Exit with 0 only if every partition and the metadata quorum stay available without a node
     SafeToStop(safe_to_stop::SafeToStopArgs),
     /// Show the replication lag of followers
@@ -107,6 +129,8 @@ enum ClusterCommand {
     Scale(scale::ScaleArgs),
     /// Write a Kubernetes pod's configuration file, with its zone as the rack. The Helm chart runs this
     PodConfig(pod_config::PodConfigArgs),
+    /// Delete the outdated Kubernetes pods whose node does not run, so that an update proceeds. The Helm chart runs this
+    ReplacePods(replace_pods::ReplacePodsArgs),
     /// Show the background balancer's plan and its reasons, or enable or disable it
     Balance(balance::BalanceArgs),
     /// Fail over to the specified node after permanently losing the voters
@@ -127,6 +151,11 @@ pub fn run(args: &ClusterArgs) -> ExitCode {
     connect::run(async {
         match &args.action {
             ClusterCommand::Status(args) => status::run(connect, args).await,
+            ClusterCommand::Brokers => brokers::run(connect).await,
+            ClusterCommand::Configs(args) => configs::list(connect, args).await,
+            ClusterCommand::Alter(args) => configs::alter(connect, args).await,
+            ClusterCommand::LogDirs(args) => log_dirs::run(connect, args).await,
+            ClusterCommand::MoveReplicas(args) => move_replicas::run(connect, args).await,
             ClusterCommand::SafeToStop(args) => safe_to_stop::run(connect, args).await,
             ClusterCommand::Lag(args) => lag::run(connect, args).await,
             ClusterCommand::Upgrade(command) => upgrade::run(connect, command).await,
@@ -139,6 +168,7 @@ pub fn run(args: &ClusterArgs) -> ExitCode {
             ClusterCommand::Rebalance(args) => rebalance::run(connect, args).await,
             ClusterCommand::Scale(args) => scale::run(connect, args).await,
             ClusterCommand::PodConfig(args) => pod_config::run(connect, args).await,
+            ClusterCommand::ReplacePods(args) => replace_pods::run(connect, args).await,
             ClusterCommand::Balance(args) => balance::run(connect, args).await,
             ClusterCommand::Promote(args) => promote::run(connect, args).await,
             ClusterCommand::Recover(args) => offline::recover(args, connect.json),

@@ -1,6 +1,10 @@
-//! Schema-encoded keys and values: registry access, encoding and decoding.
+//! Schemas: registry access, `chronik schema`, and encoding and decoding of keys and values.
 
+mod command;
 mod read;
+mod register;
+mod settings;
+mod subjects;
 mod write;
 
 use std::future::Future;
@@ -10,8 +14,9 @@ use chronik_client::{HttpError, HttpUrl, RegisteredSchema, SchemaRegistry};
 use chronik_schemas::{ParsedSchema, ReferencedSchema, SchemaType};
 
 use crate::connect::ConnectArgs;
+pub use command::{SchemaCommandArgs, run};
 pub use read::{DecodedPart, SchemaReader, record_part};
-pub use write::SchemaArgs;
+pub use write::{SchemaArgs, SchemaWriter};
 
 /// Parses a schema registry URL.
 ///
@@ -31,18 +36,23 @@ pub fn registry_url(text: &str) -> Result<HttpUrl, String> {
     Ok(url)
 }
 
-/// Returns a client for the registry at these URLs, otherwise at `schema.registry.url` in the client properties,
-/// otherwise for the cluster's built-in registry.
-fn registry(cluster: &ConnectArgs, urls: &[HttpUrl]) -> anyhow::Result<SchemaRegistry> {
-    let (settings, servers, limit) = (cluster.settings()?, cluster.servers()?, cluster.timeout());
-    let urls = match &settings.registry_url {
+/// Returns these URLs, otherwise `schema.registry.url` of the client properties. None mean the built-in registry.
+fn registry_urls(cluster: &ConnectArgs, urls: &[HttpUrl]) -> anyhow::Result<Vec<HttpUrl>> {
+    match &cluster.settings()?.registry_url {
         Some(list) if urls.is_empty() => {
             let urls: Result<Vec<HttpUrl>, String> =
                 list.split(',').map(|url| registry_url(url.trim())).collect();
-            urls.map_err(|problem| anyhow!("schema.registry.url in --command-config: {problem}"))?
+            urls.map_err(|problem| anyhow!("schema.registry.url in the client properties: {problem}"))
         }
-        _ => urls.to_vec(),
-    };
+        _ => Ok(urls.to_vec()),
+    }
+}
+
+/// Returns a client for the registry at these URLs, otherwise at `schema.registry.url` in the client properties,
+/// otherwise for the cluster's built-in registry.
+pub fn registry(cluster: &ConnectArgs, urls: &[HttpUrl]) -> anyhow::Result<SchemaRegistry> {
+    let (settings, servers, limit) = (cluster.settings()?, cluster.servers()?, cluster.timeout());
+    let urls = registry_urls(cluster, urls)?;
     if urls.is_empty() {
         return Ok(SchemaRegistry::of_cluster(servers, &cluster.security()?, limit));
     }
@@ -50,12 +60,18 @@ fn registry(cluster: &ConnectArgs, urls: &[HttpUrl]) -> anyhow::Result<SchemaReg
     // The cluster's credentials are sent only to its own bootstrap servers.
     let is_own =
         |url: &HttpUrl| servers.contains(&url.address) && url.is_tls == settings.security.tls.is_some();
-    let login = login.as_ref().or(settings.security.login.as_ref().filter(|_| urls.iter().all(is_own)));
+    let of_cluster = settings.security.login.as_ref().filter(|_| urls.iter().all(is_own));
+    // A profile's registry credentials are sent only to its own registry.
+    let may_send = settings.profile.is_none() || {
+        let own = registry_urls(cluster, &[])?;
+        urls.iter().all(|url| own.contains(url))
+    };
+    let login = login.as_ref().filter(|_| may_send).or(of_cluster);
     Ok(SchemaRegistry::elsewhere(&urls, &settings.security, login, limit)?)
 }
 
 /// Adds a remedy to the error of a failed registry request.
-fn registry_error(error: HttpError) -> anyhow::Error {
+pub fn registry_error(error: HttpError) -> anyhow::Error {
     let hint = match error {
         HttpError::NotHttp { .. } | HttpError::NotFound { .. } => {
             "; specify the schema registry with --schema-registry"

@@ -1,6 +1,5 @@
 //! Encodes keys and values with schemas.
 
-use std::borrow::Cow;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow, bail};
@@ -56,7 +55,7 @@ pub struct SchemaArgs {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum SchemaTypeArg {
+pub enum SchemaTypeArg {
     Avro,
     Json,
     Protobuf,
@@ -130,7 +129,7 @@ impl SchemaSelection<'_> {
         let part = self.part.name();
         let of_topic = format!("{topic}-{part}");
         let found = if let Some(path) = self.file {
-            let kind = self.kind(path)?.name();
+            let kind = file_type(path, self.kind, &format!("--{part}-schema-type"))?.name();
             let text = std::fs::read(path).map_err(anyhow::Error::from);
             let text = text
                 .and_then(|bytes| Ok(text::text(bytes)?))
@@ -156,48 +155,44 @@ impl SchemaSelection<'_> {
         };
         Ok(Some(PartWriter { part: self.part, schema_id: found.id, schema: parse(&found)? }))
     }
+}
 
-    fn kind(&self, path: &Path) -> anyhow::Result<SchemaType> {
-        let extension = path.extension().unwrap_or_default().to_string_lossy().to_lowercase();
-        match (self.kind, extension.as_str()) {
-            (Some(SchemaTypeArg::Avro), _) | (None, "avsc") => Ok(SchemaType::Avro),
-            (Some(SchemaTypeArg::Json), _) | (None, "json") => Ok(SchemaType::Json),
-            (Some(SchemaTypeArg::Protobuf), _) | (None, "proto") => Ok(SchemaType::Protobuf),
-            _ => bail!(
-                "cannot infer the schema type from the name of {}: add --{}-schema-type avro, json or \
-                 protobuf",
-                path.display(),
-                self.part.name()
-            ),
-        }
+/// Returns the type of a schema file: the one given with `flag`, otherwise that of its extension.
+pub fn file_type(path: &Path, given: Option<SchemaTypeArg>, flag: &str) -> anyhow::Result<SchemaType> {
+    let extension = path.extension().unwrap_or_default().to_string_lossy().to_lowercase();
+    match (given, extension.as_str()) {
+        (Some(SchemaTypeArg::Avro), _) | (None, "avsc") => Ok(SchemaType::Avro),
+        (Some(SchemaTypeArg::Json), _) | (None, "json") => Ok(SchemaType::Json),
+        (Some(SchemaTypeArg::Protobuf), _) | (None, "proto") => Ok(SchemaType::Protobuf),
+        _ => bail!(
+            "cannot infer the schema type from the name of {}: add {flag} avro, json or protobuf",
+            path.display()
+        ),
     }
 }
 
-/// The key and the value of a record.
-type KeyAndValue<'a> = (Option<Cow<'a, [u8]>>, Cow<'a, [u8]>);
-
 impl SchemaWriter {
-    /// Whether values are read as JSON.
-    pub fn has_value_schema(&self) -> bool {
-        self.value.is_some()
+    /// Whether this part is read as JSON and encoded.
+    pub fn has_schema(&self, part: RecordPart) -> bool {
+        self.of(part).is_some()
     }
 
-    /// Encodes a record whose key and value are JSON where they have a schema. A tombstone's value is not encoded.
+    /// Encodes a key or value from JSON, if it has a schema. Null stays null.
     ///
     /// # Errors
     /// What is invalid, and where.
-    pub fn write<'a>(
-        &self,
-        key: Option<&'a [u8]>,
-        value: &'a [u8],
-        is_tombstone: bool,
-    ) -> anyhow::Result<KeyAndValue<'a>> {
-        let write = |writer: Option<&PartWriter>, bytes: &'a [u8]| match writer {
-            Some(writer) => writer.write(bytes).map(Cow::Owned),
-            None => Ok(Cow::Borrowed(bytes)),
-        };
-        let key = key.map(|key| write(self.key.as_ref(), key)).transpose()?;
-        Ok((key, write(self.value.as_ref().filter(|_| !is_tombstone), value)?))
+    pub fn write(&self, part: RecordPart, bytes: Option<Vec<u8>>) -> anyhow::Result<Option<Vec<u8>>> {
+        match (self.of(part), bytes) {
+            (Some(writer), Some(json)) => writer.write(&json).map(Some),
+            (_, bytes) => Ok(bytes),
+        }
+    }
+
+    fn of(&self, part: RecordPart) -> Option<&PartWriter> {
+        match part {
+            RecordPart::Key => self.key.as_ref(),
+            RecordPart::Value => self.value.as_ref(),
+        }
     }
 }
 
@@ -217,7 +212,7 @@ impl PartWriter {
 }
 
 /// Parses `NAME[=SUBJECT][:VERSION]`.
-fn reference(text: &str) -> Result<SchemaReference, String> {
+pub fn reference(text: &str) -> Result<SchemaReference, String> {
     let version =
         text.rsplit_once(':').and_then(|(rest, version)| Some((rest, version.parse::<i32>().ok()?)));
     let (rest, version) = version.map_or((text, None), |(rest, version)| (rest, Some(version)));

@@ -83,7 +83,7 @@ fn parse(text: &str) -> anyhow::Result<Vec<TargetAssignment>> {
         if let Some(directory) = log_dirs.iter().find(|directory| *directory != ANY_DIRECTORY) {
             bail!(
                 "{topic}-{partition} specifies the log directory {directory:?}, which is unsupported: \
-                 remove log_dirs, or use kafka-reassign-partitions.sh"
+                 remove log_dirs, and use `chronik cluster move-replicas` afterwards"
             );
         }
         ensure!(seen.insert((topic, *partition)), "{topic}-{partition} is listed twice");

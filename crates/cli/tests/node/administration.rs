@@ -18,7 +18,7 @@ fn json(node: &Node, args: &[&str]) -> Value {
 fn topics_are_created_altered_and_deleted() {
     let node = Node::start(&["--ephemeral"]);
     let create = ["topic", "create", "orders", "--partitions", "2", "--config", "retention.ms=1000"];
-    assert_eq!(stdout(&node.admin(&create)), "created orders\n");
+    assert_eq!(stdout(&node.admin(&create)), "created orders\n  retention.ms = 1000 (1 second)\n");
     let again = node.admin(&create);
     assert_eq!(again.status.code(), Some(1));
     assert!(stderr(&again).contains("TOPIC_ALREADY_EXISTS"), "{}", stderr(&again));

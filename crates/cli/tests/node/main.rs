@@ -2,8 +2,10 @@
 
 #![allow(clippy::unwrap_used, reason = "the helpers are tests too")]
 
+mod admin_commands;
 mod administration;
 mod advice;
+mod apply;
 mod audit;
 mod availability;
 mod balancer;
@@ -12,6 +14,7 @@ mod cluster_secret;
 mod command_config;
 mod common;
 mod console;
+mod consume_group;
 mod damage;
 mod disk_faults;
 mod encryption;
@@ -22,13 +25,16 @@ mod hung_disks;
 mod identity;
 mod isolation;
 mod joining;
+mod kafka_tools;
 mod kraft_properties;
 mod listeners;
 mod log_dirs;
 mod memory_limit;
 mod offline_log;
 mod overload;
+mod profiles;
 mod proxy_protocol;
+mod record_formats;
 mod recovery;
 mod rest;
 mod rest_proxy;
@@ -39,6 +45,7 @@ mod rolling;
 mod runbook;
 mod scaling;
 mod schema_checks;
+mod schema_commands;
 mod schema_values;
 mod schemas;
 mod security;

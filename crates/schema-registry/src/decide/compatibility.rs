@@ -1,5 +1,7 @@
 //! Checks a schema's compatibility with earlier versions.
 
+use chronik_schemas::readable_reason;
+
 use super::candidate::{CandidateSchema, SchemaRequest};
 use crate::error::RegistryError;
 use crate::parser::{CachingParser, ParseStrictness};
@@ -37,21 +39,7 @@ impl Incompatibility {
             self.version,
             self.level.name()
         );
-        [first].into_iter().chain(self.reasons.iter().map(|reason| to_readable(reason))).collect()
-    }
-}
-
-fn to_readable(reason: &str) -> String {
-    // The description contains quotes, and only this field follows it.
-    const DETAIL: &str = "', additionalInfo:'";
-    let Some((_, description)) = reason.split_once("description:") else { return reason.to_owned() };
-    let description = description.trim_start_matches(['\'', '"']);
-    let description =
-        description.strip_suffix("'}").or_else(|| description.strip_suffix("\"}")).unwrap_or(description);
-    match description.split_once(DETAIL) {
-        Some((description, detail)) if description.contains(detail) => description.to_owned(),
-        Some((description, detail)) => format!("{description} ({detail})"),
-        None => description.to_owned(),
+        [first].into_iter().chain(self.reasons.iter().map(|reason| readable_reason(reason))).collect()
     }
 }
 
@@ -133,27 +121,4 @@ pub(super) fn incompatibility(
         }
     }
     Ok(None)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::to_readable;
-
-    #[test]
-    fn reasons_are_made_human_readable() {
-        for (reason, words) in [
-            (
-                "Incompatible because of different schema type",
-                "Incompatible because of different schema type",
-            ),
-            (
-                "{errorType:'A', description:'The field 'b' is new', additionalInfo:'b'}",
-                "The field 'b' is new",
-            ),
-            ("{errorType:'A', description:'At '/a'', additionalInfo:'expected: S'}", "At '/a' (expected: S)"),
-            (r#"{errorType:"A", description:"What is at '#/a'"}"#, "What is at '#/a'"),
-        ] {
-            assert_eq!(to_readable(reason), words);
-        }
-    }
 }

@@ -1,0 +1,179 @@
+//! Administration of subjects and their versions.
+
+use reqwest::Method;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::{FetchedSchema, GivenId, ReferenceJson, SchemaReference, SchemaRegistry, encoded, known};
+use crate::HttpError;
+
+/// A schema as it is registered: its references are not resolved.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct SchemaDefinition {
+    /// `AVRO`, `JSON` or `PROTOBUF`.
+    #[serde(rename = "type")]
+    pub kind: String,
+    /// The schema text.
+    #[serde(rename = "schema")]
+    pub text: String,
+    /// The direct references.
+    pub references: Vec<SchemaReference>,
+}
+
+/// A version of a subject.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct SubjectSchema {
+    /// The subject.
+    pub subject: String,
+    /// The version number, from 1.
+    pub version: i32,
+    /// The schema id.
+    pub id: i32,
+    /// The schema.
+    #[serde(flatten)]
+    pub definition: SchemaDefinition,
+}
+
+/// The result of a compatibility check.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+pub struct CompatibilityVerdict {
+    /// Whether the schema is valid, and compatible at the subject's level.
+    pub is_compatible: bool,
+    /// The reasons why it is not.
+    #[serde(default)]
+    pub messages: Vec<String>,
+}
+
+impl From<FetchedSchema> for SchemaDefinition {
+    fn from(found: FetchedSchema) -> Self {
+        let reference = |ReferenceJson { name, subject, version }| SchemaReference {
+            name,
+            subject,
+            version: Some(version),
+        };
+        Self {
+            kind: found.schema_type.unwrap_or_else(|| "AVRO".to_owned()),
+            text: found.schema,
+            references: found.references.into_iter().flatten().map(reference).collect(),
+        }
+    }
+}
+
+impl SchemaRegistry {
+    /// Lists the subjects of all contexts. `with_deleted` includes soft-deleted ones.
+    ///
+    /// # Errors
+    /// Fails if the request fails.
+    pub async fn subjects(&self, with_deleted: bool) -> Result<Vec<String>, HttpError> {
+        self.send_request(&format!("/subjects?deleted={with_deleted}"), None).await
+    }
+
+    /// Lists the version numbers of a subject; none if the subject does not exist.
+    ///
+    /// # Errors
+    /// Fails if the request fails.
+    pub async fn versions(&self, subject: &str, with_deleted: bool) -> Result<Vec<i32>, HttpError> {
+        let path = format!("/subjects/{}/versions?deleted={with_deleted}", encoded(subject));
+        Ok(known(self.send_request(&path, None).await)?.unwrap_or_default())
+    }
+
+    /// Fetches a version of a subject, or its latest. Returns `None` if it does not exist.
+    ///
+    /// # Errors
+    /// Fails if the request fails.
+    pub async fn version(
+        &self,
+        subject: &str,
+        version: Option<i32>,
+        with_deleted: bool,
+    ) -> Result<Option<SubjectSchema>, HttpError> {
+        let version = version.map_or_else(|| "latest".to_owned(), |version| version.to_string());
+        let path = format!("/subjects/{}/versions/{version}?deleted={with_deleted}", encoded(subject));
+        self.find_version(subject, &path, None).await
+    }
+
+    /// Fetches the schema with an id. Returns `None` if it does not exist.
+    ///
+    /// # Errors
+    /// Fails if the request fails.
+    pub async fn definition(&self, id: i32) -> Result<Option<SchemaDefinition>, HttpError> {
+        let found = self.send_request::<FetchedSchema>(&format!("/schemas/ids/{id}"), None).await;
+        Ok(known(found)?.map(SchemaDefinition::from))
+    }
+
+    /// Returns the version of a subject that has this schema, if there is one.
+    ///
+    /// # Errors
+    /// Fails if the request fails, or the schema or a reference is invalid.
+    pub async fn lookup(
+        &self,
+        subject: &str,
+        schema: &SchemaDefinition,
+    ) -> Result<Option<SubjectSchema>, HttpError> {
+        let path = format!("/subjects/{}", encoded(subject));
+        self.find_version(subject, &path, Some(&self.body_of(schema).await?)).await
+    }
+
+    /// Registers a schema, unless the subject has it, and returns its id.
+    ///
+    /// # Errors
+    /// Fails if the request fails or is rejected.
+    pub async fn add_version(&self, subject: &str, schema: &SchemaDefinition) -> Result<i32, HttpError> {
+        let path = format!("/subjects/{}/versions", encoded(subject));
+        let GivenId { id } = self.send_request(&path, Some(&self.body_of(schema).await?)).await?;
+        Ok(id)
+    }
+
+    /// Checks a schema against one version or, by default, as a registration would. Changes nothing.
+    ///
+    /// # Errors
+    /// Fails if the request fails, or the version or a reference does not exist.
+    pub async fn check_compatibility(
+        &self,
+        subject: &str,
+        version: Option<i32>,
+        schema: &SchemaDefinition,
+    ) -> Result<CompatibilityVerdict, HttpError> {
+        let version = version.map(|version| format!("/{version}")).unwrap_or_default();
+        let path = format!("/compatibility/subjects/{}/versions{version}?verbose=true", encoded(subject));
+        self.send_request(&path, Some(&self.body_of(schema).await?)).await
+    }
+
+    /// Soft-deletes one version of a subject, or all, and returns their numbers. With `is_permanent`, removes versions
+    /// that are already soft-deleted.
+    ///
+    /// # Errors
+    /// Fails if the request fails or is rejected.
+    pub async fn delete(
+        &self,
+        subject: &str,
+        version: Option<i32>,
+        is_permanent: bool,
+    ) -> Result<Vec<i32>, HttpError> {
+        let one = version.map(|version| format!("/versions/{version}")).unwrap_or_default();
+        let path = format!("/subjects/{}{one}?permanent={is_permanent}", encoded(subject));
+        match version {
+            Some(_) => Ok(vec![self.send(Method::DELETE, &path, None).await?]),
+            None => self.send(Method::DELETE, &path, None).await,
+        }
+    }
+
+    async fn find_version(
+        &self,
+        subject: &str,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<Option<SubjectSchema>, HttpError> {
+        let Some(found) = known(self.send_request::<FetchedSchema>(path, body).await)? else {
+            return Ok(None);
+        };
+        let numbers = found.id.zip(found.version);
+        let (id, version) = numbers.ok_or_else(|| self.unreadable(path, "the id or version is missing"))?;
+        Ok(Some(SubjectSchema { subject: subject.to_owned(), version, id, definition: found.into() }))
+    }
+
+    async fn body_of(&self, schema: &SchemaDefinition) -> Result<Value, HttpError> {
+        let references = self.with_versions(&schema.references).await?;
+        Ok(json!({"schemaType": schema.kind, "schema": schema.text, "references": references}))
+    }
+}
