@@ -5,6 +5,7 @@
 //! requests across all connections. The connection registry limits the number of connections, and closes idle ones.
 
 mod addresses;
+mod apply;
 mod clock;
 mod cluster_secret;
 mod connection;

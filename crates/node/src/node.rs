@@ -16,12 +16,14 @@ use chronik_log::{DataDir, FoundDirs, RecoverySummary};
 use chronik_meta::{Endpoint, NodeIdentity};
 use chronik_peer::{Hello, PeerSettings, Peers, PeersOptions, Rejection};
 use chronik_quorum::{QuorumMode, RegistrationOptions, Restart};
+use chronik_schema_registry::Registry;
 use chronik_search::Search;
 use tempfile::TempDir;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
 use crate::addresses;
+use crate::apply::{StartupApply, StartupSpec};
 use crate::clock::SystemClock;
 use crate::cluster_secret;
 use crate::join;
@@ -61,6 +63,7 @@ pub struct RunningNode {
     export: Option<Export>,
     /// The temporary data directory, which is deleted at shutdown.
     temp_dir: Option<TempDir>,
+    declared: Option<Arc<StartupSpec>>,
 }
 
 /// The state that survives an in-process restart: the node's ports, so that no other process can take them, and data
@@ -68,6 +71,7 @@ pub struct RunningNode {
 pub struct RestartState {
     listeners: Vec<OpenListener>,
     temp_dir: Option<TempDir>,
+    declared: Option<Arc<StartupSpec>>,
 }
 
 /// Starts nodes.
@@ -106,9 +110,9 @@ impl Node {
         let descriptors = enough_descriptors(&config)?;
         let shown = Certificates::from_settings(&settings, *clock)?;
         let bearer_keys = BearerKeys::from_settings(&settings, &config, *clock)?;
-        let (listeners, temp_dir) = match kept {
-            Some(kept) => (kept.listeners, kept.temp_dir),
-            None => (listeners::open_all(&settings)?, None),
+        let (declared, listeners, temp_dir) = match kept {
+            Some(kept) => (kept.declared, kept.listeners, kept.temp_dir),
+            None => (StartupSpec::load(&config)?, listeners::open_all(&settings)?, None),
         };
         let (Some(main), Some(of_nodes)) = (listeners.first(), listeners::of_nodes(&listeners)) else {
             return Err(StartError::Config("no listener is configured: set listen or listeners".to_owned()));
@@ -289,28 +293,35 @@ impl Node {
         }
         let identity = Arc::new(IdentityFile::new(node_membership.identity, path, durable));
         tasks.push(tokio::spawn(remember_cluster(broker.clone(), identity.clone())));
-        let sockets = listeners.iter().zip(&listener_contexts).flat_map(|(listener, listener_context)| {
-            listener.sockets.iter().map(|socket| (socket.clone(), listener_context.clone()))
-        });
-        let accept = sockets
-            .map(|(socket, listener_context)| tokio::spawn(listener::accept(socket, listener_context)))
-            .collect();
-        startup.hand_over(listener_contexts);
-        // Not earlier, or a probe that follows the ready line could get 503.
-        log_listeners(&config, &listeners, started_at.elapsed());
-        Ok(RunningNode {
+        let mut node = RunningNode {
             address,
             listeners,
             broker,
             search,
             shared,
-            accept,
+            accept: Vec::new(),
             tasks,
             identity,
             restart,
             export,
             temp_dir,
-        })
+            declared,
+        };
+        if let Err(error) = node.apply_declared(schemas, &node_membership.mode, &startup).await {
+            node.stop().await;
+            return Err(error);
+        }
+        let sockets =
+            node.listeners.iter().zip(&listener_contexts).flat_map(|(listener, listener_context)| {
+                listener.sockets.iter().map(|socket| (socket.clone(), listener_context.clone()))
+            });
+        node.accept = sockets
+            .map(|(socket, listener_context)| tokio::spawn(listener::accept(socket, listener_context)))
+            .collect();
+        startup.hand_over(listener_contexts);
+        // Not earlier, or a probe that follows the ready line could get 503.
+        log_listeners(&config, &node.listeners, started_at.elapsed());
+        Ok(node)
     }
 }
 
@@ -378,10 +389,32 @@ impl RunningNode {
 
     /// Shuts down like [`RunningNode::stop`], for an immediate [`Node::start_with`]. New connections wait until then.
     pub async fn stop_to_restart(mut self) -> RestartState {
-        let kept = RestartState { listeners: self.listeners.clone(), temp_dir: self.temp_dir.take() };
+        let kept = RestartState {
+            listeners: self.listeners.clone(),
+            temp_dir: self.temp_dir.take(),
+            declared: self.declared.take(),
+        };
         self.broker.leave().await;
         self.end().await;
         kept
+    }
+
+    /// Applies the resources that the settings declare: at once if the node is on its own, otherwise in the background.
+    async fn apply_declared(
+        &mut self,
+        schemas: Arc<Registry>,
+        mode: &QuorumMode,
+        startup: &StartupServer,
+    ) -> Result<(), StartError> {
+        let apply =
+            self.declared.clone().and_then(|spec| StartupApply::new(spec, &self.shared.status, schemas));
+        let Some(apply) = apply else { return Ok(()) };
+        if *mode == QuorumMode::Single && apply.needs_no_listener().await {
+            startup.set_reason("the node is applying the declared resources (apply.file)".to_owned());
+            return apply.before_serving().await;
+        }
+        self.tasks.push(tokio::spawn(apply.in_background()));
+        Ok(())
     }
 
     async fn end(self) {

@@ -23,7 +23,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("chronik-status", &["chronik-base"]),
     ("chronik-metrics", &[]),
     ("chronik-http-client", &[]),
-    ("chronik-otlp", &["chronik-base", "chronik-http-client", "chronik-metrics"]),
+    ("chronik-otlp", &["chronik-base", "chronik-http-client", "chronik-metrics", "chronik-tasks"]),
     ("chronik-identity", &["chronik-base"]),
     (
         "chronik-store",
@@ -171,6 +171,10 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ),
     ("chronik-schemas", &[]),
     (
+        "chronik-apply",
+        &["chronik-access", "chronik-base", "chronik-client", "chronik-config", "chronik-schemas"],
+    ),
+    (
         "chronik-schema-registry",
         &[
             "chronik-access",
@@ -205,6 +209,8 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "chronik-base",
             "chronik-charts",
             "chronik-client",
+            "chronik-config",
+            "chronik-coordinator",
             "chronik-http",
             "chronik-placement",
             "chronik-records",
@@ -224,6 +230,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         "chronik-node",
         &[
             "chronik-access",
+            "chronik-apply",
             "chronik-auth",
             "chronik-base",
             "chronik-protocol",
@@ -268,6 +275,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         "chronik-cli",
         &[
             "chronik-access",
+            "chronik-apply",
             "chronik-auth",
             "chronik-base",
             "chronik-config",

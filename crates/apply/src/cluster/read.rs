@@ -1,0 +1,255 @@
+//! Reads a cluster's resources. Only what a file concerns is read, so a file needs no other permissions.
+
+use std::collections::BTreeSet;
+
+use chronik_access::Acl;
+use chronik_base::{ErrorCode, NodeId};
+use chronik_client::protocol::Str;
+use chronik_client::protocol::messages::describe_configs::{
+    DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult,
+};
+use chronik_client::{
+    AclBinding, AclBindingFilter, ClientError, ConfigOwner, HttpError, RegistrySetting, To,
+};
+use chronik_config::ConfigSource;
+
+use super::TargetCluster;
+use crate::configs::ConfigValues;
+use crate::resources::{BrokerLayers, ClusterResources, ExistingSubject, ExistingTopic};
+use crate::spec::{ClusterSpec, SchemaSpec, SpecSection, is_system_topic};
+
+/// The config resource types.
+const TOPIC: i8 = 2;
+const BROKER: i8 = 4;
+const TOPICS_PER_REQUEST: usize = 200;
+
+/// Why the resources could not be read.
+#[derive(Debug, thiserror::Error)]
+pub enum ReadResourcesError {
+    /// A request to a broker failed.
+    #[error(transparent)]
+    Broker(#[from] ClientError),
+    /// A request to the schema registry failed.
+    #[error(transparent)]
+    Registry(#[from] HttpError),
+}
+
+impl TargetCluster {
+    /// Reads what is needed to plan `spec`.
+    ///
+    /// # Errors
+    /// A request fails or is denied.
+    pub async fn read(
+        &self,
+        spec: &ClusterSpec,
+        prune: &[SpecSection],
+    ) -> Result<ClusterResources, ReadResourcesError> {
+        let mut resources = ClusterResources::default();
+        let brokers = self.read_topics(&mut resources).await?;
+        match self.read_brokers(brokers, &mut resources).await {
+            Err(error)
+                if spec.configs.is_none() && error.code() == Some(ErrorCode::ClusterAuthorizationFailed) =>
+            {
+                resources.brokers.clear();
+            }
+            result => result?,
+        }
+        // A default concerns all topics.
+        let is_concerned = |name: &str| {
+            spec.configs.is_some() || spec.topics.as_ref().is_some_and(|topics| topics.contains_key(name))
+        };
+        self.read_topic_configs(&is_concerned, &mut resources).await?;
+        if spec.acls.is_some() {
+            resources.acls = self.acls().await?;
+        }
+        if spec.quotas.is_some() {
+            resources.quotas = self.client.quotas().await?.into_iter().collect();
+        }
+        let mut subjects: Vec<String> =
+            spec.schemas.iter().flatten().flat_map(SchemaSpec::subjects).collect();
+        if prune.contains(&SpecSection::Schemas) {
+            subjects.extend(self.registry.subjects(false).await?);
+        }
+        if !subjects.is_empty() || !spec.compatibility.is_empty() {
+            self.read_subjects(subjects, &mut resources).await?;
+        }
+        Ok(resources)
+    }
+
+    /// Reads all resources of some sections, for an export.
+    ///
+    /// # Errors
+    /// A request fails or is denied.
+    pub async fn read_all(&self, sections: &[SpecSection]) -> Result<ClusterResources, ReadResourcesError> {
+        let mut resources = ClusterResources::default();
+        for section in sections {
+            match section {
+                SpecSection::Topics => {
+                    self.read_topics(&mut resources).await?;
+                    self.read_topic_configs(&|name| !is_system_topic(name), &mut resources).await?;
+                }
+                SpecSection::Configs => resources.configs = self.cluster_configs().await?,
+                SpecSection::Acls => resources.acls = self.acls().await?,
+                SpecSection::Quotas => resources.quotas = self.client.quotas().await?.into_iter().collect(),
+                SpecSection::Schemas => {
+                    self.read_subjects(self.registry.subjects(false).await?, &mut resources).await?
+                }
+            }
+        }
+        Ok(resources)
+    }
+
+    /// Reads the topics without their configs, and returns the brokers.
+    async fn read_topics(&self, resources: &mut ClusterResources) -> Result<Vec<NodeId>, ClientError> {
+        let metadata = self.client.metadata(None, false).await?;
+        for topic in &metadata.topics {
+            let name = topic.name.as_deref().unwrap_or_default();
+            ClientError::check(topic.error_code, None, || format!("topic {name}"))?;
+            // A partition has additional replicas while it is reassigned.
+            let replicas = topic.partitions.iter().map(|partition| partition.replica_nodes.len()).min();
+            let existing = ExistingTopic {
+                partitions: i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX),
+                replication_factor: i16::try_from(replicas.unwrap_or(1)).unwrap_or(i16::MAX),
+                ..ExistingTopic::default()
+            };
+            resources.topics.insert(name.to_owned(), existing);
+        }
+        Ok(metadata.brokers.iter().map(|broker| broker.node_id).collect())
+    }
+
+    async fn read_topic_configs(
+        &self,
+        is_wanted: &(dyn Fn(&str) -> bool + Sync),
+        resources: &mut ClusterResources,
+    ) -> Result<(), ClientError> {
+        let wanted: Vec<_> = resources
+            .topics
+            .keys()
+            .filter(|name| is_wanted(name))
+            .map(|name| resource(TOPIC, name))
+            .collect();
+        for chunk in wanted.chunks(TOPICS_PER_REQUEST) {
+            let request = DescribeConfigsRequest { resources: chunk.to_vec(), ..Default::default() };
+            for result in self.client.send(To::Any, &request).await?.results {
+                let name = &*result.resource_name;
+                let what = || format!("DescribeConfigs on topic {name}");
+                ClientError::check(result.error_code, result.error_message.as_deref(), what)?;
+                let Some(topic) = resources.topics.get_mut(name) else { continue };
+                topic.configs = values(&result.configs, |config| ConfigOwner::Topic(name).overrides(config));
+                if resources.brokers.is_empty() {
+                    topic.inherited =
+                        values(&result.configs, |config| !ConfigOwner::Topic(name).overrides(config));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn cluster_configs(&self) -> Result<ConfigValues, ClientError> {
+        let configs = self.client.configs(ConfigOwner::AllBrokers, None).await?;
+        Ok(values(&configs, |config| ConfigOwner::AllBrokers.overrides(config)))
+    }
+
+    async fn read_brokers(
+        &self,
+        brokers: Vec<NodeId>,
+        resources: &mut ClusterResources,
+    ) -> Result<(), ClientError> {
+        if brokers.is_empty() {
+            ClientError::check(ErrorCode::BrokerNotAvailable.code(), None, || {
+                "the cluster is not ready".to_owned()
+            })?;
+        }
+        resources.configs = self.cluster_configs().await?;
+        for id in brokers {
+            let wanted = vec![resource(BROKER, &id.to_string())];
+            let request =
+                DescribeConfigsRequest { resources: wanted, include_synonyms: true, ..Default::default() };
+            for result in self.client.send(To::Broker(id), &request).await?.results {
+                ClientError::check(result.error_code, result.error_message.as_deref(), || {
+                    format!("broker {id}")
+                })?;
+                resources.brokers.push(layers(&result.configs));
+            }
+        }
+        Ok(())
+    }
+
+    async fn acls(&self) -> Result<Option<BTreeSet<Acl>>, ClientError> {
+        let acl = |binding: AclBinding| {
+            let AclBinding { permission, principal, operation, kind, pattern, host } = binding;
+            Some(Acl { kind, pattern, principal: principal.parse().ok()?, host, operation, permission })
+        };
+        match self.client.acls(&[AclBindingFilter::default()]).await {
+            Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => Ok(None),
+            bindings => Ok(Some(bindings?.into_iter().filter_map(acl).collect())),
+        }
+    }
+
+    /// Reads these subjects, and all that they reference.
+    async fn read_subjects(
+        &self,
+        mut names: Vec<String>,
+        resources: &mut ClusterResources,
+    ) -> Result<(), HttpError> {
+        let level = self.registry.setting(RegistrySetting::Compatibility, None, true).await?;
+        resources.compatibility.extend(level.map(|level| (None, level)));
+        while let Some(name) = names.pop() {
+            if resources.subjects.contains_key(&name) {
+                continue;
+            }
+            let level = self.registry.setting(RegistrySetting::Compatibility, Some(&name), false).await?;
+            resources.compatibility.extend(level.map(|level| (Some(name.clone()), level)));
+            let subject = self.subject(&name).await?;
+            names.extend(subject.referenced_subjects(&name));
+            resources.subjects.insert(name, subject);
+        }
+        Ok(())
+    }
+
+    async fn subject(&self, name: &str) -> Result<ExistingSubject, HttpError> {
+        let mode = self.registry.setting(RegistrySetting::Mode, Some(name), true).await?;
+        let mut subject = ExistingSubject {
+            restricted_mode: mode.filter(|mode| mode != "READWRITE"),
+            ..Default::default()
+        };
+        if name.starts_with(":.") {
+            subject.context_compatibility =
+                self.registry.setting(RegistrySetting::Compatibility, Some(name), true).await?;
+        }
+        for version in self.registry.versions(name, true).await? {
+            subject.last_version = subject.last_version.max(version);
+            let found = self.registry.version(name, Some(version), false).await?;
+            subject.versions.extend(found.map(|found| (version, found.definition)));
+        }
+        Ok(subject)
+    }
+}
+
+fn resource(resource_type: i8, name: &str) -> DescribeConfigsResource {
+    DescribeConfigsResource { resource_type, resource_name: Str::from(name), configuration_keys: None }
+}
+
+fn values(
+    configs: &[DescribeConfigsResourceResult],
+    is_wanted: impl Fn(&DescribeConfigsResourceResult) -> bool,
+) -> ConfigValues {
+    let wanted = configs.iter().filter(|config| is_wanted(config));
+    wanted.filter_map(|config| Some((config.name.to_string(), config.value.as_ref()?.to_string()))).collect()
+}
+
+fn layers(configs: &[DescribeConfigsResourceResult]) -> BrokerLayers {
+    let mut layers = BrokerLayers::default();
+    for config in configs {
+        // Synonyms are in the order of precedence.
+        for synonym in config.synonyms.iter().filter(|synonym| synonym.name == config.name).rev() {
+            let layer = match synonym.source {
+                source if source == ConfigSource::DynamicDefaultBroker as i8 => continue,
+                source if source == ConfigSource::DynamicBroker as i8 => &mut layers.dynamic,
+                _ => &mut layers.fixed,
+            };
+            layer.extend(synonym.value.as_ref().map(|value| (config.name.to_string(), value.to_string())));
+        }
+    }
+    layers
+}

@@ -1,0 +1,121 @@
+//! The structure of the file, for reading and writing.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde_saphyr::{LitStr, Spanned};
+
+/// Values are read as text, so that YAML's types never round or reinterpret them.
+pub(super) type ConfigEntries = BTreeMap<String, Spanned<String>>;
+
+#[derive(Default, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct SpecDocument {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) cluster: Option<DeclaredCluster>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) topics: Option<Vec<Spanned<DeclaredTopic>>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) acls: Option<Vec<Spanned<DeclaredAcls>>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) quotas: Option<Vec<Spanned<DeclaredQuotas>>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) schemas: Option<Vec<Spanned<DeclaredSchema>>>,
+}
+
+#[derive(Default, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct DeclaredCluster {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) configs: Option<ConfigEntries>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) schema_compatibility: Option<Spanned<String>>,
+}
+
+#[derive(Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct DeclaredTopic {
+    pub(super) name: String,
+    pub(super) partitions: Option<Spanned<i32>>,
+    pub(super) replication_factor: Option<Spanned<i16>>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) configs: ConfigEntries,
+}
+
+#[derive(Default, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct DeclaredAcls {
+    pub(super) principal: String,
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub(super) host: Option<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) allow: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) deny: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) topics: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) groups: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) transactional_ids: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) delegation_tokens: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) users: Vec<String>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) cluster: bool,
+    /// A trailing `*` is part of a name, and does not make it a prefix.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) literal: bool,
+}
+
+#[derive(Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct DeclaredQuotas {
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub(super) user: Option<String>,
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub(super) client_id: Option<String>,
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub(super) ip: Option<String>,
+    pub(super) limits: ConfigEntries,
+}
+
+#[derive(Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct DeclaredSchema {
+    pub(super) subject: String,
+    #[serde(rename = "type")]
+    pub(super) kind: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) compatibility: Option<Spanned<String>>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) references: Vec<DeclaredReference>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) file: Option<String>,
+    #[serde(serialize_with = "as_block")]
+    pub(super) schema: Option<String>,
+}
+
+#[derive(Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct DeclaredReference {
+    pub(super) name: String,
+    pub(super) subject: String,
+    pub(super) version: Option<i32>,
+}
+
+/// Writes a schema as a block, in which its quotes need no escapes.
+fn as_block<S: Serializer>(text: &Option<String>, serializer: S) -> Result<S::Ok, S::Error> {
+    match text {
+        Some(text) if text.chars().all(|c| matches!(c, '\n' | ' '..='~')) => {
+            LitStr(text).serialize(serializer)
+        }
+        other => other.serialize(serializer),
+    }
+}
+
+/// Rejects a key without a value, as a template leaves it: omitting the key would widen the entry.
+fn not_null<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+    String::deserialize(deserializer).map(Some)
+}

@@ -1,0 +1,71 @@
+//! Validates the topics and configs of a file.
+
+use std::collections::BTreeMap;
+
+use chronik_config::typed_value;
+use serde_saphyr::Spanned;
+
+use super::checker::{SpecChecker, check_length};
+use super::document::{ConfigEntries, DeclaredTopic};
+use crate::configs::{ConfigLevel, ConfigValues};
+use crate::spec::{TopicSpec, is_system_topic};
+
+pub(super) fn topics(
+    checker: &mut SpecChecker<'_>,
+    entries: &[Spanned<DeclaredTopic>],
+) -> BTreeMap<String, TopicSpec> {
+    let (mut topics, mut seen) = (BTreeMap::new(), BTreeMap::new());
+    for entry in entries {
+        topics.extend(checker.check(entry, |checker, topic| {
+            let spec = TopicSpec {
+                partitions: count(checker, "partitions", topic.partitions.as_ref()),
+                replication_factor: count(checker, "replication_factor", topic.replication_factor.as_ref()),
+                configs: configs(checker, ConfigLevel::Topic, &topic.configs),
+            };
+            let name = chronik_base::topic_name(&topic.name)?;
+            if is_system_topic(&name) {
+                return Err(format!("the cluster manages the topic {name} itself: remove the entry"));
+            }
+            match seen.insert(name.replace('.', "_"), (name.clone(), entry.defined.line())) {
+                Some((first, line)) if first == name => {
+                    Err(format!("topic {name} is already declared in line {line}"))
+                }
+                Some((first, line)) => {
+                    Err(format!("topic {name} collides with {first} in line {line}: rename one"))
+                }
+                None => Ok((name, spec)),
+            }
+        }));
+    }
+    topics
+}
+
+fn count<T: Copy + Into<i32>>(
+    checker: &mut SpecChecker<'_>,
+    key: &str,
+    entry: Option<&Spanned<T>>,
+) -> Option<T> {
+    checker.check(entry?, |_, count| match (*count).into() {
+        1.. => Ok(*count),
+        other => Err(format!("{key} is {other}: use at least 1, or omit it for the cluster's default")),
+    })
+}
+
+pub(super) fn configs(
+    checker: &mut SpecChecker<'_>,
+    level: ConfigLevel,
+    entries: &ConfigEntries,
+) -> ConfigValues {
+    let mut configs = ConfigValues::new();
+    for (name, entry) in entries {
+        configs.extend(checker.check(entry, |checker, text| {
+            check_length(name).and(check_length(text))?;
+            let typed = typed_value(name, text).map_err(|error| error.to_string())?;
+            if let Some(warning) = &typed.warning {
+                checker.warn(entry, warning);
+            }
+            Ok((name.clone(), level.canonical(name, &typed.value)?))
+        }));
+    }
+    configs
+}

@@ -1,0 +1,44 @@
+//! Compares a file with a cluster. Nothing here does I/O.
+
+mod access;
+mod data_loss;
+mod lockout;
+mod planner;
+mod schemas;
+mod topics;
+
+pub use self::lockout::Operator;
+use self::planner::ApplyPlanner;
+pub use self::planner::{ApplyOptions, ApplyPlan, PlannedChange};
+use crate::resources::ClusterResources;
+use crate::spec::{ClusterSpec, SpecSection};
+
+/// Returns the changes that give a cluster with `resources` what `spec` declares.
+///
+/// Schemas come first, because their permissions cannot be validated. Topics are deleted only once the others exist.
+/// Quotas and ACLs come last, because they may restrict the operator.
+pub fn plan(spec: &ClusterSpec, resources: &ClusterResources, options: &ApplyOptions) -> ApplyPlan {
+    let mut planner = ApplyPlanner { spec, resources, options, plan: ApplyPlan::default() };
+    for (section, is_declared) in [
+        (SpecSection::Topics, spec.topics.is_some()),
+        (SpecSection::Acls, spec.acls.is_some()),
+        (SpecSection::Quotas, spec.quotas.is_some()),
+        (SpecSection::Schemas, spec.schemas.is_some()),
+    ] {
+        if planner.prunes(section) && !is_declared {
+            let name = section.name();
+            planner
+                .plan
+                .problems
+                .push(format!("--prune {name} needs a list of {name} in the file; `{name}: []` deletes all"));
+        }
+    }
+    schemas::register(&mut planner);
+    let defaults = topics::alter_configs(&mut planner);
+    topics::create_and_grow(&mut planner);
+    schemas::prune(&mut planner);
+    topics::prune(&mut planner, &defaults);
+    access::quotas(&mut planner);
+    access::acls(&mut planner);
+    planner.plan
+}

@@ -1,0 +1,207 @@
+//! Plans schemas. A registry can check a schema only against what it has, so the registrations are simulated here.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chronik_client::SchemaDefinition;
+use chronik_schemas::{ParsedSchema, ReferencedSchema, SchemaType};
+
+use super::planner::ApplyPlanner;
+use crate::change::ResourceChange;
+use crate::resources::{ExistingSubject, dependencies_first, qualified};
+use crate::spec::{SchemaSpec, SpecSection};
+
+/// The maximum number of schemas that one schema references, directly or not.
+const REFERENCES_MAX: usize = 1_000;
+
+/// The subjects after the registrations so far.
+struct SimulatedRegistry {
+    subjects: BTreeMap<String, ExistingSubject>,
+    /// The version of each subject's last entry in the file.
+    declared: BTreeMap<String, i32>,
+}
+
+pub(super) fn register(planner: &mut ApplyPlanner<'_>) {
+    let (spec, resources) = (planner.spec, planner.resources);
+    for (subject, level) in &spec.compatibility {
+        let old = resources.compatibility.get(subject);
+        if old != Some(level) && subject.as_ref().is_none_or(|subject| check_mode(planner, subject)) {
+            planner.add(ResourceChange::SetCompatibility(subject.clone(), old.cloned(), level.clone()));
+        }
+    }
+    let mut registry = SimulatedRegistry { subjects: resources.subjects.clone(), declared: BTreeMap::new() };
+    for schema in spec.schemas.iter().flatten() {
+        if let Err(problem) = register_one(planner, &mut registry, schema) {
+            planner.plan.problems.push(format!("schema {}: {problem}", schema.subject));
+        }
+    }
+}
+
+fn register_one(
+    planner: &mut ApplyPlanner<'_>,
+    registry: &mut SimulatedRegistry,
+    schema: &SchemaSpec,
+) -> Result<(), String> {
+    let subject = &schema.subject;
+    let definition = registry.with_versions(schema);
+    if let Some(version) = registry.find(subject, &definition)? {
+        registry.declared.insert(subject.clone(), version);
+        return Ok(());
+    }
+    let references = registry.references(subject, &definition)?;
+    let parsed =
+        ParsedSchema::parse(kind(&definition)?, &definition.text, &references).map_err(|error| error.0)?;
+    parsed.check_defaults().map_err(|error| error.0)?;
+    let level = compatibility(planner, subject);
+    if let Err(problem) = registry.check_compatibility(subject, &parsed, level) {
+        planner.conflict(format!(
+            "schema {subject}: {problem}; change the schema, or its `compatibility` ({level})"
+        ));
+    } else if check_mode(planner, subject) {
+        let stored = registry.subjects.entry(subject.clone()).or_default();
+        stored.last_version = stored.last_version.saturating_add(1);
+        stored.versions.insert(stored.last_version, definition.clone());
+        registry.declared.insert(subject.clone(), stored.last_version);
+        planner.add(ResourceChange::RegisterSchema(subject.clone(), stored.last_version, definition));
+    }
+    Ok(())
+}
+
+/// Returns the level that a subject has once the file's levels are set.
+fn compatibility<'a>(planner: &ApplyPlanner<'a>, subject: &str) -> &'a str {
+    let (spec, resources) = (planner.spec, planner.resources);
+    let level = |key: Option<String>| spec.compatibility.get(&key).or(resources.compatibility.get(&key));
+    let of_context = resources.subjects.get(subject).and_then(|one| one.context_compatibility.as_ref());
+    level(Some(subject.to_owned())).or(of_context).or(level(None)).map_or("BACKWARD", String::as_str)
+}
+
+/// Returns whether a subject can be changed, and otherwise reports a conflict.
+fn check_mode(planner: &mut ApplyPlanner<'_>, subject: &str) -> bool {
+    let mode = planner.resources.subjects.get(subject).and_then(|one| one.restricted_mode.as_ref());
+    if let Some(mode) = mode {
+        planner.conflict(format!(
+            "subject {subject} is in {mode} mode: set it to READWRITE with `chronik schema mode`"
+        ));
+    }
+    mode.is_none()
+}
+
+fn kind(schema: &SchemaDefinition) -> Result<SchemaType, String> {
+    SchemaType::from_name(&schema.kind).ok_or_else(|| format!("the type {} is not supported", schema.kind))
+}
+
+/// Returns the name, the full subject and the version of each direct reference.
+fn targets(subject: &str, schema: &SchemaDefinition) -> Vec<(String, String, Option<i32>)> {
+    schema
+        .references
+        .iter()
+        .map(|one| (one.name.clone(), qualified(subject, &one.subject), one.version))
+        .collect()
+}
+
+impl SimulatedRegistry {
+    /// Returns a subject's versions, the latest first.
+    fn versions(&self, subject: &str) -> impl Iterator<Item = (&i32, &SchemaDefinition)> + use<'_> {
+        self.subjects.get(subject).into_iter().flat_map(|subject| subject.versions.iter().rev())
+    }
+
+    /// Gives each reference without a version the one that the file declares, or else the latest.
+    fn with_versions(&self, schema: &SchemaSpec) -> SchemaDefinition {
+        let mut definition = schema.definition.clone();
+        for reference in definition.references.iter_mut().filter(|reference| reference.version.is_none()) {
+            let target = qualified(&schema.subject, &reference.subject);
+            reference.version =
+                self.declared.get(&target).or(self.versions(&target).next().map(|one| one.0)).copied();
+        }
+        definition
+    }
+
+    /// Returns all that a schema references, dependencies first.
+    fn references(&self, subject: &str, schema: &SchemaDefinition) -> Result<Vec<ReferencedSchema>, String> {
+        let stored = |subject: &str, version: Option<i32>| match version? {
+            // Registries store -1 for a reference to the latest version.
+            -1 => self.versions(subject).next().map(|one| one.1),
+            version => self.subjects.get(subject)?.versions.get(&version),
+        };
+        let all = dependencies_first(targets(subject, schema), |(_, subject, version)| {
+            stored(&subject, version).map(|schema| targets(&subject, schema)).unwrap_or_default()
+        });
+        if all.len() > REFERENCES_MAX {
+            return Err(format!("it references {} schemas, and the limit is {REFERENCES_MAX}", all.len()));
+        }
+        let resolved = all.into_iter().map(|(name, subject, version)| match stored(&subject, version) {
+            Some(schema) => Ok(ReferencedSchema { name, text: schema.text.clone() }),
+            None => {
+                let version = version.map(|version| format!("version {version} of ")).unwrap_or_default();
+                Err(format!("it references {version}{subject}, which does not exist: declare that schema earlier in the file"))
+            }
+        });
+        resolved.collect()
+    }
+
+    fn parse(&self, subject: &str, schema: &SchemaDefinition) -> Result<ParsedSchema, String> {
+        ParsedSchema::parse_stored(kind(schema)?, &schema.text, &self.references(subject, schema)?)
+            .map_err(|error| error.0)
+    }
+
+    /// Returns the version that has this schema, however it is formatted.
+    fn find(&self, subject: &str, schema: &SchemaDefinition) -> Result<Option<i32>, String> {
+        if let Some((version, _)) = self.versions(subject).find(|(_, stored)| *stored == schema) {
+            return Ok(Some(*version));
+        }
+        let parsed = self.parse(subject, schema)?;
+        let (normalized, references) = (parsed.normalized(), BTreeSet::from_iter(targets(subject, schema)));
+        let found =
+            self.versions(subject).filter(|(_, stored)| stored.kind == schema.kind).find(|(_, stored)| {
+                let stored_parsed = || self.parse(subject, stored);
+                if BTreeSet::from_iter(targets(subject, stored)) == references {
+                    stored.text == normalized
+                        || stored_parsed().is_ok_and(|stored| stored.canonical() == parsed.canonical())
+                } else {
+                    // As in the registry, a schema may have its references inlined.
+                    references.is_empty()
+                        && stored_parsed()
+                            .is_ok_and(|stored| stored.formatted("resolved") == parsed.canonical())
+                }
+            });
+        Ok(found.map(|(version, _)| *version))
+    }
+
+    fn check_compatibility(&self, subject: &str, new: &ParsedSchema, level: &str) -> Result<(), String> {
+        let compared = match level {
+            "NONE" => 0,
+            _ if level.ends_with("_TRANSITIVE") => usize::MAX,
+            _ => 1,
+        };
+        for (version, stored) in self.versions(subject).take(compared) {
+            let old = self.parse(subject, stored)?;
+            let backward = (!level.starts_with("FORWARD")).then(|| new.problems_reading(&old));
+            let forward = (!level.starts_with("BACKWARD")).then(|| new.problems_read_by(&old));
+            for problems in backward.into_iter().chain(forward) {
+                if let Some(problem) = problems.map_err(|limit| limit.to_string())?.first() {
+                    return Err(format!("it is incompatible with version {version}: {problem}"));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Deletes the subjects that the file neither declares nor references, each before those that it references.
+pub(super) fn prune(planner: &mut ApplyPlanner<'_>) {
+    let (Some(declared), subjects) = (&planner.spec.schemas, &planner.resources.subjects) else { return };
+    if !planner.prunes(SpecSection::Schemas) {
+        return;
+    }
+    let referenced =
+        |name: String| subjects.get(&name).map(|one| one.referenced_subjects(&name)).unwrap_or_default();
+    let needed = BTreeSet::from_iter(dependencies_first(
+        declared.iter().flat_map(SchemaSpec::subjects).collect(),
+        referenced,
+    ));
+    for name in dependencies_first(subjects.keys().cloned().collect(), referenced).into_iter().rev() {
+        let exists = subjects.get(&name).is_some_and(|subject| !subject.versions.is_empty());
+        if exists && !needed.contains(&name) && check_mode(planner, &name) {
+            planner.add(ResourceChange::DeleteSubject(name));
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! What a cluster has.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chronik_access::{Acl, QuotaEntity, Quotas};
+use chronik_client::SchemaDefinition;
+
+use crate::configs::ConfigValues;
+
+/// The resources of a cluster, as far as they were read.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ClusterResources {
+    /// The cluster-wide dynamic configs.
+    pub(crate) configs: ConfigValues,
+    /// Empty if the principal may not describe the cluster's configs.
+    pub(crate) brokers: Vec<BrokerLayers>,
+    pub(crate) topics: BTreeMap<String, ExistingTopic>,
+    /// `None` if the cluster has no authorizer.
+    pub(crate) acls: Option<BTreeSet<Acl>>,
+    pub(crate) quotas: BTreeMap<QuotaEntity, Quotas>,
+    pub(crate) subjects: BTreeMap<String, ExistingSubject>,
+    /// The compatibility levels that are set for subjects, and (`None`) for the registry.
+    pub(crate) compatibility: BTreeMap<Option<String>, String>,
+}
+
+/// The configs of one broker, other than the cluster-wide ones.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct BrokerLayers {
+    /// Dynamic values for this broker, which override the cluster's.
+    pub(crate) dynamic: ConfigValues,
+    /// Static values and defaults, which the cluster's override.
+    pub(crate) fixed: ConfigValues,
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct ExistingTopic {
+    pub(crate) partitions: i32,
+    pub(crate) replication_factor: i16,
+    /// The overrides.
+    pub(crate) configs: ConfigValues,
+    /// The values of the other configs. Only read if the brokers' configs cannot be.
+    pub(crate) inherited: ConfigValues,
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct ExistingSubject {
+    /// The versions that are not deleted.
+    pub(crate) versions: BTreeMap<i32, SchemaDefinition>,
+    /// The highest version, including soft-deleted ones.
+    pub(crate) last_version: i32,
+    /// The level that applies to a subject in a named context.
+    pub(crate) context_compatibility: Option<String>,
+    /// The mode, unless it is `READWRITE`.
+    pub(crate) restricted_mode: Option<String>,
+}
+
+impl ClusterResources {
+    /// Returns the values that the brokers have for a static setting.
+    pub(crate) fn broker_values<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
+        self.brokers.iter().filter_map(move |broker| broker.fixed.get(name).map(String::as_str))
+    }
+
+    /// Returns all schemas, each after the earlier versions of its subject and the schemas that it references.
+    pub(crate) fn schemas_in_order(&self) -> Vec<(&str, &SchemaDefinition)> {
+        let latest = self.subjects.iter().filter_map(|(name, subject)| {
+            subject.versions.keys().next_back().map(|version| (name.as_str(), *version))
+        });
+        let definition = |(name, version): (&str, i32)| self.subjects.get(name)?.versions.get(&version);
+        let ordered = dependencies_first(latest.collect(), |(name, version)| {
+            let previous = self.subjects.get(name).and_then(|one| one.versions.range(..version).next_back());
+            let references = definition((name, version)).into_iter().flat_map(|schema| &schema.references);
+            let references = references.filter_map(|one| {
+                let (target, _) = self.subjects.get_key_value(&qualified(name, &one.subject))?;
+                Some((target.as_str(), one.version?))
+            });
+            previous.map(|(version, _)| (name, *version)).into_iter().chain(references).collect()
+        });
+        ordered.into_iter().filter_map(|key| Some((key.0, definition(key)?))).collect()
+    }
+}
+
+impl ExistingSubject {
+    /// Returns the subjects that the versions of this subject, `name`, reference.
+    pub(crate) fn referenced_subjects(&self, name: &str) -> Vec<String> {
+        let references = self.versions.values().flat_map(|schema| &schema.references);
+        references.map(|reference| qualified(name, &reference.subject)).collect()
+    }
+}
+
+/// Returns the full name of a subject that `referrer` references: without a context, it is in the referrer's.
+pub(crate) fn qualified(referrer: &str, subject: &str) -> String {
+    match referrer.strip_prefix(":.").and_then(|rest| rest.split_once(':')) {
+        Some((context, _)) if !subject.starts_with(":.") => format!(":.{context}:{subject}"),
+        _ => subject.strip_prefix(":.:").unwrap_or(subject).to_owned(),
+    }
+}
+
+/// Returns `roots` and all that they depend on, each once and after its dependencies.
+pub(crate) fn dependencies_first<T: Clone + Ord>(
+    roots: Vec<T>,
+    dependencies: impl Fn(T) -> Vec<T>,
+) -> Vec<T> {
+    let unvisited = |items: Vec<T>| items.into_iter().rev().map(|item| (item, false));
+    let (mut ordered, mut seen) = (Vec::new(), BTreeSet::new());
+    let mut stack: Vec<(T, bool)> = unvisited(roots).collect();
+    while let Some((item, is_visited)) = stack.pop() {
+        if is_visited {
+            ordered.push(item);
+        } else if seen.insert(item.clone()) {
+            stack.push((item.clone(), true));
+            stack.extend(unvisited(dependencies(item)));
+        }
+    }
+    ordered
+}

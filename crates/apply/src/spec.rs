@@ -1,0 +1,95 @@
+//! What a file declares, after validation.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chronik_access::{Acl, QuotaEntity, Quotas};
+use chronik_client::SchemaDefinition;
+
+use crate::configs::ConfigValues;
+use crate::resources::qualified;
+
+/// The name of the default user, client id or IP address in a quota.
+pub(crate) const DEFAULT_ENTITY: &str = "<default>";
+
+/// The declared resources. A section is `None` if the file lacks it, and can then not be pruned.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ClusterSpec {
+    /// The cluster-wide dynamic configs.
+    pub configs: Option<ConfigValues>,
+    /// The topics by name.
+    pub topics: Option<BTreeMap<String, TopicSpec>>,
+    /// The ACLs.
+    pub acls: Option<BTreeSet<Acl>>,
+    /// The quotas by entity.
+    pub quotas: Option<BTreeMap<QuotaEntity, Quotas>>,
+    /// The schemas, in the order of registration.
+    pub schemas: Option<Vec<SchemaSpec>>,
+    /// The compatibility levels of subjects, and (`None`) of the registry.
+    pub compatibility: BTreeMap<Option<String>, String>,
+    /// What may not be as the author meant it. Callers must show these.
+    pub warnings: Vec<String>,
+}
+
+/// A declared topic. An omitted number is the broker's default for a new topic, and is not compared afterwards.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TopicSpec {
+    /// The partition count.
+    pub partitions: Option<i32>,
+    /// The replication factor.
+    pub replication_factor: Option<i16>,
+    /// The overrides, in the form of Kafka's protocol.
+    pub configs: ConfigValues,
+}
+
+/// A schema that must be a version of a subject.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SchemaSpec {
+    /// The subject.
+    pub subject: String,
+    /// The schema.
+    pub definition: SchemaDefinition,
+}
+
+impl SchemaSpec {
+    /// Returns the schema's subject, and those that it references.
+    pub(crate) fn subjects(&self) -> Vec<String> {
+        let referenced = self.definition.references.iter().map(|one| qualified(&self.subject, &one.subject));
+        referenced.chain([self.subject.clone()]).collect()
+    }
+}
+
+/// A kind of resource.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum SpecSection {
+    /// Topics.
+    Topics,
+    /// Cluster-wide configs and, for pruning, the overrides of declared topics.
+    Configs,
+    /// ACLs.
+    Acls,
+    /// Quotas.
+    Quotas,
+    /// Subjects.
+    Schemas,
+}
+
+impl SpecSection {
+    /// All sections.
+    pub const ALL: [Self; 5] = [Self::Topics, Self::Configs, Self::Acls, Self::Quotas, Self::Schemas];
+
+    /// Returns the name in files and flags.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Topics => "topics",
+            Self::Configs => "configs",
+            Self::Acls => "acls",
+            Self::Quotas => "quotas",
+            Self::Schemas => "schemas",
+        }
+    }
+}
+
+/// Returns whether the cluster itself creates and configures a topic.
+pub(crate) fn is_system_topic(name: &str) -> bool {
+    ["__consumer_offsets", "__transaction_state", "__share_group_state", "_schemas"].contains(&name)
+}

@@ -1,0 +1,129 @@
+use super::{cluster, plan, plan_as, user, values};
+use crate::SpecSection::{Acls, Configs, Topics};
+use crate::{ApplyPlan, Operator};
+
+fn file((defaults, overrides): (&str, &str)) -> String {
+    format!("cluster: {{configs: {{{defaults}}}}}\ntopics: [{{name: t, configs: {{{overrides}}}}}]")
+}
+
+fn losses(plan: &ApplyPlan) -> String {
+    plan.changes.iter().flat_map(|change| change.data_loss.clone()).collect()
+}
+
+#[test]
+fn changes_that_can_lose_records_are_marked() {
+    let (none, compact) = (("", ""), "cleanup.policy: compact");
+    for (before, after, expected) in [
+        (none, ("", "retention.ms: 1d"), "retention.ms falls from 7 days to 1 day"),
+        (none, ("", "retention.bytes: 1GiB"), "retention.bytes falls from unlimited to 1 GiB"),
+        (("", "retention.ms: -1"), none, "from unlimited to 7 days"),
+        (none, ("log.retention.hours: 1", ""), "to 1 hour for t"),
+        (("log.retention.minutes: 30d", ""), none, "from 30 days to 7 days for t"),
+        (none, ("", compact), "compaction starts"),
+        (none, ("log.cleanup.policy: compact", ""), "compaction starts"),
+        (("", compact), ("", "cleanup.policy: 'compact,delete'"), "from unlimited to 7 days"),
+        (("", "cleanup.policy: ''"), none, "from unlimited to 7 days"),
+        (("", compact), ("log.cleaner.delete.retention.ms: 1", compact), "delete.retention.ms"),
+        (("log.cleaner.min.compaction.lag.ms: 1d", compact), ("", compact), "min.compaction.lag.ms"),
+        (("", "remote.storage.enable: true"), none, "object store"),
+        (none, ("remote.deletion.delay.ms: 1h", ""), "recovery points"),
+        (none, ("", "unclean.leader.election.enable: true"), "unclean"),
+        (("min.insync.replicas: 2", ""), none, "min.insync.replicas"),
+        (none, ("", "retention.ms: forever"), ""),
+        (("", "retention.ms: 1d"), none, ""),
+        (("", compact), ("log.retention.ms: 1", compact), ""),
+        (none, ("log.retention.ms: 1d", "retention.ms: 7d"), ""),
+        (("", "retention.ms: 30d"), ("log.retention.ms: 30d", ""), ""),
+        (none, ("", "remote.storage.enable: true, local.retention.ms: 1h"), ""),
+    ] {
+        let plan = plan(&cluster(&file(before)), &file(after), &[Configs]);
+        let found = losses(&plan);
+        assert!(!plan.changes.is_empty());
+        assert!(
+            found.contains(expected) && found.is_empty() == expected.is_empty(),
+            "{before:?} {after:?}: {found}"
+        );
+    }
+}
+
+#[test]
+fn every_brokers_defaults_count() {
+    let mut resources = cluster(&file(("", "")));
+    resources.brokers[1].fixed.extend(values(&[("log.retention.hours", "-1")]));
+    assert!(losses(&plan(&resources, &file(("", "retention.ms: 1y")), &[])).contains("unlimited"));
+    resources.brokers[1].dynamic = values(&[("log.retention.ms", "-1")]);
+    assert_eq!(losses(&plan(&resources, &file(("log.retention.ms: 1y", "")), &[])), "");
+}
+
+#[test]
+fn what_the_operator_cannot_see_counts_as_a_risk() {
+    let shorter = "cluster: {configs: {log.retention.ms: 1d}}";
+    assert_eq!(losses(&plan(&cluster(""), shorter, &[])), "");
+    assert!(losses(&plan_as(user("ops"), &cluster(""), shorter, &[])).contains("may hide"));
+
+    let mut resources = cluster(&file(("", "retention.bytes: 1")));
+    resources.brokers.clear();
+    resources.topics.get_mut("t").unwrap().inherited = values(&[("retention.ms", "-1")]);
+    assert!(losses(&plan(&resources, "topics: [{name: t}]", &[Configs])).contains("unknown"));
+    assert!(
+        losses(&plan(&resources, "topics: [{name: t, configs: {retention.ms: 1y}}]", &[]))
+            .contains("unlimited")
+    );
+}
+
+#[test]
+fn pruning_needs_the_section_and_spares_internal_state() {
+    let mut resources = cluster("topics: [{name: t}, {name: _connect}, {name: audit}]");
+    resources.brokers[0].fixed.extend(values(&[("audit.topic", "audit")]));
+    for text in ["", "topics:", "acls: []"] {
+        let plan = plan(&resources, text, &[Topics]);
+        assert!(plan.changes.is_empty() && plan.problems.len() == 1, "{plan:?}");
+    }
+    let changes = plan(&resources, "topics: []", &[Topics]).changes;
+    assert_eq!(
+        changes.iter().map(|one| one.change.summary().to_string()).collect::<Vec<_>>(),
+        ["delete topic t"]
+    );
+}
+
+#[test]
+fn lockouts_are_found() {
+    let ops = "{principal: 'User:ops', allow: [alter], cluster: true}";
+    let other = "{principal: 'User:other', allow: [all], cluster: true}";
+    let all = "{principal: 'User:*', allow: [all], cluster: true}";
+    let from_host = "{principal: 'User:ops', allow: [alter], cluster: true, host: 192.0.2.1}";
+    let deny = "{principal: 'User:*', deny: [all], cluster: true}";
+    let producer = "{principal: 'User:app', allow: [idempotent-write], cluster: true}";
+    let reader = "{principal: 'User:app', allow: [read], topics: [t]}";
+    let acls = |entries: &[&str]| format!("acls: [{}]", entries.join(","));
+    // For User:ops, an unknown principal, and a node without super users.
+    for (before, after, is_open, expected) in [
+        (acls(&[ops]), acls(&[]), false, [true, true, true]),
+        (acls(&[ops]), acls(&[]), true, [false, false, false]),
+        (acls(&[ops]), acls(&[other]), false, [true, true, false]),
+        (acls(&[ops]), acls(&[all]), false, [false, false, false]),
+        (acls(&[ops]), acls(&[from_host]), false, [true, true, false]),
+        (acls(&[ops]), acls(&[ops, deny]), false, [true, true, true]),
+        (acls(&[ops, other]), acls(&[ops]), false, [false, true, false]),
+        (acls(&[]), acls(&[producer]), true, [true, true, true]),
+        (acls(&[]), acls(&[producer, ops]), true, [false, true, false]),
+        (acls(&[]), acls(&[reader]), true, [false, false, false]),
+    ] {
+        let mut resources = cluster(&before);
+        for operator in [user("root"), Operator::Node] {
+            assert_eq!(plan_as(operator, &resources, &after, &[Acls]).lockout, None);
+        }
+        for broker in &mut resources.brokers {
+            broker.fixed.extend(values(&[
+                ("super.users", ""),
+                ("allow.everyone.if.no.acl.found", &is_open.to_string()),
+            ]));
+        }
+        let is_locked_out = |operator| plan_as(operator, &resources, &after, &[Acls]).lockout.is_some();
+        assert_eq!(
+            [user("ops"), Operator::Unknown, Operator::Node].map(is_locked_out),
+            expected,
+            "{before} {after}"
+        );
+    }
+}

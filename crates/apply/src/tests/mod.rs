@@ -1,0 +1,103 @@
+//! Tests of the file and the planner, against a model of the cluster.
+
+mod file;
+mod guards;
+mod properties;
+mod schemas;
+
+use std::path::Path;
+
+use chronik_access::Principal;
+
+use crate::change::edited;
+use crate::configs::ConfigValues;
+use crate::resources::{BrokerLayers, ExistingTopic};
+use crate::{
+    ApplyOptions, ApplyPlan, ClusterResources, ClusterSpec, InvalidSpec, Operator, ResourceChange,
+    SpecSection,
+};
+
+fn read(text: impl AsRef<[u8]>) -> Result<ClusterSpec, InvalidSpec> {
+    ClusterSpec::read(text.as_ref(), "f", Path::new(""))
+}
+
+fn user(name: &str) -> Operator {
+    Operator::Principal(Principal::user(name))
+}
+
+fn plan_as(operator: Operator, resources: &ClusterResources, text: &str, prune: &[SpecSection]) -> ApplyPlan {
+    let spec = read(text).unwrap_or_else(|error| panic!("{error}\n{text}"));
+    crate::plan(&spec, resources, &ApplyOptions { prune: prune.to_vec(), operator })
+}
+
+fn plan(resources: &ClusterResources, text: &str, prune: &[SpecSection]) -> ApplyPlan {
+    plan_as(user("root"), resources, text, prune)
+}
+
+fn values(pairs: &[(&str, &str)]) -> ConfigValues {
+    pairs.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()
+}
+
+/// Returns a cluster of two brokers that has what `text` declares.
+fn cluster(text: &str) -> ClusterResources {
+    let fixed = values(&[
+        ("security", "required"),
+        ("super.users", "User:root"),
+        ("allow.everyone.if.no.acl.found", "false"),
+    ]);
+    let brokers = vec![BrokerLayers { fixed, ..Default::default() }; 2];
+    let mut resources = ClusterResources { brokers, acls: Some([].into()), ..Default::default() };
+    let plan = plan(&resources, text, &[]);
+    assert_eq!(plan.problems, [""; 0], "{text}");
+    plan.changes.into_iter().for_each(|planned| execute(&mut resources, planned.change));
+    resources
+}
+
+fn execute(cluster: &mut ClusterResources, change: ResourceChange) {
+    match change {
+        ResourceChange::CreateTopic(name, topic) => {
+            let (partitions, replication_factor) =
+                (topic.partitions.unwrap_or(1), topic.replication_factor.unwrap_or(2));
+            let topic = ExistingTopic {
+                partitions,
+                replication_factor,
+                configs: topic.configs,
+                ..Default::default()
+            };
+            assert!(cluster.topics.insert(name, topic).is_none());
+        }
+        ResourceChange::AddPartitions(name, _, count) => {
+            cluster.topics.get_mut(&name).unwrap().partitions = count
+        }
+        ResourceChange::AlterConfigs(None, edits) => cluster.configs = edited(&cluster.configs, &edits),
+        ResourceChange::AlterConfigs(Some(name), edits) => {
+            let topic = cluster.topics.get_mut(&name).unwrap();
+            topic.configs = edited(&topic.configs, &edits);
+        }
+        ResourceChange::DeleteTopic(name) => assert!(cluster.topics.remove(&name).is_some()),
+        ResourceChange::CreateAcl(acl) => assert!(cluster.acls.as_mut().unwrap().insert(acl)),
+        ResourceChange::DeleteAcl(acl) => assert!(cluster.acls.as_mut().unwrap().remove(&acl)),
+        ResourceChange::AlterQuotas(entity, edits) => {
+            let quotas = edited(&cluster.quotas.remove(&entity).unwrap_or_default(), &edits);
+            cluster.quotas.extend((!quotas.is_empty()).then_some((entity, quotas)));
+        }
+        ResourceChange::SetCompatibility(subject, _, level) => {
+            drop(cluster.compatibility.insert(subject, level))
+        }
+        ResourceChange::RegisterSchema(subject, version, schema) => {
+            let subject = cluster.subjects.entry(subject).or_default();
+            subject.last_version += 1;
+            assert_eq!(version, subject.last_version);
+            subject.versions.insert(version, schema);
+        }
+        ResourceChange::DeleteSubject(name) => {
+            cluster.subjects.get_mut(&name).unwrap().versions.clear();
+            assert!(
+                cluster
+                    .subjects
+                    .iter()
+                    .all(|(other, subject)| !subject.referenced_subjects(other).contains(&name))
+            );
+        }
+    }
+}

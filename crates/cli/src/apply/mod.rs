@@ -1,0 +1,224 @@
+//! `chronik apply`, `diff` and `export`: topics, configs, ACLs, quotas and schemas as a file.
+
+mod report;
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use anyhow::anyhow;
+use chronik_access::Principal;
+use chronik_apply::{
+    ApplyOptions, ApplyPlan, ClusterSpec, Operator, ReadResourcesError, SpecSection, TargetCluster, printable,
+};
+use chronik_client::{Client, HttpUrl, SecuritySettings};
+use clap::Args;
+
+use crate::connect::{self, ConnectArgs};
+use crate::{output, schema};
+
+const APPLY_HELP: &str =
+    "Everything is validated before anything is changed. Resources that the file does not declare are kept.
+
+A file (docs/guides/topics-as-code.md has all keys):
+  topics:
+    - name: orders
+      partitions: 6
+      configs: {retention.ms: 30d}
+
+Examples:
+  chronik apply cluster.yaml
+  chronik apply cluster.yaml --prune configs,acls,quotas
+  chronik apply cluster.yaml --prune topics --allow-data-loss";
+
+const DIFF_HELP: &str = "Exit codes:
+  0  no differences
+  1  `chronik apply` would change the cluster
+  2  the file is invalid or cannot be applied, or another error
+
+Examples:
+  chronik diff cluster.yaml
+  chronik diff cluster.yaml --prune topics,configs --json";
+
+const EXPORT_HELP: &str = "Examples:
+  chronik export > cluster.yaml
+  chronik export --only topics,acls";
+
+/// The exit code of `chronik diff` for an error, as in diff(1).
+const DIFF_FAILED: u8 = 2;
+
+/// Arguments of `chronik apply`.
+#[derive(Args)]
+#[command(after_help = APPLY_HELP)]
+pub struct ApplyArgs {
+    #[command(flatten)]
+    comparison: ComparisonArgs,
+    /// Allow changes that can lose records, such as shortening retention or deleting a topic
+    #[arg(long)]
+    allow_data_loss: bool,
+    /// Allow ACL changes that can take away your permission to change ACLs
+    #[arg(long)]
+    allow_lockout: bool,
+}
+
+/// Arguments of `chronik diff`.
+#[derive(Args)]
+#[command(after_help = DIFF_HELP)]
+pub struct DiffArgs {
+    #[command(flatten)]
+    comparison: ComparisonArgs,
+}
+
+/// Arguments of `chronik export`.
+#[derive(Args)]
+#[command(after_help = EXPORT_HELP)]
+pub struct ExportArgs {
+    /// Export only these: topics, configs (of the cluster), acls, quotas, schemas
+    #[arg(long, value_name = "KIND[,...]", value_delimiter = ',', value_parser = section)]
+    only: Vec<SpecSection>,
+    #[command(flatten)]
+    target: TargetArgs,
+}
+
+#[derive(Args)]
+struct ComparisonArgs {
+    /// The YAML or JSON file, or - for standard input
+    file: PathBuf,
+    /// Include deleting what the file does not declare: topics, configs, acls, quotas, schemas
+    #[arg(long, value_name = "KIND[,...]", value_delimiter = ',', value_parser = section)]
+    prune: Vec<SpecSection>,
+    #[command(flatten)]
+    target: TargetArgs,
+}
+
+#[derive(Args)]
+struct TargetArgs {
+    #[command(flatten)]
+    cluster: ConnectArgs,
+    /// Schema registry URL, if not the cluster's built-in registry
+    #[arg(long, value_name = "URL[,...]", value_delimiter = ',', value_parser = schema::registry_url)]
+    schema_registry: Vec<HttpUrl>,
+}
+
+fn section(text: &str) -> Result<SpecSection, String> {
+    let found = SpecSection::ALL.into_iter().find(|section| section.name().eq_ignore_ascii_case(text.trim()));
+    found.ok_or_else(|| format!("expected a list of {}", SpecSection::ALL.map(SpecSection::name).join(", ")))
+}
+
+/// Runs `chronik apply`.
+pub fn apply(args: &ApplyArgs) -> ExitCode {
+    connect::run(async {
+        let (cluster, mut plan) = args.comparison.plan().await?;
+        if !args.allow_data_loss && plan.changes.iter().any(|change| !change.data_loss.is_empty()) {
+            plan.problems
+                .push("the marked changes can lose records: pass --allow-data-loss to make them".to_owned());
+        }
+        if !args.allow_lockout && plan.lockout.is_some() {
+            plan.problems.push("the ACLs can lock you out: correct them, or pass --allow-lockout".to_owned());
+        }
+        let is_json = args.comparison.target.cluster.json;
+        if !is_json {
+            report::print_plan(&plan);
+        }
+        let outcomes =
+            if plan.problems.is_empty() { cluster.execute(&plan.changes).await } else { Vec::new() };
+        if is_json {
+            report::print_json(&plan, &outcomes);
+        } else {
+            report::print_outcomes(&plan, &outcomes);
+        }
+        anyhow::ensure!(plan.problems.is_empty(), "{}\nnothing was changed", report::problems(&plan));
+        let is_complete = outcomes.iter().all(|outcome| outcome.error().is_none());
+        anyhow::ensure!(
+            is_complete,
+            "stopped at the first failure: remove its cause, and apply the file again"
+        );
+        Ok(ExitCode::SUCCESS)
+    })
+}
+
+/// Runs `chronik diff`.
+pub fn diff(args: &DiffArgs) -> ExitCode {
+    let compare = async {
+        let (_, plan) = args.comparison.plan().await?;
+        if args.comparison.target.cluster.json {
+            report::print_json(&plan, &[]);
+        } else {
+            report::print_plan(&plan);
+        }
+        anyhow::ensure!(plan.problems.is_empty(), "{}", report::problems(&plan));
+        Ok(if plan.changes.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    };
+    connect::run(async {
+        compare.await.or_else(|error: anyhow::Error| {
+            output::error(&format!("{error:#}"));
+            Ok(ExitCode::from(DIFF_FAILED))
+        })
+    })
+}
+
+/// Runs `chronik export`.
+pub fn export(args: &ExportArgs) -> ExitCode {
+    connect::run(async {
+        let sections = if args.only.is_empty() { &SpecSection::ALL[..] } else { &args.only };
+        let cluster = args.target.with_registry(args.target.cluster.connect().await?)?;
+        let resources = cluster.read_all(sections).await;
+        let resources =
+            resources.map_err(|error| anyhow!("{}; `--only topics` exports less", read_error(error)))?;
+        let file = chronik_apply::export(&resources, sections);
+        file.warnings.iter().for_each(|warning| output::warning(&printable(warning)));
+        let text = if args.target.cluster.json {
+            serde_json::to_string_pretty(&file)? + "\n"
+        } else {
+            file.to_yaml()?
+        };
+        // A cluster may hold more than one file can.
+        if let Err(error) = ClusterSpec::read(text.as_bytes(), "the export", Path::new("")) {
+            output::warning(&format!("`chronik apply` will reject this file: {error}"));
+        }
+        output::print(&text);
+        Ok(ExitCode::SUCCESS)
+    })
+}
+
+impl ComparisonArgs {
+    /// Reads the file and the cluster, and returns the validated plan.
+    async fn plan(&self) -> anyhow::Result<(TargetCluster, ApplyPlan)> {
+        let spec = if self.file == Path::new("-") {
+            ClusterSpec::read(std::io::stdin(), "stdin", Path::new(""))?
+        } else {
+            ClusterSpec::load(&self.file)?
+        };
+        spec.warnings.iter().for_each(|warning| output::warning(warning));
+        let cluster = self.target.with_registry(self.target.cluster.connect_to_change().await?)?;
+        let resources = cluster.read(&spec, &self.prune).await.map_err(read_error)?;
+        let operator = operator(&self.target.cluster.settings()?.security);
+        let mut plan =
+            chronik_apply::plan(&spec, &resources, &ApplyOptions { prune: self.prune.clone(), operator });
+        cluster.validate(&mut plan).await;
+        Ok((cluster, plan))
+    }
+}
+
+impl TargetArgs {
+    fn with_registry(&self, client: Client) -> anyhow::Result<TargetCluster> {
+        Ok(TargetCluster { client, registry: schema::registry(&self.cluster, &self.schema_registry)? })
+    }
+}
+
+fn operator(security: &SecuritySettings) -> Operator {
+    let has_certificate = security.tls.as_ref().is_some_and(|tls| tls.identity.is_some());
+    match &security.login {
+        Some(login) if !login.is_delegation_token && !login.user.is_empty() => {
+            Operator::Principal(Principal::user(&login.user))
+        }
+        None if !has_certificate => Operator::Principal(Principal::anonymous()),
+        _ => Operator::Unknown,
+    }
+}
+
+fn read_error(error: ReadResourcesError) -> anyhow::Error {
+    match error {
+        ReadResourcesError::Broker(error) => error.into(),
+        ReadResourcesError::Registry(error) => schema::registry_error(error),
+    }
+}

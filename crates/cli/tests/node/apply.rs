@@ -1,0 +1,214 @@
+//! `chronik apply`, `diff` and `export`, and the setting `apply.file`.
+
+use std::process::Output;
+
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::cluster::three_nodes_with;
+use crate::common::{Node, data_dir, run, stderr, stdout};
+
+const EVERYTHING: &str = r#"
+cluster:
+  configs: {log.retention.ms: 3d, num.partitions: 2}
+  schema_compatibility: full
+topics:
+  - name: orders
+    partitions: 3
+    configs: {retention.ms: 30d, min.cleanable.dirty.ratio: 0.10, cleanup.policy: "delete, compact"}
+  - name: events
+acls:
+  - {principal: "User:app", allow: [read, write], topics: [orders*], groups: [app]}
+quotas:
+  - {user: <default>, client_id: batch, limits: {producer_byte_rate: 10MiB}}
+schemas:
+  - {subject: id, schema: '{"name": "Id", "type": "fixed", "size": 4}', compatibility: none}
+  - {subject: orders-value, schema: '{"type": "array", "items": "Id"}', references: [{name: Id, subject: id}]}
+  - {subject: a/b.proto, type: protobuf, schema: 'syntax = "proto3"; message B { int32 n = 1; } // b'}
+  - {subject: ":.team:events-value", type: json, schema: '{ "type": "object" }'}
+"#;
+const WITH_ACLS: [&str; 2] = ["--authorizer-class-name=acl", "--super-users=User:ANONYMOUS"];
+const PRUNE_ALL: &str = "--prune=topics,configs,acls,quotas,schemas";
+const APPLIED: &str = "applied the declared resources";
+
+/// Checks the exit code, and returns all output.
+#[track_caller]
+fn exits(code: i32, output: &Output) -> String {
+    let text = stdout(output) + &stderr(output);
+    assert_eq!(output.status.code(), Some(code), "{text}");
+    text
+}
+
+#[track_caller]
+fn assert_contains(text: &str, expected: &[&str]) {
+    assert!(expected.iter().all(|part| text.contains(part)), "{expected:?} in {text}");
+}
+
+fn write(directory: &TempDir, name: &str, text: &str) -> String {
+    let path = directory.path().join(name);
+    std::fs::write(&path, text).unwrap();
+    path.to_str().unwrap().to_owned()
+}
+
+#[test]
+fn an_export_has_no_diff_and_rebuilds_the_cluster() {
+    let [node, copy] = [(); 2].map(|()| Node::start(&["--ephemeral", WITH_ACLS[0], WITH_ACLS[1]]));
+    let diff = exits(1, &node.admin_with_input(&["diff", "-"], EVERYTHING));
+    assert_contains(&diff, &["create topic orders\n    partitions: 3\n", "retention.ms: 30 days"]);
+    assert_contains(&exits(0, &node.admin_with_input(&["apply", "-"], EVERYTHING)), &["applied 13 changes"]);
+    let exported = stdout(&node.admin(&["export"]));
+    for text in [EVERYTHING, &exported, &stdout(&node.admin(&["export", "--json"]))] {
+        exits(0, &node.admin_with_input(&["diff", "-", PRUNE_ALL], text));
+    }
+    exits(0, &copy.admin_with_input(&["apply", "-"], &exported));
+    assert_eq!(stdout(&copy.admin(&["export"])), exported);
+
+    let empty = "{cluster: {configs: {}}, topics: [], acls: [], quotas: [], schemas: []}";
+    exits(0, &node.admin_with_input(&["apply", "-"], empty));
+    exits(1, &node.admin_with_input(&["apply", "-", PRUNE_ALL], empty));
+    assert_eq!(stdout(&node.admin(&["export"])), exported);
+    exits(0, &node.admin_with_input(&["apply", "-", PRUNE_ALL, "--allow-data-loss"], empty));
+    assert_contains(
+        &stdout(&node.admin(&["export"])),
+        &["configs: {}", "topics: []", "acls: []", "quotas: []", "schemas: []"],
+    );
+}
+
+#[test]
+fn one_problem_prevents_all_changes() {
+    let node = Node::start(&["--ephemeral", "--log-retention-hours=1"]);
+    exits(
+        0,
+        &node.admin_with_input(
+            &["apply", "-"],
+            "topics: [{name: t, partitions: 2, configs: {retention.ms: 1d}}]",
+        ),
+    );
+    let before = stdout(&node.admin(&["export"]));
+    for (topic, diff_code, expected) in [
+        ("name: t", 1, "retention.ms falls from 1 day to 1 hour"),
+        ("name: t, partitions: 1", 2, "cannot shrink"),
+        ("name: t, replication_factor: 2", 2, "chronik topic reassign t --replication-factor 2"),
+        ("name: z, replication_factor: 2", 2, "INVALID_REPLICATION_FACTOR"),
+        ("name: z, configs: {remote.storage.enable: true}", 2, "INVALID_CONFIG"),
+        ("name: z, replicas: 2", 2, "stdin:2: unknown field"),
+    ] {
+        let text =
+            format!("schemas: [{{subject: s, schema: '\"int\"'}}]\ntopics: [{{name: a}}, {{{topic}}}]");
+        for (command, code) in [("diff", diff_code), ("apply", 1)] {
+            assert_contains(
+                &exits(code, &node.admin_with_input(&[command, "-", "--prune=configs"], &text)),
+                &[expected],
+            );
+        }
+    }
+    assert_eq!(stdout(&node.admin(&["export"])), before);
+}
+
+#[test]
+fn a_lockout_needs_its_flag() {
+    let node = Node::start(&["--ephemeral", WITH_ACLS[0], "--allow-everyone-if-no-acl-found"]);
+    let acls = "acls: [{principal: 'User:*', allow: [describe], cluster: true}]";
+    assert_contains(
+        &exits(1, &node.admin_with_input(&["apply", "-"], acls)),
+        &["User:ANONYMOUS can lose Alter"],
+    );
+    exits(0, &node.admin_with_input(&["apply", "-", "--allow-lockout"], acls));
+    let undo = exits(1, &node.admin_with_input(&["apply", "-", "--prune=acls"], "acls: []"));
+    assert_contains(&undo, &["needs the Alter operation", "nothing was changed"]);
+}
+
+#[test]
+fn a_failure_half_way_reports_each_change() {
+    let directory = TempDir::new().unwrap();
+    let acls = "acls: [{principal: 'User:*', allow: [all], topics: [a]}, {principal: 'User:*', allow: [read], topics: [b]}]";
+    let node =
+        Node::start(&["--ephemeral", WITH_ACLS[0], "--apply-file", &write(&directory, "acls.yaml", acls)]);
+    write(&directory, "int.avsc", "\"int\"");
+    let text = "{topics: [{name: a}], schemas: [{subject: a-value, file: int.avsc}, {subject: b-value, file: int.avsc}]}";
+    let file = write(&directory, "team.yaml", text);
+    let expected = [
+        "applied 1 of 3",
+        "applied  create schema a-value",
+        "failed   create schema b-value",
+        "pending  create topic a",
+    ];
+    assert_contains(&exits(1, &node.admin(&["apply", &file])), &expected);
+    let again: Value = serde_json::from_slice(&node.admin(&["apply", &file, "--json"]).stdout).unwrap();
+    assert_eq!([&again["changes"][0]["status"], &again["changes"][1]["status"]], ["failed", "pending"]);
+
+    let prune = node.admin_with_input(&["apply", "-", "--prune=topics"], "topics: [{name: a}]");
+    assert_contains(&exits(0, &prune), &["applied 1 change"]);
+}
+
+#[test]
+fn a_secured_node_applies_its_file_before_it_is_ready_and_never_destructively() {
+    let directory = TempDir::new().unwrap();
+    let (data, password) = (data_dir(&directory), write(&directory, "admin.pw", "admin-secret"));
+    let file = write(&directory, "cluster.yaml", EVERYTHING);
+    let start = || {
+        let secured = ["--security=required", "--admin-password-file", &password, "--http-writes=off"];
+        let node = Node::start(&[&secured[..], &["--data-dir", &data, "--apply-file", &file]].concat());
+        let log = node.log_lines().join("\n");
+        (node, log.split_once("serving Kafka and HTTP").unwrap().0.to_owned())
+    };
+    let (node, log) = start();
+    assert_contains(&log, &[APPLIED, "changes=13"]);
+    assert_eq!(log.matches("Node:apply.file").count(), 13, "{log}");
+    drop(node);
+
+    write(
+        &directory,
+        "cluster.yaml",
+        "{acls: [], topics: [{name: orders, partitions: 1, configs: {retention.ms: 1d}}, {name: new}]}",
+    );
+    let (node, log) = start();
+    assert_contains(&log, &["changes=1 skipped=2", "from 30 days to 1 day", "cannot shrink"]);
+    let diff =
+        node.admin_with_input(&["diff", "-", "--user=admin", "--user-password-file", &password], EVERYTHING);
+    assert_contains(&exits(0, &diff), &["--prune topics: new"]);
+}
+
+#[test]
+fn a_node_does_not_start_with_a_file_that_it_cannot_apply() {
+    let directory = TempDir::new().unwrap();
+    let start = |text: &str| {
+        let file = write(&directory, "cluster.yaml", text);
+        exits(
+            2,
+            &run(&[
+                "standalone",
+                "--listen=127.0.0.1:0",
+                "--data-dir",
+                &data_dir(&directory),
+                "--apply-file",
+                &file,
+            ]),
+        )
+    };
+    assert_contains(&start("topics:\n- nam: a"), &["apply.file", "cluster.yaml:2: unknown field `nam`"]);
+    assert!(!directory.path().join("data").exists());
+    let rejected = start("topics: [{name: a, replication_factor: 3}]");
+    assert!(
+        rejected.contains("INVALID_REPLICATION_FACTOR") && !rejected.contains("serving Kafka"),
+        "{rejected}"
+    );
+}
+
+#[test]
+fn every_node_of_a_cluster_may_have_the_file() {
+    let directory = TempDir::new().unwrap();
+    let file = write(&directory, "cluster.yaml", EVERYTHING);
+    let secret = write(&directory, "secret", "a cluster secret that is long enough");
+    let flags = ["--apply-file", &file, "--cluster-secret-file", &secret, WITH_ACLS[0], WITH_ACLS[1]];
+    let mut nodes = three_nodes_with(&directory, |_| flags.map(str::to_owned).to_vec());
+    for node in &mut nodes {
+        node.expect_log(APPLIED);
+    }
+    exits(0, &nodes[0].admin(&["diff", &file, PRUNE_ALL]));
+    let exported = stdout(&nodes[0].admin(&["export"]));
+    assert_eq!(
+        (exported.matches("replication_factor: 3").count(), exported.matches("- subject:").count()),
+        (2, 4)
+    );
+}

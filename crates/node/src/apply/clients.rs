@@ -1,0 +1,82 @@
+//! In-process clients for `apply.file`. Their requests pass the usual handlers, quotas and audit log. ACLs do not
+//! apply, because the file is part of the node's configuration, like `super.users`.
+
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use chronik_access::Principal;
+use chronik_apply::TargetCluster;
+use chronik_base::BoxFuture;
+use chronik_broker::{AdmittedClient, Broker};
+use chronik_client::{Client, ClientOptions, RegistryApi, SchemaRegistry};
+use chronik_http::axum::body::{Body, to_bytes};
+use chronik_http::axum::http::{Method, Request, StatusCode, header};
+use chronik_http::{HttpOptions, HttpPeer, Requester, ResponseMemory, Router, Writes};
+use chronik_schema_registry::Registry;
+use hyper::service::Service;
+use hyper_util::service::TowerToHyperService;
+
+use crate::http_guard::HttpGuard;
+use crate::sessions::HttpSessions;
+use crate::status::NodeStatusSource;
+
+/// The principal in the audit log. No client can have it, because clients are of the type `User`.
+const PRINCIPAL: &str = "Node:apply.file";
+
+#[derive(Debug)]
+struct LocalRegistry {
+    routes: Router,
+    requester: Requester,
+    caller: HttpPeer,
+}
+
+pub(super) fn own_cluster(
+    broker: &Arc<Broker>,
+    status: Arc<NodeStatusSource>,
+    registry: Arc<Registry>,
+) -> TargetCluster {
+    let principal = Arc::new(PRINCIPAL.parse().unwrap_or_else(|_| Principal::anonymous()));
+    let peer = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+    let caller = HttpPeer { peer, is_local: true, is_over_tls: false, certified: Some(principal.clone()) };
+    let guard = Arc::new(HttpGuard {
+        broker: broker.clone(),
+        listener: None,
+        is_open: false,
+        has_default_mechanisms: false,
+        sessions: Arc::new(HttpSessions::new(Duration::ZERO)),
+        response_memory: ResponseMemory::new(broker.startup_config().http_response_memory_bytes),
+    });
+    let requester = guard.own_requester(AdmittedClient {
+        principal,
+        peer: peer.ip(),
+        path: "apply.file",
+        is_checked: false,
+    });
+    let options = HttpOptions { recorder: Some(guard), writes: Writes::On, ..HttpOptions::default() };
+    let routes = chronik_http::router(status, options, chronik_schema_registry::routes(registry));
+    TargetCluster {
+        client: Client::within(Arc::new(requester.clone()), ClientOptions::default()),
+        registry: SchemaRegistry::within(Arc::new(LocalRegistry { routes, requester, caller })),
+    }
+}
+
+impl RegistryApi for LocalRegistry {
+    fn send(&self, method: Method, path: &str, body: Bytes) -> BoxFuture<io::Result<(StatusCode, Bytes)>> {
+        let request = Request::builder()
+            .method(method)
+            .uri(path)
+            .header(header::CONTENT_TYPE, "application/json")
+            .extension(self.requester.clone())
+            .extension(self.caller.clone())
+            .body(Body::from(body));
+        let service = TowerToHyperService::new(self.routes.clone());
+        Box::pin(async move {
+            let Ok(response) = service.call(request.map_err(io::Error::other)?).await;
+            let status = response.status();
+            Ok((status, to_bytes(response.into_body(), usize::MAX).await.map_err(io::Error::other)?))
+        })
+    }
+}

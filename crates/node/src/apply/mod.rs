@@ -1,0 +1,199 @@
+//! Applies `apply.file` and `container.topics` once per process, without deleting anything or losing records.
+//!
+//! A node on its own does so before it serves. A node of a cluster has to serve its peers first, so it works in the
+//! background. Every attempt plans anew, so nodes that race each other find nothing left to do.
+
+mod clients;
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use chronik_apply::{
+    ApplyOptions, ApplyPlan, ChangeOutcome, ClusterSpec, Operator, TargetCluster, TopicSpec, printable,
+};
+use chronik_broker::Broker;
+use chronik_config::NodeConfig;
+use chronik_schema_registry::Registry;
+use tokio::time::{sleep, timeout};
+
+use crate::start_error::StartError;
+use crate::status::NodeStatusSource;
+
+/// The first retry backoff. It doubles with each attempt.
+const BACKOFF: Duration = Duration::from_millis(100);
+const BACKOFF_MAX: Duration = Duration::from_secs(30);
+/// Once the backoff exceeds this, a failure is no longer a race: a node on its own exits, and others log it.
+const TRANSIENT_BACKOFF_MAX: Duration = Duration::from_secs(4);
+/// How long to wait for all nodes, so that each gets its share of the new partitions.
+const NODES_TIMEOUT: Duration = Duration::from_secs(10);
+/// The metadata leader's head start, which spares the audit log the duplicates of other nodes.
+const LEADER_HEAD_START: Duration = Duration::from_secs(2);
+
+/// What the settings declare. It outlives an in-process restart.
+pub(crate) struct StartupSpec {
+    file: ClusterSpec,
+    /// The settings, for messages.
+    source: String,
+    is_applied: AtomicBool,
+}
+
+/// The work of applying a [`StartupSpec`] to a started broker.
+pub(crate) struct StartupApply {
+    spec: Arc<StartupSpec>,
+    broker: Arc<Broker>,
+    cluster: TargetCluster,
+}
+
+/// Why an attempt failed.
+#[derive(Debug, thiserror::Error)]
+enum AttemptError {
+    /// Validation failed, and the attempt changed nothing.
+    #[error("{0}")]
+    Rejected(String),
+    /// A request failed.
+    #[error("{0}")]
+    Interrupted(String),
+}
+
+impl StartupSpec {
+    /// Reads and validates the file. Returns `None` if the settings declare nothing.
+    pub(crate) fn load(config: &NodeConfig) -> Result<Option<Arc<Self>>, StartError> {
+        let (mut file, mut sources) = (ClusterSpec::default(), Vec::new());
+        if let Some(path) = config.apply_file.as_deref().filter(|path| !path.is_empty()) {
+            file = ClusterSpec::load(Path::new(path))
+                .map_err(|error| StartError::Config(format!("apply.file: {error}")))?;
+            sources.push(format!("apply.file = {path}"));
+        }
+        for warning in &file.warnings {
+            tracing::warn!(%warning, "check apply.file");
+        }
+        if !config.container_topics.is_empty() {
+            sources.push("container.topics (KAFKA_CREATE_TOPICS)".to_owned());
+        }
+        let spec = Self { file, source: sources.join(" and "), is_applied: AtomicBool::new(false) };
+        Ok((!sources.is_empty()).then(|| Arc::new(spec)))
+    }
+}
+
+impl StartupApply {
+    /// Returns `None` if this process has already applied `spec`.
+    pub(crate) fn new(
+        spec: Arc<StartupSpec>,
+        status: &Arc<NodeStatusSource>,
+        registry: Arc<Registry>,
+    ) -> Option<Self> {
+        if spec.is_applied.load(Ordering::Relaxed) {
+            return None;
+        }
+        let broker = status.broker.clone();
+        Some(Self { spec, cluster: clients::own_cluster(&broker, status.clone(), registry), broker })
+    }
+
+    /// Returns whether a standalone node can finish before it serves. It cannot if it needs its followers, or if its disk
+    /// is full, in which case the operator has to connect and delete data.
+    pub(crate) async fn needs_no_listener(&self) -> bool {
+        self.broker.startup_config().replication_followers.is_empty()
+            && self.broker.quorum().image().brokers().count() <= 1
+            && self.broker.quorum().wait_ready(NODES_TIMEOUT).await.is_ok()
+            && self.broker.not_ready().is_none()
+    }
+
+    pub(crate) async fn before_serving(self) -> Result<(), StartError> {
+        let mut backoff = BACKOFF;
+        while let Err(error) = self.attempt().await {
+            if matches!(error, AttemptError::Rejected(_)) || backoff > TRANSIENT_BACKOFF_MAX {
+                let source = &self.spec.source;
+                return Err(StartError::Config(format!(
+                    "cannot apply {source}: {error}; correct it, or start without the setting"
+                )));
+            }
+            sleep(backoff).await;
+            backoff *= 2;
+        }
+        Ok(())
+    }
+
+    /// Retries until it succeeds: even a rejection may only mean that more nodes have to join.
+    pub(crate) async fn in_background(self) {
+        while self.broker.not_ready().is_some() {
+            sleep(BACKOFF).await;
+        }
+        let (quorum, config) = (self.broker.quorum(), self.broker.startup_config());
+        let nodes = config.peers.len().max(1 + config.replication_followers.len());
+        let all_nodes =
+            quorum.wait_for(|image| image.brokers().filter(|broker| !broker.fenced).count() >= nodes);
+        // A node may stay down.
+        let _ = timeout(NODES_TIMEOUT, all_nodes).await;
+        if !quorum.is_leader() {
+            sleep(LEADER_HEAD_START).await;
+        }
+        let mut backoff = BACKOFF;
+        while let Err(error) = self.attempt().await {
+            if backoff > TRANSIENT_BACKOFF_MAX {
+                tracing::error!(source = self.spec.source, %error, "failed to apply the declared resources; retrying");
+            }
+            sleep(backoff).await;
+            backoff = BACKOFF_MAX.min(backoff * 2);
+        }
+    }
+
+    async fn attempt(&self) -> Result<(), AttemptError> {
+        let plan = self.validated_plan().await?;
+        let outcomes = self.cluster.execute(&plan.changes).await;
+        let (source, changes) = (&self.spec.source, outcomes.len());
+        if let Some(error) = outcomes.iter().find_map(ChangeOutcome::error) {
+            let applied = outcomes.iter().filter(|outcome| **outcome == ChangeOutcome::Applied).count();
+            return Err(interrupted(format!(
+                "{error} ({} changes remain; the audit log has those that were made)",
+                changes - applied
+            )));
+        }
+        for reason in &plan.skipped {
+            tracing::warn!(source, reason, "skipped a declared change");
+        }
+        tracing::info!(source, changes, skipped = plan.skipped.len(), "applied the declared resources");
+        self.spec.is_applied.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    async fn validated_plan(&self) -> Result<ApplyPlan, AttemptError> {
+        // With stale metadata, a change that shortens retention could look harmless.
+        self.broker.quorum().catch_up().await.map_err(interrupted)?;
+        let spec = self.with_container_topics();
+        let resources = self.cluster.read(&spec, &[]).await.map_err(interrupted)?;
+        let options = ApplyOptions { prune: Vec::new(), operator: Operator::Node };
+        let planning =
+            chronik_tasks::spawn_blocking(move || chronik_apply::plan(&spec, &resources, &options));
+        let mut plan = planning.await.map_err(interrupted)?;
+        self.cluster.validate(&mut plan).await;
+        // Skipping the ACLs instead would leave the cluster more open than declared.
+        let remedy = "allow an administrator to alter the cluster, or set super.users";
+        plan.problems.extend(plan.lockout.as_ref().map(|lockout| format!("{lockout}: {remedy}")));
+        if plan.problems.is_empty() {
+            Ok(plan)
+        } else {
+            Err(AttemptError::Rejected(printable(&plan.problems.join("; "))))
+        }
+    }
+
+    /// Adds the topics of `container.topics` that neither exist nor are in the file.
+    fn with_container_topics(&self) -> ClusterSpec {
+        let (mut spec, image) = (self.spec.file.clone(), self.broker.quorum().image());
+        let config = self.broker.startup_config();
+        for topic in config.container_topics.iter().filter(|topic| image.topic(&topic.name).is_none()) {
+            let policy = topic.cleanup_policy.clone().map(|policy| ("cleanup.policy".to_owned(), policy));
+            spec.topics.get_or_insert_default().entry(topic.name.clone()).or_insert(TopicSpec {
+                partitions: topic.partitions,
+                replication_factor: topic.replication_factor,
+                configs: policy.into_iter().collect(),
+            });
+        }
+        spec
+    }
+}
+
+fn interrupted(error: impl ToString) -> AttemptError {
+    AttemptError::Interrupted(printable(&error.to_string()))
+}
