@@ -9,6 +9,8 @@ export interface StartOptions {
   settings?: Settings | undefined
   /** A directory that keeps the data for a restart. By default, data is deleted when the broker stops. */
   dataDir?: string | undefined
+  /** The path of a file for `chronik apply`. Its topics, schemas and other resources exist when the broker is ready. */
+  applyFile?: string | undefined
   /** How long the broker may take to become ready, in milliseconds. The default is 60000. */
   timeout?: number | undefined
 }

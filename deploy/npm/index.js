@@ -143,13 +143,14 @@ function unlinkedFile(contents) {
 
 /** @type {typeof import('./index').start} */
 async function start(options) {
-  const { settings = {}, dataDir, timeout = 60_000, ...unknown } = options ?? {}
+  const { settings = {}, dataDir, applyFile, timeout = 60_000, ...unknown } = options ?? {}
   const [name] = Object.keys(unknown)
   if (name !== undefined) {
-    throw new TypeError(`unknown option ${name}: use start({ settings: { 'num.partitions': 3 }, dataDir, timeout })`)
+    const usage = "start({ settings: { 'num.partitions': 3 }, dataDir, applyFile, timeout })"
+    throw new TypeError(`unknown option ${name}: use ${usage}`)
   }
   if (!(timeout >= 0)) throw new TypeError(`timeout must be a number of milliseconds, not ${timeout}`)
-  const resolved = resolveSettings(settings, dataDir)
+  const resolved = resolveSettings(settings, dataDir, applyFile)
   const broker = new BrokerProcess(toToml(resolved))
   try {
     const bootstrap = await broker.ready(timeout)

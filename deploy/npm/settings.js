@@ -5,14 +5,16 @@
  * Returns the settings as text, with dotted names and the defaults for tests.
  * @param {import('./index').Settings} settings
  * @param {string | undefined} dataDir
+ * @param {string | undefined} applyFile
  * @returns {Map<string, string>}
  */
-function resolve(settings, dataDir) {
+function resolve(settings, dataDir, applyFile) {
   if (Object.prototype.toString.call(settings) !== '[object Object]') {
     throw new TypeError("settings must be an object such as { 'num.partitions': 3 }")
   }
   const given = Object.entries(settings)
   if (dataDir !== undefined) given.push(['data.dir', dataDir])
+  if (applyFile !== undefined) given.push(['apply.file', applyFile])
   /** @type {Map<string, string>} */
   const resolved = new Map()
   for (const [spelling, value] of given) {

@@ -133,17 +133,18 @@ def start(
     settings: _settings.Settings | None = None,
     *,
     data_dir: str | os.PathLike[str] | None = None,
+    apply_file: str | os.PathLike[str] | None = None,
     timeout: float = 60,
 ) -> Broker:
     """Starts a broker on a free port, and returns when it is ready. It exits with this process at the latest.
 
     `settings` are broker settings, such as `{"num.partitions": 3}`; `CHRONIK_*` variables are ignored. Data is deleted
-    when the broker stops, unless `data_dir` is given. Raises `BrokerError` if the broker exits, or is not ready
-    within `timeout` seconds.
+    when the broker stops, unless `data_dir` is given. `apply_file` is a file for `chronik apply`, whose resources
+    exist when this returns. Raises `BrokerError` if the broker exits, or is not ready within `timeout` seconds.
     """
     if not (isinstance(timeout, (int, float)) and timeout >= 0):
         raise TypeError(f"timeout must be a number of seconds, not {timeout!r}")
-    resolved = _settings.resolve({} if settings is None else settings, data_dir)
+    resolved = _settings.resolve({} if settings is None else settings, data_dir, apply_file)
     broker = Broker(_settings.to_toml(resolved))
     try:
         broker.bootstrap = broker._wait_until_ready(timeout)

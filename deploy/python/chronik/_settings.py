@@ -13,13 +13,17 @@ Settings = Mapping[str, object]
 """Broker settings by name. A value is a string, number, boolean or path, or a list of those."""
 
 
-def resolve(settings: Settings, data_dir: str | os.PathLike[str] | None) -> dict[str, str]:
+def resolve(
+    settings: Settings, data_dir: str | os.PathLike[str] | None, apply_file: str | os.PathLike[str] | None
+) -> dict[str, str]:
     """Returns the settings as text, with dotted names and the defaults for tests."""
     if not isinstance(settings, Mapping):
         raise TypeError(f'settings must be a dict such as {{"num.partitions": 3}}, not a {type(settings).__name__}')
     given = list(settings.items())
     if data_dir is not None:
         given.append(("data.dir", data_dir))
+    if apply_file is not None:
+        given.append(("apply.file", apply_file))
     resolved: dict[str, str] = {}
     for spelling, value in given:
         name = dotted(spelling)

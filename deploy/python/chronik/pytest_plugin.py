@@ -21,21 +21,32 @@ def chronik_settings() -> Settings:
 
 
 @pytest.fixture(scope="session")
-def chronik_broker(chronik_settings: Settings) -> Iterator[Broker]:
+def chronik_broker(pytestconfig: pytest.Config, chronik_settings: Settings) -> Iterator[Broker]:
     """A broker that all tests share. With pytest-xdist, each worker has its own."""
-    with start(chronik_settings) as broker:
+    with start(_with_apply_file(pytestconfig, chronik_settings)) as broker:
         yield broker
 
 
 @pytest.fixture
 def chronik_fresh_broker(request: pytest.FixtureRequest, chronik_settings: Settings) -> Iterator[Broker]:
-    """An empty broker for one test. `@pytest.mark.chronik({"num.partitions": 3})` adds settings."""
-    layers = [chronik_settings]
+    """A new broker for one test. `@pytest.mark.chronik({"num.partitions": 3})` adds settings."""
+    layers = [_with_apply_file(request.config, chronik_settings)]
     # The marker closest to the test comes last, and so takes precedence.
     for marker in reversed(list(request.node.iter_markers("chronik"))):
         layers += [*marker.args, marker.kwargs]
     with start({dotted(name): value for layer in layers for name, value in layer.items()}) as broker:
         yield broker
+
+
+def _with_apply_file(config: pytest.Config, settings: Settings) -> Settings:
+    path = config.getini("chronik_apply_file")
+    if not path or "apply.file" in map(dotted, settings):
+        return settings
+    return {**settings, "apply.file": config.rootpath / path}
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addini("chronik_apply_file", "a file of topics and schemas for every chronik broker, relative to rootdir")
 
 
 def pytest_configure(config: pytest.Config) -> None:

@@ -154,6 +154,16 @@ test('a restart keeps the data and the port', async () => {
   await second.stop()
 })
 
+test('a broker starts with the declared topics', async () => {
+  const applyFile = path.join(directory(), 'topics.yaml')
+  fs.writeFileSync(applyFile, 'topics: [{name: new, partitions: 4}]')
+  const broker = await start({ applyFile })
+  assert.deepEqual(await produce(broker), { partitions: 4, records: 1 })
+  await broker.stop()
+  fs.writeFileSync(applyFile, 'topic: []')
+  await assert.rejects(start({ applyFile }), { exitCode: 2, message: /topics.yaml:1: unknown field/ })
+})
+
 test('bad options are rejected with the reason', async () => {
   await assert.rejects(start({ settings: { 'num.partitions': 'x' } }), (error) => {
     assert.match(error.message, /num.partitions = "x" \(settings\): not a number/)

@@ -70,3 +70,29 @@ def test_it(chronik_broker):
     output = python(tmp_path, "-m", "pytest", "-n", "2", "--dist", "each").stdout
     assert output.count("Captured log of chronik_broker") == 2, output
     assert [is_running(int(path.stem)) for path in tmp_path.glob("*.pid")] == [False, False]
+
+
+def test_brokers_start_with_the_declared_topics(tmp_path: Path) -> None:
+    (tmp_path / "pytest.ini").write_text("[pytest]\nchronik_apply_file = my topics.yaml\n")
+    (tmp_path / "my topics.yaml").write_text("topics: [{name: orders}]")
+    tests = tmp_path / "tests"
+    tests.mkdir()
+    (tests / "other.yaml").write_text("topics: [{name: other}]")
+    (tests / "test_it.py").write_text("""
+import chronik
+import pytest
+from confluent_kafka.admin import AdminClient
+
+def topics(broker):
+    return list(AdminClient({"bootstrap.servers": broker.bootstrap}).list_topics(timeout=30).topics)
+
+def test_option(chronik_broker, chronik_fresh_broker):
+    assert topics(chronik_broker) == topics(chronik_fresh_broker) == ["orders"]
+
+@pytest.mark.chronik(apply_file="other.yaml")
+def test_marker_and_start(chronik_fresh_broker):
+    with chronik.start(apply_file="other.yaml") as broker:
+        assert topics(broker) == topics(chronik_fresh_broker) == ["other"]
+""")
+    output = python(tests, "-m", "pytest").stdout
+    assert re.search(r"= 2 passed in", output), output
