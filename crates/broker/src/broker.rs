@@ -304,10 +304,11 @@ impl Broker {
     pub async fn scram_step(
         &self,
         peer: IpAddr,
+        listener: Option<&ClientListener>,
         server: SaslServer,
         message: Bytes,
     ) -> Result<(SaslServer, SaslStep), String> {
-        self.parts.access.authenticator().scram_step(peer, server, message).await
+        self.parts.access.authenticator().scram_step(peer, listener, server, message).await
     }
 
     /// Waits until the node has loaded the user, if it exists. Waits only during the first seconds after startup.
@@ -315,10 +316,10 @@ impl Broker {
         self.parts.access.wait_for_user(user).await;
     }
 
-    /// Returns a user's stored credentials. A long-lived session, such as a browser's, is valid only while they are
+    /// Returns a user's credentials on a listener. A long-lived session, such as a browser's, is valid only while they are
     /// unchanged.
-    pub fn passwords_of(&self, user: &str) -> Passwords {
-        self.parts.access.passwords_of(user)
+    pub fn passwords_of(&self, listener: Option<&ClientListener>, user: &str) -> Passwords {
+        self.parts.access.passwords_of(listener, user)
     }
 
     /// Returns whether a bearer token is still valid, so that its session may continue.

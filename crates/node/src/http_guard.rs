@@ -13,13 +13,14 @@ use chronik_access::{Operation, Principal, RequiredPermission, ResourceKind};
 use chronik_auth::{Mechanism, Secret};
 use chronik_base::{BoxFuture, ErrorCode, KafkaApi, NodeId};
 use chronik_broker::{
-    Broker, ClientListener, HttpChange, HttpCredentials, HttpRejection, HttpRequester, OnBehalf, Passwords,
+    AdmittedClient, Broker, ClientListener, HttpChange, HttpCredentials, HttpRejection, HttpRequester,
+    OnBehalf, Passwords,
 };
 use chronik_client::ScramParameters;
 use chronik_http::axum::http::{HeaderValue, StatusCode};
 use chronik_http::{
-    ApiError, Credentials, Guard, HttpAuditEvent, HttpPeer, NoSlot, ReadQuota, Recorder, Requester, Rights,
-    Slot,
+    ApiError, Credentials, Guard, HttpAuditEvent, HttpPeer, NoSlot, ReadQuota, Recorder, Requester,
+    ResponseMemory, Rights, Slot,
 };
 
 use crate::sessions::HttpSessions;
@@ -39,6 +40,29 @@ pub(crate) struct HttpGuard {
     pub(crate) has_default_mechanisms: bool,
     /// Authenticated browser sessions.
     pub(crate) sessions: Arc<HttpSessions>,
+    pub(crate) response_memory: Arc<ResponseMemory>,
+}
+
+impl HttpGuard {
+    /// Returns the context of requests that the node makes itself.
+    pub(crate) fn own_requester(&self, admitted: AdmittedClient) -> Requester {
+        Requester {
+            principal: admitted.principal.clone(),
+            rights: Arc::new(GrantedRights {
+                on_behalf: self.broker.on_behalf_of(admitted),
+                limited: None,
+                credential: VerifiedCredential::Permanent,
+                broker: self.broker.clone(),
+                listener: None,
+                sessions: self.sessions.clone(),
+            }),
+            is_over_tls: false,
+            is_authentication_enabled: false,
+            may_write: true,
+            authentication_info: None,
+            memory: self.response_memory.lease(),
+        }
+    }
 }
 
 impl Guard for HttpGuard {
@@ -51,22 +75,24 @@ impl Guard for HttpGuard {
     ) -> BoxFuture<Result<Requester, ApiError>> {
         let (broker, listener, is_open) = (self.broker.clone(), self.listener.clone(), self.is_open);
         let (sessions, is_default) = (self.sessions.clone(), self.has_default_mechanisms);
+        let memory = self.response_memory.lease();
         Box::pin(async move {
             let Some(caller) = caller else { return Err(unknown("the request has no client connection")) };
             let enabled =
                 EnabledMechanisms::new(broker.http_mechanisms(listener.as_deref()), is_default, &caller);
             let HttpPeer { peer, certified, .. } = caller;
             let Credentials { authorization, session } = credentials;
-            // A session stands in for a password, and may have been created on another listener.
+            // A session stands in for a password, so it is valid on every listener that has the same one.
             let session = session.filter(|_| enabled.takes_passwords());
-            let passwords_of = |user: &str| broker.passwords_of(user);
+            let passwords_of = |user: &str| broker.passwords_of(listener.as_deref(), user);
             let session_principal =
                 session.as_deref().and_then(|session| sessions.principal(session, passwords_of));
             let (mut proof, mut by_scram) = (None, None);
             if let Some(header) = authorization.filter(|_| !is_open) {
                 if let Some((mechanism, parameters)) = scram_message(&header) {
                     enabled.check(mechanism)?;
-                    by_scram = Some(sessions.scram.step(&broker, peer, mechanism, parameters).await?);
+                    let step = sessions.scram.step(&broker, listener.as_deref(), peer, mechanism, parameters);
+                    by_scram = Some(step.await?);
                 } else {
                     proof = Some(self::proof(&header).ok_or_else(|| {
                         unknown("the Authorization header is not valid Basic, Bearer, SCRAM-SHA-256 or SCRAM-SHA-512")
@@ -77,7 +103,7 @@ impl Guard for HttpGuard {
                 Some(HttpCredentials::Password(user, _)) => {
                     enabled.check_password()?;
                     broker.wait_for_user(user).await;
-                    VerifiedCredential::Password(user.clone(), broker.passwords_of(user))
+                    VerifiedCredential::Password(user.clone(), broker.passwords_of(listener.as_deref(), user))
                 }
                 Some(HttpCredentials::Token(token)) => {
                     enabled.check(Mechanism::OauthBearer)?;
@@ -106,7 +132,8 @@ impl Guard for HttpGuard {
             let principal = admitted.principal.clone();
             let on_behalf = broker.on_behalf_of(admitted);
             let limited = (!is_open).then(|| principal.clone());
-            let rights = Arc::new(GrantedRights { on_behalf, credential, limited, broker, sessions });
+            let rights =
+                Arc::new(GrantedRights { on_behalf, credential, limited, broker, listener, sessions });
             Ok(Requester {
                 principal,
                 rights,
@@ -114,6 +141,7 @@ impl Guard for HttpGuard {
                 is_authentication_enabled: !is_open,
                 may_write: false,
                 authentication_info,
+                memory,
             })
         })
     }
@@ -132,7 +160,7 @@ impl Guard for HttpGuard {
             broker.wait_for_user(&user).await;
             // Read this before verifying the password: if the password changes meanwhile, the session must not stay
             // valid.
-            let passwords = broker.passwords_of(&user);
+            let passwords = broker.passwords_of(listener.as_deref(), &user);
             let identity = HttpRequester {
                 path: LOGIN_PATH,
                 peer: caller.peer.ip(),
@@ -234,6 +262,7 @@ struct GrantedRights {
     limited: Option<Arc<Principal>>,
     credential: VerifiedCredential,
     broker: Arc<Broker>,
+    listener: Option<Arc<ClientListener>>,
     sessions: Arc<HttpSessions>,
 }
 
@@ -304,7 +333,7 @@ impl Rights for GrantedRights {
     }
 
     fn has_expired(&self) -> bool {
-        let passwords_of = |user: &str| self.broker.passwords_of(user);
+        let passwords_of = |user: &str| self.broker.passwords_of(self.listener.as_deref(), user);
         match &self.credential {
             VerifiedCredential::Password(user, passwords) => passwords_of(user) != *passwords,
             VerifiedCredential::Token(token) => !self.broker.is_valid(token),
@@ -326,7 +355,7 @@ impl Recorder for HttpGuard {
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => ErrorCode::ClusterAuthorizationFailed,
             // The change may still be applied.
             StatusCode::SERVICE_UNAVAILABLE => ErrorCode::RequestTimedOut,
-            status if status.is_success() => ErrorCode::None,
+            status if status.is_success() || status == StatusCode::SEE_OTHER => ErrorCode::None,
             status if status.is_client_error() => ErrorCode::InvalidRequest,
             _ => ErrorCode::UnknownServerError,
         };

@@ -138,7 +138,7 @@ struct CredentialView {
     image: Arc<Image>,
     reserved: Option<Principal>,
     administrator: Option<Arc<Administrator>>,
-    /// The users of `sasl.users`. HTTP has none, because its sessions are valid on every listener.
+    /// The users of the listener's `sasl.users`.
     configured: Option<Arc<UserCredentials>>,
     bearers: Option<Arc<Bearers>>,
     tokens: Arc<Tokens>,
@@ -336,10 +336,12 @@ impl Authenticator {
     pub(crate) async fn scram_step(
         &self,
         peer: IpAddr,
+        listener: Option<&ClientListener>,
         server: SaslServer,
         message: Bytes,
     ) -> Result<(SaslServer, SaslStep), String> {
-        let (server, step) = self.check(server, message, self.node.wall_ms(), None).await?;
+        let (server, step) =
+            self.check(server, message, self.node.wall_ms(), self.configured.of(listener)).await?;
         match step {
             Ok(step) => {
                 self.accepted.inc_by(u64::from(matches!(step, SaslStep::Done(_))));
@@ -362,7 +364,9 @@ impl Authenticator {
     ) -> Result<Principal, String> {
         self.wait_for_user(&user).await;
         let mechanisms = self.enabled(listener).to_vec();
+        let configured = self.configured.of(listener);
         let check = move |users: CredentialView| {
+            let users = CredentialView { configured, ..users };
             check_password(&user, password.expose(), &EnabledUsers { users: &users, mechanisms })
         };
         let checked = self.compute(check).await;
@@ -402,9 +406,9 @@ impl Authenticator {
         }
     }
 
-    /// Returns the user's stored credentials. They change with the password, and are empty for an unknown user.
-    pub(super) fn passwords_of(&self, user: &str) -> Passwords {
-        let users = self.users();
+    /// Returns the user's credentials on a listener. They change with the password, and are empty for an unknown user.
+    pub(super) fn passwords_of(&self, listener: Option<&ClientListener>, user: &str) -> Passwords {
+        let users = CredentialView { configured: self.configured.of(listener), ..self.users() };
         ScramMechanism::ALL.map(|mechanism| users.credential(user, mechanism))
     }
 

@@ -55,9 +55,9 @@ pub enum HttpRejection {
 }
 
 impl Access {
-    /// Returns a user's stored credentials, so that long-lived sessions can detect a password change.
-    pub(crate) fn passwords_of(&self, user: &str) -> Passwords {
-        self.authenticator.passwords_of(user)
+    /// Returns a user's credentials on a listener, so that long-lived sessions can detect a password change.
+    pub(crate) fn passwords_of(&self, listener: Option<&ClientListener>, user: &str) -> Passwords {
+        self.authenticator.passwords_of(listener, user)
     }
 
     /// Returns whether a bearer token is still valid.

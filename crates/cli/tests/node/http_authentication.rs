@@ -210,3 +210,32 @@ fn each_listener_accepts_only_its_own_mechanisms() {
     let session = cookie.split_once('=').unwrap().1;
     assert_eq!(status(&node, &format!("Cookie: chronik-session-{}={session}\r\n", first + 1)).0, 401);
 }
+
+#[test]
+fn configured_users_authenticate_only_on_their_own_listener() {
+    let first = free_ports(2).unwrap();
+    let (mut node, folder) = start(&format!(
+        "listeners = \"A://127.0.0.1:{first},B://127.0.0.1:{}\"\n\
+         listener.security.protocol.map = \"A:SASL_PLAINTEXT,B:SASL_PLAINTEXT\"\n\
+         listener.name.a.sasl.users = \"alice=one\"\n\
+         listener.name.b.sasl.users = \"alice=two\"\n\
+         sasl.enabled.mechanisms = \"PLAIN,SCRAM-SHA-512\"\n\
+         allow.everyone.if.no.acl.found = true\n",
+        first + 1
+    ));
+    let form =
+        format!("Content-Type: application/x-www-form-urlencoded\r\nOrigin: http://{}\r\n", node.bootstrap);
+    let response = node.send("POST", "/console/sign-in", &form, "user=alice&password=one");
+    let session = response.header("set-cookie").split(['=', ';']).nth(1).unwrap();
+    for (port, status) in [(first, 200), (first + 1, 401)] {
+        node.bootstrap = format!("127.0.0.1:{port}");
+        for header in [basic("alice", "one"), format!("Cookie: chronik-session-{port}={session}\r\n")] {
+            assert_eq!(node.send("GET", "/v1/cluster/status", &header, "").status, status, "{header}");
+        }
+        for mechanism in ["PLAIN", "SCRAM-SHA-512"] {
+            let file = properties(&folder, mechanism, "username=alice password=one");
+            let done = node.admin(&["cluster", "status", "--command-config", &file]);
+            assert_eq!(done.status.success(), status == 200, "{}", stderr(&done));
+        }
+    }
+}

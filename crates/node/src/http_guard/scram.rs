@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use chronik_auth::{Mechanism, SaslServer, SaslStep};
 use chronik_base::sync::Mutex;
-use chronik_broker::Broker;
+use chronik_broker::{Broker, ClientListener};
 use chronik_client::ScramParameters;
 use chronik_http::ApiError;
 use chronik_http::axum::http::StatusCode;
@@ -60,6 +60,7 @@ impl PendingExchanges {
     pub(super) async fn step(
         &self,
         broker: &Broker,
+        listener: Option<&ClientListener>,
         connection: SocketAddr,
         mechanism: Mechanism,
         ScramParameters { sid, data }: ScramParameters,
@@ -70,15 +71,20 @@ impl PendingExchanges {
                 data.len()
             )));
         }
+        // The same client address may have begun the exchange on another listener, which has other users.
+        let is_current = |pending: &PendingExchange| {
+            matches!(&pending.credential, VerifiedCredential::Password(user, passwords)
+                if broker.passwords_of(listener, user) == *passwords)
+        };
         let PendingExchange { sid, started, server, credential, .. } = match sid {
-            Some(sid) => self.take(connection, &sid, Instant::now()).ok_or_else(|| {
+            Some(sid) => self.take(connection, &sid, Instant::now()).filter(is_current).ok_or_else(|| {
                 failed("the SCRAM exchange is unknown or has expired")
                     .hint("start again, and send both requests on the same connection")
             })?,
             None => {
                 let user = SaslServer::scram_user(&data).unwrap_or_default();
                 broker.wait_for_user(&user).await;
-                let passwords = broker.passwords_of(&user);
+                let passwords = broker.passwords_of(listener, &user);
                 PendingExchange {
                     connection,
                     sid: chronik_auth::random_id(),
@@ -88,7 +94,8 @@ impl PendingExchanges {
                 }
             }
         };
-        let (server, step) = broker.scram_step(connection.ip(), server, data.into()).await.map_err(failed)?;
+        let (server, step) =
+            broker.scram_step(connection.ip(), listener, server, data.into()).await.map_err(failed)?;
         match step {
             SaslStep::Challenge(data) => {
                 self.insert(PendingExchange { connection, sid: sid.clone(), started, server, credential });
