@@ -27,6 +27,11 @@ pub(crate) fn is_container(settings: &Settings, properties: &[KafkaEntry]) -> bo
     }
 }
 
+/// Returns whether the node runs in the compatible image.
+pub(crate) fn is_compat(settings: &Settings) -> bool {
+    settings.get("container.compat") == Some(&Value::Bool(true))
+}
+
 /// Replaces the defaults that do not suit a container. The values still count as defaults, so any source overrides them.
 pub(crate) fn apply_defaults(settings: &mut Settings, mount_points: &[String]) {
     let volume = VOLUMES.iter().find(|(volume, _)| mount_points.iter().any(|mounted| mounted == volume));

@@ -19,6 +19,7 @@ mod address;
 mod alter;
 mod client_metrics;
 mod container;
+mod container_topic;
 mod describe;
 mod error;
 mod file;
@@ -43,12 +44,14 @@ mod setting;
 mod settings;
 mod suggest;
 mod topic;
+mod typed_value;
 mod users;
 mod value;
 
 pub use address::{HostPort, Peer};
 pub use alter::{AlterOp, AlterScope, SettingChange as ConfigChange, alter, changed, kept};
 pub use client_metrics::{SubscriptionConfig, SubscriptionSetting, subscription_setting};
+pub use container_topic::ContainerTopic;
 pub use describe::{
     ConfigSource, DescribedSetting, Synonym, describe_cluster_defaults, describe_group, describe_node,
     describe_subscription, describe_topic,
@@ -69,12 +72,13 @@ pub use remote::validate_topic_change;
 pub use search_schema::{FieldType, SearchSchema};
 pub use security::{Authorizer, ClusterEncryption, Principals, SecurityMode};
 pub use setting::{
-    COMMAND_CONFIG_VARIABLE, CONFIG_FILE_VARIABLE, Chapter, Setting, Unit, UpdateMode, VARIABLE_PREFIX,
-    ValueType,
+    COMMAND_CONFIG_VARIABLE, CONFIG_FILE_VARIABLE, Chapter, PROFILE_VARIABLE, Setting, Unit, UpdateMode,
+    VARIABLE_PREFIX, ValueType,
 };
 pub use settings::{IgnoredVariable, Layer, ReadFile, SettingSource, Settings, Sources, validate_dynamic};
 pub use suggest::nearest;
 pub use topic::{NodeDefault, TopicConfig, TopicSetting, topic_setting, topic_settings, validate_topic};
+pub use typed_value::{TypedValue, readable_value, typed_value};
 pub use users::ConfiguredUsers;
 pub use value::{
     BalancerMode, CleanupPolicy, CompressionType, FeaturesUpgrade, Flush, HIDDEN, HttpWrites, LogFormat,

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::sync::OnceLock;
 
 use crate::address::{HostPort, Peer};
+use crate::container_topic::ContainerTopic;
 use crate::ip_range::IpRange;
 use crate::kafka::{WITHOUT_EFFECT, WithoutEffect};
 use crate::security::{Authorizer, ClusterEncryption, Principals, SecurityMode};
@@ -86,10 +87,19 @@ node_settings! {
     ephemeral: bool = "ephemeral", ValueType::Bool, None, Some("false"), AtStart, Node;
     /// Shut down when standard input closes, so that the node exits with its parent process.
     until_stdin_closes: bool = "until.stdin.closes", ValueType::Bool, None, Some("false"), AtStart, Node;
+    /// A file of topics, configs, ACLs, quotas and schemas to apply at startup, as `chronik apply` does. It never
+    /// deletes anything or shortens retention. See `docs/guides/topics-as-code.md`.
+    apply_file: Option<String> = "apply.file", ValueType::Text, None, None, AtStart, Node;
     /// The node runs in a container; the image sets this. `listen` then defaults to `0.0.0.0:9092`, and `data.dir` to
     /// `/var/lib/chronik` or to a volume that is mounted where Kafka's images keep data. The `KAFKA_*` variables of
-    /// those images apply too. See `docs/guides/migrate-from-kafka.md`.
+    /// those images apply too. See `docs/reference/kafka-configuration.md`.
     container: bool = "container", ValueType::Bool, None, Some("false"), AtStart, Node;
+    /// The node runs in the compatible image, which sets this. With `container`, `KAFKA_CREATE_TOPICS` and a
+    /// `server.properties` in `/opt/kafka/config` apply. When ready, the node prints the lines that Testcontainers awaits.
+    container_compat: bool = "container.compat", ValueType::Bool, None, Some("false"), AtStart, Node;
+    /// Topics to create at startup unless they exist, each as `NAME[:PARTITIONS[:REPLICAS[:CLEANUP_POLICY]]]`. It is what
+    /// `KAFKA_CREATE_TOPICS` sets; `apply.file` can declare more.
+    container_topics: Vec<ContainerTopic> = "container.topics", ValueType::List(&[]), None, Some(""), AtStart, Node;
 
     /// The voters of the cluster, including this node, each as ID@HOST:PORT. Use the same list on each of the 2, 3 or 5
     /// nodes. A new cluster forms only when all of them are running and none has data. An empty node that finds an
@@ -326,8 +336,8 @@ node_settings! {
     /// with TLS.
     sasl_enabled_mechanisms: Vec<String> = "sasl.enabled.mechanisms", ValueType::List(&["SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN", "OAUTHBEARER"]), None, Some("SCRAM-SHA-256,SCRAM-SHA-512"), AtStart, Security;
     /// Users in addition to those of `chronik user`, which take precedence, as in `alice="secret" bob="other"`.
-    /// Outside quotes, spaces, commas and semicolons separate users. They can authenticate with PLAIN and SCRAM over the
-    /// Kafka protocol, but not over HTTP, which `chronik cluster` needs. Set the same users on all nodes.
+    /// Outside quotes, spaces, commas and semicolons separate users. They can authenticate with PLAIN and SCRAM, over the
+    /// Kafka protocol and over HTTP. Set the same users on all nodes.
     sasl_users: ConfiguredUsers = "sasl.users", ValueType::Secret, None, None, AtStart, Security;
     /// The JWKS URL at which the identity provider publishes the signing keys for OAUTHBEARER tokens: `https://…` or
     /// `file:///…`.
@@ -593,6 +603,9 @@ node_settings! {
     http_session_timeout_ms: u64 = "http.session.timeout.ms", ValueType::Long { min: 1_000, max: 31_536_000_000 }, Millis, Some("12h"), AtStart, Http;
     /// The maximum size of an HTTP request body. Some routes have their own limit.
     http_request_max_bytes: usize = "http.request.max.bytes", ValueType::int_from(1024), Bytes, Some("64KiB"), AtStart, Http;
+    /// The size of the memory pool for the records that HTTP requests read, across all connections. One request at a
+    /// time may exceed it, and others wait. While they do, clients that read slowly are disconnected.
+    http_response_memory_bytes: usize = "http.response.memory.bytes", ValueType::Long { min: 1 << 20, max: 1 << 40 }, Bytes, Some("128MiB"), AtStart, Http;
     /// The maximum number of HTTP connections. Additional ones get 503 and are closed. Health probes are exempt.
     http_max_connections: usize = "http.max.connections", ValueType::int_from(1), None, Some("1000"), AtStart, Http;
     /// The maximum number of concurrent HTTP requests per principal on a node, including event streams. Additional ones

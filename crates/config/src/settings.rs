@@ -5,6 +5,7 @@ use std::fmt;
 
 use crate::address::{read_addresses, read_advertised, read_hosts, read_listened, read_origins, read_peers};
 use crate::container;
+use crate::container_topic::ContainerTopic;
 use crate::error::{ConfigError, ConfigErrors, variable_near};
 use crate::file;
 use crate::ip_range::IpRange;
@@ -16,7 +17,10 @@ use crate::mode::{self, Mode};
 use crate::node::{index_of, setting, settings};
 use crate::remote;
 use crate::security::Principals;
-use crate::setting::{COMMAND_CONFIG_VARIABLE, CONFIG_FILE_VARIABLE, Setting, UpdateMode, VARIABLE_PREFIX};
+use crate::setting::{
+    COMMAND_CONFIG_VARIABLE, CONFIG_FILE_VARIABLE, PROFILE_VARIABLE, Setting, UpdateMode, VARIABLE_PREFIX,
+};
+use crate::typed_value::check_minutes;
 use crate::users::ConfiguredUsers;
 use crate::value::{self, Style, Value};
 
@@ -119,6 +123,8 @@ pub struct Settings {
     pub(crate) report: Vec<ReportEntry>,
     /// The startup warnings of `report`.
     pub(crate) file_warnings: Vec<String>,
+    /// The startup warnings about ambiguous units.
+    pub(crate) value_warnings: Vec<String>,
     pub(crate) mode: Option<Mode>,
     pub(crate) listeners: Vec<ListenerConfig>,
     pub(crate) of_listeners: Vec<ListenerOverride>,
@@ -145,6 +151,7 @@ impl Settings {
             ignored_variables: Vec::new(),
             report: Vec::new(),
             file_warnings: Vec::new(),
+            value_warnings: Vec::new(),
             mode: None,
             listeners: Vec::new(),
             of_listeners: Vec::new(),
@@ -175,7 +182,8 @@ impl Settings {
         for (variable, text) in &sources.environment {
             // Compose files and scripts pass an empty variable for a value that is not set.
             let is_empty = text.trim().is_empty();
-            let is_no_setting = [CONFIG_FILE_VARIABLE, COMMAND_CONFIG_VARIABLE].contains(&variable.as_str());
+            let is_no_setting = [CONFIG_FILE_VARIABLE, COMMAND_CONFIG_VARIABLE, PROFILE_VARIABLE]
+                .contains(&variable.as_str());
             if !variable.starts_with(VARIABLE_PREFIX) || is_no_setting || is_empty {
                 continue;
             }
@@ -201,7 +209,7 @@ impl Settings {
         };
         if container::is_container(&loaded, &kafka) {
             if let Some(read_file) = sources.read_file.filter(|_| sources.file.is_none()) {
-                match migration::mounted_file(&sources.environment, read_file) {
+                match migration::mounted_file(&mut loaded, &sources.environment, read_file) {
                     Ok(Some((path, text))) => kafka = loaded.read_file(&path, &text, &mut errors),
                     Ok(None) => {}
                     Err(error) => errors.push(error),
@@ -212,8 +220,8 @@ impl Settings {
         }
         if !kafka.is_empty() {
             migration::translate(&mut loaded, kafka, sources.read_file);
-            loaded.file_warnings = loaded.report_warnings();
         }
+        loaded.file_warnings = loaded.report_warnings();
         if let Some(first) = listeners::list(&loaded, "log.dirs").first() {
             let layer =
                 Layer { source: loaded.source("log.dirs").clone(), value: Value::Text(first.clone()) };
@@ -338,7 +346,7 @@ impl Settings {
             // For an optional setting, an empty value means unset, so that scripts can pass on an empty variable.
             return;
         }
-        match read_value(setting, text, Style::Human) {
+        match self.read_typed(setting, text) {
             Ok(value) => self.put(setting.name, Layer { source, value }),
             Err(problem) => errors.push(ConfigError::bad_value(setting, text, &source, &problem)),
         }
@@ -353,13 +361,19 @@ impl Settings {
         source: SettingSource,
         errors: &mut Vec<ConfigError>,
     ) {
-        match read_value(setting, text, Style::Human) {
+        match self.read_typed(setting, text) {
             Ok(value) => {
                 let layer = Layer { source, value };
                 self.of_listeners.push(ListenerOverride { listener, setting, layer });
             }
             Err(problem) => errors.push(ConfigError::bad_value(setting, text, &source, &problem)),
         }
+    }
+
+    /// Parses a value that may have a unit, and keeps its warning.
+    fn read_typed(&mut self, setting: &Setting, text: &str) -> Result<Value, String> {
+        self.value_warnings.extend(check_minutes(setting.name, setting.unit, text)?);
+        read_value(setting, text, Style::Human)
     }
 
     /// Removes all values of a setting.
@@ -503,6 +517,9 @@ fn read_value(setting: &Setting, text: &str, style: Style) -> Result<Value, Stri
         }
         ("proxy.protocol.trusted.addresses", Value::List(parts)) => {
             parts.iter().try_for_each(|part| IpRange::parse(part).map(drop))?;
+        }
+        ("container.topics", Value::List(parts)) => {
+            parts.iter().try_for_each(|part| ContainerTopic::parse(part).map(drop))?;
         }
         ("sasl.users", Value::Secret(text)) => return ConfiguredUsers::parse(text.expose()).map(|_| value),
         ("broker.rack", Value::Text(rack)) if rack.len() > i16::MAX as usize => {

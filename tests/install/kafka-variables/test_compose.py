@@ -193,7 +193,8 @@ def test_bitnami_cluster_with_sasl_needs_a_cluster_secret(up: Up, tmp_path: Path
     check_listener(["kafka-0:9092", "kafka-1:9092", "kafka-2:9092"], *sasl("bob", "bob-secret"))
     # Chronik's own client uses SCRAM.
     (tmp_path / "secrets/alice").write_text("alice-secret")
-    listed = project.exec("kafka-1", "topic", "list", "--user", "alice", "--user-password-file", "/run/secrets/alice")
-    assert listed.returncode == 0, listed.stderr
+    for command in [["topic", "list"], ["cluster", "status", "--wait"]]:
+        done = project.exec("kafka-1", *command, "--user", "alice", "--user-password-file", "/run/secrets/alice")
+        assert done.returncode == 0, done.stdout + done.stderr
     # The controller listener now carries records, so it requires SASL too.
     check_rejected("kafka-0:9093", "Disconnected")

@@ -31,14 +31,6 @@ impl KafkaImport {
     pub fn new(sources: &Sources) -> Self {
         let (settings, errors) = Settings::merge(sources);
         let mut report = settings.report.clone();
-        let general = |outcome, note| ReportEntry {
-            name: String::new(),
-            source: SettingSource::Default,
-            outcome,
-            setting: None,
-            value: None,
-            note,
-        };
         let is_kafkas = |dir: &String| {
             sources.read_file.is_some_and(|read| read(&format!("{dir}/meta.properties")).is_ok())
         };
@@ -47,15 +39,11 @@ impl KafkaImport {
                 "{data_dir} contains Kafka's data, which Chronik neither reads nor changes, so the node does not start: \
                  set data.dir to a separate directory, or log.dirs to several"
             );
-            report.push(general(ReportOutcome::Review, note));
+            report.push(ReportEntry::general(ReportOutcome::Review, note));
         }
-        if report.iter().any(|entry| entry.setting.as_ref().is_some_and(|name| name.ends_with("sasl.users")))
-        {
-            let note = "the users in sasl.users cannot authenticate over HTTP, which the console and `chronik cluster` \
-                        need: once the node runs, store each user who needs them with `chronik user create NAME`";
-            report.push(general(ReportOutcome::Review, note.to_owned()));
-        }
-        report.extend(errors.iter().map(|error| general(ReportOutcome::Rejected, error.to_string())));
+        report.extend(
+            errors.iter().map(|error| ReportEntry::general(ReportOutcome::Rejected, error.to_string())),
+        );
         report.sort_by_key(|entry| entry.outcome);
         let is_complete = report.iter().all(|entry| entry.outcome != ReportOutcome::Rejected);
         let of_node = settings

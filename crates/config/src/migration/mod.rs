@@ -91,12 +91,17 @@ pub(crate) fn translate(settings: &mut Settings, entries: Vec<KafkaEntry>, read_
     let security = translation.take_security();
     translation.translate_node_id();
     translation.translate_directories();
+    translation.translate_topics();
+    let has_listeners = translation.peek("listeners").is_some() || translation.is_set("listeners");
     translation.translate_listeners(quorum.needs_default_listener());
     for entry in std::mem::take(&mut translation.pending) {
         translation.translate_by_name(&entry);
     }
     translation.report_stray_lines();
     translation.check_listens_on_loopback(in_file);
+    if !has_listeners {
+        translation.check_derived_listener();
+    }
     translation.check_protocols_are_mapped();
     translation.keep_session_timeout();
     translation.apply_security(security, &quorum);
@@ -201,6 +206,27 @@ impl Translation<'_> {
             let entry = KafkaEntry { name: "listeners".to_owned(), value: String::new(), source };
             self.report(&entry, ReportOutcome::Review, None, &note);
         }
+    }
+
+    /// Warns if another line of a file without `listeners`, such as `zookeeper.connect`, opens the node to the network.
+    fn check_derived_listener(&mut self) {
+        let source = self.settings.source("listeners").clone();
+        let Some(listener) = listeners::list(self.settings, "listeners").first() else { return };
+        let Some((host, port)) = split_name(listener).1.rsplit_once(':') else { return };
+        if !matches!(host, "" | "[::]" | "0.0.0.0") || !matches!(source, SettingSource::File { .. }) {
+            return;
+        }
+        let is_open = match listeners::protocol_of(self.settings, "PLAINTEXT") {
+            Ok(Some(protocol)) => protocol == Protocol::Plaintext,
+            _ => self.text("security").as_deref() != Some("required"),
+        };
+        let note = format!(
+            "{source}: listeners is not set, so this line makes the node listen on all interfaces{}, as in Kafka: set \
+             listeners=PLAINTEXT://127.0.0.1:{port} for this machine only, or listeners=PLAINTEXT://:{port} to keep that",
+            if is_open { " without authentication" } else { "" }
+        );
+        let entry = KafkaEntry { name: "listeners".to_owned(), value: String::new(), source };
+        self.report(&entry, ReportOutcome::Review, None, &note);
     }
 
     /// Kafka does not start if a listener's name has no protocol. Chronik's listeners then follow `security`.

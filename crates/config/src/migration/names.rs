@@ -166,7 +166,7 @@ impl Translation<'_> {
     pub(super) fn translate_by_name(&mut self, entry: &KafkaEntry) {
         let (name, value) = (entry.name.as_str(), entry.value.as_str());
         match name {
-            "container" if entry.is_variable() => self.no_effect(entry, "It is not a Kafka setting."),
+            "container" | "container.compat" if entry.is_variable() => self.no_effect(entry, "It is not a Kafka setting."),
             "authorizer.class.name" if value == "kafka.security.auth.SimpleAclAuthorizer" => {
                 self.apply(entry, name, "acl")
             }
@@ -235,10 +235,8 @@ impl Translation<'_> {
                 entry,
                 "this client setting secures nothing, as in Kafka: use listener.security.protocol.map",
             );
-        } else if name == "create.topics" {
-            self.review(entry, "topics are not created at startup: use `chronik topic create`");
         } else if entry.is_variable() && name.ends_with(".command") {
-            self.reject(entry, "there is no shell to run a command: set the value itself");
+            self.reject(entry, "commands in variables are not run: set the value itself");
         } else if let Some(Err(problem)) = listener_settings::find(name) {
             self.reject(entry, &problem);
         } else if let Some(why) = kafka_names::why_refused(name) {

@@ -36,6 +36,20 @@ pub struct ReportEntry {
     pub note: String,
 }
 
+impl ReportEntry {
+    /// Returns a line that is not about one setting.
+    pub(super) fn general(outcome: ReportOutcome, note: String) -> Self {
+        Self {
+            name: String::new(),
+            source: SettingSource::Default,
+            outcome,
+            setting: None,
+            value: None,
+            note,
+        }
+    }
+}
+
 impl KafkaEntry {
     /// Prefixes a message with the entry's name and source.
     fn message(&self, text: &str) -> String {

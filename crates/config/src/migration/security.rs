@@ -35,6 +35,10 @@ const BITNAMI_SECRETS: [&str; 5] = [
 
 const JAAS_OPTION: &str = "-Djava.security.auth.login.config=";
 
+/// The JAAS file that Bitnami's image generates from its variables, in newer and older versions.
+const GENERATED_JAAS_FILES: [&str; 2] =
+    ["/opt/bitnami/kafka/config/kafka_jaas.conf", "/opt/bitnami/kafka/conf/kafka_jaas.conf"];
+
 /// The entries that can be translated only when the listeners are known.
 pub(super) struct SecurityEntries {
     entries: Vec<KafkaEntry>,
@@ -307,6 +311,11 @@ impl Translation<'_> {
                 let path = path.trim_matches(['=', '"', '\'']);
                 let file = path.strip_prefix(BITNAMI_CONFIG).map(|file| file.trim_start_matches('/'));
                 let path = file.and_then(|file| self.bitnami_file(security, file)).unwrap_or(path.to_owned());
+                if GENERATED_JAAS_FILES.contains(&path.as_str()) && !self.exists(&path) {
+                    let why = "Bitnami's image generates this file from KAFKA_CLIENT_USERS, which applies directly.";
+                    self.no_effect(&entry, why);
+                    return None;
+                }
                 (entry, path)
             }
             None => (

@@ -336,7 +336,7 @@ fn confluents_conventions_apply() {
         &container("KAFKA_LISTENERS=SSL://:1\nKAFKA_SSL_KEY_CREDENTIALS=gone"),
         "failed to read /etc/kafka/secrets/gone",
     );
-    rejected(&container("KAFKA_BROKER_ID_COMMAND=hostname"), "no shell");
+    rejected(&container("KAFKA_BROKER_ID_COMMAND=hostname"), "are not run");
 }
 
 #[test]
@@ -495,9 +495,87 @@ fn a_properties_file_may_have_another_name() {
 }
 
 #[test]
-fn the_import_names_the_remedy_for_users_over_http() {
-    let report = KafkaImport::new(&file(SECURED)).report;
-    assert!(report.iter().any(|entry| entry.note.contains("`chronik user create NAME`")), "{report:?}");
+fn a_file_that_listens_on_all_interfaces_without_saying_so_is_reported() {
+    let warning = "server.properties:1: listeners is not set, so this line makes the node listen on all interfaces \
+                   without authentication";
+    let broker = format!("process.roles=broker\nnode.id=4\n{VOTERS}");
+    for lines in ["zookeeper.connect=a:2181", "port=9092", "advertised.host.name=a", &broker] {
+        let settings = load(&file(lines));
+        assert!(warns(&settings, warning) && listeners(&settings) == "PLAINTEXT*=[::]:9092", "{lines}");
+        let report = KafkaImport::new(&file(lines)).report;
+        assert!(
+            report.iter().any(|entry| entry.outcome == ReportOutcome::Review && entry.note.contains(warning))
+        );
+    }
+    for line in ["listeners=PLAINTEXT://:9092", "listeners=PLAINTEXT://127.0.0.1:9092", "host.name=localhost"]
+    {
+        assert!(!warns(&load(&file(&format!("zookeeper.connect=a:2181\n{line}"))), "is not set"), "{line}");
+    }
+    assert!(warns(&load(&file("zookeeper.connect=a:2181\nsecurity=required")), "on all interfaces, as in"));
+}
+
+#[test]
+fn only_the_jaas_file_that_bitnami_generates_may_be_missing() {
+    let with = |directory: &str| {
+        container(&format!(
+            "KAFKA_CFG_LISTENERS=SASL_PLAINTEXT://:9092\nKAFKA_CLIENT_USERS=a\nKAFKA_CLIENT_PASSWORDS=hunter
+             KAFKA_OPTS=-Djava.security.auth.login.config={directory}/kafka_jaas.conf"
+        ))
+    };
+    for directory in ["/opt/bitnami/kafka/config", "/opt/bitnami/kafka/conf"] {
+        assert_eq!(users(&load(&with(directory))), ["a:hunter"]);
+    }
+    rejected(&with("/etc/kafka"), "failed to read /etc/kafka/kafka_jaas.conf");
+}
+
+#[test]
+fn only_the_compatible_image_creates_topics() {
+    let minimal = load(&container("KAFKA_CREATE_TOPICS=a:1:1"));
+    assert!(
+        warns(&minimal, "are not created") && NodeConfig::from_settings(&minimal).container_topics.is_empty()
+    );
+    let with = |topics: &str| {
+        let mut sources = container("CHRONIK_CONTAINER_COMPAT=true\nKAFKA_CREATE_TOPICS_SEPARATOR=;");
+        sources.environment.push(("KAFKA_CREATE_TOPICS".to_owned(), topics.to_owned()));
+        sources
+    };
+    let topics = config(&with("a:3:2:compact, b;c:2\r\nd:1:1,")).container_topics;
+    assert_eq!(
+        topics.iter().map(|topic| topic.partitions).collect::<Vec<_>>(),
+        [Some(3), None, Some(2), Some(1)]
+    );
+    assert_eq!(
+        (topics[0].replication_factor, topics[0].cleanup_policy.as_deref()),
+        (Some(2), Some("compact"))
+    );
+    for (topic, field) in
+        [("a/b", "name"), ("a:0", "partition"), ("a:1:x", "replication"), ("a:1:1:1", "cleanup")]
+    {
+        rejected(&with(topic), &format!("invalid {field}"));
+    }
+}
+
+#[test]
+fn a_mounted_file_is_read_or_reported() {
+    let with = |variables: &str| Sources {
+        read_file: Some(|path| match path {
+            "/opt/kafka/config/server.properties" => Ok("num.partitions=7".to_owned()),
+            _ => read_file(path),
+        }),
+        ..container(variables)
+    };
+    let ignored = "/opt/kafka/config/server.properties is ignored";
+    for (variables, partitions, is_ignored) in [
+        ("", 1, true),
+        ("CHRONIK_CONTAINER_COMPAT=true", 7, false),
+        ("CHRONIK_CONTAINER_COMPAT=true\nKAFKA_MOUNTED_CONF_DIR=/mounted", 2, true),
+    ] {
+        let sources = with(variables);
+        assert_eq!(
+            (config(&sources).num_partitions, warns(&load(&sources), ignored)),
+            (partitions, is_ignored)
+        );
+    }
 }
 
 #[test]
