@@ -50,6 +50,8 @@ enum Artifact {
     Deb,
     Rpm,
     Image,
+    /// The image with a shell and Kafka's scripts.
+    CompatImage,
     Wheel,
     Npm,
     /// The Helm chart.
@@ -64,6 +66,7 @@ impl Artifact {
             Self::Deb => &[("dpkg-deb", "dpkg")],
             Self::Rpm => &[("rpmbuild", "rpm")],
             Self::Image => &[("umoci", "umoci")],
+            Self::CompatImage => &[("umoci", "umoci"), ("apt-get", "apt")],
             Self::Wheel => &[("python3", "python3-venv")],
             Self::Npm => &[("npm", "npm")],
         }
@@ -75,6 +78,7 @@ impl Artifact {
             Self::Deb => deb::build(release),
             Self::Rpm => rpm::build(release),
             Self::Image => return image::build(release),
+            Self::CompatImage => return image::build_compat(release),
             Self::Wheel => wheel::build(release),
             Self::Npm => npm::build(release),
             Self::Chart => tarball::chart(release),

@@ -1,4 +1,4 @@
-"""The image of this machine's architecture, unpacked outside the checkout, and an engine that runs it."""
+"""The images of this machine's architecture, unpacked outside the checkout, and an engine that runs them."""
 
 import contextlib
 import json
@@ -43,11 +43,10 @@ def scratch() -> Iterator[Path]:
         yield Path(directory)
 
 
-@pytest.fixture(scope="session")
-def image(scratch: Path) -> Image:
-    (docker,) = Path(os.environ["DIST"]).glob(f"*-{platform.machine()}.docker.tar")
-    (oci,) = Path(os.environ["DIST"]).glob(f"*-{platform.machine()}.oci.tar")
-    layout = scratch / "layout"
+def load(scratch: Path, suffix: str) -> Image:
+    (docker,) = Path(os.environ["DIST"]).glob(f"*-{platform.machine()}{suffix}.docker.tar")
+    (oci,) = Path(os.environ["DIST"]).glob(f"*-{platform.machine()}{suffix}.oci.tar")
+    layout = scratch / f"layout{suffix}"
     layout.mkdir()
     run("tar", "--extract", "--file", oci, "--directory", layout)
     (manifest,) = json.loads(run("tar", "--extract", "--to-stdout", "--file", docker, "manifest.json"))
@@ -56,12 +55,31 @@ def image(scratch: Path) -> Image:
     return Image(docker, oci, tag, config["config"], layout / layer, layout)
 
 
-@pytest.fixture(scope="session")
-def bundle(image: Image, scratch: Path) -> Path:
+def unpack(image: Image, bundle: Path) -> Path:
     """umoci verifies every digest while it unpacks."""
     needs()
-    run("umoci", "unpack", "--image", f"{image.layout}:{image.tag}", scratch / "bundle")
-    return scratch / "bundle"
+    run("umoci", "unpack", "--image", f"{image.layout}:{image.tag}", bundle)
+    return bundle
+
+
+@pytest.fixture(scope="session")
+def image(scratch: Path) -> Image:
+    return load(scratch, "")
+
+
+@pytest.fixture(scope="session")
+def compat_image(scratch: Path) -> Image:
+    return load(scratch, "-compat")
+
+
+@pytest.fixture(scope="session")
+def bundle(image: Image, scratch: Path) -> Path:
+    return unpack(image, scratch / "bundle")
+
+
+@pytest.fixture(scope="session")
+def compat_bundle(compat_image: Image, scratch: Path) -> Path:
+    return unpack(compat_image, scratch / "bundle-compat")
 
 
 @pytest.fixture(scope="session")
@@ -75,3 +93,9 @@ def isolation() -> None:
 def engine(isolation: None, image: Image, bundle: Path, tmp_path: Path) -> Iterator[Engine]:
     with contextlib.ExitStack() as cleanup:
         yield Engine(bundle, image.config, tmp_path, cleanup)
+
+
+@pytest.fixture
+def compat(isolation: None, compat_image: Image, compat_bundle: Path, tmp_path: Path) -> Iterator[Engine]:
+    with contextlib.ExitStack() as cleanup:
+        yield Engine(compat_bundle, compat_image.config, tmp_path, cleanup)

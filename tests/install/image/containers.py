@@ -5,6 +5,7 @@ import copy
 import ctypes
 import json
 import os
+import shutil
 import socket
 import socketserver
 import subprocess
@@ -105,10 +106,28 @@ class Container:
     def execute(self, *command: str, stdin: str = "") -> str:
         return run(*self.runc, "exec", self.id, *command, stdin=stdin)
 
-    def is_healthy(self) -> bool:
+    def exit_code(self, *command: str) -> int:
+        return subprocess.run([*self.runc, "exec", self.id, *command], capture_output=True, timeout=TIMEOUT, check=False).returncode
+
+    def copy(self, path: str, text: str) -> None:
+        """Writes an executable file as root, like `docker cp`."""
+        wait_until(self.pid_file.exists, "the container runs")
+        target = f"/proc/{self.pid_file.read_text()}/root{path}"
+        partial = Path(f"{target}.partial")
+        partial.write_text(text)
+        partial.chmod(0o755)
+        partial.rename(target)
+
+    def check_running(self) -> None:
         assert self.process.poll() is None, f"exited with {self.process.returncode}:\n{self.stderr.read_text()}"
-        command = [*self.runc, "exec", self.id, *self.health_check]
-        return subprocess.run(command, capture_output=True, timeout=TIMEOUT, check=False).returncode == 0
+
+    def log(self) -> str:
+        self.check_running()
+        return self.stdout.read_text() + self.stderr.read_text()
+
+    def is_healthy(self) -> bool:
+        self.check_running()
+        return self.exit_code(*self.health_check) == 0
 
     def wait_until_healthy(self) -> "Container":
         wait_until(self.is_healthy, f"the health check passes; see {self.stderr}")
@@ -129,7 +148,7 @@ class Container:
 
 
 class Engine:
-    """Runs an unpacked image as its configuration says, always with a read-only root and without capabilities."""
+    """Runs an unpacked image as its configuration says, without capabilities, and by default with a read-only root."""
 
     # Interfaces of removed containers disappear asynchronously, so names and addresses are not reused.
     hosts = 1
@@ -180,6 +199,7 @@ class Engine:
         volumes: Mapping[str, str] | None = None,
         user: str | None = None,
         health_check: Sequence[str] | None = None,
+        is_writable: bool = False,
     ) -> Container:
         """Starts a container. `ports` maps host ports to its ports, and `volumes` maps its paths to volume names."""
         bundle = self.directory / uuid.uuid4().hex
@@ -189,12 +209,16 @@ class Engine:
         spec["process"] |= {
             "terminal": False,
             "user": {"uid": uid, "gid": gid},
-            "args": [*self.config["Entrypoint"], *(command or self.config["Cmd"])],
+            "args": [*self.config.get("Entrypoint", []), *(command or self.config["Cmd"])],
             "env": [*self.config["Env"], f"HOSTNAME={name}", *map("=".join, (environment or {}).items())],
             "capabilities": {},
             "rlimits": [],
         }
-        spec |= {"hostname": name, "root": {"path": str(self.rootfs), "readonly": True}}
+        root = bundle / "rootfs" if is_writable else self.rootfs
+        if is_writable:
+            run("cp", "--archive", self.rootfs, root)
+            self.cleanup.callback(shutil.rmtree, root)
+        spec |= {"hostname": name, "root": {"path": str(root), "readonly": not is_writable}}
         network = str(self.network(name, ports or {}))
         for namespace in spec["linux"]["namespaces"]:
             if namespace["type"] == "network":

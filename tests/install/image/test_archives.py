@@ -29,7 +29,7 @@ def storage(directory: Path) -> list[str]:
 def test_two_builds_give_the_same_bytes() -> None:
     first, second = Path(os.environ["FIRST_BUILD"]), Path(os.environ["SECOND_BUILD"])
     names = sorted(path.name for path in first.glob("*.tar"))
-    assert len(names) == 2
+    assert len(names) == 5
     assert filecmp.cmpfiles(first, second, names, shallow=False)[0] == names
 
 
@@ -66,19 +66,21 @@ def test_the_image_trusts_only_mozillas_authorities(bundle: Path) -> None:
 
 
 @pytest.mark.long
-def test_the_other_architectures_binary_runs_with_its_images_libraries(scratch: Path) -> None:
+@pytest.mark.parametrize(("suffix", "commands"), [("", ["chronik version"]), ("-compat", ["bash -c :", "busybox true", "nc -h"])])
+def test_the_other_architectures_programs_run_with_its_images_libraries(scratch: Path, suffix: str, commands: list[str]) -> None:
     other, name = ("aarch64", "arm64") if platform.machine() == "x86_64" else ("x86_64", "amd64")
-    archives = list(Path(os.environ["DIST"]).glob(f"*-{other}.docker.tar"))
+    archives = list(Path(os.environ["DIST"]).glob(f"*-{other}{suffix}.docker.tar"))
     if not archives:
         pytest.skip(f"DIST has no image for {other}; run `cargo xtask test --long dist`")
     needs(f"qemu-{other}")
-    root = scratch / other
+    root = scratch / f"{other}{suffix}"
     root.mkdir()
     run("tar", "--extract", "--file", archives[0], "--directory", root)
     (manifest,) = json.loads((root / "manifest.json").read_text())
     assert json.loads((root / manifest["Config"]).read_text())["architecture"] == name
     run("tar", "--extract", "--file", root / manifest["Layers"][0], "--directory", root)
-    run(f"qemu-{other}", "-L", root, root / "usr/bin/chronik", "version")
+    for program, *arguments in map(str.split, commands):
+        run(f"qemu-{other}", "-L", root, root / "usr/bin" / program, *arguments)
 
 
 @pytest.mark.long
@@ -90,12 +92,15 @@ def test_podman_loads_the_tag_and_the_health_check(isolation: None, image: Image
     assert loaded["Healthcheck"] == image.config["Healthcheck"]
 
 
-def test_the_dockerfile_states_the_images_configuration(image: Image) -> None:
+@pytest.mark.parametrize("stage", ["minimal", "compat"])
+def test_the_dockerfile_states_the_images_configuration(stage: str, image: Image, compat_image: Image) -> None:
     stated: dict[str, Any] = {}
-    for line in DOCKERFILE.read_text().split("FROM scratch\nCOPY --from=build /layer /\n")[1].splitlines():
+    for line in DOCKERFILE.read_text().split(f"FROM scratch AS {stage}\n")[1].split("\n\n")[0].splitlines()[1:]:
         match line.split(" ", 1):
             case ["USER", user]:
                 stated["User"] = user
+            case ["WORKDIR", directory]:
+                stated["WorkingDir"] = directory
             case ["ENV", variables]:
                 stated["Env"] = shlex.split(variables)
             case ["EXPOSE", port]:
@@ -112,7 +117,7 @@ def test_the_dockerfile_states_the_images_configuration(image: Image) -> None:
                 }
             case _:
                 pytest.fail(f"the image has no equivalent of: {line}")
-    assert stated == without_labels(image.config)
+    assert stated == without_labels((compat_image if stage == "compat" else image).config)
 
 
 def test_the_dockerfile_builds_the_features_of_the_packages() -> None:
@@ -123,7 +128,7 @@ def test_the_dockerfile_builds_the_features_of_the_packages() -> None:
 def test_the_dockerfile_and_the_guide_name_current_versions(image: Image) -> None:
     (channel,) = re.findall(r'channel = "(.*)"', (REPOSITORY / "rust-toolchain.toml").read_text())
     assert f"BUILDER=rust:{channel}-" in DOCKERFILE.read_text()
-    for path in [DOCKERFILE, REPOSITORY / "docs/guides/containers.md"]:
+    for path in [DOCKERFILE, REPOSITORY / "docs/guides/containers.md", REPOSITORY / "docs/reference/images.md"]:
         assert set(re.findall(r"chronik[:-](\d+\.\d+\.\d+)", path.read_text())) == {image.tag.split(":")[1]}
 
 

@@ -126,7 +126,7 @@ fn directory(replicas: &[ReplicaState], id: NodeId) -> Uuid {
 }
 
 /// Describes the current quorum.
-async fn quorum(client: &Client) -> anyhow::Result<PartitionDataResponse> {
+pub async fn quorum(client: &Client) -> anyhow::Result<PartitionDataResponse> {
     let topic = TopicData {
         topic_name: Str::from_static(METADATA_TOPIC),
         partitions: vec![PartitionData { partition_index: 0 }],
