@@ -8,9 +8,8 @@ use anyhow::Context;
 use chronik_client::{AcknowledgeType, Acknowledgement, AcquiredPartition, ShareReader};
 use tokio::time::Instant;
 
-use crate::consume::{ConsumeArgs, show};
+use crate::consume::RecordPrinter;
 use crate::output;
-use crate::schema::SchemaReader;
 
 /// The exit code that rejects a record: `EX_DATAERR`.
 const REJECT: i32 = 65;
@@ -21,11 +20,11 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Runs `script` for the first acquired record, and releases any others. Returns whether there was a record.
 pub async fn deliver(
-    args: &ConsumeArgs,
     script: &str,
     reader: &mut ShareReader,
     acquired: &[AcquiredPartition],
-    schemas: &mut Option<SchemaReader>,
+    topic: &str,
+    printer: &mut RecordPrinter<'_>,
 ) -> anyhow::Result<bool> {
     let (mut outcomes, mut job) = (Vec::new(), None);
     for one in acquired {
@@ -34,16 +33,14 @@ pub async fn deliver(
                 return false;
             }
             let (mut command, mut input) = (Command::new("sh"), Vec::new());
-            command.args(["-c", script]).stdin(Stdio::piped()).env("JOB_TOPIC", &args.topic);
+            command.args(["-c", script]).stdin(Stdio::piped()).env("JOB_TOPIC", topic);
             let numbers = [
                 ("JOB_PARTITION", one.partition.into()),
                 ("JOB_OFFSET", record.offset),
                 ("JOB_DELIVERY_COUNT", count.into()),
             ];
             command.envs(numbers.map(|(name, number)| (name, number.to_string())));
-            let shown = show(args, schemas.as_mut(), &mut input, one.partition, record, Some(count));
-            // The value is passed exactly, without the line break.
-            input.pop();
+            let shown = printer.print(&mut input, topic, one.partition, record, Some(count));
             job = Some(shown.map(|()| (command, input)));
             true
         })?;
@@ -62,8 +59,8 @@ pub async fn deliver(
         };
         if !ended.success() {
             output::warning(&format!(
-                "{verb} offset {} of {}-{}: {ended}",
-                outcome.first_offset, args.topic, outcome.partition
+                "{verb} offset {} of {topic}-{}: {ended}",
+                outcome.first_offset, outcome.partition
             ));
         }
     }

@@ -1,7 +1,6 @@
 //! `chronik consume --share-group`: receives records as a member of a share group. Without `--exec`, it prints them and
 //! then accepts them.
 
-use std::io::Write;
 use std::os::unix::fs::FileTypeExt;
 use std::time::{Duration, Instant};
 
@@ -9,9 +8,8 @@ use anyhow::Context;
 use chronik_client::{AcquiredPartition, Client, ShareReader};
 use chronik_node::StopSignals;
 
-use crate::consume::{ConsumeArgs, show};
-use crate::schema::SchemaReader;
-use crate::{consume_exec, output};
+use crate::consume::{ConsumeArgs, RecordPrinter};
+use crate::{consume_exec, names, output};
 
 /// The maximum records per fetch. All must be printed before their locks expire.
 const FETCH_RECORDS: i32 = 500;
@@ -27,8 +25,10 @@ pub async fn run(
     args: &ConsumeArgs,
     client: &Client,
     group: &str,
-    schemas: &mut Option<SchemaReader>,
+    topic: &str,
+    printer: &mut RecordPrinter<'_>,
 ) -> anyhow::Result<()> {
+    names::topic(client, topic, false).await?;
     let is_piped = std::fs::metadata("/dev/stdout")
         .is_ok_and(|file| file.file_type().is_fifo() || file.file_type().is_socket());
     match &args.exec {
@@ -39,11 +39,11 @@ pub async fn run(
         ),
         None => {}
     }
-    let mut reader = ShareReader::member(client, group, &args.topic).await?;
-    let outcome = consume(args, &mut reader, group, schemas).await;
+    let mut reader = ShareReader::member(client, group, topic).await?;
+    let outcome = consume(args, &mut reader, group, topic, printer).await;
     let _ = tokio::time::timeout(LEAVE_TIMEOUT, reader.close()).await;
     if outcome? {
-        output::note(&format!("no records are available; {}", idle_cause(client, group, &args.topic).await));
+        output::note(&format!("no records are available; {}", idle_cause(client, group, topic).await));
     }
     Ok(())
 }
@@ -53,7 +53,8 @@ async fn consume(
     args: &ConsumeArgs,
     reader: &mut ShareReader,
     group: &str,
-    schemas: &mut Option<SchemaReader>,
+    topic: &str,
+    printer: &mut RecordPrinter<'_>,
 ) -> anyhow::Result<bool> {
     let mut signals = StopSignals::install(false).context("failed to install signal handlers")?;
     let max = args.max.unwrap_or(u64::MAX);
@@ -74,18 +75,17 @@ async fn consume(
                 match &args.exec {
                     Some(script) => {
                         left -=
-                            u64::from(consume_exec::deliver(args, script, reader, &acquired, schemas).await?)
+                            u64::from(consume_exec::deliver(script, reader, &acquired, topic, printer).await?)
                     }
-                    None => deliver(args, reader, &acquired, schemas, &mut left).await?,
+                    None => deliver(reader, &acquired, topic, printer, &mut left).await?,
                 }
                 (healthy_at, idle_since) = (Instant::now(), None);
             }
             Ok(_) if args.follow => healthy_at = Instant::now(),
             Ok(_) if !reader.is_assigned() => anyhow::ensure!(
                 may_wait,
-                "share group {group} assigned no partition of {} within {:?}; `chronik group describe {group}` \
+                "share group {group} assigned no partition of {topic} within {:?}; `chronik group describe {group}` \
                  shows the group, and --timeout extends the wait",
-                args.topic,
                 args.cluster.timeout()
             ),
             Ok(_) if idle_since.get_or_insert_with(Instant::now).elapsed() >= IDLE_EXIT => break,
@@ -116,10 +116,10 @@ async fn idle_cause(client: &Client, group: &str, topic: &str) -> String {
 
 /// Prints the acquired records. Accepts those that were written, and releases the others.
 async fn deliver(
-    args: &ConsumeArgs,
     reader: &mut ShareReader,
     acquired: &[AcquiredPartition],
-    schemas: &mut Option<SchemaReader>,
+    topic: &str,
+    printer: &mut RecordPrinter<'_>,
     left: &mut u64,
 ) -> anyhow::Result<()> {
     let (mut outcomes, mut failure) = (Vec::new(), Ok(()));
@@ -130,8 +130,7 @@ async fn deliver(
                 return false;
             }
             *left -= 1;
-            failure = show(args, schemas.as_mut(), &mut stdout, one.partition, record, Some(delivery_count))
-                .and_then(|()| Ok(stdout.flush()?));
+            failure = printer.print(&mut stdout, topic, one.partition, record, Some(delivery_count));
             failure.is_ok()
         });
         failure = failure.and(read.map_err(Into::into));

@@ -137,6 +137,22 @@ impl<R: Read> Lines<R> {
     }
 }
 
+/// Reads a whole file, or standard input for `-`, as the value of one record.
+///
+/// # Errors
+/// An I/O error, or the file is larger than a line may be.
+pub fn read_value(path: &Path) -> io::Result<Vec<u8>> {
+    let file: Box<dyn Read> =
+        if path == Path::new("-") { Box::new(io::stdin()) } else { Box::new(std::fs::File::open(path)?) };
+    let mut bytes = Vec::new();
+    if file.take(LINE_BYTES_MAX as u64).read_to_end(&mut bytes)? == LINE_BYTES_MAX {
+        return Err(io::Error::other(format!(
+            "it has at least {LINE_BYTES_MAX} bytes, which no broker accepts"
+        )));
+    }
+    Ok(bytes)
+}
+
 /// Reads a text file in any supported encoding.
 ///
 /// # Errors

@@ -1,33 +1,46 @@
-//! `chronik produce`: sends the lines of standard input to a topic of any Kafka cluster.
+//! `chronik produce`: sends the lines of standard input, or files, to a topic of any Kafka cluster.
 
 mod batches;
+mod lines;
+mod record;
+mod timestamps;
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::{Context, bail};
 use chronik_base::topic_name;
-use chronik_client::Client;
-use chronik_records::Compression;
+use chronik_client::{Client, timestamp};
+use chronik_records::{Compression, RecordPart};
 use clap::Args;
 use serde::Serialize;
 use tokio::sync::mpsc;
 
 use crate::arg_parsers::{self, Separator};
 use crate::connect::{self, ConnectArgs};
-use crate::input::{InputError, InputLine, Lines};
-use crate::schema::SchemaArgs;
+use crate::input::{self, InputError, InputLine, Lines};
+use crate::schema::{SchemaArgs, SchemaWriter};
 use crate::{names, output};
 use batches::RecordAccumulator;
+use lines::LineParser;
+pub use lines::split;
+use record::InputRecord;
 
 const EXAMPLES: &str = "Each line of standard input, without its line ending, becomes a record value. Windows files are decoded: \\r\\n ends
 a line, a byte-order mark is stripped, and UTF-16 is converted to UTF-8; --raw sends the bytes unchanged.
 With a value schema, blank lines are skipped.
 
+With --format json, each line is a whole record, as `chronik consume --format json` prints it. This keeps keys,
+headers, timestamps, tombstones, line breaks and binary data.
+
 Examples:
   echo hello | chronik produce greetings
   chronik produce orders --key-separator : < orders.txt          (lines are KEY:VALUE)
   chronik produce orders --key-separator '\\t' < orders.tsv
+  chronik consume orders --format json | chronik produce copy --format json --keep-partitions
+  chronik produce images --key logo --file logo.png              (the whole file is one record)
+  echo | chronik produce users --key alice --null-when-empty     (a tombstone)
   chronik produce logs --compression zstd --acks 1 --header host=web1 < access.log
   chronik produce orders --value-schema-file order.avsc < orders.jsonl   (lines are JSON, sent as Avro)
   chronik produce orders --value-schema-file order.proto --value-schema-reference geo/to.proto < orders.jsonl";
@@ -38,9 +51,6 @@ const PORTIONS_AHEAD: usize = 8;
 /// The size at which a chunk of lines is complete.
 const PORTION_BYTES: usize = 64 << 10;
 const PORTION_LINES: usize = 4_096;
-
-/// How many lines without a separator get an individual warning.
-const WITHOUT_KEY_NAMED: u64 = 5;
 
 /// Arguments of `chronik produce`.
 #[derive(Args)]
@@ -59,13 +69,27 @@ pub struct ProduceArgs {
     key: Option<String>,
     /// Separator between key and value, with the escapes \t, \xNN and \\; a line without it is sent without a key, with
     /// a warning
-    #[arg(long, value_name = "TEXT", value_parser = arg_parsers::separator, group = "keys")]
+    #[arg(long, short = 'K', value_name = "TEXT", value_parser = arg_parsers::separator, group = "keys")]
     key_separator: Option<Separator>,
+    /// Read each line as a JSON object with a value, and optionally a key, headers and a timestamp
+    #[arg(long, value_parser = ["json"], group = "keys", conflicts_with_all = ["null_when_empty", "raw"])]
+    format: Option<String>,
+    /// Send each record to the partition that its JSON line names
+    #[arg(long, requires = "format")]
+    #[arg(conflicts_with_all = ["partition", "key", "key_separator", "file", "null_when_empty", "raw"])]
+    keep_partitions: bool,
+    /// The timestamp of every record: now, a time such as 2026-01-31T12:00:00Z or 1h (ago), or milliseconds since the
+    /// Unix epoch [default: that of the JSON line, otherwise the time of sending]
+    #[arg(long, value_name = "TIME", value_parser = record_time)]
+    timestamp: Option<RecordTime>,
+    /// Send each of these files unchanged as one record, instead of reading lines; - is standard input
+    #[arg(long, value_name = "FILE", num_args = 1.., conflicts_with_all = ["key_separator", "format"])]
+    file: Vec<PathBuf>,
     /// A header to add to every record
     #[arg(long, short = 'H', value_name = "NAME=VALUE", value_parser = arg_parsers::header)]
     header: Vec<(String, String)>,
     /// Send an empty line, or an empty value after a key, as a tombstone (a null value)
-    #[arg(long)]
+    #[arg(long, short = 'Z')]
     null_when_empty: bool,
     /// Send each line's bytes unchanged: keep a trailing carriage return, a byte-order mark and UTF-16
     #[arg(long)]
@@ -73,7 +97,7 @@ pub struct ProduceArgs {
     #[command(flatten)]
     schema: SchemaArgs,
     /// none, gzip, snappy, lz4 or zstd [default: compression.type in --command-config, otherwise none]
-    #[arg(long, value_name = "CODEC")]
+    #[arg(long, short = 'z', value_name = "CODEC")]
     compression: Option<Compression>,
     /// Required acknowledgements: all or -1 (all in-sync replicas), 1 (the leader) or 0 (none) [default: acks in
     /// --command-config, otherwise all]
@@ -81,7 +105,45 @@ pub struct ProduceArgs {
     acks: Option<String>,
 }
 
+/// A value of `--timestamp`.
+#[derive(Clone, Copy)]
+enum RecordTime {
+    /// The time at which each record is sent.
+    Now,
+    Fixed(i64),
+}
+
+fn record_time(text: &str) -> Result<RecordTime, String> {
+    match timestamp::parse(text.strip_prefix('@').unwrap_or(text))? {
+        _ if text.trim() == "now" => Ok(RecordTime::Now),
+        ..0 => Err("the time must not be before 1970".to_owned()),
+        time => Ok(RecordTime::Fixed(time)),
+    }
+}
+
 impl ProduceArgs {
+    /// Returns the record for a line of text or a file.
+    fn record(&self, key: Option<&[u8]>, value: Vec<u8>) -> InputRecord {
+        InputRecord {
+            key: key.or(self.key.as_deref().map(str::as_bytes)).map(<[u8]>::to_vec),
+            value: (!value.is_empty() || !self.null_when_empty).then_some(value),
+            ..InputRecord::default()
+        }
+    }
+
+    /// Names the lines or files with these numbers, which start at 1.
+    fn source(&self, first: u64, last: u64) -> String {
+        let unit = if self.file.is_empty() { "line" } else { "file" };
+        let name = |number: u64| match self.file.get((number as usize).saturating_sub(1)) {
+            Some(path) => path.display().to_string(),
+            None => number.to_string(),
+        };
+        match first == last {
+            true => format!("{unit} {}", name(first)),
+            false => format!("one of the {unit}s {} to {}", name(first), name(last)),
+        }
+    }
+
     fn acks(&self) -> anyhow::Result<i16> {
         match self.acks.as_deref().or(self.cluster.settings()?.acks.as_deref()) {
             None | Some("all" | "-1") => Ok(-1),
@@ -138,46 +200,27 @@ async fn produce(args: &ProduceArgs, client: &Client, sent: &mut ProduceSummary)
     }
     let schemas = args.schema.writer(&args.cluster, &args.topic).await?;
     let mut batches = RecordAccumulator::new(args, client, partitions).await?;
+    let outcome = match args.file.is_empty() {
+        true => add_lines(args, &schemas, &mut batches, sent).await,
+        false => add_files(args, &schemas, &mut batches, sent).await,
+    };
+    // The records before an invalid one are sent too.
+    batches.send(sent).await.and(outcome)
+}
+
+async fn add_lines(
+    args: &ProduceArgs,
+    schemas: &SchemaWriter,
+    batches: &mut RecordAccumulator<'_>,
+    sent: &mut ProduceSummary,
+) -> anyhow::Result<()> {
     let mut lines = read_lines(args.raw)?;
-    let (mut without_key, mut has_warned) = (0, args.raw);
+    let mut parser = LineParser::new(args, schemas.has_schema(RecordPart::Value));
     while let Some(portion) = lines.recv().await {
-        let portion = match portion {
-            Ok(portion) => portion,
-            Err(error) => {
-                batches.send(sent).await?;
-                return Err(error.into());
-            }
-        };
-        for line in portion {
-            // A blank line in JSON Lines is not a record, unless it stands for a tombstone.
-            let is_blank =
-                line.bytes.trim_ascii().is_empty() && !(args.null_when_empty && line.bytes.is_empty());
-            if is_blank && schemas.has_value_schema() {
-                continue;
-            }
-            if !has_warned && std::str::from_utf8(&line.bytes).is_err() {
-                has_warned = true;
-                output::warning(&format!(
-                    "line {} is not UTF-8 and is sent unchanged; if this is Windows text, convert it \
-                     first, for example with `iconv -f CP1252 -t UTF-8`",
-                    line.number
-                ));
-            }
-            let (key, value) = match &args.key_separator {
-                Some(separator) => split(&line.bytes, &separator.0),
-                None => (args.key.as_deref().map(str::as_bytes), &line.bytes[..]),
-            };
-            if key.is_none() && args.key_separator.is_some() {
-                without_key += 1;
-                warn_without_key(line.number, without_key);
-            }
-            let is_tombstone = args.null_when_empty && value.is_empty();
-            match schemas.write(key, value, is_tombstone) {
-                Ok((key, value)) => batches.add(line.number, key.as_deref(), &value, sent).await?,
-                Err(problem) => {
-                    batches.send(sent).await?;
-                    bail!("line {}: {problem}", line.number);
-                }
+        for line in portion? {
+            let source = || args.source(line.number, line.number);
+            if let Some(record) = parser.parse(&line).with_context(source)? {
+                batches.add(line.number, &encode(record, schemas).with_context(source)?, sent).await?;
             }
         }
         // Interactive input is sent line by line. A file is sent in batches.
@@ -185,17 +228,40 @@ async fn produce(args: &ProduceArgs, client: &Client, sent: &mut ProduceSummary)
             batches.send(sent).await?;
         }
     }
-    batches.send(sent).await?;
-    if without_key > WITHOUT_KEY_NAMED {
-        output::warning(&format!("{without_key} lines had no separator and were sent without a key"));
+    parser.finish();
+    Ok(())
+}
+
+async fn add_files(
+    args: &ProduceArgs,
+    schemas: &SchemaWriter,
+    batches: &mut RecordAccumulator<'_>,
+    sent: &mut ProduceSummary,
+) -> anyhow::Result<()> {
+    for (number, path) in (1..).zip(&args.file) {
+        let value = input::read_value(path).with_context(|| format!("failed to read {}", path.display()))?;
+        let record =
+            encode(args.record(None, value), schemas).with_context(|| args.source(number, number))?;
+        batches.add(number, &record, sent).await?;
     }
     Ok(())
 }
 
-fn warn_without_key(line: u64, count: u64) {
-    if count <= WITHOUT_KEY_NAMED {
-        output::warning(&format!("line {line} has no separator (--key-separator) and is sent without a key"));
+/// Encodes the key and the value, where they have a schema.
+fn encode(mut record: InputRecord, schemas: &SchemaWriter) -> anyhow::Result<InputRecord> {
+    for (part, id) in &record.decoded {
+        let name = part.name();
+        anyhow::ensure!(
+            schemas.has_schema(*part),
+            "the {name} was decoded with schema {id}: encode it again with --{name}-schema-id {id}, or copy its bytes \
+             by running `chronik consume` without --schema"
+        );
+        // The new encoding names its schema in a prefix, which this header would override.
+        record.headers.retain(|(name, _)| name != part.schema_header().as_bytes());
     }
+    record.key = schemas.write(RecordPart::Key, record.key)?;
+    record.value = schemas.write(RecordPart::Value, record.value)?;
+    Ok(record)
 }
 
 type LineChunk = Result<Vec<InputLine>, InputError>;
@@ -235,25 +301,4 @@ fn read_lines(is_raw: bool) -> anyhow::Result<mpsc::Receiver<LineChunk>> {
     };
     std::thread::Builder::new().name("stdin".to_owned()).spawn(read).context("failed to start a thread")?;
     Ok(receiver)
-}
-
-fn split<'a>(line: &'a [u8], separator: &[u8]) -> (Option<&'a [u8]>, &'a [u8]) {
-    let at = line.windows(separator.len().max(1)).position(|window| window == separator);
-    match at.and_then(|at| line.split_at_checked(at)) {
-        Some((key, rest)) => (Some(key), rest.get(separator.len()..).unwrap_or_default()),
-        None => (None, line),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::split;
-
-    #[test]
-    fn keys_are_split_off() {
-        assert_eq!(split(b"a:b:c", b":"), (Some(&b"a"[..]), &b"b:c"[..]));
-        assert_eq!(split(b"a::b", b"::"), (Some(&b"a"[..]), &b"b"[..]));
-        assert_eq!(split(b":b", b":"), (Some(&b""[..]), &b"b"[..]));
-        assert_eq!(split(b"ab", b":"), (None, &b"ab"[..]));
-    }
 }

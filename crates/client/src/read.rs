@@ -1,5 +1,6 @@
 //! Fetches records from a topic's partitions, and looks up offsets.
 
+mod large_batches;
 mod partitions;
 
 use std::collections::{BTreeMap, HashMap};
@@ -221,8 +222,7 @@ impl Client {
     fn fetch_from(
         &self,
         leader: NodeId,
-        topic: &str,
-        partitions: Vec<FetchPartition>,
+        topics: Vec<FetchTopic>,
         options: &ReadOptions,
     ) -> impl Future<Output = Result<FetchResponse, ClientError>> + use<> {
         let request = FetchRequest {
@@ -230,7 +230,7 @@ impl Client {
             min_bytes: 1,
             max_bytes: options.max_bytes,
             isolation_level: i8::from(options.read_committed),
-            topics: vec![FetchTopic { topic: Str::from(topic), partitions, ..Default::default() }],
+            topics,
             ..Default::default()
         };
         let (client, longer) = (self.clone(), options.max_wait);
@@ -245,9 +245,15 @@ impl Client {
             topic: topic.to_owned(),
             positions,
             ends: BTreeMap::new(),
+            stop_offsets: BTreeMap::new(),
+            stop_time: None,
             options,
         }
     }
+}
+
+fn fetch_topic(topic: &str, partitions: Vec<FetchPartition>) -> FetchTopic {
+    FetchTopic { topic: Str::from(topic), partitions, ..Default::default() }
 }
 
 /// Reads some partitions of one topic, in rounds of one request per leader.
@@ -256,12 +262,45 @@ pub struct TopicReader {
     topic: String,
     positions: BTreeMap<i32, i64>,
     ends: BTreeMap<i32, i64>,
+    stop_offsets: BTreeMap<i32, i64>,
+    stop_time: Option<Timestamp>,
     /// Since when each partition has failed with `KAFKA_STORAGE_ERROR`, which is retried for the request timeout.
     storage_retries: BTreeMap<i32, std::time::Instant>,
     options: ReadOptions,
 }
 
 impl TopicReader {
+    /// Returns the topic's name.
+    pub fn topic(&self) -> &str {
+        &self.topic
+    }
+
+    /// Sets the next offset to read in a partition, and adds the partition if necessary.
+    pub fn seek(&mut self, partition: i32, offset: i64) {
+        self.positions.insert(partition, offset);
+    }
+
+    /// Stops reading a partition before this offset.
+    pub fn stop_at_offset(&mut self, partition: i32, offset: i64) {
+        self.stop_offsets.insert(partition, offset);
+    }
+
+    /// Stops reading each partition before its first record with at least this timestamp.
+    pub fn stop_at_time(&mut self, time: Timestamp) {
+        self.stop_time = Some(time);
+    }
+
+    /// Returns whether every partition has reached its stop offset or the stop time.
+    pub fn has_stopped(&self) -> bool {
+        self.active().next().is_none()
+    }
+
+    /// Returns the partitions that have not stopped, with their positions.
+    fn active(&self) -> impl Iterator<Item = (i32, i64)> {
+        let positions = self.positions.iter().map(|(partition, next)| (*partition, *next));
+        positions.filter(|(partition, next)| self.stop_offsets.get(partition).is_none_or(|stop| next < stop))
+    }
+
     /// Returns the next offset to read in each partition.
     pub fn positions(&self) -> &BTreeMap<i32, i64> {
         &self.positions
@@ -272,9 +311,9 @@ impl TopicReader {
         &self.ends
     }
 
-    /// Returns whether every partition was read up to its last known high watermark.
+    /// Returns whether every partition has stopped, or was read up to its last known high watermark.
     pub fn is_at_end(&self) -> bool {
-        self.positions.iter().all(|(partition, next)| self.ends.get(partition).is_some_and(|end| next >= end))
+        self.active().all(|(partition, next)| self.ends.get(&partition).is_some_and(|end| next >= *end))
     }
 
     /// Fetches one round, with one request per leader.
@@ -289,42 +328,41 @@ impl TopicReader {
         &mut self,
         mut visit: impl FnMut(i32, &Record<'_>) -> bool,
     ) -> Result<usize, ClientError> {
-        let mut visited = 0;
-        let mut wait = false;
-        let fetched = self.fetch().await.inspect_err(|_| self.client.forget_topic(&self.topic))?;
-        for partition in fetched {
-            let index = partition.partition_index;
-            let is_storage_error = partition.error_code == ErrorCode::KafkaStorageError.code();
-            let is_recent = is_storage_error
-                && self.storage_retries.entry(index).or_insert_with(std::time::Instant::now).elapsed()
-                    < self.client.options().request_timeout;
-            if is_recent || is_retriable(partition.error_code) {
-                self.client.forget_topic(&self.topic);
-                wait = true;
-                continue;
-            }
-            let position = self.positions.get(&index).copied().unwrap_or_default();
-            let why = is_storage_error
-                .then_some("the broker failed to read its disk or the object store; its log has the cause");
-            ClientError::check(partition.error_code, why, || {
-                format!("{}-{index} at offset {position}", self.topic)
-            })?;
-            let fetched = FetchedPartition::of(&self.topic, position, partition, self.options.read_committed);
-            self.ends.insert(index, fetched.end);
-            let (mut next, mut more) = (position, true);
-            let read = fetched.visit(&mut next, |record| {
-                visited += 1;
-                more = visit(index, record);
-                more
-            });
-            // A fetch without records may only have timed out before the store failed.
-            if next > position {
-                self.storage_retries.remove(&index);
-            }
-            self.positions.insert(index, next);
-            read?;
-            if !more {
-                return Ok(visited);
+        Self::poll_all(std::slice::from_mut(self), |_, partition, record| visit(partition, record)).await
+    }
+
+    /// Like [`TopicReader::poll`] for readers of different topics, still with one request per leader. The client and the
+    /// fetch options are those of the first reader. `visit` also gets the topic.
+    ///
+    /// # Errors
+    /// As [`TopicReader::poll`].
+    pub async fn poll_all(
+        readers: &mut [Self],
+        mut visit: impl FnMut(&str, i32, &Record<'_>) -> bool,
+    ) -> Result<usize, ClientError> {
+        let mut fetched = Self::fetch(readers).await.inspect_err(|_| {
+            readers.iter().for_each(|reader| reader.client.forget_topic(&reader.topic));
+        })?;
+        let (mut visited, mut wait, mut more) = (0, false, true);
+        for reader in readers {
+            let mut partitions = fetched.remove(&reader.topic).unwrap_or_default();
+            partitions.sort_by_key(|partition| partition.partition_index);
+            for partition in partitions {
+                if reader.must_retry(&partition) {
+                    reader.client.forget_topic(&reader.topic);
+                    wait = true;
+                    continue;
+                }
+                reader
+                    .visit(partition, |topic, index, record| {
+                        visited += 1;
+                        more = visit(topic, index, record);
+                        more
+                    })
+                    .await?;
+                if !more {
+                    return Ok(visited);
+                }
             }
         }
         if wait {
@@ -334,10 +372,81 @@ impl TopicReader {
         Ok(visited)
     }
 
-    /// Sends one request per leader.
-    async fn fetch(&self) -> Result<Vec<PartitionData>, ClientError> {
+    fn must_retry(&mut self, partition: &PartitionData) -> bool {
+        if partition.error_code != ErrorCode::KafkaStorageError.code() {
+            return is_retriable(partition.error_code);
+        }
+        let since =
+            self.storage_retries.entry(partition.partition_index).or_insert_with(std::time::Instant::now);
+        since.elapsed() < self.client.options().request_timeout
+    }
+
+    /// Visits the records of one partition of a response, and advances its position.
+    async fn visit(
+        &mut self,
+        partition: PartitionData,
+        mut visit: impl FnMut(&str, i32, &Record<'_>) -> bool,
+    ) -> Result<(), ClientError> {
+        let index = partition.partition_index;
+        let position = self.positions.get(&index).copied().unwrap_or_default();
+        let why = (partition.error_code == ErrorCode::KafkaStorageError.code())
+            .then_some("the broker failed to read its disk or the object store; its log has the cause");
+        ClientError::check(partition.error_code, why, || {
+            format!("{}-{index} at offset {position}", self.topic)
+        })?;
+        let fetched = FetchedPartition::of(&self.topic, position, partition, self.options.read_committed);
+        self.ends.insert(index, fetched.end);
+        let stop_offset = self.stop_offsets.get(&index).copied().unwrap_or(i64::MAX);
+        let (mut next, mut stopped_at) = (position, None);
+        let read = fetched
+            .visit_in_turn(&mut next, |record| {
+                if record.offset >= stop_offset || self.stop_time.is_some_and(|time| record.timestamp >= time)
+                {
+                    stopped_at = Some(record.offset);
+                    return false;
+                }
+                visit(&self.topic, index, record)
+            })
+            .await;
+        // A fetch without records may only have timed out before the store failed.
+        if next > position {
+            self.storage_retries.remove(&index);
+        }
+        self.stop_offsets.extend(stopped_at.map(|offset| (index, offset)));
+        self.positions.insert(index, stopped_at.unwrap_or(next));
+        read
+    }
+
+    /// Sends one request per leader, and returns the partitions of the responses by topic.
+    async fn fetch(readers: &[Self]) -> Result<HashMap<String, Vec<PartitionData>>, ClientError> {
+        let mut fetched: HashMap<String, Vec<PartitionData>> = HashMap::new();
+        let Some(first) = readers.first() else { return Ok(fetched) };
+        let mut by_leader: BTreeMap<NodeId, Vec<FetchTopic>> = BTreeMap::new();
+        for reader in readers {
+            for (leader, partitions) in reader.by_leader().await? {
+                by_leader.entry(leader).or_default().push(fetch_topic(&reader.topic, partitions));
+            }
+        }
+        let mut requests = JoinSet::new();
+        for (leader, topics) in by_leader {
+            requests.spawn(first.client.fetch_from(leader, topics, &first.options));
+        }
+        while let Some(response) = requests.join_next().await {
+            // The task cannot panic and is never aborted.
+            let Ok(response) = response else { continue };
+            let response: FetchResponse = response?;
+            ClientError::check(response.error_code, None, || format!("fetch of {}", first.topic))?;
+            for topic in response.responses {
+                fetched.entry(topic.topic.to_string()).or_default().extend(topic.partitions);
+            }
+        }
+        Ok(fetched)
+    }
+
+    async fn by_leader(&self) -> Result<BTreeMap<NodeId, Vec<FetchPartition>>, ClientError> {
         let mut by_leader: BTreeMap<NodeId, Vec<FetchPartition>> = BTreeMap::new();
-        for (&partition, &fetch_offset) in &self.positions {
+        let active: Vec<(i32, i64)> = self.active().collect();
+        for (partition, fetch_offset) in active {
             let leader = self.client.leader(&self.topic, partition).await?;
             by_leader.entry(leader).or_default().push(FetchPartition {
                 partition,
@@ -346,19 +455,6 @@ impl TopicReader {
                 ..Default::default()
             });
         }
-        let mut requests = JoinSet::new();
-        for (leader, partitions) in by_leader {
-            requests.spawn(self.client.fetch_from(leader, &self.topic, partitions, &self.options));
-        }
-        let mut partitions = Vec::new();
-        while let Some(response) = requests.join_next().await {
-            // The task cannot panic and is never aborted.
-            let Ok(response) = response else { continue };
-            let response: FetchResponse = response?;
-            ClientError::check(response.error_code, None, || format!("fetch of {}", self.topic))?;
-            partitions.extend(response.responses.into_iter().flat_map(|topic| topic.partitions));
-        }
-        partitions.sort_by_key(|partition| partition.partition_index);
-        Ok(partitions)
+        Ok(by_leader)
     }
 }

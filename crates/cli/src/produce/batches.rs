@@ -2,13 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::{Context, anyhow};
+use anyhow::{Context, anyhow, bail};
 use chronik_base::ErrorCode;
 use chronik_client::timestamp;
 use chronik_client::{Client, partition_for_key};
 use chronik_records::{BatchBuilder, BatchOptions, Compression};
 
-use super::{ProduceArgs, ProduceSummary};
+use super::record::InputRecord;
+use super::timestamps::TimestampCheck;
+use super::{ProduceArgs, ProduceSummary, RecordTime};
 use crate::topic_describe;
 
 /// A batch is sent when its records have this many bytes: 512 KiB, below the default limit of every broker.
@@ -30,9 +32,10 @@ pub struct RecordAccumulator<'a> {
     /// The largest batch that the topic accepts and the config that sets this limit, if the broker reports it.
     limit: Option<(usize, &'static str)>,
     waiting: BTreeMap<i32, PartitionBatch>,
+    timestamps: TimestampCheck,
 }
 
-/// A batch and the input lines that it contains.
+/// A batch and the input lines or files that it contains.
 struct PartitionBatch {
     records: BatchBuilder,
     first_line: u64,
@@ -50,7 +53,17 @@ impl<'a> RecordAccumulator<'a> {
     ) -> anyhow::Result<Self> {
         let (acks, compression) = (args.acks()?, args.compression()?);
         let limit = topic_describe::largest_batch(client, &args.topic).await;
-        Ok(Self { args, client, acks, compression, partitions, turn: 0, limit, waiting: BTreeMap::new() })
+        Ok(Self {
+            args,
+            client,
+            acks,
+            compression,
+            partitions,
+            turn: 0,
+            limit,
+            waiting: BTreeMap::new(),
+            timestamps: TimestampCheck::Unread,
+        })
     }
 
     /// Adds the record for a line. If it does not fit, the earlier records are sent first, so an oversized line is sent
@@ -58,23 +71,26 @@ impl<'a> RecordAccumulator<'a> {
     pub async fn add(
         &mut self,
         line: u64,
-        key: Option<&[u8]>,
-        value: &[u8],
+        record: &InputRecord,
         sent: &mut ProduceSummary,
     ) -> anyhow::Result<()> {
-        let args = self.args;
-        let headers: Vec<(&[u8], Option<&[u8]>)> =
-            args.header.iter().map(|(name, value)| (name.as_bytes(), Some(value.as_bytes()))).collect();
-        let length = key.map_or(0, <[u8]>::len) + value.len();
-        let of_headers = |(name, value): &(String, String)| name.len() + value.len() + AROUND_HEADER;
-        let size = length + AROUND_RECORD + args.header.iter().map(of_headers).sum::<usize>();
+        let (args, key, value) = (self.args, record.key.as_deref(), record.value.as_deref());
+        let source = || args.source(line, line);
+        let own = record.headers.iter().map(|(name, value)| (&name[..], value.as_deref()));
+        let added = args.header.iter().map(|(name, value)| (name.as_bytes(), Some(value.as_bytes())));
+        let headers: Vec<(&[u8], Option<&[u8]>)> = own.chain(added).collect();
+        let length = key.map_or(0, <[u8]>::len) + value.map_or(0, <[u8]>::len);
+        let of_headers =
+            headers.iter().map(|(name, value)| name.len() + value.map_or(0, <[u8]>::len) + AROUND_HEADER);
+        let size = length + AROUND_RECORD + of_headers.sum::<usize>();
+        let timestamp = self.timestamp_for(line, record).await;
         let room = self.limit.map_or(BATCH_BYTES, |(limit, _)| BATCH_BYTES.min(limit));
-        let partition = self.partition_for(key);
+        let partition = self.partition_for(record).with_context(source)?;
         if self.waiting.get(&partition).is_some_and(|batch| batch.records.size() + size > room) {
             self.send(sent).await?;
         }
         // Sending may have advanced the round-robin partition.
-        let partition = self.partition_for(key);
+        let partition = self.partition_for(record).with_context(source)?;
         let batch = self.waiting.entry(partition).or_insert_with(|| {
             let options = BatchOptions { encoding: self.compression.into(), ..BatchOptions::default() };
             PartitionBatch {
@@ -84,11 +100,7 @@ impl<'a> RecordAccumulator<'a> {
                 longest: 0,
             }
         });
-        let value = (!value.is_empty() || !args.null_when_empty).then_some(value);
-        batch
-            .records
-            .append(timestamp::now_ms(), key, value, &headers)
-            .with_context(|| format!("line {line}"))?;
+        batch.records.append(timestamp, key, value, &headers).with_context(source)?;
         batch.last_line = line;
         batch.longest = batch.longest.max(length);
         if batch.records.size() >= room {
@@ -97,12 +109,38 @@ impl<'a> RecordAccumulator<'a> {
         Ok(())
     }
 
-    fn partition_for(&self, key: Option<&[u8]>) -> i32 {
+    async fn timestamp_for(&mut self, line: u64, record: &InputRecord) -> i64 {
+        let args = self.args;
+        match (args.timestamp, record.timestamp) {
+            (Some(RecordTime::Now), _) | (None, None) => timestamp::now_ms(),
+            (Some(RecordTime::Fixed(time)), _) | (None, Some(time)) => {
+                self.timestamps.check(self.client, &args.topic, time, || args.source(line, line)).await;
+                time
+            }
+        }
+    }
+
+    fn partition_for(&self, record: &InputRecord) -> anyhow::Result<i32> {
+        if self.args.keep_partitions {
+            return self.kept_partition(record);
+        }
         let count = self.partitions.len().max(1);
-        match (self.args.partition, key) {
+        Ok(match (self.args.partition, &record.key) {
             (Some(partition), _) => partition,
             (None, Some(key)) => partition_for_key(key, i32::try_from(count).unwrap_or(i32::MAX)),
             (None, None) => self.partitions.get(self.turn % count).copied().unwrap_or_default(),
+        })
+    }
+
+    fn kept_partition(&self, record: &InputRecord) -> anyhow::Result<i32> {
+        let topic = &self.args.topic;
+        match record.partition {
+            None | Some(..0) => bail!("--keep-partitions needs the field partition, with a number from 0"),
+            Some(partition) if self.partitions.binary_search(&partition).is_ok() => Ok(partition),
+            Some(partition) => bail!(
+                "topic {topic} has no partition {partition}: give it as many as the source with `chronik topic alter \
+                 {topic} --partitions N`, or remove --keep-partitions"
+            ),
         }
     }
 
@@ -112,7 +150,7 @@ impl<'a> RecordAccumulator<'a> {
         for (partition, mut batch) in std::mem::take(&mut self.waiting) {
             let count = batch.records.count() as u64;
             let records = std::mem::replace(&mut batch.records, BatchBuilder::new(BatchOptions::default()));
-            let bytes = records.finish().with_context(|| batch.lines())?;
+            let bytes = records.finish().with_context(|| batch.source(self.args))?;
             let size = bytes.len();
             if self.limit.is_some_and(|(limit, _)| size > limit) {
                 return Err(self.too_long(&batch, size));
@@ -136,7 +174,7 @@ impl<'a> RecordAccumulator<'a> {
                     self.limit = topic_describe::largest_batch(self.client, topic).await.or(self.limit);
                     return Err(self.too_long(&batch, size));
                 }
-                Err(error) => return Err(anyhow!(error).context(batch.lines())),
+                Err(error) => return Err(anyhow!(error).context(batch.source(self.args))),
             }
         }
         Ok(())
@@ -156,18 +194,14 @@ impl<'a> RecordAccumulator<'a> {
             "{} ({} bytes) is too large: its batch is {size} bytes, and topic {topic} accepts {limit} \
              ({setting}). Raise the limit with `chronik topic alter {topic} --set \
              {setting}={size}`{compress}",
-            batch.lines(),
+            batch.source(self.args),
             batch.longest
         )
     }
 }
 
 impl PartitionBatch {
-    fn lines(&self) -> String {
-        if self.first_line == self.last_line {
-            format!("line {}", self.first_line)
-        } else {
-            format!("one of the lines {} to {}", self.first_line, self.last_line)
-        }
+    fn source(&self, args: &ProduceArgs) -> String {
+        args.source(self.first_line, self.last_line)
     }
 }

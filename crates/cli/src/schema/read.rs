@@ -40,27 +40,20 @@ struct FetchedSchema {
     schema: ParsedSchema,
 }
 
-/// Decodes a topic's keys and values, and fetches their schemas on demand.
+/// Decodes keys and values, and fetches their schemas on demand.
 pub struct SchemaReader {
     registry: SchemaRegistry,
-    topic: String,
     parts: Vec<RecordPart>,
-    /// The fetched schemas, or why they are unusable.
-    schemas: HashMap<SchemaName, Result<FetchedSchema, String>>,
+    /// The fetched schemas, or why they are unusable. The topic's subject selects the context of an id.
+    schemas: HashMap<(String, SchemaName), Result<FetchedSchema, String>>,
     unread: u64,
 }
 
 impl SchemaReader {
     /// Creates a reader. Does not contact the registry yet.
-    pub fn new(
-        cluster: &ConnectArgs,
-        urls: &[HttpUrl],
-        topic: &str,
-        parts: &[RecordPart],
-    ) -> anyhow::Result<Self> {
+    pub fn new(cluster: &ConnectArgs, urls: &[HttpUrl], parts: &[RecordPart]) -> anyhow::Result<Self> {
         Ok(Self {
             registry: registry(cluster, urls)?,
-            topic: topic.to_owned(),
             parts: parts.to_vec(),
             schemas: HashMap::new(),
             unread: 0,
@@ -75,6 +68,7 @@ impl SchemaReader {
     pub fn read(
         &mut self,
         part: RecordPart,
+        topic: &str,
         partition: i32,
         record: &Record<'_>,
     ) -> anyhow::Result<Option<DecodedPart>> {
@@ -83,10 +77,10 @@ impl SchemaReader {
         }
         let Some(written) = record.written_by(part) else { return Ok(None) };
         let (name, named) = (part.name(), written.schema);
-        let fetched = match self.schemas.entry(named) {
+        let fetched = match self.schemas.entry((topic.to_owned(), named)) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => {
-                let subject = format!("{}-{name}", self.topic);
+                let subject = format!("{topic}-{name}");
                 let found = wait(self.registry.by_name(named, &subject))?
                     .map_err(registry_error)
                     .with_context(|| format!("failed to fetch {named}"))?;
@@ -111,7 +105,7 @@ impl SchemaReader {
                 self.unread += 1;
                 if self.unread <= NAMED {
                     output::warning(&format!(
-                        "printing the {name} at offset {} of partition {partition} undecoded: it \
+                        "printing the {name} at offset {} of partition {partition} of {topic} undecoded: it \
                          appears to use {named}, but {problem}",
                         record.offset
                     ));

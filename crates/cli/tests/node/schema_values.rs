@@ -228,7 +228,7 @@ fn undecodable_records_are_printed_unchanged() {
     // Tombstones have no schema.
     let args = ["gone", "--value-schema-id", "1", "--null-when-empty", "--key-separator", "|"];
     produce(&node, &args, "k|\"v\"\nk|\n");
-    assert_eq!(consume(&node, &["gone", "--schema", "--keys"]), "k\t\"v\"\nk\t\n");
+    assert_eq!(consume(&node, &["gone", "--schema", "--keys", "--null", "-"]), "k\t\"v\"\nk\t-\n");
 }
 
 #[test]

@@ -13,7 +13,7 @@ use chronik_records::{
 };
 use tokio::task::JoinSet;
 
-use super::ReadOptions;
+use super::{ReadOptions, fetch_topic};
 use crate::client::is_retriable;
 use crate::{Client, ClientError, To};
 
@@ -162,8 +162,8 @@ impl Client {
                 let (fetch_offset, partition_max_bytes) = (offset, max_bytes);
                 Some(FetchPartition { partition, fetch_offset, partition_max_bytes, ..Default::default() })
             };
-            let response =
-                self.fetch_from(leader, topic, partitions.iter().filter_map(one).collect(), options);
+            let topics = vec![fetch_topic(topic, partitions.iter().filter_map(one).collect())];
+            let response = self.fetch_from(leader, topics, options);
             requests.spawn(async move { (partitions, response.await) });
         }
         for (partitions, response) in requests.join_all().await {
@@ -254,8 +254,13 @@ impl FetchedPartition {
     ///
     /// # Errors
     /// A batch is corrupt, or too large to decompress.
-    pub fn visit(
+    pub fn visit(&self, next: &mut i64, visit: impl FnMut(&Record<'_>) -> bool) -> Result<(), ClientError> {
+        self.visit_within(DEFAULT_MAX_DECOMPRESSED_BYTES, next, visit)
+    }
+
+    pub(super) fn visit_within(
         &self,
+        max_decompressed: usize,
         next: &mut i64,
         mut visit: impl FnMut(&Record<'_>) -> bool,
     ) -> Result<(), ClientError> {
@@ -278,7 +283,7 @@ impl FetchedPartition {
             }
             if !is_aborted {
                 let unreadable = |source| ClientError::Records { topic: topic(), partition, offset, source };
-                for record in &batch.records(DEFAULT_MAX_DECOMPRESSED_BYTES).map_err(unreadable)? {
+                for record in &batch.records(max_decompressed).map_err(unreadable)? {
                     let record = record.map_err(unreadable)?;
                     if record.offset < offset {
                         continue;

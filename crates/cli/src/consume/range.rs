@@ -1,0 +1,203 @@
+//! Resolves the topics, `--partition`, `--from` and `--until` to offsets.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chronik_client::{
+    Client, ClientError, EARLIEST, LATEST, ReadOptions, TopicPartition, TopicReader, timestamp,
+};
+
+use super::ConsumeArgs;
+use crate::{names, output};
+
+/// An offset for each partition.
+pub type PartitionOffsets = BTreeMap<TopicPartition, i64>;
+
+/// From here on, a number is more likely a time in milliseconds (since 2001) than an offset.
+const LIKE_MILLISECONDS: i64 = 1_000_000_000_000;
+
+/// A value of `--from` or `--until`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RangeBound {
+    Earliest,
+    Latest,
+    /// Milliseconds since the Unix epoch.
+    Time(i64),
+    Offset(i64),
+    /// This many offsets before the end.
+    Last(i64),
+}
+
+impl RangeBound {
+    /// Parses a position. The words of kcat and rpk work too.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        match (text, text.parse::<i64>()) {
+            ("earliest" | "beginning" | "start", _) => Ok(Self::Earliest),
+            ("latest" | "end", _) => Ok(Self::Latest),
+            (_, Ok(offset)) if offset >= 0 => Ok(Self::Offset(offset)),
+            (_, Ok(before_end)) => Ok(Self::Last(before_end.saturating_neg())),
+            // Negative timestamps have special meanings in requests.
+            _ => timestamp::parse(text.strip_prefix('@').unwrap_or(text)).map(|time| Self::Time(time.max(0))),
+        }
+    }
+
+    /// Returns whether this position is known to be before `other`, without a lookup.
+    pub fn is_before(self, other: Self) -> bool {
+        match (self, other) {
+            (Self::Time(own), Self::Time(other)) | (Self::Offset(own), Self::Offset(other)) => own < other,
+            (Self::Last(own), Self::Last(other)) => own > other,
+            _ => false,
+        }
+    }
+
+    /// Returns the offset of this position, limited to the partition's log.
+    pub async fn offset_in(
+        self,
+        client: &Client,
+        (topic, partition): &TopicPartition,
+        read_committed: bool,
+    ) -> Result<i64, ClientError> {
+        // An explicit offset may lie within an open transaction.
+        let offset_at = async |time| match read_committed && !matches!(self, Self::Offset(_)) {
+            true => client.stable_offset_at(topic, *partition, time).await,
+            false => client.offset_at(topic, *partition, time).await,
+        };
+        let found = match self {
+            Self::Earliest => offset_at(EARLIEST).await?,
+            Self::Latest => offset_at(LATEST).await?,
+            Self::Time(time) => offset_at(time).await?,
+            Self::Offset(_) | Self::Last(_) => None,
+        };
+        if let Some(offset) = found {
+            return Ok(offset);
+        }
+        let first = offset_at(EARLIEST).await?.unwrap_or_default();
+        let end = offset_at(LATEST).await?.unwrap_or_default().max(first);
+        Ok(match self {
+            Self::Offset(offset) => offset.clamp(first, end),
+            Self::Last(count) => end.saturating_sub(count).max(first),
+            // No record is at or after that time.
+            _ => end,
+        })
+    }
+}
+
+/// The records to read, as of the start of the command.
+pub struct ReadRange {
+    pub topics: Vec<String>,
+    pub starts: PartitionOffsets,
+    pub read_committed: bool,
+    until: Option<RangeBound>,
+    /// The offsets of an `until` that is relative to the log.
+    stops: PartitionOffsets,
+}
+
+impl ReadRange {
+    /// Looks up the topics and their offsets.
+    pub async fn resolve(args: &ConsumeArgs, client: &Client) -> anyhow::Result<Self> {
+        let (topics, read_committed) = (topics(args, client).await?, args.is_read_committed()?);
+        let (mut starts, mut stops) = (PartitionOffsets::new(), PartitionOffsets::new());
+        for partition in partitions(args, client, &topics).await? {
+            starts
+                .insert(partition.clone(), args.start().offset_in(client, &partition, read_committed).await?);
+            if let Some(until @ (RangeBound::Earliest | RangeBound::Latest | RangeBound::Last(_))) =
+                args.until
+            {
+                stops.insert(partition.clone(), until.offset_in(client, &partition, read_committed).await?);
+            }
+        }
+        let furthest = starts.values().max().copied().unwrap_or_default();
+        if let RangeBound::Offset(offset) = args.start()
+            && offset > furthest
+        {
+            anyhow::bail!(
+                "--from {offset} is beyond the end offset of {}, which is {furthest}; for a time in \
+                 milliseconds, use --from @{offset}",
+                topics.join(", ")
+            );
+        }
+        if let Some(RangeBound::Offset(offset @ LIKE_MILLISECONDS..)) = args.until {
+            output::warning(&format!(
+                "--until {offset} is an offset; for a time in milliseconds, use --until @{offset}"
+            ));
+        }
+        Ok(Self { topics, starts, read_committed, until: args.until, stops })
+    }
+
+    /// Creates one reader per topic, from these positions to the end of the range.
+    pub fn readers(&self, client: &Client, positions: &PartitionOffsets) -> Vec<TopicReader> {
+        let options = ReadOptions { read_committed: self.read_committed, ..ReadOptions::default() };
+        let mut readers = BTreeMap::new();
+        for (partition @ (topic, index), position) in positions {
+            let reader =
+                readers.entry(topic).or_insert_with(|| client.read(topic, BTreeMap::new(), options.clone()));
+            reader.seek(*index, *position);
+            match self.until {
+                None => {}
+                Some(RangeBound::Time(time)) => reader.stop_at_time(time),
+                Some(RangeBound::Offset(offset)) => reader.stop_at_offset(*index, offset),
+                // A partition that was added later had no records at the start.
+                Some(_) => {
+                    reader.stop_at_offset(*index, self.stops.get(partition).copied().unwrap_or_default())
+                }
+            }
+        }
+        readers.into_values().collect()
+    }
+}
+
+/// Returns the named topics and those that match `--regex`, each once.
+async fn topics(args: &ConsumeArgs, client: &Client) -> anyhow::Result<Vec<String>> {
+    let mut topics: BTreeSet<String> = args.topics.iter().cloned().collect();
+    if let Some(pattern) = &args.regex {
+        let all = client.metadata(None, false).await?.topics;
+        let names = all.iter().filter(|topic| !topic.is_internal).filter_map(|topic| topic.name.as_deref());
+        let matching: Vec<&str> = names.filter(|name| pattern.is_match(name)).collect();
+        anyhow::ensure!(
+            !matching.is_empty(),
+            "no topic matches --regex {pattern}: it must match the whole name, as in 'orders.*'; `chronik topic \
+             list` shows all topics"
+        );
+        topics.extend(matching.into_iter().map(str::to_owned));
+    }
+    Ok(topics.into_iter().collect())
+}
+
+async fn partitions(
+    args: &ConsumeArgs,
+    client: &Client,
+    topics: &[String],
+) -> anyhow::Result<Vec<TopicPartition>> {
+    let mut partitions = Vec::new();
+    for topic in topics {
+        let existing = names::topic(client, topic, false).await?.partitions;
+        if let Some(missing) = args.partition.iter().find(|index| !existing.contains_key(index)) {
+            let last = existing.len().saturating_sub(1);
+            anyhow::bail!("topic {topic} has no partition {missing}: its partitions are 0 to {last}");
+        }
+        let selected =
+            if args.partition.is_empty() { existing.into_keys().collect() } else { args.partition.clone() };
+        partitions.extend(selected.into_iter().map(|index| (topic.clone(), index)));
+    }
+    Ok(partitions)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::RangeBound;
+
+    #[test]
+    fn positions_are_read() {
+        for (text, position) in [
+            ("earliest", RangeBound::Earliest),
+            ("latest", RangeBound::Latest),
+            ("12", RangeBound::Offset(12)),
+            ("1970-01-02", RangeBound::Time(86_400_000)),
+            ("99999d", RangeBound::Time(0)),
+            ("-5", RangeBound::Last(5)),
+            ("@1700000000000", RangeBound::Time(1_700_000_000_000)),
+        ] {
+            assert_eq!(RangeBound::parse(text), Ok(position), "{text}");
+        }
+        assert!(RangeBound::parse("soon").is_err());
+    }
+}

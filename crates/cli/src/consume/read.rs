@@ -1,0 +1,127 @@
+//! Fetches the records of a set of partitions, and writes them to standard output.
+
+use std::io;
+use std::time::{Duration, Instant};
+
+use chronik_base::ErrorCode;
+use chronik_client::{Client, ClientError, TopicReader};
+
+use super::ConsumeArgs;
+use super::print::RecordPrinter;
+use super::progress::HeldAssignment;
+use super::range::{PartitionOffsets, RangeBound, ReadRange};
+use crate::output;
+
+/// The backoff before retrying an unreachable cluster.
+pub const PAUSE: Duration = Duration::from_millis(200);
+
+/// Why reading ended without an error.
+#[derive(Debug, PartialEq, Eq)]
+pub enum ReadEnd {
+    /// The command has nothing more to print.
+    Complete,
+    /// The group took the partitions away.
+    Revoked,
+}
+
+/// Prints the records from `positions` on. In a group, it reports each written record to `assignment`.
+pub async fn print_records(
+    args: &ConsumeArgs,
+    client: &Client,
+    range: &ReadRange,
+    positions: &PartitionOffsets,
+    printer: &mut RecordPrinter<'_>,
+    assignment: Option<&HeldAssignment<'_>>,
+) -> anyhow::Result<ReadEnd> {
+    let mut readers = range.readers(client, positions);
+    let (mut last_response_at, mut has_caught_up) = (Instant::now(), false);
+    // A group can assign a new partition before this client's metadata has it.
+    let may_retry =
+        |error: &ClientError| is_unreachable(error) || assignment.is_some() && error.is_temporary();
+    while !printer.is_at_max() && !readers.iter().all(TopicReader::has_stopped) {
+        // Checked before the fetch, so that the last fetch starts after the time of `--until`.
+        let follows = args.follows();
+        let count = match print_round(&mut readers, printer, assignment).await? {
+            // A restarting node is soon back or replaced. Records that were already printed are not fetched again.
+            Err(error) if may_retry(&error) && last_response_at.elapsed() < args.cluster.timeout() => {
+                tokio::time::sleep(PAUSE).await;
+                continue;
+            }
+            Err(error) if assignment.is_some() && error.code() == Some(ErrorCode::OffsetOutOfRange) => {
+                anyhow::ensure!(reset_positions(args, client, range, &mut readers).await?, error);
+                None
+            }
+            count => Some(count?),
+        };
+        last_response_at = Instant::now();
+        if assignment.is_some_and(|assignment| !assignment.advance(&readers)) {
+            return Ok(ReadEnd::Revoked);
+        }
+        if follows {
+            // The first topics of a request can fill the whole response.
+            readers.rotate_left(1);
+        } else if count.is_some() && readers.iter().all(TopicReader::is_at_end) {
+            // A busy topic never has an empty fetch.
+            if count == Some(0) || has_caught_up {
+                break;
+            }
+            has_caught_up = true;
+        }
+    }
+    Ok(ReadEnd::Complete)
+}
+
+/// Fetches once. The outer error is a failure to print, and the inner one a failure to fetch.
+async fn print_round(
+    readers: &mut [TopicReader],
+    printer: &mut RecordPrinter<'_>,
+    assignment: Option<&HeldAssignment<'_>>,
+) -> anyhow::Result<Result<usize, ClientError>> {
+    let mut is_written = Ok(true);
+    let fetched = TopicReader::poll_all(readers, |topic, partition, record| {
+        let mut print = || printer.print(&mut io::stdout(), topic, partition, record, None);
+        is_written = match assignment {
+            Some(assignment) => assignment.write(&(topic.to_owned(), partition), record.offset, print),
+            None => print().map(|()| true),
+        };
+        matches!(is_written, Ok(true)) && !printer.is_at_max()
+    })
+    .await;
+    is_written.map(|_| fetched)
+}
+
+/// Returns whether no node was reachable, or a node disconnected before responding.
+pub fn is_unreachable(error: &ClientError) -> bool {
+    use ClientError::{BrokerUnreachable, Io, NoBootstrap};
+    matches!(error, Io { .. } | NoBootstrap(_) | BrokerUnreachable { .. })
+}
+
+/// Moves the positions that are outside their log into it. Otherwise the group would fail there at every start.
+/// Returns whether there were any.
+async fn reset_positions(
+    args: &ConsumeArgs,
+    client: &Client,
+    range: &ReadRange,
+    readers: &mut [TopicReader],
+) -> Result<bool, ClientError> {
+    let mut has_moved = false;
+    for reader in readers {
+        for (index, position) in reader.positions().clone() {
+            let partition = (reader.topic().to_owned(), index);
+            let offset_of =
+                async |bound: RangeBound| bound.offset_in(client, &partition, range.read_committed).await;
+            let (next, cause) = match offset_of(RangeBound::Offset(position)).await? {
+                first if first > position => (first, "was deleted before the group read it"),
+                end if end < position => (offset_of(args.start()).await?, "is beyond the end of the log"),
+                _ => continue,
+            };
+            output::warning(&format!(
+                "offset {position} of {}-{index} {cause}; continuing at offset {next}",
+                partition.0
+            ));
+            reader.seek(index, next);
+            has_moved = true;
+        }
+    }
+    Ok(has_moved)
+}
