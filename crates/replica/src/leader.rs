@@ -532,7 +532,9 @@ impl<T> Leader<T> {
         self.appended = self.appended.min(end_offset.max(self.flushed));
         let log_end = self.appended;
         // The records may have been queued before the election. The high watermark and the followers must reach this offset.
-        self.epoch_start = self.epoch_start.min(log_end);
+        if !mutant::is_planted("EpochStartsPastEnd") {
+            self.epoch_start = self.epoch_start.min(log_end);
+        }
         self.followers.iter_mut().for_each(|member| member.on_truncated(log_end));
     }
 

@@ -21,6 +21,8 @@ pub const MUTANTS: &[(&str, Focus)] = &[
     ("ObjectsKept", Only(Elections)),
     ("CacheKept", Only(Elections)),
     ("UnownedLogKept", Only(HungDisk)),
+    ("EpochStartsPastEnd", Only(FullAfterElection)),
+    ("FollowerKeepsRejected", Only(FullAfterElection)),
     // Tiered storage.
     ("NoGracePeriod", Only(Restore)),
     ("OpenTransactionsRestored", Only(Restore)),

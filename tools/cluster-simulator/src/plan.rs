@@ -34,6 +34,8 @@ pub enum Episode {
     LateMarkers,
     /// The writes pause during faults, so that no later write makes up for a missed wake-up.
     Idle,
+    /// A follower is elected, and then its full disk rejects records that it had queued.
+    FullAfterElection,
     /// All nodes crash at once.
     Blackout,
     /// A file of a log is lost, emptied or corrupt.

@@ -349,6 +349,21 @@ mod tests {
         manager.close().unwrap();
     }
 
+    #[test]
+    fn the_spiller_frees_memory_during_a_checkpoint() {
+        let (_folder, manager, log) = a_log();
+        let (journal, _held) = (&manager.house.journal, manager.house.checkpoint.lock());
+        for _ in 0..journal.memory_limit() / 40_000 {
+            (0..10).for_each(|_| append(&log, 4_000));
+            assert!(journal.write_and_wait());
+        }
+        let began = Instant::now();
+        while log.holds_more_than(journal.memory_limit() * 3 / 4) {
+            assert!(began.elapsed() < Duration::from_secs(60), "the spiller waits for the checkpoint");
+            std::thread::sleep(Duration::from_millis(1));
+        }
+    }
+
     /// A checkpoint can be slow, and producers wait for the follower.
     #[test]
     fn unspilled_batches_can_be_truncated_during_a_checkpoint() {

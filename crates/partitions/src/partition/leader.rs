@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chronik_base::{ErrorCode, NodeId};
+use chronik_base::{ErrorCode, NodeId, mutant};
 use chronik_replica::{
     FollowerLagReport, IsrProposal, Leader, LeaderError, LeaderLog, ProposalFailure, StreamId, StreamStart,
     SubscriptionRefusal, SubscriptionRequest, SubscriptionResponse, TruncationRequest, TruncationVerdict,
@@ -71,7 +71,9 @@ impl Partition {
                 return response;
             }
             // A full disk may still roll back records from before the election, and this follower would keep them.
-            if subscription.log_end.min(leader.epoch_start()) > self.log.written_offset() {
+            if subscription.log_end.min(leader.epoch_start()) > self.log.written_offset()
+                && !mutant::is_planted("FollowerKeepsRejected")
+            {
                 return SubscriptionResponse::Refused(SubscriptionRefusal::NotLeader);
             }
             let start = StreamStart {

@@ -4,14 +4,15 @@ use chronik_records::BatchOptions;
 
 use crate::checks::health::wait_until_healthy;
 use crate::checks::replicas::check_all_committed;
-use crate::clients::admin::{TOPIC_RESOURCE, set_config};
+use crate::clients::admin::{TOPIC_RESOURCE, elect, set_config};
 use crate::clients::connection::{Destination, SimulatedClient};
+use crate::clients::consumer::{LATEST, list_offset};
 use crate::clients::producer::PendingBatch;
-use crate::host::time::sleep_ms;
+use crate::host::time::{after_ms, sleep_ms};
 use crate::host::trace::note;
 use crate::host::{pick, within};
-use crate::plan::Topic;
-use crate::world::World;
+use crate::plan::{PartitionId, Topic};
+use crate::world::{World, eventually};
 
 pub async fn pause_during(world: &'static World, faults: impl Future<Output = ()>) {
     tokio::join!(faults, async {
@@ -38,11 +39,46 @@ pub async fn lower_min_isr(world: &'static World) {
     world.machine(pick(&world.state_of(partition).replicas)).stop().await;
     sleep_ms(2_000).await;
     set_min_isr(&mut client, "3").await;
-    let mut batch = PendingBatch::new(world, partition, BatchOptions::default(), None);
-    batch.request.acks = 1;
-    let _ = batch.send_once(&mut client, Destination::Leader(partition)).await;
+    write_to_leader(&mut client, partition).await;
     sleep_ms(within(0..2_000)).await;
     set_min_isr(&mut client, "2").await;
     check_all_committed(world, partition).await;
     world.is_idle.set(false);
+}
+
+/// The new leader's log ends before its epoch began, and the other replicas have the rejected records.
+pub async fn fill_after_election(world: &'static World) {
+    let (partition, mut client) = (pick(&Topic::Events.partitions()), SimulatedClient::new(world));
+    world.is_idle.set(true);
+    sleep_ms(1_000).await;
+    let state = world.state_of(partition);
+    let mut replicas = state.replicas.to_vec();
+    replicas.sort_by_key(|node| *node == state.leader);
+    let (held_ms, full_ms) = (within(100..900), pick(&[1, 20, 300, 3_000]));
+    note(format_args!(
+        "FAULT the journal of node {} waits {held_ms} ms, and is full for {full_ms}",
+        replicas[0]
+    ));
+    for volume in &world.machine(replicas[0]).volumes {
+        volume.state.lock().journal_full_us = after_ms(held_ms)..after_ms(held_ms + full_ms);
+    }
+    write_to_leader(&mut client, partition).await;
+    sleep_ms(20).await;
+    let _ = elect(&mut client, (partition.topic.name(), partition.index), replicas).await;
+    sleep_ms(held_ms + full_ms).await;
+    wait_until_healthy(world).await;
+    check_all_committed(world, partition).await;
+    eventually(5_000, async || {
+        let latest = list_offset(&mut SimulatedClient::new(world), partition, LATEST).await;
+        latest.map_err(|code| format!("{partition} has no latest offset: {code:?}"))
+    })
+    .await;
+    world.is_idle.set(false);
+}
+
+/// Sends one batch with `acks=1`.
+async fn write_to_leader(client: &mut SimulatedClient, partition: PartitionId) {
+    let mut batch = PendingBatch::new(client.world, partition, BatchOptions::default(), None);
+    batch.request.acks = 1;
+    let _ = batch.send_once(client, Destination::Leader(partition)).await;
 }

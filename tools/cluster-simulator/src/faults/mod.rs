@@ -35,6 +35,7 @@ pub async fn run(world: &'static World, episode: Episode) {
         Episode::LateMarkers => disturbed(world, leadership::late_markers(world)).await,
         Episode::Idle if chance(40) => idle::lower_min_isr(world).await,
         Episode::Idle => idle::pause_during(world, storm(world, within(3..12))).await,
+        Episode::FullAfterElection => idle::fill_after_election(world).await,
         Episode::Blackout if world.plan.nodes == 3 && world.plan.fsyncs && chance(40) => {
             partial_return(world).await
         }

@@ -1,6 +1,7 @@
 //! A node's volumes: [`SimulatedDisk`]s with latency, a page cache, and faults that take time.
 
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -17,6 +18,7 @@ use super::{chance, executor, within};
 /// The free space that a volume reports unless it is full. The log sizes its journal files and its reserve by it.
 const FREE_BYTES: u64 = 12 << 20;
 const EIO: i32 = 5;
+const ENOSPC: i32 = 28;
 
 /// The disk of one log directory.
 pub struct Volume {
@@ -31,6 +33,8 @@ pub struct VolumeState {
     pub created_ns: u128,
     pub hung_until_us: u64,
     pub slow_until_us: u64,
+    /// Journal writes wait for the start of this period, and fail for lack of space during it.
+    pub journal_full_us: Range<u64>,
     /// Reads of segments fail until then.
     pub unreadable_until_us: u64,
     /// Whether writes and fsyncs of logs fail, until the process ends.
@@ -105,11 +109,13 @@ impl Volume {
             (_, false) if chance(30) => within(1..300),
             (_, false) => 0,
         };
-        let until_us = state.hung_until_us.max(now_us() + latency_us);
+        let is_full = is_journal && kind == DiskOperation::Write && now_us() < state.journal_full_us.end;
+        let held_until_us = if is_full { state.journal_full_us.start } else { state.hung_until_us };
+        let until_us = held_until_us.max(now_us() + latency_us);
         drop(state);
         executor::wait_for_disk(until_us, path);
-        if fails {
-            return Err(io::Error::from_raw_os_error(EIO));
+        if fails || is_full {
+            return Err(io::Error::from_raw_os_error(if fails { EIO } else { ENOSPC }));
         }
         let state = self.state.lock();
         state.contents.set_time(wall_ms());
