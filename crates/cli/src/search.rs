@@ -25,6 +25,7 @@ Queries:
   \"connection reset\"                a phrase, anywhere in the value
   latency:>250  code:[500 TO 599]   ranges
   key:order-*  headers.trace:abc    the key, a header; a prefix
+  *Timeout*                         text within words, found by a scan
   nmae~                             a fuzzy match
   NOT level:debug  (a OR b) c       boolean operators; all terms must match
 
@@ -55,7 +56,7 @@ pub struct SearchArgs {
     query: String,
     #[command(flatten)]
     cluster: ConnectArgs,
-    /// Only records at or after this time: a duration such as 15m, 1h or 7d (ago), a time, or a date
+    /// Only records at or after this time: a duration such as 15m, 7d, 6mo or 1y (ago), a time, or a date
     #[arg(long, value_name = "TIME", value_parser = time)]
     since: Option<String>,
     /// Only records up to this time
@@ -125,6 +126,11 @@ fn request(args: &SearchArgs) -> Map<String, Value> {
 
 /// Converts a time for the server: `1h` becomes one hour ago. A date is kept, and stands for the whole day.
 fn time(text: &str) -> Result<String, String> {
+    let text = &months_spelled_out(text);
+    let is_calendar_span = |unit| text.strip_suffix(unit).is_some_and(|count| count.parse::<u16>().is_ok());
+    if ["mo", "y"].into_iter().any(is_calendar_span) {
+        return Ok(format!("now-{}", text.replace("mo", "M")));
+    }
     let is_date = text.len() == 10 && !text.contains(|c: char| !c.is_ascii_digit() && c != '-');
     let moment = timestamp::parse(text);
     match units::duration(text).filter(|_| text.ends_with(char::is_alphabetic)) {
@@ -134,8 +140,14 @@ fn time(text: &str) -> Result<String, String> {
     }
 }
 
+/// Replaces the unit `M`, which in a search is a month, and elsewhere a minute.
+fn months_spelled_out(text: &str) -> String {
+    units::ambiguous_minutes(text).map_or_else(|| text.to_owned(), |count| format!("{count}mo"))
+}
+
 /// Converts a histogram interval to the server's format.
 fn step(text: &str) -> Result<String, String> {
+    let text = &months_spelled_out(text);
     let (digits, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
     let is_read = !digits.is_empty() && ["ms", "s", "m", "h", "d", "w"].contains(&unit);
     match units::duration(text).filter(|step| step.as_millis() > 0) {
@@ -233,6 +245,12 @@ async fn search(args: &SearchArgs, reported: &mut BTreeSet<String>) -> anyhow::R
         let shown = show(args, &response)?;
         if is_first {
             show_counts(args, &response);
+            if let Some(query) = response.rest.get("suggestion").and_then(Value::as_str) {
+                let quoted = query.replace('\'', r"'\''");
+                output::note(&format!(
+                    "No record has these whole words. To scan for text within words, search for '{quoted}'"
+                ));
+            }
             // Aggregate only once; later pages contain only records.
             request.remove("histogram");
             request.remove("terms");
@@ -408,6 +426,10 @@ mod tests {
             ("15 min", "now-900000ms"),
             ("2026-01-01", "2026-01-01"),
             ("1700000000000", "1700000000000"),
+            ("6M", "now-6M"),
+            ("6mo", "now-6M"),
+            ("1y", "now-1y"),
+            ("6m", "now-360000ms"),
             ("now-5m", "now-5m"),
             ("1970-01-02 01:00 +01:00", "86400000"),
         ] {
@@ -422,6 +444,7 @@ mod tests {
     fn steps_take_units() {
         assert_eq!(step("1d"), Ok("1d".to_owned()));
         assert_eq!(step("5 min"), Ok("300000ms".to_owned()));
+        assert_eq!(step("1M"), step("30 days"));
         assert!(step("0s").is_err() && step("often").is_err());
     }
 }

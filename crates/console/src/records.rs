@@ -8,8 +8,10 @@ mod cursor;
 mod files;
 mod filter;
 mod find;
+mod formats;
 mod hints;
 mod index;
+mod internal;
 mod live;
 mod merge;
 mod query;
@@ -32,6 +34,7 @@ use maud::{Markup, html};
 
 use self::filter::RecordFilter;
 use self::find::TopicAccess;
+use self::formats::RecordFormats;
 use self::query::{QueryLink, RECORDS, RECORDS_MAX, RecordQuery};
 use self::results::SearchResults;
 use self::selection::RecordSelection;
@@ -41,8 +44,9 @@ use crate::page::{self, ConsolePage, MenuSection, PageError, page};
 use crate::topic::tabs;
 
 /// Examples of the search syntax.
-const EXAMPLES: [(&str, &str); 7] = [
+const EXAMPLES: [(&str, &str); 8] = [
     ("4711", "a whole word or number in any field, the key or a header; ship* matches a prefix"),
+    ("*Timeout*", "text within words, found by a scan; Chinese, Japanese and Thai text needs no *"),
     ("status:SHIPPED", "a field of the decoded value; customer.city:\"New York\" for a phrase"),
     ("key:order-4711", "the exact key"),
     ("headers.source:web", "a header"),
@@ -156,6 +160,7 @@ fn query_form(topic: &str, form: &Form, is_valid: bool) -> Markup {
             @if is_valid {
                 button.quiet type="button" hidden data-live={ "/console/topics/" (topic) "/live" } { "Follow live" }
             }
+            (RecordFormats::of(topic, form).unwrap_or_default().menus())
         }
         details.record-syntax {
             summary { "Query syntax" }

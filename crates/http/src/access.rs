@@ -43,10 +43,20 @@ pub(crate) enum AccessRequirement {
     SeeCluster,
     /// Alter the cluster.
     ChangeCluster,
-    /// Read the topics named by this path parameter.
-    ReadNamed(&'static str),
-    /// Read all topics.
-    ReadAll,
+    /// Read these topics.
+    Read(TopicsRead),
+}
+
+/// The topics that an operation reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TopicsRead {
+    /// The topic in this path parameter.
+    Named(&'static str),
+    /// Those of the index expression in this path parameter.
+    Expression(&'static str),
+    /// Those in the body, which the handler authorizes.
+    InBody,
+    All,
 }
 
 /// Authenticates and authorizes requests.

@@ -12,7 +12,6 @@ use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use chronik_access::{Operation, ResourceKind};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
@@ -20,6 +19,9 @@ use crate::access::AccessRequirement;
 use crate::error::ApiError;
 use crate::requester::Requester;
 use crate::slots::{NoSlot, Slot};
+
+/// How often a throttled response checks whether it blocks others.
+const THROTTLE_STEP: Duration = Duration::from_millis(500);
 
 /// A principal's quota `consumer_byte_rate`, for reads without a Fetch request.
 pub trait ReadQuota {
@@ -51,12 +53,7 @@ impl InProgress {
     /// # Errors
     /// 403 if the principal may not read the topic, which is audited; 429 if it is far over its quota.
     pub async fn begin_read(&self, requester: &Requester, topic: &str) -> Result<ReadPermit, ApiError> {
-        if !requester.rights.may(Operation::Read, ResourceKind::Topic, topic) {
-            let principal = requester.principal.to_string();
-            let message = format!("{principal:?} is not authorized: this requires Read on Topic {topic:?}");
-            return Err(ApiError::new(StatusCode::FORBIDDEN, "forbidden", message)
-                .hint("an administrator can grant the permission with `chronik acl allow`"));
-        }
+        requester.authorize_read(topic)?;
         self.wait_to_read(requester).await.map_err(|seconds| quota_exceeded(requester, seconds))
     }
 
@@ -90,10 +87,7 @@ pub(crate) async fn serve(
     next: Next,
 ) -> Response {
     // The cluster's status and its administration stay available to a principal at its limit.
-    let is_limited = matches!(
-        need,
-        AccessRequirement::Entry | AccessRequirement::ReadNamed(_) | AccessRequirement::ReadAll
-    );
+    let is_limited = matches!(need, AccessRequirement::Entry | AccessRequirement::Read(_));
     let requester = request.extensions().get::<Requester>().filter(|_| is_limited).cloned();
     let Some(requester) = requester else { return next.run(request).await };
     let slot = match requester.rights.request_slot() {
@@ -123,7 +117,11 @@ pub(crate) async fn serve(
     let response = next.run(request).await;
     if response.status().is_success() {
         let owed = requester.rights.charge_read(response.body().size_hint().lower());
-        throttle(owed.min(respond_by.saturating_duration_since(Instant::now()))).await;
+        let until = Instant::now() + owed.min(respond_by.saturating_duration_since(Instant::now()));
+        // If others need the response's memory, the principal's next read is throttled for the rest.
+        while Instant::now() < until && !requester.memory.blocks_others() {
+            tokio::time::sleep_until(until.min(Instant::now() + THROTTLE_STEP)).await;
+        }
     }
     response
 }
@@ -144,7 +142,7 @@ fn quota_exceeded(requester: &Requester, seconds: u64) -> ApiError {
 #[cfg(test)]
 mod tests {
     use axum::body::Bytes;
-    use chronik_access::Principal;
+    use chronik_access::{Operation, Principal, ResourceKind};
     use chronik_base::{BoxFuture, KafkaApi, NodeId};
 
     use super::*;
@@ -201,6 +199,7 @@ mod tests {
                 is_authentication_enabled: true,
                 may_write: false,
                 authentication_info: None,
+                memory: crate::MemoryLease::unlimited(),
             };
             let permit = InProgress::default().begin_read(&requester, topic).await;
             assert_eq!(permit.err().map(|error| error.status().as_u16()), status, "{topic}");

@@ -13,11 +13,12 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use chronik_access::RequiredPermission;
 
-use crate::access::{AccessRequirement, Guard, HttpPeer, OnAuthenticated, Writes};
+use crate::access::{AccessRequirement, Guard, HttpPeer, OnAuthenticated, TopicsRead, Writes};
 use crate::audit::{AuditDetail, Recorder};
 use crate::cors::{self, CorsDecision, Origins};
 use crate::error::ApiError;
 use crate::hosts::Hosts;
+use crate::index_expression::IndexSelector;
 use crate::operation::Operation;
 use crate::requester::CallerPresence;
 use crate::session::Credentials;
@@ -159,6 +160,9 @@ async fn authorize(rule: Arc<OperationPolicy>, mut request: Request, next: Next)
                 requester.is_over_tls = caller.as_ref().is_some_and(|caller| caller.is_over_tls);
                 requester.may_write = rule.options.writes.allows(caller.as_ref());
                 principal = Some(requester.principal.clone());
+                if let Some(connection) = request.extensions().get::<Arc<dyn StreamingConnection>>() {
+                    connection.watch_lease(requester.memory.downgrade());
+                }
                 request.extensions_mut().insert(requester);
             }
             Err(refusal) => {
@@ -237,27 +241,25 @@ async fn run_handler(rule: &OperationPolicy, request: Request, next: Next) -> Re
 
 /// Returns the permission that a request requires, or `None` if it is public.
 async fn required(need: AccessRequirement, request: &mut Request) -> Option<RequiredPermission> {
-    let parameter = match need {
+    let topics = match need {
         AccessRequirement::Nothing => return None,
-        AccessRequirement::Entry => return Some(RequiredPermission::Entry),
+        AccessRequirement::Entry | AccessRequirement::Read(TopicsRead::InBody) => {
+            return Some(RequiredPermission::Entry);
+        }
         AccessRequirement::SeeCluster => return Some(RequiredPermission::SeeCluster),
         AccessRequirement::ChangeCluster => return Some(RequiredPermission::ChangeCluster),
-        AccessRequirement::ReadAll => return Some(RequiredPermission::ReadAllTopics),
-        AccessRequirement::ReadNamed(parameter) => parameter,
+        AccessRequirement::Read(TopicsRead::All) => None,
+        AccessRequirement::Read(TopicsRead::Named(name)) => {
+            path_parameter(request, name).await.map(|topic| vec![topic])
+        }
+        AccessRequirement::Read(TopicsRead::Expression(name)) => path_parameter(request, name)
+            .await
+            .and_then(|expression| IndexSelector::named_topics(&expression)),
     };
-    let parameters = request.extract_parts::<RawPathParams>().await.ok();
-    let value = parameters.and_then(|parameters| {
-        let mut found = parameters.iter().filter(|(name, _)| *name == parameter);
-        found.next().map(|(_, value)| value.to_owned())
-    });
-    let names: Vec<String> =
-        value.unwrap_or_default().split(',').map(|name| name.trim().to_owned()).collect();
-    // A parameter that is not a plain list of names requires access to all topics.
-    let is_plain =
-        |name: &String| !name.is_empty() && !name.contains('*') && !name.starts_with(['-', '_', '<']);
-    Some(if names.iter().all(is_plain) {
-        RequiredPermission::ReadTopics(names)
-    } else {
-        RequiredPermission::ReadAllTopics
-    })
+    Some(topics.map_or(RequiredPermission::ReadAllTopics, RequiredPermission::ReadTopics))
+}
+
+async fn path_parameter(request: &mut Request, wanted: &str) -> Option<String> {
+    let parameters = request.extract_parts::<RawPathParams>().await.ok()?;
+    parameters.iter().find(|(name, _)| *name == wanted).map(|(_, value)| value.to_owned())
 }

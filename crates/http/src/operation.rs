@@ -6,7 +6,7 @@ use axum::http::{Method, Uri};
 use axum::response::Response;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 
-use crate::access::AccessRequirement;
+use crate::access::{AccessRequirement, TopicsRead};
 use crate::error::{ApiError, numbered};
 
 /// The media type of most bodies.
@@ -268,17 +268,29 @@ impl Operation {
         Self { need: AccessRequirement::Nothing, ..self }
     }
 
-    /// Requires permission to read the topics in this path parameter, a comma-separated list. A `*` in a name requires
-    /// all topics.
+    /// Requires permission to read the topic in this path parameter.
     #[must_use]
     pub fn reads(self, parameter: &'static str) -> Self {
-        Self { need: AccessRequirement::ReadNamed(parameter), ..self }
+        Self { need: AccessRequirement::Read(TopicsRead::Named(parameter)), ..self }
+    }
+
+    /// Requires permission to read the topics of the [index expression](crate::IndexSelector) in this path parameter. A
+    /// pattern requires all topics.
+    #[must_use]
+    pub fn reads_indices(self, parameter: &'static str) -> Self {
+        Self { need: AccessRequirement::Read(TopicsRead::Expression(parameter)), ..self }
+    }
+
+    /// Applies the limits of reads. The handler authorizes the topics that the body names.
+    #[must_use]
+    pub fn reads_topics_in_body(self) -> Self {
+        Self { need: AccessRequirement::Read(TopicsRead::InBody), ..self }
     }
 
     /// Requires permission to read all topics.
     #[must_use]
     pub fn reads_all(self) -> Self {
-        Self { need: AccessRequirement::ReadAll, ..self }
+        Self { need: AccessRequirement::Read(TopicsRead::All), ..self }
     }
 
     /// Overrides the body limit of [`HttpOptions::body_bytes_max`](crate::HttpOptions), in bytes.

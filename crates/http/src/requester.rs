@@ -5,8 +5,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use axum::extract::{FromRequestParts, Request};
-use axum::http::HeaderValue;
 use axum::http::request::Parts;
+use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::Response;
 use bytes::Bytes;
@@ -16,6 +16,7 @@ use chronik_base::{BoxFuture, KafkaApi, NodeId};
 use crate::error::ApiError;
 use crate::limiter::ReadQuota;
 use crate::middleware::failed;
+use crate::response_memory::MemoryLease;
 use crate::slots::{NoSlot, Slot};
 use crate::streaming::StreamingConnection;
 
@@ -64,6 +65,36 @@ pub struct Requester {
     pub may_write: bool,
     /// The `Authentication-Info` header of the response: with SCRAM, the server's signature (RFC 7804).
     pub authentication_info: Option<HeaderValue>,
+    /// The memory for the records that the request reads.
+    pub memory: MemoryLease,
+}
+
+impl Requester {
+    /// Authorizes reading a topic that the request names.
+    ///
+    /// # Errors
+    /// 403, which is audited.
+    pub fn authorize_read(&self, topic: &str) -> Result<(), ApiError> {
+        match self.rights.may(Operation::Read, ResourceKind::Topic, topic) {
+            true => Ok(()),
+            false => Err(self.read_denied(&format!("Topic {topic:?}"))),
+        }
+    }
+
+    /// Authorizes reading all topics that a pattern can match.
+    ///
+    /// # Errors
+    /// 403, which is audited. It names no topic, because the principal may not be allowed to know of it.
+    pub fn authorize_read_all<'a>(&self, mut topics: impl Iterator<Item = &'a str>) -> Result<(), ApiError> {
+        topics.try_for_each(|topic| self.authorize_read(topic)).map_err(|_| self.read_denied("every topic"))
+    }
+
+    fn read_denied(&self, resource: &str) -> ApiError {
+        let principal = self.principal.to_string();
+        let message = format!("{principal:?} is not authorized: this requires Read on {resource}");
+        ApiError::new(StatusCode::FORBIDDEN, "forbidden", message)
+            .hint("an administrator can grant the permission with `chronik acl allow`")
+    }
 }
 
 /// Middleware that adds [`Requester::authentication_info`] to the handler's response.

@@ -10,6 +10,7 @@ use axum::http::request::Parts;
 use crate::audit::AuditDetail;
 use crate::error::ApiError;
 use crate::middleware::failed;
+use crate::response_memory::WeakMemoryLease;
 
 /// The connection of a request, which the listener adds to it as an `Arc<dyn StreamingConnection>`. The listener charges
 /// every byte of a body that it reads to the memory pool. A handler that streams reports here what it still holds.
@@ -32,6 +33,9 @@ pub trait StreamingConnection: Send + Sync {
 
     /// Returns whether the unsent responses of all connections exceed the memory pool.
     fn is_response_memory_exhausted(&self) -> bool;
+
+    /// A request has begun. The listener closes the connection if the client reads slowly while `lease` blocks others.
+    fn watch_lease(&self, lease: WeakMemoryLease);
 
     /// Returns whether the node is shutting down.
     fn is_draining(&self) -> bool;

@@ -17,7 +17,8 @@ use chronik_config::{
     Settings,
 };
 use chronik_http::{
-    ApiError, Hosts, HttpOptions, HttpPeer, OnAuthenticated, Origins, Router, StreamingConnection, Writes,
+    ApiError, Hosts, HttpOptions, HttpPeer, OnAuthenticated, Origins, ResponseMemory, Router,
+    StreamingConnection, Writes,
 };
 use chronik_peer::ReadAhead;
 use hyper::body::{Body, Incoming};
@@ -56,6 +57,7 @@ pub(crate) fn options(
     broker: Arc<Broker>,
     listener: Option<Arc<ClientListener>>,
     sessions: Arc<HttpSessions>,
+    response_memory: Arc<ResponseMemory>,
 ) -> HttpOptions {
     let listeners = settings.listeners();
     let host_of = |address: &str| address.rsplit_once(':').map(|(host, _)| host.to_owned());
@@ -69,7 +71,8 @@ pub(crate) fn options(
         config.security == SecurityMode::Open && config.authorizer_class_name.is_none() && !uses_sasl;
     let has_default_mechanisms = *settings.source("sasl.enabled.mechanisms") == SettingSource::Default
         && config.sasl_enabled_mechanisms == NodeConfig::default().sasl_enabled_mechanisms;
-    let guard = Arc::new(HttpGuard { broker, listener, is_open, has_default_mechanisms, sessions });
+    let guard =
+        Arc::new(HttpGuard { broker, listener, is_open, has_default_mechanisms, sessions, response_memory });
     HttpOptions {
         guard: Some(guard.clone()),
         recorder: Some(guard),

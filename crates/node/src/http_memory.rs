@@ -9,12 +9,18 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use chronik_base::sync::{Mutex, MutexGuard};
 use chronik_broker::CloseReason;
-use chronik_http::StreamingConnection;
+use chronik_http::{StreamingConnection, WeakMemoryLease};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 
 use crate::control::{Control, Phase};
 use crate::memory::{Lease, LeaseUsage, MemoryPool, WaitsFor};
 use crate::owner::ConnectionOwner;
+
+/// How long a response with records may have waited for its client, in total, while others need its memory: 3 s.
+const CLIENT_WAIT_MS_MAX: u64 = 3_000;
+
+/// A wait that ends with progress counts for at most this long, because a busy node may have caused the rest.
+const WAIT_WITH_PROGRESS_MS_MAX: u64 = 250;
 
 /// The memory of one HTTP connection. Handlers may read a body in another task.
 pub(crate) struct HttpMemory {
@@ -35,6 +41,42 @@ struct HttpMemoryState {
     queued_bytes: usize,
     is_socket_full: bool,
     moved_bytes: usize,
+    reader: SlowReaderCheck,
+}
+
+/// Measures how long the current response has waited for its client.
+#[derive(Default)]
+struct SlowReaderCheck {
+    lease: WeakMemoryLease,
+    waited_ms: u64,
+    /// The time of the last check, if the socket was full then.
+    full_at_ms: Option<u64>,
+}
+
+impl SlowReaderCheck {
+    /// Returns when to check again, or why the connection has to be closed.
+    fn check(
+        &mut self,
+        is_socket_full: bool,
+        has_moved: bool,
+        now_ms: u64,
+    ) -> Result<Option<u64>, CloseReason> {
+        let wait_ms = self.full_at_ms.take().map_or(0, |then_ms| now_ms.saturating_sub(then_ms));
+        self.waited_ms += if has_moved { wait_ms.min(WAIT_WITH_PROGRESS_MS_MAX) } else { wait_ms };
+        let Some(lease) = self.lease.upgrade().filter(|_| is_socket_full) else { return Ok(None) };
+        self.full_at_ms = Some(now_ms);
+        if self.waited_ms < CLIENT_WAIT_MS_MAX || !lease.blocks_others() {
+            return Ok(Some(now_ms));
+        }
+        Err(CloseReason {
+            kind: "stalled connection holds memory that others need",
+            detail: format!(
+                "its response has waited {} ms for the client, and other reads wait for memory (raise \
+                 http.response.memory.bytes if such slow clients are expected)",
+                self.waited_ms
+            ),
+        })
+    }
 }
 
 impl HttpMemoryState {
@@ -59,6 +101,7 @@ impl HttpMemory {
             queued_bytes: 0,
             is_socket_full: false,
             moved_bytes: 0,
+            reader: SlowReaderCheck::default(),
         };
         Arc::new(Self { pool, state: Mutex::new(state) })
     }
@@ -89,13 +132,18 @@ impl HttpMemory {
     pub(crate) fn report(&self, now_ms: u64) -> Result<Option<u64>, CloseReason> {
         let mut state = self.state();
         let waits_for_client = state.is_body_arriving || state.is_socket_full;
+        // A response with records may be far smaller in memory than on the wire.
+        let held_bytes = state.reader.lease.upgrade().map_or(usize::MAX, |lease| lease.charged_bytes());
+        let unsent_bytes = state.response_bytes.min(held_bytes) + state.queued_bytes;
         let usage = LeaseUsage {
             request_bytes: state.body_bytes,
-            response_bytes: if state.is_socket_full { state.response_bytes + state.queued_bytes } else { 0 },
+            response_bytes: if state.is_socket_full { unsent_bytes } else { 0 },
             moved_bytes: std::mem::take(&mut state.moved_bytes),
             waits_for: if waits_for_client { WaitsFor::Client } else { WaitsFor::Broker },
         };
-        state.lease.report(usage, now_ms)
+        let is_socket_full = state.is_socket_full;
+        let check_at_ms = state.reader.check(is_socket_full, usage.moved_bytes > 0, now_ms)?;
+        Ok(state.lease.report(usage, now_ms)?.into_iter().chain(check_at_ms).min())
     }
 
     fn state(&self) -> MutexGuard<'_, HttpMemoryState> {
@@ -139,6 +187,10 @@ impl StreamingConnection for ChargedConnection {
 
     fn is_response_memory_exhausted(&self) -> bool {
         self.memory.pool.has_too_many_unsent()
+    }
+
+    fn watch_lease(&self, lease: WeakMemoryLease) {
+        self.memory.state().reader = SlowReaderCheck { lease, ..SlowReaderCheck::default() };
     }
 
     fn is_draining(&self) -> bool {

@@ -93,7 +93,9 @@ pub(crate) fn listener_contexts(
     registry: &Arc<Registry>,
     history: &Arc<MetricsHistory>,
 ) -> Vec<Arc<ListenerContext>> {
-    let session_timeout = Duration::from_millis(NodeConfig::from_settings(settings).http_session_timeout_ms);
+    let node_config = NodeConfig::from_settings(settings);
+    let response_memory = chronik_http::ResponseMemory::new(node_config.http_response_memory_bytes);
+    let session_timeout = Duration::from_millis(node_config.http_session_timeout_ms);
     let sessions = Arc::new(HttpSessions::new(session_timeout));
     let of_nodes =
         settings.listener_of_nodes().map(chronik_config::ListenerConfig::title).unwrap_or_default();
@@ -103,8 +105,15 @@ pub(crate) fn listener_contexts(
             .name
             .is_some()
             .then(|| Arc::new(ClientListener::new(own, &config, open.advertised.clone(), at == 0)));
-        let options =
-            http::options(&config, settings, own, shared.broker.clone(), listener.clone(), sessions.clone());
+        let options = http::options(
+            &config,
+            settings,
+            own,
+            shared.broker.clone(),
+            listener.clone(),
+            sessions.clone(),
+            response_memory.clone(),
+        );
         let refused = || {
             format!(
                 "nodes must connect to the listener {of_nodes} (inter.broker.listener.name), not to {}",

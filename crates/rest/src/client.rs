@@ -47,7 +47,7 @@ pub(crate) fn numbered(status: u16, number: u32, message: impl Into<String>) -> 
 /// Parses a timestamp into milliseconds since the Unix epoch.
 pub(crate) fn time(text: &str) -> Result<i64, ApiError> {
     let time = OffsetDateTime::parse(text, &Rfc3339).ok();
-    let ms = time.and_then(|time| i64::try_from(time.unix_timestamp_nanos() / 1_000_000).ok());
+    let ms = time.and_then(|time| i64::try_from(time.unix_timestamp_nanos().div_euclid(1_000_000)).ok());
     ms.ok_or_else(|| {
         numbered(
             422,

@@ -4,6 +4,7 @@
 //! So ACLs, quotas and the audit log work as for the Kafka protocol, and any node can serve the whole cluster.
 
 mod client;
+mod fetched;
 mod groups;
 mod idempotency;
 mod lenient;

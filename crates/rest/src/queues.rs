@@ -4,6 +4,7 @@
 //! can acknowledge them.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,15 +14,18 @@ use chronik_client::{AcknowledgeType, Acknowledgement, AcquiredPartition, Client
 use chronik_http::axum::extract::State;
 use chronik_http::axum::extract::rejection::BytesRejection;
 use chronik_http::axum::http::StatusCode;
+use chronik_http::axum::response::Response;
 use chronik_http::schemars::JsonSchema;
-use chronik_http::{ApiError, Base64Record, CallerPresence, Json, Operation, Path, Query, Requester, Routes};
+use chronik_http::{
+    ApiError, Base64Record, CallerPresence, Json, MemoryLease, MemoryShortfall, Operation, Path, Query,
+    Requester, ResponseText, Routes,
+};
 use serde::{Deserialize, Serialize};
-use serde_json::value::RawValue;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use crate::SharedRestState;
 use crate::client::{authorize_topic, client_of};
-use crate::tail::{TailBuffer, TailDecoder, TailRecord};
+use crate::fetched::{CopiedRecord, RecordRenderer, TailRecord};
 
 /// The maximum records per receive, and receipts per request. They fit the default `http.request.max.bytes`.
 const RECORDS_MAX: u16 = 500;
@@ -62,18 +66,17 @@ struct ReceiveQuery {
 }
 
 /// The records that are now locked for the caller.
-#[derive(Serialize, JsonSchema)]
+#[derive(JsonSchema)]
+#[expect(dead_code, reason = "describes the JSON that `receive` writes record by record")]
 struct ReceivedRecords {
     /// Empty if none was available in time.
-    #[schemars(with = "Vec<QueueRecord>")]
-    records: Vec<Box<RawValue>>,
+    records: Vec<QueueRecord>,
     /// After this many milliseconds, records that were neither acknowledged nor extended are delivered again.
     lock_timeout_ms: i32,
 }
 
 /// A record of a queue.
-#[derive(JsonSchema)]
-#[expect(dead_code, reason = "describes the JSON that `Receipt::attach` builds")]
+#[derive(Serialize, JsonSchema)]
 struct QueueRecord {
     /// Identifies this delivery when it is acknowledged, released, rejected or extended.
     receipt: String,
@@ -110,18 +113,13 @@ struct Receipt<'a> {
     offset: i64,
 }
 
-impl<'a> Receipt<'a> {
-    /// Adds the receipt and the delivery count to a record's JSON object.
-    fn attach(self, delivery_count: i16, record: &str) -> Option<Box<RawValue>> {
-        let Self { member_id, topic_id, partition, offset } = self;
-        let fields = record.strip_prefix('{')?;
-        let receipt = format!("{member_id}.{topic_id}.{partition}.{offset}");
-        RawValue::from_string(format!(
-            r#"{{"receipt":"{receipt}","delivery_count":{delivery_count},{fields}"#
-        ))
-        .ok()
+impl fmt::Display for Receipt<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}.{}.{}", self.member_id, self.topic_id, self.partition, self.offset)
     }
+}
 
+impl<'a> Receipt<'a> {
     fn parse(text: &'a str) -> Option<Self> {
         let mut parts = text.splitn(4, '.');
         Some(Self {
@@ -230,7 +228,7 @@ async fn receive(
     Path((group, topic)): QueuePath,
     Query(query): Query<ReceiveQuery>,
     body: Result<Bytes, BytesRejection>,
-) -> Result<Json<ReceivedRecords>, ApiError> {
+) -> Result<Response, ApiError> {
     let limit = query.limit.unwrap_or(1);
     if !(1..=RECORDS_MAX).contains(&limit) {
         let message = format!("limit is {limit}: expected 1 to {RECORDS_MAX}");
@@ -239,17 +237,18 @@ async fn receive(
     // The response must precede the request timeout, which would discard acquired records.
     let wait_max = WAIT_MAX.min(requester.rights.read_time_limit() * 2 / 3);
     let deadline = Instant::now() + Duration::from_millis(query.timeout.into()).min(wait_max);
+    let respond_by = Instant::now() + requester.rights.read_time_limit() * 5 / 6;
     let mut reader = open(&requester, &group, &topic).await?;
     check_no_body(body)?;
-    let decoder = TailDecoder::new(&shared.registry, &requester, &topic);
     let mut delivery = QueueDelivery {
-        decoder,
-        has_base64: query.base64,
+        renderer: RecordRenderer::new(&shared.registry, &requester, &topic, query.base64),
+        memory: &requester.memory,
+        respond_by,
         held: Vec::new(),
-        records: Vec::new(),
-        bytes: 0,
+        text: ResponseText::default(),
         has_redelivery: false,
     };
+    delivery.text.push_str(r#"{"records":["#);
     let (limit, sample) = (usize::from(limit), usize::from(limit).min(SAMPLE_RECORDS));
     loop {
         let fetched = reader.fetch(sample as i32, deadline.saturating_duration_since(Instant::now())).await;
@@ -261,9 +260,9 @@ async fn receive(
             Ok(acquired) => delivery.add(&mut reader, &acquired, limit).await,
             Err(error) => Err(error),
         };
-        let count = delivery.records.len();
+        let count = delivery.held.len();
         if count > 0 {
-            let fitting = TARGET_BYTES / delivery.bytes.div_ceil(count).max(1);
+            let fitting = TARGET_BYTES / delivery.text.unsent_bytes().div_ceil(count).max(1);
             let more = limit.min(fitting).saturating_sub(count);
             // A second fetch would exceed the size that a redelivery's response may have.
             if more > 0 && outcome.is_ok() && !delivery.has_redelivery {
@@ -282,7 +281,8 @@ async fn receive(
                 return Err(refusal(error));
             }
             _ if count > 0 || is_last => {
-                return Ok(Json(ReceivedRecords { records: delivery.records, lock_timeout_ms }));
+                delivery.text.push_str(&format!(r#"],"lock_timeout_ms":{lock_timeout_ms}}}"#));
+                return Ok(delivery.text.respond("application/json", &requester.memory));
             }
             _ => {}
         }
@@ -291,16 +291,48 @@ async fn receive(
 
 /// The records of a receive's response.
 struct QueueDelivery<'a> {
-    decoder: TailDecoder<'a>,
-    has_base64: bool,
-    /// What returns the records to the queue.
+    renderer: RecordRenderer<'a>,
+    memory: &'a MemoryLease,
+    /// Records that still wait for memory then are returned to the queue.
+    respond_by: Instant,
+    /// What returns each record to the queue.
     held: Vec<Acknowledgement>,
-    records: Vec<Box<RawValue>>,
-    bytes: usize,
+    text: ResponseText,
     has_redelivery: bool,
 }
 
+/// The acquired records that fit a response.
+struct AcquiredCopies {
+    /// Each record with its delivery count.
+    records: Vec<(CopiedRecord, i16)>,
+    bytes: usize,
+    outcomes: Vec<Acknowledgement>,
+    read: Result<(), ClientError>,
+    shortfall: Option<MemoryShortfall>,
+}
+
 impl QueueDelivery<'_> {
+    async fn copy(&self, acquired: &[AcquiredPartition], limit: usize) -> AcquiredCopies {
+        let (mut records, mut bytes, mut shortfall) = (Vec::new(), 0, None);
+        let (mut outcomes, mut read) = (Vec::new(), Ok(()));
+        for one in acquired {
+            let _turn = one.batches.decompression_turn().await;
+            read = read.and(one.visit(&mut outcomes, &mut |record, delivery_count| {
+                if self.text.unsent_bytes() + bytes >= RESPONSE_BYTES_MAX
+                    || self.held.len() + records.len() >= limit
+                {
+                    return false;
+                }
+                let copy = CopiedRecord::of(one.partition, record, self.memory);
+                let Ok(copy) = copy.inspect_err(|missing| shortfall = Some(*missing)) else { return false };
+                bytes += copy.bytes;
+                records.push((copy, delivery_count));
+                true
+            }));
+        }
+        AcquiredCopies { records, bytes, outcomes, read, shortfall }
+    }
+
     /// Renders the acquired records, up to `limit` in all. Returns those that do not fit, and acknowledges gaps.
     async fn add(
         &mut self,
@@ -308,20 +340,14 @@ impl QueueDelivery<'_> {
         acquired: &[AcquiredPartition],
         limit: usize,
     ) -> Result<(), ClientError> {
-        let (mut held, mut delivery_counts) =
-            (TailBuffer { has_base64: self.has_base64, ..TailBuffer::default() }, Vec::new());
-        let (mut outcomes, mut read) = (Vec::new(), Ok(()));
-        for one in acquired {
-            read = read.and(one.visit(&mut outcomes, &mut |record, delivery_count| {
-                let has_room = self.bytes + held.bytes < RESPONSE_BYTES_MAX
-                    && self.records.len() + held.lines.len() < limit;
-                if has_room {
-                    delivery_counts.push(delivery_count);
-                    held.add(one.partition, record);
-                }
-                has_room
-            }));
+        let mut copies = self.copy(acquired, limit).await;
+        if let Some(shortfall) =
+            copies.shortfall.filter(|_| self.held.is_empty() && copies.records.is_empty())
+            && timeout_at(self.respond_by, self.memory.wait_for(shortfall)).await.is_ok()
+        {
+            copies = self.copy(acquired, limit).await;
         }
+        let AcquiredCopies { records, mut bytes, mut outcomes, read, .. } = copies;
         // The caller decides about the records that it gets.
         outcomes.retain(|outcome| outcome.r#type != AcknowledgeType::Accept);
         // An unreadable batch must reach the delivery limit.
@@ -330,24 +356,30 @@ impl QueueDelivery<'_> {
         {
             outcome.r#type = AcknowledgeType::Undelivered;
         }
-        for (mut line, delivery_count) in held.lines.into_iter().zip(delivery_counts) {
+        for (copy, delivery_count) in records {
             let (member_id, topic_id) = (reader.member_id(), reader.topic_id());
-            let receipt = Receipt { member_id, topic_id, partition: line.partition, offset: line.offset };
+            let receipt = Receipt { member_id, topic_id, partition: copy.partition, offset: copy.offset };
             self.has_redelivery |= delivery_count > 1;
             // A few encoded bytes may decode to a long value.
-            if self.bytes >= RESPONSE_BYTES_MAX {
+            if self.text.unsent_bytes() >= RESPONSE_BYTES_MAX {
                 outcomes.push(receipt.with(AcknowledgeType::Undelivered));
                 continue;
             }
-            let json = self.decoder.decode(&mut line).await.unwrap_or(line.json);
-            self.bytes += json.len();
-            match receipt.attach(delivery_count, &json) {
-                Some(record) => {
-                    self.records.push(record);
+            bytes -= copy.bytes;
+            match timeout_at(self.respond_by, self.renderer.render(copy)).await {
+                Ok(Some(record)) => {
+                    self.text.push_str(if self.held.is_empty() { "" } else { "," });
+                    self.text.push_json(&QueueRecord {
+                        receipt: receipt.to_string(),
+                        delivery_count,
+                        record,
+                    });
                     self.held.push(receipt.with(AcknowledgeType::Undelivered));
                 }
-                None => outcomes.push(receipt.with(AcknowledgeType::Release)),
+                Ok(None) => outcomes.push(receipt.with(AcknowledgeType::Release)),
+                Err(_) => outcomes.push(receipt.with(AcknowledgeType::Undelivered)),
             }
+            self.memory.settle(bytes + self.text.held_bytes());
         }
         give_back(reader, outcomes).await;
         read
@@ -448,18 +480,13 @@ fn not_applied(cause: ClientError, failed: &[String], total: usize) -> ApiError 
 
 #[cfg(test)]
 mod tests {
-    use serde_json::{Value, json};
-
     use super::*;
 
     #[test]
     fn a_receipt_identifies_its_delivery() {
         let receipt =
             Receipt { member_id: "m-1", topic_id: TopicId::METADATA_TOPIC, partition: 2, offset: 7 };
-        let record: Value =
-            serde_json::from_str(receipt.attach(3, r#"{"offset":7}"#).unwrap().get()).unwrap();
-        assert_eq!((&record["delivery_count"], &record["offset"]), (&json!(3), &json!(7)));
-        let text = record["receipt"].as_str().unwrap();
+        let text = &receipt.to_string();
         assert_eq!(Receipt::parse(text), Some(receipt));
         let long = text.replace("m-1", &"m".repeat(37));
         for wrong in ["", &long, &text.replace("m-1", ""), &text.replace(".7", ".-7"), &format!("{text}.1")] {

@@ -79,6 +79,7 @@ struct RecordToWrite {
     /// The partition. By default it is derived from the key, as in Kafka's clients.
     partition: Option<i32>,
     /// Milliseconds since the Unix epoch; defaults to the current time.
+    #[schemars(range(min = 0))]
     timestamp: Option<i64>,
 }
 
@@ -225,6 +226,12 @@ impl RecordToWrite {
         key_schema: Option<&SubjectSchema>,
         value_schema: Option<&SubjectSchema>,
     ) -> Result<NewRecord, ApiError> {
+        if let Some(timestamp @ ..0) = self.timestamp {
+            let message = format!(
+                "record {at}: timestamp is {timestamp}: expected milliseconds since the Unix epoch, from 0"
+            );
+            return Err(bad(message).hint("omit the timestamp to use the current time"));
+        }
         let key = bytes(at, RecordPart::Key, self.key, self.key_base64, key_schema)?;
         let value = bytes(at, RecordPart::Value, self.value, self.value_base64, value_schema)?;
         let headers = self.headers.into_iter().map(|(name, value)| (name, value.map(Bytes::from))).collect();

@@ -1,134 +1,75 @@
 //! `/v1/topics/{topic}/tail`: streams new records as server-sent events. No record is dropped: a slow reader causes
 //! backpressure, and a reconnecting reader resumes from its last event id.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use bytes::Bytes;
 use chronik_access::Operation as Right;
-use chronik_base::SchemaName;
-use chronik_client::{ClientError, EARLIEST, LATEST, ReadOptions, TopicPartition, TopicReader};
+use chronik_client::{Client, ClientError, EARLIEST, LATEST, ReadOptions, TopicPartition};
+use chronik_http::axum::body::Body;
 use chronik_http::axum::extract::State;
-use chronik_http::axum::http::{HeaderMap, StatusCode};
-use chronik_http::axum::response::sse::{Event, Sse};
-use chronik_http::schemars::JsonSchema;
-use chronik_http::{ApiError, Base64Record, InProgress, Operation, Path, Query, Requester};
-use chronik_records::{Record, RecordPart};
-use chronik_schema_registry::{ParsedSchema, Registry, SchemaScope};
-use chronik_schemas::parse_stored_value;
+use chronik_http::axum::http::{HeaderMap, StatusCode, header};
+use chronik_http::axum::response::sse::Event;
+use chronik_http::axum::response::{IntoResponse, Response};
+use chronik_http::{
+    ApiError, Base64Record, InProgress, MemoryLease, MemoryShortfall, Operation, Path, Query, Requester,
+    ResponseText,
+};
+use chronik_records::Record;
+use chronik_schema_registry::Registry;
 use futures_core::Stream;
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde::Deserialize;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 
 use crate::SharedRestState;
 use crate::client::{authorize_topic, client_of, refusal};
+use crate::fetched::{CopiedRecord, RecordRenderer, TailRecord};
 
-/// The maximum number of queued events.
-const WAITING_MAX: usize = 64;
+/// The maximum number of queued chunks.
+const WAITING_MAX: usize = 8;
 
 /// The message for a client whose authentication is no longer valid.
 pub const ENDED: &str =
     "the password, token or session of this request is no longer valid: authenticate again";
 
-/// The maximum buffered event bytes per reader. One record may exceed it.
+/// The maximum buffered record bytes per reader. One record may exceed it.
 const HELD_BYTES: usize = 4 << 20;
 
 /// Bytes of one fetch, and of one partition in it. A reader that stalls keeps this much in memory.
 const FETCH_BYTES: i32 = 1 << 20;
 const PARTITION_FETCH_BYTES: i32 = 256 << 10;
 
+/// The interval of comments while a stream waits.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
+
 /// The retry backoff.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// A record.
-#[derive(Serialize, Deserialize, JsonSchema)]
-pub(crate) struct TailRecord {
-    partition: i32,
-    offset: i64,
-    /// Milliseconds since the Unix epoch.
-    timestamp: i64,
-    /// The key as text.
-    key: Option<String>,
-    /// The value as JSON if it has a schema or is valid JSON, or else as text.
-    value: Value,
-    headers: BTreeMap<String, Option<String>>,
-    /// The fields above that were not valid UTF-8, and whose invalid bytes were replaced.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    not_text: Vec<String>,
-    /// The exact bytes, with `base64=true`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    base64: Option<Base64Record>,
-}
-
-/// A record that was fetched but not sent yet.
-pub(crate) struct PendingEvent {
-    pub(crate) partition: i32,
-    pub(crate) offset: i64,
-    /// The JSON of a [`TailRecord`]: as text it takes far less memory than parsed.
-    pub(crate) json: String,
-    /// The schema that the value names, and its payload.
-    encoded: Option<(SchemaName, Vec<u8>)>,
-}
-
 /// Records that were fetched but not sent yet.
 #[derive(Default)]
-pub(crate) struct TailBuffer {
-    pub(crate) lines: Vec<PendingEvent>,
-    pub(crate) bytes: usize,
-    pub(crate) has_base64: bool,
+struct TailBuffer {
+    records: Vec<CopiedRecord>,
+    bytes: usize,
+    /// The partition and offset of a record for which there was no memory.
+    declined: Option<(i32, i64, MemoryShortfall)>,
 }
 
 impl TailBuffer {
     /// Adds a record. Returns false when the buffer is full: one fetched megabyte can decompress to a hundred.
-    pub(crate) fn add(&mut self, partition: i32, record: &Record<'_>) -> bool {
-        let headers = record.headers.to_copy().map(|header| (header.key, header.value));
-        let base64 = self
-            .has_base64
-            .then(|| Base64Record::new(record.key, record.value, headers, record.headers.len()));
-        let json =
-            serde_json::to_string(&TailRecord { base64, ..line_of(partition, record) }).unwrap_or_default();
-        self.bytes += json.len().max(record.encoded_size());
-        let encoded =
-            record.written_by(RecordPart::Value).map(|value| (value.schema, value.bytes.into_owned()));
-        self.bytes += encoded.as_ref().map_or(0, |(_, payload)| payload.len());
-        self.lines.push(PendingEvent { partition, offset: record.offset, json, encoded });
-        self.bytes < HELD_BYTES
-    }
-}
-
-/// Decodes the values of one fetch with the schemas that the principal may read.
-pub(crate) struct TailDecoder<'a> {
-    registry: &'a Arc<Registry>,
-    requester: &'a Requester,
-    topic: &'a str,
-    /// `None` for a schema that is unknown or unavailable.
-    schemas: HashMap<SchemaName, Option<Arc<ParsedSchema>>>,
-}
-
-impl<'a> TailDecoder<'a> {
-    pub(crate) fn new(registry: &'a Arc<Registry>, requester: &'a Requester, topic: &'a str) -> Self {
-        Self { registry, requester, topic, schemas: HashMap::new() }
-    }
-
-    /// Returns an event's JSON with the decoded value, if the value has a schema and matches it.
-    pub(crate) async fn decode(&mut self, event: &mut PendingEvent) -> Option<String> {
-        let (name, payload) = event.encoded.take()?;
-        if !self.schemas.contains_key(&name) {
-            let scope = SchemaScope::Principal(self.requester.clone());
-            self.schemas.insert(name, self.registry.schema_in(scope, self.topic, name).await.ok().flatten());
+    fn add(&mut self, partition: i32, record: &Record<'_>, memory: &MemoryLease) -> bool {
+        match CopiedRecord::of(partition, record, memory) {
+            Ok(copy) => {
+                self.bytes += copy.bytes;
+                self.records.push(copy);
+            }
+            Err(shortfall) => self.declined = Some((partition, record.offset, shortfall)),
         }
-        let (schema, json) = (self.schemas.get(&name)?.clone()?, event.json.clone());
-        let decoded = chronik_tasks::spawn_blocking(move || {
-            let mut record: TailRecord = serde_json::from_str(&json).ok()?;
-            record.value = schema.decode(&payload).ok()?;
-            record.not_text.retain(|field| field != "value");
-            serde_json::to_string(&record).ok()
-        });
-        decoded.await.ok()?
+        self.declined.is_none() && self.bytes < HELD_BYTES
     }
 }
 
@@ -160,22 +101,22 @@ pub(crate) fn operation() -> Operation {
 }
 
 /// A stream of events from another task.
-pub struct Events {
-    receiver: Receiver<Event>,
+pub struct Events<T = Event> {
+    receiver: Receiver<T>,
     _request: InProgress,
 }
 
-impl Events {
+impl<T> Events<T> {
     /// Creates the stream and its sender, with a queue of `waiting` events. The request is in progress until the stream
     /// ends.
-    pub fn new(waiting: usize, request: InProgress) -> (Sender<Event>, Self) {
+    pub fn new(waiting: usize, request: InProgress) -> (Sender<T>, Self) {
         let (sender, receiver) = channel(waiting);
         (sender, Self { receiver, _request: request })
     }
 }
 
-impl Stream for Events {
-    type Item = Result<Event, Infallible>;
+impl<T> Stream for Events<T> {
+    type Item = Result<T, Infallible>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         self.receiver.poll_recv(cx).map(|event| event.map(Ok))
@@ -189,7 +130,7 @@ pub(crate) async fn follow(
     Path(topic): Path<String>,
     Query(begin): Query<TailQuery>,
     headers: HeaderMap,
-) -> Result<Sse<Events>, ApiError> {
+) -> Result<Response, ApiError> {
     authorize_topic(&requester, Right::Read, &topic)?;
     let client = client_of(&requester);
     let known = client.topic(&topic, false).await.map_err(refusal)?;
@@ -211,75 +152,108 @@ pub(crate) async fn follow(
         return Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "leader_not_available", message)
             .hint("retry; `chronik cluster status` shows why the partition is offline"));
     }
-    let (sender, events) = Events::new(WAITING_MAX, request);
-    let options = ReadOptions {
-        max_bytes: FETCH_BYTES,
-        partition_max_bytes: PARTITION_FETCH_BYTES,
-        ..ReadOptions::default()
-    };
-    let reader = client.read(&topic, positions, options);
-    tokio::spawn(chronik_tasks::panics::contained_task(send(
-        shared.registry.clone(),
-        requester,
-        topic,
-        reader,
-        sender,
-        begin.base64,
-    )));
-    Ok(Sse::new(events))
+    let (chunks, events) = Events::new(WAITING_MAX, request);
+    let (registry, has_base64) = (shared.registry.clone(), begin.base64);
+    let stream = TailStream { registry, requester, client, topic, has_base64, positions, chunks };
+    tokio::spawn(chronik_tasks::panics::contained_task(stream.run()));
+    let headers = [(header::CONTENT_TYPE, "text/event-stream"), (header::CACHE_CONTROL, "no-cache")];
+    Ok((headers, Body::from_stream(events)).into_response())
 }
 
-/// Sends events until the client disconnects or is no longer authorized, or the topic cannot be read.
-async fn send(
+/// One stream. Its methods return `None` once it has ended.
+struct TailStream {
     registry: Arc<Registry>,
     requester: Requester,
+    client: Client,
     topic: String,
-    mut reader: TopicReader,
-    events: Sender<Event>,
     has_base64: bool,
-) {
-    let mut resume_positions = reader.positions().clone();
-    loop {
-        // Fetch again only once all events are sent, so that large ones don't pile up.
-        if events.reserve_many(WAITING_MAX).await.is_err() {
-            return;
+    /// Where the client resumes after the last event.
+    positions: BTreeMap<i32, i64>,
+    chunks: Sender<Bytes>,
+}
+
+impl TailStream {
+    /// Sends events until the client disconnects or is no longer authorized, or the topic cannot be read.
+    async fn run(mut self) {
+        let chunks = self.chunks.clone();
+        tokio::select! {
+            () = chunks.closed() => {}
+            _ = self.send_all() => {}
         }
-        if requester.rights.has_expired() {
-            let _ = events.send(Event::default().event("failure").data(ENDED)).await;
-            return;
-        }
-        let mut held = TailBuffer { has_base64, ..TailBuffer::default() };
-        let problem = reader.poll(|partition, record| held.add(partition, record)).await.err();
-        if held.lines.is_empty() && problem.is_none() {
-            // Detects a disconnected client.
-            if events.send(Event::default().comment("")).await.is_err() {
-                return;
+    }
+
+    async fn send_all(&mut self) -> Option<()> {
+        let options = ReadOptions {
+            max_bytes: FETCH_BYTES,
+            partition_max_bytes: PARTITION_FETCH_BYTES,
+            ..ReadOptions::default()
+        };
+        let mut reader = self.client.read(&self.topic, self.positions.clone(), options);
+        let memory = self.requester.memory.clone();
+        while !self.requester.rights.has_expired() {
+            let mut held = TailBuffer::default();
+            let read =
+                self.keep_alive(reader.poll(|partition, record| held.add(partition, record, &memory))).await;
+            let (declined, is_idle) = (held.declined, held.records.is_empty());
+            self.send_records(held).await?;
+            memory.settle(0);
+            if let Some((partition, offset, shortfall)) = declined {
+                reader.seek(partition, offset);
+                self.keep_alive(memory.wait_for(shortfall)).await;
+            } else if let Err(error) = read {
+                let text = error.to_string().replace(['\r', '\n'], " ");
+                if is_permanent(&error) {
+                    return self.fail(&text).await;
+                }
+                self.comment(&text).await?;
+                tokio::time::sleep(PAUSE).await;
+            } else if is_idle {
+                // Detects a disconnected client.
+                self.comment("").await?;
             }
         }
-        let mut decoder = TailDecoder::new(&registry, &requester, &topic);
-        for mut line in held.lines {
-            let decoded = decoder.decode(&mut line).await;
-            // A few bytes may decode to a long value, which must not pile up either.
-            let is_long = decoded.as_ref().is_some_and(|json| json.len() > HELD_BYTES / WAITING_MAX);
-            if is_long && events.reserve_many(WAITING_MAX).await.is_err() {
-                return;
+        self.fail(ENDED).await
+    }
+
+    async fn send_records(&mut self, mut held: TailBuffer) -> Option<()> {
+        let mut renderer = RecordRenderer::new(&self.registry, &self.requester, &self.topic, self.has_base64);
+        for record in held.records {
+            held.bytes -= record.bytes;
+            self.positions.insert(record.partition, record.offset + 1);
+            let mut event = ResponseText::default();
+            event.push_str(&format!("id: {}\ndata: ", id_of(&self.positions)));
+            match self.keep_alive(renderer.render(record)).await {
+                Some(rendered) => event.push_json(&rendered),
+                None => return self.fail("failed to decode a record: see the node's log").await,
             }
-            let json = decoded.unwrap_or(line.json);
-            resume_positions.insert(line.partition, line.offset + 1);
-            if events.send(Event::default().id(id_of(&resume_positions)).data(json)).await.is_err() {
-                return;
+            event.push_str("\n\n");
+            self.requester.memory.settle(held.bytes + event.held_bytes());
+            for chunk in event {
+                self.chunks.send(chunk).await.ok()?;
             }
         }
-        let Some(error) = problem else { continue };
-        let text = error.to_string().replace(['\r', '\n'], " ");
-        if is_permanent(&error) {
-            let _ = events.send(Event::default().event("failure").data(text)).await;
-            return;
+        Some(())
+    }
+
+    /// Sends comments during a wait between two events, because the node closes a silent connection.
+    async fn keep_alive<T>(&self, work: impl Future<Output = T>) -> T {
+        let mut work = pin!(work);
+        loop {
+            match tokio::time::timeout(KEEP_ALIVE_INTERVAL, &mut work).await {
+                Ok(done) => return done,
+                // With a full queue, the stream is not silent.
+                Err(_) => _ = self.chunks.try_send(Bytes::from_static(b": \n\n")),
+            }
         }
-        if events.send(Event::default().comment(text)).await.is_err() {
-            return;
-        }
-        tokio::time::sleep(PAUSE).await;
+    }
+
+    async fn comment(&self, line: &str) -> Option<()> {
+        self.chunks.send(format!(": {line}\n\n").into()).await.ok()
+    }
+
+    async fn fail(&self, line: &str) -> Option<()> {
+        self.chunks.send(format!("event: failure\ndata: {line}\n\n").into()).await.ok()?;
+        None
     }
 }
 
@@ -307,30 +281,6 @@ fn positions_of(id: &str) -> Option<BTreeMap<i32, i64>> {
         Some((partition.parse().ok()?, offset.parse().ok().filter(|offset| *offset >= 0)?))
     };
     id.split(',').map(place).collect()
-}
-
-fn line_of(partition: i32, record: &Record<'_>) -> TailRecord {
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    let value = |bytes: &[u8]| parse_stored_value(bytes).unwrap_or_else(|_| Value::String(text(bytes)));
-    let is_binary = |bytes: Option<&[u8]>| bytes.is_some_and(|bytes| std::str::from_utf8(bytes).is_err());
-    let has_binary_header =
-        record.headers.to_copy().any(|header| is_binary(Some(header.key)) || is_binary(header.value));
-    let fields =
-        [("key", is_binary(record.key)), ("value", is_binary(record.value)), ("headers", has_binary_header)];
-    TailRecord {
-        base64: None,
-        not_text: fields
-            .into_iter()
-            .filter(|(_, is_binary)| *is_binary)
-            .map(|(name, _)| name.to_owned())
-            .collect(),
-        partition,
-        offset: record.offset,
-        timestamp: record.timestamp,
-        key: record.key.map(text),
-        value: record.value.map_or(Value::Null, value),
-        headers: record.headers.to_copy().map(|header| (text(header.key), header.value.map(text))).collect(),
-    }
 }
 
 #[cfg(test)]
@@ -362,17 +312,11 @@ mod tests {
         let records = Batch::parse(&bytes).unwrap().records(HELD_BYTES).unwrap();
         let record = records.iter().next().unwrap().unwrap();
         let mut held = TailBuffer::default();
-        assert_eq!([0; 4].map(|partition| held.add(partition, &record)), [true, true, true, false]);
-        assert_eq!(held.lines.len(), 4);
-    }
-
-    #[test]
-    fn replaced_bytes_are_reported() {
-        let mut builder = BatchBuilder::new(BatchOptions::default());
-        builder.append(0, Some(b"key"), Some(b"\xff"), &[]).unwrap();
-        let bytes = builder.finish().unwrap();
-        let records = Batch::parse(&bytes).unwrap().records(HELD_BYTES).unwrap();
-        assert_eq!(line_of(0, &records.iter().next().unwrap().unwrap()).not_text, ["value"]);
+        assert_eq!(
+            [0; 4].map(|partition| held.add(partition, &record, &MemoryLease::unlimited())),
+            [true, true, true, false]
+        );
+        assert_eq!(held.records.len(), 4);
     }
 
     #[test]

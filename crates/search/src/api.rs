@@ -17,7 +17,7 @@ use crate::model::{
 };
 use crate::page::HitPage;
 use crate::problem::Problem;
-use crate::query::{Ast, HighlightOptions, HighlightTerms, QueryTarget, parse};
+use crate::query::{Ast, HighlightOptions, HighlightTerms, QueryTarget, parse, with_wildcards};
 use crate::render;
 use crate::shard::{HitOrder, Rank, RawHit, RawRecord, ReadStart, RecordsRequest, ShardError, ShardRequest};
 use crate::time;
@@ -133,6 +133,9 @@ impl Search {
             count: gathered.count,
             next: gathered.upto.map(|rank| rank_text(order, &rank)),
             partial: !gathered.problems.is_empty(),
+            suggestion: (gathered.count == 0 && !gathered.index.is_empty())
+                .then(|| with_wildcards(&request.q))
+                .flatten(),
             ..SearchResponse::default()
         };
         fill_aggregations(&mut response, &request, counted.as_ref());
@@ -374,7 +377,7 @@ pub(crate) fn column(name: &str) -> Result<String, String> {
 fn aggregations(request: &SearchRequest) -> Result<Option<Value>, ApiError> {
     let mut wanted = serde_json::Map::new();
     if let Some(interval) = &request.histogram {
-        let usable = time::span(interval).filter(|span| *span > 0);
+        let usable = time::interval(interval).filter(|span| *span > 0);
         usable.ok_or_else(|| {
             bad(
                 "bad_interval",

@@ -6,7 +6,8 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use chronik_base::TopicId;
-use chronik_http::Base64Record;
+use chronik_config::SearchSchema;
+use chronik_http::{Base64Record, MemoryLease, MemoryShortfall};
 use chronik_records::Batches;
 use tantivy::aggregation::agg_req::{AggregationVariants, Aggregations};
 use tantivy::aggregation::intermediate_agg_result::IntermediateAggregationResults;
@@ -15,17 +16,19 @@ use tantivy::query::{BooleanQuery, ConstScoreQuery, Occur, Query, RangeQuery, Te
 use tantivy::schema::IndexRecordOption;
 use tantivy::{DateTime, TantivyError, Term};
 
-use crate::batches::verified_records;
+use crate::batches::records_in_turn;
 use crate::collect::{CollectedHits, TopHitsCollector, score_of_rank};
 use crate::document::{Paths, kinds};
 use crate::engine::Engine;
 use crate::fields::{EXACT, HEADERS_ROOT, markers, tokenizers};
 use crate::hits::HitReader;
 use crate::host::{HostError, SearchHost};
+use crate::matcher::RecordMatcher;
 use crate::page::aggregation_problem;
 use crate::problem::{Problem, ProblemKind};
 use crate::prune::{OffsetQuery, OffsetSelection};
 use crate::query::{Ast, Compiler, QueryDeadline, QueryTarget, TimeLimitedQuery};
+use crate::scan::{LogScan, candidates};
 use crate::schemas::TopicSchemaCache;
 use crate::shard::{
     HitOrder, Indexed, RawHit, RawRecord, ReadStart, RecordsRequest, ShardError, ShardRecordsResponse,
@@ -44,7 +47,11 @@ const READ_BYTES: usize = 256 << 10;
 
 impl Engine {
     /// Runs this node's part of a search. Blocks on disk I/O, for up to the request's timeout.
-    pub(crate) fn search(&self, request: &ShardRequest) -> Result<ShardResponse, ShardError> {
+    pub(crate) fn search(
+        &self,
+        request: &ShardRequest,
+        memory: &MemoryLease,
+    ) -> Result<ShardResponse, ShardError> {
         let began = Instant::now();
         self.shared.counters.queries.fetch_add(1, Ordering::Relaxed);
         let id = topic_id(&request.topic)?;
@@ -57,16 +64,19 @@ impl Engine {
             .ok_or_else(|| ShardError::NotReady("the topic's index is being opened".to_owned()))?;
         let deadline = QueryDeadline::new(began + Duration::from_millis(request.timeout_ms));
         let mut response = ShardResponse::default();
-        let query = self.query(&id, &snapshot, request, &mut response)?;
-        let limited = TimeLimitedQuery { query: Arc::from(query), deadline: deadline.clone() };
         // A panic in the index must not crash the node.
-        let searched =
-            catch_unwind(AssertUnwindSafe(|| self.collect(&snapshot, &limited, request, &mut response)));
+        let searched = catch_unwind(AssertUnwindSafe(|| {
+            let query = self.query(&id, &snapshot, request, &mut response)?;
+            let limited = TimeLimitedQuery { query: Arc::from(query), deadline: deadline.clone() };
+            self.collect(&snapshot, &limited, request, &mut response)
+        }));
         let found = searched.unwrap_or_else(|_| {
             Err(ShardError::Failed("the query failed inside the index; see the node's log".to_owned()))
         })?;
         response.count = found.count;
-        if deadline.has_timed_out() {
+        if deadline.has_timed_out()
+            && response.problems.iter().all(|problem| problem.kind != ProblemKind::TimedOut)
+        {
             self.shared.counters.timed_out.fetch_add(1, Ordering::Relaxed);
             response.problems.push(Problem::timed_out(request.timeout_ms));
         }
@@ -118,7 +128,7 @@ impl Engine {
             response.problems.push(ProblemKind::RecordsSkipped.with(message.to_owned()));
         }
         let until = (began + Duration::from_millis(request.timeout_ms)).max(Instant::now() + READING_MIN);
-        self.add_records(&id, request, found, until, &mut response);
+        self.add_records(&id, request, found, until, memory, &mut response);
         Ok(response)
     }
 
@@ -143,15 +153,71 @@ impl Engine {
         request: &ShardRequest,
         response: &mut ShardResponse,
     ) -> Result<Box<dyn Query>, ShardError> {
-        let fields = &self.fields;
-        let compiler = Compiler { fields, paths: &snapshot.state.paths, now_ms: request.now_ms };
-        let query = compiler.compile(&request.query).map_err(|error| ShardError::Query(error.to_string()))?;
+        let compiler =
+            Compiler { fields: &self.fields, paths: &snapshot.state.paths, now_ms: request.now_ms };
         // A lookup of a key's latest record compares the whole key itself.
         if request.order != HitOrder::Offset {
             let has_long_keywords = self.count_marked(snapshot, request, markers::LONG_KEYWORD)? > 0;
             let exceeded = compiler.exceeded_limit(&request.query, has_long_keywords);
             response.problems.extend(exceeded.map(|message| ProblemKind::FieldNotIndexed.with(message)));
         }
+        let schema = SearchSchema::parse(&snapshot.state.schema).unwrap_or_default();
+        let is_scanned = |clause: &Ast, target: &QueryTarget| matches!(clause, Ast::Pattern(_, pattern) if pattern.applies_to(target, &schema));
+        let query = match request.query.find(&is_scanned) {
+            Some(_) => self.scan(id, snapshot, request, schema, &mut response.problems)?,
+            None => compiler.compile(&request.query).map_err(|error| ShardError::Query(error.to_string()))?,
+        };
+        Ok(self.filtered(id, snapshot, request, query))
+    }
+
+    /// Scans the log for a query with patterns, and returns the index query for its matches.
+    fn scan(
+        &self,
+        id: &TopicId,
+        snapshot: &IndexSnapshot,
+        request: &ShardRequest,
+        schema: SearchSchema,
+        problems: &mut Vec<Problem>,
+    ) -> Result<Box<dyn Query>, ShardError> {
+        // Finding the candidates leaves time for scanning them, and that for collecting the matches.
+        let [lookup, deadline] = [1, 3].map(|quarters| {
+            QueryDeadline::new(Instant::now() + Duration::from_millis(request.timeout_ms) / 4 * quarters)
+        });
+        let compiler =
+            Compiler { fields: &self.fields, paths: &snapshot.state.paths, now_ms: request.now_ms };
+        let [superset, subset] = [true, false].map(|is_superset| {
+            let query = request.query.clone().without_patterns(is_superset);
+            compiler.compile(&query).map_err(|error| ShardError::Query(error.to_string()))
+        });
+        let matcher = &RecordMatcher::of(&request.query, schema, request.now_ms)
+            .map_err(|error| ShardError::Query(error.body().message.clone()))?;
+        let superset = TimeLimitedQuery {
+            query: self.filtered(id, snapshot, request, superset?).into(),
+            deadline: lookup,
+        };
+        let ranges = candidates(&snapshot.searcher, &superset, request.order)
+            .map_err(|error| ShardError::Failed(error.to_string()))?;
+        let (host, max_decompressed) = (&*self.host, self.max_decompressed);
+        let (matches, unreadable) =
+            LogScan { host, topic: id, max_decompressed, matcher, deadline: &deadline }.run(&ranges);
+        problems.extend(unreadable.map(|message| ProblemKind::RecordsSkipped.with(message)));
+        if deadline.has_timed_out() || superset.deadline.has_timed_out() {
+            self.shared.counters.timed_out.fetch_add(1, Ordering::Relaxed);
+            problems.push(Problem::scan_timed_out(request.timeout_ms));
+        }
+        // What the index finds by itself keeps its score, and does not depend on how far the scan got.
+        Ok(Box::new(BooleanQuery::union(vec![subset?, Box::new(matches)])))
+    }
+
+    /// Limits a query to the requested partitions, times and offsets.
+    fn filtered(
+        &self,
+        id: &TopicId,
+        snapshot: &IndexSnapshot,
+        request: &ShardRequest,
+        query: Box<dyn Query>,
+    ) -> Box<dyn Query> {
+        let fields = &self.fields;
         let mut parts: Vec<(Occur, Box<dyn Query>)> = Vec::new();
         let mut filter = |query: Box<dyn Query>| {
             parts.push((Occur::Must, Box::new(ConstScoreQuery::new(query, 0.0)) as Box<dyn Query>));
@@ -184,10 +250,10 @@ impl Engine {
             }
         }
         if parts.is_empty() {
-            return Ok(query);
+            return query;
         }
         parts.push((Occur::Must, query));
-        Ok(Box::new(BooleanQuery::new(parts)))
+        Box::new(BooleanQuery::new(parts))
     }
 
     fn collect(
@@ -234,18 +300,26 @@ impl Engine {
         request: &ShardRequest,
         found: CollectedHits,
         until: Instant,
+        memory: &MemoryLease,
         response: &mut ShardResponse,
     ) {
         let order = request.order;
-        let mut reader = HitReader::new(&*self.host, id, self.max_decompressed, request, &found.hits);
+        let mut reader = HitReader::new(&*self.host, id, self.max_decompressed, request, &found.hits, memory);
         let mut bytes = 0;
         let is_full = request.limit > 0 && found.hits.len() >= request.limit;
         response.upto = found.hits.last().copied().filter(|_| is_full);
         for rank in found.hits {
             let (partition, offset) = (order.signed_partition(rank.partition), rank.offset_in(order));
             let record = if request.with_records {
-                let Some(record) = reader.next(&rank, offset) else { continue };
-                record
+                match reader.next(&rank, offset) {
+                    Ok(Some(record)) => record,
+                    Ok(None) => continue,
+                    Err(shortfall) => {
+                        response.upto = response.hits.last().map(|last| last.rank);
+                        response.shortfall = response.hits.is_empty().then_some(shortfall);
+                        break;
+                    }
+                }
             } else {
                 RawRecord { partition, offset, ..RawRecord::default() }
             };
@@ -295,6 +369,7 @@ pub(crate) fn read_records(
     host: &dyn SearchHost,
     max_decompressed: usize,
     request: &RecordsRequest,
+    memory: &MemoryLease,
 ) -> Result<ShardRecordsResponse, ShardError> {
     let id = topic_id(&request.topic)?;
     let partition = request.partition;
@@ -339,7 +414,7 @@ pub(crate) fn read_records(
                 break 'reads;
             }
             let batch = batch.map_err(|error| unreadable(response.next_offset, &error))?;
-            let unpacked = verified_records(&batch, max_decompressed)
+            let (_turn, unpacked) = records_in_turn(&batch, max_decompressed)
                 .map_err(|error| unreadable(response.next_offset, &error))?;
             if batch.header().attributes.is_control() {
                 continue;
@@ -349,18 +424,25 @@ pub(crate) fn read_records(
                 if record.offset < at {
                     continue;
                 }
-                let json = schemas.json(host, &id, &record);
-                let mut record = raw(partition, &record, request.with_base64);
-                record.value = json.or(record.value);
-                bytes += record.bytes();
-                let enough = response.records.len() >= request.limit
-                    || bytes > request.max_bytes && !response.records.is_empty();
-                if enough {
-                    response.next_offset = record.offset;
+                response.next_offset = record.offset;
+                if response.records.len() >= request.limit || bytes > request.max_bytes {
+                    break 'reads;
+                }
+                let json = schemas.json(host, &id, &record, memory);
+                let copy = json.and_then(|json| raw(partition, &record, json, request.with_base64, memory));
+                let copy = match copy.and_then(|copy| memory.try_charge(copy.memory_bytes()).map(|()| copy)) {
+                    Ok(copy) => copy,
+                    Err(shortfall) => {
+                        response.shortfall = response.records.is_empty().then_some(shortfall);
+                        break 'reads;
+                    }
+                };
+                bytes += copy.bytes();
+                if bytes > request.max_bytes && !response.records.is_empty() {
                     break 'reads;
                 }
                 response.next_offset = record.offset + 1;
-                response.records.push(record);
+                response.records.push(copy);
             }
         }
         if read.next_offset <= at {
@@ -387,21 +469,30 @@ fn included(term: Option<Term>) -> std::ops::Bound<Term> {
     term.map_or(std::ops::Bound::Unbounded, std::ops::Bound::Included)
 }
 
-pub(crate) fn raw(partition: i32, record: &chronik_records::Record<'_>, with_base64: bool) -> RawRecord {
+/// Copies a record, with `json` as its value if there is any, provided that `memory` has room.
+pub(crate) fn raw(
+    partition: i32,
+    record: &chronik_records::Record<'_>,
+    json: Option<Vec<u8>>,
+    with_base64: bool,
+    memory: &MemoryLease,
+) -> Result<RawRecord, MemoryShortfall> {
+    // Enough for the copy and its Base64 form.
+    memory.try_make_room(3 * record.encoded_size())?;
     let headers = record.headers.to_copy().map(|header| (header.key, header.value));
-    RawRecord {
+    Ok(RawRecord {
         base64: with_base64
             .then(|| Base64Record::new(record.key, record.value, headers, record.headers.len()).into()),
         partition,
         offset: record.offset,
         timestamp: record.timestamp,
         key: record.key.map(<[u8]>::to_vec),
-        value: record.value.map(<[u8]>::to_vec),
+        value: json.or_else(|| record.value.map(<[u8]>::to_vec)),
         headers: record
             .headers
             .to_copy()
             .map(|header| (header.key.to_vec(), header.value.map(<[u8]>::to_vec)))
             .collect(),
         ..RawRecord::default()
-    }
+    })
 }

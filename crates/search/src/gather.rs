@@ -6,6 +6,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use chronik_base::{BoxFuture, NodeId, TopicId};
+use chronik_http::{MemoryLease, ResponseMemory};
 use chronik_tasks::ThreadGroup;
 use tantivy::aggregation::intermediate_agg_result::IntermediateAggregationResults;
 use tokio::task::JoinSet;
@@ -17,7 +18,7 @@ use crate::fields::EXACT;
 use crate::host::{SearchHost, TopicInfo};
 use crate::model::PartitionIndex;
 use crate::problem::{Problem, ProblemKind};
-use crate::query::QueryTarget;
+use crate::query::{Ast, QueryTarget};
 use crate::shard::{
     Rank, RawHit, RecordsRequest, ResponseTrailer, SearchPeerRequest, SearchPeerResponse, ShardError,
     ShardRecordsResponse, ShardRequest, ShardResponse,
@@ -34,8 +35,11 @@ const ROUND_TRIP_ALLOWANCE: Duration = Duration::from_secs(2);
 const AT_ONCE: usize = 4;
 /// The same for reads of records by offset or time.
 const READS_AT_ONCE: usize = 32;
+/// The memory for records that other nodes request. It is a pool of its own, so that no slow client delays them.
+const PEER_MEMORY_BYTES: usize = 64 << 20;
 
 /// A node's entry point for cluster-wide search.
+#[derive(Clone)]
 pub struct Search {
     pub(crate) host: Arc<dyn SearchHost>,
     /// `None` if the node keeps no indexes (`search.enabled=false`).
@@ -43,6 +47,9 @@ pub struct Search {
     pub(crate) options: SearchOptions,
     queries: ThreadGroup,
     reads: ThreadGroup,
+    /// Charged for the records that this handle returns.
+    memory: MemoryLease,
+    peer_memory: Arc<ResponseMemory>,
 }
 
 /// The combined results of all nodes.
@@ -77,7 +84,14 @@ impl Search {
             options,
             queries: ThreadGroup::new("search-query", AT_ONCE),
             reads: ThreadGroup::new("search-read", READS_AT_ONCE),
+            memory: MemoryLease::unlimited(),
+            peer_memory: ResponseMemory::new(PEER_MEMORY_BYTES),
         }))
+    }
+
+    /// Returns a handle for one request.
+    pub(crate) fn charging(&self, memory: &MemoryLease) -> Arc<Self> {
+        Arc::new(Self { memory: memory.clone(), ..self.clone() })
     }
 
     /// Stops the indexing thread, and waits for it.
@@ -95,7 +109,7 @@ impl Search {
                 .map_err(|error| error.to_string()),
             _ => Err("unsupported search request version".to_owned()),
         };
-        let search = self.clone();
+        let search = self.charging(&self.peer_memory.lease());
         Box::pin(async move {
             let (request, with_base64) = request?;
             let mut response = match request {
@@ -122,12 +136,24 @@ impl Search {
                 "this node keeps no indexes (search.enabled = false)".to_owned(),
             ));
         };
-        Self::blocking(&self.queries, move || engine.search(&request)).await
+        // Waiting for memory must not occupy a thread.
+        loop {
+            let (engine, request, memory) = (engine.clone(), request.clone(), self.memory.clone());
+            let response = Self::blocking(&self.queries, move || engine.search(&request, &memory)).await?;
+            let Some(shortfall) = response.shortfall else { return Ok(response) };
+            self.memory.wait_for(shortfall).await;
+        }
     }
 
     async fn read_here(&self, request: RecordsRequest) -> Result<ShardRecordsResponse, ShardError> {
-        let (host, most) = (self.host.clone(), self.options.max_decompressed);
-        Self::blocking(&self.reads, move || read_records(&*host, most, &request)).await
+        let most = self.options.max_decompressed;
+        loop {
+            let (host, request, memory) = (self.host.clone(), request.clone(), self.memory.clone());
+            let response =
+                Self::blocking(&self.reads, move || read_records(&*host, most, &request, &memory)).await?;
+            let Some(shortfall) = response.shortfall else { return Ok(response) };
+            self.memory.wait_for(shortfall).await;
+        }
     }
 
     async fn blocking<T: Send + 'static>(
@@ -246,7 +272,18 @@ impl Search {
             request.query.find(&|_, target| !target.is_attribute() && *target != QueryTarget::Key);
         let depends_on_format = depends_on_format.is_some()
             || request.aggregations.as_ref().is_some_and(|wanted| wanted.contains(&format!("\"{EXACT}.")));
-        let (response, trailer) = self.exchange(node, &SearchPeerRequest::Search(request), timeout).await?;
+        let has_pattern = request.query.find(&|clause, _| matches!(clause, Ast::Pattern(..))).is_some();
+        let (response, trailer) = match self
+            .exchange(node, &SearchPeerRequest::Search(request), timeout)
+            .await
+        {
+            Err(error) if has_pattern => {
+                return Err(ShardError::NotReady(format!(
+                    "{error} (if the node runs version 0.2.0, it cannot search within words: finish the rolling upgrade)"
+                )));
+            }
+            exchanged => exchanged?,
+        };
         let SearchPeerResponse::Search(response) = response else {
             return Err(ShardError::Failed("unexpected response type".to_owned()));
         };
@@ -360,7 +397,23 @@ impl Search {
         Ok(self.exchange(node, request, timeout).await?.0)
     }
 
+    /// Calls a node, and charges the records of its response. Without room for them, it waits and calls again.
     async fn exchange(
+        &self,
+        node: NodeId,
+        request: &SearchPeerRequest,
+        timeout: Duration,
+    ) -> Result<(SearchPeerResponse, Option<ResponseTrailer>), ShardError> {
+        loop {
+            let (mut response, trailer) = self.exchange_once(node, request, timeout).await?;
+            let bytes = response.records_mut().iter().map(|record| record.memory_bytes()).sum();
+            let Err(shortfall) = self.memory.try_charge(bytes) else { return Ok((response, trailer)) };
+            drop(response);
+            self.memory.wait_for(shortfall).await;
+        }
+    }
+
+    async fn exchange_once(
         &self,
         node: NodeId,
         request: &SearchPeerRequest,

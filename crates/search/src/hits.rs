@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_base::TopicId;
+use chronik_http::{MemoryLease, MemoryShortfall};
 use chronik_records::Batches;
 
-use crate::batches::visit_records;
+use crate::batches::visit_in_turn;
 use crate::execute::raw;
 use crate::host::{HostError, SearchHost};
 use crate::schemas::TopicSchemaCache;
@@ -34,6 +35,9 @@ pub(crate) struct HitReader<'a> {
     /// How many offsets a read may go back to include other hits. Adapts to the size of the records.
     span: i64,
     with_base64: bool,
+    memory: &'a MemoryLease,
+    /// A record was not read for lack of memory.
+    shortfall: Option<MemoryShortfall>,
     /// Why records are missing. A record that is no longer in the log is not a problem; it is not a hit.
     pub(crate) problems: BTreeSet<String>,
 }
@@ -45,6 +49,7 @@ impl<'a> HitReader<'a> {
         max_decompressed: usize,
         request: &ShardRequest,
         hits: &[Rank],
+        memory: &'a MemoryLease,
     ) -> Self {
         let mut outstanding: BTreeMap<i32, BTreeMap<i64, Rank>> = BTreeMap::new();
         for rank in hits {
@@ -60,12 +65,24 @@ impl<'a> HitReader<'a> {
             early_bytes: 0,
             span: 0,
             with_base64: request.with_base64,
+            memory,
+            shortfall: None,
             problems: BTreeSet::new(),
         }
     }
 
     /// Returns the record of the next hit, or `None` if the log has none at this offset or it cannot be read.
-    pub(crate) fn next(&mut self, rank: &Rank, offset: i64) -> Option<RawRecord> {
+    ///
+    /// # Errors
+    /// The memory lease cannot be charged for the record. No further hits can be read then.
+    pub(crate) fn next(&mut self, rank: &Rank, offset: i64) -> Result<Option<RawRecord>, MemoryShortfall> {
+        match self.find(rank, offset) {
+            Some(record) => self.memory.try_charge(record.memory_bytes()).map(|()| Some(record)),
+            None => self.shortfall.map_or(Ok(None), Err),
+        }
+    }
+
+    fn find(&mut self, rank: &Rank, offset: i64) -> Option<RawRecord> {
         if !self.early.contains_key(rank) {
             let partition = rank.partition;
             // Newer hits usually come first, but are later in the log.
@@ -119,13 +136,13 @@ impl<'a> HitReader<'a> {
             if outstanding.is_empty() {
                 continue;
             }
-            let Ok(problem) = visit_records(batch.bytes(), self.max_decompressed, |record| {
+            let Ok(problem) = visit_in_turn(&batch, self.max_decompressed, |record| {
                 if let Some(rank) = outstanding.get(&record.offset) {
-                    let mut shown = raw(partition, record, self.with_base64);
-                    if let Some(json) = self.schemas.json(self.host, self.topic, record) {
-                        shown.value = Some(json);
+                    let json = self.schemas.json(self.host, self.topic, record, self.memory);
+                    match json.and_then(|json| raw(partition, record, json, self.with_base64, self.memory)) {
+                        Ok(shown) => self.keep(*rank, shown),
+                        Err(shortfall) => self.shortfall = Some(shortfall),
                     }
-                    self.keep(*rank, shown);
                 }
                 Ok::<(), std::convert::Infallible>(())
             });

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use chronik_http::axum::extract::State;
-use chronik_http::{ApiError, Base64Record, Json, Operation, Path, Query, Requester, Routes};
+use chronik_http::axum::response::Response;
+use chronik_http::{ApiError, Base64Record, Json, Operation, Path, Query, Requester, Routes, stream_json};
 use serde::Deserialize;
 
 use crate::api::bad;
@@ -146,8 +147,9 @@ pub fn routes(search: Arc<Search>) -> Routes {
 async fn get(
     State(search): State<Arc<Search>>,
     Path(topic): Path<String>,
+    caller: Requester,
     Query(query): Query<SearchQuery>,
-) -> Result<Json<SearchResponse>, ApiError> {
+) -> Result<Response, ApiError> {
     let mut partitions = Vec::new();
     for part in query.partitions.split(',').map(str::trim).filter(|part| !part.is_empty()) {
         let number = part.parse();
@@ -172,15 +174,16 @@ async fn get(
         terms: names.map(str::to_owned).collect(),
         terms_limit: query.terms_limit,
     };
-    search.search(&topic, request).await.map(Json)
+    post(State(search), Path(topic), caller, Json(request)).await
 }
 
 async fn post(
     State(search): State<Arc<Search>>,
     Path(topic): Path<String>,
+    Requester { memory, .. }: Requester,
     Json(request): Json<SearchRequest>,
-) -> Result<Json<SearchResponse>, ApiError> {
-    search.search(&topic, request).await.map(Json)
+) -> Result<Response, ApiError> {
+    Ok(stream_json(search.charging(&memory).search(&topic, request).await?, &memory))
 }
 
 async fn records(
@@ -188,7 +191,7 @@ async fn records(
     caller: Requester,
     Path((topic, partition)): Path<(String, u32)>,
     Query(query): Query<RecordsQuery>,
-) -> Result<Json<RecordsResponse>, ApiError> {
+) -> Result<Response, ApiError> {
     let from = match (query.offset, &query.timestamp) {
         (Some(_), Some(_)) => {
             return Err(bad("bad_start", "offset and timestamp are mutually exclusive: omit one of them"));
@@ -209,15 +212,17 @@ async fn records(
     }
     let limit = usize::try_from(limit).unwrap_or(usize::MAX);
     search
+        .charging(&caller.memory)
         .records(&topic, partition, from, limit, caller.rights.read_bytes_max(), query.base64)
         .await
-        .map(Json)
+        .map(|read| stream_json(read, &caller.memory))
 }
 
 async fn key(
     State(search): State<Arc<Search>>,
     Path((topic, key)): Path<(String, String)>,
     Query(query): Query<KeyQuery>,
-) -> Result<Json<KeyResponse>, ApiError> {
-    search.latest(&topic, &key, query.base64).await.map(Json)
+    Requester { memory, .. }: Requester,
+) -> Result<Response, ApiError> {
+    Ok(stream_json(search.charging(&memory).latest(&topic, &key, query.base64).await?, &memory))
 }

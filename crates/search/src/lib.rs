@@ -6,7 +6,8 @@
 //!   there after a crash. Files are verified when an index is opened. An index that is corrupt or has another format
 //!   version is rebuilt.
 //! - A query (`query/`) is sent to one replica of each partition (`gather.rs`), which runs it on its index
-//!   (`execute.rs`). The records of the hits are read from the log, because the index stores none.
+//!   (`execute.rs`). The records of the hits are read from the log, because the index stores none. Text within words is
+//!   found by reading the log too (`scan.rs`).
 //! - [`RecordMatcher`] evaluates a query on single records, and [`Search::locate`] finds positions in the index. The
 //!   console combines the two. Both read records through `content.rs`, and clauses through `query/condition.rs`.
 //! - `http.rs` has the routes, and `metrics.rs` the metrics.
@@ -41,6 +42,7 @@ mod prune;
 mod query;
 mod reindex;
 mod render;
+mod scan;
 mod schemas;
 mod shard;
 mod shared;
@@ -59,4 +61,5 @@ pub use locate::{Coverage, LocateRequest, Located, RecordPosition};
 pub use matcher::{MatchResult, RecordMatcher};
 #[doc(hidden)]
 pub use probe::Probe;
+pub use query::with_wildcards;
 pub use typed::searchable_value;

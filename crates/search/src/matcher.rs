@@ -12,13 +12,16 @@ use crate::content::{self, FieldValue, RecordPiece, TypedParts};
 use crate::fields::{VALUE_ROOT, key_text, lower_cases, lowercase, split_words};
 use crate::gather::{Search, now_ms};
 use crate::query::{
-    Ast, CompileError, QueryTarget, RangeCondition, TermRange, WordCondition, attribute_range, has_phrase,
-    is_within,
+    Ast, CompileError, QueryTarget, RangeCondition, TermRange, TextPattern, WordCondition, attribute_range,
+    fold_case, has_phrase, is_within,
 };
 use crate::time;
 
 /// The maximum number of words in all phrases of a query. Each costs a pass over a record's text.
 const PHRASE_WORDS_MAX: usize = 256;
+
+/// The same for all clauses.
+const CLAUSES_MAX: usize = 1024;
 
 /// A compiled query that tests records without an index.
 #[derive(Debug)]
@@ -69,6 +72,8 @@ enum ContentTest {
     Prefix(String, Vec<String>),
     /// The word as written and in lowercase, and the edit distance.
     Fuzzy(String, String, u8),
+    /// The pattern as written, and in lowercase.
+    Pattern(TextPattern, TextPattern),
     KeyRange(TermRange),
     Range(RangeCondition),
     Exists,
@@ -92,8 +97,12 @@ impl RecordMatcher {
     pub fn new(query: &str, search_schema: &str) -> Result<Self, ApiError> {
         // The setting was validated when it was set.
         let schema = SearchSchema::parse(search_schema).unwrap_or_default();
+        Self::of(&parse_query(query)?, schema, now_ms())
+    }
+
+    pub(crate) fn of(query: &Ast, schema: SearchSchema, now_ms: i64) -> Result<Self, ApiError> {
         let mut matcher = Self { schema, root: Verdict::Always(true), clauses: Vec::new() };
-        let root = matcher.compile(&parse_query(query)?, now_ms());
+        let root = matcher.compile(query, now_ms);
         matcher.root = root.map_err(|error| bad("bad_query", error.to_string()))?;
         let words = |clause: &ContentClause| match &clause.test {
             ContentTest::Word(wanted) if wanted.words.len() > 1 => wanted.words.len(),
@@ -105,7 +114,19 @@ impl RecordMatcher {
                 format!("the phrases have {words} words, which exceeds the limit of {PHRASE_WORDS_MAX}");
             return Err(bad("bad_query", message).hint("search for a shorter part of the text"));
         }
+        if matcher.clauses.len() > CLAUSES_MAX {
+            let count = matcher.clauses.len();
+            return Err(bad(
+                "bad_query",
+                format!("{count} clauses exceed the limit of {CLAUSES_MAX} for a scan: split the query"),
+            ));
+        }
         Ok(matcher)
+    }
+
+    /// Returns whether the query looks for text within words, which an index cannot find.
+    pub fn needs_scan(&self) -> bool {
+        self.clauses.iter().any(|clause| matches!(clause.test, ContentTest::Pattern(..)))
     }
 
     /// Returns whether every record matches, so that none needs to be decoded.
@@ -151,7 +172,9 @@ impl RecordMatcher {
                 return attribute(target, &bound, &bound);
             }
             Ast::Range(target, from, to) if target.is_attribute() => return attribute(target, from, to),
-            Ast::Prefix(target, _) | Ast::Fuzzy(target, ..) if target.is_attribute() => {
+            Ast::Prefix(target, _) | Ast::Fuzzy(target, ..) | Ast::Pattern(target, _)
+                if target.is_attribute() =>
+            {
                 return Err(CompileError::not_text());
             }
             Ast::Range(QueryTarget::Any | QueryTarget::Value, ..) => {
@@ -172,6 +195,12 @@ impl RecordMatcher {
             Ast::Word(target, text) => (target, ContentTest::Word(WordCondition::new(target, text, 0)?)),
             Ast::Phrase(target, text, slop) => {
                 (target, ContentTest::Word(WordCondition::new(target, text, *slop)?))
+            }
+            Ast::Pattern(target, pattern) if !pattern.applies_to(target, &self.schema) => {
+                return Ok(Verdict::Always(false));
+            }
+            Ast::Pattern(target, pattern) => {
+                (target, ContentTest::Pattern(pattern.clone(), pattern.folded()))
             }
             Ast::Prefix(target, text) => (target, ContentTest::Prefix(text.clone(), lower_cases(text))),
             Ast::Fuzzy(target, text, distance) => {
@@ -236,6 +265,8 @@ impl ContentTest {
             ContentTest::Word(wanted) => term == wanted.key,
             ContentTest::Prefix(prefix, _) => term.starts_with(prefix),
             ContentTest::Fuzzy(word, _, distance) => is_near(term, word, *distance),
+            // A binary key's term is a zero and hexadecimal digits.
+            ContentTest::Pattern(pattern, _) => !term.starts_with('\0') && pattern.matches(term),
             ContentTest::KeyRange(range) => is_within(range, term),
             ContentTest::Range(_) => false,
             ContentTest::Exists => true,
@@ -253,7 +284,7 @@ impl ContentTest {
             (_, FieldValue::String { text, is_keyword, is_text }) => {
                 is_keyword && self.accepts_keyword(&lowercase(text)) || is_text && self.accepts_text(text)
             }
-            (ContentTest::Prefix(..), _) => {
+            (ContentTest::Prefix(..) | ContentTest::Pattern(..), _) => {
                 value.spelling().is_some_and(|text| self.accepts_keyword(&lowercase(text)))
             }
             (ContentTest::Word(wanted), FieldValue::Number(number)) => {
@@ -279,6 +310,7 @@ impl ContentTest {
             ContentTest::Prefix(_, forms) => forms.iter().any(|form| keyword.starts_with(form)),
             ContentTest::Fuzzy(_, word, distance) => is_near(keyword, word, *distance),
             ContentTest::Range(wanted) => wanted.keywords.iter().any(|range| is_within(range, keyword)),
+            ContentTest::Pattern(_, folded) => folded.matches(&fold_case(keyword)),
             ContentTest::KeyRange(_) => false,
             ContentTest::Exists => true,
         }
@@ -301,6 +333,11 @@ impl ContentTest {
                 }
                 let of_word = |word: &String| Some(positions.get(place(word)?)?.as_slice());
                 !positions.is_empty() && has_phrase(phrase.iter().filter_map(of_word), *slop)
+            }
+            ContentTest::Pattern(_, folded) => {
+                let text = fold_case(text);
+                let mut pieces = text.split_whitespace().chain(split_words(&text).map(|(_, _, word)| word));
+                folded.matches(&text) || !folded.is_unanchored() && pieces.any(|piece| folded.matches(piece))
             }
             ContentTest::Range(_) | ContentTest::KeyRange(_) => false,
             _ => words.any(|(_, word)| self.accepts_keyword(&word)),

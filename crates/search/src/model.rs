@@ -170,6 +170,9 @@ pub struct SearchResponse {
     /// Counts by value, if requested.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub terms: BTreeMap<String, Terms>,
+    /// If nothing matches, a query that also finds the words within longer ones, by scanning the records.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub suggestion: Option<String>,
     /// The duration of the search, in milliseconds.
     pub took_ms: u64,
 }

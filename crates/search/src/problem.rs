@@ -73,6 +73,13 @@ impl Problem {
         ))
     }
 
+    pub(crate) fn scan_timed_out(timeout_ms: u64) -> Self {
+        let mut problem = Self::timed_out(timeout_ms);
+        problem.message += "; text within words is found by a scan, so narrow the time range, or use the console's \
+                            record search, which continues to the end";
+        problem
+    }
+
     pub(crate) fn aggregations_omitted(why: &str) -> Self {
         ProblemKind::AggregationsOmitted.with(format!("{AGGREGATIONS_OMITTED}: {why}"))
     }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use chronik_base::{SchemaGuid, SchemaName, TopicId};
+use chronik_http::{MemoryLease, MemoryShortfall, decoding_bytes};
 use chronik_records::{Record, RecordPart};
 use chronik_schemas::{ParsedSchema, SchemaType};
 use serde::{Deserialize, Serialize};
@@ -100,16 +101,22 @@ impl TopicSchemaCache {
         host: &dyn SearchHost,
         topic: &TopicId,
         record: &Record<'_>,
-    ) -> Option<Vec<u8>> {
-        let written = record.written_by(RecordPart::Value)?;
-        let schema = self.get(host, topic, RecordPart::Value, written.schema)?;
-        let value = schema.decode(&written.bytes).ok()?;
+        memory: &MemoryLease,
+    ) -> Result<Option<Vec<u8>>, MemoryShortfall> {
+        let Some(written) = record.written_by(RecordPart::Value) else { return Ok(None) };
+        let Some(schema) = self.get(host, topic, RecordPart::Value, written.schema) else { return Ok(None) };
+        memory.try_make_room(decoding_bytes(&written.bytes))?;
+        let Ok(value) = schema.decode(&written.bytes) else { return Ok(None) };
         // JSON Schema payloads are already text.
-        Some(if schema.kind() == SchemaType::Json {
+        Ok(Some(if schema.kind() == SchemaType::Json {
             written.bytes.into_owned()
         } else {
             value.to_string().into_bytes()
-        })
+        }))
+    }
+
+    pub(crate) fn is_unresponsive(&self) -> bool {
+        self.is_unresponsive
     }
 
     /// Returns a schema. A missing schema is not looked up again before the next retry.

@@ -2,7 +2,7 @@
 
 use std::sync::OnceLock;
 
-use chronik_http::Base64Record;
+use chronik_http::{Base64Record, MemoryShortfall, rendering_bytes};
 use serde::{Deserialize, Serialize};
 
 use crate::document::Paths;
@@ -107,6 +107,14 @@ pub(crate) struct RawRecord {
 }
 
 impl RawRecord {
+    /// Estimates the memory of the record until its response is serialized.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        let headers = self.headers.iter().flat_map(|(name, value)| value.iter().chain([name]));
+        let parts = self.key.iter().chain(&self.value).chain(headers);
+        let base64 = self.base64.as_ref().map_or(0, |exact| exact.bytes());
+        self.bytes() + base64 + parts.map(|part| rendering_bytes(part)).sum::<usize>()
+    }
+
     /// Returns the record's cost towards the response limits: its size, but at least 8 bytes per JSON value, because a
     /// parsed value takes much more memory than its text.
     pub(crate) fn bytes(&self) -> usize {
@@ -158,6 +166,9 @@ pub(crate) struct ShardResponse {
     pub(crate) problems: Vec<Problem>,
     /// If there are more hits, the rank up to which these are complete.
     pub(crate) upto: Option<Rank>,
+    /// There was no memory for the first hit, so the node repeats the search.
+    #[serde(skip)]
+    pub(crate) shortfall: Option<MemoryShortfall>,
 }
 
 /// Follows a [`ShardResponse`] between nodes. Earlier versions ignore these bytes, and send none.
@@ -199,6 +210,9 @@ pub(crate) struct ShardRecordsResponse {
     pub(crate) next_offset: i64,
     pub(crate) log_start: i64,
     pub(crate) high_watermark: i64,
+    /// There was no memory for the first record, so the node repeats the read.
+    #[serde(skip)]
+    pub(crate) shortfall: Option<MemoryShortfall>,
 }
 
 /// A request between nodes.

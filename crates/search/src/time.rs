@@ -5,7 +5,7 @@
 //! anchor = milliseconds since 1970 | date zone?
 //! date   = 2026-11 | 2026-11-25 | 2026-11-25T12 | …T12:30 | …T12:30:15 | …T12:30:15.123
 //! zone   = Z | +01:00
-//! change = ("+" | "-") number? unit | "/" unit              unit = ms s m h H d w M y
+//! change = ("+" | "-") number? unit | "/" unit              unit = ms s m h H d w M mo y
 //! ```
 //! A partial date is a span: a day runs from its first to its last millisecond.
 
@@ -201,6 +201,9 @@ impl DateMathUnit {
         if text.starts_with("ms") {
             return Some((DateMathUnit::Fixed(1), 2));
         }
+        if text.starts_with("mo") {
+            return Some((DateMathUnit::Month, 2));
+        }
         let unit = match text.chars().next()? {
             's' => DateMathUnit::Fixed(1_000),
             'm' => DateMathUnit::Fixed(60_000),
@@ -388,6 +391,13 @@ pub(crate) fn span(text: &str) -> Option<i64> {
     number.parse::<i64>().ok()?.checked_mul(unit)
 }
 
+/// Parses the step of a histogram, in milliseconds. Steps have one length: a month has 30 days, and a year 365.
+pub(crate) fn interval(text: &str) -> Option<i64> {
+    let long =
+        |(unit, days): (&str, i64)| text.strip_suffix(unit)?.parse::<i64>().ok()?.checked_mul(days * DAY_MS);
+    span(text).or_else(|| [("M", 30), ("mo", 30), ("y", 365)].into_iter().find_map(long))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -446,6 +456,7 @@ mod tests {
         // The 19th is a Saturday.
         assert_eq!(at("now/w"), whole("2026-12-14", "2026-12-21"));
         assert_eq!(at("now/M"), whole("2026-12-01", "2027-01-01"));
+        assert_eq!(at("now-1y-6mo/mo"), whole("2025-06-01", "2025-07-01"));
         assert_eq!(at("now/y"), whole("2026-01-01", "2027-01-01"));
         assert_eq!(at("2026-01-31||+1M"), (day("2026-02-28"), day("2026-02-28")));
         assert_eq!(at("2026-01-31||/M-1h"), (day("2025-12-31T23"), day("2026-01-31T23") - 1));

@@ -1,8 +1,10 @@
 //! Topics, records and groups over HTTP.
 
 mod consumers;
+mod expansion;
 mod limits;
 mod queues;
+mod search;
 mod streaming;
 
 use std::io::{BufRead, BufReader, Write};
@@ -67,6 +69,23 @@ fn topics_are_created_written_to_altered_and_deleted() {
 
     let (status, _) = call("DELETE", "/v1/topics/orders", Value::Null);
     assert_eq!((status, call("DELETE", "/v1/topics/orders", Value::Null).0), (200, 404));
+}
+
+#[test]
+fn negative_timestamps_are_rejected() {
+    let node = Node::start(&["--ephemeral"]);
+    let post = |path: &str, body: Value| send(&node, "POST", path, "", &body).1;
+    let write =
+        |timestamp: i64| post("/v1/topics/t/records", json!({ "records": [{ "timestamp": timestamp }] }));
+    assert_eq!([-1, i64::MIN].map(|timestamp| write(timestamp)["code"].take()), ["bad_record"; 2]);
+    assert_eq!(write(0)["records"][0]["offset"], 0);
+    let clusters = node.send("GET", "/v3/clusters", "", "").json();
+    let path =
+        format!("/v3/clusters/{}/topics/t/records", clusters["data"][0]["cluster_id"].as_str().unwrap());
+    let timestamp = "1969-12-31T23:59:59.9995Z";
+    assert_eq!(post(&path, json!({ "timestamp": timestamp }))["error_code"], 400);
+    let batch = post(&format!("{path}:batch"), json!({ "entries": [{ "id": "a", "timestamp": timestamp }] }));
+    assert_eq!(batch["failures"][0]["error_code"], 400, "{batch}");
 }
 
 #[test]

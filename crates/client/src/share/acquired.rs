@@ -43,7 +43,8 @@ pub struct Acknowledgement {
 pub struct AcquiredPartition {
     /// The partition.
     pub partition: i32,
-    batches: FetchedPartition,
+    /// The batches, which may have further records.
+    pub batches: FetchedPartition,
     /// In offset order.
     ranges: Vec<AcquiredRecords>,
 }

@@ -1,20 +1,21 @@
 //! Record downloads: JSON Lines for programs, CSV for spreadsheets, and the raw key or value of one record.
 
 use chronik_client::{JsonRecord, json_headers};
-use chronik_http::axum::extract::State;
+use chronik_http::axum::extract::{RawQuery, State};
 use chronik_http::axum::http::{StatusCode, header};
 use chronik_http::axum::response::{IntoResponse, Response};
-use chronik_http::{ApiError, Path, Query, Requester};
+use chronik_http::{ApiError, Path, Query, Requester, ResponseText};
 use chronik_rest::client_of;
 use chronik_schemas::parse_stored_value;
 use maud::{Markup, html};
 use serde::Deserialize;
 
+use super::formats::RecordFormats;
 use super::reader::blocking;
 use super::results::problem_lines;
 use super::selection::{self, PageRecord, RecordContent, RecordSelection};
 use crate::SharedConsole;
-use crate::form::bad;
+use crate::form::{Form, bad};
 use crate::page::PageError;
 use crate::values::{hexadecimal, utc};
 
@@ -37,7 +38,12 @@ pub(super) fn path(topic: &str, form: &str, selection: &RecordSelection) -> Stri
 }
 
 /// Renders the download links for a page's records.
-pub(super) fn links(topic: &str, selection: &RecordSelection, is_partial: bool) -> Markup {
+pub(super) fn links(
+    topic: &str,
+    selection: &RecordSelection,
+    is_partial: bool,
+    formats: RecordFormats,
+) -> Markup {
     let link = |form| path(topic, form, selection) + if is_partial { "&partial=1" } else { "" };
     html! {
         @if selection.count() > 0 {
@@ -45,10 +51,12 @@ pub(super) fn links(topic: &str, selection: &RecordSelection, is_partial: bool) 
                 @if is_partial { "Download this page only (partial) as " } @else { "Download as " }
                 a href=(link("jsonl")) download { "JSON lines" }
                 " or "
-                a href=(link("csv")) download { "CSV" }
+                a href={ (link("csv")) (formats.query("&")) } download { "CSV" }
                 ". "
                 small { "In CSV, values that start with = + - or @ are prefixed with ' so that spreadsheets \
-                     don't evaluate them." }
+                     don't evaluate them."
+                    @if !formats.is_default() { " Only CSV uses the key and value formats." }
+                }
             }
         }
     }
@@ -59,6 +67,7 @@ pub(super) async fn send(
     requester: Requester,
     Path(topic): Path<String>,
     Query(query): Query<DownloadQuery>,
+    RawQuery(raw): RawQuery,
 ) -> Result<Response, PageError> {
     let (form, selection) = (query.form.as_str(), query.records.parse::<RecordSelection>()?);
     let kind = match form {
@@ -73,7 +82,7 @@ pub(super) async fn send(
     let client = client_of(&requester);
     // Only a valid topic name may go into a header.
     super::partition_count(&client, &requester, &topic).await?;
-    let (mut records, problems) = selection::read(&client, &topic, &selection).await?;
+    let (records, problems) = selection::read(&client, &topic, &selection, &requester.memory).await?;
     // A file has all the selected records, or there is no file.
     if records.len() < selection.count() {
         let gone = selection.count() - records.len();
@@ -85,21 +94,32 @@ pub(super) async fn send(
         ("key" | "value", Some(record)) => {
             let content = record.parts().find(|(part, _)| part.name() == form);
             let (_, content) = content.ok_or_else(|| bad(format!("the record's {form} is null")))?;
-            (format!("{topic}-{}-{}-{form}.bin", record.partition, record.offset), content.bytes.clone())
+            (
+                format!("{topic}-{}-{}-{form}.bin", record.partition, record.offset),
+                ResponseText::from(content.bytes.to_vec()),
+            )
         }
         _ => {
-            selection::decode(&console, &requester, &topic, &mut records).await;
+            // JSON lines stay those of `chronik consume --json`, which programs read back.
+            let formats = match form {
+                "csv" => RecordFormats::of(&topic, &Form::of_query(&raw.unwrap_or_default()))?,
+                _ => RecordFormats::default(),
+            };
+            let records = selection::decode(&console, &requester, &topic, formats, records).await?;
             let name = format!("{topic}{}.{form}", if query.partial.is_some() { "-partial" } else { "" });
-            let write = if form == "csv" { csv } else { json_lines };
-            (name, blocking(move || write(&topic, &records)).await?.into())
+            let is_csv = form == "csv";
+            let write =
+                move || if is_csv { csv(&records).into_bytes().into() } else { json_lines(&topic, &records) };
+            (name, blocking(write).await?)
         }
     };
     let name = format!("attachment; filename=\"{name}\"");
-    Ok(([(header::CONTENT_TYPE, kind), (header::CONTENT_DISPOSITION, &name)], body).into_response())
+    Ok(([(header::CONTENT_DISPOSITION, name)], body.respond(kind, &requester.memory)).into_response())
 }
 
-fn json_lines(topic: &str, records: &[PageRecord]) -> String {
-    let line = |record: &PageRecord| {
+fn json_lines(topic: &str, records: &[PageRecord]) -> ResponseText {
+    let mut lines = ResponseText::default();
+    for record in records {
         let place = (record.partition, record.offset, record.timestamp);
         let mut line = JsonRecord::new(topic, place, headers(record));
         for (name, content) in [("key", &record.key), ("value", &record.value)] {
@@ -111,16 +131,17 @@ fn json_lines(topic: &str, records: &[PageRecord]) -> String {
                 None => line.add(name, content.as_ref().map(|content| &*content.bytes)),
             }
         }
-        serde_json::to_string(&line).unwrap_or_default() + "\n"
-    };
-    records.iter().map(line).collect()
+        lines.push_json(&line);
+        lines.push_str("\n");
+    }
+    lines
 }
 
 fn headers(record: &PageRecord) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
     record.headers.iter().map(|(name, value)| (&name[..], value.as_deref()))
 }
 
-fn csv(_: &str, records: &[PageRecord]) -> String {
+fn csv(records: &[PageRecord]) -> String {
     // The byte order mark makes spreadsheets read the file as UTF-8.
     let mut lines = "\u{feff}partition,offset,time (UTC),key,value,headers\r\n".to_owned();
     let text = |content: &RecordContent| match String::from_utf8(content.shown().to_vec()) {
@@ -171,7 +192,7 @@ mod tests {
 
     #[test]
     fn text_stays_text_in_spreadsheets() {
-        let line = |value| csv("t", &[record(value)]).lines().nth(1).unwrap().to_owned();
+        let line = |value| csv(&[record(value)]).lines().nth(1).unwrap().to_owned();
         let begin = "0,7,1970-01-01 00:00:01.5Z,\"k\"\"1\",";
         let end = r#","[{""name"":""h"",""value"":null}]""#;
         for (value, shown) in [
@@ -185,12 +206,13 @@ mod tests {
         ] {
             assert_eq!(line(value), format!("{begin}{shown}{end}"));
         }
-        assert!(csv("t", &[record(b"\r=1")]).contains("\"'\r=1\""));
+        assert!(csv(&[record(b"\r=1")]).contains("\"'\r=1\""));
     }
 
     #[test]
     fn lines_have_everything() {
         let text = json_lines("t", &[record(b"a\nb"), record(b"\xff")]);
+        let text = String::from_utf8(text.flatten().collect()).unwrap();
         let lines: Vec<Value> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
         assert_eq!((&lines[0]["value"], &lines[1]["value_hex"]), (&"a\nb".into(), &"ff".into()));
         assert_eq!((&lines[0]["key"], &lines[0]["headers"][0]["name"]), (&"k\"1".into(), &"h".into()));

@@ -1,4 +1,4 @@
-//! Decodes records with their schemas, and matches them against a page's query.
+//! Decodes records with their schemas or the chosen formats, and matches them against a page's query.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,32 +11,39 @@ use chronik_search::{RecordMatcher, TypedParts, searchable_value};
 use serde_json::Value;
 use tokio::runtime::Handle;
 
+use super::formats::RecordFormats;
 use crate::Console;
 use crate::form::Form;
 
 /// The most schemas that one request looks up for keys, and for values. Binary data can look like any schema id.
 const SCHEMAS_MAX: usize = 256;
 
+/// A decoded key or value, or why it does not fit its format. `None` if it is null, or has neither a format nor a usable
+/// schema.
+pub(super) type DecodedPart = Result<Option<Value>, String>;
+
 /// Decodes keys and values to the form that search indexes, with the schemas that the principal may read.
 pub(super) struct RecordDecoder {
     registry: Arc<Registry>,
     scope: SchemaScope,
     topic: String,
+    pub(super) formats: RecordFormats,
     runtime: Handle,
     /// The schemas of keys, and of values.
     schemas: [HashMap<SchemaName, Option<Arc<ParsedSchema>>>; 2],
-    /// A value named a schema, but could not be decoded.
+    /// A value named a schema, but could not be decoded, or a key or value did not fit its format.
     pub(super) has_undecoded: bool,
     /// A value was JSON beyond the parser's limits, so its fields were not searched.
     pub(super) has_unparsed: bool,
 }
 
 impl RecordDecoder {
-    pub(super) fn new(console: &Console, requester: &Requester, topic: &str) -> Self {
+    pub(super) fn new(console: &Console, requester: &Requester, topic: &str, formats: RecordFormats) -> Self {
         Self {
             registry: console.registry.clone(),
             scope: SchemaScope::Principal(requester.clone()),
             topic: topic.to_owned(),
+            formats,
             runtime: Handle::current(),
             schemas: Default::default(),
             has_undecoded: false,
@@ -44,9 +51,20 @@ impl RecordDecoder {
         }
     }
 
-    /// Returns `None` for a part without a usable schema. Waits for the registry, so it needs a blocking thread.
-    pub(super) fn decode(&mut self, record: &Record<'_>, part: RecordPart) -> Option<Value> {
+    /// Waits for the registry, so it needs a blocking thread.
+    pub(super) fn decode(&mut self, record: &Record<'_>, part: RecordPart) -> DecodedPart {
+        let by_schema = self.by_schema(record, part);
+        let Some(bytes) = record.part(part).filter(|_| !self.formats.is_default_for(part)) else {
+            return Ok(by_schema);
+        };
+        let decoded = self.formats.decode(part, bytes, record.key, by_schema);
+        self.has_undecoded |= decoded.is_err();
+        decoded.map(Some)
+    }
+
+    fn by_schema(&mut self, record: &Record<'_>, part: RecordPart) -> Option<Value> {
         let written = record.written_by(part)?;
+        let payload = self.formats.schema_payload(part, &written.bytes)?;
         let [keys, values] = &mut self.schemas;
         let schemas = if part == RecordPart::Key { keys } else { values };
         if schemas.len() < SCHEMAS_MAX {
@@ -56,7 +74,7 @@ impl RecordDecoder {
             });
         }
         let schema = schemas.get(&written.schema).and_then(Option::as_ref);
-        let decoded = schema.and_then(|schema| searchable_value(schema, &written.bytes));
+        let decoded = schema.and_then(|schema| searchable_value(schema, payload));
         self.has_undecoded |= decoded.is_none() && part == RecordPart::Value;
         decoded
     }
@@ -68,8 +86,11 @@ pub(super) struct RecordFilter {
     /// `q` and `key`, in the search syntax.
     query: String,
     matcher: RecordMatcher,
-    /// A substring of the key, the value or a header. The search syntax has no equivalent.
+    /// A substring of the key, the value or a header. Unlike `*text*`, it is case-sensitive, and
+    /// also matches field names and binary data.
     text: String,
+    /// The formats in which records are matched and shown.
+    pub(super) formats: RecordFormats,
 }
 
 impl RecordFilter {
@@ -82,7 +103,8 @@ impl RecordFilter {
             query = if query.is_empty() { key } else { format!("({query}) AND {key}") };
             matcher = console.search.matcher(topic, &query)?;
         }
-        Ok(Self { query, matcher, text: form.raw("text").unwrap_or_default().to_owned() })
+        let formats = RecordFormats::of(topic, form)?;
+        Ok(Self { query, matcher, formats, text: form.raw("text").unwrap_or_default().to_owned() })
     }
 
     pub(super) fn matches_all(&self) -> bool {
@@ -91,16 +113,21 @@ impl RecordFilter {
 
     /// Returns the query for the index, if the index can find the matches.
     pub(super) fn index_query(&self) -> Option<&str> {
-        (!self.matcher.matches_all() && self.text.is_empty()).then_some(&self.query)
+        (!self.matcher.matches_all()
+            && !self.matcher.needs_scan()
+            && self.text.is_empty()
+            && self.formats.is_default())
+        .then_some(&self.query)
     }
 
     pub(super) fn matches(&self, decoder: &mut RecordDecoder, partition: i32, record: &Record<'_>) -> bool {
         if self.matches_all() {
             return true;
         }
-        let (key, value) =
-            (decoder.decode(record, RecordPart::Key), decoder.decode(record, RecordPart::Value));
-        let decoded = TypedParts { key: key.as_ref(), value: value.as_ref() };
+        let [key, value] =
+            [RecordPart::Key, RecordPart::Value].map(|part| decoder.decode(record, part).unwrap_or_default());
+        let key = key.as_ref().map(|key| self.formats.inner_key(key));
+        let decoded = TypedParts { key, value: value.as_ref() };
         let result = self.matcher.evaluate(partition, record, decoded);
         decoder.has_unparsed |= result.is_partial;
         result.is_match && self.has_text(record, decoded)

@@ -1,13 +1,16 @@
-//! Explains why a query may have no matches: syntax from another language, or a field that recent records lack.
+//! Explains why a query may have no matches: syntax from another language, a field that recent records lack, or part of
+//! a word.
 
 use std::ops::Range;
 use std::sync::Arc;
 
 use chronik_http::ApiError;
+use chronik_search::with_wildcards;
 use maud::{Markup, html};
 
 use super::filter::RecordFilter;
 use super::find::TopicAccess;
+use super::formats::RecordFormats;
 use super::query::{COLUMN_BYTES_MAX, COLUMNS_MAX, QueryLink, RecordQuery};
 use super::rows::{self, RecordRow};
 use crate::form::Form;
@@ -40,7 +43,7 @@ pub(super) async fn for_no_matches(
     let mut sample = Vec::new();
     let columns: Vec<String> = named.iter().flat_map(|name| [name.clone(), json_name(name)]).collect();
     if !columns.is_empty() {
-        let newest = Form::of_query("");
+        let newest = Form::of_query(&RecordFormats::of(access.topic, form)?.query(""));
         let query = RecordQuery {
             limit: SAMPLED_RECORDS,
             columns: columns.clone(),
@@ -69,7 +72,9 @@ pub(super) async fn for_no_matches(
         fields.iter().copied().find(|field| letters(field) == letters(name)).unwrap_or(name).to_owned()
     });
     let is_usable = suggestion != typed && access.console.search.matcher(access.topic, &suggestion).is_ok();
-    let link = QueryLink::first_page(form).without(|name, _| name == "q").with("q", &suggestion);
+    let widened = with_wildcards(typed).filter(|_| !is_usable && named.is_empty());
+    let link =
+        |query: &str| QueryLink::first_page(form).without(|name, _| name == "q").with("q", query).href();
     Ok(html! {
         @if !named.is_empty() {
             p.hint {
@@ -81,7 +86,10 @@ pub(super) async fn for_no_matches(
                 }
             }
         }
-        @if is_usable { p { "Did you mean " a href=(link.href()) { (suggestion) } "?" } }
+        @if is_usable { p { "Did you mean " a href=(link(&suggestion)) { (suggestion) } "?" } }
+        @if let Some(query) = widened {
+            p { "Only whole words match. To scan for text within words, search for " a href=(link(&query)) { (query) } "." }
+        }
     })
 }
 

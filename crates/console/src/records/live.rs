@@ -165,7 +165,7 @@ impl LiveTail {
         }
         // A new decoder for each event finds the schemas that were registered since.
         let scan = LiveScan {
-            decoder: RecordDecoder::new(&self.console, &self.requester, &self.topic),
+            decoder: RecordDecoder::new(&self.console, &self.requester, &self.topic, self.filter.formats),
             filter: self.filter.clone(),
             topic: self.topic.clone(),
             columns: self.columns.clone(),
@@ -204,7 +204,7 @@ impl LiveScan {
         for &(partition, mut next, ref fetched) in arrived {
             // Decompressing the first batch does not count, or a slow one would be repeated for each record.
             let mut began = None;
-            let read = fetched.visit(&mut next, |record| {
+            let read = fetched.visit_blocking(&mut next, |record| {
                 update.count += 1;
                 if self.filter.matches(&mut self.decoder, partition, record) {
                     update.matches += 1;
@@ -224,13 +224,13 @@ impl LiveScan {
                 newest.iter().filter(|it| it.1 == *partition).map(|it| it.2).collect();
             let (Some(&(mut next)), Some(&last)) = (offsets.first(), offsets.last()) else { continue };
             // These records were read above, so this cannot fail.
-            let _ = fetched.visit(&mut next, |record| {
+            let _ = fetched.visit_blocking(&mut next, |record| {
                 (!offsets.contains(&record.offset) || builder.add(*partition, record)) && record.offset < last
             });
         }
         builder.rows.sort_by_key(|row| (row.timestamp, row.partition, row.offset));
         let records = builder.rows.into_iter().map(|row| LiveRecord {
-            row: row.render(&self.topic, &self.columns).into_string(),
+            row: row.render(&self.topic, &self.columns, self.filter.formats).into_string(),
             partition: row.partition,
             offset: row.offset,
             timestamp: row.timestamp,

@@ -5,6 +5,7 @@ use std::ops::Range;
 use chronik_http::ApiError;
 
 use super::cursor::{Cursor, PARTITIONS_MAX};
+use super::formats::{KEY_FORMAT, KEY_WINDOW, VALUE_FORMAT};
 use super::merge::Direction;
 use super::selection::RecordSelection;
 use crate::form::{Form, bad};
@@ -19,8 +20,15 @@ pub(super) const COLUMNS_MAX: usize = 12;
 pub(super) const COLUMN_BYTES_MAX: usize = 256;
 
 /// The parameters that select records, and those that say how far a search has come.
-const SELECTING: [&str; 8] = ["q", "text", "key", "from", "at", "partition", "limit", "index"];
+const SELECTING: [&str; 11] =
+    ["q", "text", "key", "from", "at", "partition", "limit", "index", KEY_FORMAT, KEY_WINDOW, VALUE_FORMAT];
 const PROGRESS: [&str; 6] = ["older", "newer", "searched", "found", "first", "undecoded"];
+
+/// Parses the start time. As in a query, the unit `M` is a month.
+fn start_time(text: &str) -> Result<i64, ApiError> {
+    let months = text.strip_suffix(" ago").unwrap_or(text).strip_suffix('M');
+    months.and_then(|count| time_from(&format!("{count}mo")).ok()).map_or_else(|| time_from(text), Ok)
+}
 
 /// Where the first page begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,7 +79,7 @@ impl RecordQuery {
                 StartPosition::Offset(without_grouping(text).parse().map_err(invalid)?)
             }
             // Negative timestamps have special meanings in ListOffsets.
-            "time" => StartPosition::Time(time_from(form.text("at").unwrap_or_default())?.max(0)),
+            "time" => StartPosition::Time(start_time(form.text("at").unwrap_or_default())?.max(0)),
             other => {
                 return Err(bad(format!("invalid start {other:?}: expected newest, oldest, offset or time")));
             }

@@ -173,7 +173,7 @@ impl<'a> RangeReader<'a> {
                     let Some(mut offsets) = left.remove(&partition) else { continue };
                     let (mut next, mut more) = (range.start, true);
                     let read = fetched.and_then(|fetched| {
-                        let read = fetched.visit(&mut next, |record| {
+                        let read = fetched.visit_blocking(&mut next, |record| {
                             more = !offsets.contains(&record.offset) || visit(&mut state, partition, record);
                             more && record.offset < range.end - 1
                         });
@@ -209,7 +209,7 @@ fn scan_window(
         return Ok(RangeResult::TooLarge(fetched.reach() - window.start));
     }
     let (mut searched, mut next, mut bytes) = (SearchedRange::default(), window.start, 0);
-    let read = fetched.visit(&mut next, |record| {
+    let read = fetched.visit_blocking(&mut next, |record| {
         if record.offset >= window.end {
             return false;
         }

@@ -1,7 +1,7 @@
 //! The page of one record.
 
 use chronik_access::{Operation as Right, ResourceKind};
-use chronik_http::axum::extract::State;
+use chronik_http::axum::extract::{RawQuery, State};
 use chronik_http::axum::http::StatusCode;
 use chronik_http::axum::response::{IntoResponse, Response};
 use chronik_http::{ApiError, InProgress, Path, Requester};
@@ -12,11 +12,12 @@ use maud::{Markup, html};
 
 use super::files;
 use super::find::TopicAccess;
+use super::formats::RecordFormats;
 use super::reader::{PartitionProblems, blocking};
 use super::results::problem_lines;
 use super::selection::{self, PageRecord, RecordContent, RecordSelection};
 use crate::SharedConsole;
-use crate::form::bad;
+use crate::form::{Form, bad};
 use crate::page::{self, ConsolePage, MenuSection, PageError, may_with_topic};
 use crate::topic::tabs;
 use crate::values::{DisplayFormat, bytes, number, readable, signed, time_of, without_grouping};
@@ -28,8 +29,8 @@ const SHOWN_BYTES_MAX: usize = 1 << 20;
 const HEADERS_MAX: usize = 200;
 const HEADER_BYTES_MAX: usize = 4 << 10;
 
-pub(super) fn path(topic: &str, partition: i32, offset: i64) -> String {
-    format!("/console/topics/{topic}/records/{partition}/{offset}")
+pub(super) fn path(topic: &str, partition: i32, offset: i64, formats: RecordFormats) -> String {
+    format!("/console/topics/{topic}/records/{partition}/{offset}{}", formats.query("?"))
 }
 
 pub(super) async fn show(
@@ -37,7 +38,9 @@ pub(super) async fn show(
     requester: Requester,
     in_progress: InProgress,
     Path((topic, partition, offset)): Path<(String, String, String)>,
+    RawQuery(query): RawQuery,
 ) -> Result<Response, PageError> {
+    let formats = RecordFormats::of(&topic, &Form::of_query(&query.unwrap_or_default()))?;
     let client = client_of(&requester);
     let count = super::partition_count(&client, &requester, &topic).await?;
     let Some(partition) = partition.parse::<i32>().ok().filter(|partition| (0..count).contains(partition))
@@ -62,8 +65,8 @@ pub(super) async fn show(
     if log.contains(&offset) {
         let mut selection = RecordSelection::default();
         selection.extend([(partition, offset)]);
-        (records, problems) = selection::read(&client, &topic, &selection).await?;
-        selection::decode(&console, &requester, &topic, &mut records).await;
+        (records, problems) = selection::read(&client, &topic, &selection, &requester.memory).await?;
+        records = selection::decode(&console, &requester, &topic, formats, records).await?;
     }
     let (status, content) = match (records.pop(), problem_lines(&problems).pop()) {
         (Some(record), _) => {
@@ -97,11 +100,12 @@ pub(super) async fn show(
         div.record-status {
             h2 { (title) }
             nav.record-pages aria-label="Adjacent records" {
-                @if offset > log.start && !log.is_empty() { a rel="prev" href=(path(&topic, partition, offset.min(log.end) - 1)) { "Previous" } }
-                a href={ "/console/topics/" (topic) "/records?from=offset&at=" (offset) "&partition=" (partition) } { "Browse from here" }
-                @if offset < log.end - 1 && !log.is_empty() { a rel="next" href=(path(&topic, partition, log.start.max(offset + 1))) { "Next" } }
+                @if offset > log.start && !log.is_empty() { a rel="prev" href=(path(&topic, partition, offset.min(log.end) - 1, formats)) { "Previous" } }
+                a href={ "/console/topics/" (topic) "/records?from=offset&at=" (offset) "&partition=" (partition) (formats.query("&")) } { "Browse from here" }
+                @if offset < log.end - 1 && !log.is_empty() { a rel="next" href=(path(&topic, partition, log.start.max(offset + 1), formats)) { "Next" } }
             }
         }
+        @if status.is_success() { form.bar method="get" { (formats.menus()) } }
         (content)
     };
     Ok((status, ConsolePage::new(&requester, MenuSection::Topics, format!("{title} of {topic}"), body))
@@ -171,7 +175,10 @@ fn beginning(bytes: &[u8], length: usize) -> &[u8] {
 fn part(topic: &str, part: RecordPart, content: &RecordContent, subjects: &[Subject]) -> Markup {
     let (all, name) = (content.shown(), if part == RecordPart::Key { "Key" } else { "Value" });
     let shown = beginning(all, SHOWN_BYTES_MAX);
-    let (format, text) = readable(shown);
+    let (format, text) = match content.formatted {
+        Some(Ok((DisplayFormat::Text, _))) => (DisplayFormat::Text, String::from_utf8_lossy(shown)),
+        _ => readable(shown),
+    };
     let kind = match format {
         DisplayFormat::Json => "json",
         DisplayFormat::Text => "text",
@@ -196,6 +203,7 @@ fn part(topic: &str, part: RecordPart, content: &RecordContent, subjects: &[Subj
             } @else if schema_id.is_none() && format == DisplayFormat::Bytes {
                 ", in hexadecimal"
             }
+            @if let Some(Err(reason)) = &content.formatted { ", " span.at-risk { (reason) } }
             @if shown.len() < all.len() {
                 ". Truncated to the first " (number(shown.len() as u64)) " of " (number(all.len() as u64)) " bytes: download it to see the rest."
             }

@@ -7,14 +7,18 @@ use std::str::FromStr;
 
 use bytes::Bytes;
 use chronik_client::Client;
-use chronik_http::{ApiError, Requester};
+use chronik_http::{ApiError, MemoryLease, MemoryShortfall, Requester, rendering_bytes};
 use chronik_records::{Record, RecordPart};
 use chronik_schema_registry::{Decoded, SchemaScope};
+use chronik_schemas::parse_stored_value;
+use serde_json::Value;
 
+use super::formats::RecordFormats;
 use super::query::RECORDS_MAX;
-use super::reader::{PartitionProblems, RangeReader};
+use super::reader::{PartitionProblems, RangeReader, blocking};
 use crate::Console;
 use crate::form::bad;
+use crate::values::DisplayFormat;
 
 /// The maximum record bytes in one file: 32 MiB.
 pub(super) const BYTES_MAX: usize = 32 << 20;
@@ -109,12 +113,18 @@ pub(super) struct RecordContent {
     pub(super) schema_header: Option<Bytes>,
     /// The decoded content, if its schema is known.
     pub(super) meaning: Option<Decoded>,
+    /// The content in the chosen format, or why it does not fit.
+    pub(super) formatted: Option<Result<(DisplayFormat, String), String>>,
 }
 
 impl RecordContent {
-    /// Returns the decoded JSON if available, or else the raw bytes.
+    /// Returns the decoded content if available, or else the raw bytes.
     pub(super) fn shown(&self) -> &[u8] {
-        self.meaning.as_ref().map_or(&self.bytes, |meaning| meaning.json.as_bytes())
+        match (&self.formatted, &self.meaning) {
+            (Some(Ok((_, text))), _) => text.as_bytes(),
+            (None, Some(meaning)) => meaning.json.as_bytes(),
+            _ => &self.bytes,
+        }
     }
 }
 
@@ -124,7 +134,7 @@ impl PageRecord {
         let content = |part: RecordPart| {
             let header = record.headers.find_last(part.schema_header().as_bytes());
             let schema_header = header.and_then(|header| header.value).map(copy);
-            Some(RecordContent { bytes: copy(record.part(part)?), schema_header, meaning: None })
+            Some(RecordContent { bytes: copy(record.part(part)?), schema_header, ..RecordContent::default() })
         };
         Self {
             partition,
@@ -154,19 +164,43 @@ impl PageRecord {
     }
 }
 
+/// The selected records that were read so far.
+struct SelectedCopies {
+    records: Vec<PageRecord>,
+    size: usize,
+    memory: MemoryLease,
+    shortfall: Option<MemoryShortfall>,
+}
+
+impl SelectedCopies {
+    fn add(&mut self, partition: i32, record: &Record<'_>) -> bool {
+        let size = record.encoded_size() + HEADER_BYTES * record.headers.len();
+        self.size += size;
+        if self.size > BYTES_MAX {
+            return false;
+        }
+        let rendering: usize = record.key.into_iter().chain(record.value).map(rendering_bytes).sum();
+        self.shortfall = self.memory.try_charge(2 * size + rendering).err();
+        self.records.extend(self.shortfall.is_none().then(|| PageRecord::of(partition, record)));
+        self.shortfall.is_none()
+    }
+}
+
 /// Reads the selected records that still exist, oldest first. Fails if they exceed [`BYTES_MAX`].
 pub(super) async fn read(
     client: &Client,
     topic: &str,
     selection: &RecordSelection,
+    memory: &MemoryLease,
 ) -> Result<(Vec<PageRecord>, PartitionProblems), ApiError> {
-    let add = |(records, size): &mut (Vec<PageRecord>, usize), partition, record: &Record<'_>| {
-        *size += record.encoded_size() + HEADER_BYTES * record.headers.len();
-        records.extend((*size <= BYTES_MAX).then(|| PageRecord::of(partition, record)));
-        *size <= BYTES_MAX
+    let (SelectedCopies { mut records, size, .. }, problems) = loop {
+        let empty = SelectedCopies { records: Vec::new(), size: 0, memory: memory.clone(), shortfall: None };
+        let read = RangeReader::new(client, topic).load(selection, empty, SelectedCopies::add).await?;
+        let Some(shortfall) = read.0.shortfall else { break read };
+        drop(read);
+        memory.settle(0);
+        memory.wait_for(shortfall).await;
     };
-    let ((mut records, size), problems) =
-        RangeReader::new(client, topic).load(selection, (Vec::new(), 0), add).await?;
     if size > BYTES_MAX {
         let limit = chronik_status::bytes(BYTES_MAX as u64);
         return Err(bad(format!(
@@ -177,18 +211,22 @@ pub(super) async fn read(
     Ok((records, problems))
 }
 
-/// Decodes keys and values by the schemas that the principal may read, each to at most [`BYTES_MAX`] in total.
+/// Decodes keys and values with `formats` and the schemas that the principal may read, each to at most [`BYTES_MAX`] in
+/// total.
 pub(super) async fn decode(
     console: &Console,
     requester: &Requester,
     topic: &str,
-    records: &mut [PageRecord],
-) {
+    formats: RecordFormats,
+    mut records: Vec<PageRecord>,
+) -> Result<Vec<PageRecord>, ApiError> {
     for part in [RecordPart::Key, RecordPart::Value] {
-        let bytes = records.iter_mut().map(|record| {
-            let content = record.part_mut(part);
-            content.map(|content| (content.bytes.clone(), content.schema_header.clone())).unwrap_or_default()
-        });
+        let payload = |record: &mut PageRecord| {
+            let content = record.part_mut(part)?;
+            let payload = formats.schema_payload(part, &content.bytes)?;
+            Some((content.bytes.slice_ref(payload), content.schema_header.clone()))
+        };
+        let bytes = records.iter_mut().map(|record| payload(record).unwrap_or_default());
         let (scope, bytes) = (SchemaScope::Principal(requester.clone()), bytes.collect());
         let decoded = console.registry.decode(scope, topic, part, bytes, BYTES_MAX).await;
         for (record, decoded) in records.iter_mut().zip(decoded) {
@@ -196,7 +234,33 @@ pub(super) async fn decode(
                 content.meaning = decoded;
             }
         }
+        if !formats.is_default_for(part) {
+            records = blocking(move || apply_format(records, part, formats)).await?;
+        }
     }
+    Ok(records)
+}
+
+fn apply_format(mut records: Vec<PageRecord>, part: RecordPart, formats: RecordFormats) -> Vec<PageRecord> {
+    let mut size = 0;
+    for record in &mut records {
+        let key = record.key.as_ref().map(|key| key.bytes.clone());
+        let Some(content) = record.part_mut(part) else { continue };
+        if size > BYTES_MAX {
+            // The schema decoded a windowed key only in part.
+            content.meaning = None;
+            continue;
+        }
+        let by_schema = content.meaning.as_ref().and_then(|it| parse_stored_value(it.json.as_bytes()).ok());
+        let decoded = formats.decode(part, &content.bytes, key.as_deref(), by_schema);
+        content.meaning.take_if(|_| decoded.is_err());
+        content.formatted = Some(decoded.map(|json| match json {
+            Value::String(text) => (DisplayFormat::Text, text),
+            json => (DisplayFormat::Json, json.to_string()),
+        }));
+        size += content.shown().len();
+    }
+    records
 }
 
 #[cfg(test)]

@@ -72,12 +72,23 @@ impl V3ProduceRequest {
             Ok((header.name, value.map(Bytes::from)))
         };
         let headers = self.headers.into_iter().flatten().map(header).collect::<Result<_, ApiError>>()?;
-        let timestamp = self.timestamp.map_or_else(|| Ok(now_ms()), |text| time(&text));
-        let timestamp = Some(timestamp.map_err(|problem| error(400, 400, problem.body().message.clone()))?);
+        let timestamp = Some(self.timestamp.as_deref().map_or_else(|| Ok(now_ms()), record_time)?);
         let record =
             NewRecord { key, value, headers, partition: self.partition_id.map(Lenient::get), timestamp };
         Ok((record, key_encoded, value_encoded))
     }
+}
+
+/// Parses a record's timestamp, which Kafka's producers do not allow to be negative.
+fn record_time(text: &str) -> Result<i64, ApiError> {
+    let message = match time(text) {
+        Ok(timestamp @ 0..) => return Ok(timestamp),
+        Ok(_) => format!(
+            "invalid timestamp {text:?}: expected 1970-01-01T00:00:00Z or later; omit it to use the current time"
+        ),
+        Err(problem) => problem.body().message.clone(),
+    };
+    Err(error(400, 400, message))
 }
 
 async fn encode(

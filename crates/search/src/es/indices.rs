@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use chronik_http::IndexSelector;
 use serde_json::Value;
 
 use super::EsError;
@@ -63,18 +64,20 @@ impl Search {
         choice: IndicesOptions,
     ) -> Result<Vec<TopicInfo>, EsRejection> {
         let mut found: BTreeMap<String, TopicInfo> = BTreeMap::new();
-        let names = if matches!(index, "" | "_all") { "*" } else { index };
-        if names.split(',').nth(NAMES_MAX).is_some() {
+        if index.split(',').nth(NAMES_MAX).is_some() {
             return Err(EsRejection::of_argument(format!(
                 "the index expression exceeds the limit of {NAMES_MAX} names and patterns"
             )));
         }
         let mut searched = None;
-        for name in names.split(',').map(str::trim).filter(|name| !name.is_empty()) {
-            if let Some(excluded) = name.strip_prefix('-') {
-                found.retain(|name, _| !matches(excluded, name));
-                continue;
-            }
+        for selector in IndexSelector::parse(index) {
+            let name = match selector {
+                IndexSelector::Name(name) | IndexSelector::Pattern(name) => name,
+                IndexSelector::Exclusion(excluded) => {
+                    found.retain(|name, _| !matches(excluded, name));
+                    continue;
+                }
+            };
             if name.starts_with('<') {
                 let problem = format!(
                     "date math in index name {name:?} is not supported: expected topic names, or \
@@ -82,7 +85,7 @@ impl Search {
                 );
                 return Err(EsRejection::of_argument(problem));
             }
-            if name.contains('*') {
+            if let IndexSelector::Pattern(_) = selector {
                 let all = searched.get_or_insert_with(|| self.host.topics());
                 let fit: Vec<&TopicInfo> = all.iter().filter(|topic| matches(name, &topic.name)).collect();
                 if fit.is_empty() && !choice.allow_none {

@@ -17,6 +17,7 @@ mod results;
 mod routes;
 mod show;
 mod simple;
+mod wildcard;
 
 pub(crate) use body::Body;
 #[cfg(test)]

@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 use super::EsError;
 use super::formats::DateFormats;
 use super::object::{Object, object, scalar, short};
-use super::simple;
+use super::{simple, wildcard};
 use crate::document::PATHS_MAX;
 use crate::query::{Ast, Clauses, Lucene, QueryTarget, parse_lucene};
 use crate::time::Zone;
@@ -24,7 +24,7 @@ const BYTES_MAX: usize = 8 << 20;
 const EXECUTION_BYTES_MAX: usize = 64 << 20;
 
 const KINDS: &str = "match_all, match_none, match, match_phrase, multi_match, term, terms, ids, range, exists, prefix, fuzzy, \
-                     bool, constant_score, query_string or simple_query_string";
+                     wildcard, bool, constant_score, query_string or simple_query_string";
 
 /// Elasticsearch metadata fields that records do not have.
 const NOT_OURS: &[&str] = &[
@@ -68,16 +68,16 @@ impl Queries {
         match kind.as_str() {
             "match_all" => object(inner, path, |all| Ok(boosted(Ast::All, all.boost()?))),
             "match_none" => object(inner, path, |_| Ok(Ast::Nothing)),
-            "match" => of_field(inner, path, "query", matching),
+            "match" => of_field(inner, path, "query", matching).map(Ast::with_unspaced_text),
             "match_phrase" => of_field(inner, path, "query", |target, text, options| {
                 options.without_effect(&["zero_terms_query"]);
                 let slop = options.number("slop")?.unwrap_or(0);
                 let slop = u32::try_from(slop).ok().filter(|slop| *slop <= 100);
                 let slop =
                     slop.ok_or_else(|| EsError::new(&options.at("slop"), "exceeds the limit of 100"))?;
-                Ok(Ast::Phrase(target, text, slop))
+                Ok(Ast::Phrase(target, text, slop).with_unspaced_text())
             }),
-            "multi_match" => object(inner, path, multi_match),
+            "multi_match" => object(inner, path, multi_match).map(Ast::with_unspaced_text),
             "term" => of_field(inner, path, "value", |target, text, options| {
                 // Matching is always case-insensitive.
                 options.without_effect(&["case_insensitive"]);
@@ -98,6 +98,7 @@ impl Queries {
                 options.without_effect(&["case_insensitive", "rewrite"]);
                 Ok(Ast::Prefix(target, text))
             }),
+            "wildcard" => of_field(inner, path, "value", wildcard::read),
             "fuzzy" => of_field(inner, path, "value", |target, text, options| {
                 options.without_effect(&["max_expansions", "rewrite"]);
                 options.only("prefix_length", &["0"], "")?;
@@ -593,9 +594,9 @@ pub(crate) fn of_text(
 /// Applies default fields to the clauses that name none.
 fn in_fields(found: Ast, fields: &[(QueryTarget, f32)], path: &str) -> Result<Ast, EsError> {
     match fields {
-        [] => Ok(found),
+        [] => Ok(found.with_unspaced_text()),
         _ if found.bytes(fields.len()) > BYTES_MAX => Err(too_large(path)),
-        _ => Ok(found.in_fields(fields)),
+        _ => Ok(found.in_fields(fields).with_unspaced_text()),
     }
 }
 

@@ -85,6 +85,9 @@ impl EsRejection {
 /// The size limit of hits with their fields and highlights, as a multiple of `search.response.max.bytes`.
 const RENDERED_FACTOR_MAX: usize = 4;
 
+const WHOLE_WORDS_HINT: &str =
+    "only whole words match; to scan for text within words, search for *text* with query_string or wildcard";
+
 /// Estimates the size of a response, counting at least 8 bytes per value.
 pub(crate) fn response_bytes(value: &Value) -> usize {
     8 + match value {
@@ -116,7 +119,7 @@ impl Search {
         let terms = body.shown.highlight.as_ref().map(|_| HighlightTerms::of(&query));
         let request = self.request_of(&body, order, query);
         let after = after(&body)?;
-        let found = self.window(&topics, &request, &body, after).await?;
+        let mut found = self.window(&topics, &request, &body, after).await?;
         if found.is_truncated {
             return Err(EsRejection::of_limit(format!(
                 "the records of {} of the {} hits already exceed {} bytes (search.response.max.bytes): \
@@ -142,7 +145,8 @@ impl Search {
             counted.insert(name, buckets);
         }
         let (mut shown, mut bytes) = (Vec::new(), 0);
-        for (topic, hit) in &found.hits {
+        let max_score = found.hits.iter().filter_map(|(_, hit)| hit.score).reduce(f32::max);
+        for (topic, hit) in std::mem::take(&mut found.hits) {
             if bytes > RENDERED_FACTOR_MAX * self.options.max_response_bytes {
                 return Err(EsRejection::of_limit(format!(
                     "with their fields and highlights, {} hits exceed {RENDERED_FACTOR_MAX} times {} \
@@ -151,13 +155,13 @@ impl Search {
                     self.options.max_response_bytes
                 )));
             }
-            let topic = topics.get(*topic).map_or("", |topic| topic.name.as_str());
-            let hit = show(topic, order, hit.clone(), &body, terms.as_ref());
+            let topic = topics.get(topic).map_or("", |topic| topic.name.as_str());
+            let hit = show(topic, order, hit, &body, terms.as_ref());
             bytes += response_bytes(&hit);
             shown.push(hit);
         }
-        let scores = found.hits.iter().filter_map(|(_, hit)| hit.score);
-        let mut hits = json!({"max_score": scores.reduce(f32::max), "hits": shown});
+        // `json!` would copy the records.
+        let mut hits = Value::from_iter([("max_score", json!(max_score)), ("hits", Value::Array(shown))]);
         if let (Some(total), Some(entries)) = (total(body.total, &found, shape), hits.as_object_mut()) {
             entries.insert("total".to_owned(), total);
         }
@@ -165,8 +169,13 @@ impl Search {
             "took": u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX),
             "timed_out": found.problems.iter().any(|problem| problem.kind == ProblemKind::TimedOut),
             "_shards": shards(&found),
-            "hits": hits,
         });
+        if let Some(entries) = response.as_object_mut() {
+            entries.insert("hits".to_owned(), hits);
+            if found.count == 0 && request.query.has_whole_word() {
+                entries.insert("hint".to_owned(), WHOLE_WORDS_HINT.into());
+            }
+        }
         let has_aggregations = body.aggregations != Aggregations::default();
         if let Some(entries) = response.as_object_mut().filter(|_| has_aggregations) {
             entries.insert("aggregations".to_owned(), Value::Object(counted));

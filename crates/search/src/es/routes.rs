@@ -7,7 +7,7 @@ use chronik_http::axum::Json as PlainJson;
 use chronik_http::axum::extract::{RawQuery, State};
 use chronik_http::axum::http::{HeaderName, StatusCode};
 use chronik_http::axum::response::{IntoResponse, Response};
-use chronik_http::{Operation, Path, Routes};
+use chronik_http::{ApiError, IndexSelector, Operation, Path, Requester, Routes, stream_json};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
@@ -16,6 +16,7 @@ use tokio::task::JoinSet;
 use super::indices::names;
 use super::object::{object, parameters};
 use super::response::{EsRejection, response_bytes};
+use super::show::NAMES_MAX;
 use crate::gather::Search;
 
 /// Clients check this header before they continue.
@@ -50,10 +51,10 @@ fn shaped(operation: Operation) -> Operation {
 }
 
 fn of_index(operation: Operation) -> Operation {
-    shaped(operation.path::<String>("index", INDEX)).reads("index")
+    shaped(operation.path::<String>("index", INDEX)).reads_indices("index")
 }
 
-/// Declares the most common search parameters. See `docs/guides/search.md` for the others.
+/// Declares the most common search parameters. See `docs/reference/http.md` for the others.
 fn search(operation: Operation) -> Operation {
     with_query(operation)
         .query::<u32>("size", "The maximum number of hits (default 10)")
@@ -83,6 +84,7 @@ pub(crate) fn add(routes: Routes<Arc<Search>>) -> Routes<Arc<Search>> {
     let about_several = "Runs several searches, each a header line and a body line";
     let lines = |operation: Operation| {
         shaped(operation)
+            .reads_topics_in_body()
             .body_as::<EsObject>("application/x-ndjson", "Newline-delimited JSON")
             .responds::<EsObject>("The results of each search")
     };
@@ -143,7 +145,9 @@ pub(crate) fn add(routes: Routes<Arc<Search>>) -> Routes<Arc<Search>> {
             count(with_body(of_index(Operation::post("/v1/es/{index}/_count", "es_count", about_count)))),
             count_index,
         );
-    let by_get = |operation: Operation| shaped(operation).responds::<EsObject>("The results of each search");
+    let by_get = |operation: Operation| {
+        shaped(operation).reads_topics_in_body().responds::<EsObject>("The results of each search")
+    };
     routes
         .add(by_get(Operation::get("/v1/es/_msearch", "es_get_msearch", about_several)), several)
         .add(
@@ -207,18 +211,20 @@ async fn health(State(search): State<Arc<Search>>, RawQuery(query): RawQuery) ->
     }
 }
 
-async fn search_all(state: State<Arc<Search>>, query: RawQuery, body: Bytes) -> Response {
-    search_index(state, Path(String::new()), query, body).await
+async fn search_all(state: State<Arc<Search>>, caller: Requester, query: RawQuery, body: Bytes) -> Response {
+    search_index(state, caller, Path(String::new()), query, body).await
 }
 
 async fn search_index(
     State(search): State<Arc<Search>>,
+    caller: Requester,
     Path(index): Path<String>,
     RawQuery(query): RawQuery,
     body: Bytes,
 ) -> Response {
-    let found = async { search.es_search(&index, &read(&body)?, &url(query)?).await };
-    respond(found.await)
+    let found =
+        async { search.charging(&caller.memory).es_search(&index, &read(&body)?, &url(query)?).await };
+    respond_with_hits(found.await, &caller)
 }
 
 async fn count_all(state: State<Arc<Search>>, query: RawQuery, body: Bytes) -> Response {
@@ -258,21 +264,42 @@ async fn field_caps(
     respond(found.await)
 }
 
-async fn several(state: State<Arc<Search>>, query: RawQuery, body: Bytes) -> Response {
-    several_of_index(state, Path(String::new()), query, body).await
+async fn several(state: State<Arc<Search>>, caller: Requester, query: RawQuery, body: Bytes) -> Response {
+    several_of_index(state, caller, Path(String::new()), query, body).await
 }
 
 async fn several_of_index(
     State(search): State<Arc<Search>>,
+    caller: Requester,
     Path(index): Path<String>,
     RawQuery(query): RawQuery,
     body: Bytes,
 ) -> Response {
-    let found = async { search.es_msearch(&index, &body, &url(query)?).await };
-    respond(found.await)
+    if let Err(denied) = search.authorize_msearch(&caller, &index, &body) {
+        return denied.into_response();
+    }
+    let found = async { search.charging(&caller.memory).es_msearch(&index, &body, &url(query)?).await };
+    respond_with_hits(found.await, &caller)
 }
 
 impl Search {
+    /// Authorizes the topics of each header. Searches with an invalid header, or beyond a limit, are never run.
+    fn authorize_msearch(&self, caller: &Requester, index: &str, body: &[u8]) -> Result<(), ApiError> {
+        let mut has_pattern = false;
+        for header in lines_of(body).into_iter().step_by(2).take(SEARCHES_MAX) {
+            let Ok((index, _)) = header_of(header, index, &Map::new()) else { continue };
+            for selector in IndexSelector::parse(&index).take(NAMES_MAX) {
+                match selector {
+                    IndexSelector::Name(name) => caller.authorize_read(name)?,
+                    IndexSelector::Pattern(_) => has_pattern = true,
+                    IndexSelector::Exclusion(_) => {}
+                }
+            }
+        }
+        let all = if has_pattern { self.host.topics() } else { Vec::new() };
+        caller.authorize_read_all(all.iter().map(|topic| topic.name.as_str()))
+    }
+
     /// Handles `_msearch`: pairs of lines, with the responses in the same order.
     pub(crate) async fn es_msearch(
         self: &Arc<Self>,
@@ -284,10 +311,7 @@ impl Search {
         // Common parameters apply to each search.
         let mut common = parameters.as_object().cloned().unwrap_or_default();
         common.remove("max_concurrent_searches");
-        let mut lines: Vec<&[u8]> = body.split(|byte| *byte == b'\n').collect();
-        if lines.last().is_some_and(|line| is_blank(line)) {
-            lines.pop();
-        }
+        let lines = lines_of(body);
         if lines.is_empty() || !lines.len().is_multiple_of(2) || lines.len() > 2 * SEARCHES_MAX {
             return Err(EsRejection::of_argument(format!(
                 "found {} lines: expected up to {SEARCHES_MAX} pairs of a header and a body",
@@ -340,7 +364,7 @@ impl Search {
             *response = rejected(&failed);
         }
         let took = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
-        Ok(json!({"took": took, "responses": responses}))
+        Ok(Value::from_iter([("took", Value::from(took)), ("responses", Value::Array(responses))]))
     }
 }
 
@@ -359,6 +383,12 @@ fn header_of(line: &[u8], index: &str, common: &Map<String, Value>) -> Result<(S
         Ok(named.unwrap_or_else(|| index.to_owned()))
     })?;
     Ok((index, Value::Object(parameters)))
+}
+
+fn lines_of(body: &[u8]) -> Vec<&[u8]> {
+    let mut lines: Vec<&[u8]> = body.split(|byte| *byte == b'\n').collect();
+    lines.pop_if(|line| is_blank(line));
+    lines
 }
 
 fn is_blank(bytes: &[u8]) -> bool {
@@ -386,6 +416,13 @@ fn respond(found: Result<Value, EsRejection>) -> Response {
     match found {
         Ok(found) => ok(found),
         Err(rejection) => with_status(rejection.status, rejected(&rejection)),
+    }
+}
+
+fn respond_with_hits(found: Result<Value, EsRejection>, caller: &Requester) -> Response {
+    match found {
+        Ok(found) => ([PRODUCT], stream_json(found, &caller.memory)).into_response(),
+        rejected => respond(rejected),
     }
 }
 

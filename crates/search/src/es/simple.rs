@@ -117,23 +117,25 @@ impl SimpleParser {
     }
 
     fn word(&mut self) -> Option<Ast> {
-        let (mut text, mut is_prefix) = (String::new(), false);
+        let (mut text, mut starred) = (String::new(), Vec::new());
         while let Some(next) = self.peek() {
             if next.is_whitespace() || matches!(next, '"' | '(' | ')' | '+' | '|' | '~') {
                 break;
             }
             self.at += 1;
-            is_prefix = next == '*' && self.peek().is_none_or(|next| next.is_whitespace() || next == ')');
-            if !is_prefix {
+            if next == '*' {
+                starred.push(std::mem::take(&mut text));
+            } else {
                 text.extend(if next == '\\' { self.escaped() } else { Some(next) });
             }
         }
         let letters = self.letters();
         self.words += 1;
         Some(match letters {
-            _ if text.is_empty() && is_prefix => Ast::All,
+            _ if !starred.is_empty() => {
+                Ast::wildcard(QueryTarget::Any, starred.into_iter().chain([text]).collect())
+            }
             _ if text.is_empty() => return None,
-            _ if is_prefix => Ast::Prefix(QueryTarget::Any, text),
             Some(letters @ 1..) => Ast::Fuzzy(QueryTarget::Any, text, if letters == 1 { 1 } else { 2 }),
             _ => Ast::Word(QueryTarget::Any, text),
         })

@@ -4,6 +4,7 @@ use std::ops::Bound;
 
 use serde::{Deserialize, Serialize};
 
+use super::pattern::{TextPattern, has_unspaced_script};
 use super::target::QueryTarget;
 
 /// The approximate size of a query node, excluding its strings.
@@ -34,6 +35,8 @@ pub enum Ast {
     Boost(Box<Ast>, f32),
     /// Gives every match this score.
     Constant(Box<Ast>, f32),
+    /// The field, or one of its words, matches the pattern. This needs a scan, and earlier versions reject it.
+    Pattern(QueryTarget, TextPattern),
 }
 
 /// The clauses of a boolean query.
@@ -64,6 +67,68 @@ impl Ast {
         Ast::Bool(Clauses { should, ..Clauses::default() })
     }
 
+    /// Returns the cheapest clause for these texts with a `*` between each two.
+    pub(crate) fn wildcard(target: QueryTarget, mut parts: Vec<String>) -> Ast {
+        let last = parts.pop().unwrap_or_default();
+        // Adjacent wildcards are one.
+        parts.dedup_by(|part, _| part.is_empty());
+        match (parts.as_slice(), last.is_empty()) {
+            ([], _) => Ast::Word(target, last),
+            ([start], true) if !start.is_empty() => Ast::Prefix(target, start.clone()),
+            ([_], true) if target == QueryTarget::Any => Ast::All,
+            ([_], true) => Ast::Exists(target),
+            _ => {
+                parts.push(last);
+                Ast::Pattern(target, TextPattern { parts, is_implied: false })
+            }
+        }
+    }
+
+    /// Makes the words and phrases of scripts without spaces match within longer text too.
+    pub(crate) fn with_unspaced_text(self) -> Ast {
+        match &self {
+            Ast::Word(target, text) | Ast::Phrase(target, text, _)
+                if has_unspaced_script(text) && *target != QueryTarget::Key && !target.is_attribute() =>
+            {
+                let parts = vec![String::new(), text.clone(), String::new()];
+                let within = Ast::Pattern(target.clone(), TextPattern { parts, is_implied: true });
+                Ast::any_of(vec![self, within])
+            }
+            _ => self.map(&Ast::with_unspaced_text),
+        }
+    }
+
+    /// Returns the text of a word or prefix, if wildcards around it may find more.
+    pub(crate) fn whole_word(&self) -> Option<&str> {
+        let (Ast::Word(target, text) | Ast::Prefix(target, text)) = self else { return None };
+        let is_typed =
+            target.path().is_some() && (!text.contains(char::is_alphabetic) || text.parse::<bool>().is_ok());
+        let is_scanned =
+            matches!(self, Ast::Word(..)) && has_unspaced_script(text) && *target != QueryTarget::Key;
+        (!target.is_attribute() && !is_typed && !is_scanned).then_some(text)
+    }
+
+    /// Returns whether the query looks for a [whole word](Self::whole_word).
+    pub(crate) fn has_whole_word(&self) -> bool {
+        self.find(&|clause, _| clause.whole_word().is_some()).is_some()
+    }
+
+    /// Replaces the patterns, so that the index finds a superset of the matches, or else a subset.
+    pub(crate) fn without_patterns(self, is_superset: bool) -> Ast {
+        match self {
+            Ast::Pattern(..) if is_superset => Ast::All,
+            Ast::Pattern(..) => Ast::Nothing,
+            Ast::Bool(Clauses { must, should, must_not, minimum }) => {
+                let all = |list: Vec<Ast>, is_superset| {
+                    list.into_iter().map(|ast| ast.without_patterns(is_superset)).collect()
+                };
+                let (must, should) = (all(must, is_superset), all(should, is_superset));
+                Ast::Bool(Clauses { must, should, must_not: all(must_not, !is_superset), minimum })
+            }
+            other => other.map(&|ast| ast.without_patterns(is_superset)),
+        }
+    }
+
     /// Estimates the query's memory use, in bytes. A clause that names no field counts once for each of `fields`.
     pub(crate) fn bytes(&self, fields: usize) -> usize {
         // The index looks up each word separately.
@@ -90,6 +155,9 @@ impl Ast {
             | Ast::Fuzzy(target, text, _) => (target, size(text)),
             Ast::Range(target, from, to) => (target, end(from) + end(to)),
             Ast::Exists(target) => (target, 0),
+            Ast::Pattern(target, pattern) => {
+                (target, pattern.parts.iter().map(|part| PART_BYTES + part.len()).sum())
+            }
         };
         match target {
             QueryTarget::Any | QueryTarget::Value => (PART_BYTES + texts).saturating_mul(fields),
@@ -121,6 +189,7 @@ impl Ast {
             Ast::Fuzzy(QueryTarget::Any, text, letters) => {
                 any(&|target| Ast::Fuzzy(target, text.clone(), letters))
             }
+            Ast::Pattern(QueryTarget::Any, pattern) => any(&|target| Ast::Pattern(target, pattern.clone())),
             other => other.map(&|ast| ast.in_fields(fields)),
         }
     }
@@ -149,6 +218,7 @@ impl Ast {
             | Ast::Prefix(target, _)
             | Ast::Fuzzy(target, ..)
             | Ast::Range(target, ..)
+            | Ast::Pattern(target, _)
             | Ast::Exists(target) => is_wanted(self, target).then_some(target),
         }
     }

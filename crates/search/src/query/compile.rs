@@ -51,7 +51,8 @@ impl Compiler<'_> {
     pub(crate) fn compile(&self, ast: &Ast) -> Compiled {
         match ast {
             Ast::All => Ok(Box::new(AllQuery)),
-            Ast::Nothing => Ok(Box::new(EmptyQuery)),
+            // A pattern that applies to its field was replaced by the result of a scan.
+            Ast::Nothing | Ast::Pattern(..) => Ok(Box::new(EmptyQuery)),
             Ast::Word(target, text) => self.phrase(target, text, 0),
             Ast::Phrase(target, text, slop) => self.phrase(target, text, *slop),
             Ast::Prefix(target, text) => self.everywhere(target, |field| self.prefix_at(field, text)),

@@ -4,8 +4,9 @@ use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 
 use super::ast::Ast;
+use super::pattern::{TextPattern, fold_case};
 use super::target::QueryTarget;
-use crate::fields::{lower_cases, words};
+use crate::fields::{lower_cases, lowercase, split_words, words};
 
 /// Highlighting options.
 #[derive(Clone, Debug, PartialEq)]
@@ -30,6 +31,8 @@ pub(crate) struct HighlightTerms {
     words: TermTargets,
     /// Word prefixes.
     prefixes: TermTargets,
+    /// In lowercase.
+    patterns: Vec<(QueryTarget, TextPattern)>,
 }
 
 /// The fields in which each term is searched.
@@ -61,6 +64,7 @@ impl HighlightTerms {
                     text.to_lowercase().chars().take(text.chars().count().max(3) - 2).collect();
                 self.prefixes.entry(begin).or_default().insert(target.clone());
             }
+            Ast::Pattern(target, pattern) => self.patterns.push((target.clone(), pattern.folded())),
             Ast::Bool(clauses) => clauses.must.iter().chain(&clauses.should).for_each(|ast| self.add(ast)),
             Ast::Boost(ast, _) | Ast::Constant(ast, _) => self.add(ast),
             Ast::All | Ast::Nothing | Ast::Range(..) | Ast::Exists(_) => {}
@@ -68,28 +72,29 @@ impl HighlightTerms {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.words.is_empty() && self.prefixes.is_empty()
+        self.words.is_empty() && self.prefixes.is_empty() && self.patterns.is_empty()
     }
 
     /// Returns fragments of a field's text with the matches marked. The text is not escaped: escape it before rendering
     /// it as HTML.
     pub(crate) fn fragments(&self, field: &QueryTarget, text: &str, marks: &HighlightOptions) -> Vec<String> {
+        let whole = if matches!(field, QueryTarget::Json(_)) { &QueryTarget::Value } else { field };
+        let names = [field, whole, &QueryTarget::Any];
         let has_field = |places: &TermTargets, word: &str| {
-            places.get(word).is_some_and(|targets| {
-                targets.contains(field)
-                    || targets.contains(&QueryTarget::Any)
-                    || matches!(field, QueryTarget::Json(_)) && targets.contains(&QueryTarget::Value)
-            })
+            places.get(word).is_some_and(|targets| names.iter().any(|name| targets.contains(*name)))
+        };
+        let has_pattern = |word: &str| {
+            let mut patterns = self.patterns.iter().take(PATTERNS_MAX);
+            patterns.any(|(target, pattern)| names.contains(&target) && pattern.matches(&fold_case(word)))
         };
         let has_prefix = |word: &str| {
             let mut prefixes = (0..=word.len()).filter_map(|end| word.get(..end));
             !self.prefixes.is_empty() && prefixes.any(|prefix| has_field(&self.prefixes, prefix))
         };
-        let is_wanted = |word: &str| has_field(&self.words, word) || has_prefix(word);
-        let found: Vec<Range<usize>> = words(text)
-            .into_iter()
-            .filter(|(word, _)| is_wanted(word))
-            .map(|(_, range)| range)
+        let is_wanted = |word: &str| has_field(&self.words, word) || has_prefix(word) || has_pattern(word);
+        let found: Vec<Range<usize>> = split_words(text)
+            .filter(|(_, _, word)| is_wanted(&lowercase(word)))
+            .map(|(_, start, word)| start..start + word.len())
             .take(MARKS_MAX)
             .collect();
         let mut fragments = Vec::new();
@@ -110,6 +115,9 @@ impl HighlightTerms {
 
 /// The maximum number of marked words in one field. The tags can be far longer than the word.
 const MARKS_MAX: usize = 1_000;
+
+/// The maximum number of highlighted patterns. Each is tested on every word.
+const PATTERNS_MAX: usize = 16;
 
 fn floor(text: &str, mut at: usize) -> usize {
     while !text.is_char_boundary(at) {

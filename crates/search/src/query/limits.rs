@@ -42,7 +42,7 @@ impl Compiler<'_> {
     /// Returns why the result of a query may be inexact. `has_long_keywords`: the index has truncated keywords.
     pub(crate) fn exceeded_limit(&self, query: &Ast, has_long_keywords: bool) -> Option<String> {
         let (target, texts) = match query {
-            Ast::All | Ast::Nothing => return None,
+            Ast::All | Ast::Nothing | Ast::Pattern(..) => return None,
             Ast::Bool(clauses) => {
                 let mut all = clauses.must.iter().chain(&clauses.should).chain(&clauses.must_not);
                 return all.find_map(|ast| self.exceeded_limit(ast, has_long_keywords));

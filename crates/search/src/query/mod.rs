@@ -10,6 +10,7 @@ mod highlight;
 mod limits;
 mod near;
 mod parse;
+mod pattern;
 mod target;
 
 pub(crate) use ast::{Ast, Clauses};
@@ -19,5 +20,7 @@ pub(crate) use condition::{
 };
 pub(crate) use deadline::{QueryDeadline, TimeLimitedQuery};
 pub(crate) use highlight::{HighlightOptions, HighlightTerms};
+pub use parse::with_wildcards;
 pub(crate) use parse::{Lucene, parse, parse_lucene};
+pub(crate) use pattern::{TextPattern, fold_case};
 pub(crate) use target::QueryTarget;

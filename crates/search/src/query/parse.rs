@@ -6,7 +6,8 @@
 //! and     = (clause (("AND" | "&&")? clause)*            the default operator is AND
 //! clause  = ("NOT" | "!" | "-" | "+")? primary ("^" number)?
 //! primary = "(" query ")" | field ":" value | value
-//! value   = word | word"*" | word"~"n? | "phrase" ("~"n)? | range | compare word | "(" query ")" | "*"
+//! value   = word | pattern | word"~"n? | "phrase" ("~"n)? | range | compare word | "(" query ")" | "*"
+//! pattern = a word with one or more "*"
 //! compare = ">" | ">=" | "<" | "<="
 //! range   = ("[" | "{") bound "TO" bound ("]" | "}")
 //! ```
@@ -14,7 +15,7 @@
 //!
 //! Elasticsearch clients use the same syntax with Lucene's rules ([`Lucene`]), where the default operator is OR.
 
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 
 use super::ast::{Ast, Clauses};
 use super::target::QueryTarget;
@@ -47,7 +48,8 @@ const RANGE: &str =
     "write a range as price:[10 TO 20], price:{10 TO *} or price:>10, or put the text in double quotes";
 const PARENTHESES: &str = r#"close each "(" with ")", or put the text in double quotes"#;
 const QUOTES: &str = r#"close the phrase with ", or write \" for a literal double quote"#;
-const PREFIX: &str = r"write a prefix as ship* or status:ship*, or \* for a literal asterisk";
+const PREFIX: &str = r"write wildcards as ship*, status:*ship* or *two\ words*, or \* for a literal asterisk";
+const COLON: &str = r"field names have no wildcards; write \: for a literal colon, as in *http\://host*";
 const SHORTER: &str = "split the query into smaller ones";
 
 impl ParseError {
@@ -68,7 +70,21 @@ pub(crate) struct Lucene {
 /// # Errors
 /// The position of the first error, and what was expected there.
 pub fn parse(text: &str) -> Result<Ast, ParseError> {
-    read(text, None)
+    read(text, None).map(|(ast, _)| ast.with_unspaced_text())
+}
+
+/// Rewrites a query to find its words within longer ones too: `*Timeout*` for `Timeout`. Returns `None` if that cannot
+/// find more.
+pub fn with_wildcards(query: &str) -> Option<String> {
+    let (_, words) = read(query, None).ok().filter(|(_, words)| !words.is_empty())?;
+    let mut chars: Vec<char> = query.chars().collect();
+    for (span, is_prefix) in words.into_iter().rev() {
+        if !is_prefix {
+            chars.insert(span.end, '*');
+        }
+        chars.insert(span.start, '*');
+    }
+    Some(String::from_iter(chars)).filter(|rewritten| parse(rewritten).is_ok())
 }
 
 /// Parses a query by Lucene's rules. An empty query matches no record.
@@ -76,10 +92,13 @@ pub fn parse(text: &str) -> Result<Ast, ParseError> {
 /// # Errors
 /// As for [`parse`]. Regular expressions and single-character wildcards are also rejected.
 pub(crate) fn parse_lucene(text: &str, lucene: Lucene) -> Result<Ast, ParseError> {
-    read(text, Some(lucene))
+    read(text, Some(lucene)).map(|(ast, _)| ast)
 }
 
-fn read(text: &str, lucene: Option<Lucene>) -> Result<Ast, ParseError> {
+/// The position of each [whole word](Ast::whole_word) that is not excluded, and whether it is a prefix.
+type WholeWords = Vec<(Range<usize>, bool)>;
+
+fn read(text: &str, lucene: Option<Lucene>) -> Result<(Ast, WholeWords), ParseError> {
     if text.len() > QUERY_BYTES_MAX {
         return Err(ParseError {
             position: 0,
@@ -88,14 +107,20 @@ fn read(text: &str, lucene: Option<Lucene>) -> Result<Ast, ParseError> {
             hint: SHORTER,
         });
     }
-    let mut parser = QueryStringParser { chars: text.chars().collect(), at: 0, clauses: 0, lucene };
+    let mut parser = QueryStringParser {
+        chars: text.chars().collect(),
+        at: 0,
+        clauses: 0,
+        lucene,
+        whole_words: Vec::new(),
+    };
     parser.skip_space();
     if parser.peek().is_none() {
-        return Ok(if lucene.is_some() { Ast::Nothing } else { Ast::All });
+        return Ok((if lucene.is_some() { Ast::Nothing } else { Ast::All }, Vec::new()));
     }
     let ast = parser.either(&QueryTarget::Any, 0)?;
     match parser.peek() {
-        None => Ok(ast),
+        None => Ok((ast, parser.whole_words)),
         Some(_) => Err(parser.expected("AND, OR, or the end")),
     }
 }
@@ -105,6 +130,7 @@ struct QueryStringParser {
     at: usize,
     clauses: usize,
     lucene: Option<Lucene>,
+    whole_words: WholeWords,
 }
 
 /// How a clause counts under Lucene's rules.
@@ -117,9 +143,10 @@ enum Occur {
 
 /// A word as it was written.
 struct QueryWord {
+    /// The text before each unescaped `*`.
+    starred: Vec<String>,
+    /// The rest.
     text: String,
-    /// Whether the word ends with an unescaped `*`.
-    prefix: bool,
     /// Whether the word contains an escape, and so cannot be an operator.
     escaped: bool,
 }
@@ -238,8 +265,10 @@ impl QueryStringParser {
             if !must_not {
                 self.eat_sign('+');
             }
+            let earlier_words = self.whole_words.len();
             let ast = self.boosted(target, depth)?;
             if must_not {
+                self.whole_words.truncate(earlier_words);
                 clauses.must_not.push(ast)
             } else {
                 clauses.must.push(ast)
@@ -302,18 +331,19 @@ impl QueryStringParser {
             if let Some(word) = self.word(true)?
                 && self.peek() == Some(':')
             {
-                if word.prefix && word.text.is_empty() {
+                if word.starred == [""] && word.text.is_empty() {
                     self.at += 1;
                     return self.value(&QueryTarget::Any, depth);
                 }
-                if word.prefix {
-                    return Err(self.expected_at(start, "a full field name before \":\"").hint(PREFIX));
+                if !word.starred.is_empty() {
+                    return Err(self.expected_at(start, "a full field name before \":\"").hint(COLON));
                 }
                 self.at += 1;
                 self.skip_space();
                 if self.lucene.is_some() && word.text == "_exists_" {
                     let start = self.at;
-                    let name = self.word(false)?.filter(|name| !name.prefix && !name.text.is_empty());
+                    let name =
+                        self.word(false)?.filter(|name| name.starred.is_empty() && !name.text.is_empty());
                     let name = name.ok_or_else(|| self.expected_at(start, "a full field name"))?;
                     return Ok(Ast::Exists(QueryTarget::of(&name.text)));
                 }
@@ -364,20 +394,13 @@ impl QueryStringParser {
             return Err(self.expected("a word, a \"phrase\", a range, or \"(\"").hint(VALUE));
         };
         let operator = matches!(word.text.as_str(), "AND" | "OR" | "NOT" | "TO");
-        if operator && !word.escaped && !word.prefix {
+        if operator && !word.escaped && word.starred.is_empty() {
             return Err(self
                 .expected_at(
                     start,
                     &format!("a word, a \"phrase\", a range, or \"(\" instead of {}", word.text),
                 )
                 .hint(VALUE));
-        }
-        if word.prefix {
-            return Ok(match (word.text.is_empty(), target) {
-                (true, QueryTarget::Any) => Ast::All,
-                (true, _) => Ast::Exists(target.clone()),
-                (false, _) => Ast::Prefix(target.clone(), word.text),
-            });
         }
         if self.eat('~') {
             let start = self.at;
@@ -396,7 +419,11 @@ impl QueryStringParser {
             };
             return Ok(Ast::Fuzzy(target.clone(), word.text, distance));
         }
-        Ok(Ast::Word(target.clone(), word.text))
+        let ast = Ast::wildcard(target.clone(), word.starred.into_iter().chain([word.text]).collect());
+        if ast.whole_word().is_some() {
+            self.whole_words.push((start..self.at, matches!(ast, Ast::Prefix(..))));
+        }
+        Ok(ast)
     }
 
     fn phrase(&mut self, target: &QueryTarget) -> Result<Ast, ParseError> {
@@ -500,7 +527,7 @@ impl QueryStringParser {
             self.quoted()?
         } else {
             let start = self.at;
-            let word = self.word(false)?.filter(|word| !word.prefix && !word.text.is_empty());
+            let word = self.word(false)?.filter(|word| word.starred.is_empty() && !word.text.is_empty());
             word.ok_or_else(|| self.expected_at(start, "a value").hint(RANGE))?.text
         };
         let bound = if inclusive { Bound::Included(value) } else { Bound::Excluded(value) };
@@ -510,7 +537,7 @@ impl QueryStringParser {
 
     /// Parses the word at this position. With `is_name`, a colon ends it.
     fn word(&mut self, is_name: bool) -> Result<Option<QueryWord>, ParseError> {
-        let mut word = QueryWord { text: String::new(), prefix: false, escaped: false };
+        let mut word = QueryWord { text: String::new(), starred: Vec::new(), escaped: false };
         let start = self.at;
         while let Some(next) = self.peek() {
             match next {
@@ -524,19 +551,7 @@ impl QueryStringParser {
                     self.at += 2;
                     continue;
                 }
-                '*' => {
-                    self.at += 1;
-                    let ends = self
-                        .peek()
-                        .is_none_or(|next| next.is_whitespace() || matches!(next, ')' | ':' | '^'));
-                    if !ends {
-                        return Err(self
-                            .expected("the end of the word (\"*\" is allowed only at the end of a prefix)")
-                            .hint(PREFIX));
-                    }
-                    word.prefix = true;
-                    break;
-                }
+                '*' => word.starred.push(std::mem::take(&mut word.text)),
                 '?' if self.lucene.is_some() => {
                     return Err(self.expected(
                         "a literal character (single-character wildcards are not supported; write \
@@ -551,6 +566,9 @@ impl QueryStringParser {
                 other => word.text.push(other),
             }
             self.at += 1;
+        }
+        if !word.starred.is_empty() && self.peek().is_some_and(|next| "(\"[]{}~".contains(next)) {
+            return Err(self.expected("the end of the word with wildcards").hint(PREFIX));
         }
         Ok((self.at > start).then_some(word))
     }
@@ -646,7 +664,7 @@ mod tests {
             ("a^x", 2, "number"),
             ("a~7", 2, "0, 1 or 2"),
             ("[1 TO 2]", 0, "FIELD:"),
-            ("a*b", 2, "prefix"),
+            ("a*b~", 3, "wildcards"),
             ("us*:a", 0, "full field name"),
         ];
         for (query, position, expected) in cases {
@@ -655,7 +673,7 @@ mod tests {
             assert!(error.expected.contains(expected), "{query}: {error}");
         }
         for (query, hint) in
-            [("level:", VALUE), ("(a", PARENTHESES), ("\"a", QUOTES), ("n:[1 5]", RANGE), ("*a", PREFIX)]
+            [("level:", VALUE), ("(a", PARENTHESES), ("\"a", QUOTES), ("n:[1 5]", RANGE), ("*\"a\"*", PREFIX)]
         {
             assert_eq!(parse(query).unwrap_err().hint, hint, "{query}");
         }

@@ -135,7 +135,8 @@ fn clause(random: &mut Random, depth: usize) -> String {
         }
         5 => {
             let start: String = text(random).chars().take(1 + random.index(6)).collect();
-            format!("{target}{}*", escaped(&start))
+            let (before, after) = random.pick(&[("", "*"), ("", "*"), ("*", "*"), ("*", "")]);
+            format!("{target}{before}{}{after}", escaped(&start))
         }
         6 => format!("{target}{}~{}", escaped(WORDS[random.index(15)]), 1 + random.index(2)),
         7 | 8 => format!("{field}{}{one}", random.pick(&[">", ">=", "<", "<="])),

@@ -8,6 +8,7 @@ mod limits;
 mod locate;
 mod matcher;
 mod model;
+mod patterns;
 mod queries;
 mod schemas;
 mod values;

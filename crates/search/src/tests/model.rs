@@ -256,6 +256,7 @@ impl Doc {
         match ast {
             Ast::All => true,
             Ast::Nothing => false,
+            Ast::Pattern(..) => panic!("the model generates no patterns"),
             Ast::Word(QueryTarget::Partition, text) => self.partition.to_string() == *text,
             Ast::Word(target, text) | Ast::Phrase(target, text, _) => {
                 let phrase = tokens(text);

@@ -174,7 +174,9 @@ async fn a_query_that_times_out_reports_it() {
         timeout_ms: 0,
         ..node.search.plain(&topic.id, crate::query::parse("a:x").unwrap())
     };
-    let response = tokio::task::spawn_blocking(move || engine.search(&request)).await.unwrap().unwrap();
+    let memory = chronik_http::MemoryLease::unlimited();
+    let response =
+        tokio::task::spawn_blocking(move || engine.search(&request, &memory)).await.unwrap().unwrap();
     assert_eq!(response.problems[0].kind, crate::problem::ProblemKind::TimedOut);
     assert!(response.count < 5000);
 }

@@ -7,19 +7,22 @@ use std::time::Duration;
 use chronik_base::SchemaName;
 use chronik_http::axum::extract::State;
 use chronik_http::axum::http::Method;
+use chronik_http::axum::response::Response;
 use chronik_http::schemars::JsonSchema;
-use chronik_http::{ApiError, Path, Query, Requester, Routes};
-use chronik_records::{Record, RecordPart, written_by};
+use chronik_http::{
+    ApiError, MemoryLease, Path, Query, Requester, ResponseText, Routes, decoding_bytes, rendering_bytes,
+};
+use chronik_records::RecordPart;
 use chronik_schema_registry::{ParsedSchema, Registry, SchemaScope};
 use chronik_schemas::JsonForm;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use serde_json::value::{RawValue, to_raw_value};
 
 use super::{Consumers, InstancePath, InstanceState, find, of};
 use crate::client::client_of;
+use crate::fetched::RawField;
 use crate::v2::format::{AVRO, BINARY, EmbeddedFormat, JSON, JSON_SCHEMA, PROTOBUF};
-use crate::v2::{Typed, V2State, error, refusal};
+use crate::v2::{V2State, error, refusal};
 
 /// The default and the maximum time that a request waits for records.
 const WAIT: Duration = Duration::from_secs(1);
@@ -42,11 +45,8 @@ const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
 #[derive(Serialize, JsonSchema)]
 struct ConsumerRecord {
     topic: String,
-    // Kept as text, which takes less memory than the parsed value.
-    #[schemars(with = "Value")]
-    key: Box<RawValue>,
-    #[schemars(with = "Value")]
-    value: Box<RawValue>,
+    key: Value,
+    value: Value,
     partition: i32,
     offset: i64,
 }
@@ -64,12 +64,6 @@ struct PolledRecord {
     offset: i64,
     key: RawField,
     value: RawField,
-}
-
-struct RawField {
-    bytes: Option<Vec<u8>>,
-    /// The header that identifies the schema, if any.
-    header: Option<Vec<u8>>,
 }
 
 pub(super) fn add(routes: Routes<V2State>) -> Routes<V2State> {
@@ -93,7 +87,7 @@ async fn records(
     requester: Requester,
     Path(key): InstancePath,
     Query(requested): Query<PollQuery>,
-) -> Result<Typed<Vec<ConsumerRecord>>, ApiError> {
+) -> Result<Response, ApiError> {
     let instance = find(&consumers, &requester, key)?;
     let mut reading = instance.consumer.lock().await;
     // A new request implies that the previous response was received.
@@ -105,54 +99,80 @@ async fn records(
     let share = (SHARED_BYTES / consumers.lock().len().max(1)).clamp(SHARE_BYTES_MIN, BYTES_MAX);
     let bytes_max =
         requested.max_bytes.and_then(|bytes| usize::try_from(bytes).ok()).unwrap_or(share).min(share);
-    let (mut received, mut bytes) = (Vec::new(), 0);
-    let read = reading.consumer.poll(timeout.min(WAIT_MAX), share, |topic, partition, record| {
-        bytes += record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len);
-        let (key, value) = (RawField::of(record, RecordPart::Key), RawField::of(record, RecordPart::Value));
-        bytes += [&key, &value].map(|part| part.header.as_ref().map_or(0, Vec::len)).iter().sum::<usize>();
-        received.push(PolledRecord { topic: topic.to_owned(), partition, offset: record.offset, key, value });
-        bytes < bytes_max && received.len() < RECORDS_MAX.min(share / RECORD_OVERHEAD_BYTES)
-    });
-    read.await.map_err(refusal)?;
+    let memory = requester.memory.clone();
+    let (received, copied_bytes) = reading.poll(timeout.min(WAIT_MAX), share, bytes_max, &memory).await?;
+    // The records count as consumed only once they are rendered, which may fail or time out.
+    let polled = reading.consumer.positions().clone();
+    reading.go_back(&received);
 
-    let scope = SchemaScope::Principal(requester);
-    let mut schemas =
-        RecordDecoder { registry: &registry, scope, format: instance.format, found: HashMap::new() };
-    let (mut decoded, mut bytes) = (Vec::with_capacity(received.len()), 0);
-    for (at, one) in received.iter().enumerate() {
-        let record = match schemas.show(one).await {
-            Ok(record) => record,
-            Err(problem) => {
-                reading.go_back(&received);
-                return Err(problem);
-            }
-        };
-        bytes += record.key.get().len() + record.value.get().len();
-        decoded.push(record);
+    let (scope, format) = (SchemaScope::Principal(requester), instance.format);
+    let mut schemas = RecordDecoder { registry: &registry, scope, format, found: HashMap::new() };
+    let (mut text, mut left) = (ResponseText::default(), received.iter());
+    text.push_str("[");
+    for (at, one) in left.by_ref().enumerate() {
+        text.push_str(if at == 0 { "" } else { "," });
+        text.push_json(&schemas.show(one, &memory).await?);
+        memory.settle(copied_bytes + text.held_bytes());
         // A few encoded bytes may decode to a long value.
-        if bytes >= share {
-            reading.go_back(received.get(at + 1..).unwrap_or_default());
+        if text.unsent_bytes() >= share {
             break;
         }
     }
-    Ok(Typed(instance.format.media_type(), decoded))
+    text.push_str("]");
+    for (partition, offset) in &polled {
+        reading.consumer.seek(partition, *offset);
+    }
+    reading.go_back(left.as_slice());
+    drop(received);
+    Ok(text.respond(format.media_type(), &memory))
 }
 
 impl InstanceState {
+    /// Copies the next records, and returns them with the bytes that `memory` was charged.
+    async fn poll(
+        &mut self,
+        mut timeout: Duration,
+        share: usize,
+        bytes_max: usize,
+        memory: &MemoryLease,
+    ) -> Result<(Vec<PolledRecord>, usize), ApiError> {
+        let (mut received, mut bytes, mut charged) = (Vec::new(), 0, 0);
+        loop {
+            let mut declined = None;
+            let read = self.consumer.poll(timeout, share, |topic, partition, record| {
+                let (topic, offset) = (topic.to_owned(), record.offset);
+                let cost = record.encoded_size() + RECORD_OVERHEAD_BYTES;
+                if let Err(shortfall) = memory.try_charge(cost) {
+                    declined = Some(((topic, partition), offset, shortfall));
+                    return false;
+                }
+                charged += cost;
+                let (key, value) =
+                    (RawField::of(record, RecordPart::Key), RawField::of(record, RecordPart::Value));
+                bytes += [&key.bytes, &key.header, &value.bytes, &value.header]
+                    .into_iter()
+                    .flatten()
+                    .map(Vec::len)
+                    .sum::<usize>();
+                received.push(PolledRecord { topic, partition, offset, key, value });
+                bytes < bytes_max && received.len() < RECORDS_MAX.min(share / RECORD_OVERHEAD_BYTES)
+            });
+            read.await.map_err(refusal)?;
+            let Some((partition, offset, shortfall)) = declined else { break };
+            self.consumer.seek(&partition, offset);
+            if !received.is_empty() {
+                break;
+            }
+            memory.wait_for(shortfall).await;
+            timeout = Duration::ZERO;
+        }
+        Ok((received, charged))
+    }
+
     /// Rewinds, so that the next poll returns these records again.
     fn go_back(&mut self, records: &[PolledRecord]) {
         for one in records.iter().rev() {
             self.consumer.seek(&(one.topic.clone(), one.partition), one.offset);
-        }
-    }
-}
-
-impl RawField {
-    fn of(record: &Record<'_>, part: RecordPart) -> Self {
-        let header = record.headers.find_last(part.schema_header().as_bytes());
-        Self {
-            bytes: record.part(part).map(<[u8]>::to_vec),
-            header: header.and_then(|header| header.value).map(<[u8]>::to_vec),
         }
     }
 }
@@ -167,39 +187,44 @@ struct RecordDecoder<'a> {
 }
 
 impl RecordDecoder<'_> {
-    async fn show(&mut self, one: &PolledRecord) -> Result<ConsumerRecord, ApiError> {
+    async fn show(&mut self, one: &PolledRecord, memory: &MemoryLease) -> Result<ConsumerRecord, ApiError> {
+        let key = (&one.key, self.schema_of(&one.topic, &one.key).await?);
+        let value = (&one.value, self.schema_of(&one.topic, &one.value).await?);
+        let costs = [&key, &value].map(|(part, schema)| {
+            let bytes = part.bytes.as_deref().unwrap_or_default();
+            rendering_bytes(bytes) + if schema.is_some() { decoding_bytes(bytes) } else { 0 }
+        });
+        memory.make_room(costs.into_iter().sum()).await;
+        let [key, value] = [key, value].map(|(part, schema)| {
+            let decoded = schema
+                .and_then(|schema| schema.decode_as(JsonForm::Standard, &part.written_by()?.bytes).ok());
+            decoded.unwrap_or_else(|| self.format.value(part.bytes.as_deref()))
+        });
         Ok(ConsumerRecord {
-            key: self.part(&one.topic, &one.key).await?,
-            value: self.part(&one.topic, &one.value).await?,
             topic: one.topic.clone(),
+            key,
+            value,
             partition: one.partition,
             offset: one.offset,
         })
     }
 
-    async fn part(&mut self, topic: &str, part: &RawField) -> Result<Box<RawValue>, ApiError> {
-        let value = match self.by_schema(topic, part).await? {
-            Some(value) => value,
-            None => self.format.value(part.bytes.as_deref()),
-        };
-        to_raw_value(&value).map_err(|problem| error(500, 500, problem.to_string()))
-    }
-
-    /// Decodes a key or a value with its schema. Returns `None` if no schema applies.
-    async fn by_schema(&mut self, topic: &str, part: &RawField) -> Result<Option<Value>, ApiError> {
-        let Some(bytes) =
-            part.bytes.as_deref().filter(|_| matches!(self.format, EmbeddedFormat::BySchema(_)))
+    /// Returns the schema of a key or a value, if one applies.
+    async fn schema_of(
+        &mut self,
+        topic: &str,
+        part: &RawField,
+    ) -> Result<Option<Arc<ParsedSchema>>, ApiError> {
+        let Some(written) = part.written_by().filter(|_| matches!(self.format, EmbeddedFormat::BySchema(_)))
         else {
             return Ok(None);
         };
-        let Some(written) = written_by(bytes, part.header.as_deref()) else { return Ok(None) };
         let name = (topic.to_owned(), written.schema);
         if !self.found.contains_key(&name) {
             let found = self.registry.schema_in(self.scope.clone(), topic, written.schema).await;
             let found = found.map_err(|problem| error(500, 50_003, problem))?;
             self.found.insert(name.clone(), found);
         }
-        let schema = self.found.get(&name).and_then(Option::as_ref);
-        Ok(schema.and_then(|schema| schema.decode_as(JsonForm::Standard, &written.bytes).ok()))
+        Ok(self.found.get(&name).cloned().flatten())
     }
 }
