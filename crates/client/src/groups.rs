@@ -221,7 +221,8 @@ impl GroupDescription {
         for offset in &mut self.offsets {
             let key = (offset.topic.clone(), offset.partition);
             (offset.start, offset.end) = (starts.get(&key).copied(), ends.get(&key).copied());
-            let by_offsets = offset.committed.zip(offset.end).map(|(committed, end)| end - committed);
+            let by_offsets =
+                offset.committed.zip(offset.end).map(|(at, end)| chronik_base::consumer_lag(at, end));
             offset.lag = offset.committed.and(offset.share_lag).or(by_offsets);
         }
     }
@@ -306,8 +307,8 @@ impl Client {
         self.with_lag(self.members_and_offsets(group).await?).await
     }
 
-    /// Like [`Client::describe_group`], but with all partitions of the group's topics. Those without a committed offset
-    /// then count toward the lag even while no member is assigned to them.
+    /// Like [`Client::describe_group`], but with all partitions of the group's topics, even those that have neither a
+    /// committed offset nor a member.
     ///
     /// # Errors
     /// Fails if the group does not exist or the request fails.

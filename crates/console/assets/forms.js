@@ -101,8 +101,8 @@ function showCommand(form) {
     const value = (/** @type {string} */ name) => fields.getAll(name).join(',').trim().split(/\s*\n\s*/).map(quoted).join(' --config ');
     const fill = (/** @type {string} */ word) => word.replace(/\{(\w+)\}/g, (_, name) => value(name));
     const command = words.filter((word, at) => at === 0 || isFilled(word)).map(fill).join(' --');
-    // kafka-configs.sh has separate flags for default quotas.
-    code.textContent = command.replace(/ --(user|client|ip) '\*'/g, ' --$1-defaults');
+    // The CLI has a separate flag for default quotas.
+    code.textContent = command.replace(/ --for-(user|client-id|ip) '\*'/g, ' --for-default $1');
     const isMissing = [...form.querySelectorAll('[required]')].some((field) => {
       const word = `{${field.getAttribute('name')}}`;
       return form.dataset.command?.includes(word) && !isFilled(word);

@@ -12,7 +12,9 @@ use maud::{Markup, html};
 
 use crate::SharedConsole;
 use crate::form::{Form, bad, go_to};
-use crate::page::{ConsolePage, MenuSection, PageError, confirm, may_with_cluster, page, page_form};
+use crate::page::{
+    ConsolePage, MenuSection, PageError, confirm, may_with_cluster, page, page_form, wrapping,
+};
 use crate::values::{from_hexadecimal, hexadecimal};
 
 pub(crate) const PATH: &str = "/console/access";
@@ -88,7 +90,7 @@ fn users_of(users: &ScramUsers, own: &str, may_alter: bool) -> Markup {
                     tbody {
                         @for (user, mechanisms) in users {
                             tr {
-                                th scope="row" { (user) }
+                                th scope="row" { (wrapping(user)) }
                                 td { (mechanisms.keys().map(|one| one.name()).collect::<Vec<_>>().join(", ")) }
                                 @if may_alter { td.row-end { (user_deletion(user, user == own)) } }
                             }
@@ -169,10 +171,10 @@ pub(crate) fn acl_table(acls: &[AclBinding], may_alter: bool) -> Markup {
                 tbody {
                     @for acl in acls {
                         tr data-name={ (acl.principal) " " (acl.operation) " " (acl.resource()) } {
-                            th scope="row" { (acl.principal) }
+                            th scope="row" { (wrapping(&acl.principal)) }
                             td { @if acl.permission == Permission::Allow { span.good { "Allow" } } @else { span.failing { "Deny" } } }
                             td { (acl.operation) }
-                            td { (acl.resource()) }
+                            td { (wrapping(acl.resource())) }
                             td { (acl.host) }
                             @if may_alter { td.row-end { (removal_of(acl)) } }
                         }

@@ -12,7 +12,7 @@ use maud::{Markup, html};
 use self::scan::{AuditFields, AuditRow, AuditScan, Positions, scan};
 use crate::form::{Form, bad};
 use crate::groups::in_path;
-use crate::page::{ConsolePage, MenuSection, PageError, error, page, prose};
+use crate::page::{ConsolePage, MenuSection, PageError, error, page, prose, wrapping};
 use crate::values::{setting, time_from, time_of};
 use crate::{Console, SharedConsole};
 
@@ -220,14 +220,14 @@ fn row(topic: &str, query: &Form, row: &AuditRow) -> Markup {
     html! {
         tr {
             th scope="row" { a href={ "/console/topics/" (in_path(topic)) "/records/" (row.partition) "/" (row.offset) } { (time_of(row.timestamp)) } }
-            td data-label="Principal" { a href=(link(query, "principal", &entry.principal)) { (entry.principal) } small { (entry.host) } }
+            td data-label="Principal" { a href=(link(query, "principal", &entry.principal)) { (wrapping(&entry.principal)) } small { (entry.host) } }
             td data-label="Request" { (entry.api) small { (entry.operation) ", node " (entry.node) } }
             td data-label="Resource" {
-                @if !entry.resource.is_empty() { a href=(link(query, "resource", &entry.resource)) { (entry.resource) } }
+                @if !entry.resource.is_empty() { a href=(link(query, "resource", &entry.resource)) { (wrapping(&entry.resource)) } }
                 small { (entry.resource_type) }
             }
             td data-label="Outcome" { span class=(class) { (entry.outcome) } @if let Some(error) = &entry.error { small { (error) } } }
-            td.change data-label="Change" { (with_units(entry.change.as_deref().unwrap_or("–"))) }
+            td.change data-label="Change" { (wrapping(with_units(entry.change.as_deref().unwrap_or("–")))) }
         }
     }
 }

@@ -16,7 +16,7 @@ use maud::{Markup, html};
 use serde::Deserialize;
 
 use self::survey::{GroupLag, GroupSurvey, LagSum};
-use crate::page::{ConsolePage, MenuSection, page, page_form};
+use crate::page::{ConsolePage, MenuSection, page, page_form, wrapping};
 use crate::paging::{ListWindow, Sort};
 use crate::{Console, SharedConsole};
 
@@ -67,7 +67,8 @@ async fn list(
         "state" => sort.apply(&mut groups, |group| group.summary.state.clone()),
         "type" => sort.apply(&mut groups, |group| group.summary.r#type.clone()),
         "members" => sort.apply(&mut groups, |group| group.members),
-        "lag" => sort.apply(&mut groups, |group| group.total.records),
+        "lag" => sort.apply(&mut groups, |group| group.total.rank()),
+        "uncommitted" => sort.apply(&mut groups, |group| group.total.uncommitted),
         _ => sort.apply(&mut groups, |group| group.summary.group.clone()),
     }
     let query = format!("find={}&", in_path(&find));
@@ -90,6 +91,7 @@ async fn list(
                         thead { tr {
                             (sort.heading(&query, "group", "Group", false))
                             (sort.heading(&query, "lag", "Lag", true))
+                            (sort.heading(&query, "uncommitted", "Without a commit", true))
                             (sort.heading(&query, "state", "State", false))
                             (sort.heading(&query, "members", "Members", true))
                             th { "Topics" }
@@ -98,12 +100,13 @@ async fn list(
                         tbody {
                             @for group in window.of(&groups) {
                                 @let topics: Vec<String> = topics_of(&requester, group).map(str::to_owned).collect();
-                                tr { (cells(group, group.total)) td { (names(&topics, 0)) } td { (group.summary.r#type) } }
+                                tr { (cells(group, group.total)) td { (wrapping(names(&topics, 0))) } td { (group.summary.r#type) } }
                             }
                         }
                     }
                 }
                 (window.links(&format!("{query}{}", sort.query()), groups.len()))
+                p.hint { "Lag covers the partitions with a committed offset. The records of the other partitions are counted under " i { "Without a commit" } "." }
             }
         }
     };
@@ -115,23 +118,27 @@ fn topics_of<'a>(requester: &'a Requester, group: &'a GroupLag) -> impl Iterator
     topics.filter(|topic| requester.rights.sees(Right::Describe, ResourceKind::Topic, topic))
 }
 
-/// Renders a group's id, lag, state and members.
+/// Renders a group's id, lag, records in partitions without a committed offset, state and members.
 fn cells(group: &GroupLag, lag: LagSum) -> Markup {
+    let state = &group.summary.state;
     html! {
-        th scope="row" { a href=(path_of(&group.summary.group)) { (group.summary.group) } }
+        th scope="row" { a href=(path_of(&group.summary.group)) { (wrapping(&group.summary.group)) } }
         td.number data-sort=(lag.records.unwrap_or(-1)) { (lag) }
-        td { (group.summary.state) }
+        td.number data-sort=(lag.uncommitted) {
+            @if lag.uncommitted > 0 { (count(lag.uncommitted.unsigned_abs(), "record", "records")) } @else { "–" }
+        }
+        td { @if let Some(phase) = state.strip_suffix("Rebalance") { (phase) wbr; "Rebalance" } @else { (state) } }
         td.number { (group.members.map_or("–".to_owned(), |members| members.to_string())) }
     }
 }
 
 /// Renders the `most` groups with the largest lag.
 fn largest(mut groups: Vec<(&GroupLag, LagSum)>, most: usize) -> Markup {
-    groups.sort_by_key(|(_, lag)| Reverse(lag.records));
+    groups.sort_by_key(|(_, lag)| Reverse(lag.rank()));
     html! {
         div.scroll {
             table.sortable {
-                thead { tr { th { "Group" } th.number { "Lag" } th { "State" } th.number { "Members" } } }
+                thead { tr { th { "Group" } th.number { "Lag" } th.number { "Without a commit" } th { "State" } th.number { "Members" } } }
                 tbody { @for (group, lag) in groups.iter().take(most) { tr { (cells(group, *lag)) } } }
             }
         }

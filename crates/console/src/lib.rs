@@ -8,6 +8,7 @@ mod access;
 mod assets;
 mod audit;
 mod charts;
+mod configs;
 mod failure;
 mod form;
 mod groups;

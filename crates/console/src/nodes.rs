@@ -1,25 +1,35 @@
 //! The nodes page: state, load, leadership, and the metadata quorum.
 
 mod node;
+mod settings;
+
+use std::time::Duration;
 
 use chronik_access::Operation as Right;
+use chronik_client::ClientError;
 use chronik_http::axum::extract::State;
 use chronik_http::{Requester, Routes};
 use chronik_status::{BrokerStatus, ClusterStatus, bytes, count, duration};
 use maud::{Markup, html};
 
 use crate::charts::{bytes_per_second, milliseconds, per_second};
-use crate::page::{ConsolePage, MenuSection, command, may_with_cluster, page};
+use crate::page::{ConsolePage, MenuSection, command, may_with_cluster, page, page_form, wrapping};
 use crate::reports::{ClusterReport, NodeReport, ReportRequest};
 use crate::values::number;
 use crate::{SharedConsole, overview, reassignments};
 
 const PATH: &str = "/console/nodes";
 
+/// How long a page waits for a node's settings and replica sizes.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
 pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
     routes
         .add(page(PATH, "console_nodes").sees_cluster(), list)
         .add(page("/console/nodes/{id}", "console_node").sees_cluster(), node::show)
+        .add(page_form("/console/nodes/{id}/settings", "console_alter_node"), settings::alter_node)
+        .add(page(settings::CLUSTER_PATH, "console_settings").for_authenticated(), settings::show_cluster)
+        .add(page_form(settings::CLUSTER_PATH, "console_alter_cluster"), settings::alter_cluster)
 }
 
 async fn list(State(console): State<SharedConsole>, requester: Requester) -> ConsolePage {
@@ -28,7 +38,7 @@ async fn list(State(console): State<SharedConsole>, requester: Requester) -> Con
     let status = console.node.status();
     let may_move = may_move(&requester, &status);
     let body = html! {
-        h1 { "Nodes" }
+        div.section-head { h1 { "Nodes" } (settings::cluster_link(&requester)) }
         div #nodes data-refresh="5" {
             (overview::cluster_problems(&status, &report))
             (load(&status, &report))
@@ -45,7 +55,7 @@ async fn list(State(console): State<SharedConsole>, requester: Requester) -> Con
                             @let own = report.nodes.get(&broker.id).map(|node| &node.status);
                             tr {
                                 th scope="row" data-sort=(broker.id) { (broker.id) }
-                                td { (broker.address) }
+                                td { (wrapping(&broker.address)) }
                                 td { (broker.rack.as_deref().unwrap_or("–")) }
                                 td.number data-sort=(broker.leaders) { (number(broker.leaders)) }
                                 td.number data-sort=(broker.replicas) { (number(broker.replicas)) }
@@ -162,4 +172,18 @@ fn balance(status: &ClusterStatus) -> Markup {
             }
         }
     }
+}
+
+async fn within_timeout<T>(request: impl Future<Output = Result<T, ClientError>>) -> Result<T, String> {
+    let late = |_| format!("the node did not respond within {} s", TIMEOUT.as_secs());
+    tokio::time::timeout(TIMEOUT, request).await.map_err(late)?.map_err(|error| match error {
+        // The client's advice about advertised addresses does not apply between nodes.
+        ClientError::BrokerUnreachable { .. } => "the node is unreachable".to_owned(),
+        other => other.to_string(),
+    })
+}
+
+/// Lets a dotted name or a list wrap between its parts.
+fn wrappable(text: &str) -> Markup {
+    html! { @for part in text.split_inclusive(['.', ',', '/']) { (part) wbr; } }
 }

@@ -7,7 +7,7 @@ use chronik_status::{Advice, ClusterStatus, Problem, ProblemKind, Severity, Topi
 use maud::{Markup, html};
 
 use crate::charts::{self, bytes_per_second, per_second};
-use crate::page::{ConsolePage, MenuSection, page, prose};
+use crate::page::{ConsolePage, MenuSection, page, prose, wrapping};
 use crate::reports::{ClusterReport, ReportRequest, TOPICS_MAX, busiest_first};
 use crate::samples::{AgedSample, Rates, TopicActivity, timeline};
 use crate::values::number;
@@ -110,7 +110,7 @@ fn topic_table(requester: &Requester, rows: &[(TopicSummary, TopicActivity)], al
                                 @else { @if activity.partitions < topic.partitions { small { "at least" } " " } (text) }
                             };
                             tr {
-                                th scope="row" { a href={ "/console/topics/" (topic.name) } { (topic.name) } }
+                                th scope="row" { a href={ "/console/topics/" (topic.name) } { (wrapping(&topic.name)) } }
                                 td.number data-sort=(activity.records_per_second) { (figure(per_second(activity.records_per_second))) }
                                 td.number data-sort=(activity.records) { (figure(number(activity.records))) }
                                 td.links {

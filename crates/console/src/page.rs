@@ -176,6 +176,14 @@ pub(crate) fn prose(text: &str) -> Markup {
     }
 }
 
+/// Renders a name or a list in a table. A long one wraps, so that it pushes no column out of view.
+pub(crate) fn wrapping(text: impl ToString) -> Markup {
+    /// The length of a UUID in Kafka's notation.
+    const UNBROKEN_CHARACTERS: usize = 22;
+    let text = text.to_string();
+    html! { @if text.chars().nth(UNBROKEN_CHARACTERS).is_some() { span.long { (text) } } @else { (text) } }
+}
+
 /// Renders an error inside a page or form.
 pub(crate) fn error(message: &str) -> Markup {
     html! { p.error role="alert" { (prose(message)) } }

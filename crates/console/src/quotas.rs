@@ -9,7 +9,7 @@ use maud::{Markup, html};
 use crate::SharedConsole;
 use crate::access::PATH;
 use crate::form::{Form, bad, go_to};
-use crate::page::{PageError, confirm, page_form};
+use crate::page::{PageError, confirm, page_form, wrapping};
 use crate::values::{setting, setting_from};
 
 /// The default entity, for clients without their own quota.
@@ -50,7 +50,7 @@ pub(crate) fn section(quotas: &[(QuotaEntity, Quotas)], may_alter: bool) -> Mark
                         @for (entity, quotas) in quotas {
                             @for (key, limit) in quotas {
                                 tr {
-                                    th scope="row" { (in_words(entity)) }
+                                    th scope="row" { (wrapping(in_words(entity))) }
                                     td { (words_of(*key)) }
                                     td.number data-sort=(f64::from(*limit)) { (amount(*key, f64::from(*limit))) }
                                     @if may_alter { td.row-end { (removal_of(entity, *key)) } }
@@ -104,7 +104,7 @@ fn new_quota() -> Markup {
         details {
             summary { "Add or change a quota" }
             form.fields method="post" action="/console/access/quotas"
-                data-command="kafka-configs.sh --bootstrap-server HOST:9092 --alter --user {user} --client {client} --ip {ip} --add-config {limit}={value}" {
+                data-command="chronik quota set {limit}={value} --for-user {user} --for-client-id {client} --for-ip {ip}" {
                 p.hint { "A quota applies to a user, a client id, a user and client id, or an IP address. " code { "*" } " sets the default for those without their own quota." }
                 @for kind in EntityKind::ALL {
                     @let (name, words) = field_of(*kind);
@@ -114,7 +114,7 @@ fn new_quota() -> Markup {
                     @for key in QuotaKey::ALL { option value=(key.name()) { (words_of(*key)) } }
                 } }
                 label { "Limit (a number, or a size such as 10 MiB) "
-                    input name="value" required pattern=".*\\S.*" autocomplete="off" data-command-accepts="[\\d.]*";
+                    input name="value" required pattern=".*\\S.*" autocomplete="off" data-command-accepts="[\\d.]* ?[a-z/]*";
                 }
                 button { "Set quota" }
             }
@@ -140,7 +140,7 @@ async fn set(requester: Requester, form: Form) -> Result<Response, PageError> {
     let key = QuotaKey::from_name(name).ok_or_else(|| bad(format!("unknown quota {name:?}")))?;
     let limit = match form.number("value") {
         Err(error) if is_byte_rate(key) => {
-            Some(setting_from(name, form.needed("value")?)?.parse().map_err(|_| error)?)
+            Some(setting_from(name, form.needed("value")?)?.value.parse().map_err(|_| error)?)
         }
         limit => limit?,
     };

@@ -16,7 +16,7 @@ use maud::{Markup, html};
 use crate::SharedConsole;
 use crate::form::{Form, bad, go_to};
 use crate::page::{
-    self, ConsolePage, MenuSection, PageError, command, confirm, may_with_cluster, page, page_form,
+    self, ConsolePage, MenuSection, PageError, command, confirm, may_with_cluster, page, page_form, wrapping,
 };
 use crate::paging::ListWindow;
 
@@ -198,7 +198,7 @@ fn preview_of(plan: &ReassignmentForm, moves: &[Move], part: ListWindow, may_alt
                     thead { tr { th { "Partition" } th { "Current replicas" } th { "Target replicas" } } }
                     tbody {
                         @for one in part.of(moves) {
-                            tr { th scope="row" { (one.topic) "-" (one.partition) } td { (listed(&one.from)) } td { (listed(&one.to)) } }
+                            tr { th scope="row" { (wrapping(&one.topic)) "-" (one.partition) } td { (listed(&one.from)) } td { (listed(&one.to)) } }
                         }
                     }
                 }
@@ -226,7 +226,7 @@ fn moving_now(moving: &Ongoing, may_alter: bool) -> Markup {
                     thead { tr { th { "Partition" } th { "Adding replicas" } th { "Removing replicas" } } }
                     tbody {
                         @for ((topic, partition), one) in moving.iter().take(SHOWN_MAX) {
-                            tr { th scope="row" { (topic) "-" (partition) } td { (listed(&one.adding_replicas)) } td { (listed(&one.removing_replicas)) } }
+                            tr { th scope="row" { (wrapping(topic)) "-" (partition) } td { (listed(&one.adding_replicas)) } td { (listed(&one.removing_replicas)) } }
                         }
                     }
                 }

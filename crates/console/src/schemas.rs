@@ -16,7 +16,9 @@ use similar::{ChangeTag, TextDiff};
 
 use crate::form::{Form, bad, go_to};
 use crate::groups::in_path;
-use crate::page::{ConsolePage, MenuSection, PageError, confirm, may_with_topic, own_form, page, prose};
+use crate::page::{
+    ConsolePage, MenuSection, PageError, confirm, may_with_topic, own_form, page, prose, wrapping,
+};
 use crate::path_name::{PathName, segment};
 use crate::values::{readable, time_of};
 use crate::{Console, SharedConsole, new_schema};
@@ -49,8 +51,8 @@ fn link(subject: &str) -> Markup {
     let path = (subject.len() <= URL_BYTES_MAX).then(|| path_of(subject));
     html! {
         @match path.filter(|path| path.len() <= URL_BYTES_MAX) {
-            Some(path) => { a href=(path) { (truncated_name(subject)) } }
-            None => { (truncated_name(subject)) }
+            Some(path) => { a href=(path) { (wrapping(truncated_name(subject))) } }
+            None => { (wrapping(truncated_name(subject))) }
         }
     }
 }

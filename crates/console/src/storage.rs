@@ -8,7 +8,7 @@ use chronik_status::{RemoteStatus, bytes, duration};
 use maud::{Markup, html};
 
 use crate::SharedConsole;
-use crate::page::{ConsolePage, MenuSection, PageError, command, may_with_topic, page, prose};
+use crate::page::{ConsolePage, MenuSection, PageError, command, may_with_topic, page, prose, wrapping};
 use crate::values::{number, time_of};
 
 /// The maximum number of topics in the table. The largest are shown.
@@ -74,7 +74,7 @@ fn topics(status: &RemoteStatus) -> Markup {
                     tbody {
                         @for log in status.logs.iter().take(TOPICS_MAX) {
                             tr {
-                                th scope="row" { (log.topic) }
+                                th scope="row" { (wrapping(&log.topic)) }
                                 td.number data-sort=(log.local_bytes) { (bytes(log.local_bytes)) }
                                 td.number data-sort=(log.remote_bytes) { (bytes(log.remote_bytes)) }
                                 td.number data-sort=(log.segments) { (number(log.segments)) }

@@ -9,7 +9,7 @@ mod sizes;
 use chronik_access::{Operation as Right, ResourceKind};
 use chronik_base::ErrorCode;
 use chronik_client::{AclBindingFilter, Client, ClientError};
-use chronik_http::axum::extract::State;
+use chronik_http::axum::extract::{RawQuery, State};
 use chronik_http::axum::response::Response;
 use chronik_http::{ApiError, Path, Query, Requester, Routes};
 use chronik_rest::client_of;
@@ -18,6 +18,7 @@ use serde::Deserialize;
 
 use self::configs::TopicConfigs;
 use self::partitions::PartitionTable;
+use crate::configs::changed_values;
 use crate::form::{Form, bad, go_to};
 use crate::page::{
     self, ConsolePage, MenuSection, PageError, confirm, may_with_cluster, may_with_topic, page, page_form,
@@ -68,6 +69,7 @@ async fn show(
     requester: Requester,
     Path(topic): Path<String>,
     Query(PartitionQuery { sort, from }): Query<PartitionQuery>,
+    RawQuery(query): RawQuery,
 ) -> Result<ConsolePage, PageError> {
     let client = client_of(&requester);
     let metadata = client.metadata(Some(&[&topic]), false).await?;
@@ -107,6 +109,7 @@ async fn show(
     };
     let body = html! {
         (tabs(&requester, &topic, ""))
+        @if let Some(Ok(configs)) = &configs { (changed_values(query.as_deref(), &configs.0)) }
         div #usage data-refresh="5" {
             (tiles(&table, sizes.is_some(), &throughput, retention.as_deref()))
             h2 { "Consumer groups" }

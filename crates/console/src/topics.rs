@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use chronik_access::{Operation as Right, ResourceKind};
 use chronik_client::NewTopic;
 use chronik_http::axum::extract::State;
-use chronik_http::axum::response::Response;
+use chronik_http::axum::response::{IntoResponse, Response};
 use chronik_http::{Query, Requester, Routes};
 use chronik_rest::client_of;
 use chronik_status::{TopicSummary, count};
@@ -14,8 +14,11 @@ use maud::{Markup, html};
 use serde::Deserialize;
 
 use crate::SharedConsole;
-use crate::form::{Form, bad, go_to};
-use crate::page::{ConsolePage, MenuSection, PageError, may_with_cluster, may_with_topic, page, page_form};
+use crate::configs::{ChangePreview, go_to_changed, stated};
+use crate::form::{Form, bad};
+use crate::page::{
+    ConsolePage, MenuSection, PageError, may_with_cluster, may_with_topic, page, page_form, wrapping,
+};
 use crate::paging::{ListWindow, Sort};
 use crate::topic::{TopicSize, sizes_of};
 use crate::values::{number, setting_from};
@@ -120,7 +123,7 @@ fn table_of(
                         tr {
                             th.unbroken scope="row" {
                                 span data-favourite=(topic.name) {}
-                                a href={ (PATH) "/" (topic.name) } { (topic.name) }
+                                a href={ (PATH) "/" (topic.name) } { (wrapping(&topic.name)) }
                                 @if topic.is_internal { " " small { "internal" } }
                             }
                             @if let Some(sizes) = sizes { td.number { (TopicSize::shown(sizes.get(&topic.name), topic.partitions)) } }
@@ -153,10 +156,11 @@ fn new_topic() -> Markup {
         details {
             summary { "New topic" }
             form.fields method="post" action=(PATH) data-command="chronik topic create {name} --partitions {partitions} --replication-factor {replicas} --config retention.ms={retention} --config {configs}" {
+                input type="hidden" name="preview" value="1";
                 label { "Name " input name="name" required pattern="[a-zA-Z0-9._\\-]{1,249}" title="letters, digits, . _ and -" autocomplete="off"; }
                 label { "Partitions " input name="partitions" type="number" min="1" placeholder="default"; }
                 label { "Replication factor " input name="replicas" type="number" min="1" placeholder="default"; }
-                label { "Retention time, such as 3d or 12 hours " input name="retention" placeholder="default" autocomplete="off" data-command-accepts="(-?[\\d.]+ ?[a-z]*)?"; }
+                label { "Retention time, such as 12 hours, 3d or 6mo " input name="retention" placeholder="default" autocomplete="off" data-command-accepts="(-?[\\d.]+ ?[a-z]*)?"; }
                 label { "Other configs, one per line " textarea name="configs" rows="3" placeholder="retention.bytes=10 GiB" {} }
                 button { "Create" }
             }
@@ -164,6 +168,7 @@ fn new_topic() -> Markup {
     }
 }
 
+/// Creates a topic. With `preview`, a config that has a warning needs confirmation.
 async fn create(requester: Requester, form: Form) -> Result<Response, PageError> {
     let name = form.needed("name")?.to_owned();
     let mut configs = form.settings("configs")?;
@@ -175,8 +180,17 @@ async fn create(requester: Requester, form: Form) -> Result<Response, PageError>
         }
         configs.push(("retention.ms".to_owned(), retention.to_owned()));
     }
+    let mut warnings = Vec::new();
     for (name, value) in &mut configs {
-        *value = setting_from(name, value)?;
+        let typed = setting_from(name, value)?;
+        *value = typed.value;
+        warnings.extend(typed.warning);
+    }
+    let is_preview = form.text("preview").is_some();
+    if is_preview && !warnings.is_empty() {
+        let title = format!("Create {name}?");
+        let body = html! { h1 { (title) } (confirmation(&form, &configs, &warnings)) };
+        return Ok(ConsolePage::new(&requester, MenuSection::Topics, title, body).into_response());
     }
     let topic = NewTopic {
         name: name.clone(),
@@ -185,8 +199,21 @@ async fn create(requester: Requester, form: Form) -> Result<Response, PageError>
         configs,
         ..NewTopic::default()
     };
-    for (_, outcome) in client_of(&requester).create_topics(&[topic], false).await? {
+    for (_, outcome) in client_of(&requester).create_topics(std::slice::from_ref(&topic), false).await? {
         outcome?;
     }
-    Ok(go_to(&format!("{PATH}/{name}")))
+    // A confirmation has already stated the values.
+    let unstated = topic.configs.iter().filter(|_| is_preview).map(|(name, _)| name.as_str());
+    Ok(go_to_changed(&format!("{PATH}/{name}"), unstated))
+}
+
+fn confirmation(form: &Form, configs: &[(String, String)], warnings: &[String]) -> Markup {
+    let fields = ["name", "partitions", "replicas", "retention", "configs"]
+        .map(|name| (name, form.raw(name).unwrap_or_default()));
+    let preview =
+        ChangePreview { verb: "Create", action: PATH, back: PATH, fields: &fields, warnings, losses: &[] };
+    html! {
+        @for (name, value) in configs { p { code { (name) } " will be " (stated(name, Some(value))) "." } }
+        (preview.render())
+    }
 }

@@ -9,7 +9,7 @@ use maud::{Markup, html};
 
 use crate::SharedConsole;
 use crate::form::{Form, go_to};
-use crate::page::{ConsolePage, MenuSection, PageError, confirm, page, page_form};
+use crate::page::{ConsolePage, MenuSection, PageError, confirm, page, page_form, wrapping};
 use crate::values::{duration, number};
 
 const PATH: &str = "/console/transactions";
@@ -52,11 +52,11 @@ async fn list(requester: Requester) -> Result<ConsolePage, PageError> {
                         tbody {
                             @for one in &open {
                                 tr {
-                                    th scope="row" { (one.transactional_id) }
+                                    th scope="row" { (wrapping(&one.transactional_id)) }
                                     td { (one.state) }
                                     td.number data-sort=[one.open_for_ms] { (one.open_for_ms.map_or("–".to_owned(), |ms| duration(ms.unsigned_abs()))) }
                                     td.number data-sort=(one.timeout_ms) { (duration(u64::from(one.timeout_ms.unsigned_abs()))) }
-                                    td { (one.partitions.join(", ")) }
+                                    td { (wrapping(one.partitions.join(", "))) }
                                     td.row-end { @if may_abort(&one.transactional_id) { (abort_form(&one.transactional_id)) } }
                                 }
                             }
@@ -79,7 +79,7 @@ async fn list(requester: Requester) -> Result<ConsolePage, PageError> {
                 tbody {
                     @for one in &found.transactions {
                         tr data-name=(one.transactional_id) {
-                            th scope="row" { (one.transactional_id) }
+                            th scope="row" { (wrapping(&one.transactional_id)) }
                             td { (one.state) }
                             td.number { (one.producer_id) }
                             td.number data-sort=(one.coordinator) { "node " (one.coordinator) }

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use chronik_base::units;
 use chronik_client::timestamp;
+use chronik_config::{TypedValue, readable_value, typed_value};
 use chronik_http::ApiError;
 use maud::{Markup, html};
 use time::OffsetDateTime;
@@ -74,12 +75,14 @@ fn units_of(name: &str) -> Option<ConfigUnits> {
 
 /// Returns the value of a config that stands for no limit.
 fn unlimited(name: &str) -> i64 {
-    if matches!(name.trim_start_matches("log."), "retention.ms" | "retention.bytes") { -1 } else { i64::MAX }
+    if readable_value(name, "-1").is_some() { -1 } else { i64::MAX }
 }
 
 /// Formats a config's value in the largest unit that keeps it exact: `7 days`, `1 GiB`, `1,048,588 bytes`, `unlimited`.
 pub(crate) fn setting(name: &str, value: &str) -> String {
-    let (Some(units), Ok(value)) = (units_of(name), value.parse::<i64>()) else { return value.to_owned() };
+    let (Some(units), Ok(value)) = (units_of(name), value.parse::<i64>()) else {
+        return readable_value(name, value).unwrap_or_else(|| value.to_owned());
+    };
     if value == unlimited(name) {
         return "unlimited".to_owned();
     }
@@ -90,38 +93,26 @@ pub(crate) fn setting(name: &str, value: &str) -> String {
     }
 }
 
-/// Converts a typed value, such as `3d` or anything that [`setting`] prints, to the config's own unit.
-pub(crate) fn setting_from(name: &str, text: &str) -> Result<String, ApiError> {
-    let text = text.trim();
-    let Some(units) = units_of(name) else { return Ok(text.to_owned()) };
-    if ["unlimited", "forever", "infinite"].iter().any(|word| text.eq_ignore_ascii_case(word)) {
-        return Ok(unlimited(name).to_string());
+/// Converts a typed value to the config's own unit. It accepts what the CLI does, and anything that [`setting`] prints.
+pub(crate) fn setting_from(name: &str, text: &str) -> Result<TypedValue, ApiError> {
+    let (text, units) = (text.trim(), units_of(name));
+    let plain = |value: String| TypedValue { value, warning: None };
+    if units.is_some()
+        && ["unlimited", "forever", "infinite"].iter().any(|word| text.eq_ignore_ascii_case(word))
+    {
+        return Ok(plain(unlimited(name).to_string()));
     }
     let (number, unit) =
         text.split_at_checked(text.find(char::is_alphabetic).unwrap_or(text.len())).unwrap_or_default();
-    let number = without_grouping(number);
-    // The broker checks the range of a plain number.
-    if unit.is_empty() && number.parse::<i64>().is_ok() {
-        return Ok(number.into_owned());
+    let ungrouped = format!("{}{unit}", without_grouping(number));
+    // Quotas and fractional rates are sizes too, which `typed_value` does not convert.
+    if units == Some(SIZE_UNITS) && text.parse::<f64>().is_err() {
+        let size = units::bytes(ungrouped.trim_end_matches("/s")).map(|size| plain(size.to_string()));
+        return size.ok_or_else(|| {
+            bad(format!("{name} is {text:?}: expected bytes, or a size such as 512 MiB or 10GB"))
+        });
     }
-    let (value, examples) = if units == TIME_UNITS {
-        // Only whole milliseconds are kept. They bypass `duration`, whose range is smaller.
-        let millis = |(size, ..): &(u64, _, _)| number.parse::<u64>().ok()?.checked_mul(*size);
-        let printed = units.iter().find(|(_, one, many)| [*one, *many].contains(&unit)).and_then(millis);
-        let typed = units::duration(&format!("{number}{unit}")).filter(|_| !unit.is_empty());
-        let typed = typed.filter(|span| span.subsec_nanos().is_multiple_of(1_000_000));
-        (
-            printed.or_else(|| u64::try_from(typed?.as_millis()).ok()),
-            "whole milliseconds, or a duration such as 3d, 12 hours or 90s",
-        )
-    } else {
-        (
-            units::bytes(&format!("{number}{}", unit.trim_end_matches("/s"))),
-            "bytes, or a size such as 512 MiB or 10GB",
-        )
-    };
-    let value = value.ok_or_else(|| bad(format!("{name} is {text:?}: expected {examples}")))?;
-    Ok(value.to_string())
+    typed_value(name, text).or_else(|_| typed_value(name, &ungrouped)).map_err(|error| bad(error.to_string()))
 }
 
 /// Renders a time in UTC. A script adds the local time.
@@ -323,13 +314,13 @@ mod tests {
             });
             for value in powers.chain([-2, -1, 0, i64::MAX - 1, i64::MAX]).map(|value: i64| value.to_string())
             {
-                assert_eq!(setting_from(name, &setting(name, &value)), Ok(value), "{name}");
+                assert_eq!(setting_from(name, &setting(name, &value)).unwrap().value, value, "{name}");
             }
         }
         for (text, ms) in [("3d", "259200000"), ("1.5 H", "5400000"), ("1,000", "1000"), ("Forever", "-1")] {
-            assert_eq!(setting_from("retention.ms", text).as_deref(), Ok(ms), "{text}");
+            assert_eq!(setting_from("retention.ms", text).unwrap().value, ms, "{text}");
         }
-        for wrong in ["1,5d", "1.5", "1.5ms", "3 GiB", "soon", "", "-3d"] {
+        for wrong in ["1,5d", "1.5", "1.5ms", "3 GiB", "soon", "", "-3d", "6M"] {
             assert!(setting_from("retention.ms", wrong).is_err(), "{wrong}");
         }
     }

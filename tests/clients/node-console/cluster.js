@@ -2,6 +2,8 @@
 // The overview, groups, nodes and the audit log.
 
 const assert = require('node:assert/strict')
+const { spawn } = require('node:child_process')
+const { writeFileSync } = require('node:fs')
 const { start, bootstrap, unique, until } = require('../chronik.js')
 const { checkPage, chronik, open, shop, test, threeNodes } = require('./support.js')
 
@@ -33,14 +35,15 @@ function cells(row) {
 }
 
 /**
- * Checks that no table needs horizontal scrolling at 400 px.
+ * Checks that no table needs horizontal scrolling.
  * @param {Page} page
+ * @param {number} width
  */
-async function checkTablesFit(page) {
+async function checkTablesFit(page, width = 400) {
   const before = page.viewportSize()
-  await page.setViewportSize({ width: 400, height: 800 })
-  const overflows = await page.locator('.scroll').evaluateAll((all) => all.map((one) => one.scrollWidth - one.clientWidth))
-  assert.equal(Math.max(...overflows), 0)
+  await page.setViewportSize({ width, height: 800 })
+  const overflows = await page.locator('html, .scroll').evaluateAll((all) => all.map((one) => one.scrollWidth - one.clientWidth))
+  assert.equal(Math.max(...overflows), 0, page.url())
   if (before) await page.setViewportSize(before)
 }
 
@@ -78,7 +81,7 @@ test('why is this consumer behind: a stuck partition is found, and reset alone',
   await page.goto('/console')
   const first = page.locator('#behind tbody tr').first()
   await reloadUntil(page, first.filter({ hasText: '25,290' }))
-  assert.deepEqual(await cells(first), [group, '25,290', 'Empty', '0'])
+  assert.deepEqual(await cells(first), [group, '25,290', '–', 'Empty', '0'])
   await checkPage(page)
   await first.getByRole('link').click()
   await page.getByText(`Most of the lag is in ${topic}-1`).waitFor()
@@ -119,13 +122,12 @@ test('why is this consumer behind: a member that never committed', async (contex
   await until('the member is assigned its partitions', async () => {
     await rest(`${member}/records?timeout=100`, 'GET')
     await page.reload()
-    return await row.filter({ hasText: 'up to 6,000' }).count() > 0
+    return await row.filter({ hasText: '6,000 records' }).count() > 0
   }, 90)
   await row.getByRole('link').click()
   await page.getByText('never committed an offset in 6 partitions').waitFor()
-  assert.equal(await tile(page, 'Lag').textContent(), 'up to 6,000')
-  assert.match((await cells(page.locator('#partitions tbody tr').first()))[3] ?? '', /^\S+ \/?127\.0\.0\.1$/)
-  await page.getByText("To skip a record, stop the group's members first.").waitFor()
+  assert.equal(await tile(page, 'Lag').textContent(), 'unknown')
+  assert.match((await cells(page.locator('#uncommitted tbody tr').first()))[2] ?? '', /^\S+ \/?127\.0\.0\.1$/)
   await checkTablesFit(page)
   await checkPage(page)
 })
@@ -180,7 +182,13 @@ test('is a node in trouble: charts, disk and settings of another node, and its f
   await page.locator('.peak').getByText(/\/s, (now|\d+ s ago)$/).waitFor()
   await page.getByText(/% used, .* free of .*Replicas take/).waitFor()
   await page.getByLabel('Filter').fill('log.retention.ms')
-  assert.deepEqual(await cells(page.locator('#settings tbody tr:visible')), ['log.retention.ms', '3 days', 'set at startup'])
+  assert.deepEqual(await cells(page.locator('#settings tbody tr:visible')), ['log.retention.ms', '3 days', 'set at startup', 'Edit log.retention.ms'])
+  await page.getByRole('button', { name: 'Edit log.retention.ms' }).click()
+  await page.getByLabel('New value').fill('6mo')
+  await page.keyboard.press('Enter')
+  await page.getByRole('row', { name: `${leader} 3 days (259200000) 180 days (15552000000)` }).waitFor()
+  await page.getByRole('button', { name: 'Change log.retention.ms' }).click()
+  await page.getByText('log.retention.ms is now 180 days').waitFor()
   // Checking all settings would take axe many seconds. These have the longest values.
   await page.getByLabel('Filter').fill('ssl')
   await checkPage(page)
@@ -197,6 +205,43 @@ test('is a node in trouble: charts, disk and settings of another node, and its f
   await page.getByRole('link', { name: 'Nodes', exact: true }).click()
   await page.getByRole('heading', { name: 'Placement' }).waitFor()
   await checkPage(page)
+
+  await page.getByRole('link', { name: 'Cluster settings' }).click()
+  await page.getByLabel('Filter').fill('retention')
+  await page.getByRole('button', { name: 'Edit log.retention.ms' }).click()
+  await page.getByLabel('New value').fill('1d')
+  await checkPage(page)
+  await page.keyboard.press('Enter')
+  for (const text of [`Node ${leader} keeps its own value`, `The effect on node ${failing} is unknown`, 'Records older than 1 day']) {
+    await page.getByRole('alert').getByText(text).waitFor()
+  }
+  await checkPage(page)
+})
+
+test('long ids push no column out of view at 1360 px', async (context) => {
+  const { broker, origin, stop } = await threeNodes(['--audit-topic', 'audit'])
+  context.after(() => [1, 2, 3].forEach(stop))
+  const name = `${unique('long')}.${'com.example.fraud_detection.'.repeat(7)}`
+  const client = `${name}-0b8f3c1e-7a52-4d19-9e63-5c2f8a41d7b0-StreamThread-1-consumer`
+  chronik(broker, ['topic', 'create', name])
+  chronik(broker, ['produce', name], 'one\n')
+  chronik(broker, ['group', 'reset-offsets', name, '--topic', name, '--to-earliest', '--execute'])
+  chronik(broker, ['topic', 'alter', name, '--partitions', '2'])
+  await rest(`${origin}/subjects/${name}-value/versions`, 'POST', { schema: '"string"' }, 'application/json')
+  await fetch(`${origin}/console/access/quotas`, { method: 'POST', body: new URLSearchParams({ client, limit: 'request_percentage', value: '900' }) })
+  const properties = `${process.env.SECURED_FOLDER}/long-id.properties`
+  writeFileSync(properties, `client.id=${client}\n`)
+  const member = spawn(String(process.env.BROKER), ['consume', name, '--group', name, '--follow', '--command-config', properties, '--bootstrap-server', broker], { stdio: 'ignore' })
+  context.after(() => member.kill())
+  const page = await open(context, origin, { viewport: { width: 1360, height: 800 } })
+  await page.goto(`/console/groups/${name}`)
+  await reloadUntil(page, page.locator('#partitions').getByText(client))
+  await page.getByText("To skip a record, stop the group's members first.").waitFor()
+  for (const path of [`/groups/${name}?to=latest`, '', '/groups', '/topics', `/topics/${name}`, '/schemas', '/access', '/audit']) {
+    await page.goto(`/console${path}`)
+    await reloadUntil(page, page.locator('table').getByText(name))
+    await checkTablesFit(page, 1360)
+  }
 })
 
 test('a user who may only read some topics lands on them', async (context) => {

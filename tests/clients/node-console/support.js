@@ -205,7 +205,8 @@ function shop() {
     const orders = Array.from({ length: 6_000 }, (_, at) => order(at + 1)).join('')
     for (const topic of ['orders', 'orders-archive']) {
       const body = JSON.stringify({ schema: JSON.stringify(ORDER) })
-      const response = await fetch(`${origin}/subjects/${topic}-value/versions`, { method: 'POST', headers: { 'content-type': 'application/json' }, body })
+      // The commands below block this process, so it would not notice that the node closed an idle connection.
+      const response = await fetch(`${origin}/subjects/${topic}-value/versions`, { method: 'POST', headers: { 'content-type': 'application/json', connection: 'close' }, body })
       assert.equal(response.status, 200, await response.text())
       chronik(broker, ['produce', topic, '--key-separator', '\\t', '--header', 'source=web', '--value-schema-subject', `${topic}-value`], orders)
     }

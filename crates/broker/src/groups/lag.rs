@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::{NodeId, Transport};
+use chronik_base::{NodeId, Transport, consumer_lag};
 use chronik_context::metric_families as families;
 use chronik_context::node_calls::GET_END_OFFSETS;
 use chronik_coordinator::{GroupCoordinator, GroupState, GroupType};
@@ -63,7 +63,7 @@ impl Groups {
         page.lines(&families::GROUPS_BY_TYPE, types.map(|(kind, count)| ([kind.name()], count as f64)));
         let ends = self.ends(committed.iter().map(|(_, place, _)| place));
         let lags = committed.into_iter().filter_map(|(group, place, offset)| {
-            let lag = ends.get(&place)?.saturating_sub(offset).max(0);
+            let lag = consumer_lag(offset, *ends.get(&place)?);
             Some(([group.to_string(), place.0.to_string(), place.1.to_string()], lag as f64))
         });
         page.lines(&families::CONSUMER_LAG, lags);

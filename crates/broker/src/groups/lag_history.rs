@@ -79,7 +79,7 @@ impl Groups {
         let mut lags: BTreeMap<Arc<str>, u64> = BTreeMap::new();
         for (group, place, offset) in committed {
             let Some(end) = ends.get(&place) else { continue };
-            *lags.entry(group).or_default() += u64::try_from(end.saturating_sub(offset)).unwrap_or(0);
+            *lags.entry(group).or_default() += chronik_base::consumer_lag(offset, *end).unsigned_abs();
         }
         self.kind.lags.note(Instant::now(), lags);
     }

@@ -1,8 +1,10 @@
 //! The web console, as used by a browser without JavaScript.
 
 mod cluster;
+mod formats;
 mod manage;
 mod records;
+mod settings;
 
 use crate::cluster::{three_nodes_with, wait_for_status};
 use crate::common::{HttpResponse, Node, stderr, stdout};

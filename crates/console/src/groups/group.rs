@@ -25,7 +25,7 @@ use super::{LAG_INTERVAL, PATH, in_path, path_of, queue, reset};
 use crate::SharedConsole;
 use crate::charts::{ChartUnit, chart};
 use crate::form::{Form, go_to};
-use crate::page::{ConsolePage, MenuSection, PageError, confirm, may_with_group, prose};
+use crate::page::{ConsolePage, MenuSection, PageError, confirm, may_with_group, prose, wrapping};
 use crate::paging::{ListWindow, Sort};
 use crate::path_name::PathName;
 use crate::values::{now_ms, signed};
@@ -74,13 +74,13 @@ pub(super) async fn show(
             (queue::counts(&group, &configs))
             (lag_chart(&history))
         }
-        div #partitions data-refresh="10" { (partitions(&requester, &group, &oldest, &query, may_reset)) }
+        div #partitions data-refresh="10" { (GroupPartitions::new(&requester, &group, &oldest, may_reset).render(&query)) }
         div #members data-refresh="10" { (members(&group)) }
         @if !configs.is_empty() {
             h2 { "Config overrides" }
             div.scroll { table {
                 thead { tr { th { "Name" } th { "Value" } } }
-                tbody { @for (name, value) in &configs { tr { th scope="row" { (name) } td { (value) } } } }
+                tbody { @for (name, value) in &configs { tr { th scope="row" { (name) } td { (wrapping(value)) } } } }
             } }
         }
         p.actions { a href={ "/console/audit?type=Group&resource=" (in_path(&id)) } { "Changes to this group" } }
@@ -96,9 +96,8 @@ async fn oldest_unread<'a>(
     requester: &Requester,
     group: &'a GroupDescription,
 ) -> OldestUnread<'a> {
-    let mut behind: Vec<&GroupOffset> =
-        group.offsets.iter().filter(|offset| offset.unread() > Some(0)).collect();
-    behind.sort_by_key(|offset| Reverse(offset.unread()));
+    let mut behind: Vec<&GroupOffset> = group.offsets.iter().filter(|offset| offset.lag > Some(0)).collect();
+    behind.sort_by_key(|offset| Reverse(offset.lag));
     let readable = behind.into_iter().filter(|offset| may_read(requester, offset)).take(OLDEST_MAX);
     let readable: Vec<&GroupOffset> = readable.collect();
     let mut oldest = OldestUnread::new();
@@ -151,7 +150,8 @@ fn age_ms(timestamp: Timestamp) -> Option<u64> {
 fn tiles(group: &GroupDescription, oldest: &OldestUnread<'_>) -> Markup {
     let ages: Vec<u64> = oldest.values().filter_map(|(_, timestamp)| age_ms(*timestamp)).collect();
     let lag = LagSum::of(&group.offsets);
-    let behind = group.offsets.iter().filter(|offset| offset.unread() != Some(0)).count();
+    let behind =
+        group.offsets.iter().filter(|offset| offset.committed.is_some() && offset.lag != Some(0)).count();
     html! {
         dl.tiles {
             div { dt { "Type" } dd { (group.r#type.name()) } }
@@ -159,7 +159,7 @@ fn tiles(group: &GroupDescription, oldest: &OldestUnread<'_>) -> Markup {
             div { dt { "Members" } dd { (group.members.len()) } }
             div { dt { "Lag" } dd { (lag) } }
             @if let Some(ms) = ages.iter().max() {
-                div { dt { "Time lag" } dd { (qualifier(lag.uncommitted, behind.saturating_sub(ages.len()))) (duration(*ms)) } }
+                div { dt { "Time lag" } dd { (qualifier(behind.saturating_sub(ages.len()))) (duration(*ms)) } }
             }
             @if !group.protocol.is_empty() { div { dt { "Assignor" } dd { (group.protocol) } } }
         }
@@ -171,26 +171,22 @@ fn causes(group: &GroupDescription) -> Vec<String> {
     let lag = LagSum::of(&group.offsets);
     let records = lag.records.unwrap_or(0);
     let partitions = |number: usize| count(number as u64, "partition", "partitions");
+    let committed = group.offsets.iter().filter(|offset| offset.committed.is_some()).count();
     let mut causes = Vec::new();
     let is_share = group.r#type == GroupType::Share;
-    if group.members.is_empty() && records > 0 {
+    if group.members.is_empty() && (records > 0 || lag.uncommitted > 0) {
         let other = if is_share { "receive over HTTP" } else { "assign their partitions manually" };
         causes.push(format!("The group has no members: its consumers are stopped, or {other}."));
     }
     if group.state.ends_with("Rebalance") {
         causes.push("The group is rebalancing, which pauses consumption. If that repeats, check whether a member exceeds `max.poll.interval.ms`.".to_owned());
     }
-    if lag.uncommitted > 0 && is_share {
+    if lag.uncommitted > 0 {
         causes.push(format!(
-            "The group has not fetched from {} yet. The lag includes all records there, although \
-             `share.auto.offset.reset` may skip them.",
-            partitions(lag.uncommitted)
-        ));
-    } else if lag.uncommitted > 0 {
-        causes.push(format!(
-            "The group has never committed an offset in {}. The lag includes all records there, although a member may \
-             have read them, or skipped them because of `auto.offset.reset`.",
-            partitions(lag.uncommitted)
+            "The group has never {} {}. The lag does not include the {} there.",
+            if is_share { "fetched from" } else { "committed an offset in" },
+            partitions(group.offsets.len() - committed),
+            count(lag.uncommitted.unsigned_abs(), "record", "records")
         ));
     }
     if lag.unknown > 0 {
@@ -210,10 +206,9 @@ fn causes(group: &GroupDescription) -> Vec<String> {
             count(deleted, "record was", "records were")
         ));
     }
-    if let Some(worst) = group.offsets.iter().max_by_key(|offset| offset.unread())
-        && let Some(unread) = worst.unread()
-        && group.offsets.len() > 2
-        && worst.committed.is_some()
+    if let Some(worst) = group.offsets.iter().max_by_key(|offset| offset.lag)
+        && let Some(unread) = worst.lag
+        && committed > 2
         && records >= 100
         && unread >= records / 10 * 8
     {
@@ -248,36 +243,72 @@ fn lag_chart(history: &[(u32, u64)]) -> Markup {
     }
 }
 
-fn partitions(
-    requester: &Requester,
-    group: &GroupDescription,
-    oldest: &OldestUnread<'_>,
-    query: &PartitionQuery,
+/// The tables of a group's partitions: those with a committed offset, and those without.
+struct GroupPartitions<'a> {
+    requester: &'a Requester,
+    group: &'a GroupDescription,
+    oldest: &'a OldestUnread<'a>,
+    /// By partition name.
+    owners: HashMap<&'a str, &'a GroupMember>,
     may_reset: bool,
-) -> Markup {
-    let owners: HashMap<&str, &GroupMember> = (group.members.iter())
-        .flat_map(|member| member.partitions.iter().map(move |name| (name.as_str(), member)))
-        .collect();
-    let name = |offset: &GroupOffset| format!("{}-{}", offset.topic, offset.partition);
-    let record = |offset: &GroupOffset| oldest.get(&(offset.topic.as_str(), offset.partition)).copied();
-    let (mut rows, sort): (Vec<&GroupOffset>, _) = (group.offsets.iter().collect(), &query.sort);
-    match sort.column() {
-        "partition" => sort.apply(&mut rows, |offset| (offset.topic.clone(), offset.partition)),
-        "member" => sort.apply(&mut rows, |offset| offset.client_id.clone()),
-        "lag" => sort.apply(&mut rows, |offset| offset.unread()),
-        "time" => sort.apply(&mut rows, |offset| record(offset).map(|(_, timestamp)| Reverse(timestamp))),
-        _ => rows.sort_by_key(|offset| Reverse(offset.unread())),
+    is_share: bool,
+}
+
+fn name_of(offset: &GroupOffset) -> String {
+    format!("{}-{}", offset.topic, offset.partition)
+}
+
+fn name_cell(offset: &GroupOffset) -> Markup {
+    html! { th scope="row" { a href={ "/console/topics/" (in_path(&offset.topic)) } { (wrapping(name_of(offset))) } } }
+}
+
+fn offset_cell(label: &str, offset: Option<i64>) -> Markup {
+    html! { td.number data-label=(label) { (offset.map_or("–".to_owned(), signed)) } }
+}
+
+impl<'a> GroupPartitions<'a> {
+    fn new(
+        requester: &'a Requester,
+        group: &'a GroupDescription,
+        oldest: &'a OldestUnread<'a>,
+        may_reset: bool,
+    ) -> Self {
+        let owners = (group.members.iter())
+            .flat_map(|member| member.partitions.iter().map(move |name| (name.as_str(), member)))
+            .collect();
+        Self { requester, group, oldest, owners, may_reset, is_share: group.r#type == GroupType::Share }
     }
-    let window = ListWindow { from: query.from };
-    let is_share = group.r#type == GroupType::Share;
-    // The coordinator accepts a reset only for an empty group. It would make a share group deliver acknowledged records again.
-    let may_skip = may_reset && group.members.is_empty() && !is_share;
-    let position = if is_share { "Start offset" } else { "Committed offset" };
-    let optional = |offset: Option<i64>| offset.map_or("–".to_owned(), signed);
-    html! {
-        h2 { "Partitions" }
-        @if rows.is_empty() { p { "The group has no committed offsets and no assigned partitions." } }
-        @else {
+
+    fn oldest_in(&self, offset: &GroupOffset) -> Option<(i64, Timestamp)> {
+        self.oldest.get(&(offset.topic.as_str(), offset.partition)).copied()
+    }
+
+    fn render(&self, query: &PartitionQuery) -> Markup {
+        let (mut rows, sort): (Vec<&GroupOffset>, _) = (self.group.offsets.iter().collect(), &query.sort);
+        match sort.column() {
+            "partition" => sort.apply(&mut rows, |offset| (offset.topic.clone(), offset.partition)),
+            "member" => sort.apply(&mut rows, |offset| offset.client_id.clone()),
+            "lag" => sort.apply(&mut rows, |offset| offset.lag),
+            "time" => sort.apply(&mut rows, |offset| self.oldest_in(offset).map(|(_, time)| Reverse(time))),
+            _ => rows.sort_by_key(|offset| Reverse(offset.unread())),
+        }
+        // The two tables are paged as one list.
+        rows.sort_by_key(|offset| offset.committed.is_none());
+        let window = ListWindow { from: query.from };
+        let (committed, uncommitted): (Vec<&GroupOffset>, Vec<_>) =
+            window.of(&rows).iter().copied().partition(|offset| offset.committed.is_some());
+        html! {
+            @if rows.is_empty() { h2 { "Partitions" } p { "The group has no committed offsets and no assigned partitions." } }
+            @if !committed.is_empty() { (self.committed(&committed, sort)) }
+            @if !uncommitted.is_empty() { (self.uncommitted(&uncommitted)) }
+            (window.links(&sort.query(), rows.len()))
+        }
+    }
+
+    fn committed(&self, rows: &[&GroupOffset], sort: &Sort) -> Markup {
+        let position = if self.is_share { "Start offset" } else { "Committed offset" };
+        html! {
+            h2 { "Partitions" }
             div.scroll {
                 table.unbroken.stacked {
                     thead { tr {
@@ -289,53 +320,97 @@ fn partitions(
                         th { span.unseen { "Actions" } }
                     } }
                     tbody {
-                        @for offset in window.of(&rows) {
-                            @let (name, is_behind) = (name(offset), offset.unread() > Some(0));
-                            @let target = format!("?topic={}&partition={}", in_path(&offset.topic), offset.partition);
+                        @for offset in rows {
                             tr {
-                                th scope="row" { a href={ "/console/topics/" (in_path(&offset.topic)) } { (name) } }
+                                (name_cell(offset))
                                 td.number data-label="Lag" { (LagSum::of(std::slice::from_ref(*offset))) }
-                                td.number data-label="Time lag" { (record(offset).and_then(|(_, timestamp)| age_ms(timestamp)).map_or("–".to_owned(), duration)) }
-                                td data-label="Member" {
-                                    @match owners.get(name.as_str()) {
-                                        Some(_) if offset.client_id.is_none() => { "several" }
-                                        Some(member) => { (member.client_id) " " small { (member.host) } }
-                                        None => { span.hint { "unassigned" } }
-                                    }
-                                }
-                                td.number data-label=(position) { (offset.committed.map_or("none".to_owned(), signed)) }
-                                td.number data-label="End offset" { (optional(offset.end)) }
-                                td.links {
-                                    @let next = record(offset).map(|(offset, _)| offset).or(next_offset(offset));
-                                    @if let Some(next) = next.filter(|_| is_behind && may_read(requester, offset)) {
-                                        a href={ "/console/topics/" (in_path(&offset.topic)) "/records/" (offset.partition) "/" (next) } {
-                                            "Next record" span.unseen { " of " (name) }
-                                        }
-                                    }
-                                    @if let Some(next) = next.filter(|_| may_skip && is_behind && offset.committed.is_some()) {
-                                        a href={ (target) "&to=skip&value=" (next) "#reset" } { "Skip it" span.unseen { " in " (name) } }
-                                    }
-                                    @if may_reset { a href={ (target) "&to=earliest#reset" } { "Reset" span.unseen { " " (name) } } }
-                                }
+                                td.number data-label="Time lag" { (self.oldest_in(offset).and_then(|(_, time)| age_ms(time)).map_or("–".to_owned(), duration)) }
+                                (self.member_cell(offset))
+                                (offset_cell(position, offset.committed))
+                                (offset_cell("End offset", offset.end))
+                                (self.actions_cell(offset))
                             }
                         }
                     }
                 }
             }
-            (window.links(&sort.query(), rows.len()))
             p.hint {
                 "Time lag is the age of the oldest unread record. It needs Read on the topic, and is measured in the "
                 (OLDEST_MAX) " partitions with the largest lag."
-                @if may_reset && !may_skip && !is_share { " To skip a record, stop the group's members first." }
+                @if self.may_reset && !self.is_share && !self.group.members.is_empty() { " To skip a record, stop the group's members first." }
+            }
+        }
+    }
+
+    fn uncommitted(&self, rows: &[&GroupOffset]) -> Markup {
+        html! {
+            h2 { "Partitions without a commit" }
+            div.scroll {
+                table.unbroken.stacked #uncommitted {
+                    thead { tr {
+                        th { "Partition" } th.number { "Records" } th { "Member" } th.number { "First offset" } th.number { "End offset" }
+                        th { span.unseen { "Actions" } }
+                    } }
+                    tbody {
+                        @for offset in rows {
+                            tr {
+                                (name_cell(offset))
+                                (offset_cell("Records", offset.unread()))
+                                (self.member_cell(offset))
+                                (offset_cell("First offset", offset.start))
+                                (offset_cell("End offset", offset.end))
+                                (self.actions_cell(offset))
+                            }
+                        }
+                    }
+                }
+            }
+            p.hint {
+                "These partitions are not part of the lag: " code { @if self.is_share { "share." } "auto.offset.reset" }
+                " decides whether the group reads or skips their records."
+            }
+        }
+    }
+
+    fn member_cell(&self, offset: &GroupOffset) -> Markup {
+        html! {
+            td data-label="Member" {
+                @match self.owners.get(name_of(offset).as_str()) {
+                    Some(_) if offset.client_id.is_none() => { "several" }
+                    Some(member) => { (wrapping(&member.client_id)) " " small { (wrapping(&member.host)) } }
+                    None => { span.hint { "unassigned" } }
+                }
+            }
+        }
+    }
+
+    fn actions_cell(&self, offset: &GroupOffset) -> Markup {
+        let (name, topic, is_committed) =
+            (name_of(offset), in_path(&offset.topic), offset.committed.is_some());
+        let target = format!("?topic={topic}&partition={}", offset.partition);
+        let next = self.oldest_in(offset).map(|(next, _)| next).or(next_offset(offset));
+        let next = next.filter(|_| offset.unread() > Some(0));
+        // The coordinator accepts a reset only for an empty group. It would make a share group deliver acknowledged records again.
+        let may_skip = self.may_reset && self.group.members.is_empty() && !self.is_share && is_committed;
+        html! {
+            td.links {
+                @if let Some(next) = next.filter(|_| may_read(self.requester, offset)) {
+                    a href={ "/console/topics/" (topic) "/records/" (offset.partition) "/" (next) } {
+                        @if is_committed { "Next record" } @else { "First record" } span.unseen { " of " (name) }
+                    }
+                }
+                @if let Some(next) = next.filter(|_| may_skip) {
+                    a href={ (target) "&to=skip&value=" (next) "#reset" } { "Skip it" span.unseen { " in " (name) } }
+                }
+                @if self.may_reset { a href={ (target) "&to=earliest#reset" } { "Reset" span.unseen { " " (name) } } }
             }
         }
     }
 }
 
 fn members(group: &GroupDescription) -> Markup {
-    let unread =
-        group.offsets.iter().map(|offset| (format!("{}-{}", offset.topic, offset.partition), offset));
-    let offsets: HashMap<String, &GroupOffset> = unread.collect();
+    let offsets: HashMap<String, &GroupOffset> =
+        group.offsets.iter().map(|offset| (name_of(offset), offset)).collect();
     let is_streams = group.r#type == GroupType::Streams;
     let tasks = |tasks: &Option<Vec<String>>| {
         tasks.as_ref().filter(|all| !all.is_empty()).map_or("–".to_owned(), |all| names(all, 0))
@@ -351,19 +426,19 @@ fn members(group: &GroupDescription) -> Markup {
                             @let own: Vec<GroupOffset> = member.partitions.iter().filter_map(|name| offsets.get(name).copied().cloned()).collect();
                             @let lag = LagSum::of(&own);
                             tr {
-                                th scope="row" { (member.client_id) @if member.is_classic && group.r#type != GroupType::Classic { " " small { "classic" } } }
+                                th scope="row" { (wrapping(&member.client_id)) @if member.is_classic && group.r#type != GroupType::Classic { " " small { "classic" } } }
                                 td.number data-label="Lag" data-sort=(lag.records.unwrap_or(-1)) { @if own.is_empty() { "–" } @else { (lag) } }
-                                td data-label="Host" { (member.host) }
+                                td data-label="Host" { (wrapping(&member.host)) }
                                 td data-label="Partitions" data-sort=(member.partitions.len()) {
-                                    (names(&member.partitions, 0))
-                                    @if let Some(problem) = &member.problem { div.at-risk.wrapped { (problem) } }
+                                    (wrapping(names(&member.partitions, 0)))
+                                    @if let Some(problem) = &member.problem { div.at-risk { (wrapping(problem)) } }
                                 }
                                 @if is_streams {
-                                    td data-label="Active tasks" { (tasks(&member.active_tasks)) }
-                                    td data-label="Standby tasks" { (tasks(&member.standby_tasks)) }
+                                    td data-label="Active tasks" { (wrapping(tasks(&member.active_tasks))) }
+                                    td data-label="Standby tasks" { (wrapping(tasks(&member.standby_tasks))) }
                                 }
-                                td data-label="Instance id" { (member.instance_id.as_deref().unwrap_or("–")) }
-                                td data-label="Member id" { small { (member.id) } }
+                                td data-label="Instance id" { (wrapping(member.instance_id.as_deref().unwrap_or("–"))) }
+                                td data-label="Member id" { small { (wrapping(&member.id)) } }
                             }
                         }
                     }
@@ -412,12 +487,13 @@ mod tests {
     #[test]
     fn the_causes_of_lag_are_named() {
         let causes = |state: &str, committed: [Option<i64>; 3], start| {
-            let offset = |(partition, committed)| GroupOffset {
+            let offset = |(partition, committed): (i32, Option<i64>)| GroupOffset {
                 topic: "orders".to_owned(),
                 partition,
                 committed,
                 start: Some(start),
                 end: Some(1_000),
+                lag: committed.map(|offset| 1_000 - offset),
                 ..GroupOffset::default()
             };
             let offsets = (0..).zip(committed).map(offset).collect();

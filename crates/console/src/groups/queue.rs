@@ -9,7 +9,7 @@ use maud::{Markup, html};
 
 use super::{in_path, path_of};
 use crate::form::{Form, bad};
-use crate::page::{ConsolePage, MenuSection, PageError, confirm};
+use crate::page::{ConsolePage, MenuSection, PageError, confirm, wrapping};
 use crate::path_name::PathName;
 use crate::values::{now_ms, signed};
 
@@ -29,7 +29,7 @@ pub(super) fn counts(group: &GroupDescription, configs: &[(String, String)]) -> 
                         @for queue in &group.queues {
                             @let numbers = [queue.ready, queue.in_flight, queue.delayed, queue.dead, queue.dropped.total()];
                             tr {
-                                th scope="row" { (queue.topic) }
+                                th scope="row" { (wrapping(&queue.topic)) }
                                 @for (heading, number) in headings.iter().zip(numbers) { td.number data-label=(heading) { (signed(number)) } }
                                 td.number data-label="Oldest" { @if queue.oldest_age_ms > 0 { (duration(queue.oldest_age_ms.unsigned_abs())) } @else { "–" } }
                             }
@@ -138,11 +138,11 @@ fn row(letter: &DeadLetter, topic_path: &str, is_selectable: bool) -> Markup {
                 @if is_selectable { input type="checkbox" name="letter" value=(letter.id) aria-label={ "Select " (letter.id) }; " " }
                 a href={ (topic_path) "/records/" (letter.id.replace(':', "/")) } { (letter.id) }
             }
-            td data-label="Partition" { (letter.topic) "-" (letter.partition) }
+            td data-label="Partition" { (wrapping(&letter.topic)) "-" (letter.partition) }
             td.number data-label="Offset" { (signed(letter.offset)) }
             td.number data-label="Age" { (duration(now_ms().saturating_sub(letter.timestamp).max(0).unsigned_abs())) }
             td.number data-label="Deliveries" { (letter.delivery_count) }
-            td data-label="Cause" { (letter.cause) }
+            td data-label="Cause" { (wrapping(&letter.cause)) }
         }
     }
 }

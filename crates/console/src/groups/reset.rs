@@ -14,7 +14,7 @@ use maud::{Markup, html};
 use super::path_of;
 use crate::SharedConsole;
 use crate::form::{Form, bad, go_to};
-use crate::page::{PageError, error};
+use crate::page::{PageError, error, wrapping};
 use crate::paging::ListWindow;
 use crate::path_name::PathName;
 use crate::values::{signed, time_from};
@@ -81,7 +81,7 @@ fn confirmation(group: &GroupDescription, target: &Form, moves: &[OffsetMove]) -
                     tbody {
                         @for one in shown {
                             tr {
-                                th scope="row" { (one.topic) "-" (one.partition) }
+                                th scope="row" { (wrapping(&one.topic)) "-" (one.partition) }
                                 td.number data-label="Current offset" { (one.before.map_or("none".to_owned(), signed)) }
                                 td.number data-label="New offset" { (signed(one.after)) }
                                 td.number data-label="Difference" { (difference(one).map_or("–".to_owned(), signed)) }

@@ -38,88 +38,64 @@ const LARGE: usize = 1_000;
 const REUSED_FOR: Duration = Duration::from_secs(30);
 const REUSED_MAX: usize = 16;
 
-/// The lag in any number of partitions, and how exact it is.
+/// The lag in any number of partitions. Like the metric, it covers only those with a committed offset.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LagSum {
     /// `None` if no partition's lag is known.
     pub(crate) records: Option<i64>,
-    /// Partitions with records but no committed offset. All their records are counted.
-    pub(crate) uncommitted: usize,
-    /// Partitions whose offsets are unknown.
+    /// Partitions with a committed offset, whose end offset is unknown.
     pub(crate) unknown: usize,
+    /// The records in partitions without a committed offset, which are not part of the lag.
+    pub(crate) uncommitted: i64,
 }
 
 impl LagSum {
     pub(crate) fn of(offsets: &[GroupOffset]) -> Self {
-        let mut sum = Self::default();
-        for offset in offsets {
-            match offset.unread() {
-                Some(unread) => {
-                    sum.records = Some(sum.records.unwrap_or(0).saturating_add(unread));
-                    sum.uncommitted += usize::from(offset.committed.is_none() && unread > 0);
-                }
-                None => sum.unknown += 1,
+        let of_one = |offset: &GroupOffset| match offset.committed {
+            Some(_) => {
+                Self { records: offset.lag, unknown: usize::from(offset.lag.is_none()), uncommitted: 0 }
             }
-        }
-        sum
+            None => Self { uncommitted: record_count(offset.start, offset.end), ..Self::default() },
+        };
+        offsets.iter().map(of_one).fold(Self::default(), Self::plus)
+    }
+
+    /// Returns a group's lag in a topic with `records` in total. It visits only the group's `offsets`, since many
+    /// groups may each have one offset in a large topic.
+    fn in_topic(offsets: &[GroupOffset], records: i64) -> Self {
+        let committed = offsets.iter().filter(|offset| offset.committed.is_some());
+        let covered = committed.map(|offset| record_count(offset.start, offset.end));
+        Self { uncommitted: covered.fold(records, i64::saturating_sub), ..Self::of(offsets) }
+    }
+
+    /// Returns the key by which groups are sorted. One that never committed is behind one that has caught up.
+    pub(crate) fn rank(self) -> (i64, i64) {
+        (self.records.unwrap_or(0), self.uncommitted)
     }
 
     fn plus(self, other: Self) -> Self {
         Self {
             records: self.records.into_iter().chain(other.records).reduce(i64::saturating_add),
-            uncommitted: self.uncommitted + other.uncommitted,
+            uncommitted: self.uncommitted.saturating_add(other.uncommitted),
             unknown: self.unknown + other.unknown,
         }
     }
 }
 
-/// A topic as a group without any committed offset sees it.
-#[derive(Clone, Copy, Default)]
-struct UnreadTopic {
-    partitions: i32,
-    lag: LagSum,
+/// Returns the number of offsets in a partition, or 0 if that is unknown.
+fn record_count(start: Option<i64>, end: Option<i64>) -> i64 {
+    start.zip(end).map_or(0, |(start, end)| end.saturating_sub(start))
 }
 
-impl UnreadTopic {
-    fn new(name: &str, partitions: i32, starts: &Offsets, ends: &Offsets) -> Self {
-        let lag_of = |partition| {
-            let key = (name.to_owned(), partition);
-            let (start, end) = (starts.get(&key).copied(), ends.get(&key).copied());
-            LagSum::of(&[GroupOffset { start, end, ..GroupOffset::uncommitted(key) }])
-        };
-        Self { partitions, lag: (0..partitions).map(lag_of).fold(LagSum::default(), LagSum::plus) }
-    }
-
-    /// Returns a group's lag in all partitions of the topic. It visits only the group's `offsets`, since many groups
-    /// may each have one offset in a large topic.
-    fn lag_with(self, offsets: &[GroupOffset]) -> LagSum {
-        let existing = offsets.iter().filter(|offset| (0..self.partitions).contains(&offset.partition));
-        let existing: Vec<_> =
-            existing.map(|offset| GroupOffset { committed: None, ..offset.clone() }).collect();
-        let covered = LagSum::of(&existing);
-        LagSum::of(offsets).plus(LagSum {
-            records: self.lag.records.map(|all| all.saturating_sub(covered.records.unwrap_or(0))),
-            uncommitted: self.lag.uncommitted.saturating_sub(covered.uncommitted),
-            unknown: self.lag.unknown.saturating_sub(covered.unknown),
-        })
-    }
-}
-
-/// Renders the words before a lag that includes partitions without a committed offset, or omits unknown ones.
-pub(super) fn qualifier(uncommitted: usize, unknown: usize) -> Markup {
-    let words = match (uncommitted, unknown) {
-        (0, 0) => return html! {},
-        (_, 0) => "up to",
-        (0, _) => "at least",
-        _ => "about",
-    };
-    html! { small { (words) } " " }
+/// Renders the words before a lag that omits `unknown` partitions.
+pub(super) fn qualifier(unknown: usize) -> Markup {
+    html! { @if unknown > 0 { small { "at least" } " " } }
 }
 
 impl Render for LagSum {
     fn render(&self) -> Markup {
         html! {
-            @if let Some(records) = self.records { (qualifier(self.uncommitted, self.unknown)) (signed(records)) }
+            @if let Some(records) = self.records { (qualifier(self.unknown)) (signed(records)) }
             @else { "unknown" }
         }
     }
@@ -276,7 +252,6 @@ type Offsets = BTreeMap<TopicPartition, i64>;
 /// The partitions of the groups' topics.
 #[derive(Default)]
 struct LogOffsets {
-    partition_counts: Vec<(String, i32)>,
     starts: Offsets,
     ends: Offsets,
 }
@@ -302,10 +277,8 @@ async fn log_offsets(requester: &Requester, groups: &[GroupDescription]) -> LogO
         return LogOffsets::default();
     };
     let mut by_leader: BTreeMap<NodeId, Vec<TopicPartition>> = BTreeMap::new();
-    let mut partition_counts = Vec::new();
     for topic in &metadata.topics {
         let name = topic.name.as_deref().unwrap_or_default();
-        partition_counts.push((name.to_owned(), i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX)));
         for partition in topic.partitions.iter().filter(|partition| partition.leader_id >= 0) {
             by_leader
                 .entry(partition.leader_id)
@@ -326,7 +299,7 @@ async fn log_offsets(requester: &Requester, groups: &[GroupDescription]) -> LogO
         starts.extend(its_starts);
         ends.extend(its_ends);
     }
-    LogOffsets { partition_counts, starts, ends }
+    LogOffsets { starts, ends }
 }
 
 fn is_same_topic(one: &GroupOffset, other: &GroupOffset) -> bool {
@@ -336,11 +309,13 @@ fn is_same_topic(one: &GroupOffset, other: &GroupOffset) -> bool {
 fn lags(
     mut listed: Vec<GroupSummary>,
     described: Vec<GroupDescription>,
-    LogOffsets { partition_counts, starts, ends }: &LogOffsets,
+    LogOffsets { starts, ends }: &LogOffsets,
 ) -> Vec<GroupLag> {
-    let unread: HashMap<&str, UnreadTopic> = (partition_counts.iter())
-        .map(|(name, partitions)| (name.as_str(), UnreadTopic::new(name, *partitions, starts, ends)))
-        .collect();
+    let mut records: HashMap<&str, i64> = HashMap::new();
+    for (key, end) in ends {
+        let total = records.entry(&key.0).or_default();
+        *total = total.saturating_add(record_count(starts.get(key).copied(), Some(*end)));
+    }
     let mut described: HashMap<String, GroupDescription> =
         described.into_iter().map(|group| (group.group.clone(), group)).collect();
     listed.sort_by(|one, other| one.group.cmp(&other.group));
@@ -353,7 +328,7 @@ fn lags(
         group.set_log_offsets(starts, ends);
         let in_topic = |offsets: &[GroupOffset]| {
             let name = offsets.first()?.topic.as_str();
-            Some((name.to_owned(), unread.get(name).copied().unwrap_or_default().lag_with(offsets)))
+            Some((name.to_owned(), LagSum::in_topic(offsets, records.get(name).copied().unwrap_or(0))))
         };
         let topics: Vec<_> = group.offsets.chunk_by(is_same_topic).filter_map(in_topic).collect();
         GroupLag {
@@ -371,23 +346,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lag_that_is_not_exact_says_so() {
-        let offset = |committed, log: Option<(i64, i64)>| GroupOffset {
-            committed,
-            start: log.map(|log| log.0),
-            end: log.map(|log| log.1),
-            ..GroupOffset::default()
-        };
-        let (exact, offline) = (offset(Some(3), Some((0, 10))), offset(Some(3), None));
-        let (uncommitted, empty) = (offset(None, Some((500, 20_500))), offset(None, Some((4, 4))));
-        let shown = |offsets: &[&GroupOffset]| {
-            let offsets: Vec<GroupOffset> = offsets.iter().copied().cloned().collect();
-            LagSum::of(&offsets).render().into_string()
-        };
-        assert_eq!(shown(&[&exact, &empty]), "7");
-        assert_eq!(shown(&[&uncommitted]), "<small>up to</small> 20,000");
-        assert_eq!(shown(&[&exact, &offline]), "<small>at least</small> 7");
-        assert_eq!(shown(&[&uncommitted, &offline]), "<small>about</small> 20,000");
-        assert_eq!((shown(&[&offline]), shown(&[])), ("unknown".to_owned(), "unknown".to_owned()));
+    fn only_partitions_with_a_committed_offset_have_a_lag() {
+        let log = |offset| Offsets::from([0, 1].map(|partition| (("t".to_owned(), partition), offset)));
+        // Partition 2 is offline.
+        for (commits, shown, uncommitted) in [
+            (&[(0, Some(93)), (1, None), (2, None)][..], "7", 60),
+            (&[(0, Some(93)), (1, Some(500))], "7", 0),
+            (&[(0, Some(93)), (2, Some(3))], "<small>at least</small> 7", 60),
+            (&[(0, None)], "unknown", 120),
+        ] {
+            let offset = |&(partition, committed)| GroupOffset {
+                committed,
+                ..GroupOffset::uncommitted(("t".to_owned(), partition))
+            };
+            let mut group =
+                GroupDescription { offsets: commits.iter().map(offset).collect(), ..Default::default() };
+            group.set_log_offsets(&log(40), &log(100));
+            let lag = LagSum::in_topic(&group.offsets, 120);
+            assert_eq!((lag.render().0.as_str(), lag.uncommitted), (shown, uncommitted), "{commits:?}");
+        }
     }
 }

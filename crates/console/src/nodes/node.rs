@@ -1,42 +1,37 @@
 //! One node's page: its problems, charts, disk, replication and settings.
 
 use std::cmp::Reverse;
-use std::time::Duration;
 
-use chronik_access::{CLUSTER_NAME, Operation as Right, ResourceKind};
+use chronik_access::{Operation as Right, ResourceKind};
 use chronik_base::NodeId;
-use chronik_client::protocol::messages::describe_configs::DescribeConfigsResourceResult as Setting;
 use chronik_client::protocol::messages::describe_log_dirs::{DescribeLogDirsRequest, DescribeLogDirsResult};
-use chronik_client::{ClientError, ConfigOwner, To};
-use chronik_http::axum::extract::State;
+use chronik_client::{ClientError, To};
+use chronik_http::axum::extract::{RawQuery, State};
 use chronik_http::axum::http::StatusCode;
 use chronik_http::{ApiError, Path, Requester};
 use chronik_rest::client_of;
 use chronik_status::{BrokerStatus, ClusterStatus, PartitionStatus, Problem, bytes, count, duration};
 use maud::{Markup, html};
 
-use super::{disk_usage, drain, may_move, quorum_role, state};
+use super::settings::{self, SettingsScope};
+use super::{disk_usage, drain, may_move, quorum_role, state, within_timeout, wrappable};
+use crate::configs::changed_values;
 use crate::overview::{problems, rate_tiles};
-use crate::page::{ConsolePage, MenuSection, PageError, prose};
+use crate::page::{ConsolePage, MenuSection, PageError, prose, wrapping};
 use crate::reports::{NodeReport, ReportRequest, report_of};
 use crate::samples::timeline;
-use crate::values::{number, setting};
+use crate::values::number;
 use crate::{SharedConsole, charts};
-
-/// How long the page waits for the node's settings and replica sizes.
-const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The maximum number of topics by size, and of partitions that need attention.
 const TOPICS_MAX: usize = 10;
 const PARTITIONS_MAX: usize = 50;
 
-/// The DescribeConfigs source of a built-in default.
-const DEFAULT: i8 = 5;
-
 pub(super) async fn show(
     State(console): State<SharedConsole>,
     requester: Requester,
     Path(id): Path<NodeId>,
+    RawQuery(query): RawQuery,
 ) -> Result<ConsolePage, PageError> {
     let status = console.node.status();
     let Some(broker) = status.broker(id) else {
@@ -50,11 +45,12 @@ pub(super) async fn show(
     let (report, directories, settings) = tokio::join!(
         report_of(&console, id, &ReportRequest { node: true, ..ReportRequest::default() }),
         within_timeout(log_directories(&requester, id)),
-        within_timeout(settings_of(&requester, id)),
+        settings::load_if_authorized(&requester, id),
     );
     let title = format!("Node {id}");
     let body = html! {
         div.title { h1 { (title) } @if may_move(&requester, &status) { (drain(broker)) } }
+        @if let Some(Ok(settings)) = &settings { (changed_values(query.as_deref(), settings)) }
         div #node data-refresh="10" {
             p { (broker.address) @if let Some(rack) = &broker.rack { ", rack " (rack) } ": " (state(&status, broker, report.as_ref().ok())) }
             @match &report {
@@ -78,23 +74,14 @@ pub(super) async fn show(
             (partitions(&status, id))
             @if let Ok(report) = &report { (followers(&report.status)) }
         }
-        h2 { "Settings" }
+        div.section-head { h2 { "Settings" } (settings::cluster_link(&requester)) }
         @match settings {
-            Ok(Some(settings)) => { (settings_table(settings)) }
-            Ok(None) => { p.hint { "Settings need the DescribeConfigs operation on the cluster." } }
-            Err(reason) => { p.at-risk { "The settings are missing: " (prose(&reason)) } }
+            Some(Ok(settings)) => { (settings::render(&requester, SettingsScope::Node(id), settings)) }
+            None => { p.hint { "Settings need the DescribeConfigs operation on the cluster." } }
+            Some(Err(reason)) => { p.at-risk { "The settings are missing: " (prose(&reason)) } }
         }
     };
     Ok(ConsolePage::new(&requester, MenuSection::Nodes, title, body))
-}
-
-async fn within_timeout<T>(request: impl Future<Output = Result<T, ClientError>>) -> Result<T, String> {
-    let late = |_| format!("the node did not respond within {} s", TIMEOUT.as_secs());
-    tokio::time::timeout(TIMEOUT, request).await.map_err(late)?.map_err(|error| match error {
-        // The client's advice about advertised addresses does not apply between nodes.
-        ClientError::BrokerUnreachable { .. } => "the node is unreachable".to_owned(),
-        other => other.to_string(),
-    })
 }
 
 async fn log_directories(
@@ -105,14 +92,6 @@ async fn log_directories(
         client_of(requester).send(To::Broker(id), &DescribeLogDirsRequest { topics: None }).await?;
     ClientError::check(response.error_code, None, || format!("node {id}"))?;
     Ok(response.results)
-}
-
-/// Returns `None` without the permission, since each refresh would add a denial to the audit log.
-async fn settings_of(requester: &Requester, id: NodeId) -> Result<Option<Vec<Setting>>, ClientError> {
-    if !requester.rights.sees(Right::DescribeConfigs, ResourceKind::Cluster, CLUSTER_NAME) {
-        return Ok(None);
-    }
-    client_of(requester).configs(ConfigOwner::Broker(id), None).await.map(Some)
 }
 
 fn tiles(status: &ClusterStatus, broker: &BrokerStatus, report: Option<&NodeReport>) -> Markup {
@@ -157,7 +136,7 @@ fn disk(requester: &Requester, directory: &DescribeLogDirsResult) -> Markup {
                     tbody {
                         @for (name, replicas, size) in topics.iter().take(TOPICS_MAX) {
                             tr {
-                                th scope="row" { a href={ "/console/topics/" (name) } { (name) } }
+                                th scope="row" { a href={ "/console/topics/" (name) } { (wrapping(name)) } }
                                 td.number data-sort=(replicas) { (number(*replicas as u64)) }
                                 td.number data-sort=(size) { (bytes(*size)) }
                             }
@@ -183,7 +162,7 @@ fn partitions(status: &ClusterStatus, id: NodeId) -> Markup {
                     tbody {
                         @for partition in own.iter().take(PARTITIONS_MAX) {
                             tr {
-                                th scope="row" { a href={ "/console/topics/" (partition.topic) } { (partition.name()) } }
+                                th scope="row" { a href={ "/console/topics/" (partition.topic) } { (wrapping(partition.name())) } }
                                 td {
                                     @if partition.is_offline() { span.failing { "offline" } }
                                     @else if partition.is_under_min_isr() { span.failing { "below min ISR" } }
@@ -222,45 +201,6 @@ fn followers(status: &ClusterStatus) -> Markup {
                                 td.number data-sort=(follower.lag_ms_max) { (duration(follower.lag_ms_max)) }
                                 td { (follower.cause.as_deref().unwrap_or("–")) }
                             }
-                        }
-                    }
-                }
-            }
-        }
-    }
-}
-
-/// Lets a dotted name or a list wrap between its parts.
-fn wrappable(text: &str) -> Markup {
-    html! { @for part in text.split_inclusive(['.', ',', '/']) { (part) wbr; } }
-}
-
-fn settings_table(mut settings: Vec<Setting>) -> Markup {
-    settings.sort_by(|one, other| {
-        (one.config_source == DEFAULT, &*one.name).cmp(&(other.config_source == DEFAULT, &*other.name))
-    });
-    html! {
-        div.bar { label { "Filter " input type="search" data-filter="settings" placeholder="setting name"; } }
-        div.scroll.settings {
-            table.sortable #settings {
-                thead { tr { th { "Name" } th { "Value" } th { "Source" } } }
-                tbody {
-                    @for one in &settings {
-                        tr data-name=(&*one.name) {
-                            th scope="row" { (wrappable(&one.name)) }
-                            td {
-                                @match one.value.as_deref() {
-                                    _ if one.is_sensitive => { span.hint { "hidden" } }
-                                    None | Some("") => { "–" }
-                                    Some(value) => { span title=(value) { (wrappable(&setting(&one.name, value))) } }
-                                }
-                            }
-                            td { @match one.config_source {
-                                2 => { strong { "dynamic, this node" } }
-                                3 => { strong { "dynamic, all nodes" } }
-                                DEFAULT => { span.hint { "default" } }
-                                _ => { strong { "set at startup" } }
-                            } }
                         }
                     }
                 }

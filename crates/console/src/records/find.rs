@@ -11,6 +11,7 @@ use chronik_rest::refusal;
 
 use super::cursor::Cursor;
 use super::filter::{RecordDecoder, RecordFilter};
+use super::formats::RecordFormats;
 use super::index::{IndexReader, IndexState};
 use super::merge::{Direction, Merge, RangeResult};
 use super::query::{RecordQuery, StartPosition};
@@ -60,6 +61,7 @@ pub(super) struct SearchStep {
     pub(super) used_scan: bool,
     pub(super) index: IndexState,
     pub(super) has_undecoded: bool,
+    pub(super) formats: RecordFormats,
 }
 
 fn sum(counts: impl Iterator<Item = u64>) -> u64 {
@@ -139,7 +141,8 @@ impl TopicAccess<'_> {
         query: &RecordQuery,
         filter: &Arc<RecordFilter>,
     ) -> Result<SearchStep, ApiError> {
-        let (mut step, direction) = (SearchStep::default(), query.direction);
+        let mut step = SearchStep { formats: filter.formats, ..SearchStep::default() };
+        let direction = query.direction;
         let mut logs;
         (logs, step.unstable) = self.logs(query.partitions.clone(), &mut step.problems).await?;
         let positions = self.positions(query, &mut logs, &mut step.problems).await?;
@@ -200,7 +203,7 @@ impl TopicAccess<'_> {
         step: &mut SearchStep,
     ) -> Result<RecordDecoder, ApiError> {
         let &Self { console, requester, in_progress, topic, .. } = self;
-        let mut decoder = RecordDecoder::new(console, requester, topic);
+        let mut decoder = RecordDecoder::new(console, requester, topic, filter.formats);
         let mut index = IndexReader {
             search: &console.search,
             requester,

@@ -221,14 +221,16 @@ impl SearchResults<'_> {
                     a href="/console/transactions" { "open transaction" } "."
                 }
             }
-            @if step.has_undecoded {
+            @if step.has_undecoded && !step.formats.is_default() {
+                p.at-risk { "Some keys or values were searched as raw bytes: they do not fit the chosen format, or their schema." }
+            } @else if step.has_undecoded {
                 p.at-risk { "Some values were searched as raw bytes: their schema is missing, does not fit them, or you are not authorized to read it." }
             }
             @for warning in &step.index.warnings { p.at-risk { (prose(warning)) } }
             @if step.used_index && !step.index.warnings.is_empty() {
                 p { a href=(first_page.with("index", "off").href()) { "Scan instead of using the index" } }
             }
-            @if step.is_paused && self.is_filtered && !self.is_indexed {
+            @if step.is_paused && self.is_filtered && !self.is_indexed && step.formats.is_default() {
                 p.hint { (prose(&format!("An index makes searches faster: `chronik topic alter {} --set search.enabled=true`", self.topic))) }
             }
         }
@@ -300,9 +302,9 @@ impl SearchResults<'_> {
                     (self.start_note())
                     (hints)
                     (self.columns())
-                    (rows::table(self.topic, &step.rows, &self.query.columns))
+                    (rows::table(self.topic, &step.rows, &self.query.columns, step.formats))
                     div.record-status {
-                        (files::links(self.topic, &self.selection(), !self.has_all()))
+                        (files::links(self.topic, &self.selection(), !self.has_all(), step.formats))
                         @if step.rows.len() > 10 { (self.pages("Pages, below the table")) }
                     }
                 }

@@ -6,11 +6,12 @@ use chronik_records::{Record, RecordPart};
 use maud::{Markup, html};
 use serde_json::Value;
 
-use super::filter::RecordDecoder;
+use super::filter::{DecodedPart, RecordDecoder};
+use super::formats::RecordFormats;
 use super::query::COLUMN_BYTES_MAX;
 use crate::values::{DisplayFormat, readable, signed, time_of};
 
-/// The characters shown of a key or a field, and of a value.
+/// The characters shown of a key or a field, and of a value or a key with fields.
 const CELL_CHARACTERS: usize = 100;
 const VALUE_CHARACTERS: usize = 300;
 
@@ -29,6 +30,10 @@ pub(super) struct RecordRow {
     pub(super) timestamp: i64,
     pub(super) key: Option<String>,
     pub(super) value: Option<String>,
+    /// Why the key, and the value, do not fit their formats.
+    key_mismatch: Option<String>,
+    value_mismatch: Option<String>,
+    has_key_fields: bool,
     /// The text of each chosen column, if the record has that field.
     cells: Vec<Option<String>>,
     /// The first fields and headers that the record has.
@@ -60,9 +65,12 @@ impl RecordRow {
     fn of(
         partition: i32,
         record: &Record<'_>,
-        (key, value): (Option<Value>, Option<Value>),
+        (key, value): (DecodedPart, DecodedPart),
         columns: &[String],
     ) -> Self {
+        let (key_mismatch, value_mismatch) = (key.as_ref().err().cloned(), value.as_ref().err().cloned());
+        let (key, value) = (key.unwrap_or_default(), value.unwrap_or_default());
+        let has_key_fields = key.as_ref().is_some_and(Value::is_object);
         let summary = |decoded: &Option<Value>, raw: Option<&[u8]>, characters| match decoded {
             Some(decoded) => Some(json_line(decoded, characters)),
             None => raw.map(|raw| line(raw, characters)),
@@ -71,8 +79,11 @@ impl RecordRow {
             partition,
             offset: record.offset,
             timestamp: record.timestamp,
-            key: summary(&key, record.key, CELL_CHARACTERS),
+            key: summary(&key, record.key, if has_key_fields { VALUE_CHARACTERS } else { CELL_CHARACTERS }),
             value: summary(&value, record.value, VALUE_CHARACTERS),
+            key_mismatch,
+            value_mismatch,
+            has_key_fields,
             ..Self::default()
         };
         let is_unparsed = value.is_none() && record.value.is_some_and(|raw| raw.len() > PARSED_BYTES_MAX);
@@ -108,24 +119,30 @@ impl RecordRow {
         self.cells.get(column).is_some_and(Option::is_some)
     }
 
-    pub(super) fn render(&self, topic: &str, columns: &[String]) -> Markup {
+    pub(super) fn render(&self, topic: &str, columns: &[String], formats: RecordFormats) -> Markup {
         html! {
             tr.record {
                 td.record-time { (time_of(self.timestamp)) }
                 td.number data-label="Partition" { (self.partition) }
                 th.number scope="row" data-label="Offset" {
-                    a href=(super::record::path(topic, self.partition, self.offset)) { (signed(self.offset)) }
+                    a href=(super::record::path(topic, self.partition, self.offset, formats)) { (signed(self.offset)) }
                 }
-                td.record-text data-label="Key" { (text_or(self.key.as_deref(), "null")) }
+                td.record-text.record-fields[self.has_key_fields] data-label="Key" { (text_or(self.key.as_deref(), "null")) (mismatch(self.key_mismatch.as_deref())) }
                 @if columns.is_empty() {
-                    td.record-text.record-value { (text_or(self.value.as_deref(), "null (tombstone)")) }
+                    td.record-text.record-value { (text_or(self.value.as_deref(), "null (tombstone)")) (mismatch(self.value_mismatch.as_deref())) }
                 }
                 @for (name, cell) in columns.iter().zip(&self.cells) {
-                    td.record-text.record-value[name == "value"] data-label=(name) { (text_or(cell.as_deref(), "–")) }
+                    td.record-text.record-value[name == "value"] data-label=(name) {
+                        (text_or(cell.as_deref(), "–")) (mismatch(self.value_mismatch.as_deref().filter(|_| name == "value")))
+                    }
                 }
             }
         }
     }
+}
+
+fn mismatch(reason: Option<&str>) -> Markup {
+    html! { @if let Some(reason) = reason { span.at-risk { (reason) } } }
 }
 
 fn text_or(text: Option<&str>, absent: &str) -> Markup {
@@ -133,7 +150,7 @@ fn text_or(text: Option<&str>, absent: &str) -> Markup {
 }
 
 /// Renders the table. Live mode fills it, so it is only hidden if it is empty.
-pub(super) fn table(topic: &str, rows: &[RecordRow], columns: &[String]) -> Markup {
+pub(super) fn table(topic: &str, rows: &[RecordRow], columns: &[String], formats: RecordFormats) -> Markup {
     html! {
         div.scroll {
             table #records .records hidden[rows.is_empty()] {
@@ -145,7 +162,7 @@ pub(super) fn table(topic: &str, rows: &[RecordRow], columns: &[String]) -> Mark
                     @if columns.is_empty() { th scope="col" { "Value" } }
                     @for name in columns { th scope="col" { (name) } }
                 } }
-                tbody { @for row in rows { (row.render(topic, columns)) } }
+                tbody { @for row in rows { (row.render(topic, columns, formats)) } }
             }
         }
     }
@@ -249,7 +266,7 @@ mod tests {
         let bytes = builder.finish().unwrap();
         let records = Batch::parse(&bytes).unwrap().records(usize::MAX).unwrap();
         let columns: Vec<String> = columns.iter().map(|name| (*name).to_owned()).collect();
-        RecordRow::of(0, &records.iter().next().unwrap().unwrap(), (None, None), &columns)
+        RecordRow::of(0, &records.iter().next().unwrap().unwrap(), (Ok(None), Ok(None)), &columns)
     }
 
     #[test]
@@ -274,7 +291,10 @@ mod tests {
                 row.value.as_ref().is_some_and(|text| text.ends_with('…') && value.starts_with(&text[..9]))
             );
             assert!(row.fields.len() <= 2 * SUGGESTIONS_MAX);
-            assert!(row.render("t", &["value".to_owned(), "a".to_owned()]).0.len() < 4 << 10);
+            assert!(
+                row.render("t", &["value".to_owned(), "a".to_owned()], RecordFormats::default()).0.len()
+                    < 4 << 10
+            );
         }
     }
 }

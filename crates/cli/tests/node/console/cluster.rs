@@ -50,7 +50,7 @@ fn the_lag_of_a_group_that_never_committed_is_not_zero_anywhere() {
         node.send("GET", &format!("{member}/records?timeout=100"), "", "");
     }
     for path in ["/console", "/console/groups", "/console/groups/new"] {
-        page_with(&node, path, "<small>up to</small> 20,000");
+        assert!(page_with(&node, path, "20,000 records").contains(">unknown<"), "{path}");
     }
     let described: Value = serde_json::from_str(&ok(&node, &["group", "describe", "new", "--json"])).unwrap();
     assert_eq!(described[0]["offsets"][0]["lag"], Value::Null);
@@ -73,7 +73,7 @@ fn the_lag_of_a_group_that_never_committed_is_not_zero_anywhere() {
 }
 
 #[test]
-fn a_stopped_group_lags_in_all_partitions_and_a_skip_never_rewinds() {
+fn every_page_shows_the_lag_of_the_metric_and_a_skip_never_rewinds() {
     let node = Node::start(&["--ephemeral"]);
     ok(&node, &["topic", "create", "orders", "--partitions", "3"]);
     produce(&node, "orders", "0", &"order\n".repeat(700));
@@ -84,16 +84,24 @@ fn a_stopped_group_lags_in_all_partitions_and_a_skip_never_rewinds() {
     };
     assert_eq!(reset("to=offset&value=288"), 303);
     for path in ["/console", "/console/groups", "/console/topics/orders", "/console/groups/billing"] {
-        page_with(&node, path, "<small>up to</small> 712");
+        let page = page_with(&node, path, "700 records");
+        assert!(page.contains(">12</td>") && !page.contains(" 712<"), "{page}");
     }
+    let metrics = node.http("GET", "/metrics");
+    let lags: Vec<&str> = metrics.lines().filter(|line| line.starts_with("chronik_consumer_lag{")).collect();
+    assert!(matches!(lags[..], [line] if line.ends_with(" 12")), "{lags:?}");
     let page = page_with(&node, "/console/groups/billing", "to=skip&amp;value=288");
-    assert!(page.contains(">orders-0<") && page.contains(">orders-2<"), "{page}");
+    let (_, uncommitted) = page.split_once("Partitions without a commit").unwrap();
+    assert_eq!(
+        [0, 1, 2].map(|index| uncommitted.contains(&format!(">orders-{index}<"))),
+        [true, false, true]
+    );
     page_with(&node, "/console/groups/billing?to=latest", "2 partitions without a committed offset");
 
     assert_eq!(reset("to=skip&value=297"), 303);
     page_with(&node, "/console/groups/billing?topic=orders&partition=1&to=skip&value=288", "nothing to skip");
     assert_eq!(reset("to=skip&value=288"), 400);
-    page_with(&node, "/console/groups/billing", "<small>up to</small> 702");
+    page_with(&node, "/console/groups/billing", "<dt>Lag</dt><dd>2</dd>");
 }
 
 #[tokio::test]

@@ -208,7 +208,8 @@ fn schemas_are_deleted_in_two_steps_and_audited() {
     assert_eq!(link(&get(&node, "/console/schemas").body, ">t-value<"), "/console/schemas/t-value");
     assert_eq!(delete("permanent=1&name=t-value").header("location"), "/console/schemas");
     assert_eq!(get(&node, "/console/schemas/t-value").status, 404);
-    node.expect_log("deleted version 1 of t-value, permanent=true");
+    let entry = node.expect_log("deleted version 1 of t-value, permanent=true");
+    assert!(entry.contains("outcome=\"done\""), "{entry}");
 }
 
 #[test]
@@ -291,7 +292,7 @@ fn unusual_names_work_or_are_rejected() {
     assert!(rejected.status == 422 && error.contains("limit of 2048") && error.len() < 500, "{error}");
     let longest = register(&"é".repeat(1024));
     assert_eq!(get(&node, longest.header("location")).status, 200);
-    assert!(get(&node, "/console/schemas").body.contains(&format!(">{}…</a>", "é".repeat(300))));
+    assert!(get(&node, "/console/schemas").body.contains(&format!(">{}…</span></a>", "é".repeat(300))));
 
     for (name, segment) in [(".", ".!"), ("..", "..!"), ("..!", "..%21")] {
         assert_eq!(register(name).header("location"), format!("/console/schemas/{segment}"));
