@@ -97,10 +97,31 @@ pub fn group_type(text: &str) -> Result<GroupType, String> {
 /// # Errors
 /// The text is no time, or a duration with the unit `M`, which may mean minutes or months.
 pub fn time(text: &str) -> Result<i64, String> {
-    match units::ambiguous_minutes(text.rsplit('-').next().unwrap_or(text)) {
-        Some(n) => Err(format!("the unit M is ambiguous: write {n}mo for months, or {n}min for minutes")),
+    match ambiguous_unit_remedy(text) {
+        Some(remedy) => Err(format!("the unit M is ambiguous: {remedy}")),
         None => chronik_client::timestamp::parse(text),
     }
+}
+
+/// Like [`time`], but reads the unit `M` as minutes, with a warning.
+///
+/// # Errors
+/// The text is no time.
+pub fn lenient_time(text: &str) -> Result<i64, String> {
+    warn_of_minutes(text);
+    chronik_client::timestamp::parse(text)
+}
+
+/// Warns if a duration has the unit `M`.
+pub fn warn_of_minutes(text: &str) {
+    if let Some(remedy) = ambiguous_unit_remedy(text) {
+        crate::output::warning(&format!("{text} is read as minutes: {remedy}"));
+    }
+}
+
+fn ambiguous_unit_remedy(text: &str) -> Option<String> {
+    let number = units::ambiguous_minutes(text.rsplit('-').next()?)?;
+    Some(format!("write {number}mo for months, or {number}min for minutes"))
 }
 
 /// Parses a record header into its name and value.

@@ -5,7 +5,6 @@ use std::process::ExitCode;
 
 use anyhow::{anyhow, ensure};
 use chronik_base::topic_name;
-use chronik_client::timestamp;
 use chronik_client::{Client, MoveTo, TopicPartition};
 use clap::Args;
 
@@ -51,7 +50,7 @@ struct ResetTargetArgs {
     shift_by: Option<i64>,
     /// Reset to the first record at or after a time: 2026-01-31T12:00:00Z, 1h (ago), or milliseconds since the Unix
     /// epoch
-    #[arg(long, value_name = "TIME", value_parser = timestamp::parse)]
+    #[arg(long, value_name = "TIME", value_parser = arg_parsers::lenient_time)]
     to_datetime: Option<i64>,
 }
 

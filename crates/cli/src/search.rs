@@ -126,7 +126,10 @@ fn request(args: &SearchArgs) -> Map<String, Value> {
 
 /// Converts a time for the server: `1h` becomes one hour ago. A date is kept, and stands for the whole day.
 fn time(text: &str) -> Result<String, String> {
-    let text = &months_spelled_out(text);
+    // The server reads what starts with `now`, and there `M` is a month.
+    if !text.starts_with("now") {
+        arg_parsers::warn_of_minutes(text);
+    }
     let is_calendar_span = |unit| text.strip_suffix(unit).is_some_and(|count| count.parse::<u16>().is_ok());
     if ["mo", "y"].into_iter().any(is_calendar_span) {
         return Ok(format!("now-{}", text.replace("mo", "M")));
@@ -140,14 +143,9 @@ fn time(text: &str) -> Result<String, String> {
     }
 }
 
-/// Replaces the unit `M`, which in a search is a month, and elsewhere a minute.
-fn months_spelled_out(text: &str) -> String {
-    units::ambiguous_minutes(text).map_or_else(|| text.to_owned(), |count| format!("{count}mo"))
-}
-
 /// Converts a histogram interval to the server's format.
 fn step(text: &str) -> Result<String, String> {
-    let text = &months_spelled_out(text);
+    arg_parsers::warn_of_minutes(text);
     let (digits, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
     let is_read = !digits.is_empty() && ["ms", "s", "m", "h", "d", "w"].contains(&unit);
     match units::duration(text).filter(|step| step.as_millis() > 0) {
@@ -426,7 +424,8 @@ mod tests {
             ("15 min", "now-900000ms"),
             ("2026-01-01", "2026-01-01"),
             ("1700000000000", "1700000000000"),
-            ("6M", "now-6M"),
+            ("6M", "now-360000ms"),
+            ("now-6M", "now-6M"),
             ("6mo", "now-6M"),
             ("1y", "now-1y"),
             ("6m", "now-360000ms"),
@@ -444,7 +443,7 @@ mod tests {
     fn steps_take_units() {
         assert_eq!(step("1d"), Ok("1d".to_owned()));
         assert_eq!(step("5 min"), Ok("300000ms".to_owned()));
-        assert_eq!(step("1M"), step("30 days"));
+        assert_eq!(step("1mo"), step("30 days"));
         assert!(step("0s").is_err() && step("often").is_err());
     }
 }

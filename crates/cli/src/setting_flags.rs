@@ -70,7 +70,7 @@ fn value_name(setting: &Setting) -> &'static str {
             | ValueType::Long { .. }
             | ValueType::Double { .. },
         ) => "N",
-        ("admin.password.file" | "tls.certificate" | "tls.key", _) => "FILE",
+        ("admin.password.file" | "apply.file" | "tls.certificate" | "tls.key", _) => "FILE",
         (_, ValueType::Text | ValueType::Secret) => "TEXT",
         (_, ValueType::Choice(_)) => "WORD",
         (_, ValueType::List(_)) => "WORDS",

@@ -1,5 +1,6 @@
 //! `chronik start`, `standalone` and `raft-cluster`: run a node until it is stopped.
 
+mod kafka_log_lines;
 mod log_filter;
 mod panic_hook;
 
@@ -235,10 +236,13 @@ async fn serve(settings: Settings, config: &NodeConfig) -> Result<ExitCode, Star
             break (node, reason);
         }
         let (broker, address) = (node.broker().clone(), node.address());
+        let watched = broker.clone();
+        let announce = kafka_log_lines::print_when(config.node_id, move || watched.not_ready().is_none());
         let phase = move || broker.not_ready().map_or(NodePhase::Serving(address), NodePhase::NotReady);
         tokio::select! {
             reason = signals.next() => break (node, reason),
             never = notifier.follow(phase) => match never {},
+            never = announce, if config.container_compat => match never {},
             restart = node.restart_requested() => restart?,
         }
         kept = Some(node.stop_to_restart().await);

@@ -17,7 +17,7 @@ pub struct TopicRestoreArgs {
     name: String,
     /// Use the last recovery point at or before this time: 2026-01-31T12:00, 15m (ago), or milliseconds since the Unix
     /// epoch [default: the topic's last upload]
-    #[arg(long, value_name = "TIME", value_parser = chronik_client::timestamp::parse)]
+    #[arg(long, value_name = "TIME", value_parser = crate::arg_parsers::lenient_time)]
     at: Option<i64>,
     /// The name of the restored topic, which must not exist [default: the same]
     #[arg(long = "as", value_name = "NEW", value_parser = storage::topic_name)]

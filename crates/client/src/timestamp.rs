@@ -12,6 +12,9 @@ const EXPECTED: &str = "expected a time such as 2026-01-31T12:00:00Z (UTC if no 
 /// are dates from 1973 on.
 const LIKE_SECONDS: std::ops::Range<i64> = 100_000_000..100_000_000_000;
 
+/// Numbers that may be dates without hyphens.
+const LIKE_DATES: std::ops::Range<i64> = 20_000_000..21_000_000;
+
 /// Parses `2026-01-31T12:00:00[.250][+01:00]`, `2026-01-31`, `15m` (ago), `now-15m`, or milliseconds since the Unix
 /// epoch.
 ///
@@ -34,6 +37,13 @@ fn parse_at(text: &str, now: i64) -> Result<i64, String> {
             return Err(format!(
                 "times are in milliseconds since the Unix epoch, but this looks like seconds: use \
                  {milliseconds}000"
+            ));
+        }
+        let date =
+            format!("{}-{:02}-{:02}", milliseconds / 10_000, milliseconds / 100 % 100, milliseconds % 100);
+        if LIKE_DATES.contains(&milliseconds) && date_time(&date).is_some() {
+            return Err(format!(
+                "numbers are milliseconds since the Unix epoch, but this looks like a date: use {date}"
             ));
         }
         return if milliseconds < 0 { Err(EXPECTED.to_owned()) } else { Ok(milliseconds) };
@@ -148,7 +158,8 @@ mod tests {
     }
 
     #[test]
-    fn seconds_are_not_taken_for_milliseconds() {
+    fn seconds_and_dates_are_not_taken_for_milliseconds() {
+        assert!(parse("20270101").unwrap_err().ends_with("use 2027-01-01"));
         let error = parse("1700000000").unwrap_err();
         assert!(error.ends_with("use 1700000000000"), "{error}");
     }

@@ -162,6 +162,7 @@ impl Settings {
     pub fn warnings(&self) -> Vec<String> {
         let config = NodeConfig::from_settings(self);
         let mut warnings = self.file_warnings.clone();
+        warnings.extend_from_slice(&self.value_warnings);
         if !self.ignored_variables().is_empty() {
             let names: Vec<String> = self.ignored_variables().iter().map(ToString::to_string).collect();
             warnings

@@ -260,13 +260,6 @@ impl TopicSetting {
             .map_err(|problem| ConfigError::topic(self.name, text, &problem))
     }
 
-    /// Converts a human-readable value (`7d`, `64MiB`) to Kafka's form.
-    pub fn normalize(&self, text: &str) -> Result<String, ConfigError> {
-        value::parse(self.kind, self.unit, text, Style::Human)
-            .map(|value| value.to_string())
-            .map_err(|problem| ConfigError::topic(self.name, text, &problem))
-    }
-
     /// Returns the value for topics without an override.
     pub fn default_value(&self, settings: &Settings) -> Value {
         let from_node = self.defaults.iter().find_map(|default| {

@@ -20,7 +20,7 @@ pub struct RestoreArgs {
     cluster_id: Option<String>,
     /// Use the last recovery point at or before this time: 2026-01-31T12:00, 15m (ago), or milliseconds since the Unix
     /// epoch [default: the latest]
-    #[arg(long, value_name = "TIME", value_parser = chronik_client::timestamp::parse)]
+    #[arg(long, value_name = "TIME", value_parser = crate::arg_parsers::lenient_time)]
     at: Option<i64>,
     /// Only show what would be restored
     #[arg(long)]

@@ -98,7 +98,8 @@ fn the_docs_name_existing_metrics() {
         let words = text.split(|c: char| !(c.is_ascii_alphanumeric() || c == '_'));
         // A name with one underscore may be a crate, such as chronik_broker.
         let named = words.filter(|word| word.starts_with("chronik_") && word.matches('_').count() > 1);
-        for name in named {
+        // An option of the pytest plugin.
+        for name in named.filter(|name| *name != "chronik_apply_file") {
             assert!(names.contains(name), "{page} names {name}, which no node exports");
         }
     }
