@@ -29,6 +29,8 @@ pub enum ResourceChange {
     AlterQuotas(QuotaEntity, Vec<ValueEdit<QuotaKey, Limit>>),
     /// Changes the compatibility level of a subject, or (`None`) of the registry, from the old to the new one.
     SetCompatibility(Option<String>, Option<String>, String),
+    /// Removes this compatibility level from a subject, which then inherits one.
+    UnsetCompatibility(String, String),
     /// Registers a schema under a subject, where it will get this version.
     RegisterSchema(String, i32, SchemaDefinition),
     /// Soft-deletes a subject.
@@ -87,6 +89,9 @@ impl ResourceChange {
                 String::new(),
                 vec![edit("schema_compatibility", old.as_ref(), Some(new))],
             ),
+            Self::UnsetCompatibility(subject, old) => {
+                ("update", "schema", subject.clone(), vec![edit("compatibility", Some(old), None)])
+            }
             Self::RegisterSchema(subject, version, _) => {
                 ("create", "schema", subject.clone(), vec![edit("version", None, Some(version))])
             }

@@ -76,27 +76,28 @@ impl TargetCluster {
         Ok(resources)
     }
 
-    /// Reads all resources of some sections, for an export.
+    /// Reads all resources of a section, for an export.
     ///
     /// # Errors
     /// A request fails or is denied.
-    pub async fn read_all(&self, sections: &[SpecSection]) -> Result<ClusterResources, ReadResourcesError> {
-        let mut resources = ClusterResources::default();
-        for section in sections {
-            match section {
-                SpecSection::Topics => {
-                    self.read_topics(&mut resources).await?;
-                    self.read_topic_configs(&|name| !is_system_topic(name), &mut resources).await?;
-                }
-                SpecSection::Configs => resources.configs = self.cluster_configs().await?,
-                SpecSection::Acls => resources.acls = self.acls().await?,
-                SpecSection::Quotas => resources.quotas = self.client.quotas().await?.into_iter().collect(),
-                SpecSection::Schemas => {
-                    self.read_subjects(self.registry.subjects(false).await?, &mut resources).await?
-                }
+    pub async fn read_section(
+        &self,
+        section: SpecSection,
+        resources: &mut ClusterResources,
+    ) -> Result<(), ReadResourcesError> {
+        match section {
+            SpecSection::Topics => {
+                self.read_topics(resources).await?;
+                self.read_topic_configs(&|name| !is_system_topic(name), resources).await?;
+            }
+            SpecSection::Configs => resources.configs = self.cluster_configs().await?,
+            SpecSection::Acls => resources.acls = self.acls().await?,
+            SpecSection::Quotas => resources.quotas = self.client.quotas().await?.into_iter().collect(),
+            SpecSection::Schemas => {
+                self.read_subjects(self.registry.subjects(false).await?, resources).await?
             }
         }
-        Ok(resources)
+        Ok(())
     }
 
     /// Reads the topics without their configs, and returns the brokers.

@@ -63,7 +63,13 @@ impl ChangeOutcome {
 impl TargetCluster {
     /// Has the brokers check the changes without making them, and adds their rejections to the plan's problems.
     pub async fn validate(&self, plan: &mut ApplyPlan) {
-        for batch in batches(&plan.changes) {
+        let mut changes = plan.changes.clone();
+        for planned in &mut changes {
+            if let Some(change) = planned.validated_as.take() {
+                planned.change = change;
+            }
+        }
+        for batch in batches(&changes) {
             let outcomes = self.send(batch, true).await;
             plan.problems.extend(outcomes.iter().filter_map(ChangeOutcome::error).map(str::to_owned));
             // Each further request would wait for the timeout too.
@@ -126,7 +132,10 @@ impl TargetCluster {
             Change::CreateAcl(_) => return self.alter_acls(batch, true).await,
             Change::DeleteAcl(_) => return self.alter_acls(batch, false).await,
             // The planner has checked these.
-            Change::SetCompatibility(..) | Change::RegisterSchema(..) | Change::DeleteSubject(_)
+            Change::SetCompatibility(..)
+            | Change::UnsetCompatibility(..)
+            | Change::RegisterSchema(..)
+            | Change::DeleteSubject(_)
                 if validate_only => {}
             Change::SetCompatibility(subject, _, level) => {
                 let set = self.registry.set_setting(
@@ -136,6 +145,9 @@ impl TargetCluster {
                     false,
                 );
                 return Ok(vec![ChangeOutcome::of_registry(set.await)]);
+            }
+            Change::UnsetCompatibility(subject, _) => {
+                return Ok(vec![self.unset_compatibility(subject).await]);
             }
             Change::RegisterSchema(subject, _, schema) => {
                 return Ok(vec![ChangeOutcome::of_registry(
@@ -149,6 +161,16 @@ impl TargetCluster {
             }
         }
         Ok(vec![ChangeOutcome::Applied; batch.len()])
+    }
+
+    async fn unset_compatibility(&self, subject: &str) -> ChangeOutcome {
+        match self.registry.unset_setting(RegistrySetting::Compatibility, subject).await {
+            Ok(others) if !others.is_empty() => ChangeOutcome::Failed(format!(
+                "subject {subject} cannot inherit its level without losing {}: declare its `compatibility`",
+                others.join(", ")
+            )),
+            result => ChangeOutcome::of_registry(result),
+        }
     }
 
     async fn create_topics(

@@ -8,7 +8,7 @@ use serde_saphyr::{LitStr, Spanned};
 /// Values are read as text, so that YAML's types never round or reinterpret them.
 pub(super) type ConfigEntries = BTreeMap<String, Spanned<String>>;
 
-#[derive(Default, Deserialize, Serialize)]
+#[derive(Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct SpecDocument {
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -50,7 +50,9 @@ impl ClusterSpec {
     /// The input is unreadable or invalid.
     pub fn read(input: impl Read, name: &str, directory: &Path) -> Result<Self, InvalidSpec> {
         let text = read_text(input).map_err(|error| InvalidSpec(format!("cannot read {name}: {error}")))?;
-        let document = parse(&text, name)?;
+        let document = parse(&text, name)?.ok_or_else(|| {
+            InvalidSpec(format!("{name} is empty: check what produced it, or write {{}} to declare nothing"))
+        })?;
         let mut checker = SpecChecker::new(name);
         let cluster = document.cluster.unwrap_or_default();
         let mut spec = Self {
@@ -76,7 +78,7 @@ impl ClusterSpec {
     }
 }
 
-fn parse(text: &str, name: &str) -> Result<SpecDocument, InvalidSpec> {
+fn parse(text: &str, name: &str) -> Result<Option<SpecDocument>, InvalidSpec> {
     // The default budget bounds depth, nodes and text, also after aliases are expanded.
     let options = serde_saphyr::options! {
         // Many topics may share one anchor.
@@ -86,7 +88,7 @@ fn parse(text: &str, name: &str) -> Result<SpecDocument, InvalidSpec> {
         with_snippet: false,
     };
     let document: Result<Option<SpecDocument>, _> = serde_saphyr::from_str_with_options(text, options);
-    document.map(Option::unwrap_or_default).map_err(|error| {
+    document.map_err(|error| {
         let line = error.location().map(|location| format!(":{}", location.line())).unwrap_or_default();
         let problem = error.render_with_formatter(&serde_saphyr::UserMessageFormatter);
         let remedy = REMEDIES.iter().find(|(part, _)| problem.contains(part));

@@ -34,6 +34,7 @@ pub(super) fn acls(planner: &mut ApplyPlanner<'_>) {
         return;
     };
     let mut created: Vec<&Acl> = declared.difference(current).collect();
+    check_principals(planner, &created);
     let mut deleted: Vec<&Acl> = current
         .difference(declared)
         .filter(|acl| planner.prune_or_keep(SpecSection::Acls, acl_text(acl)))
@@ -47,4 +48,16 @@ pub(super) fn acls(planner: &mut ApplyPlanner<'_>) {
     planner.plan.lockout = planner.options.operator.lockout(resources, current, &after);
     created.into_iter().for_each(|acl| planner.add(ResourceChange::CreateAcl(acl.clone())));
     deleted.into_iter().rev().for_each(|acl| planner.add(ResourceChange::DeleteAcl(acl.clone())));
+}
+
+/// Rejects principals such as `user:al`. Brokers accept them, so existing ACLs may have them and are not checked.
+fn check_principals(planner: &mut ApplyPlanner<'_>, created: &[&Acl]) {
+    for principal in created.iter().map(|acl| &acl.principal).collect::<BTreeSet<_>>() {
+        if principal.kind() != "User" && principal.kind().eq_ignore_ascii_case("User") {
+            planner.plan.problems.push(format!(
+                "the principal {principal} matches no client, because its type is case-sensitive: write User:{}",
+                principal.name()
+            ));
+        }
+    }
 }

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_config::{NodeConfig, Settings, TopicConfig, readable_value};
+use chronik_config::{NodeConfig, Settings, TopicConfig, readable_value, validate_topic};
 
 use crate::configs::ConfigValues;
 use crate::resources::{BrokerLayers, ExistingTopic};
@@ -28,7 +28,7 @@ const DELETION_DELAY_MS: u64 = 86_400_000;
 const NAMED_TOPICS_MAX: usize = 5;
 
 /// The effective settings of each broker; none if the principal may not describe them.
-pub(super) struct TopicDefaults(Vec<Settings>);
+pub(super) struct TopicDefaults(pub(super) Vec<Settings>);
 
 impl TopicDefaults {
     pub(super) fn new(brokers: &[BrokerLayers], cluster: &ConfigValues) -> Self {
@@ -36,6 +36,11 @@ impl TopicDefaults {
             Settings::defaults().with_dynamic(&merged(&broker.fixed, cluster), &broker.dynamic)
         };
         Self(brokers.iter().map(settings).collect())
+    }
+
+    /// Returns whether a topic's overrides are consistent with the values that it inherits.
+    pub(super) fn allows(&self, configs: &ConfigValues) -> bool {
+        self.0.iter().all(|settings| validate_topic(configs, settings).is_ok())
     }
 
     pub(super) fn allows_deletion(&self) -> bool {

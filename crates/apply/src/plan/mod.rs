@@ -2,6 +2,7 @@
 
 mod access;
 mod data_loss;
+mod defaults;
 mod lockout;
 mod planner;
 mod schemas;
@@ -36,6 +37,8 @@ pub fn plan(spec: &ClusterSpec, resources: &ClusterResources, options: &ApplyOpt
     schemas::register(&mut planner);
     let defaults = topics::alter_configs(&mut planner);
     topics::create_and_grow(&mut planner);
+    defaults::validate_with(&mut planner, &defaults);
+    defaults::warn_if_overridden(&mut planner, &defaults);
     schemas::prune(&mut planner);
     topics::prune(&mut planner, &defaults);
     access::quotas(&mut planner);

@@ -25,6 +25,8 @@ pub struct ApplyPlan {
     pub lockout: Option<String>,
     /// Why the file cannot be applied.
     pub problems: Vec<String>,
+    /// What may not be as the author meant it. Callers must show these.
+    pub warnings: Vec<String>,
     /// The differences that an [`Operator::Node`] leaves, because they lose records or conflict with the cluster.
     pub skipped: Vec<String>,
     /// The resources that are not declared, and not pruned.
@@ -38,6 +40,8 @@ pub struct PlannedChange {
     pub change: ResourceChange,
     /// The ways in which it can lose records.
     pub data_loss: Vec<String>,
+    /// What the brokers validate in its place, because it depends on an earlier change.
+    pub(crate) validated_as: Option<ResourceChange>,
 }
 
 pub(super) struct ApplyPlanner<'a> {
@@ -61,7 +65,7 @@ impl ApplyPlanner<'_> {
                 .push(format!("{what} can lose records ({why}): run `chronik apply --allow-data-loss`"));
             return false;
         }
-        self.plan.changes.push(PlannedChange { change, data_loss });
+        self.plan.changes.push(PlannedChange { change, data_loss, validated_as: None });
         true
     }
 

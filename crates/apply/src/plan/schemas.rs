@@ -12,27 +12,69 @@ use crate::spec::{SchemaSpec, SpecSection};
 
 /// The maximum number of schemas that one schema references, directly or not.
 const REFERENCES_MAX: usize = 1_000;
+/// The level that allows any version.
+const UNCHECKED: &str = "NONE";
 
 /// The subjects after the registrations so far.
 struct SimulatedRegistry {
     subjects: BTreeMap<String, ExistingSubject>,
     /// The version of each subject's last entry in the file.
     declared: BTreeMap<String, i32>,
+    /// The levels that are set for subjects, and (`None`) for the registry.
+    levels: BTreeMap<Option<String>, String>,
 }
 
+/// An existing subject gets its level first, and its new versions are checked. A new subject gets its history first,
+/// because that may be older than its level.
 pub(super) fn register(planner: &mut ApplyPlanner<'_>) {
     let (spec, resources) = (planner.spec, planner.resources);
+    let mut registry = SimulatedRegistry {
+        subjects: resources.subjects.clone(),
+        declared: BTreeMap::new(),
+        levels: resources.compatibility.clone(),
+    };
     for (subject, level) in &spec.compatibility {
-        let old = resources.compatibility.get(subject);
-        if old != Some(level) && subject.as_ref().is_none_or(|subject| check_mode(planner, subject)) {
-            planner.add(ResourceChange::SetCompatibility(subject.clone(), old.cloned(), level.clone()));
+        if subject.as_ref().is_none_or(|subject| !is_new(planner, subject)) {
+            set_level(planner, &mut registry, subject.clone(), level);
         }
     }
-    let mut registry = SimulatedRegistry { subjects: resources.subjects.clone(), declared: BTreeMap::new() };
-    for schema in spec.schemas.iter().flatten() {
+    let entries = spec.schemas.iter().flatten().enumerate();
+    let last_entry: BTreeMap<_, _> =
+        entries.clone().map(|(index, schema)| (&schema.subject, index)).collect();
+    for (index, schema) in entries {
         if let Err(problem) = register_one(planner, &mut registry, schema) {
             planner.plan.problems.push(format!("schema {}: {problem}", schema.subject));
         }
+        if is_new(planner, &schema.subject) && last_entry.get(&schema.subject) == Some(&index) {
+            set_final_level(planner, &mut registry, &schema.subject);
+        }
+    }
+}
+
+fn is_new(planner: &ApplyPlanner<'_>, subject: &str) -> bool {
+    planner.resources.subjects.get(subject).is_none_or(|one| one.versions.is_empty())
+}
+
+fn set_level(
+    planner: &mut ApplyPlanner<'_>,
+    registry: &mut SimulatedRegistry,
+    subject: Option<String>,
+    level: &str,
+) {
+    let is_set = registry.levels.get(&subject).is_some_and(|old| old == level);
+    if !is_set && subject.as_ref().is_none_or(|subject| check_mode(planner, subject)) {
+        let old = registry.levels.insert(subject.clone(), level.to_owned());
+        planner.add(ResourceChange::SetCompatibility(subject, old, level.to_owned()));
+    }
+}
+
+/// Gives a new subject its declared level, or else what it had before its history was registered.
+fn set_final_level(planner: &mut ApplyPlanner<'_>, registry: &mut SimulatedRegistry, subject: &str) {
+    let (spec, resources, key) = (planner.spec, planner.resources, Some(subject.to_owned()));
+    if let Some(level) = spec.compatibility.get(&key).or(resources.compatibility.get(&key)) {
+        set_level(planner, registry, key, level);
+    } else if let Some(old) = registry.levels.remove(&key) {
+        planner.add(ResourceChange::UnsetCompatibility(subject.to_owned(), old));
     }
 }
 
@@ -51,12 +93,17 @@ fn register_one(
     let parsed =
         ParsedSchema::parse(kind(&definition)?, &definition.text, &references).map_err(|error| error.0)?;
     parsed.check_defaults().map_err(|error| error.0)?;
-    let level = compatibility(planner, subject);
-    if let Err(problem) = registry.check_compatibility(subject, &parsed, level) {
-        planner.conflict(format!(
-            "schema {subject}: {problem}; change the schema, or its `compatibility` ({level})"
-        ));
-    } else if check_mode(planner, subject) {
+    let level = compatibility(planner, registry, subject);
+    if let Err(problem) = registry.check_compatibility(subject, &parsed, &level) {
+        if !is_new(planner, subject) {
+            planner.conflict(format!(
+                "schema {subject}: {problem}; change the schema, or its `compatibility` ({level})"
+            ));
+            return Ok(());
+        }
+        set_level(planner, registry, Some(subject.clone()), UNCHECKED);
+    }
+    if check_mode(planner, subject) {
         let stored = registry.subjects.entry(subject.clone()).or_default();
         stored.last_version = stored.last_version.saturating_add(1);
         stored.versions.insert(stored.last_version, definition.clone());
@@ -66,12 +113,16 @@ fn register_one(
     Ok(())
 }
 
-/// Returns the level that a subject has once the file's levels are set.
-fn compatibility<'a>(planner: &ApplyPlanner<'a>, subject: &str) -> &'a str {
-    let (spec, resources) = (planner.spec, planner.resources);
-    let level = |key: Option<String>| spec.compatibility.get(&key).or(resources.compatibility.get(&key));
-    let of_context = resources.subjects.get(subject).and_then(|one| one.context_compatibility.as_ref());
-    level(Some(subject.to_owned())).or(of_context).or(level(None)).map_or("BACKWARD", String::as_str)
+/// Returns the level that applies to a subject after the changes so far.
+fn compatibility(planner: &ApplyPlanner<'_>, registry: &SimulatedRegistry, subject: &str) -> String {
+    let level = |key: Option<String>| registry.levels.get(&key);
+    let of_context =
+        planner.resources.subjects.get(subject).and_then(|one| one.context_compatibility.as_ref());
+    level(Some(subject.to_owned()))
+        .or(of_context)
+        .or(level(None))
+        .map_or("BACKWARD", String::as_str)
+        .to_owned()
 }
 
 /// Returns whether a subject can be changed, and otherwise reports a conflict.
@@ -168,7 +219,7 @@ impl SimulatedRegistry {
 
     fn check_compatibility(&self, subject: &str, new: &ParsedSchema, level: &str) -> Result<(), String> {
         let compared = match level {
-            "NONE" => 0,
+            UNCHECKED => 0,
             _ if level.ends_with("_TRANSITIVE") => usize::MAX,
             _ => 1,
         };

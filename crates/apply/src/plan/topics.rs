@@ -10,38 +10,39 @@ use crate::resources::ExistingTopic;
 use crate::spec::SpecSection;
 
 /// Retention acts at once, so each change is judged against the state that the earlier ones leave. Overrides are set
-/// before the defaults change and removed afterwards, so that moving a value between the two loses nothing.
+/// before the defaults change and removed afterwards, so that moving a value between the two loses nothing. Overrides
+/// whose validity depends on the new defaults also come afterwards.
 ///
 /// Returns the new defaults.
 pub(super) fn alter_configs(planner: &mut ApplyPlanner<'_>) -> TopicDefaults {
     let (spec, resources) = (planner.spec, planner.resources);
     let mut topics = resources.topics.clone();
     let mut defaults = TopicDefaults::new(&resources.brokers, &resources.configs);
-    let mut with_removals = Vec::new();
+    let cluster_edits = spec.configs.as_ref().map_or_else(Vec::new, |declared| {
+        config_edits(planner, ConfigLevel::Cluster, "the cluster", &resources.configs, declared)
+    });
+    let changed = TopicDefaults::new(&resources.brokers, &edited(&resources.configs, &cluster_edits));
+    let mut deferred = Vec::new();
     for (name, declared) in spec.topics.iter().flatten() {
         let Some(topic) = resources.topics.get(name) else { continue };
         let edits = config_edits(planner, ConfigLevel::Topic, name, &topic.configs, &declared.configs);
-        if edits.iter().any(|edit| edit.new.is_none()) {
-            with_removals.push((name, edits));
+        let configs = edited(&topic.configs, &edits);
+        if edits.iter().any(|edit| edit.new.is_none())
+            || defaults.allows(&configs) != changed.allows(&configs)
+        {
+            deferred.push((name, edits));
         } else {
             alter_topic(planner, &mut topics, &defaults, name, edits);
         }
     }
-    if let Some(declared) = &spec.configs {
-        let edits = config_edits(planner, ConfigLevel::Cluster, "the cluster", &resources.configs, declared);
-        if !edits.is_empty() {
-            let changed = TopicDefaults::new(&resources.brokers, &edited(&resources.configs, &edits));
-            let loss = defaults.loss_by_defaults(
-                &changed,
-                &topics,
-                planner.options.operator.is_unrestricted(resources),
-            );
-            if planner.add_with_loss(ResourceChange::AlterConfigs(None, edits), loss) {
-                defaults = changed;
-            }
+    if !cluster_edits.is_empty() {
+        let loss =
+            defaults.loss_by_defaults(&changed, &topics, planner.options.operator.is_unrestricted(resources));
+        if planner.add_with_loss(ResourceChange::AlterConfigs(None, cluster_edits), loss) {
+            defaults = changed;
         }
     }
-    for (name, edits) in with_removals {
+    for (name, edits) in deferred {
         alter_topic(planner, &mut topics, &defaults, name, edits);
     }
     defaults

@@ -51,7 +51,7 @@ fn files_are_read_as_people_save_them() {
     let marked = format!("\u{feff}{text}");
     assert_eq!(read(&marked).unwrap(), spec);
     assert_eq!(read(marked.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>()).unwrap(), spec);
-    assert_eq!(read("# nothing\n").unwrap().warnings, ["f declares nothing"]);
+    assert_eq!(read("{}").unwrap().warnings, ["f declares nothing"]);
 }
 
 #[test]

@@ -58,8 +58,8 @@ fn every_brokers_defaults_count() {
 #[test]
 fn what_the_operator_cannot_see_counts_as_a_risk() {
     let shorter = "cluster: {configs: {log.retention.ms: 1d}}";
-    assert_eq!(losses(&plan(&cluster(""), shorter, &[])), "");
-    assert!(losses(&plan_as(user("ops"), &cluster(""), shorter, &[])).contains("may hide"));
+    assert_eq!(losses(&plan(&cluster("{}"), shorter, &[])), "");
+    assert!(losses(&plan_as(user("ops"), &cluster("{}"), shorter, &[])).contains("may hide"));
 
     let mut resources = cluster(&file(("", "retention.bytes: 1")));
     resources.brokers.clear();
@@ -75,7 +75,7 @@ fn what_the_operator_cannot_see_counts_as_a_risk() {
 fn pruning_needs_the_section_and_spares_internal_state() {
     let mut resources = cluster("topics: [{name: t}, {name: _connect}, {name: audit}]");
     resources.brokers[0].fixed.extend(values(&[("audit.topic", "audit")]));
-    for text in ["", "topics:", "acls: []"] {
+    for text in ["{}", "topics:", "acls: []"] {
         let plan = plan(&resources, text, &[Topics]);
         assert!(plan.changes.is_empty() && plan.problems.len() == 1, "{plan:?}");
     }
@@ -126,4 +126,13 @@ fn lockouts_are_found() {
             "{before} {after}"
         );
     }
+}
+
+#[test]
+fn a_principal_type_in_the_wrong_case_is_rejected_unless_the_acl_exists() {
+    let text = "acls: [{principal: 'user:al', deny: [read], topics: [t]}]";
+    let mut resources = cluster("{}");
+    assert!(plan(&resources, text, &[]).problems.concat().contains("write User:al"));
+    resources.acls = super::read(text).unwrap().acls;
+    assert_eq!(plan(&resources, text, &[]), Default::default());
 }

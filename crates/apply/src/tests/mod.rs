@@ -84,6 +84,7 @@ fn execute(cluster: &mut ClusterResources, change: ResourceChange) {
         ResourceChange::SetCompatibility(subject, _, level) => {
             drop(cluster.compatibility.insert(subject, level))
         }
+        ResourceChange::UnsetCompatibility(subject, _) => drop(cluster.compatibility.remove(&Some(subject))),
         ResourceChange::RegisterSchema(subject, version, schema) => {
             let subject = cluster.subjects.entry(subject).or_default();
             subject.last_version += 1;

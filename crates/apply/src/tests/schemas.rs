@@ -2,11 +2,12 @@ use super::{cluster, plan};
 use crate::SpecSection;
 
 #[test]
-fn versions_are_checked_against_each_other_at_the_declared_level() {
+fn new_versions_of_a_subject_are_checked_at_the_declared_level() {
     let problems = |level: &str, types: [&str; 2]| {
         let entries =
             types.map(|name| format!("{{subject: s, compatibility: {level}, schema: '\"{name}\"'}}"));
-        plan(&cluster(""), &format!("schemas: [{}]", entries.join(",")), &[]).problems.concat()
+        let resources = cluster(&format!("schemas: [{}]", entries[0]));
+        plan(&resources, &format!("schemas: [{}]", entries.join(",")), &[]).problems.concat()
     };
     for (level, widens, narrows) in
         [("backward", true, false), ("forward", false, true), ("full", false, false), ("none", true, true)]
@@ -25,6 +26,9 @@ fn formatting_is_no_change_and_referenced_subjects_are_not_pruned() {
     let resources = cluster(&format!("schemas: [{id}, {ids}]"));
     assert_eq!(plan(&resources, &only_ids, &[SpecSection::Schemas]), Default::default());
     assert!(
-        plan(&cluster(""), &only_ids, &[]).problems.concat().contains("references id, which does not exist")
+        plan(&cluster("{}"), &only_ids, &[])
+            .problems
+            .concat()
+            .contains("references id, which does not exist")
     );
 }

@@ -8,9 +8,11 @@ use std::process::ExitCode;
 use anyhow::anyhow;
 use chronik_access::Principal;
 use chronik_apply::{
-    ApplyOptions, ApplyPlan, ClusterSpec, Operator, ReadResourcesError, SpecSection, TargetCluster, printable,
+    ApplyOptions, ApplyPlan, ClusterResources, ClusterSpec, Operator, ReadResourcesError, SpecSection,
+    TargetCluster, printable,
 };
-use chronik_client::{Client, HttpUrl, SecuritySettings};
+use chronik_base::ErrorCode;
+use chronik_client::{Client, HttpError, HttpUrl, SecuritySettings};
 use clap::Args;
 
 use crate::connect::{self, ConnectArgs};
@@ -159,12 +161,14 @@ pub fn diff(args: &DiffArgs) -> ExitCode {
 /// Runs `chronik export`.
 pub fn export(args: &ExportArgs) -> ExitCode {
     connect::run(async {
-        let sections = if args.only.is_empty() { &SpecSection::ALL[..] } else { &args.only };
         let cluster = args.target.with_registry(args.target.cluster.connect().await?)?;
-        let resources = cluster.read_all(sections).await;
-        let resources =
-            resources.map_err(|error| anyhow!("{}; `--only topics` exports less", read_error(error)))?;
-        let file = chronik_apply::export(&resources, sections);
+        let sections = args.sections(&cluster).await?;
+        let mut resources = ClusterResources::default();
+        for &section in &sections {
+            let result = cluster.read_section(section, &mut resources).await;
+            result.map_err(|error| export_error(error, section, &sections))?;
+        }
+        let file = chronik_apply::export(&resources, &sections);
         file.warnings.iter().for_each(|warning| output::warning(&printable(warning)));
         let text = if args.target.cluster.json {
             serde_json::to_string_pretty(&file)? + "\n"
@@ -178,6 +182,26 @@ pub fn export(args: &ExportArgs) -> ExitCode {
         output::print(&text);
         Ok(ExitCode::SUCCESS)
     })
+}
+
+impl ExportArgs {
+    /// Returns the sections to export: by default, all that the cluster has. Apache Kafka has no schema registry.
+    async fn sections(&self, cluster: &TargetCluster) -> anyhow::Result<Vec<SpecSection>> {
+        if !self.only.is_empty() {
+            return Ok(self.only.clone());
+        }
+        let mut sections = SpecSection::ALL.to_vec();
+        if schema::registry_urls(&self.target.cluster, &self.target.schema_registry)?.is_empty()
+            && let Err(HttpError::NotHttp { .. } | HttpError::NotFound { .. }) =
+                cluster.registry.subjects(false).await
+        {
+            output::warning(
+                "omitted the schemas: the brokers have no schema registry; specify one with --schema-registry",
+            );
+            sections.retain(|section| *section != SpecSection::Schemas);
+        }
+        Ok(sections)
+    }
 }
 
 impl ComparisonArgs {
@@ -194,6 +218,7 @@ impl ComparisonArgs {
         let operator = operator(&self.target.cluster.settings()?.security);
         let mut plan =
             chronik_apply::plan(&spec, &resources, &ApplyOptions { prune: self.prune.clone(), operator });
+        plan.warnings.iter().for_each(|warning| output::warning(warning));
         cluster.validate(&mut plan).await;
         Ok((cluster, plan))
     }
@@ -218,7 +243,24 @@ fn operator(security: &SecuritySettings) -> Operator {
 
 fn read_error(error: ReadResourcesError) -> anyhow::Error {
     match error {
+        ReadResourcesError::Broker(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
+            anyhow!("{error}; grant DescribeConfigs on the topic")
+        }
         ReadResourcesError::Broker(error) => error.into(),
         ReadResourcesError::Registry(error) => schema::registry_error(error),
     }
+}
+
+fn export_error(error: ReadResourcesError, failed: SpecSection, sections: &[SpecSection]) -> anyhow::Error {
+    let cause = match error {
+        ReadResourcesError::Broker(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
+            let operation = if failed == SpecSection::Acls { "Describe" } else { "DescribeConfigs" };
+            anyhow!("{error}; grant {operation} on the cluster")
+        }
+        other => read_error(other),
+    };
+    let others: Vec<_> = sections.iter().filter(|one| **one != failed).map(|one| one.name()).collect();
+    let omit =
+        if others.is_empty() { String::new() } else { format!("; `--only {}` omits them", others.join(",")) };
+    anyhow!("cannot export the {}: {cause}{omit}", failed.name())
 }

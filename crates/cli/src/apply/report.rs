@@ -79,7 +79,7 @@ pub(super) fn print_json(plan: &ApplyPlan, outcomes: &[ChangeOutcome]) {
     let kept: BTreeMap<_, _> = plan.kept.iter().map(|(section, names)| (section.name(), names)).collect();
     let changes: Vec<_> = changes.collect();
     output::json(
-        &json!({"changes": changes, "lockout": plan.lockout, "problems": plan.problems, "kept": kept}),
+        &json!({"changes": changes, "lockout": plan.lockout, "problems": plan.problems, "warnings": plan.warnings, "kept": kept}),
     );
 }
 

@@ -212,3 +212,62 @@ fn every_node_of_a_cluster_may_have_the_file() {
         (2, 4)
     );
 }
+
+#[test]
+fn topics_are_validated_against_the_declared_defaults() {
+    let directory = TempDir::new().unwrap();
+    let store = format!("--remote-storage-url=file://{}/remote", directory.path().display());
+    let node = Node::start(&["--data-dir", &data_dir(&directory), &store]);
+    for (default, name, config, code, expected) in [
+        ("log.local.retention.ms: 5d", "a", "retention.ms: 1d", 1, "nothing was changed"),
+        ("default.replication.factor: 3", "a", "", 1, "nothing was changed"),
+        ("log.retention.ms: 3y", "a", "local.retention.ms: 2y", 0, "applied 2 changes"),
+        ("log.retention.ms: 5y", "a", "local.retention.ms: 4y", 0, "applied 2 changes"),
+        ("log.retention.hours: 1", "b", "", 0, "no effect while log.retention.ms is set"),
+        ("log.roll.hours: 1, log.roll.ms: 1d", "b", "", 0, "no effect while log.roll.ms is set"),
+    ] {
+        let topic = format!("{{name: {name}, configs: {{remote.storage.enable: true, {config}}}}}");
+        let text = format!("cluster: {{configs: {{{default}}}}}\ntopics: [{topic}]");
+        assert_contains(&exits(code, &node.admin_with_input(&["apply", "-"], &text)), &[expected]);
+    }
+    assert_eq!(stdout(&node.admin(&["export", "--only=topics"])).matches("retention.ms").count(), 1);
+}
+
+#[test]
+fn a_new_subject_gets_its_history_before_its_compatibility() {
+    let history = r#"schemas:
+- {subject: own, schema: '"int"', compatibility: full}
+- {subject: own, schema: '"string"'}
+- {subject: inherits, schema: '"int"'}
+- {subject: inherits, schema: '"string"'}
+"#;
+    let directory = TempDir::new().unwrap();
+    let node = Node::start(&["--ephemeral", "--apply-file", &write(&directory, "history.yaml", history)]);
+    let exported = stdout(&node.admin(&["export"]));
+    assert_eq!(
+        ["- subject:", "compatibility:", "FULL"].map(|part| exported.matches(part).count()),
+        [4, 1, 1]
+    );
+    let copy = Node::start(&["--ephemeral"]);
+    exits(0, &copy.admin_with_input(&["apply", "-"], &exported));
+    assert_eq!(stdout(&copy.admin(&["export"])), exported);
+    let next = history.replace("string", "boolean");
+    assert_contains(&exits(2, &copy.admin_with_input(&["diff", "-"], &next)), &["(FULL)", "(BACKWARD)"]);
+}
+
+#[test]
+fn a_denied_export_names_the_permission_and_fails_a_pipeline() {
+    let directory = TempDir::new().unwrap();
+    let text = "{topics: [{name: a}], acls: [{principal: 'User:*', allow: [read], topics: [a]}]}";
+    let node =
+        Node::start(&["--ephemeral", WITH_ACLS[0], "--apply-file", &write(&directory, "a.yaml", text)]);
+    for (only, remedy) in [
+        ("topics", "grant DescribeConfigs on the topic\n"),
+        ("acls,schemas", "grant Describe on the cluster; `--only schemas` omits them"),
+    ] {
+        assert_contains(&exits(1, &node.admin(&["export", "--only", only])), &[remedy]);
+    }
+    for (command, input, code) in [("diff", "", 2), ("apply", "", 1), ("diff", "\n# nothing\n", 2)] {
+        assert_contains(&exits(code, &node.admin_with_input(&[command, "-"], input)), &["stdin is empty"]);
+    }
+}

@@ -150,6 +150,9 @@ impl StartupApply {
                 changes - applied
             )));
         }
+        for warning in &plan.warnings {
+            tracing::warn!(%warning, "check apply.file");
+        }
         for reason in &plan.skipped {
             tracing::warn!(source, reason, "skipped a declared change");
         }
