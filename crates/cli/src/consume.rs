@@ -3,10 +3,12 @@
 mod format;
 mod group;
 mod losses;
+mod omissions;
 mod print;
 mod progress;
 mod range;
 mod read;
+mod topic_changes;
 
 use std::io;
 use std::process::ExitCode;
@@ -32,7 +34,7 @@ commit offsets, unless --group or --share-group is given.
 Examples:
   chronik consume orders
   chronik consume orders payments --from latest --follow --format '%t %k %v\n'
-  chronik consume orders --from -10                              (the last ten of each partition)
+  chronik consume orders --from -10                              (the last ten offsets of each partition)
   chronik consume orders --partition 3 --from 1200 --max 10 --json
   chronik consume orders --from 2026-01-31T12:00:00Z --until 2026-01-31T13:00:00Z
   chronik consume orders --format json > orders.jsonl            (`chronik produce --format json` restores it)
@@ -68,11 +70,14 @@ pub struct ConsumeArgs {
     /// Only these partitions
     #[arg(long, short, value_name = "N[,...]", value_delimiter = ',', value_parser = arg_parsers::number::<i32>)]
     partition: Vec<i32>,
-    /// Start position: earliest, latest, an offset, -N for the last N records, a time such as 2026-01-31T12:00:00Z or
-    /// 1h (ago), or @MILLISECONDS since the Unix epoch. A group's committed offsets take precedence [default: earliest]
+    /// Start position: earliest, latest, an offset, -N for the last N offsets, a time such as 2026-01-31T12:00:00Z or
+    /// 1h (ago), or @MILLISECONDS since the Unix epoch. Transaction markers also take offsets. A time only selects the
+    /// offset of the first record at or after it, so older records can follow. A group's committed offsets take
+    /// precedence [default: earliest]
     #[arg(long, value_name = "POSITION", value_parser = RangeBound::parse)]
     from: Option<RangeBound>,
-    /// End position in each partition, which is not printed, in the forms of --from. With --follow, wait for it
+    /// End position in each partition, which is not printed, in the forms of --from. A time only selects an offset, and
+    /// does not filter records. With --follow, wait for it
     #[arg(long, value_name = "POSITION", value_parser = RangeBound::parse)]
     until: Option<RangeBound>,
     /// Join this consumer group, read the partitions that it assigns, and commit the records that were printed
@@ -207,6 +212,7 @@ async fn consume(args: &Arc<ConsumeArgs>) -> anyhow::Result<()> {
         return consume_share::run(args, &client, group, topic, &mut printer).await;
     }
     let range = ReadRange::resolve(args, &client).await?;
+    omissions::warn_of_deleted(args, range.starts.iter());
     read::print_records(args, &client, &range, &range.starts, &mut printer, None).await?;
     Ok(())
 }

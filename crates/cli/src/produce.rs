@@ -61,7 +61,8 @@ pub struct ProduceArgs {
     topic: String,
     #[command(flatten)]
     cluster: ConnectArgs,
-    /// The partition [default: by key, or round-robin for records without a key]
+    /// The partition [default: by key; records without a key start in partition 0 in every run, and move to the next
+    /// partition after each batch]
     #[arg(long, short, value_name = "N", value_parser = arg_parsers::number::<i32>)]
     partition: Option<i32>,
     /// The key of every record

@@ -6,7 +6,7 @@ mod partitions;
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-use chronik_base::{ErrorCode, NodeId, Timestamp};
+use chronik_base::{ErrorCode, NodeId, Timestamp, TopicId};
 use chronik_protocol::Str;
 use chronik_protocol::messages::fetch::{
     FetchPartition, FetchRequest, FetchResponse, FetchTopic, PartitionData,
@@ -30,6 +30,9 @@ pub const MAX_TIMESTAMP: Timestamp = -3;
 
 /// The last Fetch version that identifies topics by name.
 const BY_NAME: i16 = 12;
+
+/// The first Fetch version that identifies topics by id.
+const BY_ID: i16 = 13;
 
 /// Fetch options.
 #[derive(Clone, Debug)]
@@ -225,6 +228,8 @@ impl Client {
         topics: Vec<FetchTopic>,
         options: &ReadOptions,
     ) -> impl Future<Output = Result<FetchResponse, ClientError>> + use<> {
+        let has_ids = topics.iter().all(|topic| topic.topic_id != TopicId::default());
+        let version = if has_ids { BY_ID } else { BY_NAME };
         let request = FetchRequest {
             max_wait_ms: i32::try_from(options.max_wait.as_millis()).unwrap_or(i32::MAX),
             min_bytes: 1,
@@ -234,7 +239,7 @@ impl Client {
             ..Default::default()
         };
         let (client, longer) = (self.clone(), options.max_wait);
-        async move { client.send_with_extra_timeout(To::Broker(leader), BY_NAME, longer, |_| request).await }
+        async move { client.send_with_extra_timeout(To::Broker(leader), version, longer, |_| request).await }
     }
 
     /// Creates a reader of `topic` that starts at the per-partition offsets in `positions`.
@@ -243,6 +248,7 @@ impl Client {
             storage_retries: BTreeMap::new(),
             client: self.clone(),
             topic: topic.to_owned(),
+            topic_id: TopicId::default(),
             positions,
             ends: BTreeMap::new(),
             stop_offsets: BTreeMap::new(),
@@ -260,6 +266,8 @@ fn fetch_topic(topic: &str, partitions: Vec<FetchPartition>) -> FetchTopic {
 pub struct TopicReader {
     client: Client,
     topic: String,
+    /// Zero to fetch by name.
+    topic_id: TopicId,
     positions: BTreeMap<i32, i64>,
     ends: BTreeMap<i32, i64>,
     stop_offsets: BTreeMap<i32, i64>,
@@ -273,6 +281,11 @@ impl TopicReader {
     /// Returns the topic's name.
     pub fn topic(&self) -> &str {
         &self.topic
+    }
+
+    /// Fetches by this id where the broker supports it, so that a recreated topic returns no records.
+    pub fn set_topic_id(&mut self, id: TopicId) {
+        self.topic_id = id;
     }
 
     /// Sets the next offset to read in a partition, and adds the partition if necessary.
@@ -296,7 +309,7 @@ impl TopicReader {
     }
 
     /// Returns the partitions that have not stopped, with their positions.
-    fn active(&self) -> impl Iterator<Item = (i32, i64)> {
+    pub fn active(&self) -> impl Iterator<Item = (i32, i64)> {
         let positions = self.positions.iter().map(|(partition, next)| (*partition, *next));
         positions.filter(|(partition, next)| self.stop_offsets.get(partition).is_none_or(|stop| next < stop))
     }
@@ -374,7 +387,9 @@ impl TopicReader {
 
     fn must_retry(&mut self, partition: &PartitionData) -> bool {
         if partition.error_code != ErrorCode::KafkaStorageError.code() {
-            return is_retriable(partition.error_code);
+            let code = ErrorCode::from_code(partition.error_code);
+            return is_retriable(partition.error_code)
+                || matches!(code, Some(ErrorCode::UnknownTopicId | ErrorCode::InconsistentTopicId));
         }
         let since =
             self.storage_retries.entry(partition.partition_index).or_insert_with(std::time::Instant::now);
@@ -424,9 +439,13 @@ impl TopicReader {
         let mut by_leader: BTreeMap<NodeId, Vec<FetchTopic>> = BTreeMap::new();
         for reader in readers {
             for (leader, partitions) in reader.by_leader().await? {
-                by_leader.entry(leader).or_default().push(fetch_topic(&reader.topic, partitions));
+                let topic =
+                    FetchTopic { topic_id: reader.topic_id, ..fetch_topic(&reader.topic, partitions) };
+                by_leader.entry(leader).or_default().push(topic);
             }
         }
+        let names: HashMap<TopicId, &str> =
+            readers.iter().map(|reader| (reader.topic_id, reader.topic())).collect();
         let mut requests = JoinSet::new();
         for (leader, topics) in by_leader {
             requests.spawn(first.client.fetch_from(leader, topics, &first.options));
@@ -437,7 +456,11 @@ impl TopicReader {
             let response: FetchResponse = response?;
             ClientError::check(response.error_code, None, || format!("fetch of {}", first.topic))?;
             for topic in response.responses {
-                fetched.entry(topic.topic.to_string()).or_default().extend(topic.partitions);
+                let name = match names.get(&topic.topic_id) {
+                    Some(name) if topic.topic.is_empty() => (*name).to_owned(),
+                    _ => topic.topic.to_string(),
+                };
+                fetched.entry(name).or_default().extend(topic.partitions);
             }
         }
         Ok(fetched)

@@ -14,11 +14,12 @@ use chronik_node::StopSignals;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
-use super::ConsumeArgs;
 use super::print::RecordPrinter;
 use super::progress::GroupProgress;
 use super::range::{PartitionOffsets, ReadRange};
 use super::read::{PAUSE, ReadEnd, is_unreachable, print_records};
+use super::topic_changes::TopicChanges;
+use super::{ConsumeArgs, omissions};
 use crate::output;
 
 /// How often the member commits new offsets, and checks whether it must rejoin.
@@ -26,6 +27,8 @@ const COMMIT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long to wait for the coordinator when leaving the group.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
+
+const COMMIT_FAILED: &str = "failed to commit, so the group may read some records again";
 
 /// Prints records until the command is done or interrupted. Then commits, and leaves the group.
 pub async fn run(args: &Arc<ConsumeArgs>, client: &Client, group: &str) -> anyhow::Result<()> {
@@ -159,6 +162,13 @@ impl CommittingMember<'_> {
                 "ignoring --from where group {group} has committed offsets; `chronik group reset-offsets` moves them"
             ));
         }
+        if self.assigned_count.is_none() {
+            let uncommitted = partitions.iter().filter(|partition| !self.committed.contains_key(*partition));
+            omissions::warn_of_deleted(
+                self.args,
+                uncommitted.filter_map(|partition| self.range.starts.get_key_value(partition)),
+            );
+        }
         if self.assigned_count.replace(partitions.len()).unwrap_or(self.range.starts.len())
             != partitions.len()
         {
@@ -178,11 +188,20 @@ impl CommittingMember<'_> {
     async fn commit(&mut self) -> anyhow::Result<bool> {
         let mut changed = self.progress.written();
         changed.retain(|partition, offset| self.committed.get(partition) != Some(offset));
+        if changed.is_empty() {
+            return Ok(true);
+        }
+        let limit = self.args.cluster.timeout();
+        // A commit names its topics, so it would apply the old offsets to a recreated one.
+        let topics = retry(limit, async || TopicChanges::fetch(self.client, self.range).await)
+            .await
+            .context(COMMIT_FAILED)?;
+        changed.retain(|(topic, _), _| !topics.recreated.contains(topic));
         let offsets =
             changed.iter().map(|(partition, offset)| (partition.clone(), (*offset, String::new()))).collect();
-        match retry(self.args.cluster.timeout(), async || self.membership.commit(&offsets).await).await {
+        match retry(limit, async || self.membership.commit(&offsets).await).await {
             Err(error) if error.code().is_some_and(GroupMembership::is_rebalance) => return Ok(false),
-            outcome => outcome.context("failed to commit, so the group may read some records again")?,
+            outcome => outcome.context(COMMIT_FAILED)?,
         }
         self.committed.extend(changed);
         Ok(true)

@@ -60,6 +60,11 @@ impl<'a> RecordPrinter<'a> {
         })
     }
 
+    /// Returns the number of printed records.
+    pub fn printed(&self) -> u64 {
+        self.printed
+    }
+
     /// Returns whether `--max` records were printed.
     pub fn is_at_max(&self) -> bool {
         self.args.max.is_some_and(|max| self.printed >= max)

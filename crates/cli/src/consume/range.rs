@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use chronik_base::TopicId;
 use chronik_client::{
     Client, ClientError, EARLIEST, LATEST, ReadOptions, TopicPartition, TopicReader, timestamp,
 };
@@ -84,7 +85,9 @@ impl RangeBound {
 /// The records to read, as of the start of the command.
 pub struct ReadRange {
     pub topics: Vec<String>,
+    pub topic_ids: BTreeMap<String, TopicId>,
     pub starts: PartitionOffsets,
+    pub high_watermarks: PartitionOffsets,
     pub read_committed: bool,
     until: Option<RangeBound>,
     /// The offsets of an `until` that is relative to the log.
@@ -96,7 +99,15 @@ impl ReadRange {
     pub async fn resolve(args: &ConsumeArgs, client: &Client) -> anyhow::Result<Self> {
         let (topics, read_committed) = (topics(args, client).await?, args.is_read_committed()?);
         let (mut starts, mut stops) = (PartitionOffsets::new(), PartitionOffsets::new());
-        for partition in partitions(args, client, &topics).await? {
+        let partitions = partitions(args, client, &topics).await?;
+        let mut topic_ids = BTreeMap::new();
+        for topic in &topics {
+            topic_ids.insert(topic.clone(), client.topic(topic, false).await?.id);
+        }
+        let mut high_watermarks = PartitionOffsets::new();
+        for partition in partitions {
+            high_watermarks
+                .insert(partition.clone(), RangeBound::Latest.offset_in(client, &partition, false).await?);
             starts
                 .insert(partition.clone(), args.start().offset_in(client, &partition, read_committed).await?);
             if let Some(until @ (RangeBound::Earliest | RangeBound::Latest | RangeBound::Last(_))) =
@@ -120,28 +131,33 @@ impl ReadRange {
                 "--until {offset} is an offset; for a time in milliseconds, use --until @{offset}"
             ));
         }
-        Ok(Self { topics, starts, read_committed, until: args.until, stops })
+        Ok(Self { topics, topic_ids, starts, high_watermarks, read_committed, until: args.until, stops })
     }
 
     /// Creates one reader per topic, from these positions to the end of the range.
     pub fn readers(&self, client: &Client, positions: &PartitionOffsets) -> Vec<TopicReader> {
         let options = ReadOptions { read_committed: self.read_committed, ..ReadOptions::default() };
         let mut readers = BTreeMap::new();
-        for (partition @ (topic, index), position) in positions {
+        for ((topic, index), position) in positions {
             let reader =
                 readers.entry(topic).or_insert_with(|| client.read(topic, BTreeMap::new(), options.clone()));
-            reader.seek(*index, *position);
-            match self.until {
-                None => {}
-                Some(RangeBound::Time(time)) => reader.stop_at_time(time),
-                Some(RangeBound::Offset(offset)) => reader.stop_at_offset(*index, offset),
-                // A partition that was added later had no records at the start.
-                Some(_) => {
-                    reader.stop_at_offset(*index, self.stops.get(partition).copied().unwrap_or_default())
-                }
-            }
+            reader.set_topic_id(self.topic_ids.get(topic).copied().unwrap_or_default());
+            self.add_partition(reader, *index, *position);
         }
         readers.into_values().collect()
+    }
+
+    /// Makes `reader` read a partition from `position` to the end of the range.
+    pub fn add_partition(&self, reader: &mut TopicReader, index: i32, position: i64) {
+        let partition = (reader.topic().to_owned(), index);
+        reader.seek(index, position);
+        match self.until {
+            None => {}
+            Some(RangeBound::Time(time)) => reader.stop_at_time(time),
+            Some(RangeBound::Offset(offset)) => reader.stop_at_offset(index, offset),
+            // A partition that was added later had no records at the start.
+            Some(_) => reader.stop_at_offset(index, self.stops.get(&partition).copied().unwrap_or_default()),
+        }
     }
 }
 

@@ -6,14 +6,18 @@ use std::time::{Duration, Instant};
 use chronik_base::ErrorCode;
 use chronik_client::{Client, ClientError, TopicReader};
 
-use super::ConsumeArgs;
 use super::print::RecordPrinter;
 use super::progress::HeldAssignment;
 use super::range::{PartitionOffsets, RangeBound, ReadRange};
+use super::topic_changes::TopicChanges;
+use super::{ConsumeArgs, omissions};
 use crate::output;
 
 /// The backoff before retrying an unreachable cluster.
 pub const PAUSE: Duration = Duration::from_millis(200);
+
+/// How often to look for recreated topics and added partitions.
+const METADATA_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Why reading ended without an error.
 #[derive(Debug, PartialEq, Eq)]
@@ -35,13 +39,26 @@ pub async fn print_records(
 ) -> anyhow::Result<ReadEnd> {
     let mut readers = range.readers(client, positions);
     let (mut last_response_at, mut has_caught_up) = (Instant::now(), false);
+    let (mut refreshed_at, mut may_note_gaps) =
+        (Instant::now(), *positions == range.starts && printer.printed() == 0);
     // A group can assign a new partition before this client's metadata has it.
     let may_retry =
         |error: &ClientError| is_unreachable(error) || assignment.is_some() && error.is_temporary();
     while !printer.is_at_max() && !readers.iter().all(TopicReader::has_stopped) {
         // Checked before the fetch, so that the last fetch starts after the time of `--until`.
         let follows = args.follows();
-        let count = match print_round(&mut readers, printer, assignment).await? {
+        let fetched = print_round(&mut readers, printer, assignment).await?;
+        let is_rejected = fetched.as_ref().is_err_and(|error| error.code().is_some());
+        if is_rejected || fetched.is_ok() && refreshed_at.elapsed() >= METADATA_INTERVAL {
+            // If the cluster is unreachable, the next fetch reports it.
+            let changes = TopicChanges::fetch(client, range).await.unwrap_or_default();
+            changes.ensure_same_topics()?;
+            if args.follow && assignment.is_none() && args.partition.is_empty() {
+                changes.add_partitions(range, &mut readers);
+            }
+            refreshed_at = Instant::now();
+        }
+        let count = match fetched {
             // A restarting node is soon back or replaced. Records that were already printed are not fetched again.
             Err(error) if may_retry(&error) && last_response_at.elapsed() < args.cluster.timeout() => {
                 tokio::time::sleep(PAUSE).await;
@@ -57,6 +74,10 @@ pub async fn print_records(
         if assignment.is_some_and(|assignment| !assignment.advance(&readers)) {
             return Ok(ReadEnd::Revoked);
         }
+        if may_note_gaps && readers.iter().all(TopicReader::is_at_end) {
+            omissions::note_gaps(args, range, &readers, printer.printed());
+            may_note_gaps = false;
+        }
         if follows {
             // The first topics of a request can fill the whole response.
             readers.rotate_left(1);
@@ -67,6 +88,9 @@ pub async fn print_records(
             }
             has_caught_up = true;
         }
+    }
+    if range.read_committed && !printer.is_at_max() {
+        omissions::warn_of_open_transactions(args, range, &readers);
     }
     Ok(ReadEnd::Complete)
 }

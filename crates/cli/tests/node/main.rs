@@ -15,6 +15,7 @@ mod command_config;
 mod common;
 mod console;
 mod consume_group;
+mod consume_omissions;
 mod damage;
 mod disk_faults;
 mod encryption;
