@@ -171,6 +171,14 @@ fn creations(rule: &AclRuleArgs, permission: Permission) -> anyhow::Result<Vec<A
 
 async fn create(args: &AclArgs, rule: &AclRuleArgs, permission: Permission) -> anyhow::Result<ExitCode> {
     let creations = creations(rule, permission)?;
+    if let Some((kind, name)) = rule.principal.to_string().split_once(':')
+        && kind != "User"
+    {
+        output::warning(&format!(
+            "{kind}:{name} matches no user: the principal type of users is User, which is case-sensitive; did you \
+             mean User:{name}?"
+        ));
+    }
     let client = args.cluster.connect_to_change().await?;
     let created = client.create_acls(creations).await?;
     Ok(print(args, created))

@@ -41,7 +41,8 @@ pub struct EffectiveConfig {
 }
 
 impl EffectiveConfig {
-    fn new(config: &DescribeConfigsResourceResult) -> Self {
+    /// Converts a described config, without its value if that is a secret.
+    pub fn new(config: &DescribeConfigsResourceResult) -> Self {
         let source = SOURCES.into_iter().find(|(source, _)| *source as i8 == config.config_source);
         Self {
             name: config.name.to_string(),

@@ -189,7 +189,16 @@ impl ConnectArgs {
             compression: text("compression.type"),
             isolation_level: text("isolation.level"),
         };
-        for name in properties.unused() {
+        let (named, malformed): (Vec<&str>, Vec<&str>) =
+            properties.unused().partition(|name| properties.is_printable_name(name));
+        if !malformed.is_empty() {
+            output::warning(&format!(
+                "{path}: ignoring {} without a property name or value (not shown, in case of a wrapped password): \
+                 write each property on one line, as name=value",
+                chronik_status::count(malformed.len() as u64, "line", "lines")
+            ));
+        }
+        for name in named {
             let reason = match name.split_once('.') {
                 Some(("sasl", _)) if settings.security.login.is_none() => {
                     "security.protocol does not enable SASL"

@@ -11,6 +11,7 @@ use chronik_protocol::messages::delete_groups::DeleteGroupsRequest;
 use clap::{Args, Subcommand};
 
 use crate::config_changes::{self, ConfigAssignment};
+use crate::config_effects::AcceptedChange;
 use crate::connect::{self, ConnectArgs, RejectionCounter};
 use crate::group_describe;
 use crate::group_redrive::{self, DeadLettersArgs, RedriveArgs};
@@ -196,6 +197,9 @@ async fn alter(
     altered?;
     print_done(args, "altered", vec![group]);
     config_changes::print(set, args.cluster.json);
+    AcceptedChange { owner: ConfigOwner::Group(group), set, unset, is_json: args.cluster.json }
+        .report(client)
+        .await;
     if let Some(warning) = client.dead_letter_warning(set).await {
         output::warning(&warning);
     }

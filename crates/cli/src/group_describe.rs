@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 
-use chronik_client::{Client, ClientError, GroupDescription, GroupType};
+use chronik_client::{Client, ClientError, GroupDescription, GroupType, TotalLag};
 use serde::Serialize;
 
 use crate::connect::RejectionCounter;
 use crate::group::{hint, named};
-use crate::group_lag::TotalLag;
 use crate::output;
 use crate::topic_describe::ConfigOverride;
 

@@ -1,40 +1,14 @@
 //! `chronik group lag`: the total lag of groups, which is the sum of their `chronik_consumer_lag` series.
 
-use std::fmt;
 use std::process::ExitCode;
 
 use chronik_base::ErrorCode;
-use chronik_client::{Client, ClientError, GroupOffset};
+use chronik_client::{Client, ClientError, TotalLag};
 use serde::Serialize;
 
 use crate::connect::RejectionCounter;
 use crate::group::{hint, named};
 use crate::output;
-
-/// The lag of a group in the partitions that have a committed offset.
-#[derive(Serialize)]
-pub struct TotalLag {
-    total_lag: i64,
-    /// Partitions with a committed offset whose leader did not respond. The total omits them.
-    partitions_with_unknown_lag: usize,
-}
-
-impl TotalLag {
-    /// Sums the lag.
-    pub fn of(offsets: &[GroupOffset]) -> Self {
-        let lags = || offsets.iter().filter(|offset| offset.committed.is_some()).map(|offset| offset.lag);
-        Self {
-            total_lag: lags().flatten().fold(0, i64::saturating_add),
-            partitions_with_unknown_lag: lags().filter(Option::is_none).count(),
-        }
-    }
-}
-
-impl fmt::Display for TotalLag {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}{}", if self.partitions_with_unknown_lag > 0 { ">=" } else { "" }, self.total_lag)
-    }
-}
 
 #[derive(Serialize)]
 struct GroupLagRow {
@@ -102,17 +76,4 @@ fn print(is_json: bool, rows: &[GroupLagRow]) {
         ]
     });
     output::table(["GROUP", "STATE", "MEMBERS", "LAG", "PARTITIONS-WITHOUT-COMMIT"], cells);
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_an_unknown_lag_makes_the_total_a_lower_bound() {
-        let offsets = [(Some(1), Some(5)), (Some(9), Some(3)), (None, None), (Some(1), None)]
-            .map(|(committed, lag)| GroupOffset { committed, lag, ..GroupOffset::default() });
-        assert_eq!(TotalLag::of(&offsets[..3]).to_string(), "8");
-        assert_eq!(TotalLag::of(&offsets).to_string(), ">=8");
-    }
 }

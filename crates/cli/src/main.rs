@@ -7,6 +7,7 @@ mod cluster;
 mod completions;
 mod config;
 mod config_changes;
+mod config_effects;
 mod config_listing;
 mod connect;
 mod consume;

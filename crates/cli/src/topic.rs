@@ -8,6 +8,7 @@ use clap::{Args, Subcommand};
 use serde::Serialize;
 
 use crate::config_changes::{self, ConfigAssignment};
+use crate::config_effects::AcceptedChange;
 use crate::config_listing::{self, ConfigFilterArgs};
 use crate::connect::{self, ConnectArgs, RejectionCounter};
 use crate::elect::{self, ElectArgs};
@@ -288,6 +289,10 @@ async fn alter(args: &TopicArgs, client: &Client, alter: &AlterTopicArgs) -> any
     }
     if has_altered_configs {
         config_changes::print(&set, args.cluster.json);
+        let owner = chronik_client::ConfigOwner::Topic(name);
+        AcceptedChange { owner, set: &set, unset: &alter.unset, is_json: args.cluster.json }
+            .report(client)
+            .await;
     }
     Ok(rejections.exit_code())
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
-use chronik_client::{Client, timestamp};
+use chronik_client::{Client, ConfigOwner, timestamp};
 use clap::{ArgGroup, Args};
 use serde::Serialize;
 
@@ -53,7 +53,9 @@ fn past_time(text: &str) -> Result<i64, String> {
 pub async fn run(is_json: bool, client: &Client, args: &TrimArgs) -> anyhow::Result<ExitCode> {
     let mut rows = plan(args, &args.selection.offsets(client, args.to_datetime).await?)?;
     let mut rejections = RejectionCounter::default();
-    if !args.dry_run {
+    if args.dry_run {
+        check_cleanup_policy(client, &args.selection.topic).await?;
+    } else {
         // Unchanged partitions are included, so that a retry persists a deletion that the leader failed to.
         let offsets: BTreeMap<i32, i64> =
             rows.iter().map(|row| (row.partition, row.new_start_offset)).collect();
@@ -77,6 +79,23 @@ pub async fn run(is_json: bool, client: &Client, args: &TrimArgs) -> anyhow::Res
         output::note("nothing was deleted, because of --dry-run");
     }
     Ok(rejections.exit_code())
+}
+
+/// Fails if the brokers would reject the deletion because of `cleanup.policy`. DeleteRecords has no dry run.
+async fn check_cleanup_policy(client: &Client, topic: &str) -> anyhow::Result<()> {
+    let configs = client.configs(ConfigOwner::Topic(topic), Some(&["cleanup.policy"])).await;
+    // Deleting records needs no permission to describe configs.
+    let configs = configs.unwrap_or_else(|error| {
+        output::warning(&format!("cannot check that cleanup.policy allows a trim: {error}"));
+        Vec::new()
+    });
+    let policy = configs.first().and_then(|config| config.value.as_deref()).unwrap_or_default();
+    ensure!(
+        policy.contains("delete") || !policy.contains("compact"),
+        "topic {topic} cannot be trimmed: its cleanup.policy is compact only. cleanup.policy=compact,delete allows \
+         it, but also deletes records by retention.ms and retention.bytes"
+    );
+    Ok(())
 }
 
 /// Computes the new start offsets. Fails unless the target is valid for every partition.

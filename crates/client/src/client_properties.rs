@@ -107,6 +107,16 @@ impl ClientProperties {
         self.0.iter().filter(|(_, property)| !property.is_used.get()).map(|(name, _)| name.as_str())
     }
 
+    /// Returns whether `name` is safe to print. The rest of a wrapped password also parses as a property.
+    pub fn is_printable_name(&self, name: &str) -> bool {
+        let has_value = self.0.get(name).is_some_and(|property| !property.value.trim_matches('=').is_empty());
+        let is_dotted =
+            name.contains('.') && name.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '.' | '_' | '-'));
+        let is_security = name.starts_with("ssl.") || name.starts_with("sasl.");
+        (is_dotted && (has_value || is_security))
+            || ["acks", "debug", "partitioner", "retries"].contains(&name)
+    }
+
     /// Returns `bootstrap.servers`, or librdkafka's alias for it.
     ///
     /// # Errors
@@ -114,6 +124,11 @@ impl ClientProperties {
     /// cluster.
     pub fn bootstrap_servers(&self) -> Result<Option<&str>, PropertiesError> {
         let servers = self.get("bootstrap.servers").or_else(|| self.get("metadata.broker.list"));
+        if servers.is_some_and(|servers| servers.contains('@')) {
+            return Err(PropertiesError::Missing(
+                "bootstrap.servers contains \"@\": use HOST:PORT, and put credentials in sasl.username and sasl.password",
+            ));
+        }
         let names_cluster = |(name, property): &(&String, &Property)| {
             let name = name.to_ascii_lowercase();
             let has_port =

@@ -46,8 +46,9 @@ pub enum ClientError {
     },
     /// A broker from the cluster metadata does not respond.
     #[error(
-        "cannot connect to broker {id} at its advertised address ({tried}); if that address is not \
-         reachable from this machine, change the broker's `advertise` setting"
+        "cannot connect to broker {id} at its advertised address ({tried}); check that it is running \
+         (`chronik cluster status`). If it is, but that address is not reachable from this machine, \
+         change the broker's `advertise` setting"
     )]
     BrokerUnreachable {
         /// The broker.

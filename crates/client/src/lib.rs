@@ -27,6 +27,7 @@ mod security;
 mod share;
 pub mod timestamp;
 mod topics;
+mod total_lag;
 mod transactions;
 
 pub use access::{AclBinding, AclBindingFilter, BatchOutcome, ScramUsers};
@@ -63,6 +64,7 @@ pub use registry::{
 pub use security::{Login, Security, SecuritySettings};
 pub use share::{AcknowledgeType, Acknowledgement, AcquiredPartition, ShareReader};
 pub use topics::{NewTopic, Outcomes};
+pub use total_lag::TotalLag;
 pub use transactions::{TransactionDescription, TransactionListing, TransactionSummary};
 
 /// A topic name and a partition index.

@@ -49,7 +49,7 @@ impl Client {
     ///
     /// # Errors
     /// [`ClientError::NothingCommitted`] if there is no offset to shift; [`ClientError::Refused`] for a partition that
-    /// does not exist or has no leader.
+    /// does not exist, has no leader, or whose offset lookup fails.
     pub async fn plan_moves(
         &self,
         partitions: &[TopicPartition],
@@ -83,7 +83,11 @@ impl Client {
                     Some(before) => before.saturating_add(by),
                     None => return Err(ClientError::NothingCommitted { topic, partition }),
                 },
-                MoveTo::Time(_) => times.get(key).copied().unwrap_or(end),
+                MoveTo::Time(time) => match times.get(key) {
+                    Some(offset) => *offset,
+                    // Only the single lookup distinguishes a failure from the absence of a later record.
+                    None => self.offset_at(&topic, partition, time).await?.unwrap_or(end),
+                },
             };
             moves.push(OffsetMove { topic, partition, before, after: wanted.clamp(start, end.max(start)) });
         }

@@ -2,7 +2,9 @@
 
 use chronik_client::protocol::Str;
 use chronik_client::protocol::messages::delete_groups::DeleteGroupsRequest;
-use chronik_client::{ClientError, GroupDescription, GroupSummary, MoveTo, OffsetMove, To, TopicPartition};
+use chronik_client::{
+    ClientError, GroupDescription, GroupSummary, MoveTo, OffsetMove, To, TopicPartition, TotalLag,
+};
 use chronik_http::axum::http::{Method, StatusCode};
 use chronik_http::schemars::JsonSchema;
 use chronik_http::{ApiError, Json, Operation, Path, Requester, Routes};
@@ -26,6 +28,8 @@ struct GroupDetails {
     /// The total lag. All records of a partition without a committed offset count. Null if the lag is unknown: a
     /// partition has no leader, or the group has no partitions.
     lag: Option<i64>,
+    #[serde(flatten)]
+    total: TotalLag,
 }
 
 /// The target of an offset reset. Exactly one of `to`, `offset`, `shift` and `time` must be set.
@@ -134,7 +138,7 @@ async fn list(requester: Requester) -> Result<Json<GroupList>, ApiError> {
 
 async fn describe(requester: Requester, Path(group): Path<String>) -> Result<Json<GroupDetails>, ApiError> {
     let group = client_of(&requester).describe_group(&group).await.map_err(refusal)?;
-    Ok(Json(GroupDetails { lag: group.lag(), group }))
+    Ok(Json(GroupDetails { lag: group.lag(), total: TotalLag::of(&group.offsets), group }))
 }
 
 async fn delete(requester: Requester, Path(group): Path<String>) -> Result<Json<DeletedGroup>, ApiError> {

@@ -3,7 +3,9 @@
 use std::process::ExitCode;
 
 use chronik_base::NodeId;
-use chronik_client::{Client, ClientError};
+use chronik_client::{Client, ClientError, To};
+use chronik_placement::listed;
+use chronik_protocol::messages::describe_cluster::DescribeClusterRequest;
 use serde_json::{Value, json};
 
 use crate::connect::ConnectArgs;
@@ -20,9 +22,27 @@ pub async fn one_or_all(client: &Client, node: Option<NodeId>) -> Result<Vec<Nod
     Ok(nodes)
 }
 
+/// Fails, and names them, if registered brokers are missing from the live ones. Kafka reports them from 4.0 (KIP-1073).
+pub async fn ensure_none_omitted(client: &Client) -> anyhow::Result<()> {
+    let request = DescribeClusterRequest { include_fenced_brokers: true, ..Default::default() };
+    let brokers = match client.send(To::Any, &request).await {
+        Err(ClientError::Unsupported { .. }) => return Ok(()),
+        response => response?.brokers,
+    };
+    let fenced: Vec<NodeId> = brokers.iter().filter(|one| one.is_fenced).map(|one| one.broker_id).collect();
+    let (noun, verb) = if fenced.len() == 1 { ("node", "is") } else { ("nodes", "are") };
+    anyhow::ensure!(
+        fenced.is_empty(),
+        "the result omits {noun} {}, which {verb} down or still starting; see `chronik cluster status`",
+        listed(&fenced)
+    );
+    Ok(())
+}
+
 /// Prints the cluster id and the brokers' advertised addresses.
 pub async fn run(connect: &ConnectArgs) -> anyhow::Result<ExitCode> {
-    let mut metadata = connect.connect().await?.metadata(Some(&[]), false).await?;
+    let client = connect.connect().await?;
+    let mut metadata = client.metadata(Some(&[]), false).await?;
     metadata.brokers.sort_by_key(|broker| broker.node_id);
     let (id, brokers) = (metadata.cluster_id.as_deref(), metadata.brokers.iter());
     if connect.json {
@@ -41,6 +61,10 @@ pub async fn run(connect: &ConnectArgs) -> anyhow::Result<ExitCode> {
             ]
         });
         output::table(["NODE", "HOST", "PORT", "RACK"], rows);
+    }
+    // The list of live brokers is complete without them.
+    if let Err(omission) = ensure_none_omitted(&client).await {
+        output::warning(&omission.to_string());
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use chronik_base::NodeId;
-use chronik_client::{Client, ConfigOwner};
+use chronik_client::ConfigOwner;
 use chronik_placement::listed;
 use clap::Args;
 use serde::Serialize;
 use serde_json::json;
 
-use super::brokers::one_or_all;
+use super::brokers::{ensure_none_omitted, one_or_all};
 use crate::config_changes::{self, ConfigAssignment};
+use crate::config_effects::AcceptedChange;
 use crate::config_listing::{ConfigFilterArgs, EffectiveConfig};
 use crate::connect::{ConnectArgs, RejectionCounter};
 use crate::{arg_parsers, output};
@@ -77,6 +78,9 @@ pub async fn list(connect: &ConnectArgs, args: &BrokerConfigsArgs) -> anyhow::Re
         });
         output::table(["CONFIG", "NODES", "SOURCE", "VALUE"], rows);
     }
+    if args.node.is_none() {
+        ensure_none_omitted(&client).await?;
+    }
     Ok(rejections.exit_code())
 }
 
@@ -96,25 +100,8 @@ pub async fn alter(connect: &ConnectArgs, args: &AlterBrokersArgs) -> anyhow::Re
         output::line(&format!("{done} {target}"));
     }
     config_changes::print(&set, connect.json);
-    if args.node.is_none() {
-        let names = set.iter().map(|(name, _)| name).chain(&args.unset).map(String::as_str);
-        warn_of_overrides(&client, &names.collect::<Vec<_>>()).await;
-    }
+    let nodes = one_or_all(&client, args.node).await.unwrap_or_default();
+    let change = AcceptedChange { owner, set: &set, unset: &args.unset, is_json: connect.json };
+    change.report_for_nodes(&client, &nodes, args.validate_only).await;
     Ok(ExitCode::SUCCESS)
-}
-
-/// Names the nodes that a cluster-wide change does not affect. The change has succeeded, so errors are ignored.
-async fn warn_of_overrides(client: &Client, names: &[&str]) {
-    for node in one_or_all(client, None).await.unwrap_or_default() {
-        let owner = ConfigOwner::Broker(node);
-        for config in client.configs(owner, None).await.unwrap_or_default() {
-            let name = &*config.name;
-            if owner.overrides(&config) && names.contains(&name) {
-                output::warning(&format!(
-                    "node {node} keeps its own value of {name}; remove it with `chronik cluster alter --node \
-                     {node} --unset {name}`"
-                ));
-            }
-        }
-    }
 }

@@ -7,7 +7,7 @@ use chronik_client::{Client, ClientError, LogDirDescription};
 use chronik_status::bytes;
 use clap::Args;
 
-use super::brokers::one_or_all;
+use super::brokers::{ensure_none_omitted, one_or_all};
 use crate::connect::{ConnectArgs, RejectionCounter};
 use crate::{arg_parsers, names, output};
 
@@ -59,6 +59,9 @@ pub async fn run(connect: &ConnectArgs, args: &LogDirsArgs) -> anyhow::Result<Ex
             ["NODE", "DIRECTORY", "STATE", "REPLICAS", "SIZE", "FREE", "CAPACITY"],
             dirs.iter().map(summary),
         );
+    }
+    if args.node.is_none() {
+        ensure_none_omitted(&client).await?;
     }
     Ok(rejections.exit_code())
 }

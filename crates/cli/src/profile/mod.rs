@@ -136,8 +136,12 @@ fn describe(is_json: bool, store: &ProfileStore, name: &str) -> anyhow::Result<(
     let (file, properties) = (store.file(name)?.display().to_string(), store.read(name)?);
     let security = chronik_client::SecurityFlags::default().settings_with(&properties);
     let user = security.ok().and_then(|security| security.login).map(|login| login.user);
-    let shown: BTreeMap<&str, &str> =
-        properties.pairs().map(|(name, value)| (name, redacted(name, value))).collect();
+    let shown: BTreeMap<&str, &str> = properties
+        .pairs()
+        .map(|(name, value)| {
+            if properties.is_printable_name(name) { (name, redacted(name, value)) } else { (HIDDEN, HIDDEN) }
+        })
+        .collect();
     if is_json {
         output::json(&json!({ "name": name, "file": file, "user": user, "properties": shown }));
     } else {
@@ -149,7 +153,8 @@ fn describe(is_json: bool, store: &ProfileStore, name: &str) -> anyhow::Result<(
 }
 
 fn redacted<'a>(name: &str, value: &'a str) -> &'a str {
-    let has_credentials = name.ends_with(".url") && value.contains('@');
+    let has_credentials =
+        [".url", ".servers", ".list"].iter().any(|ending| name.ends_with(ending)) && value.contains('@');
     if PUBLIC_ENDINGS.iter().any(|ending| name.ends_with(ending)) && !has_credentials {
         value
     } else {

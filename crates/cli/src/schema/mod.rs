@@ -25,7 +25,8 @@ pub use write::{SchemaArgs, SchemaWriter};
 pub fn registry_url(text: &str) -> Result<HttpUrl, String> {
     let url = HttpUrl::parse(text).filter(|url| !url.address.starts_with(':'));
     let url = url.ok_or("expected http://HOST:PORT or https://HOST:PORT")?;
-    if url.address.contains('@') {
+    // A password may contain a slash, which moves the `@` into the path.
+    if text.contains('@') {
         return Err("remove the credentials from the URL: set basic.auth.user.info=USER:PASSWORD in \
              --command-config instead"
             .to_owned());
@@ -33,11 +34,15 @@ pub fn registry_url(text: &str) -> Result<HttpUrl, String> {
     if text.contains(['?', '#']) {
         return Err("remove the query or fragment from the URL: request paths are appended to it".to_owned());
     }
+    let host = url.address.rsplit_once(':').map_or("", |(host, _)| host);
+    if host.contains(':') && !host.ends_with(']') {
+        return Err("the port is invalid: expected http://HOST:PORT or https://HOST:PORT".to_owned());
+    }
     Ok(url)
 }
 
 /// Returns these URLs, otherwise `schema.registry.url` of the client properties. None mean the built-in registry.
-fn registry_urls(cluster: &ConnectArgs, urls: &[HttpUrl]) -> anyhow::Result<Vec<HttpUrl>> {
+pub fn registry_urls(cluster: &ConnectArgs, urls: &[HttpUrl]) -> anyhow::Result<Vec<HttpUrl>> {
     match &cluster.settings()?.registry_url {
         Some(list) if urls.is_empty() => {
             let urls: Result<Vec<HttpUrl>, String> =

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::common::{Node, stderr, stdout};
-use crate::fleet::wait_until;
+use crate::fleet::{Fleet, wait_until};
 use crate::log_dirs::ok;
 
 /// Runs a command, checks its exit code and a part of its standard error, and returns its standard output.
@@ -145,6 +145,7 @@ fn a_topic_is_trimmed_only_as_far_as_requested() {
     assert_eq!(ok(&node, "consume t"), "d\n");
     ok(&node, "topic alter t --set cleanup.policy=compact");
     assert_eq!(expect(&node, "topic trim t -p 0 --to-offset 4", 1, "compact only"), "");
+    assert_eq!(expect(&node, "topic trim t -p 0 --to-offset 4 --dry-run", 1, "compact only"), "");
 }
 
 #[test]
@@ -157,6 +158,7 @@ fn the_total_lag_is_the_sum_of_the_metric() {
     assert_eq!(column(&node, "group lag", "total_lag"), json!([4, 0]));
     assert_eq!(column(&node, "group lag g", "partitions_without_commit"), json!([1]));
     assert_eq!(column(&node, "group describe g", "total_lag"), json!([4]));
+    assert_eq!(node.send("GET", "/v1/groups/g", "", "").json()["total_lag"], 4);
     wait_until("the metric agrees", || {
         let metrics = node.http("GET", "/metrics");
         let series = metrics.lines().filter(|line| line.starts_with("chronik_consumer_lag{"));
@@ -209,4 +211,59 @@ fn an_open_transaction_is_found_in_its_partition() {
     producer.send(BaseRecord::<(), _>::to("t").payload("b")).unwrap();
     producer.flush(timeout).unwrap();
     assert_eq!(column(&node, "topic producers t", "transaction_start_offset"), json!([1]));
+}
+
+#[test]
+fn a_change_states_its_effect() {
+    let node = Node::start(&["--ephemeral"]);
+    ok(&node, "cluster alter --set log.retention.ms=1d");
+    expect(
+        &node,
+        "cluster alter --set log.retention.hours=2y",
+        0,
+        "log.retention.ms = 86400000 (1 day) takes",
+    );
+    ok(&node, "topic create t -c retention.ms=1y");
+    for (words, line) in [
+        ("topic alter t --unset retention.ms", "retention.ms = 86400000 (1 day), the cluster value"),
+        ("cluster alter --unset log.retention.ms", "log.retention.hours = 17520 (730 days), the cluster"),
+        ("group alter g --unset share.isolation.level", "= read_uncommitted, the default value"),
+    ] {
+        let printed = ok(&node, words);
+        assert!(printed.contains(line), "{printed}");
+    }
+    ok(&node, "cluster alter --node 1 --set log.retention.minutes=5");
+    expect(&node, "cluster alter --set log.retention.hours=1", 0, "set log.retention.minutes with --node 1");
+    assert!(!stderr(&node.admin(&["cluster", "alter", "--set", "log.retention.ms=1d"])).contains("warning"));
+    let denied = |principal| stderr(&node.admin(&["acl", "deny", principal, "read", "--topic", "t"]));
+    assert!(
+        denied("user:al").contains("did you mean User:al?") && !denied("User:al").contains("did you mean")
+    );
+}
+
+#[test]
+fn a_listing_names_the_node_that_it_omits() {
+    let mut fleet = Fleet::running(3, 3);
+    fleet.stop(3);
+    wait_until("node 3 is fenced", || stderr(&fleet.attempt("cluster brokers")).contains("omits node 3"));
+    for words in ["cluster log-dirs", "cluster configs"] {
+        wait_until(words, || fleet.fails(words).contains("omits node 3"));
+        fleet.ok(&format!("{words} --node 1"));
+    }
+}
+
+#[test]
+fn malformed_properties_reveal_no_password() {
+    let node = Node::start(&["--ephemeral"]);
+    let file = tempfile::NamedTempFile::new().unwrap();
+    for (text, message) in [
+        (format!("schema.registry.url=http://admin:SEK/RET@{}", node.bootstrap), "remove the credentials"),
+        ("schema.registry.url=http://admin:SEK".to_owned(), "the port is invalid"),
+        ("sasl.password=\nSEKRET\nSEK=RET\nsek.ret".to_owned(), "ignoring 3 lines"),
+    ] {
+        std::fs::write(&file, text).unwrap();
+        let path = file.path().to_str().unwrap();
+        let printed = stderr(&node.admin(&["schema", "list", "--command-config", path])).replace(path, "");
+        assert!(printed.contains(message) && !printed.to_lowercase().contains("sek"), "{printed}");
+    }
 }

@@ -49,6 +49,8 @@ struct FakeBroker {
     old: bool,
     /// Closes the connection after each Produce response.
     hangs_up: bool,
+    /// The error code of offset lookups by time.
+    time_lookup_error: i16,
 }
 
 type Shared = Arc<Mutex<FakeBroker>>;
@@ -214,7 +216,8 @@ fn reply(frame: Bytes, state: &mut FakeBroker) -> Vec<Chunk> {
                 EARLIEST => 0,
                 _ => -1,
             };
-            let partition = ListOffsetsPartitionResponse { offset, ..Default::default() };
+            let error_code = if offset < 0 { state.time_lookup_error } else { 0 };
+            let partition = ListOffsetsPartitionResponse { offset, error_code, ..Default::default() };
             let topic = ListOffsetsTopicResponse { name: Str::from("t"), partitions: vec![partition] };
             let response = ListOffsetsResponse { topics: vec![topic], ..Default::default() };
             frame(version, &|w| response.encode(w, version))
@@ -392,4 +395,15 @@ fn keys_spread() {
         hit[partition_for_key(&key.to_be_bytes(), 6) as usize] += 1;
     }
     assert!(hit.iter().all(|&count| count > 50), "{hit:?}");
+}
+
+#[tokio::test]
+async fn a_failed_time_lookup_is_not_the_end() {
+    let (state, options) = start(FakeBroker { log: vec![(1, batch(&["a"]))], ..FakeBroker::default() }).await;
+    let client = Client::connect(options).await.unwrap();
+    let (partitions, committed) = ([("t".to_owned(), 0)], BTreeMap::new());
+    let plan = || client.plan_moves(&partitions, &committed, chronik_client::MoveTo::Time(5));
+    assert_eq!(plan().await.unwrap()[0].after, 1);
+    state.lock().unwrap().time_lookup_error = ErrorCode::UnknownServerError.code();
+    assert_eq!(plan().await.unwrap_err().code(), Some(ErrorCode::UnknownServerError));
 }

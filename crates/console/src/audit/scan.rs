@@ -132,7 +132,8 @@ pub(super) async fn scan(
     let metadata = client.topic(topic, false).await?;
     let partitions: Vec<TopicPartition> =
         metadata.partitions.keys().map(|index| (topic.to_owned(), *index)).collect();
-    let starts = client.offsets_at(&partitions, since.map_or(EARLIEST, |since| since.max(0))).await?;
+    let from = since.map_or(EARLIEST, |since| since.max(0));
+    let starts = client.offsets_at(&partitions, from).await?;
     let ends = client.offsets_at(&partitions, LATEST).await?;
     let (mut scan, mut cursors) = (AuditScan::default(), Vec::new());
     for key in &partitions {
@@ -140,8 +141,11 @@ pub(super) async fn scan(
             scan.unavailable.push(key.1);
             continue;
         };
-        // Without a start, no record is as new as `since`.
-        let start = starts.get(key).copied().unwrap_or(end);
+        let start = match starts.get(key) {
+            Some(start) => *start,
+            // Either the lookup failed, or no record is as new as `since`.
+            None => client.offset_at(topic, key.1, from).await?.map_or(end, |start| start.min(end)),
+        };
         let unread = before.get(&key.1).map_or(end, |before| end.min(*before));
         cursors.push(PartitionCursor { index: key.1, start, unread, buffer: Vec::new() });
     }

@@ -244,7 +244,14 @@ async fn seek_to(
     if partitions.is_empty() {
         partitions.extend(instance.consumer.lock().await.consumer.positions().keys().cloned());
     }
-    let offsets = client_of(requester).stable_offsets_at(&partitions, time).await.map_err(refusal)?;
+    let client = client_of(requester);
+    let mut offsets = client.stable_offsets_at(&partitions, time).await.map_err(refusal)?;
+    // The batched lookup omits the partitions that fail.
+    partitions.retain(|key| !offsets.contains_key(key));
+    for key in std::collections::BTreeSet::from_iter(partitions) {
+        let offset = client.stable_offset_at(&key.0, key.1, time).await.map_err(refusal)?;
+        offsets.extend(offset.map(|offset| (key, offset)));
+    }
     go_to(instance, offsets).await
 }
 
