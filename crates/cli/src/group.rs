@@ -157,7 +157,24 @@ async fn list(
         let rows = groups.into_iter().map(|group| [group.group, group.state, group.r#type, group.protocol]);
         output::table(["GROUP", "STATE", "TYPE", "PROTOCOL"], rows);
     }
+    if let Err(omission) = ensure_all_coordinated(client).await {
+        output::warning(&omission.to_string());
+    }
     Ok(rejections.exit_code())
+}
+
+/// Fails if some groups have no coordinator, so that no broker lists them.
+pub async fn ensure_all_coordinated(client: &Client) -> anyhow::Result<()> {
+    // Few users may describe the topic, and each denial is audited.
+    if crate::cluster::brokers::ensure_none_omitted(client).await.is_ok() {
+        return Ok(());
+    }
+    let topics = client.metadata(Some(&["__consumer_offsets"]), false).await?.topics;
+    anyhow::ensure!(
+        topics.iter().flat_map(|topic| &topic.partitions).all(|partition| partition.leader_id >= 0),
+        "the result omits groups whose partition of __consumer_offsets has no leader; see `chronik cluster status`"
+    );
+    Ok(())
 }
 
 /// Returns a hint for a missing group: the closest name, or how to list all groups.

@@ -7,7 +7,7 @@ use chronik_client::{Client, ClientError, TotalLag};
 use serde::Serialize;
 
 use crate::connect::RejectionCounter;
-use crate::group::{hint, named};
+use crate::group::{ensure_all_coordinated, hint, named};
 use crate::output;
 
 #[derive(Serialize)]
@@ -44,6 +44,9 @@ pub async fn run(is_json: bool, client: &Client, groups: &[String]) -> anyhow::R
     }
     rows.sort_by(|a, b| b.lag.total_lag.cmp(&a.lag.total_lag).then_with(|| a.group.cmp(&b.group)));
     print(is_json, &rows);
+    if groups.is_empty() {
+        ensure_all_coordinated(client).await?;
+    }
     anyhow::ensure!(
         rows.iter().all(|row| row.lag.partitions_with_unknown_lag == 0),
         "the lag omits partitions whose end offset is unknown; `chronik group describe GROUP` lists them"

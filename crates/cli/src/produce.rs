@@ -11,7 +11,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, bail};
 use chronik_base::topic_name;
-use chronik_client::{Client, timestamp};
+use chronik_client::Client;
 use chronik_records::{Compression, RecordPart};
 use clap::Args;
 use serde::Serialize;
@@ -115,7 +115,7 @@ enum RecordTime {
 }
 
 fn record_time(text: &str) -> Result<RecordTime, String> {
-    match timestamp::parse(text.strip_prefix('@').unwrap_or(text))? {
+    match arg_parsers::time(text.strip_prefix('@').unwrap_or(text))? {
         _ if text.trim() == "now" => Ok(RecordTime::Now),
         ..0 => Err("the time must not be before 1970".to_owned()),
         time => Ok(RecordTime::Fixed(time)),

@@ -1,7 +1,7 @@
 //! `chronik cluster`: shows the cluster's state and manages its nodes.
 
 mod balance;
-mod brokers;
+pub mod brokers;
 mod configs;
 mod cordon;
 mod drain;

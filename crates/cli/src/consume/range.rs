@@ -3,9 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_base::TopicId;
-use chronik_client::{
-    Client, ClientError, EARLIEST, LATEST, ReadOptions, TopicPartition, TopicReader, timestamp,
-};
+use chronik_client::{Client, ClientError, EARLIEST, LATEST, ReadOptions, TopicPartition, TopicReader};
 
 use super::ConsumeArgs;
 use crate::{names, output};
@@ -37,7 +35,8 @@ impl RangeBound {
             (_, Ok(offset)) if offset >= 0 => Ok(Self::Offset(offset)),
             (_, Ok(before_end)) => Ok(Self::Last(before_end.saturating_neg())),
             // Negative timestamps have special meanings in requests.
-            _ => timestamp::parse(text.strip_prefix('@').unwrap_or(text)).map(|time| Self::Time(time.max(0))),
+            _ => crate::arg_parsers::lenient_time(text.strip_prefix('@').unwrap_or(text))
+                .map(|time| Self::Time(time.max(0))),
         }
     }
 

@@ -243,9 +243,18 @@ fn a_change_states_its_effect() {
 
 #[test]
 fn a_listing_names_the_node_that_it_omits() {
-    let mut fleet = Fleet::running(3, 3);
+    let mut fleet = Fleet::new(3);
+    (1..=3).for_each(|id| fleet.start_with(id, &["--offsets-topic-replication-factor=1"]));
+    wait_until("all nodes are live", || fleet.attempt("topic create t -r 3").status.success());
+    fleet.ok("consume t --group g");
     fleet.stop(3);
     wait_until("node 3 is fenced", || stderr(&fleet.attempt("cluster brokers")).contains("omits node 3"));
+    for (words, code) in [("group list", 0), ("group lag", 1)] {
+        wait_until(words, || {
+            let output = fleet.attempt(words);
+            output.status.code() == Some(code) && stderr(&output).contains("omits groups")
+        });
+    }
     for words in ["cluster log-dirs", "cluster configs"] {
         wait_until(words, || fleet.fails(words).contains("omits node 3"));
         fleet.ok(&format!("{words} --node 1"));
