@@ -103,7 +103,7 @@ pub fn time(text: &str) -> Result<i64, String> {
     }
 }
 
-/// Like [`time`], but reads the unit `M` as minutes, with a warning.
+/// Like [`time()`], but reads the unit `M` as minutes, with a warning.
 ///
 /// # Errors
 /// The text is no time.
