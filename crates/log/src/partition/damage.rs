@@ -1,9 +1,10 @@
 //! Damage in a log. A read that meets corruption marks its segment as suspect, and the scrubber determines the extent at once.
 //! Reads then avoid the corrupt ranges, and the rest of the log stays online.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
+use std::sync::Weak;
 
 use super::{LogState, PartitionLog, StoredSegment};
 use crate::error::LogError;
@@ -44,6 +45,14 @@ enum FullCheck {
     ValidUntil(u64),
 }
 
+/// The repairs of one segment. A scan that overlaps one sees half-written ranges.
+#[derive(Default)]
+struct SegmentRepairs {
+    completed: u64,
+    /// Alive while a repair has written a part of its range.
+    writer: Weak<()>,
+}
+
 /// The known and the suspected damage in a log.
 #[derive(Default)]
 pub(crate) struct KnownDamage {
@@ -51,6 +60,8 @@ pub(crate) struct KnownDamage {
     ranges: Vec<DamagedRange>,
     /// Incremented when segments are truncated or rewritten, which invalidates earlier scans.
     generation: u64,
+    /// By base offset.
+    repairs: BTreeMap<i64, SegmentRepairs>,
     /// The segments that wait for an inspection, by base offset. Their reads are verified meanwhile.
     suspects: BTreeSet<i64>,
     /// The latest failed read, and until when it is reported.
@@ -69,9 +80,25 @@ impl KnownDamage {
         self.generation += 1;
     }
 
-    /// Forgets a range that was repaired. The generation stays, so that the scan of another segment still counts.
+    /// Invalidates scans of a segment for as long as `writer` is alive.
+    pub(super) fn on_repair_write(&mut self, segment: i64, writer: Weak<()>) {
+        self.repairs.entry(segment).or_default().writer = writer;
+    }
+
+    /// Forgets a range that was repaired, and invalidates earlier scans of its segment.
     pub(crate) fn on_repair(&mut self, repaired: &DamagedRange) {
         self.ranges.retain(|range| range != repaired);
+        let repairs = self.repairs.entry(repaired.segment).or_default();
+        *repairs = SegmentRepairs { completed: repairs.completed + 1, writer: Weak::new() };
+    }
+
+    fn generation_of(&self, segment: i64) -> u64 {
+        self.generation + self.repairs.get(&segment).map_or(0, |repairs| repairs.completed)
+    }
+
+    fn is_unchanged_since(&self, segment: i64, generation: u64) -> bool {
+        self.generation_of(segment) == generation
+            && self.repairs.get(&segment).is_none_or(|repairs| repairs.writer.strong_count() == 0)
     }
 
     fn needs_inspection(&self) -> bool {
@@ -99,6 +126,7 @@ impl KnownDamage {
     /// Forgets the ranges in segments before `segment`, which were removed.
     pub(crate) fn forget_before(&mut self, segment: i64) {
         self.ranges.retain(|range| range.segment >= segment);
+        self.repairs.retain(|base, _| *base >= segment);
     }
 
     /// Returns the intact part of `segment` that holds `offset`: the segment up to the next corrupt range, and the
@@ -260,7 +288,7 @@ impl PartitionLog {
         let (mut state, log_start) = (self.lock(), self.log_start_offset());
         while let Some(&base) = state.damage.suspects.first() {
             match state.stored_from(base).filter(|found| found.base == base && found.end > log_start) {
-                Some(segment) => return Ok(Some((segment, state.damage.generation))),
+                Some(segment) => return Ok(Some((segment, state.damage.generation_of(segment.base)))),
                 None => state.damage.suspects.remove(&base),
             };
         }
@@ -269,7 +297,7 @@ impl PartitionLog {
         if next.is_none() {
             state.damage.full_check = FullCheck::ValidUntil(self.shared.clock.monotonic_ms() + CONFIRMED_MS);
         }
-        Ok(next.map(|segment| (segment, state.damage.generation)))
+        Ok(next.map(|segment| (segment, state.damage.generation_of(segment.base))))
     }
 
     /// Completes the inspection of a segment, whose result is recorded.
@@ -313,7 +341,7 @@ impl PartitionLog {
         self.lock().usable()?;
         self.ensure_listed()?;
         let state = self.lock();
-        Ok(state.stored_from(base).map(|segment| (segment, state.damage.generation)))
+        Ok(state.stored_from(base).map(|segment| (segment, state.damage.generation_of(segment.base))))
     }
 
     /// Replaces a segment's known corrupt ranges with those that a scan has `found`. Returns false if the segment
@@ -323,7 +351,11 @@ impl PartitionLog {
         let _io = self.lock_io();
         let mut state = self.lock();
         let is_there = state.stored_from(segment).is_some_and(|stored| stored.base == segment);
-        if !is_there || state.deleted || state.truncating.is_some() || state.damage.generation != generation {
+        if !is_there
+            || state.deleted
+            || state.truncating.is_some()
+            || !state.damage.is_unchanged_since(segment, generation)
+        {
             return false;
         }
         if state.damage.ranges.is_empty() {

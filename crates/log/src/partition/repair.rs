@@ -34,13 +34,15 @@ pub struct Patch {
     /// Length and checksum of the pieces that were checked and are not written yet. Reversed while writing.
     pieces: Vec<(usize, u32)>,
     is_writing: bool,
+    /// Shows the log when the patch is abandoned.
+    alive: Arc<()>,
 }
 
 impl Patch {
     /// Begins a repair.
     pub fn new(range: DamagedRange) -> Self {
         let (offset, position) = (range.first_offset, range.bytes.start);
-        Self { range, offset, position, pieces: Vec::new(), is_writing: false }
+        Self { range, offset, position, pieces: Vec::new(), is_writing: false, alive: Arc::default() }
     }
 
     /// Returns the next offsets to pass to [`PartitionLog::read_for_repair`] on the other replica, or `None` once the
@@ -154,6 +156,7 @@ impl PartitionLog {
             if patch.pieces.pop() != Some(piece) {
                 return Err(refused("the replica's batches changed during the repair"));
             }
+            self.lock().damage.on_repair_write(range.segment, Arc::downgrade(&patch.alive));
             self.write_piece(range, patch.position, bytes).inspect_err(|error| {
                 if matches!(error, LogError::Io { .. }) && !error.is_full() {
                     self.note_read_failure(&error.to_string());

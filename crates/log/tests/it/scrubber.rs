@@ -172,6 +172,19 @@ fn replicas_repair_each_other_in_place() {
 }
 
 #[test]
+fn a_scan_between_the_pieces_of_a_repair_does_not_abort_it() {
+    let (damaged, intact) = (stored(250_000), stored(250_000));
+    damaged.disk.remove(&damaged.segment(10)).unwrap();
+    damaged.manager.scrub();
+    let mut patch = Patch::new(damaged.log.damaged_ranges().remove(0));
+    while let Some(offsets) = patch.wanted() {
+        damaged.manager.scrub();
+        damaged.log.apply_patch(&mut patch, &intact.log.read_for_repair(offsets).unwrap()).unwrap();
+    }
+    assert!(!damaged.log.is_damaged() && damaged.bytes(10) == intact.bytes(10));
+}
+
+#[test]
 fn a_repair_writes_nothing_but_the_same_intact_batches() {
     let damaged = stored(20);
     [3, 4].into_iter().for_each(|batch| damaged.flip(batch, 70, 0));
