@@ -77,7 +77,8 @@ pub use node::NodeStatus;
 pub use operation::Operation;
 pub use requester::{CallerPresence, Requester, Rights};
 pub use response_memory::{
-    MemoryLease, MemoryShortfall, ResponseMemory, WeakMemoryLease, decoding_bytes, rendering_bytes,
+    MemoryLease, MemoryShortfall, ResponseMemory, WeakMemoryLease, decoding_bytes, json_values_bound,
+    rendering_bytes,
 };
 pub use response_text::{ResponseText, stream_json};
 pub use routes::Routes;

@@ -26,15 +26,21 @@ const NEGLIGIBLE_BYTES: usize = 64 << 10;
 /// The memory of one parsed JSON value.
 const PARSED_VALUE_BYTES: usize = 100;
 
+/// Returns an upper bound on the number of values in a JSON array or object, and 0 for anything else.
+#[inline]
+pub fn json_values_bound(part: &[u8]) -> usize {
+    let json @ [b'[' | b'{', ..] = part.trim_ascii_start() else { return 0 };
+    // Sums that fit a byte are vectorized.
+    let starts_value = |&byte: &u8| u8::from(byte == b',') + u8::from(byte == b'[') + u8::from(byte == b'{');
+    json.chunks(128).map(|chunk| usize::from(chunk.iter().map(starts_value).sum::<u8>())).sum()
+}
+
 /// Estimates the memory for rendering a key, value or header as JSON, without the bytes themselves.
+#[inline]
 pub fn rendering_bytes(part: &[u8]) -> usize {
-    let values = match part.trim_ascii_start() {
-        json @ [b'[' | b'{', ..] => json.iter().filter(|byte| matches!(byte, b',' | b'[' | b'{')).count(),
-        _ => 0,
-    };
     // The text and its JSON. The replacement of an invalid byte has three bytes.
     let copies = if str::from_utf8(part).is_ok() { 2 } else { 6 };
-    part.len() * copies + values.min(VALUES_MAX) * PARSED_VALUE_BYTES
+    part.len() * copies + json_values_bound(part).min(VALUES_MAX) * PARSED_VALUE_BYTES
 }
 
 /// Estimates the memory for decoding a payload with its schema, from the limits of the decoders.

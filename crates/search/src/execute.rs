@@ -44,6 +44,8 @@ pub(crate) const BUCKETS_MAX: u32 = 65_000;
 const READING_MIN: Duration = Duration::from_secs(1);
 /// The log read size when many records are needed.
 const READ_BYTES: usize = 256 << 10;
+/// The size of the first read, per requested record. Every batch that is read is verified.
+const FIRST_READ_BYTES_PER_RECORD: usize = 1 << 10;
 
 impl Engine {
     /// Runs this node's part of a search. Blocks on disk I/O, for up to the request's timeout.
@@ -401,8 +403,10 @@ pub(crate) fn read_records(
     let mut bytes = 0;
     let mut schemas = TopicSchemaCache::default();
     response.next_offset = at;
+    let mut read_bytes = request.limit.saturating_mul(FIRST_READ_BYTES_PER_RECORD).min(READ_BYTES);
     'reads: while at < bounds.high_watermark && response.records.len() < request.limit {
-        let read = host.read(&id, partition, at, READ_BYTES).map_err(shard_error)?;
+        let read = host.read(&id, partition, at, read_bytes).map_err(shard_error)?;
+        read_bytes = READ_BYTES;
         let unreadable = |offset: i64, error: &dyn std::fmt::Display| {
             ShardError::Failed(format!("failed to read offset {offset} of partition {partition}: {error}"))
         };

@@ -2,7 +2,7 @@
 
 use std::sync::OnceLock;
 
-use chronik_http::{Base64Record, MemoryShortfall, rendering_bytes};
+use chronik_http::{Base64Record, MemoryShortfall, json_values_bound, rendering_bytes};
 use serde::{Deserialize, Serialize};
 
 use crate::document::Paths;
@@ -121,13 +121,7 @@ impl RawRecord {
         let length = |bytes: &Option<Vec<u8>>| bytes.as_ref().map_or(0, Vec::len);
         // Empty headers take memory too.
         let headers: usize = self.headers.iter().map(|(name, value)| 48 + name.len() + length(value)).sum();
-        let values =
-            self.json_values.get_or_init(|| match self.value.as_deref().map(<[u8]>::trim_ascii_start) {
-                Some(json @ [b'[' | b'{', ..]) => {
-                    json.iter().filter(|byte| matches!(byte, b',' | b'[' | b'{')).count()
-                }
-                _ => 0,
-            });
+        let values = self.json_values.get_or_init(|| self.value.as_deref().map_or(0, json_values_bound));
         64 + length(&self.key)
             + length(&self.value).max(8 * values)
             + headers
