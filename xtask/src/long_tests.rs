@@ -9,7 +9,7 @@ use crate::test_run::{self, Outcome};
 use crate::{assignor_compare, client_suites, fallbacks, kafka_settings, maven, shell};
 use anyhow::{Result, ensure};
 use clap::ValueEnum;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Instant, SystemTime};
 
@@ -58,6 +58,8 @@ pub enum Step {
     TieredSimulation,
     /// Every test with `#[ignore]` that no other step runs, such as the soak and scale tests.
     Ignored,
+    /// The slow client suites: Schemathesis.
+    Clients,
     /// `cargo xtask dist`, and the installation suites with its artifacts and their long tests.
     Dist,
     /// `cargo xtask crash --rounds 100`.
@@ -159,6 +161,11 @@ impl Step {
                 tests.args(IGNORED_ELSEWHERE.into_iter().flat_map(|test| ["--skip", test]));
                 test_run::follow(name, &mut tests)
             }
+            Self::Clients => {
+                let suites =
+                    client_suites::find(&[], Some(&test_run::LONG_CLIENT_SUITES.map(str::to_owned)))?;
+                run_suites(&suites, &shell::build_for_tests()?.join("chronik"))
+            }
             Self::Dist => install_artifacts(),
             Self::Crash => xtask(&["crash", "--rounds", "100", "--seed", seed_text]),
             Self::Fallbacks => fallbacks::full_suite(),
@@ -221,8 +228,12 @@ fn install_artifacts() -> Result<Outcome> {
     for suite in &mut suites {
         suite.variables = vec![("DIST", target.join("packages").into()), ("LONG", "1".into())];
     }
+    run_suites(&suites, &target.join(shell::host()?).join("dist/chronik"))
+}
+
+fn run_suites(suites: &[client_suites::ClientSuite], broker: &Path) -> Result<Outcome> {
     let mut total = Outcome::default();
-    for outcome in client_suites::run_all(&suites, &target.join(shell::host()?).join("dist/chronik"))? {
+    for outcome in client_suites::run_all(suites, broker)? {
         total.merge(outcome);
     }
     Ok(total)

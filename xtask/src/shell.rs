@@ -180,15 +180,16 @@ pub fn niced(command: &Command) -> Command {
     niced
 }
 
-/// A background build. To wait for its result, call [`build_release_with`] with the same arguments.
+/// A background build. To wait for its result, run the same build in the foreground.
 pub struct BackgroundBuild(Option<Child>);
 
 impl BackgroundBuild {
-    /// Starts a release build.
-    pub fn release(packages: &[&str], options: &[&str]) -> Result<Self> {
-        let mut command = niced(&release_build(packages, options)?);
+    /// Starts a build with one job, at the lowest CPU priority.
+    pub fn start(build: &Command) -> Self {
+        let mut command = niced(build);
         // Compile errors are reported by the foreground build that needs the result.
-        Ok(Self(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().ok()))
+        command.args(["--jobs", "1"]).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+        Self(command.spawn().ok())
     }
 }
 

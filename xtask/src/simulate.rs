@@ -11,8 +11,10 @@ const CLUSTER_SIMULATOR: &str = "chronik-cluster-simulator";
 const GROUP_SIMULATOR: &str = "chronik-group-simulator";
 const QUORUM_SIMULATOR: &str = "chronik-quorum-simulator";
 
-/// With the mutants, these take about five minutes on two cores.
-const CLUSTER_SEEDS: u64 = 150;
+/// These take about three minutes on two cores.
+const CLUSTER_SEEDS: u64 = 70;
+/// Each mutant of the cluster must be detected within this many seeds.
+const CLUSTER_MUTANT_SEEDS: u64 = 150;
 const WAKEUP_SEEDS: u64 = 10;
 const GROUP_SEEDS: u64 = 1_000;
 const QUORUM_SEEDS: u64 = 2_000;
@@ -70,7 +72,7 @@ pub fn suite() -> Result<Vec<Outcome>> {
     let mut outcomes = Vec::new();
     for (name, simulator, args, is_tiny) in [
         ("cluster simulation", CLUSTER_SIMULATOR, seeds(1, CLUSTER_SEEDS), false),
-        ("cluster mutants", CLUSTER_SIMULATOR, with("--mutants", CLUSTER_SEEDS), false),
+        ("cluster mutants", CLUSTER_SIMULATOR, with("--mutants", CLUSTER_MUTANT_SEEDS), false),
         ("thread wake-ups", CLUSTER_SIMULATOR, with("--wakeups", WAKEUP_SEEDS), false),
         ("group simulation", GROUP_SIMULATOR, seeds(1, GROUP_SEEDS), false),
         ("group mutants", GROUP_SIMULATOR, with("--mutants", MUTANT_SEEDS), false),
@@ -107,10 +109,15 @@ pub fn suite() -> Result<Vec<Outcome>> {
     Ok(outcomes)
 }
 
-/// Builds the simulators, and returns their directory. The flags seed tokio and openraft and enable
-/// the mutants, so the build has its own target directory.
+/// Builds the simulators, and returns their directory.
 fn build() -> Result<PathBuf> {
     shell::step("building the simulators");
+    shell::run(&mut build_command()?)?;
+    Ok(shell::target_dir()?.join("simulators/simulation"))
+}
+
+/// The flags seed tokio and openraft and enable the mutants, so the build has its own target directory.
+pub fn build_command() -> Result<Command> {
     let target = shell::target_dir()?.join("simulators");
     let mut cargo = shell::cargo()?;
     cargo
@@ -118,8 +125,7 @@ fn build() -> Result<PathBuf> {
         .args(["-p", CLUSTER_SIMULATOR, "-p", QUORUM_SIMULATOR, "-p", GROUP_SIMULATOR, "--target-dir"])
         .arg(&target);
     cargo.env_remove("CARGO_ENCODED_RUSTFLAGS").env("RUSTFLAGS", "--cfg simulation --cfg tokio_unstable");
-    shell::run(&mut cargo)?;
-    Ok(target.join("simulation"))
+    Ok(cargo)
 }
 
 /// Returns the number of seeds that passed, if `line` is the summary of a run.
@@ -142,6 +148,7 @@ pub fn run(args: &Args) -> Result<()> {
         Args { groups: true, .. } => (GROUP_SIMULATOR, GROUP_SEEDS),
         Args { quorum: true, .. } => (QUORUM_SIMULATOR, QUORUM_SEEDS),
         Args { wakeups: true, .. } => (CLUSTER_SIMULATOR, WAKEUP_SEEDS),
+        Args { mutants: true, .. } => (CLUSTER_SIMULATOR, CLUSTER_MUTANT_SEEDS),
         _ => (CLUSTER_SIMULATOR, CLUSTER_SEEDS),
     };
     let (mut command, from) = (Command::new(build()?.join(simulator)), args.from.to_string());

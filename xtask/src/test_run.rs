@@ -49,6 +49,9 @@ const OPTIMISED: (&[&str], &[&str]) = (&["chronik-instruction-counts"], &["--no-
 /// The slow installation suites. `--long dist` runs them with the real artifacts, and `--clients` with the debug binary.
 const LONG_SUITES: [&str; 4] = ["install-chart", "install-image", "install-npm", "install-wheel"];
 
+/// The slow client suites, which `--long clients` runs.
+pub const LONG_CLIENT_SUITES: [&str; 1] = ["python-schemathesis"];
+
 /// Property tests run this many cases with `--fast` (256 otherwise).
 const FAST_PROPERTY_CASES: &str = "32";
 
@@ -155,7 +158,7 @@ fn run_suites(args: &Args) -> Result<Vec<Outcome>> {
     }
     let mut suites = client_suites::find(&args.without, args.clients.as_deref())?;
     if args.clients.is_none() {
-        suites.retain(|suite| !LONG_SUITES.contains(&suite.name.as_str()));
+        suites.retain(|suite| !LONG_SUITES.iter().chain(&LONG_CLIENT_SUITES).any(|long| *long == suite.name));
     }
     announce_missing_toolchains(&suites);
     if args.clients.is_some() {
@@ -163,7 +166,8 @@ fn run_suites(args: &Args) -> Result<Vec<Outcome>> {
     }
     let debug = shell::build_for_tests()?;
     let (packages, options) = OPTIMISED;
-    let build = BackgroundBuild::release(packages, options)?;
+    let _builds = [shell::release_build(packages, options)?, simulate::build_command()?]
+        .map(|build| BackgroundBuild::start(&build));
     let mut outcomes = vec![end_to_end(false)?, tiny_capacities()?, fallbacks::quick_suite(&debug)?];
     let broker = if args.release { broker(true)? } else { debug.join("chronik") };
     std::thread::scope(|scope| {
@@ -172,7 +176,7 @@ fn run_suites(args: &Args) -> Result<Vec<Outcome>> {
                 vec![unit_tests(false)?, documentation_examples()?, demo::crash_suite(&debug)?];
             outcomes.push(guard::system_calls::suite(&debug.join("chronik"))?);
             let binaries = shell::build_release_with(packages, options)?;
-            drop(build);
+
             outcomes.push(guard::suite(&binaries)?);
             outcomes.extend(simulate::suite()?);
             anyhow::Ok(outcomes)
