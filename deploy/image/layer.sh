@@ -21,7 +21,7 @@ command -v readelf >/dev/null || die "readelf is missing; install the package bi
 # files that were written for Kafka's images.
 data_directories=(
   var/lib/chronik var/lib/kafka var/lib/kafka/data bitnami bitnami/kafka bitnami/kafka/data
-  tmp/kafka-logs tmp/kraft-broker-logs tmp/kraft-combined-logs
+  kafka kafka/kafka-logs tmp/kafka-logs tmp/kraft-broker-logs tmp/kraft-combined-logs
 )
 
 elf=$(readelf --file-header --program-headers --wide "$binary")

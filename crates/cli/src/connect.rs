@@ -56,6 +56,9 @@ pub struct ConnectArgs {
     /// Request timeout: seconds, or a duration such as 500ms or 2m [default: 30]
     #[arg(long, value_name = "SECONDS", value_parser = arg_parsers::wait, global = true)]
     timeout: Option<Duration>,
+    /// The command runs as one of Kafka's scripts, and follows its conventions.
+    #[arg(skip)]
+    pub is_kafka_script: bool,
     /// The file is read once: it may be a pipe, and its warnings must not repeat.
     #[arg(skip)]
     settings: OnceLock<Result<ClientSettings, String>>,
@@ -101,7 +104,11 @@ impl ConnectArgs {
     fn read_settings(&self) -> anyhow::Result<ClientSettings> {
         let Some(name) = self.selected_profile()? else {
             let file = SecurityFlags { command_config: self.command_config.as_deref(), ..Default::default() };
-            return self.combine(&file.properties()?, None);
+            let mut properties = file.properties()?;
+            if self.is_kafka_script {
+                properties = crate::kafka_tools::with_jaas_file(properties)?;
+            }
+            return self.combine(&properties, None);
         };
         let properties = ProfileStore::locate()?.read(&name)?;
         let settings = self.combine(&properties, Some(&name))?;
@@ -285,9 +292,15 @@ pub fn run(command: impl Future<Output = anyhow::Result<ExitCode>>) -> ExitCode 
         .context("failed to start the runtime")
         .and_then(|runtime| runtime.block_on(command));
     outcome.unwrap_or_else(|error| {
-        output::error(&format!("{error:#}"));
+        output::error(&error_text(&error));
         ExitCode::FAILURE
     })
+}
+
+/// Joins an error and its causes, without those that a message already quotes.
+pub fn error_text(error: &anyhow::Error) -> String {
+    let causes = error.chain().skip(1).map(|cause| format!(": {cause}"));
+    causes.fold(error.to_string(), |text, cause| if text.contains(&cause) { text } else { text + &cause })
 }
 
 /// Counts rejected operations, and prints one line for each to standard error.

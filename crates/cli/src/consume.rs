@@ -123,6 +123,9 @@ pub struct ConsumeArgs {
     #[arg(long, value_name = "URL[,...]", value_delimiter = ',', value_parser = registry_url)]
     #[arg(requires = "schema")]
     schema_registry: Vec<HttpUrl>,
+    /// `--timeout-ms` of `kafka-console-consumer`.
+    #[arg(skip)]
+    pub(crate) idle_timeout: Option<std::time::Duration>,
 }
 
 impl ConsumeArgs {
@@ -202,7 +205,8 @@ pub fn run(args: ConsumeArgs) -> ExitCode {
     })
 }
 
-async fn consume(args: &Arc<ConsumeArgs>) -> anyhow::Result<()> {
+/// Connects, and prints the records.
+pub async fn consume(args: &Arc<ConsumeArgs>) -> anyhow::Result<()> {
     let client = args.cluster.connect().await?;
     if let Some(group) = &args.group {
         return group::run(args, &client, group).await;

@@ -3,6 +3,7 @@
 //! The binary acts as a script when it is started under that script's name, through the compatible image's links.
 
 mod console;
+mod jaas;
 mod probes;
 mod topics;
 
@@ -15,6 +16,20 @@ use clap::{Args, Parser, Subcommand};
 
 use crate::connect::{self, ConnectArgs};
 use crate::output;
+pub use jaas::with_jaas_file;
+
+/// The hints that name flags of `chronik`, and their wording for the scripts.
+const HINTS: [(&str, &str); 6] = [
+    (", or pass --ca and --user", ""),
+    (
+        "TLS (--ca) or authentication (--user)",
+        "TLS or authentication (security.protocol in --command-config)",
+    ),
+    ("pass --ca or a client", "pass a client"),
+    ("(--compression zstd)", "(compression.type=zstd in --command-config)"),
+    ("; --raw sends", "; `chronik produce --raw` sends"),
+    ("pass --raw to", "use `chronik produce --raw` to"),
+];
 
 /// The pause between attempts to reach a cluster that may be starting.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
@@ -51,23 +66,36 @@ struct ToolConnection {
     command_config: Option<String>,
 }
 
-#[derive(Parser)]
-struct TranslatedConnection {
-    #[command(flatten)]
-    cluster: ConnectArgs,
+/// Parses the arguments of a command of `chronik`.
+fn parse_flags<T: Args>(flags: Vec<String>) -> anyhow::Result<T> {
+    let command = T::augment_args(clap::Command::new("chronik").no_binary_name(true));
+    Ok(T::from_arg_matches(&command.try_get_matches_from(flags)?)?)
+}
+
+fn error_text(error: &anyhow::Error) -> String {
+    HINTS.iter().fold(connect::error_text(error), |text, (hint, reworded)| text.replace(hint, reworded))
 }
 
 impl ToolConnection {
     /// Returns the equivalent flags of `chronik`.
     fn flags(&self) -> Vec<String> {
-        let mut flags = vec![format!("--bootstrap-server={}", self.bootstrap_server)];
+        // Java resolves an empty host to loopback.
+        let with_host = |server: &str| match server.trim().rsplit_once(':') {
+            Some((scheme, port)) if scheme.is_empty() || scheme.ends_with("://") => {
+                format!("{scheme}localhost:{port}")
+            }
+            _ => server.to_owned(),
+        };
+        let servers: Vec<_> = self.bootstrap_server.split(',').map(with_host).collect();
+        let mut flags = vec![format!("--bootstrap-server={}", servers.join(","))];
         flags.extend(self.command_config.iter().map(|path| format!("--command-config={path}")));
         flags
     }
 
     fn cluster(&self) -> anyhow::Result<ConnectArgs> {
-        let arguments = std::iter::once("chronik".to_owned()).chain(self.flags());
-        Ok(TranslatedConnection::try_parse_from(arguments)?.cluster)
+        let mut cluster: ConnectArgs = parse_flags(self.flags())?;
+        cluster.is_kafka_script = true;
+        Ok(cluster)
     }
 
     /// Retries until the timeout, like Kafka's admin client. Init containers rely on that to wait for the broker.
@@ -94,7 +122,7 @@ async fn wait_for_brokers(cluster: &ConnectArgs, count: usize, timeout: Duration
         match attempt().await {
             Err(error) if !is_rejected(&error) && started.elapsed() < timeout => {
                 if std::mem::take(&mut is_first) {
-                    output::warning(&format!("retrying for {timeout:?}: {error:#}"));
+                    output::warning(&format!("retrying for {timeout:?}: {}", error_text(&error)));
                 }
                 tokio::time::sleep(RETRY_INTERVAL).await;
             }
@@ -108,6 +136,11 @@ pub fn run_by_program_name() -> Option<ExitCode> {
     let program = std::env::args_os().next()?;
     if !KafkaTool::has_subcommand(Path::new(&program).file_stem()?.to_str()?) {
         return None;
+    }
+    if std::env::args_os().any(|argument| argument == "--version") {
+        // Kafka's output also starts with the number.
+        output::line(concat!(env!("CARGO_PKG_VERSION"), " (Chronik)"));
+        return Some(ExitCode::SUCCESS);
     }
     let tool = match KafkaTool::try_parse() {
         Ok(tool) => tool,
@@ -127,9 +160,10 @@ pub fn run_by_program_name() -> Option<ExitCode> {
             KafkaTool::KafkaCluster(command) => probes::cluster_id(command).await,
             KafkaTool::KafkaMetadataQuorum(args) => probes::quorum_status(args).await,
             KafkaTool::Cub(command) => probes::kafka_ready(command).await,
-            KafkaTool::KafkaConsoleProducer(args) => console::produce(args),
-            KafkaTool::KafkaConsoleConsumer(args) => console::consume(args),
-        }?;
+            KafkaTool::KafkaConsoleProducer(args) => console::produce(args).await,
+            KafkaTool::KafkaConsoleConsumer(args) => console::consume(args).await,
+        }
+        .map_err(|error| anyhow::anyhow!(error_text(&error)))?;
         Ok(ExitCode::SUCCESS)
     }))
 }

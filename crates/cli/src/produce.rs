@@ -60,7 +60,7 @@ pub struct ProduceArgs {
     #[arg(value_parser = topic_name)]
     topic: String,
     #[command(flatten)]
-    cluster: ConnectArgs,
+    pub(crate) cluster: ConnectArgs,
     /// The partition [default: by key; records without a key start in partition 0 in every run, and move to the next
     /// partition after each batch]
     #[arg(long, short, value_name = "N", value_parser = arg_parsers::number::<i32>)]
@@ -173,22 +173,23 @@ struct ProduceSummary {
 
 /// Runs the command.
 pub fn run(args: &ProduceArgs) -> ExitCode {
-    connect::run(async {
-        let client = args.cluster.connect().await?;
-        let mut sent =
-            ProduceSummary { topic: args.topic.clone(), records: 0, next_offsets: BTreeMap::new() };
-        let outcome = produce(args, &client, &mut sent).await;
-        if args.cluster.json {
-            output::json(&sent);
-        }
-        outcome.map_err(|error| {
-            let before = match sent.records {
-                0 => "nothing was".to_owned(),
-                records => chronik_status::count(records, "record was", "records were"),
-            };
-            anyhow::anyhow!("{error:#}; {before} sent before the error")
-        })?;
-        Ok(ExitCode::SUCCESS)
+    connect::run(async { execute(args).await.map(|()| ExitCode::SUCCESS) })
+}
+
+/// Sends the input. An error says how many records were sent.
+pub async fn execute(args: &ProduceArgs) -> anyhow::Result<()> {
+    let client = args.cluster.connect().await?;
+    let mut sent = ProduceSummary { topic: args.topic.clone(), records: 0, next_offsets: BTreeMap::new() };
+    let outcome = produce(args, &client, &mut sent).await;
+    if args.cluster.json {
+        output::json(&sent);
+    }
+    outcome.map_err(|error| {
+        let before = match sent.records {
+            0 => "nothing was".to_owned(),
+            records => chronik_status::count(records, "record was", "records were"),
+        };
+        anyhow::anyhow!("{}; {before} sent before the error", connect::error_text(&error))
     })
 }
 

@@ -165,10 +165,8 @@ fn read_settings(path: &str) -> io::Result<String> {
 
 /// Reads a file that Kafka's configuration refers to.
 pub fn read_file(path: &str) -> io::Result<String> {
-    const BYTES_MAX: u64 = 4 << 20;
-    let metadata = std::fs::metadata(path)?;
-    if !metadata.is_file() || metadata.len() > BYTES_MAX {
-        return Err(io::Error::other(format!("not a regular file of at most {BYTES_MAX} bytes")));
+    if !std::fs::metadata(path)?.is_file() {
+        return Err(io::Error::other("not a regular file"));
     }
     read_settings(path)
 }

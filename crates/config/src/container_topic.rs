@@ -4,7 +4,8 @@ use std::str::FromStr;
 
 use crate::value::{FromValue, Value};
 
-const SYNTAX: &str = "expected NAME[:PARTITIONS[:REPLICAS[:compact|delete]]], with commas between topics";
+const SYNTAX: &str =
+    "expected NAME[:PARTITIONS[:REPLICAS[:compact|delete|compact+delete]]], with commas between topics";
 
 /// A topic that the node creates at startup, unless it exists.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,8 +21,32 @@ pub struct ContainerTopic {
 }
 
 impl ContainerTopic {
+    /// Validates the entries of the setting.
+    pub(crate) fn validate(entries: &[String]) -> Result<(), String> {
+        let mut pairs = entries.iter().zip(entries.iter().skip(1));
+        if let Some((entry, next)) = pairs.find(|(entry, next)| continues_policy(entry, next)) {
+            return Err(format!(
+                "{next:?} is ambiguous: write {entry}+{next} for both policies, or {next}:1 for a topic"
+            ));
+        }
+        entries.iter().try_for_each(|entry| Self::parse(entry).map(drop))
+    }
+
+    /// Replaces the comma of each `compact,delete` with `+`, so that only topics are separated by commas.
+    pub(crate) fn join_policies(list: &str) -> String {
+        let (mut joined, mut previous) = (String::new(), "");
+        for part in list.split(',').map(str::trim) {
+            if !joined.is_empty() {
+                joined.push(if continues_policy(previous, part) { '+' } else { ',' });
+            }
+            joined.push_str(part);
+            previous = part;
+        }
+        joined
+    }
+
     /// Parses one entry.
-    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+    fn parse(text: &str) -> Result<Self, String> {
         let mut fields = text.splitn(4, ':').map(str::trim);
         let mut next = || fields.next().filter(|field| !field.is_empty());
         let invalid = |field: &str| format!("invalid {field} in {text:?}: {SYNTAX}");
@@ -33,10 +58,15 @@ impl ContainerTopic {
                 .transpose()?,
             cleanup_policy: match next() {
                 policy @ (None | Some("compact" | "delete")) => policy.map(str::to_owned),
+                Some("compact+delete" | "delete+compact") => Some("compact,delete".to_owned()),
                 Some(_) => return Err(invalid("cleanup policy")),
             },
         })
     }
+}
+
+fn continues_policy(entry: &str, next: &str) -> bool {
+    entry.split(':').nth(3).is_some() && matches!(next, "compact" | "delete")
 }
 
 fn positive<T: FromStr + Default + Ord>(text: &str) -> Option<T> {

@@ -65,7 +65,7 @@ pub use ip_range::IpRange;
 pub use kafka_names::departs_from_kafka;
 pub use listeners::{ListenerConfig, Protocol};
 pub use markdown::render_markdown;
-pub use migration::{KafkaImport, ReportEntry, ReportOutcome};
+pub use migration::{KafkaImport, ReportEntry, ReportOutcome, client_jaas_config, jaas_path};
 pub use mode::Mode;
 pub use node::{NodeConfig, setting, settings};
 pub use remote::validate_topic_change;

@@ -518,9 +518,7 @@ fn read_value(setting: &Setting, text: &str, style: Style) -> Result<Value, Stri
         ("proxy.protocol.trusted.addresses", Value::List(parts)) => {
             parts.iter().try_for_each(|part| IpRange::parse(part).map(drop))?;
         }
-        ("container.topics", Value::List(parts)) => {
-            parts.iter().try_for_each(|part| ContainerTopic::parse(part).map(drop))?;
-        }
+        ("container.topics", Value::List(parts)) => ContainerTopic::validate(parts)?,
         ("sasl.users", Value::Secret(text)) => return ConfiguredUsers::parse(text.expose()).map(|_| value),
         ("broker.rack", Value::Text(rack)) if rack.len() > i16::MAX as usize => {
             return Err(format!("Kafka's protocol allows at most {} bytes", i16::MAX));

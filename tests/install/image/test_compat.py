@@ -86,6 +86,11 @@ def test_start_scripts_read_the_mounted_file_and_pass_on_sigterm(compat: Engine,
     assert broker.stop() == 0
 
 
+def test_wurstmeisters_log_directory_needs_no_mount(compat: Engine) -> None:
+    broker = compat.start(environment={"KAFKA_LOG_DIRS": "/kafka/kafka-logs"}, is_writable=True).wait_until_healthy()
+    assert broker.execute("ls", "/kafka/kafka-logs").strip()
+
+
 def test_the_minimal_image_warns_about_the_file_and_the_topics(engine: Engine) -> None:
     (engine.volume("config", "/opt/kafka/config") / "server.properties").write_text("num.partitions=7\n")
     broker = engine.start(environment={"KAFKA_CREATE_TOPICS": "orders:1:1"}, volumes={"/opt/kafka/config": "config"})

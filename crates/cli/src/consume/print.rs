@@ -55,7 +55,7 @@ impl<'a> RecordPrinter<'a> {
             format,
             ending,
             schemas,
-            losses: may_be_copy.then(|| LossWarnings::new(separator)),
+            losses: (may_be_copy && !args.cluster.is_kafka_script).then(|| LossWarnings::new(separator)),
             printed: 0,
         })
     }

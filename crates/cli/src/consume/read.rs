@@ -44,6 +44,7 @@ pub async fn print_records(
     // A group can assign a new partition before this client's metadata has it.
     let may_retry =
         |error: &ClientError| is_unreachable(error) || assignment.is_some() && error.is_temporary();
+    let mut last_record_at = Instant::now();
     while !printer.is_at_max() && !readers.iter().all(TopicReader::has_stopped) {
         // Checked before the fetch, so that the last fetch starts after the time of `--until`.
         let follows = args.follows();
@@ -71,6 +72,12 @@ pub async fn print_records(
             count => Some(count?),
         };
         last_response_at = Instant::now();
+        if count != Some(0) {
+            last_record_at = last_response_at;
+        } else if let Some(limit) = args.idle_timeout.filter(|limit| last_record_at.elapsed() >= *limit) {
+            output::note(&format!("no record arrived for {limit:?} (--timeout-ms)"));
+            return Ok(ReadEnd::Complete);
+        }
         if assignment.is_some_and(|assignment| !assignment.advance(&readers)) {
             return Ok(ReadEnd::Revoked);
         }

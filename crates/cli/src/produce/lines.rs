@@ -37,12 +37,18 @@ impl<'a> LineParser<'a> {
             Some(separator) => split(&line.bytes, &separator.0),
             None => (None, &line.bytes[..]),
         };
+        if args.cluster.is_kafka_script && args.key_separator.is_some() && key.is_none() {
+            anyhow::bail!(
+                "no key separator found: parse.key=true needs key.separator (default: a tab) in each line"
+            );
+        }
         self.warn(line, key.is_some());
         Ok(Some(args.record(key, value.to_vec())))
     }
 
     fn warn(&mut self, InputLine { number, bytes }: &InputLine, has_key: bool) {
         if *number == 1
+            && !self.args.cluster.is_kafka_script
             && bytes.starts_with(br#"{"topic":"#)
             && InputRecord::from_json(bytes).is_ok_and(|record| record.partition.is_some())
         {

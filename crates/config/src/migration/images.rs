@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{KafkaEntry, ReportEntry, ReportOutcome, Translation};
 use crate::container;
+use crate::container_topic::ContainerTopic;
 use crate::error::ConfigError;
 use crate::properties;
 use crate::settings::{ReadFile, SettingSource, Settings, is_service_link};
@@ -109,7 +110,8 @@ impl Translation<'_> {
             self.report(separator, ReportOutcome::Applied, None, "Separates the topics.");
         }
         let separators: BTreeSet<char> = separator.iter().flat_map(|own| own.value.chars()).collect();
-        let is_separator = |c: char| c == '\n' || separators.contains(&c);
-        self.apply(&entry, "container.topics", &entry.value.replace(is_separator, ","));
+        let is_separator = |c: char| c == '\n' || c != ',' && separators.contains(&c);
+        let lists: Vec<_> = entry.value.split(is_separator).map(ContainerTopic::join_policies).collect();
+        self.apply(&entry, "container.topics", &lists.join(","));
     }
 }

@@ -39,3 +39,22 @@ pub(super) fn parse(text: &str) -> Result<Vec<LoginModule>, &'static str> {
         };
     }
 }
+
+/// Returns the JAAS file that JVM options name, as in `KAFKA_OPTS`.
+pub fn jaas_path(options: &str) -> Option<&str> {
+    let (_, rest) = options.split_once("-Djava.security.auth.login.config=")?;
+    Some(rest.split_whitespace().next().unwrap_or_default().trim_matches(['=', '"', '\'']))
+}
+
+/// Converts the `KafkaClient` section of a JAAS file to a value of `sasl.jaas.config`.
+///
+/// # Errors
+/// The syntax is invalid, or the section is missing.
+pub fn client_jaas_config(text: &str) -> Result<String, &'static str> {
+    let module = parse(text)?.into_iter().find(|module| module.section == "KafkaClient");
+    let module = module.ok_or("it has no KafkaClient section")?;
+    let escape = |value: &str| value.replace('\\', "\\\\").replace('"', "\\\"");
+    let options: Vec<_> =
+        module.options.iter().map(|(name, value)| format!("{name}=\"{}\"", escape(value))).collect();
+    Ok(format!("{} required {};", module.class, options.join(" ")))
+}

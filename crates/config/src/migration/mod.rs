@@ -13,6 +13,7 @@ mod tests;
 
 pub(crate) use images::{mounted_file, variables};
 pub use import::KafkaImport;
+pub use jaas::{client_jaas_config, jaas_path};
 pub use report::{ReportEntry, ReportOutcome};
 
 use crate::error::ConfigError;

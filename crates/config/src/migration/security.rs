@@ -33,8 +33,6 @@ const BITNAMI_SECRETS: [&str; 5] = [
     "certificate.password",
 ];
 
-const JAAS_OPTION: &str = "-Djava.security.auth.login.config=";
-
 /// The JAAS file that Bitnami's image generates from its variables, in newer and older versions.
 const GENERATED_JAAS_FILES: [&str; 2] =
     ["/opt/bitnami/kafka/config/kafka_jaas.conf", "/opt/bitnami/kafka/conf/kafka_jaas.conf"];
@@ -66,7 +64,7 @@ impl Translation<'_> {
                 || BITNAMI_SECRETS.contains(&name.strip_suffix(".file").unwrap_or(name))
                 || matches!(name, "tls.type" | "tls.truststore.file" | "mounted.conf.dir")
                 || name.starts_with("tls.") && name.ends_with(".client.auth")
-                || name == "opts" && entry.value.contains(JAAS_OPTION);
+                || name == "opts" && jaas::jaas_path(&entry.value).is_some();
             entry.is_variable() && is_of_image
                 || name.ends_with("sasl.jaas.config")
                     && (name == "sasl.jaas.config" || name.starts_with("listener.name."))
@@ -306,9 +304,7 @@ impl Translation<'_> {
     fn read_jaas_file(&mut self, security: &mut SecurityEntries) -> Option<(KafkaEntry, Vec<LoginModule>)> {
         let (entry, path) = match security.take("opts") {
             Some(entry) => {
-                let path =
-                    entry.value.split_once(JAAS_OPTION)?.1.split_whitespace().next().unwrap_or_default();
-                let path = path.trim_matches(['=', '"', '\'']);
+                let path = jaas::jaas_path(&entry.value)?;
                 let file = path.strip_prefix(BITNAMI_CONFIG).map(|file| file.trim_start_matches('/'));
                 let path = file.and_then(|file| self.bitnami_file(security, file)).unwrap_or(path.to_owned());
                 if GENERATED_JAAS_FILES.contains(&path.as_str()) && !self.exists(&path) {
