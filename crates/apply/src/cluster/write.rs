@@ -1,5 +1,6 @@
 //! Validates and executes the changes of a plan.
 
+use std::collections::BTreeSet;
 use std::mem::discriminant;
 use std::slice;
 
@@ -81,7 +82,7 @@ impl TargetCluster {
     }
 
     /// Makes the changes, and returns the outcome of each. It stops at the first failure, because a change may be safe
-    /// only after the earlier ones.
+    /// only after the earlier ones. Only suspended compatibility checks are still restored.
     pub async fn execute(&self, changes: &[PlannedChange]) -> Vec<ChangeOutcome> {
         let mut outcomes = Vec::new();
         for batch in batches(changes) {
@@ -93,7 +94,29 @@ impl TargetCluster {
             }
         }
         outcomes.resize(changes.len(), ChangeOutcome::Pending);
+        self.restore_compatibility(changes, &mut outcomes).await;
         outcomes
+    }
+
+    /// A plan changes a subject's level twice only to register its history unchecked. If the first change may have been
+    /// made, this makes the second.
+    async fn restore_compatibility(&self, changes: &[PlannedChange], outcomes: &mut [ChangeOutcome]) {
+        use ResourceChange::{SetCompatibility, UnsetCompatibility};
+        let mut changed = BTreeSet::new();
+        for (planned, outcome) in changes.iter().zip(outcomes) {
+            let (SetCompatibility(Some(subject), ..) | UnsetCompatibility(subject, _)) = &planned.change
+            else {
+                continue;
+            };
+            if matches!(outcome, ChangeOutcome::Applied | ChangeOutcome::Unknown(_)) {
+                changed.insert(subject);
+            } else if *outcome == ChangeOutcome::Pending
+                && changed.contains(subject)
+                && let Some(restored) = self.send(slice::from_ref(planned), false).await.pop()
+            {
+                *outcome = restored;
+            }
+        }
     }
 
     async fn send(&self, batch: &[PlannedChange], validate_only: bool) -> Vec<ChangeOutcome> {

@@ -120,6 +120,15 @@ pub(super) fn quotas(
             if let Some(line) = lines.insert(entity.clone(), entry.defined.line()) {
                 return Err(format!("quota {} is already declared in line {line}", entity_text(&entity)));
             }
+            // Brokers accept such names, so an export has to be able to declare them.
+            if let Some(name) = quota.user.as_ref().and_then(|user| user.strip_prefix("User:")) {
+                checker
+                    .warn(entry, &format!("a quota names a user without the principal type: write {name:?}"));
+            }
+            if entity.values().flatten().any(|name| name == "*") {
+                checker
+                    .warn(entry, &format!("* is a literal name in a quota: {DEFAULT_ENTITY} applies to all"));
+            }
             let limits = quota.limits.iter().filter_map(|(name, value)| {
                 checker.check(value, |_, text| {
                     let key = quota_key(name, quota.ip.is_some())?;

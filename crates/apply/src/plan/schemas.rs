@@ -22,6 +22,8 @@ struct SimulatedRegistry {
     declared: BTreeMap<String, i32>,
     /// The levels that are set for subjects, and (`None`) for the registry.
     levels: BTreeMap<Option<String>, String>,
+    /// The subjects with an entry that a conflict kept from being registered.
+    skipped: BTreeSet<String>,
 }
 
 /// An existing subject gets its level first, and its new versions are checked. A new subject gets its history first,
@@ -32,6 +34,7 @@ pub(super) fn register(planner: &mut ApplyPlanner<'_>) {
         subjects: resources.subjects.clone(),
         declared: BTreeMap::new(),
         levels: resources.compatibility.clone(),
+        skipped: BTreeSet::new(),
     };
     for (subject, level) in &spec.compatibility {
         if subject.as_ref().is_none_or(|subject| !is_new(planner, subject)) {
@@ -48,6 +51,19 @@ pub(super) fn register(planner: &mut ApplyPlanner<'_>) {
         if is_new(planner, &schema.subject) && last_entry.get(&schema.subject) == Some(&index) {
             set_final_level(planner, &mut registry, &schema.subject);
         }
+    }
+    last_entry.keys().for_each(|subject| warn_if_unchecked(planner, subject));
+}
+
+/// A killed run can leave this level behind. It is not removed, because it may as well have been set on purpose.
+fn warn_if_unchecked(planner: &mut ApplyPlanner<'_>, subject: &str) {
+    let key = Some(subject.to_owned());
+    let is_unchecked = planner.resources.compatibility.get(&key).is_some_and(|level| level == UNCHECKED);
+    if is_unchecked && !planner.spec.compatibility.contains_key(&key) {
+        planner.plan.warnings.push(format!(
+            "subject {subject} has the compatibility {UNCHECKED}, possibly from an interrupted run: declare its \
+             `compatibility`, or run `chronik schema compatibility {subject} --unset`"
+        ));
     }
 }
 
@@ -84,6 +100,11 @@ fn register_one(
     schema: &SchemaSpec,
 ) -> Result<(), String> {
     let subject = &schema.subject;
+    if let Some(target) = registry.skipped_reference(schema) {
+        planner.conflict(format!("schema {subject} references {target}, which cannot be registered"));
+        registry.skipped.insert(subject.clone());
+        return Ok(());
+    }
     let definition = registry.with_versions(schema);
     if let Some(version) = registry.find(subject, &definition)? {
         registry.declared.insert(subject.clone(), version);
@@ -99,6 +120,7 @@ fn register_one(
             planner.conflict(format!(
                 "schema {subject}: {problem}; change the schema, or its `compatibility` ({level})"
             ));
+            registry.skipped.insert(subject.clone());
             return Ok(());
         }
         set_level(planner, registry, Some(subject.clone()), UNCHECKED);
@@ -109,6 +131,8 @@ fn register_one(
         stored.versions.insert(stored.last_version, definition.clone());
         registry.declared.insert(subject.clone(), stored.last_version);
         planner.add(ResourceChange::RegisterSchema(subject.clone(), stored.last_version, definition));
+    } else {
+        registry.skipped.insert(subject.clone());
     }
     Ok(())
 }
@@ -153,6 +177,14 @@ impl SimulatedRegistry {
     /// Returns a subject's versions, the latest first.
     fn versions(&self, subject: &str) -> impl Iterator<Item = (&i32, &SchemaDefinition)> + use<'_> {
         self.subjects.get(subject).into_iter().flat_map(|subject| subject.versions.iter().rev())
+    }
+
+    /// Returns a skipped subject that a schema references, other than by an existing version.
+    fn skipped_reference(&self, schema: &SchemaSpec) -> Option<String> {
+        targets(&schema.subject, &schema.definition).into_iter().find_map(|(_, target, version)| {
+            let stored = version.and_then(|version| self.subjects.get(&target)?.versions.get(&version));
+            (stored.is_none() && self.skipped.contains(&target)).then_some(target)
+        })
     }
 
     /// Gives each reference without a version the one that the file declares, or else the latest.

@@ -149,6 +149,25 @@ fn a_topic_is_trimmed_only_as_far_as_requested() {
 }
 
 #[test]
+fn a_dry_run_rejects_trimming_a_mirror() {
+    let root = tempfile::tempdir().unwrap();
+    let path = root.path().display();
+    let store = format!("--remote-storage-url=file://{path}/remote");
+    let source = Node::start(&[&format!("--data-dir={path}/source"), &store]);
+    ok(&source, "topic create t -p 1 -c remote.storage.enable=true");
+    produce(&source, "t", "a\n");
+    ok(&source, "storage sync");
+    let replica =
+        Node::start(&[&format!("--data-dir={path}/replica"), &store, "--remote-storage-follow=auto"]);
+    wait_until("the topic is mirrored", || stdout(&replica.admin(&["consume", "t"])) == "a\n");
+    expect(&replica, "topic trim t --to-offset 1", 1, "read replica's mirror");
+    expect(&replica, "topic trim t --to-offset 1 --dry-run", 1, "Trim it in the source cluster");
+    ok(&source, "topic trim t --to-offset 1 --dry-run");
+    produce(&replica, "own", "a\n");
+    ok(&replica, "topic trim own --to-offset 1 --dry-run");
+}
+
+#[test]
 fn the_total_lag_is_the_sum_of_the_metric() {
     let node = Node::start(&["--ephemeral"]);
     ok(&node, "topic create t -p 3");

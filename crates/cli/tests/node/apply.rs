@@ -196,6 +196,33 @@ fn a_node_does_not_start_with_a_file_that_it_cannot_apply() {
 }
 
 #[test]
+fn a_rejected_file_is_a_problem_until_it_is_applied() {
+    let directory = TempDir::new().unwrap();
+    // The local retention exceeds the default retention.
+    let text = "topics: [{name: a, configs: {remote.storage.enable: true, local.retention.ms: 2y}}]";
+    let file = format!("--apply-file={}", write(&directory, "cluster.yaml", text));
+    let store = format!("--remote-storage-url=file://{}/remote", directory.path().display());
+    let mut nodes = three_nodes_with(&directory, |_| vec![file.clone(), store.clone()]);
+    for node in &mut nodes {
+        node.expect_log("failed to apply the declared resources");
+    }
+    assert_contains(
+        &exits(1, &nodes[0].admin(&["cluster", "status", "--check"])),
+        &[
+            "node 1 cannot apply apply.file",
+            "node 3 cannot apply",
+            "local.retention.ms",
+            "correct the declared",
+        ],
+    );
+    assert_contains(&nodes[0].http("GET", "/metrics"), &["\nchronik_apply_failing 1", "\nchronik_ready 1"]);
+    let default = write(&directory, "default.yaml", "cluster: {configs: {log.retention.ms: 3y}}");
+    exits(0, &nodes[0].admin(&["apply", &default]));
+    exits(0, &nodes[0].admin(&["cluster", "status", "--wait"]));
+    assert_contains(&nodes[0].http("GET", "/metrics"), &["\nchronik_apply_failing 0"]);
+}
+
+#[test]
 fn every_node_of_a_cluster_may_have_the_file() {
     let directory = TempDir::new().unwrap();
     let file = write(&directory, "cluster.yaml", EVERYTHING);
@@ -270,4 +297,53 @@ fn a_denied_export_names_the_permission_and_fails_a_pipeline() {
     for (command, input, code) in [("diff", "", 2), ("apply", "", 1), ("diff", "\n# nothing\n", 2)] {
         assert_contains(&exits(code, &node.admin_with_input(&[command, "-"], input)), &["stdin is empty"]);
     }
+}
+
+#[test]
+fn a_failure_within_a_history_restores_the_compatibility() {
+    // This version fills the registry, which then rejects the next.
+    let large = format!(r#"{{"type": "fixed", "size": 1, "name": "{}"}}"#, "n".repeat(10_000));
+    for (level, expected) in [("", "BACKWARD (inherited)"), ("compatibility: full", "FULL")] {
+        let node = Node::start(&["--ephemeral", "--schema-registry-max-bytes=8KiB"]);
+        let history =
+            format!("{{subject: s, schema: '{large}'}}, {{subject: s, schema: '\"int\"', {level}}}");
+        let text = format!("schemas: [{history}]\ntopics: [{{name: t}}]");
+        let report = exits(1, &node.admin_with_input(&["apply", "-"], &text));
+        assert_contains(&stdout(&node.admin(&["schema", "compatibility", "s"])), &[expected]);
+        assert_contains(&report, &["applied 3 of 5", "failed   create schema", "pending  create topic t"]);
+    }
+}
+
+#[test]
+fn unchecked_subjects_and_ineffective_quotas_cause_warnings() {
+    let node = Node::start(&["--ephemeral"]);
+    exits(0, &node.admin(&["schema", "compatibility", "s", "--set=NONE"]));
+    let diff = |text: &str| exits(1, &node.admin_with_input(&["diff", "-"], text));
+    for (text, warning) in [
+        (r#"schemas: [{subject: s, schema: '"int"'}]"#, "schema compatibility s --unset"),
+        ("quotas: [{user: 'User:al', limits: {request_percentage: 1}}]", "write \"al\""),
+        ("quotas: [{client_id: '*', limits: {request_percentage: 1}}]", "<default> applies to all"),
+    ] {
+        assert_contains(&diff(text), &[warning]);
+    }
+    assert!(!diff(r#"schemas: [{subject: s, schema: '"int"', compatibility: none}]"#).contains("warning"));
+}
+
+#[test]
+fn a_node_skips_the_schemas_that_reference_a_skipped_one() {
+    let directory = TempDir::new().unwrap();
+    let data = data_dir(&directory);
+    let node = Node::start(&["--data-dir", &data]);
+    exits(0, &node.admin_with_input(&["apply", "-"], r#"schemas: [{subject: old, schema: '"int"'}]"#));
+    exits(0, &node.admin(&["schema", "mode", "frozen", "--set=READONLY"]));
+    drop(node);
+    let text = r#"schemas:
+- {subject: old, schema: &id '{"name": "Id", "type": "fixed", "size": 4}'}
+- {subject: frozen, schema: *id}
+- {subject: a, schema: &ids '{"type": "array", "items": "Id"}', references: [{name: Id, subject: old}]}
+- {subject: b, schema: *ids, references: [{name: Id, subject: frozen, version: 1}]}
+- {subject: c, schema: *id}
+"#;
+    let node = Node::start(&["--data-dir", &data, "--apply-file", &write(&directory, "a.yaml", text)]);
+    assert_contains(&node.log_lines().join("\n"), &["changes=1 skipped=4", "schema a references old"]);
 }
