@@ -74,6 +74,13 @@ groups:
         annotations:
           summary: "Tiered storage is failing on {{ $labels.instance }}"
           description: "Remote records are unreadable, or uploads fail and local disks fill up. Run `chronik cluster status` to see the cause."
+      - alert: ChronikApplyFailing
+        expr: chronik_apply_failing == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot apply its declared resources"
+          description: "The node serves, but declared topics, ACLs or schemas may be missing. Run `chronik cluster status` to see the cause."
       - alert: ChronikUncleanable
         expr: chronik_log_uncleanable_partitions > 0
         for: 15m

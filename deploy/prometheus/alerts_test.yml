@@ -180,6 +180,21 @@ tests:
               summary: "Tiered storage is failing on a"
               description: "Remote records are unreadable, or uploads fail and local disks fill up. Run `chronik cluster status` to see the cause."
 
+  - name: a rejected apply file on one node, and one that waited for more nodes on another
+    interval: 30s
+    input_series:
+      - {series: 'chronik_apply_failing{instance="a"}', values: '1x20'}
+      - {series: 'chronik_apply_failing{instance="b"}', values: '1x6 0x13'}
+    alert_rule_test:
+      - {eval_time: 2m, alertname: ChronikApplyFailing, exp_alerts: []}
+      - eval_time: 6m
+        alertname: ChronikApplyFailing
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: "a cannot apply its declared resources"
+              description: "The node serves, but declared topics, ACLs or schemas may be missing. Run `chronik cluster status` to see the cause."
+
   - name: a certificate that was not renewed
     interval: 30s
     input_series:

@@ -463,6 +463,16 @@ impl Broker {
         self.parts.status.cluster()
     }
 
+    /// Sets or clears [`ClusterStatus::apply_error`].
+    pub fn set_apply_error(&self, error: Option<String>) {
+        *self.parts.status.apply_error.lock() = error;
+    }
+
+    /// Returns whether [`ClusterStatus::apply_error`] is set.
+    pub fn has_apply_error(&self) -> bool {
+        self.parts.status.apply_error.lock().is_some()
+    }
+
     /// Returns the topics whose names match the filter, with the state of their partitions.
     pub fn topics(&self, is_wanted: &dyn Fn(&str) -> bool) -> Vec<TopicSummary> {
         self.parts.status.topics(is_wanted)

@@ -14,6 +14,11 @@ static READY: Family = Family::gauge(
     "1 while the node can serve all requests, as reported by /health/ready",
     &[],
 );
+static APPLY_FAILING: Family = Family::gauge(
+    "chronik_apply_failing",
+    "1 while the node cannot apply the resources of apply.file or container.topics",
+    &[],
+);
 static CONNECTIONS: Family = Family::gauge("chronik_connections", "Open connections", &[]);
 static QUEUED: Family = Family::gauge(
     "chronik_queued_request_bytes",
@@ -51,6 +56,7 @@ const NODE_SECTION: Section = Section {
     families: &[
         &BUILD,
         &READY,
+        &APPLY_FAILING,
         &CONNECTIONS,
         &QUEUED,
         &QUEUED_LIMIT,
@@ -107,6 +113,7 @@ pub fn metrics_document() -> String {
 /// The values of the node's own metrics.
 pub(crate) struct NodeMetrics<'a> {
     pub(crate) is_ready: bool,
+    pub(crate) is_apply_failing: bool,
     pub(crate) connections: usize,
     pub(crate) queued_bytes: usize,
     pub(crate) queued_bytes_max: usize,
@@ -120,6 +127,7 @@ impl NodeMetrics<'_> {
     pub(crate) fn write(&self, page: &mut MetricsPage) {
         page.lines(&BUILD, [([env!("CARGO_PKG_VERSION")], 1.0)]);
         page.value(&READY, u8::from(self.is_ready));
+        page.value(&APPLY_FAILING, u8::from(self.is_apply_failing));
         page.value(&CONNECTIONS, self.connections);
         page.value(&QUEUED, self.queued_bytes);
         page.value(&QUEUED_LIMIT, self.queued_bytes_max);

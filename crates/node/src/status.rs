@@ -44,6 +44,7 @@ impl NodeStatus for NodeStatusSource {
         let mut page = MetricsPage::new();
         let node = NodeMetrics {
             is_ready: self.broker.not_ready().is_none(),
+            is_apply_failing: self.broker.has_apply_error(),
             connections: self.registry.count(),
             queued_bytes: self.memory.held(),
             queued_bytes_max: self.memory.limit(),

@@ -43,6 +43,9 @@ pub struct ClusterStatus {
     /// each, with the cause and the remedy.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub id_conflicts: Vec<String>,
+    /// Why the node cannot apply `apply.file` or `container.topics`, while it retries.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub apply_error: Option<String>,
     /// Counts over all topics.
     pub totals: Totals,
     /// Partitions that need attention, the worst first ([`PartitionStatus::is_offline`], then

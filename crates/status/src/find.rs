@@ -31,6 +31,7 @@ impl ClusterStatus {
         problems.extend(self.offline());
         problems.extend(self.under_min_isr());
         problems.extend(self.not_serving());
+        problems.extend(self.apply_failing());
         problems.extend(self.storage.damage(self.node_id));
         problems.extend(self.brokers.iter().filter_map(|broker| self.fenced(broker)));
         problems.extend(self.unregistered_voters());
@@ -56,6 +57,18 @@ impl ClusterStatus {
         };
         let what = format!("node {} is not ready: {cause}", self.node_id);
         Some(Problem { severity, kind: ProblemKind::NotReady, what, action, advice })
+    }
+
+    fn apply_failing(&self) -> Option<Problem> {
+        let action = "correct the declared resources or the settings that they need, and restart the node (with the \
+                      chart, run `helm upgrade`); or start the nodes that they need. The node serves and retries meanwhile";
+        Some(Problem {
+            severity: Severity::AtRisk,
+            kind: ProblemKind::NotReady,
+            what: format!("node {} cannot apply {}", self.node_id, self.apply_error.as_ref()?),
+            action: action.to_owned(),
+            advice: Advice::Inspect,
+        })
     }
 
     /// Without a quorum, no advice may include a command that changes the metadata.

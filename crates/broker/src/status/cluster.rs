@@ -163,6 +163,7 @@ impl StatusReporter {
             brokers: brokers(&quorum, &image, &survey),
             peers: self.peer_status(),
             id_conflicts: conflicts.map(|conflict| conflict.problem).collect(),
+            apply_error: self.apply_error.lock().clone(),
             totals: survey.totals,
             partitions: survey.bad,
             partitions_left_out: survey.omitted,

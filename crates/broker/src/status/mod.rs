@@ -30,6 +30,8 @@ pub(crate) struct StatusReporter {
     peers: Peers,
     /// Why configured followers are not following, by address, and since when on the monotonic clock.
     follower_problems: Mutex<BTreeMap<String, (String, u64)>>,
+    /// Why the node cannot apply the resources that its settings declare.
+    pub(crate) apply_error: Mutex<Option<String>>,
 }
 
 impl StatusReporter {
@@ -49,6 +51,7 @@ impl StatusReporter {
             remote_storage,
             peers,
             follower_problems: Mutex::default(),
+            apply_error: Mutex::default(),
         }
     }
 

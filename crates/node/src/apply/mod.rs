@@ -30,6 +30,8 @@ const TRANSIENT_BACKOFF_MAX: Duration = Duration::from_secs(4);
 const NODES_TIMEOUT: Duration = Duration::from_secs(10);
 /// The metadata leader's head start, which spares the audit log the duplicates of other nodes.
 const LEADER_HEAD_START: Duration = Duration::from_secs(2);
+/// The maximum length of an error in the cluster status. A file can have an error for each resource.
+const SUMMARY_CHARS_MAX: usize = 1_000;
 
 /// What the settings declare. It outlives an in-process restart.
 pub(crate) struct StartupSpec {
@@ -55,6 +57,20 @@ enum AttemptError {
     /// A request failed.
     #[error("{0}")]
     Interrupted(String),
+}
+
+impl AttemptError {
+    fn is_persistent(&self, backoff: Duration) -> bool {
+        matches!(self, Self::Rejected(_)) || backoff > TRANSIENT_BACKOFF_MAX
+    }
+
+    fn summary(&self) -> String {
+        let mut text = self.to_string();
+        if let Some((end, _)) = text.char_indices().nth(SUMMARY_CHARS_MAX) {
+            text.replace_range(end.., "… (the node's log has the rest)");
+        }
+        text
+    }
 }
 
 impl StartupSpec {
@@ -103,7 +119,7 @@ impl StartupApply {
     pub(crate) async fn before_serving(self) -> Result<(), StartError> {
         let mut backoff = BACKOFF;
         while let Err(error) = self.attempt().await {
-            if matches!(error, AttemptError::Rejected(_)) || backoff > TRANSIENT_BACKOFF_MAX {
+            if error.is_persistent(backoff) {
                 let source = &self.spec.source;
                 return Err(StartError::Config(format!(
                     "cannot apply {source}: {error}; correct it, or start without the setting"
@@ -131,12 +147,16 @@ impl StartupApply {
         }
         let mut backoff = BACKOFF;
         while let Err(error) = self.attempt().await {
+            if error.is_persistent(backoff) {
+                self.broker.set_apply_error(Some(format!("{}: {}", self.spec.source, error.summary())));
+            }
             if backoff > TRANSIENT_BACKOFF_MAX {
                 tracing::error!(source = self.spec.source, %error, "failed to apply the declared resources; retrying");
             }
             sleep(backoff).await;
             backoff = BACKOFF_MAX.min(backoff * 2);
         }
+        self.broker.set_apply_error(None);
     }
 
     async fn attempt(&self) -> Result<(), AttemptError> {
