@@ -196,7 +196,7 @@ securityContext:
   readOnlyRootFilesystem: true
   capabilities: {drop: [ALL]}
 extraEnv: []
-# The node's envFrom, such as [{secretRef: {name: bucket}}].
+# The node's envFrom, such as [{secretRef: {name: bucket}}]. It cannot override the chart's own settings.
 extraEnvFrom: []
 extraVolumes: []
 extraVolumeMounts: []

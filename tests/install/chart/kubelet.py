@@ -155,13 +155,15 @@ class Pod:
             link.symlink_to(self.volume(mount["name"]))
         env = {"CHRONIK_CONTAINER": "true", "KUBERNETES_SERVICE_HOST": "127.0.0.1",
                "KUBERNETES_SERVICE_PORT": str(self.api.port)}
+        for source in container.get("envFrom", []):
+            env |= self.files({"secret": {"secretName": source["secretRef"]["name"]}})
         env |= {variable["name"]: self.translate(self.value(variable)) for variable in container.get("env", [])}
         expanded = [re.sub(r"\$\((\w+)\)", lambda name: env.get(name[1], name[0]), arg) for arg in container["args"]]
         return [BROKER, *map(self.translate, expanded)], env
 
     def value(self, variable: Json) -> str:
         if "valueFrom" not in variable:
-            return variable["value"]
+            return variable.get("value", "")
         path = variable["valueFrom"]["fieldRef"]["fieldPath"]
         if label := re.fullmatch(r"metadata\.labels\['(.*)'\]", path):
             return self.manifest["metadata"]["labels"].get(label[1], "")

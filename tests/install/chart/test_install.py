@@ -52,7 +52,7 @@ def test_install_and_upgrade(release: Release, name: str) -> None:
     if name == "node-port":
         # Kubernetes assigns the ports of other services above 30085 first.
         release.values["listeners.external.firstNodePort"] = 30010 if release.program == "helm" else 30030
-    for secret in ("certificate", "chronik-tls", "mine"):
+    for secret in ("certificate", "chronik-tls", "mine", "bucket"):
         release.put_secret(secret, dict.fromkeys(["tls.crt", "admin-password", "cluster-secret"], "unused"))
     notes = release.helm(*release.arguments({}), "--values", file, "--no-hooks")
     assert f"chronik.{release.namespace}.svc." in notes
@@ -104,6 +104,15 @@ def test_install_and_upgrade(release: Release, name: str) -> None:
     ("listeners.external.enabled=true,listeners.external.type=NodePort,listeners.external.loadBalancerClass=a", "has no effect"),
     ("config.peers=a", "derives peers from replicas"),
     ("config.node.id=1", "derives node.id from"),
+    ("apply.file=cluster.yaml", "use --set-file"),
+    ("sidecars[0].name=chronik,sidecars[0].image=a", "a container named chronik"),
+    ("sidecars[0].name=config,sidecars[0].image=a", "a container named config"),
+    ("commonLabels.team=Data Platform", "Data Platform"),
+    ("podLabels.my team=a", "my team"),
+    (f"persistence.labels.tier={'a' * 64}", "tier"),
+    ("extraEnvFrom[0].name=b", "set either secretRef.name or"),
+    ("extraEnvFrom[0].secretRef=b", "set either secretRef.name or"),
+    ("image.repository=chronik:0.2.0", "move it to image.tag"),
 ])
 def test_bad_values_are_rejected(values: str, reason: str) -> None:
     result = template("--set", values)
@@ -126,12 +135,53 @@ def test_the_released_chart_upgrades_and_rolls_back(release: Release, mode: str)
 
 @pytest.mark.parametrize(("values", "policy"), [
     ("image.tag=next", "Never"),
+    ("image.repository=registry.invalid:5000/chronik", "IfNotPresent"),
+    (f"image.repository=registry.invalid/chronik:1,image.digest=sha256:{'0' * 64}", "IfNotPresent"),
     ("image.repository=registry.invalid/chronik", "IfNotPresent"),
     ("image.pullPolicy=Always", "Always"),
 ])
 def test_the_default_image_is_never_pulled(values: str, policy: str) -> None:
     manifests = template("--set", values).stdout
     assert re.findall(r"imagePullPolicy: (\w+)", manifests) == [policy] * 5
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+@pytest.mark.parametrize(("text", "reason"), [
+    ("cluster:\r\n  configs:\r\n    default.replication.factor: '1'", "remove default.replication.factor from"),
+    ('{"cluster": {"configs": {"min.insync.replicas": 1}}}', "remove min.insync.replicas from"),
+    ("schemas: [{subject: a, file: schemas/a.avsc}]", "replace `file` with `schema`"),
+    ("# nothing", "no content"),
+    ("schemas: [{subject: a, file: /mnt/schemas/a.avsc}, {subject: b, schema: '{}'}]", ""),
+    ("cluster: {configs: }\ntopics: [{name: a, configs: {min.insync.replicas: 1}}]", ""),
+    ("{}", ""),
+])
+def test_the_apply_file_must_suit_the_chart(tmp_path: Path, text: str, reason: str, encoding: str) -> None:
+    file = tmp_path / "cluster.yaml"
+    file.write_text(text, encoding=encoding)
+    result = template(f"--set-file=apply.file={file}", "--set=extraVolumeMounts[0].mountPath=/mnt/schemas")
+    assert (result.returncode != 0) == bool(reason) and reason in result.stderr, result.stderr
+
+
+def test_a_reused_apply_file_in_utf_16_is_rejected(release: Release, tmp_path: Path) -> None:
+    file = tmp_path / "cluster.yaml"
+    file.write_text("topics: []", encoding="utf-16")
+    release.helm(*release.arguments({}), f"--set-file=apply.file={file}", "--no-hooks")
+    assert "save it as UTF-8" in release.try_helm("upgrade", "chronik", CHART, "--reuse-values", "--no-hooks").stderr
+
+
+def test_env_from_cannot_override_the_chart(release: Release) -> None:
+    release.put_secret("leftovers", {
+        "KAFKA_LOG_DIRS": "/a", "KAFKA_CFG_LOG_DIR": "/b", "CHRONIK_DATA_DIR": "/c", "CHRONIK_EPHEMERAL": "true",
+        "KAFKA_BROKER_ID": "7", "CHRONIK_PEERS": "7@localhost:1", "KAFKA_CONTROLLER_QUORUM_VOTERS": "7@localhost:1",
+        "KAFKA_PROCESS_ROLES": "controller", "KAFKA_LISTENERS": "PLAINTEXT://:1", "CHRONIK_ADVERTISE": "localhost:1",
+        "CHRONIK_SECURITY": "open", "KAFKA_NUM_PARTITIONS": "5",
+    })
+    release.helm(*release.arguments({
+        "auth.enabled": True, "config": {"num.partitions": 2}, "extraEnvFrom": [{"secretRef": {"name": "leftovers"}}],
+        "extraEnv": [{"name": "CHRONIK_ADMIN_PASSWORD_FILE", "value": "/mnt/password"}],
+    }), "--no-hooks")
+    overridden = re.findall(r"^(\S+) .*\b(?:environment|KAFKA_)", settings(release, 0), re.MULTILINE)
+    assert sorted(overridden) == ["admin.password.file", "container", "num.partitions"]
 
 
 def test_labels_annotations_and_containers_reach_their_objects() -> None:

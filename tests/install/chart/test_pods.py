@@ -96,6 +96,15 @@ def test_the_nodes_apply_the_declared_topics(release: Release, replicas: int, fa
     assert {one["name"]: one["replication_factor"] for one in topics} == {"orders": factor, "payments": factor}
 
 
+def test_a_leftover_variable_does_not_hide_the_topics(release: Release) -> None:
+    release.run_pods()
+    release.apply({"replicas": 1})
+    release.chronik("topic", "create", TOPIC)
+    release.put_secret("leftovers", {"KAFKA_LOG_DIRS": str(release.directory / "other")})
+    release.apply({"extraEnvFrom": [{"secretRef": {"name": "leftovers"}}]})
+    assert TOPIC in release.chronik("topic", "list")
+
+
 def test_http_accepts_every_name_of_the_release(release: Release) -> None:
     def status(host: str) -> int:
         url = f"http://{release.kubelet.address(0)}:{release.ports['internal']}/subjects"

@@ -78,6 +78,31 @@
 {{- end -}}
 {{- end -}}
 
+{{/*
+An empty variable for each way to override the chart's own settings. Kubernetes prefers `env` to `envFrom`, and the node
+ignores empty variables, so its configuration file applies. extraEnv is explicit, and keeps its precedence.
+*/}}
+{{- define "chronik.maskedVariables" -}}
+{{- $names := list "log.dir" "log.dirs" "ephemeral" "node.id" "broker.id" "peers" "join" "replication.followers"
+  "listen" "advertise" "advertised.listeners" "security.inter.broker.protocol" "controller.only" "process.roles"
+  "controller.listener.names" "controller.quorum.voters" "controller.quorum.bootstrap.servers" "initial.controllers"
+  "zookeeper.connect" -}}
+{{- if .Values.rack.enabled }}{{ $names = append $names "broker.rack" }}{{ end -}}
+{{- range include "chronik.sharedConfig" (dict "Values" (omit .Values "config")) | trim | splitList "\n" -}}
+{{- $names = append $names (regexFind "[a-z.]+" .) -}}
+{{- end -}}
+{{- $explicit := list -}}
+{{- range .Values.extraEnv }}{{ $explicit = append $explicit .name }}{{ end -}}
+{{- range $prefix := list "CHRONIK_" "KAFKA_" "KAFKA_CFG_" -}}
+{{- range $names -}}
+{{- $variable := print $prefix (upper . | replace "." "_") -}}
+{{- if not (has $variable $explicit) }}
+- {name: {{ $variable }}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
 {{/* The settings of one node, as TOML. Takes (list ROOT ORDINAL). */}}
 {{- define "chronik.podConfig" -}}
 {{- $root := first . -}}

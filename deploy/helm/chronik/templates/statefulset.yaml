@@ -89,6 +89,7 @@ spec:
             {{- toYaml . | nindent 12 }}
             {{- end }}
           {{- with .Values.extraEnvFrom }}
+            {{- include "chronik.maskedVariables" $ | trim | nindent 12 }}
           envFrom: {{- toYaml . | nindent 12 }}
           {{- end }}
           ports:

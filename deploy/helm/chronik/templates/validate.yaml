@@ -33,6 +33,26 @@
 {{- end -}}
 {{- end -}}
 
+{{- /* REPOSITORY:TAG@DIGEST is a valid reference. */ -}}
+{{- if and (regexMatch ":[^/]*$" .Values.image.repository) (not .Values.image.digest) -}}
+{{- fail (printf "image.repository=%s includes a tag: move it to image.tag" .Values.image.repository) -}}
+{{- end -}}
+
+{{- $containers := list "chronik" "config" -}}
+{{- range .Values.sidecars -}}
+{{- if has .name $containers -}}
+{{- fail (printf "sidecars: the pod already has a container named %s: choose another name" .name) -}}
+{{- end -}}
+{{- $containers = append $containers .name -}}
+{{- end -}}
+
+{{- range $index, $source := .Values.extraEnvFrom -}}
+{{- $reference := $source.secretRef | default $source.configMapRef -}}
+{{- if not (and (eq (len (omit $source "prefix")) 1) (kindIs "map" $reference) $reference.name) -}}
+{{- fail (printf "extraEnvFrom[%d] is %s: set either secretRef.name or configMapRef.name, and optionally prefix" $index (toJson $source)) -}}
+{{- end -}}
+{{- end -}}
+
 {{- if (.Values.ingress).enabled -}}
 {{- if not .Values.ingress.hosts -}}
 {{- fail "ingress.enabled needs a host name: set ingress.hosts, such as {chronik.example.com}" -}}
