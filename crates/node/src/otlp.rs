@@ -26,7 +26,7 @@ impl Export {
     ) -> Result<Option<Self>, StartError> {
         let variable = |name: &str| std::env::var(name).ok();
         let endpoints = chronik_otlp::Endpoints::find(config.otlp_endpoint.as_deref(), variable);
-        let destinations = endpoints.iter().map(|endpoint| format!("{} ({})", endpoint.url, endpoint.from));
+        let destinations = endpoints.iter().map(|one| format!("{} ({})", one.redacted_url(), one.from));
         let destinations = destinations.collect::<Vec<_>>().join(" and ");
         if destinations.is_empty() {
             return Ok(None);

@@ -77,7 +77,7 @@ impl CollectorClient {
         stopping: watch::Receiver<bool>,
     ) -> Result<Self, OtlpError> {
         if !Url::parse(&endpoint.url).is_ok_and(|url| url.scheme() == "http") {
-            return Err(OtlpError::Endpoint { from: endpoint.from, url: endpoint.url });
+            return Err(OtlpError::Endpoint { from: endpoint.from, url: endpoint.redacted_url() });
         }
         let builder = chronik_http_client::builder(None)?
             .default_headers(endpoint.requests.headers.clone())
@@ -131,7 +131,7 @@ impl CollectorClient {
             backoff *= 2;
         }
         if self.has_warned.swap(false, Ordering::Relaxed) {
-            tracing::info!(endpoint = %self.endpoint.url, "OTLP export recovered");
+            tracing::info!(endpoint = %self.endpoint.redacted_url(), "OTLP export recovered");
         }
         true
     }
@@ -159,7 +159,7 @@ impl CollectorClient {
         if let Some(suppressed) = self.warnings.allow(outcome, "", self.started.elapsed()) {
             self.has_warned.store(true, Ordering::Relaxed);
             tracing::warn!(
-                endpoint = %self.endpoint.url,
+                endpoint = %self.endpoint.redacted_url(),
                 setting = self.endpoint.from,
                 error,
                 outcome,

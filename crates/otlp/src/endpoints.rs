@@ -15,6 +15,17 @@ pub struct CollectorEndpoint {
     pub(crate) requests: ExportRequestOptions,
 }
 
+impl CollectorEndpoint {
+    /// Returns the URL for logs and errors, without a user name and password. It may be invalid, so it is not parsed.
+    pub fn redacted_url(&self) -> String {
+        let Some((before, address)) = self.url.rsplit_once('@') else { return self.url.clone() };
+        match before.split_once("://") {
+            Some((scheme, _)) => format!("{scheme}://***@{address}"),
+            None => format!("***@{address}"),
+        }
+    }
+}
+
 /// The endpoint of each signal; `None` if it is not exported.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Endpoints {

@@ -333,3 +333,16 @@ fn an_endpoint_is_an_http_url() {
         assert!(error.starts_with("otlp.endpoint") && error.contains("expected http://HOST:PORT"), "{error}");
     }
 }
+
+#[test]
+fn a_password_in_the_endpoint_is_sent_but_not_logged() {
+    let collector = MockCollector::start(vec![vec![]]);
+    let url = collector.url.replace("://", "://user:hunter2@");
+    let _exporter = Exporter::start(options(&url, &[])).unwrap();
+    assert!((0..3).all(|_| collector.next().headers.contains_key("authorization")));
+    assert_eq!((logged(&[&url.replace("user:hunter2", "***")]), logged(&["hunter2"])), (2, 0));
+    for scheme in ["https://", ""] {
+        let error = Exporter::start(options(&url.replace("http://", scheme), &[])).err().unwrap().to_string();
+        assert!(!error.contains("hunter2"), "{error}");
+    }
+}
