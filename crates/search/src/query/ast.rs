@@ -98,13 +98,16 @@ impl Ast {
         }
     }
 
-    /// Returns the text of a word or prefix, if wildcards around it may find more.
+    /// Returns the text of a word, a prefix or an exact phrase, if wildcards around it may find more.
     pub(crate) fn whole_word(&self) -> Option<&str> {
-        let (Ast::Word(target, text) | Ast::Prefix(target, text)) = self else { return None };
+        let (Ast::Word(target, text) | Ast::Prefix(target, text) | Ast::Phrase(target, text, 0)) = self
+        else {
+            return None;
+        };
         let is_typed =
             target.path().is_some() && (!text.contains(char::is_alphabetic) || text.parse::<bool>().is_ok());
         let is_scanned =
-            matches!(self, Ast::Word(..)) && has_unspaced_script(text) && *target != QueryTarget::Key;
+            !matches!(self, Ast::Prefix(..)) && has_unspaced_script(text) && *target != QueryTarget::Key;
         (!target.is_attribute() && !is_typed && !is_scanned).then_some(text)
     }
 

@@ -78,13 +78,27 @@ pub fn parse(text: &str) -> Result<Ast, ParseError> {
 pub fn with_wildcards(query: &str) -> Option<String> {
     let (_, words) = read(query, None).ok().filter(|(_, words)| !words.is_empty())?;
     let mut chars: Vec<char> = query.chars().collect();
-    for (span, is_prefix) in words.into_iter().rev() {
-        if !is_prefix {
-            chars.insert(span.end, '*');
+    for (span, mut pattern) in words.into_iter().rev() {
+        // Quotes need no spaces around them, but a pattern does.
+        let before = span.start.checked_sub(1).and_then(|at| chars.get(at));
+        if before.is_some_and(|before| !before.is_whitespace() && !"(:+".contains(*before)) {
+            pattern.insert(0, ' ');
         }
-        chars.insert(span.start, '*');
+        if chars.get(span.end).is_some_and(|after| !after.is_whitespace() && !")^".contains(*after)) {
+            pattern.push(' ');
+        }
+        chars.splice(span, pattern.chars());
     }
     Some(String::from_iter(chars)).filter(|rewritten| parse(rewritten).is_ok())
+}
+
+/// Returns the pattern that finds this text within any other.
+fn pattern_around(text: &str) -> String {
+    let escaped = text.chars().flat_map(|letter| {
+        let is_special = letter.is_whitespace() || r#"\*:()"[]{}^~|&"#.contains(letter);
+        is_special.then_some('\\').into_iter().chain([letter])
+    });
+    format!("*{}*", String::from_iter(escaped))
 }
 
 /// Parses a query by Lucene's rules. An empty query matches no record.
@@ -95,8 +109,8 @@ pub(crate) fn parse_lucene(text: &str, lucene: Lucene) -> Result<Ast, ParseError
     read(text, Some(lucene)).map(|(ast, _)| ast)
 }
 
-/// The position of each [whole word](Ast::whole_word) that is not excluded, and whether it is a prefix.
-type WholeWords = Vec<(Range<usize>, bool)>;
+/// The position of each [whole word](Ast::whole_word) that is not excluded, and the pattern to replace it with.
+type WholeWords = Vec<(Range<usize>, String)>;
 
 fn read(text: &str, lucene: Option<Lucene>) -> Result<(Ast, WholeWords), ParseError> {
     if text.len() > QUERY_BYTES_MAX {
@@ -420,13 +434,14 @@ impl QueryStringParser {
             return Ok(Ast::Fuzzy(target.clone(), word.text, distance));
         }
         let ast = Ast::wildcard(target.clone(), word.starred.into_iter().chain([word.text]).collect());
-        if ast.whole_word().is_some() {
-            self.whole_words.push((start..self.at, matches!(ast, Ast::Prefix(..))));
+        if let Some(text) = ast.whole_word() {
+            self.whole_words.push((start..self.at, pattern_around(text)));
         }
         Ok(ast)
     }
 
     fn phrase(&mut self, target: &QueryTarget) -> Result<Ast, ParseError> {
+        let opening = self.at;
         let text = self.quoted()?;
         let slop = if self.eat('~') {
             let start = self.at;
@@ -435,7 +450,14 @@ impl QueryStringParser {
         } else {
             0
         };
-        Ok(Ast::Phrase(target.clone(), text, slop))
+        let ast = Ast::Phrase(target.clone(), text, slop);
+        // In `"*two words*"`, the asterisks are meant as wildcards.
+        if let Some(text) =
+            ast.whole_word().map(|text| text.trim_matches(['*', ' '])).filter(|text| !text.is_empty())
+        {
+            self.whole_words.push((opening..self.at, pattern_around(text)));
+        }
+        Ok(ast)
     }
 
     fn quoted(&mut self) -> Result<String, ParseError> {

@@ -98,7 +98,7 @@ fn the_suggestion_widens_only_what_may_find_more() {
             "é msg:(Time* OR x^2) -debug id:42 offset:3",
             Some("*é* msg:(*Time* OR *x*^2) -debug id:42 offset:3"),
         ),
-        ("*Timeout* 失败 ok:true a~ \"b c\" NOT (d e)", None),
+        ("*Timeout* 失败 ok:true a~ \"b c\"~1 NOT (d e)", None),
         ("", None),
     ] {
         assert_eq!(with_wildcards(typed).as_deref(), suggested);

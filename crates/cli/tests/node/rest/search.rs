@@ -83,5 +83,16 @@ fn an_empty_result_suggests_the_scan_that_finds_text_within_words() {
         assert!(body("Timeout").contains(hint) && !body("Timeout").contains(latin), "{path}");
         assert!(body("*Timeout*").contains(latin) && !body(latin).contains("whole words"), "{path}");
         assert!(body("%E5%A4%B1%E8%B4%A5").contains(chinese), "{path}");
+        assert!(body("%22Timeout%22").contains(hint), "{path}");
+    }
+    for (typed, suggested) in [
+        (r#""*Timeout*""#, Some("*Timeout*")),
+        (r#"msg:"tion at db:5 (\"x\")"^2"#, Some(r#"msg:*tion\ at\ db\:5\ \(\"x\"\)*^2"#)),
+        (r#"a"b""c" -"d e""#, Some(r#"*a* *b* *c* -"d e""#)),
+        (r#""b c"~1 "成功" id:"42""#, None),
+    ] {
+        let query = String::from_iter(typed.bytes().map(|byte| format!("%{byte:02X}")));
+        let found = get(&format!("/v1/search/logs?q={query}")).json();
+        assert_eq!((found["count"].as_u64(), found["suggestion"].as_str()), (Some(0), suggested), "{found}");
     }
 }
