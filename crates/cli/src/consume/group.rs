@@ -191,15 +191,15 @@ impl CommittingMember<'_> {
         if changed.is_empty() {
             return Ok(true);
         }
-        let limit = self.args.cluster.timeout();
-        // A commit names its topics, so it would apply the old offsets to a recreated one.
-        let topics = retry(limit, async || TopicChanges::fetch(self.client, self.range).await)
-            .await
-            .context(COMMIT_FAILED)?;
-        changed.retain(|(topic, _), _| !topics.recreated.contains(topic));
-        let offsets =
-            changed.iter().map(|(partition, offset)| (partition.clone(), (*offset, String::new()))).collect();
-        match retry(limit, async || self.membership.commit(&offsets).await).await {
+        let attempt = async || {
+            // A broker rejects the old id of a recreated topic for good, and an older broker would commit by name.
+            let topics = TopicChanges::fetch(self.client, self.range).await?;
+            changed.retain(|(topic, _), _| !topics.recreated.contains(topic));
+            let offsets =
+                changed.iter().map(|(partition, offset)| (partition.clone(), (*offset, String::new())));
+            self.membership.commit(&offsets.collect(), &self.range.topic_ids).await
+        };
+        match retry(self.args.cluster.timeout(), attempt).await {
             Err(error) if error.code().is_some_and(GroupMembership::is_rebalance) => return Ok(false),
             outcome => outcome.context(COMMIT_FAILED)?,
         }

@@ -139,6 +139,22 @@ fn a_blocked_member_rebalances_and_repeats_nothing() {
 }
 
 #[test]
+fn a_retried_commit_does_not_apply_to_a_recreated_topic() {
+    let node = Node::start(&["--ephemeral"]);
+    fill(&node);
+    let mut member = RunningMember::start(&node);
+    wait_for_commit(&node);
+    exits(&node, 0, "topic delete t", "");
+    // The member prints more of its last fetch, and gets the time to fail a commit.
+    member.lines(100);
+    std::thread::sleep(Duration::from_secs(1));
+    let lines = fill(&node);
+    member.lines(usize::MAX);
+    assert_eq!(member.child.wait().unwrap().code(), Some(1));
+    assert!(quiet(&node, "consume t -g g", "") == lines);
+}
+
+#[test]
 fn an_added_partition_is_read_from_its_start() {
     let node = Node::start(&["--ephemeral"]);
     quiet(&node, "produce t", "old\n");

@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::ErrorCode;
+use chronik_base::{ErrorCode, TopicId};
 use chronik_protocol::messages::consumer_protocol::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription, TopicPartition as TopicPartitions,
 };
@@ -39,8 +39,9 @@ const SESSION_TIMEOUT: Duration = Duration::from_secs(45);
 const REBALANCE_TIMEOUT: Duration = Duration::from_secs(60);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
 
-/// The last OffsetCommit version that identifies topics by name.
+/// The last OffsetCommit version that identifies topics by name, and the first that identifies them by id.
 const OFFSET_COMMIT_BY_NAME: i16 = 9;
+const OFFSET_COMMIT_BY_ID: i16 = 10;
 
 /// The group's leader looks for new partitions once in this many heartbeats.
 const HEARTBEATS_PER_METADATA: u64 = 3;
@@ -81,14 +82,17 @@ impl GroupMembership {
         )
     }
 
-    /// Commits offsets for the group, each with its metadata.
+    /// Commits offsets for the group, each with its metadata. Topics in `topic_ids` are identified by id where the
+    /// broker supports it, so that their offsets cannot apply to a recreated topic.
     ///
     /// # Errors
-    /// [`ClientError::Refused`], including when the group has rebalanced without this member.
-    pub async fn commit(&self, offsets: &BTreeMap<TopicPartition, (i64, String)>) -> Result<(), ClientError> {
-        if offsets.is_empty() {
-            return Ok(());
-        }
+    /// [`ClientError::Refused`], including when the group has rebalanced without this member. A deleted or recreated
+    /// topic gets `UNKNOWN_TOPIC_OR_PARTITION`, and the other topics are still committed.
+    pub async fn commit(
+        &self,
+        offsets: &BTreeMap<TopicPartition, (i64, String)>,
+        topic_ids: &BTreeMap<String, TopicId>,
+    ) -> Result<(), ClientError> {
         let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
         for ((topic, partition_index), (committed_offset, metadata)) in offsets {
             topics.entry(topic).or_default().push(OffsetCommitRequestPartition {
@@ -100,19 +104,44 @@ impl GroupMembership {
         }
         let topic = |(name, partitions): (&str, _)| OffsetCommitRequestTopic {
             name: Str::from(name),
+            topic_id: topic_ids.get(name).copied().unwrap_or_default(),
             partitions,
-            ..Default::default()
         };
+        let (by_name, by_id) = topics.into_iter().map(topic).partition(|one| one.topic_id == TopicId::ZERO);
+        let outcome = self.send_commit(by_id, OFFSET_COMMIT_BY_ID).await;
+        outcome.and(self.send_commit(by_name, OFFSET_COMMIT_BY_NAME).await)
+    }
+
+    async fn send_commit(
+        &self,
+        topics: Vec<OffsetCommitRequestTopic>,
+        version_max: i16,
+    ) -> Result<(), ClientError> {
+        if topics.is_empty() {
+            return Ok(());
+        }
         let make = |_| OffsetCommitRequest {
             group_id: Str::from(&self.group),
             generation_id_or_member_epoch: self.generation,
             member_id: self.member_id.clone(),
-            topics: topics.into_iter().map(topic).collect(),
+            topics: topics.clone(),
             ..Default::default()
         };
-        let response = self.client.send_up_to(To::Group(&self.group), OFFSET_COMMIT_BY_NAME, make).await?;
-        let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
-        partitions.into_iter().try_for_each(|partition| self.check(partition.error_code))
+        for topic in self.client.send_up_to(To::Group(&self.group), version_max, make).await?.topics {
+            for partition in topic.partitions {
+                if partition.error_code == ErrorCode::UnknownTopicId.code()
+                    && let Some(gone) = topics.iter().find(|one| one.topic_id == topic.topic_id)
+                {
+                    return Err(ClientError::Refused {
+                        what: format!("topic {}", gone.name),
+                        code: ErrorCode::UnknownTopicOrPartition.code(),
+                        message: Some("the topic that these offsets were read from was deleted".to_owned()),
+                    });
+                }
+                self.check(partition.error_code)?;
+            }
+        }
+        Ok(())
     }
 
     /// Leaves the group, so that its partitions are reassigned immediately instead of after the session timeout.

@@ -26,6 +26,13 @@ impl Consumer {
         self.call("POST", path, body).0
     }
 
+    /// Replaces the topic with one that has a single partition, and three records again.
+    fn recreate_topic(&self) {
+        assert!(self.0.admin(&["topic", "delete", "orders"]).status.success());
+        assert!(self.0.admin(&["topic", "create", "orders", "-p", "1"]).status.success());
+        assert!(self.0.admin_with_input(&["produce", "orders"], "3\n4\n5\n").status.success());
+    }
+
     /// Returns the offset of the first record of a poll.
     fn poll(&self) -> Value {
         self.call("GET", "records?timeout=20000&max_bytes=1", &Value::Null).1[0]["offset"].clone()
@@ -93,4 +100,31 @@ fn positions_survive_an_assignment_and_an_empty_seek_moves_all() {
     assert_eq!((consumer.post("assignments", &partitions(&[0])), consumer.poll()), (204, json!(0)));
     assert_eq!((consumer.post("assignments", &partitions(&[0, 1])), consumer.poll()), (204, json!(1)));
     assert_eq!((consumer.post("positions/beginning", &partitions(&[])), consumer.poll()), (204, json!(0)));
+}
+
+#[test]
+fn positions_in_a_deleted_topic_do_not_apply_to_a_recreated_one() {
+    for (path, body) in
+        [("assignments", partitions(&[0, 1])), ("subscription", json!({ "topics": ["orders"] }))]
+    {
+        let consumer = Consumer::start();
+        let committed = || consumer.call("GET", "offsets", &Value::Null).1;
+        assert_eq!((consumer.post(path, &body), consumer.poll()), (204, json!(0)));
+        consumer.recreate_topic();
+        for commit in [Value::Null, offsets(json!(0), "")] {
+            assert_eq!((consumer.post("offsets", &commit), committed()), (404, json!({ "offsets": [] })));
+        }
+        assert_eq!(consumer.poll(), 0, "{path}");
+        assert_eq!((consumer.post("offsets", &Value::Null), committed()), (200, offsets(json!(1), "")));
+    }
+}
+
+#[test]
+fn a_seek_and_an_assignment_apply_to_the_recreated_topic() {
+    let consumer = Consumer::start();
+    assert_eq!(consumer.post("assignments", &partitions(&[0])), 204);
+    consumer.recreate_topic();
+    assert_eq!((consumer.post("positions", &offsets(json!(1), "")), consumer.poll()), (204, json!(1)));
+    consumer.recreate_topic();
+    assert_eq!((consumer.post("assignments", &partitions(&[0])), consumer.poll()), (204, json!(0)));
 }

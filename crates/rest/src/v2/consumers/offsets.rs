@@ -260,6 +260,7 @@ async fn go_to(
     places: impl IntoIterator<Item = (TopicPartition, i64)>,
 ) -> Result<StatusCode, ApiError> {
     let mut reading = instance.consumer.lock().await;
+    reading.consumer.refresh_topics().await.map_err(refusal)?;
     for (partition, offset) in places {
         if !reading.consumer.seek(&partition, offset) {
             let (topic, index) = partition;
