@@ -106,9 +106,9 @@ impl Export {
                 }
                 Ok(None)
             }
-            Some(endpoint) => Err(StartError::Config(format!(
-                "otlp.endpoint = {endpoint:?}: this binary cannot export traces; build it with \
-                 `--features otlp`, or remove the setting"
+            Some(_) => Err(StartError::Config(String::from(
+                "otlp.endpoint is set, but this binary cannot export traces; build it with \
+                 `--features otlp`, or remove the setting",
             ))),
         }
     }

@@ -141,14 +141,14 @@ macro_rules! check_access {
 
 /// Expands a row's audit rule:
 ///
-/// - `recorded`: an administrative change, described by the file's `changes`.
+/// - `recorded`: an administrative change, described by the file's `changes`, which gets any listed components.
 /// - `unrecorded`: a read, or a routine client write such as records or group membership.
 macro_rules! record_changes {
     (unrecorded, $file:ident, $parts:ident, $call:ident, $request:ident, $outcome:expr) => {
         $outcome
     };
-    (recorded, $file:ident, $parts:ident, $call:ident, $request:ident, $outcome:expr) => {{
-        let changes = $file::changes(&$request);
+    (recorded $(($($part:ident),*))?, $file:ident, $parts:ident, $call:ident, $request:ident, $outcome:expr) => {{
+        let changes = $file::changes(&$request $($(, &$parts.$part)*)?);
         if changes.is_some() {
             $call.requester = $call.requester.audited_from_response();
         }
@@ -160,7 +160,7 @@ macro_rules! record_changes {
 /// Builds the table. A row has the API, the supported versions, the handler's file and the components passed to it, the
 /// authorization rule and the audit rule.
 macro_rules! serve {
-    ($($key:ident $versions:expr, $file:ident($($part:ident),*), $need:ident $($operation:ident)?, $record:ident;)+) => {
+    ($($key:ident $versions:expr, $file:ident($($part:ident),*), $need:ident $($operation:ident)?, $record:ident $(($($of:ident),*))?;)+) => {
         /// The supported APIs in key order. Both ApiVersions and dispatch use this table, so only implemented APIs are
         /// advertised.
         pub(crate) static TABLE: &[SupportedApi] = &[$(SupportedApi {
@@ -168,7 +168,7 @@ macro_rules! serve {
             versions: $versions,
             handler: |_parts, call, reader| {
                 let request = Decode::decode(reader, call.version)?;
-                Ok(record_changes!($record, $file, _parts, call, request, {
+                Ok(record_changes!($record $(($($of),*))?, $file, _parts, call, request, {
                     check_access!($need $($operation)?, $file, call, request, {
                         $file::handle(call, request, $(&_parts.$part),*)
                     })
@@ -183,7 +183,7 @@ serve! {
     Fetch 4..=18, p01_fetch(fetches, quotas), each, unrecorded;
     ListOffsets 1..=11, p02_list_offsets(replicas), each, unrecorded;
     Metadata 0..=13, p03_metadata(cluster, administration, groups, transactions, quotas), each, unrecorded;
-    OffsetCommit 2..=10, p08_offset_commit(replicas, groups), each, recorded;
+    OffsetCommit 2..=10, p08_offset_commit(replicas, groups), each, recorded(metadata);
     OffsetFetch 1..=10, p09_offset_fetch(replicas, groups), each, unrecorded;
     FindCoordinator 0..=6, p10_find_coordinator(cluster, groups, transactions), each, unrecorded;
     JoinGroup 0..=9, p11_join_group(groups), each, unrecorded;

@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::ErrorCode;
+use chronik_context::Metadata;
 use chronik_coordinator as coordinator;
 use chronik_partitions::Replicas;
 use chronik_protocol::messages::offset_commit::{
@@ -33,15 +34,21 @@ const BY_ID_FROM: i16 = 10;
 
 /// Returns the audit entries for commits from outside the group, as administrators make them. Members' commits are not
 /// audited.
-pub(crate) fn changes(request: &OffsetCommitRequest) -> Option<AuditExtractor<OffsetCommitResponse>> {
+pub(crate) fn changes(
+    request: &OffsetCommitRequest,
+    metadata: &Metadata,
+) -> Option<AuditExtractor<OffsetCommitResponse>> {
     if !request.member_id.is_empty() || request.generation_id_or_member_epoch >= 0 {
         return None;
     }
-    let (group, topics) = (request.group_id.clone(), request.topics.clone());
+    let (group, topics, image) = (request.group_id.clone(), request.topics.clone(), metadata.image());
     Some(Box::new(move |response| {
         let parts = topics.iter().zip(&response.topics).flat_map(|(topic, result)| {
-            let name =
-                if topic.name.is_empty() { topic.topic_id.to_string() } else { topic.name.to_string() };
+            let name = match image.topic_by_id(&topic.topic_id) {
+                Some(known) => known.name.to_string(),
+                None if topic.name.is_empty() => topic.topic_id.to_string(),
+                None => topic.name.to_string(),
+            };
             topic.partitions.iter().zip(&result.partitions).map(move |(requested, result)| {
                 let part = format!("{name}-{} to {}", requested.partition_index, requested.committed_offset);
                 (result.error_code, part)

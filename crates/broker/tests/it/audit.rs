@@ -435,6 +435,21 @@ async fn acls_quotas_and_the_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_commit_by_topic_id_names_the_topic() {
+    let mut world = World::new().await;
+    let topic_id = world.broker.broker.quorum().image().topic("t").unwrap().id;
+    let partitions = vec![OffsetCommitRequestPartition { committed_offset: 7, ..Default::default() }];
+    let request = OffsetCommitRequest {
+        group_id: s("g"),
+        generation_id_or_member_epoch: -1,
+        topics: vec![OffsetCommitRequestTopic { topic_id, partitions, ..Default::default() }],
+        ..OffsetCommitRequest::default()
+    };
+    assert_eq!(world.by_admin(10, &request).await[1], "User:admin OffsetCommit: Read Group g done, t-0 to 7");
+    world.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn groups_as_administrators_change_them() {
     let mut world = World::new().await;
     let commit = |member: &str, generation| {
