@@ -4,7 +4,7 @@
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, IoSlice};
 use std::os::fd::AsFd;
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
@@ -116,6 +116,11 @@ pub trait Disk: Send + Sync + 'static {
         None
     }
 
+    /// Removes the permissions of the group and of other users, if the file system has any.
+    fn restrict_to_owner(&self, _path: &Path) -> io::Result<()> {
+        Ok(())
+    }
+
     /// Returns when a directory was created, in nanoseconds since the Unix epoch, if the file system records it.
     fn created_ns(&self, _path: &Path) -> Option<u128> {
         None
@@ -215,6 +220,11 @@ impl Disk for OsDisk {
         let (device, stat) = (fs::metadata(path).ok()?.dev(), rustix::fs::statvfs(path).ok()?);
         let bytes = |blocks: u64| blocks.saturating_mul(stat.f_frsize);
         Some((device, bytes(stat.f_blocks), bytes(stat.f_bavail)))
+    }
+
+    fn restrict_to_owner(&self, path: &Path) -> io::Result<()> {
+        let mode = fs::metadata(path)?.permissions().mode();
+        fs::set_permissions(path, fs::Permissions::from_mode(mode & 0o7700))
     }
 
     fn created_ns(&self, path: &Path) -> Option<u128> {

@@ -10,6 +10,7 @@ use crate::elections::{MIN_IN_SYNC, UNCLEAN};
 use crate::error::MetaError;
 use crate::features::METADATA_LEVEL;
 use crate::image::{Configs, Image, Partition, Topic};
+use crate::links_error::LinkRejection;
 use crate::names::topic_name_problem;
 use crate::partitions::Partitions;
 
@@ -36,6 +37,9 @@ impl Image {
                 let known = self.known(topic)?;
                 if self.is_mirror(*topic) {
                     return Err(MetaError::Mirror(known.name.to_string()));
+                }
+                if self.linked_topic(topic).is_some_and(|linked| !linked.state.is_promoted()) {
+                    return Err(LinkRejection::PartitionsFollowSource(known.name.to_string()).into());
                 }
                 let actual = known.partitions.len();
                 if usize::try_from(*first) != Ok(actual) {
@@ -84,6 +88,7 @@ impl Image {
             }
             Command::ForgetRemoteLog { topic, partition } => self.check_remote_forget(*topic, *partition),
             Command::ImportTopic(topic) => self.check_import(topic),
+            Command::Link(command) => self.check_link_command(command),
             Command::ChangePartition(change) => self.check_change(change),
         }
     }
@@ -104,6 +109,10 @@ impl Image {
 
     pub(crate) fn check_new_topic(&self, name: &str, id: TopicId) -> Result<(), MetaError> {
         self.check_name(name)?;
+        self.check_topic_id(id)
+    }
+
+    pub(crate) fn check_topic_id(&self, id: TopicId) -> Result<(), MetaError> {
         if id.is_zero() || id == Uuid::METADATA_TOPIC || self.topics_by_id.contains_key(&id) {
             return Err(MetaError::TopicIdTaken(id));
         }
@@ -213,17 +222,17 @@ impl Image {
                 self.add_partitions(&mut topic, assignments);
                 self.put_topic(Arc::new(topic));
             }
-            Command::DeleteTopic { id } => self.remove_topic(id),
+            Command::DeleteTopic { id } => {
+                self.record_linked_deletion(id);
+                self.remove_topic(id);
+            }
             Command::CreatePartitions { topic, assignments, .. } => {
                 if let Some(mut topic) = self.topic_by_id(topic).map(|topic| (**topic).clone()) {
                     self.add_partitions(&mut topic, assignments);
                     self.put_topic(Arc::new(topic));
                 }
             }
-            Command::AlterTopicConfigs { topic, changes } => {
-                self.change_topic(topic, |topic| change_configs(Arc::make_mut(&mut topic.configs), changes));
-                self.reconsider(changes, |other| other.id == *topic);
-            }
+            Command::AlterTopicConfigs { topic, changes } => self.alter_topic_configs(topic, changes),
             Command::AlterBrokerConfigs { broker: None, changes } => {
                 change_configs(Arc::make_mut(&mut self.default_broker_configs), changes);
                 self.reconsider(changes, |_| true);
@@ -281,6 +290,7 @@ impl Image {
                 self.remote_logs.remove(&(*topic, *partition));
             }
             Command::ImportTopic(topic) => self.import(topic),
+            Command::Link(command) => self.apply_link_command(command),
             Command::ChangePartition(change) => self.change_topic(&change.topic, |topic| {
                 if let Some(partition) = topic.partitions.get_mut(change.partition) {
                     partition.change(change);
@@ -300,6 +310,11 @@ impl Image {
         }
     }
 
+    pub(crate) fn alter_topic_configs(&mut self, id: &TopicId, changes: &ConfigChanges) {
+        self.change_topic(id, |topic| change_configs(Arc::make_mut(&mut topic.configs), changes));
+        self.reconsider(changes, |other| other.id == *id);
+    }
+
     /// Re-evaluates the partitions of all topics for which `concerned` is true, if `changes` affects leader elections.
     fn reconsider(&mut self, changes: &ConfigChanges, concerned: impl Fn(&Topic) -> bool) {
         if changes.iter().any(|(name, _)| name == MIN_IN_SYNC || name == UNCLEAN) {
@@ -311,7 +326,7 @@ impl Image {
         }
     }
 
-    fn change_topic(&mut self, id: &TopicId, change: impl FnOnce(&mut Topic)) {
+    pub(crate) fn change_topic(&mut self, id: &TopicId, change: impl FnOnce(&mut Topic)) {
         let Some(topic) = self.topics_by_id.get(id) else { return };
         let mut topic = (**topic).clone();
         change(&mut topic);

@@ -78,9 +78,17 @@ impl MetaEncoder {
     }
 
     pub(crate) fn optional_text(&mut self, text: Option<&str>) {
-        self.u8(u8::from(text.is_some()));
-        if let Some(text) = text {
-            self.text(text);
+        self.optional(text, Self::text);
+    }
+
+    pub(crate) fn texts(&mut self, texts: &[String]) {
+        self.list(texts.iter(), |out, text| out.text(text));
+    }
+
+    pub(crate) fn optional<T>(&mut self, value: Option<T>, put: impl FnOnce(&mut Self, T)) {
+        self.u8(u8::from(value.is_some()));
+        if let Some(value) = value {
+            put(self, value);
         }
     }
 
@@ -184,6 +192,17 @@ impl<'a> MetaDecoder<'a> {
 
     pub(crate) fn optional_text(&mut self, what: &'static str) -> Result<Option<String>, CodecError> {
         if self.flag(what)? { Ok(Some(self.text(what)?.to_owned())) } else { Ok(None) }
+    }
+
+    pub(crate) fn texts(&mut self, what: &'static str) -> Result<Vec<String>, CodecError> {
+        self.list(what, |decoder| decoder.text(what).map(str::to_owned))
+    }
+
+    pub(crate) fn optional<T>(
+        &mut self,
+        get: impl FnOnce(&mut Self) -> Result<T, CodecError>,
+    ) -> Result<Option<T>, CodecError> {
+        if self.flag("a flag")? { get(self).map(Some) } else { Ok(None) }
     }
 
     pub(crate) fn nodes(&mut self, what: &'static str) -> Result<Vec<NodeId>, CodecError> {

@@ -7,6 +7,7 @@ use chronik_base::{NodeId, Timestamp, TopicId, Uuid};
 use crate::image::{Configs, Endpoint, Partition};
 use crate::import::ImportedTopic;
 use crate::level::FeatureLevel;
+use crate::links_command::LinkCommand;
 use crate::remote::RemoteLog;
 use crate::resource_configs::ConfigResourceKind;
 use crate::tokens::DelegationToken;
@@ -264,6 +265,8 @@ pub enum Command {
     /// Creates a topic together with its remote logs, so that no leader appends below them. For a mirror that exists,
     /// it replaces remote logs and adds partitions.
     ImportTopic(ImportedTopic),
+    /// Changes a cluster link or its topics.
+    Link(LinkCommand),
     /// Changes the leader, the ISR or the replicas of a partition directly. The balancer uses it
     /// for its check of the partition epoch.
     ChangePartition(PartitionChange),

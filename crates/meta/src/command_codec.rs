@@ -8,6 +8,7 @@ use crate::command::{AlterPartition, Assignments, Command, ConfigChanges, Partit
 use crate::image::{Configs, Endpoint};
 use crate::import::{get_imported, put_imported};
 use crate::level::FeatureLevel;
+use crate::links_command_codec::{get_link_command, known_link_command, link_command_kind, put_link_command};
 use crate::remote::{get_remote_log, put_remote_log};
 use crate::resource_configs::ConfigResourceKind;
 use crate::security_codec::{
@@ -49,6 +50,7 @@ const YIELD_PARTITIONS: u8 = 30;
 const COMMIT_REMOTE_LOG: u8 = 31;
 const FORGET_REMOTE_LOG: u8 = 32;
 const IMPORT_TOPIC: u8 = 33;
+// The kinds continue in `links_command_codec.rs`.
 
 /// Returns the name and the highest version of a command kind.
 fn known(kind: u8) -> Option<(&'static str, u8)> {
@@ -86,7 +88,7 @@ fn known(kind: u8) -> Option<(&'static str, u8)> {
         COMMIT_REMOTE_LOG => ("CommitRemoteLog", 1),
         FORGET_REMOTE_LOG => ("ForgetRemoteLog", 0),
         IMPORT_TOPIC => ("ImportTopic", 0),
-        _ => return None,
+        _ => return known_link_command(kind),
     })
 }
 
@@ -195,6 +197,7 @@ impl Command {
                 out.signed(i64::from(*partition));
             }
             Command::ImportTopic(topic) => put_imported(&mut out, topic),
+            Command::Link(command) => put_link_command(&mut out, command),
             Command::ChangePartition(change) => put_change(&mut out, change),
         }
         out.bytes
@@ -323,7 +326,8 @@ impl Command {
                 partition: input.number("a partition's index")?,
             },
             IMPORT_TOPIC => Command::ImportTopic(get_imported(&mut input)?),
-            _ => Command::ChangePartition(get_change(&mut input)?),
+            CHANGE_PARTITION => Command::ChangePartition(get_change(&mut input)?),
+            _ => Command::Link(get_link_command(&mut input, kind)?),
         };
         input.finish()?;
         Ok(command)
@@ -364,6 +368,7 @@ impl Command {
             Command::CommitRemoteLog { .. } => COMMIT_REMOTE_LOG,
             Command::ForgetRemoteLog { .. } => FORGET_REMOTE_LOG,
             Command::ImportTopic(_) => IMPORT_TOPIC,
+            Command::Link(command) => link_command_kind(command),
         }
     }
 

@@ -3,6 +3,7 @@
 use chronik_base::{ErrorCode, NodeId, TopicId, Uuid};
 
 use crate::image::MetaOffset;
+use crate::links_error::LinkRejection;
 
 /// The reason a command was not applied.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -149,6 +150,9 @@ pub enum MetaError {
     /// The topic with this name is a mirror.
     #[error("topic {0} is a read-only mirror: change it in the cluster that this one follows")]
     Mirror(String),
+    /// A rule of cluster links is violated.
+    #[error(transparent)]
+    Link(#[from] LinkRejection),
     /// A proposed ISR member is ineligible.
     #[error("broker {broker} cannot join the ISR of partition {partition} of topic {topic}: {problem}")]
     IneligibleReplica {
@@ -396,6 +400,7 @@ impl MetaError {
             MetaError::RemoteLogVersion { .. } => ErrorCode::InvalidUpdateVersion,
             MetaError::RemoteLogInUse { .. } => ErrorCode::InvalidRequest,
             MetaError::Mirror(_) => ErrorCode::PolicyViolation,
+            MetaError::Link(rejection) => rejection.code(),
             MetaError::IneligibleReplica { .. } => ErrorCode::IneligibleReplica,
             MetaError::StaleBrokerEpoch { current: None, .. } => ErrorCode::BrokerIdNotRegistered,
             MetaError::StaleBrokerEpoch { .. } => ErrorCode::StaleBrokerEpoch,

@@ -9,6 +9,7 @@ use chronik_base::{NodeId, Timestamp, TopicId, Uuid};
 
 use crate::elections::{MIN_IN_SYNC, min_in_sync};
 use crate::level::FeatureLevel;
+use crate::links::LinkTables;
 use crate::ordered::OrderedMap;
 use crate::partitions::Partitions;
 use crate::placement::PlacementCandidate;
@@ -39,6 +40,7 @@ pub struct Image {
     pub(crate) resource_configs: ResourceConfigs,
     /// By topic id and partition. Entries outlive their topic: they mark objects that must still be deleted.
     pub(crate) remote_logs: OrderedMap<(TopicId, i32), RemoteLog>,
+    pub(crate) links: LinkTables,
     pub(crate) next_producer_id: i64,
     pub(crate) partition_count: usize,
     pub(crate) tally: ElectionCounts,
@@ -359,6 +361,7 @@ impl Image {
     pub(crate) fn remove_topic(&mut self, id: &TopicId) {
         let Some(topic) = self.topics_by_id.remove(id) else { return };
         self.topics.remove(&*topic.name);
+        self.links.topics.remove(id);
         self.partition_count -= topic.partitions.len();
         if let Some(key) = crate::names::collision_key(&topic.name) {
             self.alike.remove(&*key);

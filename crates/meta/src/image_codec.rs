@@ -12,6 +12,7 @@ use crate::command_codec::{
 use crate::image::{Broker, ElectionCounts, Image, Partition, Topic};
 use crate::level::FeatureLevel;
 use crate::lineage::{get_epoch, put_epoch};
+use crate::links_codec::{get_link_tables, put_link_tables};
 use crate::partitions::Partitions;
 use crate::remote::{get_remote_log, put_remote_log};
 use crate::resource_configs::ResourceConfigs;
@@ -20,8 +21,9 @@ use crate::tokens::{get_token, put_token};
 
 /// The latest encoding version. Version 1 added fencing and election state; 2 added ACLs, credentials and quotas; 3
 /// added features and delegation tokens; 4 added the history epochs; 5 added the configs of groups and client metrics;
-/// 6 added remote logs; 7 extended them, and is written only if there are any.
-const VERSION: u8 = 7;
+/// 6 added remote logs; 7 extended them, and is written only if there are any; 8 added cluster links, and is written
+/// only if there has ever been one.
+const VERSION: u8 = 8;
 
 /// Returns the encoding version for a metadata level: the lowest sufficient one, so that earlier releases can read the
 /// image.
@@ -39,7 +41,13 @@ impl Image {
     /// Encodes the image. Equal images always have equal bytes.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = MetaEncoder::default();
-        let version = if self.has_remote_logs() { VERSION } else { version_for(self.level()) };
+        let version = if self.has_moved_producer_ids() {
+            VERSION
+        } else if self.has_remote_logs() {
+            7
+        } else {
+            version_for(self.level())
+        };
         out.u8(version);
         out.unsigned(self.offset);
         out.uuid(&self.cluster_id);
@@ -84,6 +92,9 @@ impl Image {
                 out.signed(i64::from(*partition));
                 put_remote_log(&mut out, log);
             }
+        }
+        if version > 7 {
+            put_link_tables(&mut out, &self.links);
         }
         out.bytes
     }
@@ -137,6 +148,9 @@ impl Image {
                 let key = (input.uuid("a topic id")?, input.number("a partition's index")?);
                 image.remote_logs.insert(key, get_remote_log(&mut input, version == 6)?);
             }
+        }
+        if version > 7 {
+            image.links = get_link_tables(&mut input)?;
         }
         input.finish()?;
         Ok(image)

@@ -9,6 +9,7 @@ use crate::command::Command;
 use crate::command_codec::{get_configs, put_configs};
 use crate::error::MetaError;
 use crate::image::{Configs, Image, Partition, Topic};
+use crate::links::LinkTables;
 use crate::partitions::Partitions;
 use crate::remote::{RemoteLog, RemoteLogKind, get_remote_log, put_remote_log};
 use crate::resource_configs::ConfigResourceKind;
@@ -44,6 +45,8 @@ pub struct ImportedPartition {
 impl Image {
     /// Returns the part of the metadata that a restore needs, with the remote logs of a `later` image. Topics that
     /// have been deleted by then are omitted. The result changes only if a restore would.
+    ///
+    /// Links are omitted, because they hold secrets. Their topics become ordinary ones.
     #[must_use]
     pub fn exported(&self, later: &Image) -> Image {
         let mut image = Image {
@@ -51,6 +54,7 @@ impl Image {
             default_broker_configs: self.default_broker_configs.clone(),
             resource_configs: self.resource_configs.clone(),
             next_producer_id: self.next_producer_id,
+            links: LinkTables { colliding_end: self.links.colliding_end, ..LinkTables::default() },
             security: self.security.clone(),
             level: self.level,
             ..Image::default()

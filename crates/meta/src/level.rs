@@ -13,7 +13,7 @@ use crate::image::{Endpoint, Image};
 
 /// A level of the metadata or of another feature. Metadata level 1 is the first release; 2 adds ACLs, credentials and
 /// quotas; 3 adds features and delegation tokens; 4 adds the history epochs; 5 adds the configs of groups and client
-/// metrics, yielding single partitions, and remote logs; 6 has no new commands, and enables bundles and merged segments
+/// metrics, yielding single partitions, and remote logs; 6 adds cluster links, and enables bundles and merged segments
 /// in the object store.
 pub type FeatureLevel = u16;
 
@@ -22,6 +22,9 @@ pub const LEVEL: FeatureLevel = 6;
 
 /// The level that uploads to tiered storage require.
 pub const REMOTE_LOG_LEVEL: FeatureLevel = 5;
+
+/// The level that cluster links require.
+pub const LINK_LEVEL: FeatureLevel = 6;
 const _: () = assert!(LEVEL as u32 == chronik_base::DATA_FORMAT_VERSION, "see `Image::data_format`");
 
 impl Command {
@@ -39,6 +42,7 @@ impl Command {
             | Command::YieldPartitions { .. }
             | Command::ImportTopic(_) => 5,
             Command::CommitRemoteLog { .. } | Command::ForgetRemoteLog { .. } => REMOTE_LOG_LEVEL,
+            Command::Link(_) => LINK_LEVEL,
             Command::UpdateFeatures { levels } => {
                 let raised = levels.iter().find(|(feature, _)| feature == METADATA_LEVEL);
                 raised.map_or(3, |(_, level)| 3.max(*level))

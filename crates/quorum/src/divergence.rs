@@ -52,7 +52,7 @@ pub(crate) fn mark(data_dir: &QuorumDataDir, term: Option<u64>, image: &Image) -
     // The logs are still those of the first history, if that repair is unfinished.
     let unfinished = read(data_dir, DISCARDED)?;
     let mut bytes = term.map_or(0, |term| term.saturating_add(1)).to_le_bytes().to_vec();
-    bytes.extend(unfinished.as_ref().map_or(image, |first| &first.image).encode());
+    bytes.extend(unfinished.as_ref().map_or(image, |first| &first.image).without_link_secrets().encode());
     data_dir.host.replace(&data_dir.path.join(DIVERGED), &bytes, data_dir.durable)
 }
 

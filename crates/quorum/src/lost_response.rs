@@ -8,7 +8,7 @@
 use std::collections::HashSet;
 
 use bytes::Bytes;
-use chronik_meta::{Command, Image, MetaError, Reply, Results};
+use chronik_meta::{Command, Image, LinkCommand, MetaError, Reply, Results};
 
 /// Whether a command must not be applied twice. The other commands carry an epoch or a version that is stale by
 /// then, or are idempotent, or have a reply that only a leader can repeat, as with producer ids.
@@ -69,6 +69,22 @@ pub(crate) fn is_done_already(image: &Image, command: &Command) -> bool {
             current.is_some_and(|current| (current.leader, current.leader_epoch) == (*leader, *leader_epoch))
                 && image.remote_log(*topic, *partition) == Some(*log)
         }
+        Command::Link(command) => is_link_change_done(image, command),
+        _ => false,
+    }
+}
+
+fn is_link_change_done(image: &Image, command: &LinkCommand) -> bool {
+    match command {
+        LinkCommand::Create { id, .. } => image.link_by_id(id).is_some(),
+        LinkCommand::Alter { link, settings, .. } => {
+            image.link_by_id(link).is_some_and(|link| link.settings == *settings)
+        }
+        LinkCommand::Delete { link } => image.link_by_id(link).is_none(),
+        LinkCommand::CreateTopic(topic) => image.linked_topic(&topic.id).is_some(),
+        LinkCommand::ChangeState { state, topics, .. } => topics
+            .iter()
+            .all(|one| image.linked_topic(&one.topic).is_some_and(|linked| linked.state == *state)),
         _ => false,
     }
 }

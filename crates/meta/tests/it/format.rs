@@ -279,7 +279,7 @@ fn commands_on_remote_logs() -> Vec<Command> {
 }
 
 /// The fixtures that today's version writes, with their commands.
-fn todays() -> [(&'static str, Vec<Command>); 6] {
+fn todays() -> [(&'static str, Vec<Command>); 7] {
     [
         ("v2", commands()),
         ("v3", commands_on_security()),
@@ -287,6 +287,7 @@ fn todays() -> [(&'static str, Vec<Command>); 6] {
         ("v5", commands_on_history()),
         ("v6", commands_on_resources()),
         ("v8", commands_on_imports()),
+        ("v9", crate::links::history()),
     ]
 }
 
@@ -334,6 +335,15 @@ fn read(version: &str, count: usize) -> Arc<Image> {
     assert_eq!(log.image(), snapshot.image());
     assert_eq!((replayed.replayed, loaded.snapshot_offset), (count, count as u64));
     log.image().clone()
+}
+
+#[test]
+fn the_fixtures_of_version_9_are_read() {
+    let image = read("v9", crate::links::history().len());
+    let states: Vec<_> =
+        image.linked_topics().map(|(topic, linked)| (&*topic.name, linked.state.name())).collect();
+    assert_eq!(states, [("t", "promoted"), ("u", "mirroring")]);
+    assert_eq!((image.link("old").unwrap().version, image.colliding_producer_ids()), (2, 0..2000));
 }
 
 #[test]

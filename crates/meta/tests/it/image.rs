@@ -24,7 +24,7 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_are_read_without_a_panic(bytes in prop::collection::vec(any::<u8>(), 0..200), kind in 0u8..34) {
+    fn any_bytes_are_read_without_a_panic(bytes in prop::collection::vec(any::<u8>(), 0..200), kind in 0u8..50) {
         let _ = Command::decode(&bytes);
         let _ = Image::decode(&bytes);
         let mut command = vec![kind, 0];

@@ -7,6 +7,7 @@ mod common;
 mod format;
 mod histories;
 mod image;
+mod links;
 mod partitions;
 mod remote;
 mod scale;

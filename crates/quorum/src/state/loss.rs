@@ -14,7 +14,11 @@ pub(crate) fn precautions(discarded: &Image, current: &Image) -> Vec<Command> {
             u32::try_from(partition.leader_epoch.checked_sub(new?.partitions.get(index)?.leader_epoch)?).ok()
         })
     });
-    let ids = discarded.next_producer_id().saturating_sub(current.next_producer_id());
+    // The cluster will not reach the random range to which a discarded link has moved the ids.
+    let is_move_lost = discarded.has_moved_producer_ids() && !current.has_moved_producer_ids();
+    let used =
+        if is_move_lost { discarded.colliding_producer_ids().end } else { discarded.next_producer_id() };
+    let ids = used.saturating_sub(current.next_producer_id());
     let ids =
         (ids > 0).then(|| Command::AllocateProducerIds { count: u32::try_from(ids).unwrap_or(u32::MAX) });
     [Command::RaiseEpochs { by: ahead.max().unwrap_or(0).saturating_add(EPOCH_MARGIN) }]
@@ -39,6 +43,11 @@ pub(crate) fn differences(discarded: &Image, current: &Image) -> Vec<String> {
                 old.partitions.len()
             ));
         }
+        if let Some((was, is)) = discarded.linked_topic(&old.id).zip(current.linked_topic(&old.id))
+            && was.state.name() != is.state.name()
+        {
+            lines.push(format!("mirror topic {name} is {}, and was {}", is.state.name(), was.state.name()));
+        }
         if new.configs != old.configs {
             lines.push(format!("topic {name} has other settings; it had {:?}", old.configs));
         }
@@ -49,6 +58,7 @@ pub(crate) fn differences(discarded: &Image, current: &Image) -> Vec<String> {
     );
     let (old, new) = (discarded.security(), current.security());
     let brokers_differ = |id| discarded.broker_configs(id) != current.broker_configs(id);
+    let links = |image: &Image| Vec::from_iter(image.links().map(|link| (link.id, link.version)));
     let others = [
         (old.acls() != new.acls(), "the ACLs differ: review them with `chronik acl list`"),
         (
@@ -56,6 +66,7 @@ pub(crate) fn differences(discarded: &Image, current: &Image) -> Vec<String> {
             "users or passwords differ: review them with `chronik user list`",
         ),
         (old.quotas() != new.quotas(), "the quotas differ"),
+        (links(discarded) != links(current), "the links differ: review them with `chronik link list`"),
         (
             discarded.default_broker_configs() != current.default_broker_configs()
                 || discarded.brokers().any(|broker| brokers_differ(broker.id)),
@@ -81,6 +92,24 @@ mod tests {
             assignments,
             configs: Default::default(),
         }
+    }
+
+    #[test]
+    fn a_discarded_link_is_reported_and_only_the_earlier_producer_ids_are_skipped() {
+        let (mut discarded, current) = (Image::default(), Image::default());
+        discarded.apply(&Command::AllocateProducerIds { count: 700 });
+        discarded.apply(&Command::Link(chronik_meta::LinkCommand::Create {
+            name: "old".to_owned(),
+            id: Uuid([1; 16]),
+            created: 1,
+            source_cluster_id: "source".to_owned(),
+            settings: Default::default(),
+        }));
+        assert_eq!(precautions(&discarded, &current)[1..], [Command::AllocateProducerIds { count: 700 }]);
+        assert_eq!(
+            differences(&discarded, &current),
+            ["the links differ: review them with `chronik link list`"]
+        );
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use chronik_base::{NodeId, Uuid};
 use chronik_context::topic_names::{OFFSETS_TOPIC, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC};
-use chronik_meta::{Command, Configs, ImportedTopic, Topic};
+use chronik_meta::{Command, Configs, Image, ImportedTopic, LinkCommand, Topic};
 use chronik_remote::RecoveryPoint;
 use chronik_status::{RemoteNotice, RestoreRequest, RestoreResponse};
 
@@ -152,6 +152,7 @@ action: "restore into nodes with the source's log.retention settings".to_owned()
         }
         let used = match image.topics().find(|topic| Some(&*topic.name) != audit) {
             Some(topic) => format!("has the topic {}", topic.name),
+            None if image.has_moved_producer_ids() => "has been linked to another cluster".to_owned(),
             // Its ids would collide with those in the restored records.
             None if image.next_producer_id() > 0 => "has been used by a producer".to_owned(),
             None => return Ok(()),
@@ -170,14 +171,16 @@ action: "restore into nodes with the source's log.retention settings".to_owned()
     ) -> Result<(), String> {
         let _one_at_a_time = self.state.latest.lock().await;
         self.check_unused()?;
-        let ids = point.image.next_producer_id().saturating_add(PRODUCER_ID_MARGIN);
-        let blocks = (ids / PRODUCER_ID_MARGIN + 1).min(1 << 16);
-        let mut commands: Vec<_> =
-            (0..blocks).map(|_| Command::AllocateProducerIds { count: 1 << 30 }).collect();
+        // No topic may be imported if this fails.
+        self.commit_all(&skip_producer_ids(&point.image)).await?;
         // ACLs precede the topics that they protect, and a client could create the internal topics.
-        commands.extend(point.image.settings_as_commands());
+        let mut commands = point.image.settings_as_commands();
         imports.sort_by_key(|topic| topic.name != OFFSETS_TOPIC && topic.name != SCHEMAS_TOPIC);
         commands.extend(imports.into_iter().map(Command::ImportTopic));
+        self.commit_all(&commands).await
+    }
+
+    async fn commit_all(&self, commands: &[Command]) -> Result<(), String> {
         for some in commands.chunks(COMMANDS_MAX) {
             if let Some(error) =
                 self.context.metadata.commit(some.to_vec()).await.into_iter().find_map(Result::err)
@@ -186,5 +189,38 @@ action: "restore into nodes with the source's log.retention settings".to_owned()
             }
         }
         Ok(())
+    }
+}
+
+/// Returns the commands that make a new cluster allocate only producer ids above those of `source`.
+fn skip_producer_ids(source: &Image) -> Vec<Command> {
+    let next = source.next_producer_id().saturating_add(PRODUCER_ID_MARGIN);
+    if source.has_moved_producer_ids() {
+        let colliding_end = source.colliding_producer_ids().end;
+        return vec![LinkCommand::MoveProducerIds { next, colliding_end }.into()];
+    }
+    let blocks = (next / PRODUCER_ID_MARGIN + 1).min(1 << 16);
+    (0..blocks).map(|_| Command::AllocateProducerIds { count: 1 << 30 }).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_restored_cluster_continues_above_low_and_high_producer_ids() {
+        let mut source = Image::default();
+        let moved = Command::Link(LinkCommand::MoveProducerIds { next: 1 << 52, colliding_end: 0 });
+        for (change, level) in [(Command::AllocateProducerIds { count: 1000 }, 1), (moved, 6)] {
+            source.apply(&change);
+            let mut restored = Image::default();
+            for command in skip_producer_ids(&source.exported(&source)) {
+                restored.check(&command).unwrap();
+                restored.apply(&command);
+            }
+            assert!(restored.next_producer_id() >= source.next_producer_id() + PRODUCER_ID_MARGIN);
+            assert_eq!(restored.colliding_producer_ids(), source.colliding_producer_ids());
+            assert_eq!(restored.level(), level);
+        }
     }
 }
