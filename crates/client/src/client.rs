@@ -290,7 +290,7 @@ impl Client {
         }
         let connection = match BrokerConnection::within(Arc::clone(api), node, &self.shared.options).await {
             Ok(connection) => Arc::new(AsyncMutex::new(connection)),
-            Err(reason) => return Some(Err(reason)),
+            Err(error) => return Some(Err(error.to_string())),
         };
         connections.insert(key, Arc::clone(&connection));
         Some(Ok(connection))
@@ -306,8 +306,9 @@ impl Client {
             }
             connections.remove(address);
         }
-        let connection =
-            Arc::new(AsyncMutex::new(BrokerConnection::open(address, &self.shared.options).await?));
+        let options = &self.shared.options;
+        let opened = BrokerConnection::open(address, options).await;
+        let connection = Arc::new(AsyncMutex::new(opened.map_err(|error| OpenError::new(error, options))?));
         connections.insert(address.to_owned(), Arc::clone(&connection));
         Ok(connection)
     }

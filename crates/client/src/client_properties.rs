@@ -4,9 +4,10 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, HashMap};
 use std::iter::Peekable;
 use std::str::Chars;
+use std::sync::Arc;
 
 use chronik_access::ScramMechanism;
-use chronik_auth::{ClientTls, Mechanism, Protocols, Secret, TlsIdentity, TlsSource, TrustStore};
+use chronik_auth::{ClientTls, Mechanism, Protocols, Secret, TlsError, TlsIdentity, TlsSource, TrustStore};
 
 use crate::{Login, SecuritySettings};
 
@@ -32,6 +33,23 @@ pub enum PropertiesError {
     /// A property appears to name the cluster, but `bootstrap.servers` has no value.
     #[error("{0} names no usable brokers: set bootstrap.servers=HOST:PORT, or pass --bootstrap-server")]
     NoServers(String),
+    /// A property is unusable, and its value may be a secret.
+    #[error("{name}: {problem}")]
+    Invalid {
+        /// The property.
+        name: String,
+        /// The cause and the remedy.
+        problem: String,
+    },
+    /// A certificate, key or store is unusable.
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+}
+
+impl PropertiesError {
+    pub(crate) fn invalid(name: &str, problem: &str) -> Self {
+        Self::Invalid { name: name.to_owned(), problem: problem.to_owned() }
+    }
 }
 
 impl SecuritySettings {
@@ -181,6 +199,7 @@ impl ClientProperties {
                     self.get(replaced);
                 }
                 let mechanism = is_sasl.then(|| self.mechanism().ok()).flatten();
+                let mechanism = mechanism.filter(|mechanism| *mechanism != Mechanism::OauthBearer);
                 Some(Login::new(
                     mechanism.unwrap_or(Mechanism::Scram(ScramMechanism::Sha512)),
                     user,
@@ -189,7 +208,7 @@ impl ClientProperties {
             }
             None => is_sasl.then(|| self.login()).transpose()?,
         };
-        let mut tls = (is_tls || ca.is_some()).then(|| self.tls());
+        let mut tls = (is_tls || ca.is_some()).then(|| self.tls(""));
         if let (Some(tls), Some(ca)) = (&mut tls, ca) {
             tls.trust = Some(TrustStore { source: TlsSource::File(ca.into()), password: None });
         }
@@ -204,7 +223,12 @@ impl ClientProperties {
     pub fn registry_login(&self) -> Result<Option<Login>, PropertiesError> {
         let get = |name: &str| self.get(name).or_else(|| self.get(&format!("schema.registry.{name}")));
         if get("basic.auth.credentials.source") == Some("SASL_INHERIT") {
-            let Login { user, password, .. } = self.login()?;
+            let Login { user, password, oauth: None, .. } = self.login()? else {
+                return Err(PropertiesError::Missing(
+                    "SASL_INHERIT needs a password, and OAUTHBEARER has none: set \
+                     basic.auth.credentials.source=USER_INFO and basic.auth.user.info",
+                ));
+            };
             return Ok(Some(Login::new(Mechanism::Plain, &user, password)));
         }
         let Some(pair) = get("basic.auth.user.info") else { return Ok(None) };
@@ -215,11 +239,13 @@ impl ClientProperties {
     }
 
     /// Returns the first of these properties that is set: file names first, then inline PEM.
-    fn source(&self, files: &[&str], texts: &[&str]) -> Option<TlsSource> {
-        let file = files.iter().find_map(|name| self.get(name)).map(|path| TlsSource::File(path.into()));
-        let text =
-            |name: &&str| Some(TlsSource::Text { setting: (*name).to_owned(), pem: self.secret(name)? });
-        file.or_else(|| texts.iter().find_map(text))
+    pub(crate) fn source(&self, prefix: &str, files: &[&str], texts: &[&str]) -> Option<TlsSource> {
+        let file = files.iter().find_map(|name| self.get(&format!("{prefix}{name}")));
+        let text = |name: &&str| {
+            let setting = format!("{prefix}{name}");
+            self.secret(&setting).map(|pem| TlsSource::Text { setting, pem })
+        };
+        file.map(|path| TlsSource::File(path.into())).or_else(|| texts.iter().find_map(text))
     }
 
     fn secret(&self, name: &str) -> Option<Secret> {
@@ -228,17 +254,20 @@ impl ClientProperties {
 
     fn mechanism(&self) -> Result<Mechanism, PropertiesError> {
         let name = self.get("sasl.mechanism").or_else(|| self.get("sasl.mechanisms")).unwrap_or("GSSAPI");
-        let mechanism = name.parse().ok().filter(|mechanism| *mechanism != Mechanism::OauthBearer);
-        mechanism.ok_or_else(|| PropertiesError::Value {
+        name.parse::<Mechanism>().map_err(|_| PropertiesError::Value {
             name: "sasl.mechanism",
             value: name.to_owned(),
-            problem: "use SCRAM-SHA-512, SCRAM-SHA-256 or PLAIN".to_owned(),
+            problem: "use SCRAM-SHA-512, SCRAM-SHA-256, PLAIN or OAUTHBEARER".to_owned(),
         })
     }
 
     fn login(&self) -> Result<Login, PropertiesError> {
         let mechanism = self.mechanism()?;
         let mut jaas = jaas_options(self.get("sasl.jaas.config").unwrap_or_default());
+        if mechanism == Mechanism::OauthBearer {
+            let oauth = Some(Arc::new(self.oauth(&jaas)?));
+            return Ok(Login { oauth, ..Login::new(mechanism, "", Secret::default()) });
+        }
         let is_delegation_token =
             jaas.remove("tokenauth").is_some_and(|value| value.eq_ignore_ascii_case("true"));
         if is_delegation_token && mechanism == Mechanism::Plain {
@@ -252,9 +281,13 @@ impl ClientProperties {
         let user = self.get("sasl.username").map(str::to_owned).or_else(|| jaas.remove("username"));
         let password = self.get("sasl.password").map(str::to_owned).or_else(|| jaas.remove("password"));
         match (user, password) {
-            (Some(user), Some(password)) => {
-                Ok(Login { mechanism, user, password: Secret::from(password), is_delegation_token })
-            }
+            (Some(user), Some(password)) => Ok(Login {
+                mechanism,
+                user,
+                password: Secret::from(password),
+                is_delegation_token,
+                oauth: None,
+            }),
             _ => Err(PropertiesError::Missing(
                 "the user name or password is missing: set sasl.jaas.config, or sasl.username and \
                  sasl.password",
@@ -263,22 +296,27 @@ impl ClientProperties {
     }
 
     /// Returns `ssl.enabled.protocols` without the obsolete versions that many files still list.
-    fn tls_versions(&self) -> Vec<String> {
-        let versions = self.get("ssl.enabled.protocols").unwrap_or_default().split(',').map(str::trim);
+    fn tls_versions(&self, prefix: &str) -> Vec<String> {
+        let versions = self.get(&format!("{prefix}ssl.enabled.protocols")).unwrap_or_default();
+        let versions = versions.split(',').map(str::trim);
         versions.filter(|version| !["", "TLSv1", "TLSv1.1"].contains(version)).map(str::to_owned).collect()
     }
 
-    fn tls(&self) -> ClientTls {
+    /// Returns the TLS settings in the properties that start with `prefix` and `ssl.`.
+    pub(crate) fn tls(&self, prefix: &str) -> ClientTls {
+        let prefixed = |name: &str| format!("{prefix}{name}");
         // The type of a store is detected from its content.
-        self.get("ssl.keystore.type");
-        self.get("ssl.truststore.type");
-        let key = self.source(&["ssl.key.location"], &["ssl.keystore.key", "ssl.key.pem"]);
+        self.get(&prefixed("ssl.keystore.type"));
+        self.get(&prefixed("ssl.truststore.type"));
+        let key = self.source(prefix, &["ssl.key.location"], &["ssl.keystore.key", "ssl.key.pem"]);
         let certificate = self.source(
+            prefix,
             &["ssl.keystore.location", "ssl.certificate.location"],
             // A key file may also contain the certificate. If it does not, the error names the file.
             &["ssl.keystore.certificate.chain", "ssl.certificate.pem", "ssl.keystore.key", "ssl.key.pem"],
         );
         let trust = self.source(
+            prefix,
             &["ssl.truststore.location", "ssl.ca.location"],
             &["ssl.truststore.certificates", "ssl.ca.pem"],
         );
@@ -286,23 +324,25 @@ impl ClientProperties {
             identity: certificate.map(|certificate| TlsIdentity {
                 certificate,
                 key,
-                store_password: self.secret("ssl.keystore.password"),
-                key_password: self.secret("ssl.key.password"),
+                store_password: self.secret(&prefixed("ssl.keystore.password")),
+                key_password: self.secret(&prefixed("ssl.key.password")),
             }),
-            trust: trust
-                .map(|source| TrustStore { source, password: self.secret("ssl.truststore.password") }),
+            trust: trust.map(|source| TrustStore {
+                source,
+                password: self.secret(&prefixed("ssl.truststore.password")),
+            }),
             also_trusts_system: false,
             any_name: matches!(
-                self.get_even_empty("ssl.endpoint.identification.algorithm"),
+                self.get_even_empty(&prefixed("ssl.endpoint.identification.algorithm")),
                 Some("" | "none")
             ),
-            protocols: Protocols { versions: self.tls_versions(), ..Protocols::default() },
+            protocols: Protocols { versions: self.tls_versions(prefix), ..Protocols::default() },
         }
     }
 }
 
 /// Parses the options in `…LoginModule required username="alice" password="secret";`.
-fn jaas_options(config: &str) -> HashMap<String, String> {
+pub(crate) fn jaas_options(config: &str) -> HashMap<String, String> {
     let mut options = HashMap::new();
     let mut rest = config.chars().peekable();
     let mut before = String::new();

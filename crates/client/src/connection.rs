@@ -9,22 +9,30 @@ use std::task::{Context, Waker};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
+use chronik_auth::{Mechanism, SaslClient, SaslClientError};
 use chronik_base::{Chunk, ErrorCode, KafkaApi, NodeId};
 use chronik_protocol::messages::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
 use chronik_protocol::messages::sasl_authenticate::SaslAuthenticateRequest;
 use chronik_protocol::messages::sasl_handshake::SaslHandshakeRequest;
 use chronik_protocol::{ApiKey, Decode, Reader, Request, ResponseHeader, Str, Versioned, request_frame};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, ReadBuf};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
+use crate::oauth::TokenProvider;
 use crate::security::Stream;
-use crate::{ClientError, ClientOptions, Login};
+use crate::{ClientError, ClientOptions};
 
 /// The maximum response size, in bytes.
 const RESPONSE_MAX: usize = 512 << 20;
 
 /// The memory limit for one decoded response, in bytes: enough for the metadata of a million partitions.
 const RESPONSE_MEMORY_MAX: usize = 1 << 30;
+
+/// Both limits until the connection is authenticated, in bytes.
+const HANDSHAKE_RESPONSE_MAX: usize = 1 << 20;
+
+/// A response of up to this many bytes is read into one allocation, and never copied.
+const PREALLOCATED_MAX: usize = 64 << 20;
 
 /// The size of a frame's length prefix.
 const LENGTH_BYTES: usize = 4;
@@ -38,13 +46,42 @@ const FIRST_API_VERSIONS: i16 = 3;
 /// # Errors
 /// Returns the reason for the failure, without the address.
 pub async fn greet(address: &str, options: &ClientOptions) -> Result<ApiVersionsResponse, String> {
-    match BrokerConnection::greet(address, options).await {
+    match BrokerConnection::greet(address, options).await.map_err(|error| OpenError::new(error, options)) {
         Ok((_, served)) => Ok(served),
         Err(OpenError::Unreachable(reason) | OpenError::Rejected(reason)) => Err(reason),
     }
 }
 
-/// Why a connection could not be opened, without the address.
+/// The step at which opening a connection failed.
+#[derive(Debug, thiserror::Error)]
+pub enum BrokerConnectError {
+    /// No connection was established.
+    #[error("{0}")]
+    Unreachable(String),
+    /// Either side rejected the TLS handshake.
+    #[error("{0}")]
+    Tls(String),
+    /// One of the first requests failed.
+    #[error(transparent)]
+    Request(#[from] ClientError),
+    /// The SASL exchange could not be started or completed.
+    #[error("{0}")]
+    Sasl(String),
+    /// The broker rejected the credentials with this message, which may quote them.
+    #[error("{0}")]
+    Credentials(String),
+}
+
+impl From<SaslClientError> for BrokerConnectError {
+    fn from(error: SaslClientError) -> Self {
+        match &error {
+            SaslClientError::Refused(_) => Self::Credentials(error.to_string()),
+            _ => Self::Sasl(error.to_string()),
+        }
+    }
+}
+
+/// Why a connection could not be opened, as a command reports it, without the address.
 pub(crate) enum OpenError {
     /// No broker responded.
     Unreachable(String),
@@ -52,9 +89,16 @@ pub(crate) enum OpenError {
     Rejected(String),
 }
 
-impl From<ClientError> for OpenError {
-    fn from(error: ClientError) -> Self {
-        Self::Unreachable(error.to_string())
+impl OpenError {
+    pub(crate) fn new(error: BrokerConnectError, options: &ClientOptions) -> Self {
+        let reason = error.to_string();
+        match (error, options.security.login()) {
+            (BrokerConnectError::Unreachable(_) | BrokerConnectError::Request(_), _) => {
+                Self::Unreachable(reason)
+            }
+            (BrokerConnectError::Tls(_), _) | (_, None) => Self::Rejected(reason),
+            (_, Some(login)) => Self::Rejected(login.failure(&reason)),
+        }
     }
 }
 
@@ -65,7 +109,8 @@ enum BrokerTransport {
     Within(Arc<dyn KafkaApi>, Option<NodeId>),
 }
 
-pub(crate) struct BrokerConnection {
+/// A connection to one broker, with one request in flight.
+pub struct BrokerConnection {
     address: String,
     way: BrokerTransport,
     client_id: Str,
@@ -75,24 +120,34 @@ pub(crate) struct BrokerConnection {
     /// True while a response is outstanding. If the caller gave up, the next response would be matched to the wrong
     /// request.
     in_doubt: bool,
+    /// When to replace the connection, because its SASL session is about to expire (KIP-368).
+    replace_at: Option<Instant>,
+    response_bytes_max: usize,
+    response_memory_max: usize,
 }
 
 impl BrokerConnection {
     /// Connects, negotiates API versions, and authenticates.
-    pub(crate) async fn open(address: &str, options: &ClientOptions) -> Result<Self, OpenError> {
+    ///
+    /// # Errors
+    /// See [`BrokerConnectError`].
+    pub async fn open(address: &str, options: &ClientOptions) -> Result<Self, BrokerConnectError> {
         Self::greet(address, options).await.map(|(connection, _)| connection)
     }
 
     /// Opens an in-process connection from inside a node. `None` is the local node.
-    pub(crate) async fn within(
+    ///
+    /// # Errors
+    /// Fails if the node does not respond to ApiVersions.
+    pub async fn within(
         api: Arc<dyn KafkaApi>,
         node: Option<NodeId>,
         options: &ClientOptions,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, ClientError> {
         let address = node.map_or_else(|| "this node".to_owned(), |node| format!("node {node}"));
         let mut connection = Self::new(address, BrokerTransport::Within(api, node), options);
-        connection.negotiate().await.map_err(|error| error.to_string())?;
-        connection.timeout = options.request_timeout;
+        connection.negotiate().await?;
+        connection.end_handshake(options);
         Ok(connection)
     }
 
@@ -105,18 +160,34 @@ impl BrokerConnection {
             correlation_id: 0,
             versions: HashMap::new(),
             in_doubt: false,
+            replace_at: None,
+            response_bytes_max: HANDSHAKE_RESPONSE_MAX,
+            response_memory_max: HANDSHAKE_RESPONSE_MAX,
         }
     }
 
-    async fn greet(address: &str, options: &ClientOptions) -> Result<(Self, ApiVersionsResponse), OpenError> {
+    fn end_handshake(&mut self, options: &ClientOptions) {
+        self.timeout = options.request_timeout;
+        self.limit_responses(RESPONSE_MAX, RESPONSE_MEMORY_MAX);
+    }
+
+    /// Limits the size of later responses, and the memory of their decoded structs. Both are in bytes.
+    pub fn limit_responses(&mut self, bytes_max: usize, memory_max: usize) {
+        (self.response_bytes_max, self.response_memory_max) = (bytes_max, memory_max);
+    }
+
+    async fn greet(
+        address: &str,
+        options: &ClientOptions,
+    ) -> Result<(Self, ApiVersionsResponse), BrokerConnectError> {
         let stream = match timeout(options.connect_timeout, options.security.connect(address)).await {
             Ok(Ok(stream)) => stream,
             Ok(Err(error)) if error.kind() == io::ErrorKind::InvalidData => {
-                return Err(OpenError::Rejected(error.to_string()));
+                return Err(BrokerConnectError::Tls(error.to_string()));
             }
-            Ok(Err(error)) => return Err(OpenError::Unreachable(error.to_string())),
+            Ok(Err(error)) => return Err(BrokerConnectError::Unreachable(error.to_string())),
             Err(_) => {
-                return Err(OpenError::Unreachable(format!(
+                return Err(BrokerConnectError::Unreachable(format!(
                     "connection timed out after {:?}",
                     options.connect_timeout
                 )));
@@ -124,10 +195,16 @@ impl BrokerConnection {
         };
         let mut connection = Self::new(address.to_owned(), BrokerTransport::Stream(stream), options);
         let served = connection.negotiate().await?;
-        if let Some(login) = options.security.login() {
-            connection.authenticate(login).await?;
+        if let Some(tokens) = options.security.tokens() {
+            // Boxed, because its HTTP request would enlarge the future of every call.
+            let authentication: Pin<Box<dyn Future<Output = Result<(), BrokerConnectError>> + Send + '_>> =
+                Box::pin(connection.authenticate_with_token(tokens));
+            authentication.await?;
+        } else if let Some(login) = options.security.login() {
+            let start = login.start()?;
+            connection.authenticate(login.mechanism, start).await?;
         }
-        connection.timeout = options.request_timeout;
+        connection.end_handshake(options);
         Ok((connection, served))
     }
 
@@ -137,50 +214,65 @@ impl BrokerConnection {
             client_software_version: Str::from_static(env!("CARGO_PKG_VERSION")),
             ..Default::default()
         };
-        let reply = self.exchange(FIRST_API_VERSIONS, &request, self.timeout).await?;
-        // A broker that does not support the version responds in the version 0 format (KIP-511), which has the same
-        // prefix.
-        let unknown =
-            reply.get(..2).is_some_and(|code| code == ErrorCode::UnsupportedVersion.code().to_be_bytes());
-        let version = if unknown { 0 } else { FIRST_API_VERSIONS };
-        let response = self.decode::<ApiVersionsResponse>(ApiKey::ApiVersions, version, reply)?;
-        if !unknown {
-            ClientError::check(response.error_code, None, || format!("ApiVersions of {}", self.address))?;
+        let mut version = FIRST_API_VERSIONS;
+        let mut reply = self.exchange(version, &request, self.timeout).await?;
+        // Kafka before 2.4 rejects that version, and lists no APIs. Every version starts with the error code.
+        if reply.starts_with(&ErrorCode::UnsupportedVersion.code().to_be_bytes()) {
+            version = 0;
+            reply = self.exchange(version, &request, self.timeout).await?;
         }
+        let response = self.decode::<ApiVersionsResponse>(ApiKey::ApiVersions, version, reply)?;
+        ClientError::check(response.error_code, None, || format!("ApiVersions of {}", self.address))?;
         let ranges = response.api_keys.iter().map(|api| (api.api_key, api.min_version..=api.max_version));
         self.versions = ranges.collect();
         Ok(response)
     }
 
-    /// Authenticates with SASL.
-    async fn authenticate(&mut self, login: &Login) -> Result<(), OpenError> {
-        let refused = |problem: &str| OpenError::Rejected(login.failure(problem));
-        let request = SaslHandshakeRequest { mechanism: Str::from_static(login.mechanism.name()) };
+    async fn authenticate_with_token(&mut self, tokens: &TokenProvider) -> Result<(), BrokerConnectError> {
+        let token = tokens.token().await.map_err(BrokerConnectError::Sasl)?;
+        let start = tokens.start(&token)?;
+        let result = self.authenticate(Mechanism::OauthBearer, start).await;
+        if matches!(result, Err(BrokerConnectError::Credentials(_))) {
+            tokens.on_rejected().await;
+        }
+        result
+    }
+
+    /// Runs a SASL exchange from its first message.
+    async fn authenticate(
+        &mut self,
+        mechanism: Mechanism,
+        (mut client, mut message): (SaslClient, Vec<u8>),
+    ) -> Result<(), BrokerConnectError> {
+        let request = SaslHandshakeRequest { mechanism: Str::from_static(mechanism.name()) };
         let chosen = self.call(1, Duration::ZERO, |_| request).await?;
         if chosen.error_code != 0 {
             let offered: Vec<&str> = chosen.mechanisms.iter().map(|name| &**name).collect();
-            return Err(refused(&match offered.is_empty() {
+            return Err(BrokerConnectError::Sasl(match offered.is_empty() {
                 true => "the broker does not have SASL enabled: connect without a user".to_owned(),
                 false => format!("the broker supports only {}", offered.join(", ")),
             }));
         }
-        let (mut client, mut message) = login.start().map_err(|error| refused(&error.to_string()))?;
         loop {
-            let request = SaslAuthenticateRequest { auth_bytes: message.into() };
+            let (request, sent_at) = (SaslAuthenticateRequest { auth_bytes: message.into() }, Instant::now());
             let reply = self.call(2, Duration::ZERO, |_| request).await?;
             if reply.error_code != 0 {
-                return Err(refused(reply.error_message.as_deref().unwrap_or("rejected by the broker")));
+                let reason = reply.error_message.as_deref().unwrap_or("rejected by the broker");
+                return Err(BrokerConnectError::Credentials(reason.to_owned()));
             }
-            match client.step(&reply.auth_bytes).map_err(|error| refused(&error.to_string()))? {
-                Some(next) => message = next,
-                None => return Ok(()),
-            }
+            self.replace_at = replacement_time(sent_at, reply.session_lifetime_ms);
+            // The broker chooses SCRAM's iterations, which can take a second.
+            let step = tokio::task::spawn_blocking(move || (client.step(&reply.auth_bytes), client));
+            let (next, stepped) = step.await.map_err(|error| BrokerConnectError::Sasl(error.to_string()))?;
+            let Some(next) = next? else { return Ok(()) };
+            (client, message) = (stepped, next);
         }
     }
 
-    /// Returns whether the connection can carry another request.
-    pub(crate) fn is_usable(&mut self) -> bool {
-        !self.in_doubt && !self.has_ended()
+    /// Returns whether the connection can carry another request: it is open, has no response outstanding, and its SASL
+    /// session is not about to expire.
+    pub fn is_usable(&mut self) -> bool {
+        !self.in_doubt && self.replace_at.is_none_or(|time| Instant::now() < time) && !self.has_ended()
     }
 
     /// Returns whether the broker has closed the connection since its last response, as it does with idle connections.
@@ -194,7 +286,10 @@ impl BrokerConnection {
 
     /// Sends the request that `make` builds for the highest version up to `version_max`. Extends the timeout by
     /// `longer`.
-    pub(crate) async fn call<R: Request>(
+    ///
+    /// # Errors
+    /// Fails if there is no valid response. The caller must check the error codes in the response.
+    pub async fn call<R: Request>(
         &mut self,
         version_max: i16,
         longer: Duration,
@@ -223,7 +318,11 @@ impl BrokerConnection {
         Ok(())
     }
 
-    fn pick_version<R: Request>(&self, version_max: i16) -> Result<i16, ClientError> {
+    /// Returns the highest version up to `version_max` that both sides support.
+    ///
+    /// # Errors
+    /// [`ClientError::Unsupported`] if there is none.
+    pub fn pick_version<R: Request>(&self, version_max: i16) -> Result<i16, ClientError> {
         let first = *R::VERSIONS.start();
         let last = (*R::VERSIONS.end()).min(version_max);
         let theirs = self.versions.get(&R::KEY.code());
@@ -247,7 +346,7 @@ impl BrokerConnection {
         version: i16,
         reply: Bytes,
     ) -> Result<T, ClientError> {
-        let mut reader = Reader::with_memory_limit(reply, RESPONSE_MEMORY_MAX);
+        let mut reader = Reader::with_memory_limit(reply, self.response_memory_max);
         T::decode(&mut reader, version).map_err(|source| self.undecodable(api, source))
     }
 
@@ -314,7 +413,7 @@ impl BrokerConnection {
         frame: &[Chunk],
         limit: Duration,
     ) -> Result<Bytes, ClientError> {
-        let address = self.address.clone();
+        let (address, bytes_max) = (self.address.clone(), self.response_bytes_max);
         let io = |source: io::Error| ClientError::Io { address: address.clone(), api, source };
         let stream = match &mut self.way {
             BrokerTransport::Stream(stream) => stream,
@@ -327,7 +426,7 @@ impl BrokerConnection {
         let mut prefix = [0; 4];
         stream.read_exact(&mut prefix).await.map_err(closed).map_err(io)?;
         let length = match usize::try_from(i32::from_be_bytes(prefix)) {
-            Ok(length) if length <= RESPONSE_MAX => length,
+            Ok(length) if length <= bytes_max => length,
             _ => {
                 let seen = match prefix {
                     [b'H', b'T', b'T', b'P'] => "HTTP".to_owned(),
@@ -335,15 +434,15 @@ impl BrokerConnection {
                         "TLS: pass --ca or a client properties file (--command-config)".to_owned()
                     }
                     _ => format!(
-                        "a frame of {} bytes, which exceeds the limit of {RESPONSE_MAX}",
+                        "a frame of {} bytes, which exceeds the limit of {bytes_max}",
                         u32::from_be_bytes(prefix)
                     ),
                 };
                 return Err(ClientError::NotKafka { address, api, seen });
             }
         };
-        // Grows with the received bytes, not with the announced length.
-        let mut reply = BytesMut::with_capacity(length.min(64 << 10));
+        // The pages become resident only as the bytes arrive.
+        let mut reply = BytesMut::with_capacity(length.min(PREALLOCATED_MAX));
         let mut rest = stream.take(length as u64);
         while reply.len() < length {
             if rest.read_buf(&mut reply).await.map_err(io)? == 0 {
@@ -353,6 +452,12 @@ impl BrokerConnection {
         debug_assert_eq!(reply.remaining(), length);
         Ok(reply.freeze())
     }
+}
+
+/// Returns the time at which four fifths of a SASL session have passed. A lifetime of 0 is unlimited.
+fn replacement_time(start: Instant, lifetime_ms: i64) -> Option<Instant> {
+    let lifetime_ms = u64::try_from(lifetime_ms).ok().filter(|ms| *ms > 0)?;
+    start.checked_add(Duration::from_millis(lifetime_ms / 5 * 4))
 }
 
 async fn write(stream: &mut Box<dyn Stream>, frame: &[Chunk]) -> io::Result<()> {

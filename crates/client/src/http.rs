@@ -203,8 +203,23 @@ pub async fn post_json<T: DeserializeOwned>(
     body: &impl Serialize,
     limit: Duration,
 ) -> Result<T, HttpError> {
+    request_json(security, address, Method::POST, path, body, limit).await
+}
+
+/// Like [`post_json`], with any method.
+///
+/// # Errors
+/// See [`post_json`].
+pub async fn request_json<T: DeserializeOwned>(
+    security: &Security,
+    address: &str,
+    method: Method,
+    path: &str,
+    body: &impl Serialize,
+    limit: Duration,
+) -> Result<T, HttpError> {
     let body = serde_json::to_vec(body).map_err(|error| unreadable(address, path, error.to_string()))?;
-    exchange(security, None, address, Method::POST, path, body.into(), limit).await
+    exchange(security, None, address, method, path, body.into(), limit).await
 }
 
 pub(crate) fn unreadable(address: &str, path: &str, reason: String) -> HttpError {
@@ -237,7 +252,9 @@ pub(crate) fn refused(address: &str, path: &str, status: StatusCode, body: &[u8]
     let json: Option<Value> = serde_json::from_slice(body).ok();
     let code = json.as_ref().and_then(|json| json.get("error_code")).and_then(Value::as_u64);
     // A 404 with a specific error code refers to a resource, not to the route.
-    if status == StatusCode::NOT_FOUND && code.is_none_or(|code| code == 404) {
+    let name = json.as_ref().and_then(|json| json.get("code")).and_then(Value::as_str);
+    let is_specific = code.is_some_and(|code| code != 404) || name.is_some_and(|name| name != "not_found");
+    if status == StatusCode::NOT_FOUND && !is_specific {
         return HttpError::NotFound { address: address.to_owned(), path: path.to_owned() };
     }
     let message = Some(message(json.as_ref(), body)).filter(|message| !message.is_empty());
@@ -254,6 +271,11 @@ async fn send(
     body: Bytes,
 ) -> Result<HttpResponse, HttpError> {
     let sender = Sender::new(security, address).map_err(|source| unreachable(address, source))?;
+    if let Some(tokens) = security.tokens() {
+        let failed = |reason| HttpError::Authentication { address: address.to_owned(), reason };
+        let bearer = format!("Bearer {}", tokens.token().await.map_err(failed)?.expose());
+        return sender.send(method, path, Some(bearer), body).await;
+    }
     match security.login() {
         None => {
             let bearer = token.map(|token| format!("Bearer {}", token.expose()));

@@ -13,9 +13,12 @@ mod flags;
 mod groups;
 mod http;
 mod http_scram;
+mod inline_properties;
 mod json_record;
 mod log_dirs;
 mod member;
+mod oauth;
+mod oauth_properties;
 mod offset_moves;
 mod partitioner;
 mod produce;
@@ -37,18 +40,22 @@ pub use chronik_protocol as protocol;
 pub use client::{Client, ClientOptions, PartitionMetadata, To, TopicMetadata};
 pub use client_properties::{ClientProperties, PropertiesError};
 pub use configs::ConfigOwner;
-pub use connection::greet;
+pub use connection::{BrokerConnectError, BrokerConnection, greet};
 pub use error::{ClientError, Unreachable};
 pub use flags::{FlagsError, SecurityFlags, read_secret};
 pub use groups::{
     DroppedRecords, GroupDescription, GroupListing, GroupMember, GroupOffset, GroupPositions, GroupSummary,
     GroupType, QueueCounts, TopologyTopics,
 };
-pub use http::{HttpError, HttpUrl, delete_with_token, get_json, get_json_with_token, post_json};
+pub use http::{
+    HttpError, HttpUrl, delete_with_token, get_json, get_json_with_token, post_json, request_json,
+};
 pub use http_scram::ScramParameters;
+pub use inline_properties::{InlineProperties, SourceRegistry};
 pub use json_record::{JsonRecord, json_headers};
 pub use log_dirs::{LogDirDescription, LogDirReplica};
 pub use member::{Consumer, GroupMembership};
+pub use oauth::OauthSettings;
 pub use offset_moves::{MoveTo, OffsetMove};
 pub use partitioner::partition_for_key;
 pub use produce::ProduceAck;
@@ -61,6 +68,7 @@ pub use registry::{
     CompatibilityVerdict, ReferredSchema, RegisteredSchema, RegistryApi, RegistrySetting, SchemaDefinition,
     SchemaReference, SchemaRegistry, SubjectSchema,
 };
+pub use reqwest::Method as HttpMethod;
 pub use security::{Login, Security, SecuritySettings};
 pub use share::{AcknowledgeType, Acknowledgement, AcquiredPartition, ShareReader};
 pub use topics::{NewTopic, Outcomes};

@@ -12,28 +12,32 @@ use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::client::Resumption;
 use tokio_rustls::rustls::pki_types::ServerName;
 
-/// A bidirectional byte stream, with or without TLS.
-pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+use crate::oauth::{OauthSettings, TokenProvider};
 
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+/// A bidirectional byte stream, with or without TLS.
+pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Stream for T {}
 
 /// SASL credentials.
 #[derive(Clone, Debug)]
 pub struct Login {
     /// The SASL mechanism.
     pub mechanism: Mechanism,
-    /// The user's name.
+    /// The user's name; empty with OAUTHBEARER.
     pub user: String,
-    /// The user's password.
+    /// The user's password; empty with OAUTHBEARER.
     pub password: Secret,
     /// Whether `user` and `password` are the id and the HMAC of a delegation token (KIP-48). SCRAM only.
     pub is_delegation_token: bool,
+    /// The origin of the tokens. OAUTHBEARER only.
+    pub oauth: Option<Arc<OauthSettings>>,
 }
 
 impl Login {
     /// Creates credentials from a user name and password.
     pub fn new(mechanism: Mechanism, user: &str, password: Secret) -> Self {
-        Self { mechanism, user: user.to_owned(), password, is_delegation_token: false }
+        Self { mechanism, user: user.to_owned(), password, is_delegation_token: false, oauth: None }
     }
 
     /// Starts a SASL exchange, and returns its first message.
@@ -48,6 +52,9 @@ impl Login {
 
     /// Formats the message for a failed authentication.
     pub(crate) fn failure(&self, problem: &str) -> String {
+        if self.oauth.is_some() {
+            return format!("authentication with {} failed: {problem}", self.mechanism);
+        }
         let kind = if self.is_delegation_token { "delegation token" } else { "user" };
         format!("authentication of {kind} {} with {} failed: {problem}", self.user, self.mechanism)
     }
@@ -58,6 +65,7 @@ impl Login {
 pub struct Security {
     tls: Option<Arc<ClientConfig>>,
     login: Option<Arc<Login>>,
+    tokens: Option<Arc<TokenProvider>>,
 }
 
 /// The TLS and SASL settings, before their files are read.
@@ -88,7 +96,14 @@ impl Security {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
         let now_ms = i64::try_from(now).unwrap_or(i64::MAX);
         let tls = tls.map(|tls| tls.load(now_ms)).transpose()?;
-        Ok(Self { tls: tls.map(|loaded| loaded.config), login: login.map(Arc::new) })
+        let oauth = login.as_ref().and_then(|login| login.oauth.clone());
+        let tokens = oauth.map(|oauth| TokenProvider::new(oauth, now_ms).map(Arc::new)).transpose()?;
+        Ok(Self { tls: tls.map(|loaded| loaded.config), login: login.map(Arc::new), tokens })
+    }
+
+    /// Returns the provider of tokens, if the mechanism is OAUTHBEARER.
+    pub(crate) fn tokens(&self) -> Option<&TokenProvider> {
+        self.tokens.as_deref()
     }
 
     /// Returns the SASL credentials, if any.

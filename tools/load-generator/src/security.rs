@@ -91,6 +91,9 @@ pub fn translate(settings: &SecuritySettings) -> Result<Vec<(&'static str, Strin
     };
     let mut all = vec![("security.protocol", protocol.to_owned())];
     if let Some(login) = &settings.login {
+        if login.oauth.is_some() {
+            bail!("this load does not support OAUTHBEARER: use a user and a password");
+        }
         if login.is_delegation_token {
             bail!(
                 "librdkafka does not support delegation tokens (tokenauth=\"true\"): use a user and a password"

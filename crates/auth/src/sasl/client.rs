@@ -1,5 +1,7 @@
 //! The client side of a SASL exchange.
 
+use std::collections::BTreeMap;
+
 use super::scram::ScramClient;
 use super::{Binding, MAX_MESSAGE_BYTES, Mechanism, oauthbearer, plain};
 use crate::Secret;
@@ -81,7 +83,20 @@ impl SaslClient {
 
     /// Starts authentication with a token from an identity provider (OAUTHBEARER).
     pub fn with_bearer_token(token: &Secret) -> Result<(Self, Vec<u8>), SaslClientError> {
-        Ok((Self(SaslClientState::Bearer), oauthbearer::message(token)?))
+        Self::with_bearer_extensions(token, &BTreeMap::new())
+    }
+
+    /// Like [`SaslClient::with_bearer_token`], with SASL extensions (KIP-342).
+    pub fn with_bearer_extensions(
+        token: &Secret,
+        extensions: &BTreeMap<String, String>,
+    ) -> Result<(Self, Vec<u8>), SaslClientError> {
+        Ok((Self(SaslClientState::Bearer), oauthbearer::message(token, extensions)?))
+    }
+
+    /// Returns whether a SASL extension can be sent (RFC 7628, 3.1).
+    pub fn is_valid_extension(name: &str, value: &str) -> bool {
+        oauthbearer::is_extension(name, value)
     }
 
     /// Starts authentication with a delegation token: its id, and its HMAC in Base64 (KIP-48).

@@ -1,5 +1,7 @@
 //! OAUTHBEARER (RFC 7628): the client presents a token from its identity provider.
 
+use std::collections::BTreeMap;
+
 use chronik_base::Timestamp;
 
 use super::error::SaslRejection;
@@ -13,11 +15,29 @@ use crate::sanitize::shown;
 pub(super) const END: &str = "\u{1}";
 
 /// Builds the client's only message.
-pub(super) fn message(token: &Secret) -> Result<Vec<u8>, SaslClientError> {
+pub(super) fn message(
+    token: &Secret,
+    extensions: &BTreeMap<String, String>,
+) -> Result<Vec<u8>, SaslClientError> {
     if !is_token(token.expose()) {
         return Err(SaslClientError::Unsendable("the token is empty or contains invalid characters"));
     }
-    Ok(format!("n,,\u{1}auth=Bearer {}\u{1}\u{1}", token.expose()).into_bytes())
+    let mut message = format!("n,,\u{1}auth=Bearer {}\u{1}", token.expose());
+    for (name, value) in extensions {
+        if !is_extension(name, value) {
+            return Err(SaslClientError::Unsendable("a SASL extension has an invalid name or value"));
+        }
+        message.extend([name.as_str(), "=", value.as_str(), "\u{1}"]);
+    }
+    message.push('\u{1}');
+    Ok(message.into_bytes())
+}
+
+pub(super) fn is_extension(name: &str, value: &str) -> bool {
+    let is_name = !matches!(name, "" | "auth") && name.bytes().all(|byte| byte.is_ascii_alphabetic());
+    is_name
+        && !value.is_empty()
+        && value.bytes().all(|byte| byte.is_ascii_graphic() || b" \t\r\n".contains(&byte))
 }
 
 /// Authenticates the client's token. The inner error must be sent to the client before the exchange fails.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use chronik_base::Timestamp;
 use rustls::crypto::CryptoProvider;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 
 use super::certificate::{NEW_KEY, is_for, is_self_signed, is_x509_v1, unsupported_key};
@@ -24,11 +25,10 @@ pub(super) struct LoadedIdentity {
     pub(super) is_version_1: bool,
 }
 
-pub(super) fn load(
+/// Reads the certificate chain and the key, without validating them.
+pub(super) fn read(
     identity: &TlsIdentity,
-    provider: &CryptoProvider,
-    now_ms: Timestamp,
-) -> Result<LoadedIdentity, TlsError> {
+) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), TlsError> {
     let purpose = Purpose::Identity {
         store_password: identity.store_password.as_ref(),
         key_password: identity.key_password.as_ref(),
@@ -45,13 +45,24 @@ pub(super) fn load(
             "contains no private key. Specify the key file, or add the key to this file",
         )
     })?;
-    let Some(leaf) = contents.chain.first() else {
+    Ok((contents.chain, key))
+}
+
+pub(super) fn load(
+    identity: &TlsIdentity,
+    provider: &CryptoProvider,
+    now_ms: Timestamp,
+) -> Result<LoadedIdentity, TlsError> {
+    let (chain, key) = read(identity)?;
+    let source = &identity.certificate;
+    let key_source = identity.key.as_ref().unwrap_or(source);
+    let Some(leaf) = chain.first() else {
         return Err(TlsError::new(
             source,
             "contains no certificate. Add it before the key, or specify the certificate file",
         ));
     };
-    let dates = contents.chain.iter().map(|certificate| CertificateDates::read(source, certificate));
+    let dates = chain.iter().map(|certificate| CertificateDates::read(source, certificate));
     let certificates = dates.collect::<Result<Vec<_>, _>>()?;
     let (mut warnings, mut invalid) = (Vec::new(), None);
     for (place, certificate) in certificates.iter().enumerate() {
@@ -88,7 +99,7 @@ pub(super) fn load(
         );
         return Err(TlsError::new(key_source, problem));
     }
-    let key = CertifiedKey::new(contents.chain, key);
+    let key = CertifiedKey::new(chain, key);
     Ok(LoadedIdentity {
         resolver: Arc::new(SingleCertAndKey::from(key)),
         certificates,

@@ -7,6 +7,7 @@ mod der;
 mod dev;
 mod ec_key;
 mod error;
+mod export;
 mod groups;
 mod identity;
 mod jks;

@@ -1,6 +1,6 @@
 //! Certificates and keys in PEM format.
 
-use ::pem::Pem;
+use ::pem::{Pem, PemError};
 use pkcs8::{EncryptedPrivateKeyInfoRef, ObjectIdentifier};
 use rustls::pki_types::{
     CertificateDer, PrivateKeyDer, PrivatePkcs1KeyDer, PrivatePkcs8KeyDer, PrivateSec1KeyDer,
@@ -19,7 +19,7 @@ pub(super) fn is_pem(bytes: &[u8]) -> bool {
 }
 
 pub(super) fn open(bytes: &[u8], purpose: Purpose<'_>) -> Result<Contents, String> {
-    let blocks = ::pem::parse_many(bytes).map_err(|error| format!("is invalid PEM: {error}"))?;
+    let blocks = ::pem::parse_many(bytes).map_err(invalid)?;
     let (mut contents, mut is_pkcs7) = (Contents::default(), false);
     let wants_key = matches!(purpose, Purpose::Identity { .. });
     for block in blocks {
@@ -44,6 +44,16 @@ pub(super) fn open(bytes: &[u8], purpose: Purpose<'_>) -> Result<Contents, Strin
     }
     contents.trusted.clone_from(&contents.chain);
     Ok(contents)
+}
+
+/// Describes a syntax error. The library's own message can quote lines of a private key.
+fn invalid(error: PemError) -> String {
+    let problem = match error {
+        PemError::InvalidHeader(_) => "a block contains an empty line or an invalid header",
+        PemError::InvalidData(_) | PemError::MissingData | PemError::NotUtf8(_) => "a block is not Base64",
+        _ => "the BEGIN and END lines do not match",
+    };
+    format!("is invalid PEM: {problem}. Copy it again")
 }
 
 fn key_of(block: Pem, password: Option<&Secret>) -> Result<PrivateKeyDer<'static>, String> {

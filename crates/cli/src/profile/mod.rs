@@ -136,6 +136,8 @@ fn describe(is_json: bool, store: &ProfileStore, name: &str) -> anyhow::Result<(
     let (file, properties) = (store.file(name)?.display().to_string(), store.read(name)?);
     let security = chronik_client::SecurityFlags::default().settings_with(&properties);
     let user = security.ok().and_then(|security| security.login).map(|login| login.user);
+    // OAUTHBEARER has no user name.
+    let user = user.filter(|user| !user.is_empty());
     let shown: BTreeMap<&str, &str> = properties
         .pairs()
         .map(|(name, value)| {

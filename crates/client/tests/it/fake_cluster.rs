@@ -109,14 +109,17 @@ fn reply(frame: Bytes, state: &mut FakeBroker) -> Vec<Chunk> {
         response_frame(key, version, header.correlation_id, &Body(body))
     };
     match key {
+        ApiKey::ApiVersions if state.old && version > 0 => {
+            let error_code = ErrorCode::UnsupportedVersion.code();
+            let response = ApiVersionsResponse { error_code, ..Default::default() };
+            frame(0, &|w| response.encode(w, 0))
+        }
         ApiKey::ApiVersions => {
-            let version = if state.old { 0 } else { version };
             let keys = [(0, 12), (1, 12), (2, 11), (3, 13), (10, 5), (12, 4), (18, 4), (77, 1), (91, 0)];
             let api_keys = keys
                 .map(|(api_key, max_version)| ApiVersion { api_key, min_version: 0, max_version })
                 .to_vec();
-            let error_code = if state.old { ErrorCode::UnsupportedVersion.code() } else { 0 };
-            let response = ApiVersionsResponse { error_code, api_keys, ..Default::default() };
+            let response = ApiVersionsResponse { api_keys, ..Default::default() };
             frame(version, &|w| response.encode(w, version))
         }
         ApiKey::Metadata => {

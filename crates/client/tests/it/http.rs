@@ -10,7 +10,7 @@ use tokio::net::TcpListener;
 const LIMIT: Duration = Duration::from_secs(20);
 
 /// Responds to one connection with these bytes. Returns the address, and the received request.
-async fn server(reply: &'static str) -> (String, tokio::task::JoinHandle<String>) {
+pub(crate) async fn server(reply: &'static str) -> (String, tokio::task::JoinHandle<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let received = tokio::spawn(async move {

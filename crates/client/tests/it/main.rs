@@ -4,3 +4,5 @@
 
 mod fake_cluster;
 mod http;
+mod inline_properties;
+mod oauth;
