@@ -278,6 +278,11 @@ impl ConnectArgs {
         self.timeout.unwrap_or_else(|| self.timeout().max(usual))
     }
 
+    /// Returns `--timeout`, if it is given.
+    pub fn timeout_flag(&self) -> Option<Duration> {
+        self.timeout
+    }
+
     /// Returns the timeout in milliseconds, for use in requests.
     pub fn timeout_ms(&self) -> i32 {
         i32::try_from(self.timeout().as_millis()).unwrap_or(i32::MAX)

@@ -23,6 +23,7 @@ mod health;
 mod home;
 mod input;
 mod kafka_tools;
+mod link;
 mod log;
 mod names;
 mod output;
@@ -95,6 +96,8 @@ enum TopLevelCommand {
     Cluster(cluster::ClusterArgs),
     /// Show, synchronize and verify tiered storage
     Storage(storage::StorageArgs),
+    /// Mirror the topics of another cluster at the same offsets, and cut over
+    Link(link::LinkArgs),
     /// List, describe, configure, reset and delete consumer, share and Streams groups
     Group(group::GroupArgs),
     /// List, describe and abort transactions
@@ -166,6 +169,7 @@ fn main() -> ExitCode {
         TopLevelCommand::Topic(args) => topic::run(&args),
         TopLevelCommand::Cluster(args) => cluster::run(&args),
         TopLevelCommand::Storage(args) => storage::run(&args),
+        TopLevelCommand::Link(args) => link::run(&args),
         TopLevelCommand::Group(args) => group::run(&args),
         TopLevelCommand::Transaction(args) => transaction::run(&args),
         TopLevelCommand::User(args) => user::run(&args),

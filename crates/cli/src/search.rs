@@ -173,7 +173,7 @@ async fn send_search(args: &SearchArgs, request: &Map<String, Value>) -> anyhow:
     for server in args.cluster.servers()? {
         match post_json::<SearchPage>(&security, &server, &path, request, args.cluster.timeout()).await {
             Ok(response) => return Ok(response),
-            Err(HttpError::NotFound { .. }) => {
+            Err(HttpError::NotFound { .. } | HttpError::Refused { status: 404, .. }) => {
                 // A misspelled topic name is the most likely cause.
                 if let Ok(client) = args.cluster.connect().await {
                     names::topic(&client, &args.topic, false).await?;

@@ -15,6 +15,8 @@ mod http;
 mod http_guard;
 mod http_memory;
 mod join;
+mod link_routes;
+mod link_schemas;
 mod listener;
 mod listener_context;
 mod listeners;

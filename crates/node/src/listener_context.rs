@@ -125,6 +125,7 @@ pub(crate) fn listener_contexts(
         let routes: MakeRoutes = Box::new(move || {
             let mut routes = vec![
                 crate::remote_storage::routes(&node.broker),
+                crate::link_routes::routes(&node.broker),
                 chronik_search::http::routes(search.clone()),
                 console::routes(&node.broker, &history, &registry, &search),
             ];

@@ -18,8 +18,8 @@ def test_responses_are_as_described(bootstrap, tmp_path):
     command = [os.path.join(os.path.dirname(sys.executable), "st"), "--config-file", config, "run", f"http://{bootstrap}/v1/openapi.json"]
     done = subprocess.run(
         # A query has a grammar of its own, and a body may name fields that are not known: such requests match the document and are rejected with 400 all the
-        # same. The tool cannot generate line pairs (_msearch), and a tail stream never ends.
-        [*command, "--checks", "all", "--exclude-checks", "positive_data_acceptance", "--exclude-path", "/v1/es/_msearch", "--exclude-path", "/v1/es/{index}/_msearch", "--exclude-path", "/v1/topics/{topic}/tail", "--max-examples", "15", "--seed", "1", "--request-timeout", "30", "--no-color"],
+        # same. The tool cannot generate line pairs (_msearch), and a tail stream never ends. Creating a link would connect to generated addresses.
+        [*command, "--checks", "all", "--exclude-checks", "positive_data_acceptance", "--exclude-path", "/v1/es/_msearch", "--exclude-path", "/v1/es/{index}/_msearch", "--exclude-path", "/v1/topics/{topic}/tail", "--exclude-operation-id", "create_link", "--max-examples", "15", "--seed", "1", "--request-timeout", "30", "--no-color"],
         capture_output=True,
         text=True,
         timeout=1_100,

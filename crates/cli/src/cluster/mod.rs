@@ -27,6 +27,7 @@ mod voters;
 
 pub use lag::of_moves as lag_of_moves;
 pub use log_dirs::describe as describe_log_dirs;
+pub use status::{DEFAULT_WAIT, poll};
 pub use voters::quorum as describe_quorum;
 
 use std::process::ExitCode;

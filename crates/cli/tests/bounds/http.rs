@@ -305,6 +305,10 @@ fn routes_have_bounded_cost() {
                 if shape == Shape::Maximum && field == Some("timeout") {
                     continue;
                 }
+                // The node must not connect to generated addresses.
+                if matches!(path.last(), Some(Step::Property("bootstrap_servers"))) {
+                    continue;
+                }
                 let steps = path.iter().map(|step| match step {
                     Step::Property(name) => format!(".{name}"),
                     Step::Element | Step::MapValue => "[]".to_owned(),

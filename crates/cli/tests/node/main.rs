@@ -28,6 +28,7 @@ mod isolation;
 mod joining;
 mod kafka_tools;
 mod kraft_properties;
+mod links;
 mod listeners;
 mod log_dirs;
 mod memory_limit;

@@ -45,7 +45,7 @@ impl Secured {
         self.folder.path().join(name)
     }
 
-    fn run_as(&self, user: &str, args: &[&str]) -> Output {
+    pub fn run_as(&self, user: &str, args: &[&str]) -> Output {
         let (ca, password) = (self.file("certs/ca.pem"), self.file(&format!("{user}.pw")));
         let who = ["--ca", ca.to_str().unwrap(), "--user", user, "--user-password-file"];
         self.node.admin(&[args, &who, &[password.to_str().unwrap()]].concat())

@@ -1,0 +1,174 @@
+//! Links from and to clusters that require TLS and authentication.
+
+use std::fs;
+use std::path::Path;
+use std::process::Output;
+
+use super::{assert_contains, standalone, start};
+use crate::common::{stderr, stdout};
+use crate::fleet::{Fleet, wait_until};
+use crate::security::{ADMIN, Secured};
+
+fn attempt(cluster: &Secured, user: &str, words: &str) -> Output {
+    cluster.run_as(user, &words.split(' ').collect::<Vec<_>>())
+}
+
+fn admin(cluster: &Secured, words: &str) -> String {
+    let output = attempt(cluster, "admin", words);
+    assert!(output.status.success(), "{words}: {}{}", stdout(&output), stderr(&output));
+    stdout(&output)
+}
+
+/// Writes a file, and returns its path.
+fn file(cluster: &Secured, name: &str, text: &str) -> String {
+    fs::write(cluster.file(name), text).unwrap();
+    cluster.file(name).display().to_string()
+}
+
+fn create_alice(cluster: &Secured) {
+    admin(
+        cluster,
+        &format!("user create alice --password-file {}", file(cluster, "alice.pw", "marked-secret-of-alice")),
+    );
+}
+
+/// Returns the flag for a properties file as Java clients use it. It names `copy.pem`, a copy of the CA.
+fn source_config(source: &Secured, user: &str, password: &str) -> String {
+    let ca = file(source, "copy.pem", &fs::read_to_string(source.file("certs/ca.pem")).unwrap());
+    let address = &source.node.bootstrap;
+    let properties = format!(
+        "bootstrap.servers={address}\nsecurity.protocol=SASL_SSL\nssl.truststore.location={ca}\n\
+         sasl.mechanism=SCRAM-SHA-512\nsasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule \
+         required username=\"{user}\" password=\"{password}\";\n\
+         schema.registry.url=https://{address}\nbasic.auth.user.info={user}:{password}\n"
+    );
+    format!("--source-config {}", file(source, "client.properties", &properties))
+}
+
+/// Returns the content of all files under `path`.
+fn content(path: &Path) -> String {
+    match fs::read_dir(path) {
+        Ok(entries) => entries.map(|entry| content(&entry.unwrap().path())).collect(),
+        Err(_) => String::from_utf8_lossy(&fs::read(path).unwrap()).into_owned(),
+    }
+}
+
+#[test]
+fn credentials_are_rotated_and_never_shown() {
+    let (source, bucket) = (Secured::start(&[]), tempfile::tempdir().unwrap());
+    create_alice(&source);
+    admin(&source, "acl allow User:alice read,describe-configs --topic orders");
+    admin(&source, "topic create orders");
+    let url = format!("--remote-storage-url=file://{}", bucket.path().display());
+    let flags = [url.as_str(), "--log-level=trace", "--audit-topic=changes"];
+    let mut target = standalone(&flags);
+    let mirror = |target: &Fleet, value: &str| {
+        admin(&source, &format!("produce orders --file {}", file(&source, "value", value)));
+        wait_until(value, || stdout(&target.attempt("consume orders")).contains(value));
+    };
+    let printed = |target: &Fleet, code: i32, words: &str| {
+        let output = target.attempt(words);
+        assert_eq!(output.status.code(), Some(code), "{words}: {output:?}");
+        stdout(&output) + &stderr(&output)
+    };
+    let config = source_config(&source, "alice", "marked-secret-of-alice");
+    let mut shown = printed(&target, 0, &format!("link create old --topics orders {config}"));
+
+    let rotate =
+        |password: &str| format!("link alter old --json {}", source_config(&source, "admin", password));
+    shown += &printed(&target, 1, &rotate("marked-secret-with-a-typo"));
+    mirror(&target, "with the first password");
+    shown += &printed(&target, 0, &rotate(ADMIN));
+    admin(&source, "acl remove --principal User:alice");
+    mirror(&target, "with the second password");
+
+    wait_until("the changes are audited", || {
+        stdout(&target.attempt("consume changes")).matches("properties=[hidden]").count() >= 3
+    });
+    for words in ["link list --json", "link status old --json", "link sync old", "export", "consume changes"]
+    {
+        shown += &printed(&target, 0, words);
+    }
+    shown += &target.nodes[&1].http("GET", "/metrics");
+    shown += &target.nodes[&1].log_lines().join("\n");
+
+    fs::remove_file(source.file("copy.pem")).unwrap();
+    start(&mut target, &flags);
+    mirror(&target, "without the file");
+    target.ok("topic alter orders --set remote.storage.enable=true --set retention.ms=987654321");
+    target.ok("storage sync");
+    shown += &target.nodes[&1].log_lines().join("\n");
+    target.nodes.clear();
+    assert_eq!(shown.lines().find(|line| line.contains("marked-secret")), None);
+    let stored = content(bucket.path());
+    assert!(stored.contains("987654321"), "the metadata must be readable, or this test checks nothing");
+    assert!(stored.contains("without the file") && !stored.contains("marked-secret"));
+}
+
+#[test]
+fn viewing_needs_describe_and_changing_needs_alter_on_the_cluster() {
+    let source = standalone(&[]);
+    let mut target = Secured::start(&[]);
+    create_alice(&target);
+    let denied = |words: &str, permission: &str| {
+        let output = attempt(&target, "alice", &format!("link {words}"));
+        assert_eq!(output.status.code(), Some(1), "{words}");
+        assert_contains(&stderr(&output), &format!("requires {permission} on"));
+    };
+    denied("list", "Describe");
+    denied("status old", "Describe");
+    admin(&target, "acl allow User:alice describe --cluster");
+    assert!(attempt(&target, "alice", "link list").status.success());
+    let create = format!("create old --from {} --topics *", source.address(1));
+    denied(&format!("{create} --dry-run"), "Alter");
+    for words in [
+        "pause old",
+        "sync old",
+        "recopy old --topics t",
+        "promote old --topics t",
+        "failover old --topics t --execute",
+        "delete old",
+    ] {
+        denied(words, "Alter");
+    }
+    admin(&target, "acl allow User:alice alter --cluster");
+    assert!(attempt(&target, "alice", &format!("link {create}")).status.success());
+    assert_contains(&target.node.expect_log("create link old: "), "User:alice");
+}
+
+#[test]
+fn acls_quotas_and_schemas_follow_but_passwords_do_not() {
+    let (source, target) = (Secured::start(&[]), Secured::start(&[]));
+    create_alice(&source);
+    admin(&source, "topic create orders");
+    admin(&source, "acl allow User:alice read --topic orders");
+    admin(&source, "quota set --for-user alice producer_byte_rate=1MiB");
+    let register = |subject: &str, schema: &str| {
+        admin(&source, &format!("schema register {subject} {}", file(&source, "schema.avsc", schema)));
+    };
+    // Registering the subjects in alphabetical order would swap their ids.
+    register("orders-value", "\"int\"");
+    register("orders-key", "\"string\"");
+    let config = source_config(&source, "admin", ADMIN);
+    let syncs = "--sync-acls --sync-quotas --sync-schemas --sync-interval 200ms";
+    assert_contains(&admin(&target, &format!("link create old --topics orders {syncs} {config}")), "SCRAM");
+    let wait_synced = || {
+        for words in ["acl list --principal User:alice", "quota list", "schema get orders-value --json"] {
+            let expected = admin(&source, words);
+            wait_until(words, || {
+                attempt(&target, "admin", "link sync old");
+                let output = attempt(&target, "admin", words);
+                output.status.success() && stdout(&output) == expected
+            });
+        }
+    };
+    wait_synced();
+    assert!(!admin(&target, "user list").contains("alice"));
+
+    admin(&target, "acl allow User:local read --topic orders");
+    admin(&source, "acl remove --principal User:alice");
+    admin(&source, "quota delete --for-user alice");
+    register("orders-value", "\"long\"");
+    wait_synced();
+    assert_contains(&admin(&target, "acl list"), "User:local");
+}
