@@ -151,6 +151,12 @@ pub(crate) struct TruncationPoint {
 }
 
 impl TruncationPoint {
+    /// Drops an emptied segment that begins after a gap. The next batches may fill the gap, and recovery would not look
+    /// for their files before that segment.
+    pub(crate) fn before_gap(self) -> Self {
+        if self.position == 0 { Self { segment: self.segment.min(self.end), ..self } } else { self }
+    }
+
     pub(crate) fn encode(&self) -> [u8; TRUNCATE_SIZE] {
         let mut out = [0; TRUNCATE_SIZE];
         out[..8].copy_from_slice(&self.end.to_le_bytes());

@@ -132,6 +132,12 @@ pub enum AppendError {
         /// The limit.
         limit: u64,
     },
+    /// A mirrored batch would add a leader epoch while the log is at its limit.
+    #[error("the source's records have more than {limit} leader epochs: delete the oldest records there")]
+    TooManyEpochs {
+        /// The limit.
+        limit: usize,
+    },
     /// The batch exceeds the segment size.
     #[error("batch of {size} bytes exceeds segment.bytes ({limit})")]
     LargerThanSegment {
@@ -192,7 +198,9 @@ impl AppendError {
         match self {
             AppendError::Sequence(e) => e.error_code(),
             AppendError::Transaction(e) => e.error_code(),
-            AppendError::TooManyProducers { .. } => ErrorCode::PolicyViolation,
+            AppendError::TooManyProducers { .. } | AppendError::TooManyEpochs { .. } => {
+                ErrorCode::PolicyViolation
+            }
             AppendError::LargerThanSegment { .. } => ErrorCode::RecordListTooLarge,
             AppendError::NotContiguous { .. } | AppendError::OutOfRange(_) => ErrorCode::OffsetOutOfRange,
             AppendError::LaterEpoch { .. } => ErrorCode::UnknownLeaderEpoch,

@@ -125,6 +125,8 @@ pub struct PartitionOptions {
     pub local_retention: Option<(i64, i64)>,
     /// Whether compaction stops at [`PartitionLog::set_uploaded`](crate::PartitionLog::set_uploaded).
     pub compacts_only_uploaded: bool,
+    /// Whether offsets may be missing although this log was never compacted, as in a copy of another cluster's.
+    pub may_have_gaps: bool,
     /// `cleanup.policy`.
     pub cleanup: CleanupPolicy,
     /// `message.timestamp.type`.
@@ -151,6 +153,7 @@ impl Default for PartitionOptions {
             retention_bytes: -1,
             local_retention: None,
             compacts_only_uploaded: false,
+            may_have_gaps: false,
             cleanup: CleanupPolicy { delete: true, compact: false },
             timestamp_type: TimestampType::CreateTime,
             delete_retention_ms: 86_400_000,

@@ -13,6 +13,7 @@
 //! | `topics`, `storage`, `context` | the open partitions and the log directories, which all components share |
 //! | `reader` | local and remote reads |
 //! | `leader` | feeds to followers, ISR changes and timeouts |
+//! | `mirror` | a cluster link's writes |
 //! | `recovery` | lost and corrupt records, and the eligibility to lead |
 //! | `subscriptions` | a follower's subscriptions and acknowledgements |
 //! | `hosting` | opening, moving and dropping replicas; role changes; log events |
@@ -30,6 +31,7 @@ mod hosting;
 mod leader;
 #[cfg(test)]
 mod message_tests;
+mod mirror;
 mod options;
 mod partition;
 #[cfg(test)]
@@ -53,8 +55,12 @@ pub use hosting::moves::Moves;
 pub use hosting::open_log::OpenLog;
 pub use hosting::roles::TopicWatcher;
 pub use leader::balancing::Balancing;
+pub use mirror::appends::MirrorWriteError;
+pub use mirror::batches::{SourceBatchError, SourceBatchFault, SourceBatches};
+pub use mirror::writer::MirrorWriter;
 pub use partition::appends::{Acks, AppendTime, PartitionAppendError, TransactionMarker};
 pub use partition::local_log::LocalLogView;
+pub use partition::mirror::MirrorPosition;
 pub use partition::state::Partition;
 pub use partition::tiers::WriteSource;
 pub use reader::batches::without_aborted;

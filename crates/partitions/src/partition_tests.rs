@@ -107,7 +107,7 @@ fn event() -> impl Strategy<Value = Event> {
 /// A partition and the test's model of it.
 pub(crate) struct World {
     pub(crate) partition: Arc<Partition>,
-    state: chronik_meta::Partition,
+    pub(crate) state: chronik_meta::Partition,
     stream: u64,
     now_ms: u64,
     _log: Arc<LogManager>,
@@ -174,7 +174,7 @@ impl World {
                 self.state.partition_epoch += 1;
                 self.state.isr = if *both_in_sync { [1, 2].into() } else { [(*leader).max(1)].into() };
                 let context = RoleContext { node: 1, is_registered: true, lag_time_max_ms: 10_000, now_ms };
-                partition.follow_metadata(&self.state, context, &mut wakers);
+                partition.follow_metadata(&self.state, None, context, &mut wakers);
             }
             Event::Append(acks) => {
                 let wait = ProduceWait::new(1);
@@ -241,7 +241,7 @@ impl World {
     }
 
     /// Waits until the log has fsynced everything.
-    fn flush(&self) {
+    pub(crate) fn flush(&self) {
         let (log, began) = (&self.partition.log, Instant::now());
         self._log.request_flush();
         self._log.kick();
@@ -356,7 +356,7 @@ fn a_replica_leads_only_after_completing_a_failed_truncation() {
         finish_truncation(&world, end);
         let next = partition.role.lock().next.take().unwrap();
         let context = RoleContext { node: 1, is_registered: true, lag_time_max_ms: 10_000, now_ms: 1_000 };
-        let change = partition.follow_metadata(&next, context, &mut Wakers::default());
+        let change = partition.follow_metadata(&next, None, context, &mut Wakers::default());
         assert_eq!((change, partition.epoch_start()), (RoleChange::Leads, end));
         world.check().unwrap();
         world.happen(&Event::Append(Acks::Leader));

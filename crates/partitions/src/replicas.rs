@@ -33,6 +33,7 @@ use crate::leader::handler::LeaderHandler;
 use crate::leader::isr::IsrChanges;
 use crate::leader::propagator::OffsetPropagator;
 use crate::leader::timeouts::TimeoutSweeper;
+use crate::mirror::writer::MirrorWriter;
 use crate::options::{cleaner_options, move_rate, scrubber_options, throttle_rate};
 use crate::partition::appends::{Acks, AppendTime};
 use crate::partition::state::Partition;
@@ -69,6 +70,7 @@ pub struct Replicas {
     moves: Arc<Moves>,
     hosting: Arc<Hosting>,
     committed: CommittedReader,
+    mirror_writer: MirrorWriter,
     /// The log refers to these weakly.
     _event_targets: Arc<EventTargets>,
 }
@@ -123,6 +125,7 @@ impl Replicas {
         });
         events.set_targets(&targets);
         let committed = CommittedReader { context: context.clone(), reader: reader.clone() };
+        let mirror_writer = MirrorWriter { context: context.clone(), timeouts: timeouts.clone() };
         Arc::new(Self {
             context,
             reader,
@@ -143,6 +146,7 @@ impl Replicas {
             moves,
             hosting,
             committed,
+            mirror_writer,
             _event_targets: targets,
         })
     }
@@ -210,6 +214,11 @@ impl Replicas {
     #[inline]
     pub fn committed(&self) -> &CommittedReader {
         &self.committed
+    }
+
+    /// Returns the writer for cluster links.
+    pub fn mirror_writer(&self) -> &MirrorWriter {
+        &self.mirror_writer
     }
 
     /// Returns the moves between log directories.

@@ -594,7 +594,7 @@ impl<T> Leader<T> {
     }
 
     /// Returns true while the quorum's ISR is too small to commit anything (KIP-966).
-    fn is_below_min(&self) -> bool {
+    pub(crate) fn is_below_min(&self) -> bool {
         let needed = self.effective_min_isr();
         needed > 1 && 1 + self.followers.iter().filter(|member| member.in_isr).count() < needed
     }

@@ -22,6 +22,7 @@ mod acks;
 mod follower;
 mod leader;
 mod member;
+mod mirror;
 mod partition;
 mod position;
 mod proposal;

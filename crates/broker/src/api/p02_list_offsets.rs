@@ -25,7 +25,7 @@ use bytes::Bytes;
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::ErrorCode;
 use chronik_log::{PartitionKey, TimestampAndOffset};
-use chronik_partitions::{Partition, RemoteEpochs, Replicas};
+use chronik_partitions::{Partition, RemoteEpochs, Replicas, WriteSource};
 use chronik_protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse,
     ListOffsetsTopicResponse,
@@ -303,6 +303,10 @@ fn look_up(
         None => latest.map(|_| nothing),
     };
     match requested.timestamp {
+        // A mirror's next records have the source's epoch, and clients order their positions by epoch first.
+        LATEST if partition.write_source() == WriteSource::Link => {
+            latest.map(|_| at(end, partition.local_log().epoch_at(end).unwrap_or(-1)))
+        }
         LATEST => latest.map(|_| at(end, partition.leader_epoch())),
         EARLIEST | EARLIEST_LOCAL => {
             let (local, epoch) = partition.local_log().log_start();

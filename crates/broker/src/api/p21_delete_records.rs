@@ -6,6 +6,8 @@
 //! - Topics that are only compacted get `POLICY_VIOLATION`, and internal topics `INVALID_TOPIC_EXCEPTION`.
 //! - If a partition is named more than once, the last offset applies.
 //!
+//! Mirror topics get `POLICY_VIOLATION` too: their log start offset follows the source's.
+//!
 //! Records that only await an fsync are synced first, so that a recent `acks=1` write can be deleted. Only the leader
 //! responds. It notifies the followers right afterwards, and does not wait for them.
 //!

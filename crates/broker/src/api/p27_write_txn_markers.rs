@@ -3,14 +3,15 @@
 //! Chronik nodes send the same request over the peer protocol. Over the Kafka protocol, it lets operators abort a
 //! hanging transaction (`kafka-transactions.sh abort`, KIP-664).
 //!
-//! A marker is written even if no transaction is open, but not if it is a known duplicate.
+//! A marker is written even if no transaction is open, but not if it is a known duplicate. A link's mirror topic gets
+//! `POLICY_VIOLATION`: its transactions end at the source.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::{BoxFuture, ErrorCode, TopicPartition};
-use chronik_partitions::{Replicas, TransactionMarker};
+use chronik_partitions::{Replicas, TransactionMarker, WriteSource};
 use chronik_protocol::messages::write_txn_markers::{
     WritableTxnMarker, WritableTxnMarkerPartitionResult, WritableTxnMarkerResult,
     WritableTxnMarkerTopicResult, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
@@ -59,7 +60,20 @@ pub(crate) fn handle(
             .ready(&WriteTxnMarkersResponse { markers: request.markers.iter().map(refuse).collect() });
     }
     let (replicas, groups) = (replicas.clone(), groups.clone());
-    call.spawn(async move { write(&replicas, &groups, request).await })
+    call.spawn(async move { reject_mirrors(&replicas, write(&replicas, &groups, request).await) })
+}
+
+/// A mirror topic ignores markers, so that a local transaction can end. An operator must not see that as an abort.
+fn reject_mirrors(replicas: &Replicas, mut response: WriteTxnMarkersResponse) -> WriteTxnMarkersResponse {
+    for topic in response.markers.iter_mut().flat_map(|marker| &mut marker.topics) {
+        for result in topic.partitions.iter_mut().filter(|result| result.error_code == 0) {
+            let partition = replicas.topics().partition(&topic.name, result.partition_index);
+            if partition.is_some_and(|partition| partition.write_source() == WriteSource::Link) {
+                result.error_code = ErrorCode::PolicyViolation.code();
+            }
+        }
+    }
+    response
 }
 
 /// Handles a call from a transaction coordinator on another node.

@@ -10,7 +10,7 @@ use chronik_base::{Chunk, ErrorCode, NodeId, Uuid};
 use chronik_config::ReplicaSelector;
 use chronik_log::{PartitionKey, ReadError, ReadRequest};
 use chronik_meta::{Image, Topic};
-use chronik_partitions::{FetchWait, KEPT_READS_MAX, Partition, PartitionReader};
+use chronik_partitions::{FetchWait, KEPT_READS_MAX, Partition, PartitionReader, WriteSource};
 use chronik_protocol::messages::fetch::{
     AbortedTransaction, EpochEndOffset, FetchResponse, FetchableTopicResponse, LeaderIdAndEpoch,
     NodeEndpoint, PartitionData,
@@ -493,14 +493,17 @@ impl Fetch {
             records: Some(Vec::new()),
             ..PartitionData::default()
         };
+        // A consumer that comes from a link's source may be ahead of the mirror, and must not reset its position.
+        let is_mirroring = || partition.write_source() == WriteSource::Link;
         if params.last_fetched_epoch >= 0
+            && !is_mirroring()
             && let Some(diverging) = diverging(partition, params)
         {
             data.diverging_epoch = diverging;
             return data.into();
         }
         let beyond = params.fetch_offset > partition.log_end();
-        if beyond && !partition.is_leader() {
+        if beyond && (!partition.is_leader() || is_mirroring()) {
             // The leader may have the offset. Either this replica gets it soon, or the consumer switches to the leader.
             return failed(index, ErrorCode::OffsetNotAvailable).into();
         }

@@ -101,6 +101,7 @@ impl TopicSettings {
             retention_bytes: topic.retention_bytes,
             local_retention: (is_tiered && !tiering.is_compacted).then(|| topic.local_retention()),
             compacts_only_uploaded: is_tiered && tiering.copies,
+            may_have_gaps: false,
             cleanup: CleanupPolicy {
                 delete: topic.cleanup_policy.delete,
                 compact: topic.cleanup_policy.compact,
@@ -126,6 +127,18 @@ impl TopicSettings {
             schema_rule: SchemaRequirement::of(&topic),
             has_jitter: topic.segment_jitter_ms > 0,
         })
+    }
+
+    /// Adapts the settings to a topic that a cluster link has created. Until its promotion, the source decides which
+    /// records expire, and only local retention applies.
+    pub fn linked(&self, is_promoted: bool) -> Arc<Self> {
+        let (mut log, mut tiering) = (PartitionOptions::clone(&self.log_options), self.tiering);
+        log.may_have_gaps = true;
+        if !is_promoted {
+            (log.retention_ms, log.retention_bytes) = (-1, -1);
+            (tiering.retention_ms, tiering.retention_bytes) = (-1, -1);
+        }
+        Arc::new(Self { log_options: Arc::new(log), tiering, ..*self })
     }
 
     /// Returns the size to which a produced batch may decompress.
@@ -165,6 +178,19 @@ fn encoding(topic: &TopicConfig) -> Option<Encoding> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_mirror_has_only_local_retention_until_its_promotion() {
+        let own = [("remote.storage.enable", "true"), ("retention.ms", "9"), ("retention.bytes", "8")];
+        let own = BTreeMap::from(own.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        let settings = TopicSettings::new("t", &own, &Settings::defaults(), &NodeConfig::default(), 1);
+        for (is_promoted, total) in [(false, (-1, -1)), (true, (9, 8))] {
+            let linked = settings.linked(is_promoted);
+            assert_eq!((linked.log_options.retention_ms, linked.log_options.retention_bytes), total);
+            assert_eq!((linked.tiering.retention_ms, linked.tiering.retention_bytes), total);
+            assert_eq!(linked.log_options.local_retention, Some((9, 8)));
+        }
+    }
 
     #[test]
     fn the_smaller_limit_on_decompressed_batches_holds() {

@@ -69,7 +69,10 @@ impl LogState {
 
     /// Returns whether the log was never compacted.
     fn is_contiguous(&self) -> bool {
-        self.is_configured && !self.options.cleanup.compact && self.cleaned.to == 0
+        self.is_configured
+            && !self.options.cleanup.compact
+            && !self.options.may_have_gaps
+            && self.cleaned.to == 0
     }
 
     fn is_manifest_due(&self) -> bool {

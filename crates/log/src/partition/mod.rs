@@ -7,6 +7,7 @@ mod compact;
 mod damage;
 pub(crate) mod epochs;
 mod manifest;
+mod mirror;
 mod producer_ids;
 mod read;
 mod rebuild;

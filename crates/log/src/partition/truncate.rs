@@ -83,7 +83,7 @@ impl PartitionLog {
             drop(io);
             return self.reset_log(end);
         }
-        let point = self.find_truncation_point(end)?;
+        let point = self.find_truncation_point(end)?.before_gap();
         if point.segment < self.lock().stored.segment {
             self.unlist_segments(point.segment..)?;
         }

@@ -3,6 +3,7 @@
 pub(crate) mod aborted;
 pub(crate) mod guards;
 pub(crate) mod idle;
+mod mirrored;
 pub(crate) mod snapshot;
 mod table;
 pub(crate) mod transactions;

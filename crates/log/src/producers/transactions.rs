@@ -149,6 +149,11 @@ impl PartitionTransactions {
         self.forgotten_to == 0 && self.ended.is_empty() && self.aborted.is_empty()
     }
 
+    /// Returns the producer id and the first offset of each open transaction, oldest first.
+    pub(crate) fn open(&self) -> impl Iterator<Item = (i64, i64)> {
+        self.open.iter().map(|(first, producer_id)| (*producer_id, *first))
+    }
+
     /// Returns whether any transaction is open.
     pub(crate) fn is_any_open(&self) -> bool {
         !self.open.is_empty()

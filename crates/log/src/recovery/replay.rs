@@ -454,7 +454,8 @@ impl<'a> Replay<'a> {
             let fault =
                 ReplayFault { flaw: RecoveryFinding::MarkedBatch, at, partition: whose, since: None, what };
             let (segment, position) = partition.replay_location(&header, roll);
-            let truncation = TruncationPoint { end: header.base_offset, segment, position };
+            // A log that ended in a gap before the batch could not be replicated to its end.
+            let truncation = TruncationPoint { end: partition.log_end_offset(), segment, position };
             let suspects = self.suspects.entry(partition.key()).or_default();
             suspects.push(MissingBatch { fault, truncation, header });
         }
@@ -496,7 +497,7 @@ impl<'a> Replay<'a> {
                         partition.write_placeholder(truncation.segment, truncation.position, &header)?;
                         continue;
                     }
-                    RecoveryAction::Truncate => self.truncate(&partition, truncation)?,
+                    RecoveryAction::Truncate => self.truncate(&partition, truncation.before_gap())?,
                     RecoveryAction::Offline => {}
                 }
                 // Further missing batches after the first add no information.

@@ -19,6 +19,7 @@ mod full_disk;
 mod idle_producers;
 mod known_faults;
 
+mod mirrors;
 mod mixed_load;
 mod newer;
 mod producer_limit;

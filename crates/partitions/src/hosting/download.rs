@@ -12,6 +12,7 @@ use tokio::sync::Semaphore;
 
 use crate::context::ReplicaContext;
 use crate::partition::state::Partition;
+use crate::partition::tiers::WriteSource;
 use crate::reader::batches::{placeholder, remote_error, without_aborted};
 use crate::reader::routing::PartitionReader;
 
@@ -93,7 +94,10 @@ impl Downloads {
         }
         let Some(epoch) = elected_in() else { return Ok(()) };
         let (snapshot, now_ms) = (*snapshot, self.context.node.wall_ms());
-        self.reader.on_disk(partition, move |log| complete(log, &snapshot, epoch, now_ms)).await?;
+        let is_mirroring = partition.write_source() == WriteSource::Link;
+        self.reader
+            .on_disk(partition, move |log| complete(log, &snapshot, epoch, is_mirroring, now_ms))
+            .await?;
         self.context.storage.write();
         Ok(())
     }
@@ -121,14 +125,18 @@ fn complete(
     log: &Arc<PartitionLog>,
     snapshot: &RemoteLog,
     epoch: i32,
+    is_mirroring: bool,
     now_ms: i64,
 ) -> Result<(), AppendError> {
     if log.log_end_offset() < snapshot.uploaded_end() {
         let last_epoch = log.end_offset_for_epoch(epoch).map_or(0, |(last, _)| last);
+        // A link compares this epoch with the source's.
+        let last_epoch = if is_mirroring { last_epoch.max(snapshot.end_epoch) } else { last_epoch };
         log.append_follower(placeholder(snapshot.uploaded_end() - 1, last_epoch)?)?;
     }
-    // The others were committed by a marker that was not uploaded yet.
-    for open in log.producers().into_iter().filter(|producer| producer.current_txn_start_offset >= 0) {
+    // The others were committed by a marker that was not uploaded yet. A link fetches it again, at its own offset.
+    let producers = if is_mirroring { Vec::new() } else { log.producers() };
+    for open in producers.into_iter().filter(|producer| producer.current_txn_start_offset >= 0) {
         let id = open.producer_id;
         log.append_marker(id, open.producer_epoch, true, open.coordinator_epoch, 0, epoch, now_ms)?;
     }

@@ -17,6 +17,7 @@ use super::log_events::LogEvents;
 use crate::context::ReplicaContext;
 use crate::delayed::wakers::Wakers;
 use crate::options::move_rate;
+use crate::partition::link::begin_leading;
 use crate::partition::role::{LogSwitch, ReplicaRole};
 use crate::partition::state::Partition;
 use crate::subscriptions::Subscriptions;
@@ -234,8 +235,9 @@ impl Moves {
             return Ok(false);
         }
         let (mut state, end) = (partition.role.lock(), copy.future().log_end_offset());
+        let link = state.link_stage();
         match &mut state.role {
-            ReplicaRole::Leader(leader) => copy.future().begin_epoch(leader.epoch()),
+            ReplicaRole::Leader(leader) => begin_leading(copy.future(), leader.epoch(), link),
             // A full disk may have rolled records back, and that report no longer arrives.
             ReplicaRole::Follower(follower) if follower.log_end() != end => {
                 follower.on_disconnected();

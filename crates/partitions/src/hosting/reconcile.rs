@@ -16,6 +16,7 @@ use super::moves::Moves;
 use super::roles::Roles;
 use crate::context::ReplicaContext;
 use crate::delayed::wakers::Wakers;
+use crate::partition::link::LinkStage;
 use crate::partition::state::Partition;
 use crate::partition::tiers::WriteSource;
 use crate::recovery::lost::LostRecords;
@@ -68,7 +69,7 @@ impl Hosting {
     pub(crate) fn on_settings(&self, image: &Image) {
         for topic in self.context.topics.all() {
             if let Some(known) = image.topic_by_id(&topic.id) {
-                self.apply_settings(known);
+                self.apply_settings(image, known);
             }
         }
     }
@@ -96,7 +97,7 @@ impl Hosting {
             };
             self.context.counters.isr_changed(self.context.node.id, change);
             if change.configs_changed() {
-                self.apply_settings(topic);
+                self.apply_settings(image, topic);
             }
             let missing = self.host(image, topic, &change.partitions);
             if let Some((index, error)) = missing.iter().find(|(_, error)| !is_deleting(error)) {
@@ -111,18 +112,23 @@ impl Hosting {
         }
     }
 
-    fn apply_settings(&self, topic: &chronik_meta::Topic) {
-        self.context.topics.set_settings(&topic.name, &self.settings_of(topic));
+    fn apply_settings(&self, image: &Image, topic: &chronik_meta::Topic) {
+        self.context.topics.set_settings(&topic.name, &self.settings_of(image, topic));
         if let Some(hosted) = self.context.topics.by_id(topic.id) {
             hosted.partitions().for_each(|partition| self.roles.settings_changed(partition));
         }
     }
 
-    fn settings_of(&self, topic: &chronik_meta::Topic) -> Arc<TopicSettings> {
+    fn settings_of(&self, image: &Image, topic: &chronik_meta::Topic) -> Arc<TopicSettings> {
         let dynamic = self.context.settings.now();
         // Elections assume that leaders commit with at least as many replicas as the metadata requires.
         let agreed = self.context.metadata.image().min_in_sync(topic);
-        TopicSettings::new(&topic.name, &topic.configs, &dynamic.settings, &dynamic.config, agreed)
+        let settings =
+            TopicSettings::new(&topic.name, &topic.configs, &dynamic.settings, &dynamic.config, agreed);
+        match image.linked_topic(&topic.id) {
+            Some(linked) => settings.linked(linked.state.is_promoted()),
+            None => settings,
+        }
     }
 
     /// Retries opening partitions. A full disk may soon have space, and no metadata change would trigger the retry.
@@ -194,7 +200,7 @@ impl Hosting {
                 self.absent.note(key, absence);
                 continue;
             }
-            let settings = shared.clone().unwrap_or_else(|| self.settings_of(topic));
+            let settings = shared.clone().unwrap_or_else(|| self.settings_of(image, topic));
             shared = (!settings.has_jitter).then(|| settings.clone());
             let choice =
                 DirChoice { preferred: self.moves.preferred.lock().remove(&key), cordoned: &cordoned };
@@ -228,7 +234,8 @@ impl Hosting {
         let context = self.roles.role_context(image);
         let mut wakers = Wakers::default();
         for (partition, state) in roles {
-            let change = partition.follow_metadata(state, context, &mut wakers);
+            let link = LinkStage::of(image, partition.key());
+            let change = partition.follow_metadata(state, link, context, &mut wakers);
             self.roles.role_changed(&partition, change);
         }
         for partition in left {

@@ -15,6 +15,7 @@ use crate::context::ReplicaContext;
 use crate::delayed::wakers::Wakers;
 use crate::leader::isr::IsrChanges;
 use crate::leader::timeouts::TimeoutSweeper;
+use crate::partition::link::LinkStage;
 use crate::partition::state::Partition;
 use crate::partition::transitions::{RoleChange, RoleContext};
 use crate::recovery::lost::LostRecords;
@@ -139,7 +140,8 @@ impl Roles {
         };
         if let Some(next) = next {
             let mut wakers = Wakers::default();
-            let change = partition.follow_metadata(&next, self.role_context(&image), &mut wakers);
+            let link = LinkStage::of(&image, partition.key());
+            let change = partition.follow_metadata(&next, link, self.role_context(&image), &mut wakers);
             self.role_changed(partition, change);
             wakers.wake_all();
             if is_internal(&partition.topic) {

@@ -88,6 +88,9 @@ impl TimeoutSweeper {
                     self.propagator.moved(&partition);
                 }
             }
+            if ticked.needs_write {
+                self.context.storage.write();
+            }
             if ticked.again {
                 self.add(&partition);
             }

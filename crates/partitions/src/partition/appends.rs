@@ -10,11 +10,12 @@ use chronik_replica::{Ack, AckOutcome, AckTimeout, LeaderError, StreamId, Waitin
 use super::follower_feed::AttachedFeed;
 use super::role::ReplicaRole;
 use super::state::Partition;
+use super::tiers::WriteSource;
 use crate::delayed::produce::ProduceWaiter;
 use crate::delayed::wakers::Wakers;
 
 /// The largest record batch that fits into a frame between nodes: 127 MiB.
-const REPLICATED_BATCH_BYTES_MAX: usize = chronik_peer::PAYLOAD_BYTES_MAX - (1 << 20);
+pub(crate) const REPLICATED_BATCH_BYTES_MAX: usize = chronik_peer::PAYLOAD_BYTES_MAX - (1 << 20);
 
 /// When a produce request gets its response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -94,9 +95,18 @@ pub enum PartitionAppendError {
          partition, regardless of max.message.bytes; send smaller batches"
     )]
     TooLargeToReplicate(usize),
-    /// The partition's write source is not producers.
+    /// The partition's write source is a bucket.
     #[error("this topic is a read-only mirror: write to the cluster that this one follows")]
     ReadOnly,
+    /// The partition's write source is a cluster link.
+    #[error(
+        "this topic is a read-only mirror of a cluster link: write to the link's source, or promote the topic \
+         with `chronik link promote`"
+    )]
+    Mirrored,
+    /// The partition accepts writes once its promotion is complete.
+    #[error("this mirror topic is being promoted: retry")]
+    Sealing,
     /// The log rejected the batch.
     #[error(transparent)]
     Log(#[from] AppendError),
@@ -113,7 +123,11 @@ impl PartitionAppendError {
                 ErrorCode::NotLeaderOrFollower
             }
             PartitionAppendError::TooLargeToReplicate(_) => ErrorCode::MessageTooLarge,
-            PartitionAppendError::ReadOnly => ErrorCode::InvalidTopicException,
+            PartitionAppendError::ReadOnly | PartitionAppendError::Mirrored => {
+                ErrorCode::InvalidTopicException
+            }
+            // Every client retries this one, and knows that nothing was written.
+            PartitionAppendError::Sealing => ErrorCode::NotEnoughReplicas,
             PartitionAppendError::Log(error) => error.error_code(),
         }
     }
@@ -139,6 +153,8 @@ pub(crate) struct Ticked {
     pub(crate) again: bool,
     /// Whether the partition has followers, whose state may require an ISR change.
     pub(crate) is_replicated: bool,
+    /// Whether a new log start offset may be queued.
+    pub(crate) needs_write: bool,
 }
 
 /// Maps the result of an `acks=all` wait to the producer's error code.
@@ -236,7 +252,13 @@ impl Partition {
         waiter: ProduceWaiter,
         time: AppendTime,
     ) -> Result<Option<LogAppendInfo>, PartitionAppendError> {
-        if !self.write_source().accepts_writes() {
+        let source = self.write_source();
+        if source == WriteSource::Link && self.may_be_deposed(time.now_ms) {
+            // The topic may have been promoted under another leader.
+            waiter.settle_now(ErrorCode::NotLeaderOrFollower);
+            return Err(PartitionAppendError::NotLeader);
+        }
+        if matches!(source, WriteSource::Bucket | WriteSource::Link) {
             // It has rejected all of the transaction's records.
             waiter.settle_now(ErrorCode::None);
             return Ok(None);
@@ -287,7 +309,11 @@ impl Partition {
         // queued.
         let mut state = self.lock_for_log();
         let led = match &mut state.role {
-            _ if !self.write_source().accepts_writes() => Err(PartitionAppendError::ReadOnly),
+            _ if !self.write_source().accepts_writes() => Err(match self.write_source() {
+                WriteSource::Link => PartitionAppendError::Mirrored,
+                WriteSource::Sealing => PartitionAppendError::Sealing,
+                WriteSource::Bucket | WriteSource::Producers => PartitionAppendError::ReadOnly,
+            }),
             ReplicaRole::Leader(leader) if epoch.is_none_or(|epoch| epoch == leader.epoch()) => {
                 // This includes `acks=1`: the record would be truncated when this node learns of its successor.
                 if time.is_isolated && leader.is_stalled(time.now_ms) {
@@ -462,7 +488,9 @@ impl Partition {
         mut on_timeout: impl FnMut(i64, u64, Option<WaitingOn>),
     ) -> Ticked {
         let (ticked, _) = self.change(wakers, |state, wakers| {
+            let source_start = state.source_start().filter(|start| *start > self.log.log_start_offset());
             let ReplicaRole::Leader(leader) = &mut state.role else { return Ticked::default() };
+            let is_start_pending = source_start.is_some_and(|start| self.apply_source_start(start));
             let waiting_on = leader.waiting_on(now_ms);
             leader.expire(now_ms, |AckTimeout { requester, last_offset, waited_ms }| {
                 on_timeout(last_offset, waited_ms, waiting_on);
@@ -475,8 +503,9 @@ impl Partition {
                     .on_isolated(now_ms, |waiter| wakers.add(waiter.settle(ErrorCode::NotLeaderOrFollower)));
             }
             Ticked {
-                again: leader.has_waiters() || leader.next_tick_ms().is_some(),
+                again: is_start_pending || leader.has_waiters() || leader.next_tick_ms().is_some(),
                 is_replicated: leader.has_followers(),
+                needs_write: source_start.is_some(),
             }
         });
         ticked

@@ -33,11 +33,12 @@ impl Partition {
     ) -> Option<(NodeId, SubscriptionRequest)> {
         // After a truncation the high watermark may decrease here. No waiter needs to be woken for that.
         let (subscription, _) = self.change(&mut Wakers::default(), |state, _| {
+            let reconciled_end = state.reconciled_end(&self.log).unwrap_or(i64::MAX);
             let ReplicaRole::Follower(follower) = &mut state.role else { return None };
             if state.is_truncating || follower.leader() < 0 || follower.state() != FollowerState::Idle {
                 return None;
             }
-            let flushed = if is_trusted { self.log.flushed_offset() } else { 0 };
+            let flushed = if is_trusted { self.log.flushed_offset().min(reconciled_end) } else { 0 };
             let subscription = follower.subscribe(stream, &LogEpochView(&self.log), flushed);
             Some((follower.leader(), subscription))
         });
@@ -99,12 +100,20 @@ impl Partition {
         wakers: &mut Wakers,
     ) -> Result<FollowerAction, FollowerError> {
         let (action, _) = self.change_locked(self.lock_for_log(), wakers, |state, _| {
+            let reconciled_end = state.reconciled_end(&self.log);
             let ReplicaRole::Follower(follower) = &mut state.role else {
                 return Err(FollowerError::StaleStream { found: stream });
             };
             let response = match response {
                 SubscriptionResponse::Stream { log_start, .. } if self.is_unconfirmed(log_start) => {
                     SubscriptionResponse::Reset { log_start }
+                }
+                SubscriptionResponse::Stream { log_start, .. } => {
+                    reconciled_end.map_or(response, |end_offset| SubscriptionResponse::Diverged {
+                        epoch: i32::MAX,
+                        end_offset,
+                        log_start,
+                    })
                 }
                 response => response,
             };
@@ -118,6 +127,9 @@ impl Partition {
                 state.is_truncating = true;
             } else if action == FollowerAction::Stream {
                 (state.unconfirmed_end, state.conflict) = (None, None);
+                if let Some(link) = &mut state.link {
+                    link.is_unreconciled = false;
+                }
             }
             Ok(action)
         });

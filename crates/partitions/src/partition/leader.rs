@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use chronik_base::{ErrorCode, NodeId, mutant};
 use chronik_replica::{
-    FollowerLagReport, IsrProposal, Leader, LeaderError, LeaderLog, ProposalFailure, StreamId, StreamStart,
-    SubscriptionRefusal, SubscriptionRequest, SubscriptionResponse, TruncationRequest, TruncationVerdict,
-    respond_to_subscription,
+    CommitEvidence, FollowerLagReport, IsrProposal, Leader, LeaderError, LeaderLog, ProposalFailure,
+    StreamId, StreamStart, SubscriptionRefusal, SubscriptionRequest, SubscriptionResponse, TruncationRequest,
+    TruncationVerdict, respond_to_subscription,
 };
 
 use super::follower_feed::{AttachedFeed, FollowerFeed};
@@ -45,6 +45,7 @@ impl Partition {
         wakers: &mut Wakers,
     ) -> SubscriptionResponse {
         let (response, _) = self.change(wakers, |state, wakers| {
+            let link = state.link_stage();
             let ReplicaRole::Leader(leader) = &mut state.role else {
                 return SubscriptionResponse::Refused(SubscriptionRefusal::NotLeader);
             };
@@ -59,14 +60,20 @@ impl Partition {
                     leader.compute_reset_below(follower.node, subscription.log_end, forgotten_to)
                 }
             };
+            // The follower of a mirror may still drop the records that it does not report as durable, with their tombstones.
+            let may_miss_tombstones =
+                link.is_some_and(|link| subscription.flushed_end < reset_below.min(link.mirrored_end));
             let log = LeaderLog {
                 epoch: leader.epoch(),
                 high_watermark: leader.high_watermark(),
-                reset_below,
+                reset_below: if may_miss_tombstones { i64::MAX } else { reset_below },
                 first_offset,
                 log: &LogEpochView(&self.log),
             };
-            let response = respond_to_subscription(subscription, log);
+            let mut response = respond_to_subscription(subscription, log);
+            if link.is_some_and(|link| link.state.follows_source()) {
+                response = leader.check_mirror_subscription(follower.node, subscription, response);
+            }
             if !matches!(response, SubscriptionResponse::Stream { .. }) {
                 return response;
             }
@@ -181,12 +188,23 @@ impl Partition {
         may_lead: bool,
         now_ms: u64,
     ) -> TruncationVerdict {
-        match &mut *self.role.lock() {
-            RoleState { role: ReplicaRole::Leader(leader), unconfirmed_end, .. } => {
-                let may_lead = may_lead && leader.partition_epoch() == metadata.partition_epoch;
-                leader.on_truncation_request(follower, request, *unconfirmed_end, may_lead, now_ms)
+        let mut state = self.role.lock();
+        let link = state.link_stage();
+        let RoleState { role: ReplicaRole::Leader(leader), unconfirmed_end, .. } = &mut *state else {
+            return TruncationVerdict::Retry;
+        };
+        // As the leader, this follower would bring back mirrored records and open transactions that a failover gave up.
+        let is_abandoned = link.is_some_and(|link| request.offset <= link.mirrored_end)
+            && request.evidence == CommitEvidence::None
+            && !metadata.is_electable(follower);
+        let unconfirmed_end = unconfirmed_end.filter(|_| !is_abandoned);
+        let may_lead = may_lead && leader.partition_epoch() == metadata.partition_epoch;
+        match leader.on_truncation_request(follower, request, unconfirmed_end, may_lead, now_ms) {
+            // Both logs are copies of the source's.
+            TruncationVerdict::Conflict if link.is_some_and(|link| link.state.follows_source()) => {
+                TruncationVerdict::Truncate
             }
-            _ => TruncationVerdict::Retry,
+            verdict => verdict,
         }
     }
 }

@@ -3,6 +3,7 @@
 use chronik_log::PartitionLog;
 use chronik_replica::{EpochLog, Follower, Leader};
 
+use super::link::{LinkStage, LinkedReplica};
 use crate::delayed::produce::ProduceWaiter;
 use crate::delayed::timed::TimedRequests;
 
@@ -37,6 +38,24 @@ pub(crate) struct RoleState {
     pub(crate) conflict: Option<i64>,
     /// Produce requests whose stages are timed.
     pub(crate) timed: TimedRequests,
+    /// `None` unless a cluster link has created the topic.
+    pub(crate) link: Option<Box<LinkedReplica>>,
+}
+
+impl RoleState {
+    pub(crate) fn link_stage(&self) -> Option<LinkStage> {
+        self.link.as_ref().map(|link| link.stage)
+    }
+
+    /// Returns [`LinkedReplica::source_start`] while the topic follows its source.
+    pub(crate) fn source_start(&self) -> Option<i64> {
+        self.link.as_ref().filter(|link| link.stage.state.follows_source()).map(|link| link.source_start)
+    }
+
+    /// See [`LinkedReplica::reconciled_end`].
+    pub(crate) fn reconciled_end(&self, log: &PartitionLog) -> Option<i64> {
+        self.link.as_ref()?.reconciled_end(log)
+    }
 }
 
 /// A log's leader epochs, for the state machines.

@@ -4,7 +4,7 @@
 //! visible to readers without the role's lock, so there is a single place to get that right. Lock order: the role, then
 //! a feed's state.
 
-use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU8, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -42,6 +42,8 @@ pub struct Partition {
     pub(crate) has_remote: AtomicBool,
     /// The end of the remote log if the write source is a bucket; otherwise -1.
     pub(crate) bucket_end: AtomicI64,
+    /// The discriminant of the write source that a cluster link sets. It changes only under the role's lock.
+    pub(crate) link_source: AtomicU8,
     pub(crate) role: Mutex<RoleState>,
     /// Signals the end of a switch to another log directory.
     pub(crate) switched: Condvar,
@@ -90,6 +92,7 @@ impl Partition {
             remote: Mutex::default(),
             has_remote: AtomicBool::new(false),
             bucket_end: AtomicI64::new(-1),
+            link_source: AtomicU8::new(0),
             role: Mutex::new(role),
             switched: Condvar::default(),
             moved_to: AtomicI64::new(i64::MAX),

@@ -21,15 +21,19 @@ pub enum WriteSource {
     Producers,
     /// Another cluster's uploads, on a read replica. The local log stays empty.
     Bucket,
+    /// A cluster link appends its source's batches to the leader's local log.
+    Link,
+    /// Nothing but the abort markers of a promotion, after which producers take over from the link.
+    Sealing,
 }
 
 impl WriteSource {
-    /// Returns whether this cluster may append, delete and upload the partition's records.
+    /// Returns whether this cluster's clients may append and delete records.
     #[inline]
     pub fn accepts_writes(self) -> bool {
         match self {
             Self::Producers => true,
-            Self::Bucket => false,
+            Self::Bucket | Self::Link | Self::Sealing => false,
         }
     }
 }
@@ -38,7 +42,12 @@ impl Partition {
     /// Returns where the partition's records come from.
     #[inline]
     pub fn write_source(&self) -> WriteSource {
-        if self.bucket_end() < 0 { WriteSource::Producers } else { WriteSource::Bucket }
+        match self.link_source.load(Ordering::Acquire) {
+            source if source == WriteSource::Link as u8 => WriteSource::Link,
+            source if source == WriteSource::Sealing as u8 => WriteSource::Sealing,
+            _ if self.bucket_end() < 0 => WriteSource::Producers,
+            _ => WriteSource::Bucket,
+        }
     }
 
     /// Returns the committed state of the remote log, if the partition has ever had one.

@@ -6,6 +6,7 @@ use chronik_base::{ErrorCode, NodeId};
 use chronik_replica::{Follower, Leader, LeaderStart, PartitionUpdate};
 
 use super::appends::code_of;
+use super::link::{LinkStage, begin_leading};
 use super::role::ReplicaRole;
 use super::state::Partition;
 use crate::delayed::produce::ProduceWaiter;
@@ -41,10 +42,14 @@ impl Partition {
     pub(crate) fn follow_metadata(
         &self,
         now: &chronik_meta::Partition,
+        link: Option<LinkStage>,
         context: RoleContext,
         wakers: &mut Wakers,
     ) -> RoleChange {
         let (change, _) = self.change(wakers, |state, wakers| {
+            if let Some(stage) = link {
+                self.follow_link(state, stage);
+            }
             if context.is_registered && !now.is_electable(context.node) {
                 // Only an election that accepts a loss can make this node the leader before it has followed another.
                 state.unconfirmed_end = None;
@@ -69,7 +74,12 @@ impl Partition {
                 state.next = Some(Box::new(now.clone()));
                 return RoleChange::MustTruncate;
             }
-            self.apply_role(&mut state.role, now, context, wakers)
+            let change = self.apply_role(&mut state.role, now, link, context, wakers);
+            if let Some(replica) = &mut state.link {
+                replica.is_unreconciled |= change == RoleChange::Follows;
+                replica.is_unreconciled &= !now.is_electable(context.node);
+            }
+            change
         });
         if change != RoleChange::None {
             // Tail readers read again and learn that another node leads.
@@ -82,6 +92,7 @@ impl Partition {
         &self,
         role: &mut ReplicaRole,
         now: &chronik_meta::Partition,
+        link: Option<LinkStage>,
         context: RoleContext,
         wakers: &mut Wakers,
     ) -> RoleChange {
@@ -151,9 +162,9 @@ impl Partition {
             *role = ReplicaRole::Follower(Follower::new(leader, epoch, known, log_end));
             return RoleChange::Follows;
         }
-        self.log.begin_epoch(epoch);
-        // Only a restore raises the leader epoch by more than the partition epoch.
-        if now.partition_epoch == 1 && epoch > 1 {
+        begin_leading(&self.log, epoch, link);
+        // Apart from a link, only a restore raises the leader epoch by more than the partition epoch.
+        if now.partition_epoch == 1 && epoch > 1 && link.is_none() {
             self.log.mark_first_epoch();
         }
         *role = ReplicaRole::Leader(Leader::new(LeaderStart {

@@ -8,6 +8,7 @@ use chronik_remote::{AbortedRange, LocalBatches};
 
 use crate::chunks::join_chunks;
 use crate::partition::state::Partition;
+use crate::partition::tiers::WriteSource;
 
 /// A timestamp counts as in the future if it is this far ahead, which exceeds the skew of synchronized clocks.
 const SKEW_MS: i64 = 500;
@@ -113,10 +114,23 @@ pub async fn read_for_upload(
     read.map_err(|error| format!("failed to read the local log: {error}"))
 }
 
+/// Returns whether a mirror has no batch in `offsets`, which can happen before an open transaction.
+async fn is_mirrored_gap(partition: &Partition, offsets: Range<i64>) -> bool {
+    if partition.write_source() != WriteSource::Link || offsets.end >= partition.high_watermark() {
+        return false;
+    }
+    let log = partition.log.clone();
+    let is_empty = move || log.read(offsets.start, 0, offsets.end, true).is_ok_and(|plan| plan.bytes == 0);
+    chronik_tasks::spawn_blocking(is_empty).await.unwrap_or(false)
+}
+
 /// Returns the offset up to which `remote.copy.lag.*` lets records be uploaded.
 pub async fn uploadable_end(partition: &Partition, from: i64, stable: i64, wall_ms: i64) -> i64 {
     let settings = partition.settings();
     let (lag, segment_bytes) = (settings.copy_lag, settings.tiering.segment_bytes);
+    if from < stable && !settings.tiering.is_compacted && is_mirrored_gap(partition, from..stable).await {
+        return from;
+    }
     if lag.0 == 0 || lag.1 == 0 || from >= stable {
         return stable;
     }

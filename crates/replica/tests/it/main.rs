@@ -7,6 +7,7 @@ mod following;
 mod histories;
 mod lag;
 mod min_insync;
+mod mirrors;
 mod proposals;
 mod streams;
 mod truncations;

@@ -134,6 +134,10 @@ impl PendingPoint<'_> {
             let name = image.topic_by_id(id).map_or("", |topic| &topic.name);
             let (hint, stall_ms) = match report.cut.open.is_empty() {
                 true => ("", STALL_MS),
+                // No timeout ends a mirrored transaction while the link is paused or the source is down.
+                false if image.linked_topic(id).is_some_and(|linked| linked.state.follows_source()) => {
+                    (", where mirrored transactions were open (`chronik link status`)", STALL_MS)
+                }
                 false => {
                     (", where transactions were open (`chronik transaction list`)", TRANSACTION_STALL_MS)
                 }

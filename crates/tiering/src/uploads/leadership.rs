@@ -7,7 +7,7 @@ use std::time::Duration;
 use chronik_base::Capacity;
 use chronik_log::PartitionKey;
 use chronik_meta::RemoteLog;
-use chronik_partitions::{Partition, prefix_of, read_for_upload, uploadable_end};
+use chronik_partitions::{Partition, WriteSource, prefix_of, read_for_upload, uploadable_end};
 use chronik_remote::{
     LedPartition, LocalBatches, RemoteError, RemoteWriter, RequestedChange, Step, delete_topic, next_step,
     upload_start,
@@ -16,7 +16,7 @@ use chronik_remote::{
 use super::led::LedRemoteLog;
 use super::turn_off::needed_from;
 use super::uploader::Uploader;
-use crate::commit::commit_remote;
+use crate::commit::{commit_remote, delete_remote_records};
 
 /// The longest interval between checks for due steps.
 const TICK_MS: u64 = 500;
@@ -57,7 +57,7 @@ fn start_due(uploader: &Arc<Uploader>) {
             let policy = partition.settings().tiering;
             if (!policy.is_enabled
                 && remote.is_none_or(|remote| remote.start >= remote.end && remote.bytes == 0))
-                || !partition.write_source().accepts_writes()
+                || partition.write_source() == WriteSource::Bucket
             {
                 continue;
             }
@@ -73,6 +73,7 @@ fn start_due(uploader: &Arc<Uploader>) {
             let has_work = led.failure.is_some()
                 || led.requested.is_some()
                 || led.kept_because.is_some()
+                || partition.deleted_at_source().is_some()
                 || next_step(&policy, remote.as_ref(), &local, wall_ms).is_some();
             if has_work && !led.is_running && now_ms >= led.retry_at_ms {
                 led.is_running = true;
@@ -142,6 +143,10 @@ impl Leadership {
         );
         let mut turn = None;
         while !node.is_closing() && partition.led_epoch() == Some(*epoch) {
+            if let Some(start) = partition.deleted_at_source() {
+                // After an error, the next check tries again.
+                let _ = delete_remote_records(context, partition, start).await;
+            }
             let (policy, remote, now_ms) = (partition.settings().tiering, partition.remote(), node.now_ms());
             let before = remote.unwrap_or_default();
             let (needed_from, kept_because) = needed_from(context, partition, &policy, &before).await.unzip();

@@ -1,0 +1,61 @@
+//! Appends the batches of another cluster, for the leader of a link's mirror topic.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use chronik_records::BatchHeader;
+
+use super::PartitionLog;
+use crate::error::AppendError;
+
+/// Each leader epoch takes memory, and space in every checkpoint.
+const MIRRORED_EPOCHS_MAX: usize = 100_000;
+
+impl PartitionLog {
+    /// Like [`PartitionLog::begin_epoch`], but records no epoch: the source's lower ones would be ignored after it.
+    pub fn begin_mirroring(&self) {
+        let mut state = self.lock();
+        let end = state.end;
+        state.led_since = Some((self.shared.clock.wall_ms(), end));
+    }
+
+    /// Appends one verified batch with the offsets and the leader epoch of `header`, if the log ends at `log_end`.
+    /// Without that condition, batches that a full disk has rolled back would become a gap. Never blocks on the disk.
+    ///
+    /// # Errors
+    /// [`AppendError::NotContiguous`], a limit on producers or epochs, or storage is rejecting writes.
+    pub fn append_mirrored(
+        self: &Arc<Self>,
+        header: &BatchHeader,
+        batch: &Bytes,
+        log_end: i64,
+        now_ms: i64,
+    ) -> Result<(), AppendError> {
+        let mut state = self.lock();
+        state.usable()?;
+        if state.end != log_end || header.base_offset < state.end {
+            return Err(AppendError::NotContiguous { expected: state.end, found: header.base_offset });
+        }
+        let is_new_epoch = state.epochs.latest() < Some(header.partition_leader_epoch);
+        if is_new_epoch && state.epochs.entries().len() >= MIRRORED_EPOCHS_MAX {
+            return Err(AppendError::TooManyEpochs { limit: MIRRORED_EPOCHS_MAX });
+        }
+        // Only this cluster's coordinators are exempt for having no sequence.
+        self.check_producer_limit(&state, &BatchHeader { base_sequence: 0, ..*header })?;
+        self.push(&mut state, header, batch, now_ms, false)
+    }
+
+    /// Returns the producer id and the first offset of up to `most` open transactions, oldest first.
+    pub fn open_transactions(&self, most: usize) -> Vec<(i64, i64)> {
+        self.lock().producers.transactions.open().take(most).collect()
+    }
+
+    /// Forgets what the batches below `mirrored_end` say about the producers with these `ids`, which both clusters have
+    /// issued. Replication and recovery learn it again, so each new leader must call this.
+    pub fn forget_mirrored_producers(&self, ids: Range<i64>, mirrored_end: i64) {
+        let mut state = self.lock();
+        state.producers.forget_mirrored(ids, mirrored_end);
+        self.count_producers(&mut state);
+    }
+}
