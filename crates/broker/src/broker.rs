@@ -11,6 +11,8 @@ use chronik_auth::{Bearers, Mechanism, SaslServer, SaslStep, Secret};
 use chronik_base::{Clock, NodeId, SchemaLookup};
 use chronik_config::{FeaturesUpgrade, NodeConfig, Settings};
 use chronik_context::{Metadata, MetadataOptions, Node, NodeSettings, QuorumMembership};
+use chronik_links::source::SourceConnector;
+use chronik_links::{LinkContext, Links};
 use chronik_log::disk::Disk;
 use chronik_log::{DirOwner, FoundDirs, RecoverySummary};
 use chronik_meta::Image;
@@ -37,6 +39,7 @@ use crate::client_metrics::ClientMetrics;
 use crate::cluster::{Cluster, ClusterOptions};
 use crate::fetches::Fetches;
 use crate::groups::{ConsumerGroups, Groups};
+use crate::links::LinkAdapter;
 use crate::on_behalf::OnBehalf;
 use crate::outcome::Outcome;
 use crate::parts::Parts;
@@ -68,6 +71,8 @@ pub struct BrokerOptions {
     pub disk: Arc<dyn Disk>,
     /// Replaces the store that `remote.storage.url` names.
     pub object_store: Option<Arc<dyn ObjectStore>>,
+    /// How cluster links reach their sources. The default is the network.
+    pub link_connector: SourceConnector,
     /// The listener's bound address.
     pub address: SocketAddr,
     /// The advertised host and port (setting `advertise`), if different from the address that clients connect to.
@@ -199,7 +204,17 @@ impl Broker {
             broker: Box::new(TieringAdapter(transactions.clone())),
         };
         let remote_storage = RemoteStorage::new(tiering, store);
-        let parts = Arc::new(Parts {
+        let link_connector = options.link_connector;
+        let parts = Arc::new_cyclic(|parts| Parts {
+            links: Links::new(LinkContext {
+                node: node.clone(),
+                settings: settings.clone(),
+                metadata: metadata.clone(),
+                replicas: replicas.clone(),
+                peers: peers.clone(),
+                sources: link_connector.into(),
+                broker: Box::new(LinkAdapter(parts.clone())),
+            }),
             shares: ShareGroups::new(groups.clone(), administration.clone(), audit.clone(), peers.clone()),
             access: Access::new(node.clone(), &settings, metadata.clone(), audit.clone(), proofs),
             quotas: Arc::new(QuotaManager::new(node.clone(), &settings.fixed)),
@@ -255,6 +270,7 @@ impl Broker {
         parts.replicas.finish_startup();
         tokio::spawn(parts.balancer.clone().run());
         tokio::spawn(parts.remote_storage.clone().run());
+        parts.links.start();
         let audit_writer = AuditWriter::start(AuditTopic {
             node: parts.node.clone(),
             settings: parts.settings.clone(),
@@ -391,6 +407,11 @@ impl Broker {
     /// Returns the cluster's view of the object store.
     pub fn remote_storage(&self) -> &Arc<RemoteStorage> {
         &self.parts.remote_storage
+    }
+
+    /// Returns the cluster links.
+    pub fn links(&self) -> &Arc<Links> {
+        &self.parts.links
     }
 
     /// Returns a handle to a topic that all nodes write to.
@@ -590,6 +611,7 @@ impl Parts {
         // First, so that a new leader knows where its remote log ends.
         self.replicas.follow_remote_logs(before, after);
         self.replicas.follow(after, &changes);
+        self.links.follow(before, after);
     }
 }
 

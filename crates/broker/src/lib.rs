@@ -21,6 +21,7 @@ mod coordinators;
 mod dispatch;
 mod fetches;
 mod groups;
+mod links;
 mod old_errors;
 mod on_behalf;
 mod outcome;
@@ -50,6 +51,8 @@ pub use chronik_base::random::uuid as random_uuid;
 pub use chronik_context::metric_families::METRIC_SECTIONS;
 pub use chronik_context::node_calls::BESIDE_BROKER;
 pub use chronik_context::{INTERNAL_LISTENER, KAFKA_LISTENER, QuorumMembership, endpoint_name};
+pub use chronik_links::source::{Source as LinkSource, SourceConnector};
+pub use chronik_links::{LinkError, LinkErrorKind, Links, SchemaSync};
 pub use chronik_partitions::{
     CommittedBounds, CommittedError, Replicas, STAGES, Traffic, check_log_exists, forget_last_run,
 };

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use chronik_context::{Metadata, Node, NodeSettings};
+use chronik_links::Links;
 use chronik_partitions::Replicas;
 use chronik_peer::Peers;
 use chronik_tiering::RemoteStorage;
@@ -68,6 +69,8 @@ pub(crate) struct Parts {
     pub(crate) tokens: Arc<Tokens>,
     /// Recovery points, restores and read replicas.
     pub(crate) remote_storage: Arc<RemoteStorage>,
+    /// Cluster links.
+    pub(crate) links: Arc<Links>,
     /// Node and cluster status.
     pub(crate) status: StatusReporter,
 }

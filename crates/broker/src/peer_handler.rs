@@ -6,9 +6,10 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use chronik_base::{BoxFuture, NodeId};
 use chronik_context::node_calls::{
-    APPEND_AUDIT, APPEND_SHARED, BALANCE, BESIDE_BROKER, CHECK_TRUNCATIONS, DESCRIBE_QUORUM, FORWARD_REQUEST,
-    GET_END_OFFSETS, GET_LAG_HISTORY, GET_LOG_POSITIONS, GET_PRODUCERS, JOIN_TRANSACTION, PAUSE_SHARE_MEMBER,
-    READ_FOR_REPAIR, READ_SHARED, REMOTE_STORAGE, REPORT_QUEUES, SHARE_STATE, WRITE_MARKERS,
+    APPEND_AUDIT, APPEND_SHARED, BALANCE, BESIDE_BROKER, CHECK_TRUNCATIONS, CLUSTER_LINKS, DESCRIBE_QUORUM,
+    FORWARD_REQUEST, GET_END_OFFSETS, GET_LAG_HISTORY, GET_LOG_POSITIONS, GET_PRODUCERS, JOIN_TRANSACTION,
+    PAUSE_SHARE_MEMBER, READ_FOR_REPAIR, READ_SHARED, REMOTE_STORAGE, REPORT_QUEUES, SHARE_STATE,
+    SYNC_OFFSETS, WRITE_MARKERS,
 };
 use chronik_partitions::{FIRST_REPLICATION_KIND, carries_records};
 use chronik_peer::{InboundLink, PeerEvent, PeerHandler, PeerInfo};
@@ -69,6 +70,8 @@ impl PeerHandler for BrokerPeerHandler {
             REPORT_QUEUES => Box::pin(parts.shares.clone().handle_report_call(payload)),
             BALANCE => Box::pin(parts.balancer.clone().respond_to_node(payload)),
             REMOTE_STORAGE => Box::pin(parts.remote_storage.clone().handle_peer_call(payload)),
+            CLUSTER_LINKS => Box::pin(parts.links.clone().handle_peer_call(payload)),
+            SYNC_OFFSETS => parts.groups.handle_link_call(from.node(), &payload),
             BESIDE_BROKER => match self.beside.get() {
                 Some(responses) => responses(payload),
                 None => at_once(Err("the node is starting".to_owned())),

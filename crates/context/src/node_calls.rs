@@ -44,3 +44,7 @@ pub const PAUSE_SHARE_MEMBER: u8 = 65;
 /// Requests the counts of share-partitions from their leader. Each payload is a version followed by a
 /// DescribeShareGroupOffsets response with `queues`.
 pub const REPORT_QUEUES: u8 = 66;
+/// Reports on a cluster link, or syncs it; `links/src/calls.rs` has the JSON.
+pub const CLUSTER_LINKS: u8 = 67;
+/// Syncs committed offsets from a link's source; `broker/src/groups/link_offsets.rs` has the JSON.
+pub const SYNC_OFFSETS: u8 = 68;

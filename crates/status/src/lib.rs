@@ -16,6 +16,7 @@ mod balance;
 mod cluster;
 mod find;
 mod lag;
+mod links;
 mod problem;
 mod promote;
 mod remote;
@@ -31,6 +32,13 @@ pub use cluster::{
     PartitionStatus, PeerState, PeerStatus, Totals, VoterStatus,
 };
 pub use lag::{FollowerLag, FollowerTotal, LagReport, PARTITIONS_DEFAULT, PartitionLag};
+pub use links::{
+    ActiveSourceGroup, CUTOVER_TIMEOUT_DEFAULT_MS, CUTOVER_TIMEOUT_MAX_MS, CutoverAbort, CutoverPartition,
+    CutoverRequest, CutoverResponse, CutoverTopic, LateWrites, LinkChanges, LinkCreateRequest,
+    LinkDescription, LinkList, LinkNotice, LinkPlan, LinkRecopyRequest, LinkSecrets, LinkStatus,
+    LinkStatusRequest, LinkSyncKind, LinkSyncStatus, MirrorLag, MirrorPartitionStatus, MirrorTopicState,
+    MirrorTopicStatus, PlannedMirror,
+};
 pub use problem::{Advice, Problem, ProblemKind, Severity};
 pub use promote::{PromoteRequest, PromoteResponse, Refusal};
 pub use remote::{

@@ -9,7 +9,7 @@ use super::modules::{Source, cycle, is_name};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The crates that are checked.
-const CRATES: &[&str] = &["context", "partitions", "quorum", "tiering"];
+const CRATES: &[&str] = &["context", "links", "partitions", "quorum", "tiering"];
 
 /// Ends the resolution of imports that refer to each other.
 const IMPORT_DEPTH_MAX: usize = 8;

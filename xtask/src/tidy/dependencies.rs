@@ -131,6 +131,25 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "chronik-links",
+        &[
+            "chronik-access",
+            "chronik-base",
+            "chronik-client",
+            "chronik-config",
+            "chronik-context",
+            "chronik-log",
+            "chronik-meta",
+            "chronik-metrics",
+            "chronik-partitions",
+            "chronik-peer",
+            "chronik-protocol",
+            "chronik-records",
+            "chronik-status",
+            "chronik-tasks",
+        ],
+    ),
+    (
         "chronik-broker",
         &[
             "chronik-access",
@@ -139,6 +158,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "chronik-config",
             "chronik-context",
             "chronik-coordinator",
+            "chronik-links",
             "chronik-log",
             "chronik-meta",
             "chronik-metrics",

@@ -23,8 +23,19 @@ const IMPURE: &[&str] = &[
 ];
 
 /// The crates with threads or tasks that run in the cluster simulation.
-const SIMULATED: &[&str] =
-    &["log", "meta", "raft", "quorum", "peer", "remote", "context", "partitions", "tiering", "broker"];
+const SIMULATED: &[&str] = &[
+    "log",
+    "meta",
+    "raft",
+    "quorum",
+    "peer",
+    "remote",
+    "context",
+    "partitions",
+    "tiering",
+    "links",
+    "broker",
+];
 /// These bypass its scheduler. `chronik_base::thread` and `chronik_base::sync` have replacements.
 const UNSIMULATED_WAITS: &[&str] = &[
     "use std::thread",
@@ -37,8 +48,19 @@ const UNSIMULATED_WAITS: &[&str] = &[
 ];
 
 /// Crates that handle untrusted input, disk or network I/O.
-const NO_PANIC: &[&str] =
-    &["protocol", "log", "auth", "context", "partitions", "tiering", "broker", "node", "store", "remote"];
+const NO_PANIC: &[&str] = &[
+    "protocol",
+    "log",
+    "auth",
+    "context",
+    "partitions",
+    "tiering",
+    "links",
+    "broker",
+    "node",
+    "store",
+    "remote",
+];
 
 const PANICS: &[&str] = &[".unwrap()", ".expect(", "todo!(", "unimplemented!("];
 

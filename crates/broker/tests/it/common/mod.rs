@@ -91,6 +91,7 @@ impl TestBroker {
             settings,
             log_dirs: DataDir::open(directory).unwrap().into(),
             disk: Arc::new(chronik_log::disk::OsDisk),
+            link_connector: chronik_broker::SourceConnector::default(),
             object_store: None,
             address,
             advertised: None,

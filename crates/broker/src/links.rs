@@ -1,0 +1,60 @@
+//! Gives cluster links the Kafka API, the audit log and the rules for new partitions.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Weak};
+
+use chronik_access::{Operation, ResourceKind};
+use chronik_base::{BoxFuture, KafkaApi};
+use chronik_links::{GroupSyncBatch, GroupSyncResults, LinkBroker};
+use chronik_meta::{Assignments, Image};
+
+use crate::access::AdmittedClient;
+use crate::administration::{automatic_uncordoned, check_room};
+use crate::audit::AuditEntry;
+use crate::on_behalf::OnBehalf;
+use crate::parts::Parts;
+
+const STOPPING: &str = "the node is shutting down";
+
+/// The broker, as cluster links see it.
+pub(crate) struct LinkAdapter(pub(crate) Weak<Parts>);
+
+impl LinkBroker for LinkAdapter {
+    fn kafka_api(&self, link: &str) -> Option<Arc<dyn KafkaApi>> {
+        let parts = self.0.upgrade()?;
+        let principal = Arc::new(format!("Link:{link}").parse().ok()?);
+        let client =
+            AdmittedClient { principal, peer: parts.node.address.ip(), path: "link", is_checked: false };
+        Some(Arc::new(OnBehalf::new(parts, client)))
+    }
+
+    fn audit(&self, operation: Operation, kind: ResourceKind, resource: &str, what: String) {
+        if let Some(parts) = self.0.upgrade() {
+            parts.audit.record(&parts.audit.by_node(), [AuditEntry::new(operation, kind, resource, 0, what)]);
+        }
+    }
+
+    fn synced_groups(&self, topics: BTreeSet<String>) -> BoxFuture<Result<BTreeSet<String>, String>> {
+        let groups = self.0.upgrade().map(|parts| parts.groups.clone());
+        Box::pin(async move { groups.ok_or(STOPPING)?.synced_groups(topics).await })
+    }
+
+    fn sync_offsets(&self, batch: GroupSyncBatch) -> BoxFuture<Result<GroupSyncResults, String>> {
+        let groups = self.0.upgrade().map(|parts| parts.groups.clone());
+        Box::pin(async move { Ok(groups.ok_or(STOPPING)?.sync_offsets(batch).await) })
+    }
+
+    fn assign(
+        &self,
+        image: &Image,
+        first: usize,
+        count: usize,
+        replicas: usize,
+    ) -> Result<Assignments, String> {
+        automatic_uncordoned(image, first, count, replicas).map_err(|error| error.message)
+    }
+
+    fn check_room(&self, image: &Image, promised: usize, more: usize, limit: usize) -> Result<(), String> {
+        check_room(image, promised, more, limit).map_err(|error| error.message)
+    }
+}

@@ -1,0 +1,290 @@
+//! Creates, changes and deletes links, and copies topics again.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_base::random;
+use chronik_meta::{
+    Command, Image, LINK_LEVEL, Link, LinkCommand, LinkSettings, MirrorState, check_link_name,
+};
+use chronik_status::{
+    LinkChanges, LinkCreateRequest, LinkDescription, LinkNotice, LinkPlan, LinkRecopyRequest, LinkSyncKind,
+    LinkSyncStatus, PlannedMirror,
+};
+use tokio::time::timeout;
+
+use super::lookup::{commit_current, find_link, latest_image, unknown_topic};
+use super::settings::{changed, resumption};
+use crate::blockers::paused_notice;
+use crate::calls::ControllerCall;
+use crate::context::{LinkContext, has_same_connection};
+use crate::controller::{
+    LinkController, MirrorPlans, PlanMode, commit_plans, plan_topics, select_new, summarize,
+};
+use crate::error::{LinkError, LinkErrorKind};
+use crate::source::{Source, SourceMetadata, printable};
+use crate::status::describe;
+use crate::sync::dry_run;
+
+/// How long one step of a request may wait for the source.
+const SOURCE_TIMEOUT: Duration = Duration::from_secs(30);
+
+async fn from_source<T>(step: impl Future<Output = T>) -> Result<T, LinkError> {
+    timeout(SOURCE_TIMEOUT, step).await.map_err(|_| {
+        let seconds = SOURCE_TIMEOUT.as_secs();
+        LinkErrorKind::Source.error(format!(
+            "reading from the source took more than {seconds} s: \
+             check that this node can reach all its brokers"
+        ))
+    })
+}
+
+pub(crate) async fn create(
+    controller: &LinkController,
+    request: LinkCreateRequest,
+) -> Result<LinkPlan, LinkError> {
+    let context = &*controller.context;
+    let image = latest_image(context).await;
+    let settings = Arc::new(check_new(&image, &request)?);
+    let source = context.sources.uncached(&request.name, &settings, None)?;
+    let metadata = from_source(source.metadata(None)).await??;
+    let (id, created, source_cluster_id) =
+        (random::uuid(), context.node.wall_ms(), metadata.cluster_id.clone());
+    let command =
+        LinkCommand::Create { name: request.name.clone(), id, created, source_cluster_id, settings };
+    let link = tentative_link(&image, &request.name, &command.clone().into())?;
+    let mut plan = preview(controller, &link, &source, &metadata).await?;
+    if request.dry_run {
+        return Ok(plan);
+    }
+    context.commit(command).await?;
+    let synced = controller.call::<()>(ControllerCall::SyncTopics { link: id.0 }).await;
+    let image = latest_image(context).await;
+    if let Some(topics) = plan.syncs.first_mut()
+        && image.topics_of_link(id).count() < plan.topics.len()
+    {
+        let action = synced.err().unwrap_or_else(|| format!("see `chronik link status {}`", link.name));
+        topics.note(LinkNotice::new("not all mirror topics exist yet", action));
+    }
+    Ok(LinkPlan { done: true, ..plan })
+}
+
+/// Checks what needs no source, and returns the new link's settings.
+fn check_new(image: &Image, request: &LinkCreateRequest) -> Result<LinkSettings, LinkError> {
+    check_link_name(&request.name)?;
+    if request.settings.bootstrap_servers.is_none()
+        || request.settings.topics.as_ref().is_none_or(Vec::is_empty)
+    {
+        return Err(LinkErrorKind::Invalid
+            .error("a link needs bootstrap_servers (--from) and topics (--topics, where '*' means all)"));
+    }
+    if image.level() < LINK_LEVEL {
+        return Err(LinkErrorKind::Conflict.error(format!(
+            "links require metadata level {LINK_LEVEL}, but the cluster is at level {}: upgrade all nodes, and run \
+             `chronik cluster upgrade finalize`",
+            image.level()
+        )));
+    }
+    changed(&LinkSettings::default(), &request.settings, image.data_node_count())
+}
+
+/// Returns the link that `command` would create. The metadata rejects a name that is taken, and this cluster as a source.
+fn tentative_link(image: &Image, name: &str, command: &Command) -> Result<Arc<Link>, LinkError> {
+    image.check(command)?;
+    let mut image = image.clone();
+    image.apply(command);
+    find_link(&image, name).cloned()
+}
+
+async fn preview(
+    controller: &LinkController,
+    link: &Arc<Link>,
+    source: &Source,
+    metadata: &SourceMetadata,
+) -> Result<LinkPlan, LinkError> {
+    let (context, mut status) = (&*controller.context, LinkSyncStatus::new(LinkSyncKind::Topics));
+    let audit_topic = context.settings.fixed.audit_topic.as_deref();
+    let names = select_new(&context.metadata.image(), link, audit_topic, metadata, &mut status);
+    let plans = from_source(plan_topics(context, link, source, metadata, &names, PlanMode::Follow)).await?;
+    let mut plan = describe_plans(link, &plans, status);
+    let topics: BTreeSet<String> = plan.topics.iter().map(|planned| planned.topic.clone()).collect();
+    let schemas = async {
+        match link.settings.syncs_schemas {
+            true => Some(from_source(controller.schemas.sync(link, source, true)).await),
+            false => None,
+        }
+    };
+    let (others, schemas) = tokio::join!(from_source(dry_run(context, link, source, &topics)), schemas);
+    let kinds = [LinkSyncKind::Offsets, LinkSyncKind::Acls, LinkSyncKind::Quotas];
+    plan.syncs
+        .extend(others.unwrap_or_else(|error| kinds.map(|kind| LinkSyncStatus::failed(kind, &error)).into()));
+    plan.syncs.extend(
+        schemas.map(|schemas| {
+            schemas.unwrap_or_else(|error| LinkSyncStatus::failed(LinkSyncKind::Schemas, error))
+        }),
+    );
+    Ok(plan)
+}
+
+fn describe_plans(link: &Link, plans: &MirrorPlans, mut status: LinkSyncStatus) -> LinkPlan {
+    summarize(plans, &mut status);
+    if let Some(notice) = paused_notice(link) {
+        status.note(notice);
+    }
+    let topics = plans.values().flat_map(|plan| &plan.commands).filter_map(|command| match command {
+        LinkCommand::CreateTopic(new) => Some(PlannedMirror {
+            topic: new.name.clone(),
+            partitions: new.partitions.len() as u64,
+            replication_factor: new.partitions.first().map_or(0, |first| first.replicas.len() as u64),
+            configs: new.configs.iter().map(|(name, value)| (name.clone(), printable(value))).collect(),
+        }),
+        _ => None,
+    });
+    LinkPlan {
+        done: false,
+        source_cluster_id: printable(&link.source_cluster_id),
+        topics: topics.collect(),
+        syncs: vec![status],
+    }
+}
+
+pub(crate) async fn alter(
+    context: &LinkContext,
+    name: &str,
+    changes: LinkChanges,
+) -> Result<LinkDescription, LinkError> {
+    let image = latest_image(context).await;
+    let link = find_link(&image, name)?;
+    let settings = changed(&link.settings, &changes, image.data_node_count())?;
+    // Unchanged properties are tried and committed too, so that the outcome does not confirm a guessed secret.
+    if changes.properties.is_some() || !has_same_connection(&link.settings, &settings) {
+        let source = context.sources.uncached(name, &settings, Some(&link.source_cluster_id))?;
+        if !settings.paused {
+            from_source(source.metadata(Some(&[]))).await??;
+        }
+    }
+    commit_current(context, |image| {
+        let current = find_link(image, name)?;
+        let settings = Arc::new(changed(&current.settings, &changes, image.data_node_count())?);
+        Ok(Some(LinkCommand::Alter { link: link.id, version: current.version, settings }))
+    })
+    .await?;
+    if changes.paused == Some(false) {
+        resume_partitions(context, link).await?;
+    }
+    let image = context.metadata.image();
+    Ok(describe(&image, find_link(&image, name)?))
+}
+
+async fn resume_partitions(context: &LinkContext, link: &Link) -> Result<(), LinkError> {
+    let commands: Vec<Command> =
+        context.metadata.image().topics_of_link(link.id).filter_map(resumption).map(Command::from).collect();
+    if !commands.is_empty() {
+        for result in context.metadata.commit(commands).await {
+            result?;
+        }
+    }
+    Ok(())
+}
+
+pub(crate) async fn recopy(
+    context: &LinkContext,
+    name: &str,
+    request: LinkRecopyRequest,
+) -> Result<LinkPlan, LinkError> {
+    let image = latest_image(context).await;
+    let link = find_link(&image, name)?;
+    let names =
+        check_recopy(&image, link, &request.topics, context.settings.now().config.delete_topic_enable)?;
+    let source = context.sources.of(link)?;
+    let metadata = from_source(source.metadata(Some(&names))).await??;
+    let mut plans =
+        from_source(plan_topics(context, link, &source, &metadata, &names, PlanMode::Replace)).await?;
+    check_plans(&plans, "nothing was changed")?;
+    let plan = describe_plans(link, &plans, LinkSyncStatus::new(LinkSyncKind::Topics));
+    if !request.dry_run {
+        commit_plans(context, link, &mut plans).await;
+        check_plans(&plans, "other topics may have been replaced")?;
+    }
+    Ok(LinkPlan { done: !request.dry_run, ..plan })
+}
+
+/// Returns the distinct names, if each is a mirroring or a deleted topic of the link.
+fn check_recopy<'a>(
+    image: &Image,
+    link: &Link,
+    topics: &'a [String],
+    may_delete: bool,
+) -> Result<Vec<&'a str>, LinkError> {
+    let names: BTreeSet<&str> = topics.iter().map(|name| name.trim()).collect();
+    if names.is_empty() || names.iter().any(|name| name.contains('*')) {
+        return Err(LinkErrorKind::Invalid
+            .error("a new copy deletes the mirror: name each topic in --topics, without *"));
+    }
+    for name in names.iter().copied() {
+        let linked = image.topic(name).and_then(|topic| image.linked_topic(&topic.id));
+        let obstacle = match linked.filter(|linked| linked.link == link.id).map(|linked| linked.state) {
+            None if link.deleted_topics.contains_key(name) => continue,
+            None => return Err(unknown_topic(link, name)),
+            Some(MirrorState::Mirroring) if may_delete => continue,
+            Some(MirrorState::Mirroring) => "topic deletion is disabled (delete.topic.enable)".to_owned(),
+            Some(state) => format!("it is {}; to discard its records, delete it first", state.name()),
+        };
+        return Err(LinkErrorKind::Conflict.error(format!("topic {name} cannot be copied again: {obstacle}")));
+    }
+    Ok(names.into_iter().collect())
+}
+
+fn check_plans(plans: &MirrorPlans, effect: &str) -> Result<(), LinkError> {
+    match plans.iter().find_map(|(name, plan)| Some((name, plan.error.as_ref()?))) {
+        Some((name, error)) => {
+            Err(LinkErrorKind::Conflict
+                .error(format!("topic {name} cannot be copied again ({effect}): {error}")))
+        }
+        None => Ok(()),
+    }
+}
+
+pub(crate) async fn delete(context: &LinkContext, name: &str) -> Result<(), LinkError> {
+    commit_current(context, |image| Ok(Some(LinkCommand::Delete { link: find_link(image, name)?.id }))).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::linked_image;
+
+    #[test]
+    fn a_link_needs_a_new_name_and_another_cluster() {
+        let image = linked_image();
+        let is_accepted = |name: &str, source_cluster_id: String| {
+            let settings = image.link("old").unwrap().settings.clone();
+            let command = LinkCommand::Create {
+                name: name.into(),
+                id: random::uuid(),
+                created: 0,
+                source_cluster_id,
+                settings,
+            };
+            tentative_link(&image, name, &command.into()).is_ok()
+        };
+        assert!(is_accepted("new", "other".into()));
+        assert!(!is_accepted("old", "other".into()));
+        assert!(!is_accepted("new", image.cluster_id().to_string()));
+    }
+
+    #[test]
+    fn only_named_mirrors_are_copied_again() {
+        let image = linked_image();
+        let rejection = |topic: &str, may_delete| {
+            check_recopy(&image, image.link("old").unwrap(), &[topic.to_owned()], may_delete)
+                .err()
+                .map(|error| error.kind)
+        };
+        assert_eq!(rejection("orders", true), None);
+        assert_eq!(rejection("orders", false), Some(LinkErrorKind::Conflict));
+        assert_eq!(rejection("t", true), Some(LinkErrorKind::NotFound));
+        assert_eq!(rejection("*", true), Some(LinkErrorKind::Invalid));
+    }
+}

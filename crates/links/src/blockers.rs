@@ -1,0 +1,170 @@
+//! Why a partition cannot be promoted, with the remedy.
+
+use chronik_meta::{Link, MirrorStop, MirrorStopCause};
+use chronik_status::{ActiveSourceGroup, LinkNotice, count, duration, names};
+
+use crate::report::MirrorReport;
+
+/// What keeps a partition from being promoted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PartitionBlocker<'a> {
+    Stopped(MirrorStop),
+    Unreported,
+    Failing(&'a str),
+    Written { age_ms: u64 },
+    OpenTransaction { producer_id: i64, first_offset: i64 },
+    Forwarding,
+    UnknownLag,
+    Behind { records: u64 },
+    Ahead { log_end: i64, source_end: i64 },
+    Unsealed,
+}
+
+impl PartitionBlocker<'_> {
+    pub(crate) fn notice(self, link: &str, topic: &str, partition: i32) -> LinkNotice {
+        let (what, action) = match self {
+            Self::Stopped(stop) => return stop_notice(link, topic, partition, stop),
+            Self::Unreported => {
+                ("has no responding leader in this cluster".to_owned(), "see `chronik cluster status`")
+            }
+            Self::Failing(problem) => (format!("makes no progress: {problem}"), ""),
+            Self::Written { age_ms } => (
+                format!("is still written at the source, last {} ago", duration(age_ms)),
+                "stop its producers, or move them to this cluster with --forward-writes",
+            ),
+            Self::OpenTransaction { producer_id, first_offset } => (
+                format!("has an open transaction of producer {producer_id}, from offset {first_offset}"),
+                "wait until it ends, or abort it at the source",
+            ),
+            Self::Forwarding => (
+                "has a forwarded write that the source has not acknowledged".to_owned(),
+                "check the source's replicas",
+            ),
+            Self::UnknownLag => (
+                "has no recent response from the source".to_owned(),
+                "check that every node can reach the source's brokers",
+            ),
+            Self::Behind { records } => (
+                format!("is {} behind the source", count(records, "record", "records")),
+                "wait until it has caught up",
+            ),
+            Self::Ahead { log_end, source_end } => (
+                format!("ends at offset {log_end}, but the source ends at {source_end}"),
+                "check the source for an unclean leader election",
+            ),
+            Self::Unsealed => (
+                "has not committed its last records yet".to_owned(),
+                "if this persists, check its replicas with `chronik cluster status`",
+            ),
+        };
+        LinkNotice::new(format!("{topic}-{partition} {what}"), action)
+    }
+}
+
+/// Returns the report of a partition that is being mirrored.
+pub(crate) fn check_mirroring<'a>(
+    stop: Option<&MirrorStop>,
+    report: Option<&'a MirrorReport>,
+) -> Result<&'a MirrorReport, PartitionBlocker<'a>> {
+    if let Some(stop) = stop {
+        return Err(PartitionBlocker::Stopped(*stop));
+    }
+    let report = report.ok_or(PartitionBlocker::Unreported)?;
+    report.problem.as_deref().map_or(Ok(report), |problem| Err(PartitionBlocker::Failing(problem)))
+}
+
+/// Checks that no producer has written directly to the source for `quiet_ms`.
+pub(crate) fn check_quiet(report: &MirrorReport, quiet_ms: u64) -> Result<(), PartitionBlocker<'static>> {
+    match report.direct_write_age_ms {
+        Some(age_ms) if age_ms < quiet_ms => Err(PartitionBlocker::Written { age_ms }),
+        _ => Ok(()),
+    }
+}
+
+/// Checks that no transaction is open. Only a partition that has caught up shows the source's.
+pub(crate) fn check_transactions(report: &MirrorReport) -> Result<(), PartitionBlocker<'static>> {
+    match report.transactions.first() {
+        Some(&(producer_id, first_offset)) => {
+            Err(PartitionBlocker::OpenTransaction { producer_id, first_offset })
+        }
+        None => Ok(()),
+    }
+}
+
+/// Returns the number of offsets from `start` to `end`, or 0 if `end` is lower.
+pub(crate) fn offsets_between(start: i64, end: i64) -> u64 {
+    u64::try_from(end.saturating_sub(start)).unwrap_or(0)
+}
+
+pub(crate) fn paused_notice(link: &Link) -> Option<LinkNotice> {
+    let name = &link.name;
+    link.settings.paused.then(|| {
+        LinkNotice::new(format!("link {name} is paused"), format!("run `chronik link resume {name}`"))
+    })
+}
+
+pub(crate) fn groups_notice<'a>(
+    groups: impl IntoIterator<Item = &'a ActiveSourceGroup>,
+) -> Option<LinkNotice> {
+    let ids: Vec<String> = groups.into_iter().map(|group| group.group.clone()).collect();
+    let subject = count(ids.len() as u64, "group still consumes", "groups still consume");
+    let action = "move each group to this cluster as a whole, or promote with --allow-active-groups";
+    (!ids.is_empty())
+        .then(|| LinkNotice::new(format!("{subject} at the source ({})", names(&ids, 0)), action))
+}
+
+/// Returns a cause's name in JSON.
+pub(crate) fn stop_name(cause: MirrorStopCause) -> &'static str {
+    match cause {
+        MirrorStopCause::Truncated => "truncated",
+        MirrorStopCause::Recreated => "recreated",
+        MirrorStopCause::SourceDeleted => "source_deleted",
+        MirrorStopCause::RetentionOvertook => "retention_overtook",
+        MirrorStopCause::MissedTombstones => "missed_tombstones",
+        MirrorStopCause::OldFormat => "old_format",
+        MirrorStopCause::DifferentCluster => "different_cluster",
+        MirrorStopCause::InvalidBatch => "invalid_batch",
+    }
+}
+
+pub(crate) fn stop_notice(link: &str, topic: &str, partition: i32, stop: MirrorStop) -> LinkNotice {
+    let at = |offset: Option<i64>| offset.map(|offset| format!(" at offset {offset}")).unwrap_or_default();
+    let there = at(stop.source_offset);
+    let recopy = format!("replace the mirror with `chronik link recopy {link} --topics {topic}`");
+    let resume = format!("run `chronik link resume {link}`");
+    let (cause, remedy) = match stop.cause {
+        MirrorStopCause::Truncated => (format!("the source's log was truncated{there}"), recopy),
+        MirrorStopCause::Recreated => ("the topic was re-created at the source".to_owned(), recopy),
+        MirrorStopCause::SourceDeleted => (
+            "the topic was deleted at the source".to_owned(),
+            format!("delete the mirror with `chronik topic delete {topic}`"),
+        ),
+        MirrorStopCause::RetentionOvertook => (
+            format!("the source deleted records before they were mirrored, and now starts later{there}"),
+            recopy,
+        ),
+        MirrorStopCause::MissedTombstones => (
+            "it lagged for longer than the source's delete.retention.ms, and may have missed tombstones"
+                .to_owned(),
+            recopy,
+        ),
+        MirrorStopCause::OldFormat => (
+            format!("the source has message format v0 or v1{there}"),
+            format!("raise message.format.version at the source, delete the old records there, and {recopy}"),
+        ),
+        MirrorStopCause::DifferentCluster => (
+            "a different cluster responds at the source's address".to_owned(),
+            format!("correct the address with `chronik link alter {link} --from`, and {resume}"),
+        ),
+        MirrorStopCause::InvalidBatch => (
+            format!("the source sent a corrupt or oversized batch{there}"),
+            format!("elect an intact replica at the source, and {resume}"),
+        ),
+    };
+    LinkNotice::new(
+        format!("{topic}-{partition} stopped{}, because {cause}", at(stop.local_offset)),
+        format!(
+            "{remedy}; or keep it as an ordinary topic with `chronik link failover {link} --topics {topic}`"
+        ),
+    )
+}

@@ -1,0 +1,53 @@
+//! What links need from the crates that depend on this one.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use chronik_access::{Operation, ResourceKind};
+use chronik_base::{BoxFuture, KafkaApi};
+use chronik_meta::{Assignments, Image, Link};
+use chronik_status::LinkSyncStatus;
+
+use crate::offset_calls::{GroupSyncBatch, GroupSyncResults};
+use crate::source::Source;
+
+/// The broker's other components.
+pub trait LinkBroker: Send + Sync {
+    /// Returns this cluster's Kafka API for the principal `Link:NAME`, to which no ACL applies; `None` after shutdown.
+    /// It keeps the broker alive, so it must not be stored.
+    fn kafka_api(&self, link: &str) -> Option<Arc<dyn KafkaApi>>;
+
+    /// Audits a change that a link has made.
+    fn audit(&self, operation: Operation, kind: ResourceKind, resource: &str, what: String);
+
+    /// Returns the groups that have synced or deleted offsets of these topics. It fails if a node does not respond.
+    fn synced_groups(&self, topics: BTreeSet<String>) -> BoxFuture<Result<BTreeSet<String>, String>>;
+
+    /// Passes the source's offsets to the groups' coordinators, which accept them only from the metadata leader.
+    fn sync_offsets(&self, batch: GroupSyncBatch) -> BoxFuture<Result<GroupSyncResults, String>>;
+
+    /// Assigns `count` partitions from index `first`, with `replicas` replicas each.
+    ///
+    /// # Errors
+    /// There are too few brokers.
+    fn assign(
+        &self,
+        image: &Image,
+        first: usize,
+        count: usize,
+        replicas: usize,
+    ) -> Result<Assignments, String>;
+
+    /// Checks that `more` partitions fit beside the existing and the `promised` ones.
+    ///
+    /// # Errors
+    /// They would exceed `limit`, which is `max.partitions.per.node`.
+    fn check_room(&self, image: &Image, promised: usize, more: usize, limit: usize) -> Result<(), String>;
+}
+
+/// Copies a source's schemas into this cluster's registry.
+pub trait SchemaSync: Send + Sync {
+    /// Copies the missing schemas with their ids or, in a dry run, reports what that would do. The future may be dropped
+    /// at any point.
+    fn sync(&self, link: Arc<Link>, source: Source, is_dry_run: bool) -> BoxFuture<LinkSyncStatus>;
+}

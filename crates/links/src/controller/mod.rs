@@ -1,0 +1,29 @@
+//! The work of the metadata leader. All progress is in the metadata, so any successor continues it.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `selection`, `configs`, `planner` | which topics are mirrored, and with which partitions and configs; no I/O |
+//! | `topics` | reads the source's topics, and commits the plans |
+//! | `clients` | the groups and producers that still use the source |
+//! | `syncer` | the periodic syncs of one link |
+//! | `drain`, `seal` | the decisions of a cutover; no I/O |
+//! | `promotion` | executes them |
+//! | `supervisor` | starts the tasks, and responds to calls |
+
+mod clients;
+mod configs;
+mod drain;
+mod planner;
+mod promotion;
+mod seal;
+mod selection;
+mod supervisor;
+mod syncer;
+mod topics;
+
+pub(crate) use clients::active_groups;
+pub(crate) use planner::{MirrorPlans, PlanMode, summarize};
+pub(crate) use seal::{provisional_ends, transition};
+pub(crate) use selection::select_new;
+pub(crate) use supervisor::LinkController;
+pub(crate) use topics::{commit_plans, plan_topics};

@@ -1,0 +1,38 @@
+//! Cluster links: mirrors the topics of another Kafka cluster at the same offsets, and cuts over. [`Links`] is the
+//! interface.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `source` | the client of a source |
+//! | `mirror`, `forward` | on a partition's leader: copying the source's batches; sending writes to the source |
+//! | `report`, `calls`, `reporter` | what the leaders and the controller know, and its way to other nodes |
+//! | `blockers` | why a partition cannot be promoted |
+//! | `sync` | committed offsets, ACLs, quotas and schemas |
+//! | `controller` | on the metadata leader: follows topics, runs the syncs, and drives promotions |
+//! | `status`, `admin` | the operator's requests, on any node |
+
+mod admin;
+mod blockers;
+mod broker_api;
+mod calls;
+mod context;
+mod controller;
+mod error;
+mod forward;
+mod links;
+mod mirror;
+mod offset_calls;
+mod report;
+mod reporter;
+pub mod source;
+mod status;
+mod sync;
+#[cfg(test)]
+mod testing;
+
+pub use broker_api::{LinkBroker, SchemaSync};
+pub use context::{LinkContext, SourceCache};
+pub use error::{LinkError, LinkErrorKind};
+pub use forward::Forwarder;
+pub use links::Links;
+pub use offset_calls::{GroupSyncBatch, GroupSyncOutcome, GroupSyncResults, PlannedCommit, PlannedGroup};

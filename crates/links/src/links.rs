@@ -1,0 +1,158 @@
+//! Assembles the components, and is their interface.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use chronik_meta::Image;
+use chronik_status::{
+    CutoverRequest, CutoverResponse, LinkChanges, LinkCreateRequest, LinkDescription, LinkList, LinkPlan,
+    LinkRecopyRequest, LinkStatus, LinkStatusRequest,
+};
+
+use crate::admin::{cutover, inspect, lifecycle};
+use crate::broker_api::SchemaSync;
+use crate::calls::{LinkCall, json};
+use crate::context::LinkContext;
+use crate::controller::LinkController;
+use crate::error::LinkError;
+use crate::forward::Forwarder;
+use crate::mirror::Mirrors;
+use crate::reporter::MirrorReporter;
+use crate::status::describe;
+
+/// The cluster's links. Every operation works on any node; the caller authorizes and audits it.
+pub struct Links {
+    context: Arc<LinkContext>,
+    reporter: Arc<MirrorReporter>,
+    controller: LinkController,
+}
+
+impl Links {
+    /// Creates the components.
+    pub fn new(context: LinkContext) -> Arc<Self> {
+        let context = Arc::new(context);
+        let mirrors = Mirrors::new(&context);
+        let forwarder = Forwarder::new(&context, &mirrors);
+        let reporter = Arc::new(MirrorReporter { context: context.clone(), mirrors, forwarder });
+        Arc::new(Self { controller: LinkController::new(&reporter), context, reporter })
+    }
+
+    /// Starts mirroring and the controller, which end at shutdown. Must be called within a tokio runtime.
+    pub fn start(self: &Arc<Self>) {
+        let links = self.clone();
+        self.spawn(async move { links.controller.run().await });
+        self.spawn(self.reporter.mirrors.clone().run());
+    }
+
+    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let node = self.context.node.clone();
+        tokio::spawn(async move {
+            tokio::select! {
+                biased;
+                () = node.closing() => {}
+                () = task => {}
+            }
+        });
+    }
+
+    /// Applies a change of the metadata, after the replicas have.
+    pub fn follow(&self, before: &Image, after: &Arc<Image>) {
+        if before.links().chain(after.links()).next().is_some() {
+            self.context.sources.follow(after);
+            self.reporter.mirrors.follow(after);
+            self.reporter.forwarder.follow(after);
+        }
+    }
+
+    /// Sets what copies schemas. Only the first call has an effect.
+    pub fn set_schemas(&self, schemas: Arc<dyn SchemaSync>) {
+        self.controller.schemas.set(schemas);
+    }
+
+    /// Returns what sends the writes to mirror topics to their sources.
+    pub fn forwarder(&self) -> &Arc<Forwarder> {
+        &self.reporter.forwarder
+    }
+
+    /// Responds to a call from another node.
+    ///
+    /// # Errors
+    /// The call is malformed.
+    pub async fn handle_peer_call(self: Arc<Self>, payload: Bytes) -> Result<Bytes, String> {
+        match serde_json::from_slice(&payload).map_err(|error| error.to_string())? {
+            LinkCall::Report { offset, topics } => json(&self.reporter.respond(offset, topics).await),
+            LinkCall::Controller(call) => self.controller.respond(call).await,
+        }
+    }
+
+    /// Lists the links in this node's metadata.
+    pub fn list(&self) -> LinkList {
+        let image = self.context.metadata.image();
+        LinkList { links: image.links().map(|link| describe(&image, link)).collect() }
+    }
+
+    /// Creates a link and its first mirror topics, or reports what that would do.
+    ///
+    /// # Errors
+    /// A setting is invalid, the name is taken, or the source is unreachable or is this cluster.
+    pub async fn create(&self, request: LinkCreateRequest) -> Result<LinkPlan, LinkError> {
+        Box::pin(lifecycle::create(&self.controller, request)).await
+    }
+
+    /// Changes a link's settings. New addresses and credentials are tried first, unless the link is paused.
+    ///
+    /// # Errors
+    /// The link is unknown, a setting is invalid, or the source cannot be used with the new settings.
+    pub async fn alter(&self, name: &str, changes: LinkChanges) -> Result<LinkDescription, LinkError> {
+        Box::pin(lifecycle::alter(&self.context, name, changes)).await
+    }
+
+    /// Returns a link's status from all nodes, without contacting the source.
+    ///
+    /// # Errors
+    /// The link or a topic is unknown.
+    pub async fn status(&self, name: &str, request: LinkStatusRequest) -> Result<LinkStatus, LinkError> {
+        Box::pin(inspect::status(&self.controller, name, request)).await
+    }
+
+    /// Runs all of a link's syncs now. The status has their errors.
+    ///
+    /// # Errors
+    /// The link is unknown or paused, or the syncs take more than a minute.
+    pub async fn sync(&self, name: &str) -> Result<LinkStatus, LinkError> {
+        Box::pin(inspect::sync(&self.controller, name)).await
+    }
+
+    /// Replaces mirror topics with empty ones, which the link fills again. Local config overrides stay.
+    ///
+    /// # Errors
+    /// A topic is not being mirrored, or the source does not have it.
+    pub async fn recopy(&self, name: &str, request: LinkRecopyRequest) -> Result<LinkPlan, LinkError> {
+        Box::pin(lifecycle::recopy(&self.context, name, request)).await
+    }
+
+    /// Makes mirror topics writable once they have all of the source's records and offsets. It continues if the future
+    /// is dropped.
+    ///
+    /// # Errors
+    /// The promotion was rejected or rolled back, with the reason.
+    pub async fn promote(&self, name: &str, request: CutoverRequest) -> Result<CutoverResponse, LinkError> {
+        Box::pin(cutover::promote(&self.controller, name, request)).await
+    }
+
+    /// Makes mirror topics writable without the source, and aborts their open transactions.
+    ///
+    /// # Errors
+    /// The link or a topic is unknown, or the metadata cannot be changed.
+    pub async fn failover(&self, name: &str, request: CutoverRequest) -> Result<CutoverResponse, LinkError> {
+        Box::pin(cutover::failover(&self.reporter, name, request)).await
+    }
+
+    /// Deletes a link. Its promoted topics remain.
+    ///
+    /// # Errors
+    /// The link is unknown, or still has mirror topics.
+    pub async fn delete(&self, name: &str) -> Result<(), LinkError> {
+        lifecycle::delete(&self.context, name).await
+    }
+}

@@ -1,0 +1,71 @@
+//! What partition leaders and the controller know about a link. Times are ages, because the nodes' clocks differ.
+
+use std::collections::BTreeMap;
+
+use chronik_base::TopicId;
+use chronik_status::{ActiveSourceGroup, LateWrites, LinkSyncKind, LinkSyncStatus};
+use serde::{Deserialize, Serialize};
+
+/// A mirror partition, as its leader sees it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct MirrorReport {
+    /// The epoch in which the node leads the partition.
+    pub(crate) leader_epoch: i32,
+    /// The log start offset, including tiered records.
+    pub(crate) log_start: i64,
+    pub(crate) log_end: i64,
+    pub(crate) high_watermark: i64,
+    /// The source's last known high watermark, from a leader whose log was verified to continue this one.
+    pub(crate) source_end: Option<i64>,
+    /// The time since a fetch last confirmed `source_end`.
+    pub(crate) source_age_ms: Option<u64>,
+    /// How long ago the source had no more than what is committed here now.
+    pub(crate) caught_up_age_ms: Option<u64>,
+    /// The highest timestamp of the last mirrored batch, which gives the lag in time during the first copy.
+    pub(crate) last_timestamp: Option<i64>,
+    /// The time since the source's log was last seen to grow by a write that this cluster did not forward.
+    pub(crate) direct_write_age_ms: Option<u64>,
+    /// Whether a forwarded write awaits the source's response.
+    pub(crate) is_forwarding: bool,
+    /// The oldest open transactions or, once sealed, those that this leader aborted, as producer id and first offset.
+    /// At most `MirrorEnd::ABORTED_MAX`.
+    pub(crate) transactions: Vec<(i64, i64)>,
+    /// The offset after the last mirrored batch, once the link is fenced, no transaction is open, and the whole log is
+    /// committed.
+    pub(crate) sealed_end: Option<i64>,
+    /// Why the last attempt to mirror or seal failed, with the remedy.
+    pub(crate) problem: Option<String>,
+}
+
+/// The reports of the current partition leaders.
+#[derive(Debug, Default)]
+pub(crate) struct MirrorReports {
+    pub(crate) partitions: BTreeMap<(TopicId, i32), MirrorReport>,
+    /// The errors of the nodes that did not respond.
+    pub(crate) failures: Vec<String>,
+}
+
+impl MirrorReports {
+    pub(crate) fn get(&self, topic: TopicId, partition: i32) -> Option<&MirrorReport> {
+        self.partitions.get(&(topic, partition))
+    }
+}
+
+/// A link, as the controller sees it.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct ControllerReport {
+    pub(crate) syncs: Vec<LinkSyncStatus>,
+    pub(crate) groups: Vec<ActiveSourceGroup>,
+    /// By topic name.
+    pub(crate) late_writes: BTreeMap<String, LateWrites>,
+    /// Why a mirror's partitions or configs do not follow the source's, by topic name.
+    pub(crate) topic_errors: BTreeMap<String, String>,
+}
+
+impl ControllerReport {
+    pub(crate) fn sync(&self, kind: LinkSyncKind) -> Option<&LinkSyncStatus> {
+        self.syncs.iter().find(|sync| sync.kind == kind)
+    }
+}

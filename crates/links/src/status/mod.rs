@@ -1,0 +1,12 @@
+//! Builds a link's status from the metadata and the reports, without I/O.
+
+mod cutover;
+mod lag;
+mod link;
+#[cfg(test)]
+mod tests;
+mod topic;
+
+pub(crate) use cutover::cutover_response;
+pub(crate) use link::{describe, link_status};
+pub(crate) use topic::LinkView;
