@@ -224,7 +224,10 @@ impl Disk for OsDisk {
 
     fn restrict_to_owner(&self, path: &Path) -> io::Result<()> {
         let mode = fs::metadata(path)?.permissions().mode();
-        fs::set_permissions(path, fs::Permissions::from_mode(mode & 0o7700))
+        if mode & 0o77 != 0 {
+            fs::set_permissions(path, fs::Permissions::from_mode(mode & 0o7700))?;
+        }
+        Ok(())
     }
 
     fn created_ns(&self, path: &Path) -> Option<u128> {

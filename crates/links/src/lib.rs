@@ -18,6 +18,7 @@ mod calls;
 mod context;
 mod controller;
 mod error;
+mod file_modes;
 mod forward;
 mod links;
 mod mirror;

@@ -15,6 +15,7 @@ use crate::calls::{LinkCall, json};
 use crate::context::LinkContext;
 use crate::controller::LinkController;
 use crate::error::LinkError;
+use crate::file_modes::protect_credentials;
 use crate::forward::Forwarder;
 use crate::mirror::Mirrors;
 use crate::reporter::MirrorReporter;
@@ -42,6 +43,7 @@ impl Links {
         let links = self.clone();
         self.spawn(async move { links.controller.run().await });
         self.spawn(self.reporter.mirrors.clone().run());
+        self.spawn(protect_credentials(self.context.clone()));
     }
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {

@@ -80,6 +80,6 @@ pub use resource_configs::ConfigResourceKind;
 pub use results_codec::{decode_results, encode_results};
 pub use security::{CredentialKey, SecurityMetadata};
 pub use sessions::{BrokerHeartbeat, BrokerSessions, SessionStatus};
-pub use store::{MetaLogTruncation, MetaStore, StoreError, StoreOptions, StoreRecovery, protect_directory};
+pub use store::{MetaLogTruncation, MetaStore, StoreError, StoreOptions, StoreRecovery};
 pub use tokens::DelegationToken;
 pub use writer::{ImageChange, MetaHandle, Results};

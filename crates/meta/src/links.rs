@@ -177,6 +177,12 @@ impl Image {
         self.linked_topics().filter(move |(_, linked)| linked.link == link)
     }
 
+    /// Returns whether a link has topics, and all of them are promoted.
+    pub fn is_link_promoted(&self, link: Uuid) -> bool {
+        let mut topics = self.topics_of_link(link).peekable();
+        topics.peek().is_some() && topics.all(|(_, linked)| linked.state.is_promoted())
+    }
+
     /// Returns the same metadata without the links' client properties.
     #[must_use]
     pub fn without_link_secrets(&self) -> Self {

@@ -178,14 +178,6 @@ impl std::fmt::Debug for MetaStore {
     }
 }
 
-/// Makes a directory of metadata, which includes the links' credentials, accessible only to its owner. A failure is
-/// logged: some volumes do not allow the change.
-pub fn protect_directory(host: &Host, directory: &Path) {
-    if let Err(error) = host.disk().restrict_to_owner(directory) {
-        tracing::warn!(path = %directory.display(), %error, "other users may be able to read the metadata; set the directory's mode to 0700");
-    }
-}
-
 impl MetaStore {
     /// Opens or creates the metadata in `directory`. A torn tail is truncated and reported; corruption is an error.
     pub fn open(directory: &Path, options: StoreOptions) -> Result<(Self, StoreRecovery), StoreError> {
@@ -199,7 +191,6 @@ impl MetaStore {
         options: StoreOptions,
     ) -> Result<(Self, StoreRecovery), StoreError> {
         host.make_folder(directory, false)?;
-        protect_directory(&host, directory);
         let log_path = directory.join(LOG);
         let snapshot_path = directory.join(SNAPSHOT);
         let install_path = directory.join(INSTALL);

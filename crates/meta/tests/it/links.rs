@@ -1,8 +1,6 @@
 //! Cluster links and their mirror topics.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
 
 use chronik_access::{
@@ -10,9 +8,9 @@ use chronik_access::{
 };
 use chronik_base::{ErrorCode, Uuid};
 use chronik_meta::{
-    Command, Configs, Endpoint, Image, LinkCommand, LinkSettings, LinkedTopic, MetaError, MetaStore,
+    Command, Configs, Endpoint, Image, LinkCommand, LinkSettings, LinkedTopic, MetaError,
     MirrorEnd, MirrorOrigin, MirrorState, MirrorStop, MirrorStopCause, MirrorTransition, NamePatterns,
-    NewLinkedPartition, NewLinkedTopic, StoreOptions, glob_matches, leader_epoch_above,
+    NewLinkedPartition, NewLinkedTopic, glob_matches, leader_epoch_above,
 };
 
 use crate::common::cluster::{Cluster, TOPIC};
@@ -386,14 +384,6 @@ fn secrets_are_neither_printed_nor_exported() {
     assert_eq!([&image, &exported, &image.without_link_secrets()].map(has_secret), [true, false, false]);
     assert!(!format!("{image:?} {:?}", history()).contains(SECRET));
     assert!(exported.topic("t").is_some() && exported.linked_topic(&TOPIC).is_none());
-}
-
-#[test]
-fn only_the_owner_can_read_the_stored_metadata() {
-    let directory = tempfile::tempdir().unwrap();
-    fs::set_permissions(directory.path(), fs::Permissions::from_mode(0o755)).unwrap();
-    MetaStore::open(directory.path(), StoreOptions::default()).unwrap();
-    assert_eq!(fs::metadata(directory.path()).unwrap().permissions().mode() & 0o777, 0o700);
 }
 
 #[test]

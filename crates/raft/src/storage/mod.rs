@@ -90,7 +90,6 @@ fn open_with(
 ) -> Result<OpenedStorage, RaftStartError> {
     let directory = &options.directory;
     options.host.make_folder(directory, options.durable)?;
-    chronik_meta::protect_directory(&options.host, directory);
     let lock = Arc::new(lock(options)?);
     let (vote_file, vote) = small_files::VoteFile::open(options)?;
     let snapshot_file = SnapshotFile::open(options, &lock)?;
@@ -124,7 +123,6 @@ pub(crate) fn write_first(
 ) -> Result<(), RaftStartError> {
     let directory = &options.directory;
     options.host.make_folder(directory, options.durable)?;
-    chronik_meta::protect_directory(&options.host, directory);
     small_files::VoteFile::default().write(options, vote).map_err(io_error("write to", directory))?;
     let lock = Arc::new(lock(options)?);
     SnapshotFile::open(options, &lock)?.write(meta, &Arc::new(image)).map_err(io_error("write to", directory))
