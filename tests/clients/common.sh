@@ -156,14 +156,19 @@ virtual_environment() {
     "$pip/bin/pip" --python "$1/bin/python" --quiet --disable-pip-version-check install --no-compile "${@:2}"
 }
 
-# go_tests   compiles and runs the suite's package of the Go module in tests/clients.
-go_tests() {
+# enter_go_module   changes to the Go module in tests/clients, and selects the caches that the suites share.
+enter_go_module() {
   # From 1.21 on, Go downloads the version that go.mod names.
   [[ $(go version 2>/dev/null) =~ go1\.([0-9]+) ]] && [ "${BASH_REMATCH[1]}" -ge 21 ] ||
     skip_suite "needs Go 1.21 or later; run \`sudo apt-get install golang-go\`, or see https://go.dev/dl"
   export GOMODCACHE=$CHRONIK_CLIENTS_DIR/go/modules GOCACHE=$CHRONIK_CLIENTS_DIR/go/build
   export GOFLAGS="-buildvcs=false -modcacherw -mod=readonly"
   cd "$repo/tests/clients"
+}
+
+# go_tests   compiles and runs the suite's package of that module.
+go_tests() {
+  enter_go_module
   echo "$suite: compiling"
   # Debug information and garbage collection are a sixth of the compile time. Stack traces keep their lines.
   GOGC=400 go test -c -gcflags=all=-dwarf=false -o "$work/$suite.test" "./$suite" || die "go test -c failed"

@@ -1,6 +1,7 @@
-//! Downloads Apache Kafka with Maven and runs it on loopback, for benchmarks and comparisons.
+//! Downloads Apache Kafka with Maven and runs it on loopback, for benchmarks, comparisons and link tests.
 //!
-//! Nodes run in KRaft mode with combined roles. They use the JVM flags, the 1 GiB heap and the
+//! Nodes run in KRaft mode with combined roles, or with ZooKeeper before Kafka 4.0.
+//! They use the JVM flags, the 1 GiB heap and the
 //! `server.properties` of the stock distribution. `JAVA`, `KAFKA_HEAP_OPTS` and `KAFKA_JVM_PERFORMANCE_OPTS`
 //! override the program and its flags.
 
@@ -14,12 +15,16 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-const KAFKA_VERSION: &str = "4.4.0";
+/// The default version.
+pub const KAFKA_VERSION: &str = "4.4.0";
+/// The version whose dependencies provide the ZooKeeper server for all that need one.
+const LAST_ZOOKEEPER_VERSION: &str = "3.9.1";
 const LOG4J_VERSION: &str = "2.25.3";
 const LOG4J_ARTIFACTS: [&str; 3] = ["log4j-core", "log4j-slf4j-impl", "log4j-1.2-api"];
 const HEAP_OPTIONS: &str = "-Xms1G -Xmx1G";
 const PERFORMANCE_OPTIONS: &str = "-server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 \
     -XX:InitiatingHeapOccupancyPercent=35 -XX:+ExplicitGCInvokesConcurrent -Djava.awt.headless=true";
+const NO_OPTIMISING_COMPILER: &str = "-XX:TieredStopAtLevel=1";
 /// Clusters listen on separate ports and never meet, so they can share an id.
 const CLUSTER_ID: &str = "AChronikXtaskClusterAA";
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(120);
@@ -35,6 +40,14 @@ appender.out.layout.type = PatternLayout
 appender.out.layout.pattern = [%d] %p %m (%c)%n
 rootLogger.level = ${sys:log.level:-info}
 rootLogger.appenderRef.out.ref = out
+";
+
+/// The same for Log4j 1, which Kafka uses before 4.0.
+const LOG4J_1_PROPERTIES: &str = "\
+log4j.rootLogger=INFO, out
+log4j.appender.out=org.apache.log4j.ConsoleAppender
+log4j.appender.out.layout=org.apache.log4j.PatternLayout
+log4j.appender.out.layout.ConversionPattern=[%d] %p %m (%c)%n
 ";
 
 /// A metrics reporter that discards client metrics. Kafka advertises the APIs of KIP-714 only if it has one.
@@ -63,9 +76,15 @@ impl KafkaDistribution {
     /// Uses the jars in `directory` (default: `kafka` in the target directory), and downloads them first if
     /// they are missing.
     pub fn fetch(directory: Option<&Path>) -> Result<Self> {
+        Self::fetch_version(KAFKA_VERSION, directory)
+    }
+
+    /// Like [`Self::fetch`], but downloads `version`.
+    pub fn fetch_version(version: &str, directory: Option<&Path>) -> Result<Self> {
         let directory = match directory {
             Some(directory) => std::path::absolute(directory)?,
-            None => shell::target_dir()?.join("kafka"),
+            None if version == KAFKA_VERSION => shell::target_dir()?.join("kafka"),
+            None => shell::target_dir()?.join(format!("kafka-{version}")),
         };
         ensure!(
             std::env::var_os("JAVA").is_some() || shell::is_installed("java"),
@@ -73,24 +92,26 @@ impl KafkaDistribution {
         );
         let distribution = Self { directory };
         if !distribution.directory.join("VERSION").is_file() {
-            distribution.download()?;
+            distribution.download(version)?;
         }
         Ok(distribution)
     }
 
-    fn download(&self) -> Result<()> {
+    fn download(&self, version: &str) -> Result<()> {
         let libs = self.libs();
         ensure!(
             !libs.exists(),
             "{} exists, but was not downloaded by xtask; remove it or pass another directory to --kafka",
             libs.display()
         );
-        shell::step(&format!("downloading Apache Kafka {KAFKA_VERSION} to {}", self.directory.display()));
-        let mut artifacts = vec![("org.apache.kafka", "kafka_2.13", KAFKA_VERSION)];
-        artifacts.extend(LOG4J_ARTIFACTS.map(|name| ("org.apache.logging.log4j", name, LOG4J_VERSION)));
-        maven::download(&artifacts, &libs)?;
-        write(&self.directory.join("log4j2.properties"), LOG4J_PROPERTIES)?;
-        write(&self.directory.join("VERSION"), &format!("{KAFKA_VERSION}\n"))
+        shell::step(&format!("downloading Apache Kafka {version} to {}", self.directory.display()));
+        maven::download(&artifacts(version), &libs)?;
+        if is_before_4(version) {
+            write(&self.directory.join("log4j.properties"), LOG4J_1_PROPERTIES)?;
+        } else {
+            write(&self.directory.join("log4j2.properties"), LOG4J_PROPERTIES)?;
+        }
+        write(&self.directory.join("VERSION"), &format!("{version}\n"))
     }
 
     /// Returns the version that was downloaded.
@@ -101,6 +122,10 @@ impl KafkaDistribution {
             .to_owned())
     }
 
+    fn is_before_4(&self) -> bool {
+        self.version().is_ok_and(|version| is_before_4(&version))
+    }
+
     /// Returns the directory of the jars.
     pub fn libs(&self) -> PathBuf {
         self.directory.join("libs")
@@ -109,12 +134,34 @@ impl KafkaDistribution {
     /// Returns a `java` command with Kafka's class path and logging configuration.
     fn java(&self) -> Command {
         let mut java = java_with_jars(&self.libs());
-        java.arg(format!(
-            "-Dlog4j2.configurationFile={}",
-            self.directory.join("log4j2.properties").display()
-        ));
+        let directory = self.directory.display();
+        java.arg(if self.is_before_4() {
+            format!("-Dlog4j.configuration=file:{directory}/log4j.properties")
+        } else {
+            format!("-Dlog4j2.configurationFile={directory}/log4j2.properties")
+        });
         java
     }
+}
+
+fn is_before_4(version: &str) -> bool {
+    version.starts_with("2.") || version.starts_with("3.")
+}
+
+/// Returns the artifacts of a broker and its logging.
+fn artifacts(version: &str) -> Vec<maven::Artifact<'_>> {
+    let mut artifacts = if version.starts_with("2.1.") {
+        // Its own ZooKeeper client cannot connect on Java 17.
+        vec![("org.apache.kafka", "kafka_2.12", version), ("org.apache.zookeeper", "zookeeper", "3.5.9")]
+    } else {
+        vec![("org.apache.kafka", "kafka_2.13", version)]
+    };
+    if is_before_4(version) {
+        artifacts.push(("org.slf4j", "slf4j-reload4j", "1.7.36"));
+    } else {
+        artifacts.extend(LOG4J_ARTIFACTS.map(|name| ("org.apache.logging.log4j", name, LOG4J_VERSION)));
+    }
+    artifacts
 }
 
 /// Returns a `java` command whose class path is all jars in `directory`.
@@ -133,6 +180,8 @@ pub struct KafkaCluster {
     /// `key=value` lines that override the stock settings.
     settings: Vec<String>,
     nodes: Vec<Node>,
+    zookeeper: Option<Node>,
+    is_short_run: bool,
     /// A directory of classes that is added to the class path.
     plugins: Option<PathBuf>,
 }
@@ -148,6 +197,8 @@ impl KafkaCluster {
             // Frees the space of deleted topics before the next measurement fills the disk.
             settings: vec!["log.segment.delete.delay.ms=1000".to_owned()],
             nodes: Vec::new(),
+            zookeeper: None,
+            is_short_run: false,
             plugins: None,
         })
     }
@@ -155,6 +206,12 @@ impl KafkaCluster {
     /// Adds `key=value` settings to every node.
     pub fn with_settings(mut self, settings: impl IntoIterator<Item = String>) -> Self {
         self.settings.extend(settings);
+        self
+    }
+
+    /// Disables the JVM's optimising compiler, which costs a short run more CPU time than it saves.
+    pub fn for_short_run(mut self) -> Self {
+        self.is_short_run = true;
         self
     }
 
@@ -186,13 +243,21 @@ impl KafkaCluster {
     /// Starts all nodes on empty directories, and waits until they accept connections.
     pub fn start(&mut self) -> Result<()> {
         self.stop()?;
+        if self.distribution.is_before_4() {
+            self.zookeeper = Some(self.start_zookeeper()?);
+        }
         self.nodes = (1..=self.size).map(|id| self.configure(id)).collect::<Result<_>>()?;
         self.start_stopped_nodes()
     }
 
     /// Starts the nodes that are not running on their existing data, and waits until they accept connections.
     pub fn start_stopped_nodes(&mut self) -> Result<()> {
-        let starts = |node: &Node| node.log().matches("Kafka Server started").count();
+        let ready_line = if self.zookeeper.is_some() {
+            "started (kafka.server.KafkaServer)"
+        } else {
+            "Kafka Server started"
+        };
+        let starts = |node: &Node| node.log().matches(ready_line).count();
         let stopped = (1..).zip(&mut self.nodes).filter(|(_, node)| node.pid().is_none());
         let mut stopped: Vec<_> = stopped.map(|(id, node)| (id, starts(node), node)).collect();
         stopped.iter_mut().try_for_each(|(_, _, node)| node.spawn())?;
@@ -214,6 +279,7 @@ impl KafkaCluster {
     /// Kills all nodes and removes their data and logs.
     pub fn stop(&mut self) -> Result<()> {
         self.nodes.iter_mut().try_for_each(Node::kill)?;
+        self.zookeeper = None;
         shell::remove_directory(&self.directory)
     }
 
@@ -229,13 +295,35 @@ impl KafkaCluster {
         self.address(CONTROLLER_PORT_OFFSET + id)
     }
 
+    /// Starts ZooKeeper on the base port.
+    fn start_zookeeper(&self) -> Result<Node> {
+        let (home, address) = (self.directory.join("zookeeper"), self.address(0));
+        let (config, port) = (home.join("zoo.cfg"), self.base_port);
+        write(
+            &config,
+            &format!("dataDir={}/data\nclientPortAddress=127.0.0.1\nclientPort={port}\n", home.display()),
+        )?;
+        let mut java = KafkaDistribution::fetch_version(LAST_ZOOKEEPER_VERSION, None)?.java();
+        java.args([
+            "-Dzookeeper.admin.enableServer=false",
+            "org.apache.zookeeper.server.ZooKeeperServerMain",
+        ]);
+        let mut node = Node::of_command(java.arg(config), &address, &home)?;
+        node.spawn()?;
+        node.wait_until("ZooKeeper accepts connections", || TcpStream::connect(&address).is_ok())?;
+        Ok(node)
+    }
+
     /// Writes a node's properties and formats its storage.
     fn configure(&self, id: u16) -> Result<Node> {
         let home = self.home(id.into());
         let properties = home.join("server.properties");
         write(&properties, &self.properties(id))?;
-        self.format_storage(id.into())?;
+        if self.zookeeper.is_none() {
+            self.format_storage(id.into())?;
+        }
         let mut java = self.distribution.java();
+        java.args(self.is_short_run.then_some(NO_OPTIMISING_COMPILER));
         if let Some(plugins) = &self.plugins {
             // The last class path wins.
             java.arg("-cp").arg(std::env::join_paths([&self.distribution.libs().join("*"), plugins])?);
@@ -251,26 +339,50 @@ impl KafkaCluster {
 
     fn format_storage(&self, id: usize) -> Result<()> {
         let mut java = self.distribution.java();
+        java.arg(NO_OPTIMISING_COMPILER);
         java.args(["-Dlog.level=warn", "kafka.tools.StorageTool", "format", "-t", CLUSTER_ID, "-c"]);
         shell::output(java.arg(self.home(id).join("server.properties"))).map(drop)
     }
 
+    /// Returns the properties with a node's id, listeners and metadata store.
+    fn role_properties(&self, id: u16) -> String {
+        let listener = format!("PLAINTEXT://{}", self.address(id));
+        if let Some(zookeeper) = &self.zookeeper {
+            return format!(
+                "broker.id={id}\nlisteners={listener}\nzookeeper.connect={}\nzookeeper.connection.timeout.ms=60000",
+                zookeeper.address()
+            );
+        }
+        // The number of voters is odd, so a cluster of two survives the loss of node 2.
+        let last_voter = self.size.div_ceil(2) * 2 - 1;
+        let voters: Vec<_> =
+            (1..=last_voter).map(|voter| format!("{voter}@{}", self.controller_address(voter))).collect();
+        let (roles, listeners) = if id <= last_voter {
+            ("broker,controller", format!("{listener},CONTROLLER://{}", self.controller_address(id)))
+        } else {
+            ("broker", listener)
+        };
+        format!(
+            "\
+process.roles={roles}
+node.id={id}
+controller.quorum.voters={}
+listeners={listeners}
+controller.listener.names=CONTROLLER
+listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT",
+            voters.join(",")
+        )
+    }
+
     /// Returns a node's `server.properties`. If a key occurs twice, Kafka uses the last value.
     fn properties(&self, id: u16) -> String {
-        let voters: Vec<_> =
-            (1..=self.size).map(|voter| format!("{voter}@{}", self.controller_address(voter))).collect();
-        let (address, controller) = (self.address(id), self.controller_address(id));
+        let (address, roles) = (self.address(id), self.role_properties(id));
         let (replicas, min_isr) = (self.size, self.size.div_ceil(2));
         format!(
             "\
-process.roles=broker,controller
-node.id={id}
-controller.quorum.voters={voters}
-listeners=PLAINTEXT://{address},CONTROLLER://{controller}
+{roles}
 advertised.listeners=PLAINTEXT://{address}
 inter.broker.listener.name=PLAINTEXT
-controller.listener.names=CONTROLLER
-listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT
 log.dirs={data}
 num.network.threads=3
 num.io.threads=8
@@ -290,7 +402,6 @@ share.coordinator.state.topic.replication.factor={replicas}
 share.coordinator.state.topic.min.isr={min_isr}
 {overrides}
 ",
-            voters = voters.join(","),
             data = self.data_dir(id.into()).display(),
             overrides = self.settings.join("\n"),
         )

@@ -96,6 +96,11 @@ pub fn run_all(suites: &[ClientSuite], broker: &Path) -> Result<Vec<Outcome>> {
 }
 
 impl ClientSuite {
+    /// Returns a suite that [`find`] does not list, because its caller must prepare servers for it.
+    pub fn of_script(name: &str, script: PathBuf) -> Self {
+        Self { name: name.to_owned(), is_skipped: false, variables: Vec::new(), script }
+    }
+
     /// Runs the suite against a broker binary. A skipped suite counts as one skipped test.
     fn run(&self, broker: &Path) -> Result<Outcome> {
         if self.is_skipped {

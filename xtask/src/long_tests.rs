@@ -6,7 +6,7 @@
 //! The randomised steps share one seed, which is new in each run unless `--seed` gives it.
 
 use crate::test_run::{self, Outcome};
-use crate::{assignor_compare, client_suites, fallbacks, kafka_settings, maven, shell};
+use crate::{assignor_compare, client_suites, fallbacks, kafka_settings, link_test, maven, shell};
 use anyhow::{Result, ensure};
 use clap::ValueEnum;
 use std::path::{Path, PathBuf};
@@ -74,6 +74,8 @@ pub enum Step {
     TieredChaos,
     /// Tiered storage on the emulator of Azure Blob Storage (needs Python and micromamba).
     Azurite,
+    /// `cargo xtask link-test --long` with each version of Kafka (needs Java, Maven, Go and Python).
+    Links,
     /// `cargo xtask acl-compare` (needs Java and Maven).
     AclCompare,
     /// `cargo xtask response-compare` (needs Java and Maven).
@@ -177,6 +179,7 @@ impl Step {
                     Command::new(shell::root()?.join("tests/clients/python-confluent/azurite.sh"));
                 run_command(name, script.env("CHRONIK_BIN", shell::build_for_tests()?.join("chronik")))
             }
+            Self::Links => Ok(link_test::long_suite(&shell::build_for_tests()?.join("chronik"))),
             Self::AclCompare => xtask(&["acl-compare", "--seed", seed_text]),
             Self::ResponseCompare => xtask(&["response-compare", "--seed", seed_text]),
             Self::Guard => xtask(&["guard"]),

@@ -19,6 +19,7 @@ mod dist;
 mod fallbacks;
 mod guard;
 mod kafka_settings;
+mod link_test;
 mod long_tests;
 mod maven;
 mod response_compare;
@@ -61,6 +62,8 @@ enum Command {
     /// Sends the same random requests to Chronik and Apache Kafka, and compares the responses.
     #[command(visible_alias = "answer-compare")]
     ResponseCompare(response_compare::Args),
+    /// Follows the migration guide with Apache Kafka as the source, under load and with leaders killed on both sides.
+    LinkTest(link_test::Args),
     /// Kills the broker at random times under load, and checks that no acknowledged record is lost.
     Crash(demo::CrashArgs),
     /// Runs clusters of real brokers in a seeded, deterministic simulation with fault injection.
@@ -93,6 +96,7 @@ fn main() -> ExitCode {
         Command::Bench(args) => bench::run(&args),
         Command::AclCompare(args) => acl_compare::run(&args),
         Command::ResponseCompare(args) => response_compare::run(&args),
+        Command::LinkTest(args) => link_test::run(&args),
         Command::Crash(args) => demo::crash(&args),
         Command::Simulate(args) => simulate::run(&args),
         Command::Chaos(args) => chaos::run(&args),

@@ -7,7 +7,7 @@
 
 use crate::client_suites::{self, ClientSuite};
 use crate::shell::BackgroundBuild;
-use crate::{demo, fallbacks, guard, long_tests, shell, simulate, toolchains};
+use crate::{demo, fallbacks, guard, link_test, long_tests, shell, simulate, toolchains};
 use anyhow::{Context, Result, bail};
 use chronik_node_launcher::SKIP_MARKER;
 use std::collections::{BTreeMap, BTreeSet};
@@ -181,9 +181,12 @@ fn run_suites(args: &Args) -> Result<Vec<Outcome>> {
             outcomes.extend(simulate::suite()?);
             anyhow::Ok(outcomes)
         });
-        let suites = client_suites::run_all(&suites, &broker);
+        let clients = client_suites::run_all(&suites, &broker);
+        // It runs after the client suites, whose installs it reuses.
+        let links = link_test::suite(&suites, &broker);
         outcomes.extend(others.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?);
-        outcomes.extend(suites?);
+        outcomes.extend(clients?);
+        outcomes.push(links);
         anyhow::Ok(())
     })?;
     Ok(outcomes)

@@ -1,0 +1,25 @@
+#!/usr/bin/env bash
+# Migrations from Apache Kafka. `cargo xtask link-test` starts Kafka, and then this script.
+source "$(dirname "$0")/../common.sh"
+[ -n "${RUN_DIRECTORY:-}" ] || die "run this suite with \`cargo xtask link-test\`"
+need javac:default-jdk-headless
+need_python
+
+confluent=$CHRONIK_CLIENTS_DIR/python-confluent
+mkdir -p "$confluent"
+here=$repo/tests/clients/python-confluent work=$confluent \
+  once "$repo/tests/clients/python-confluent/requirements.txt" -- install_python_packages
+enter_go_module
+GOGC=400 go build -gcflags=all=-dwarf=false -o "$RUN_DIRECTORY/worker" ./links
+cd "$here"
+javac -J-XX:TieredStopAtLevel=1 -proc:none -cp "${CLIENT_JARS:?}/*" -d "$RUN_DIRECTORY" Worker.java ${LONG:+Counter.java}
+
+tests=(test_migration.py)
+if [ -n "${LONG:-}" ]; then
+  tests+=(test_streams.py)
+  # Later versions cannot write the old formats.
+  [[ ${SOURCE_VERSION:?} != 2.* ]] || tests+=(test_old_formats.py)
+fi
+export PYTHONDONTWRITEBYTECODE=1
+counted ' PASSED +\[' ' (FAILED|ERROR) +\[' "$confluent/venv/bin/python" -m pytest -v --exitfirst --tb=short --color=no \
+  --disable-warnings --show-capture=stdout -p no:cacheprovider "${tests[@]}"

@@ -1,0 +1,129 @@
+//! `cargo xtask link-test`: starts Apache Kafka, and runs the migrations of tests/clients/links from it.
+
+use crate::apache_kafka::{KAFKA_VERSION, KafkaCluster, KafkaDistribution};
+use crate::client_suites::{self, ClientSuite};
+use crate::test_run::Outcome;
+use crate::{maven, shell, toolchains};
+use anyhow::{Context, Result, ensure};
+use chronik_node_launcher::free_ports;
+use std::path::{Path, PathBuf};
+use std::time::Instant;
+
+const NAME: &str = "links";
+const VERSIONS: [&str; 4] = ["2.1.1", "2.8.2", "3.9.1", KAFKA_VERSION];
+/// The suites whose toolchains and installed clients the test uses.
+const CLIENT_SUITES: [&str; 3] = ["go-franz", "java", "python-confluent"];
+
+/// These shorten the waits for internal topics, groups, compaction and elections.
+const KAFKA_SETTINGS: [&str; 7] = [
+    "offsets.topic.num.partitions=1",
+    "transaction.state.log.num.partitions=1",
+    "group.initial.rebalance.delay.ms=0",
+    "log.cleaner.backoff.ms=200",
+    "broker.heartbeat.interval.ms=500",
+    "broker.session.timeout.ms=6000",
+    "zookeeper.session.timeout.ms=6000",
+];
+
+#[derive(clap::Args, Default)]
+pub struct Args {
+    /// The version of the source (default: that in --kafka, or the latest).
+    #[arg(long, value_name = "VERSION", value_parser = VERSIONS)]
+    kafka_version: Option<String>,
+    /// Directory that Apache Kafka is downloaded to (default: in the target directory).
+    #[arg(long, value_name = "DIR", env = "CHRONIK_KAFKA")]
+    kafka: Option<PathBuf>,
+    /// The Chronik binary (default: builds the debug binary).
+    #[arg(long, value_name = "PATH")]
+    binary: Option<PathBuf>,
+    /// Also moves a Streams application and, before Kafka 3.0, tests the old message formats.
+    #[arg(long)]
+    long: bool,
+}
+
+/// Runs the test once.
+pub fn run(args: &Args) -> Result<()> {
+    let broker = match &args.binary {
+        Some(binary) => std::path::absolute(binary)?,
+        None => shell::build_for_tests()?.join("chronik"),
+    };
+    let outcome = migrate(args, &broker)?;
+    ensure!(outcome.failed + outcome.skipped == 0, "the link test did not pass; its output is above");
+    Ok(())
+}
+
+/// Runs the test for `cargo xtask test`, unless one of its clients is excluded or lacks its toolchain.
+pub fn suite(suites: &[ClientSuite], broker: &Path) -> Outcome {
+    if suites.iter().any(|suite| suite.is_skipped && CLIENT_SUITES.contains(&suite.name.as_str())) {
+        return Outcome::all_skipped(NAME, "one of its clients is excluded; run without --without");
+    }
+    match CLIENT_SUITES.into_iter().find_map(toolchains::missing_for_suite) {
+        Some(missing) => Outcome::all_skipped(NAME, &missing),
+        None => outcome(&Args::default(), broker),
+    }
+}
+
+/// Runs all cases with each version of Kafka.
+pub fn long_suite(broker: &Path) -> Outcome {
+    let mut total = Outcome::default();
+    for version in VERSIONS {
+        let args = Args { kafka_version: Some(version.to_owned()), long: true, ..Args::default() };
+        total.merge(outcome(&args, broker));
+    }
+    total
+}
+
+/// Times a run, and reports a setup error as a failed test.
+fn outcome(args: &Args, broker: &Path) -> Outcome {
+    let started = Instant::now();
+    let outcome = migrate(args, broker).unwrap_or_else(|error| Outcome {
+        failed: 1,
+        failures: vec![format!("{error:#}")],
+        ..Outcome::default()
+    });
+    Outcome { name: NAME.to_owned(), took: started.elapsed(), ..outcome }
+}
+
+fn migrate(args: &Args, broker: &Path) -> Result<Outcome> {
+    let requested = args.kafka_version.as_deref();
+    let distribution =
+        KafkaDistribution::fetch_version(requested.unwrap_or(KAFKA_VERSION), args.kafka.as_deref())?;
+    let version = distribution.version()?;
+    ensure!(
+        requested.is_none_or(|requested| requested == version),
+        "{} has Kafka {version}; pass another directory to --kafka, or omit --kafka-version",
+        distribution.libs().display()
+    );
+    let jars = if args.long || version != KAFKA_VERSION { client_jars()? } else { distribution.libs() };
+    let directory = shell::target_dir()?.join("link-test").join(&version);
+    shell::remove_directory(&directory)?;
+    shell::step(&format!("starting Apache Kafka {version}; all logs are in {}", directory.display()));
+    let mut kafka = KafkaCluster::new(distribution, 2, &directory)?
+        .with_settings(KAFKA_SETTINGS.map(str::to_owned))
+        .for_short_run();
+    kafka.start()?;
+    let pid = kafka.nodes().last().and_then(|node| node.pid()).context("Kafka node 2 is not running")?;
+
+    let mut suite = ClientSuite::of_script(NAME, shell::root()?.join("tests/clients/links/test.sh"));
+    suite.variables = vec![
+        ("SOURCE_BOOTSTRAP", kafka.bootstrap().into()),
+        ("SOURCE_VERSION", version.into()),
+        ("SOURCE_NODE_2_PID", pid.to_string().into()),
+        ("FIRST_PORT", free_ports(3)?.to_string().into()),
+        ("CLIENT_JARS", jars.into()),
+        ("RUN_DIRECTORY", directory.into()),
+        ("LONG", if args.long { "1" } else { "" }.into()),
+    ];
+    client_suites::run_all(&[suite], broker)?.pop().context("the suite did not run")
+}
+
+/// Downloads the latest Java clients and Kafka Streams.
+fn client_jars() -> Result<PathBuf> {
+    let jars = shell::target_dir()?.join(format!("kafka-streams-{KAFKA_VERSION}"));
+    if !jars.is_dir() {
+        let artifacts =
+            [("org.apache.kafka", "kafka-streams", KAFKA_VERSION), ("org.slf4j", "slf4j-simple", "1.7.36")];
+        maven::download(&artifacts, &jars)?;
+    }
+    Ok(jars)
+}
