@@ -1,33 +1,21 @@
-//! Gives cluster links the Kafka API, the audit log and the rules for new partitions.
+//! Gives cluster links the group coordinators, the audit log and the rules for new partitions.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Weak};
+use std::sync::Weak;
 
 use chronik_access::{Operation, ResourceKind};
-use chronik_base::{BoxFuture, KafkaApi};
+use chronik_base::BoxFuture;
 use chronik_links::{GroupSyncBatch, GroupSyncResults, LinkBroker};
 use chronik_meta::{Assignments, Image};
 
-use crate::access::AdmittedClient;
 use crate::administration::{automatic_uncordoned, check_room};
 use crate::audit::AuditEntry;
-use crate::on_behalf::OnBehalf;
 use crate::parts::Parts;
-
-const STOPPING: &str = "the node is shutting down";
 
 /// The broker, as cluster links see it.
 pub(crate) struct LinkAdapter(pub(crate) Weak<Parts>);
 
 impl LinkBroker for LinkAdapter {
-    fn kafka_api(&self, link: &str) -> Option<Arc<dyn KafkaApi>> {
-        let parts = self.0.upgrade()?;
-        let principal = Arc::new(format!("Link:{link}").parse().ok()?);
-        let client =
-            AdmittedClient { principal, peer: parts.node.address.ip(), path: "link", is_checked: false };
-        Some(Arc::new(OnBehalf::new(parts, client)))
-    }
-
     fn audit(&self, operation: Operation, kind: ResourceKind, resource: &str, what: String) {
         if let Some(parts) = self.0.upgrade() {
             parts.audit.record(&parts.audit.by_node(), [AuditEntry::new(operation, kind, resource, 0, what)]);
@@ -36,12 +24,17 @@ impl LinkBroker for LinkAdapter {
 
     fn synced_groups(&self, topics: BTreeSet<String>) -> BoxFuture<Result<BTreeSet<String>, String>> {
         let groups = self.0.upgrade().map(|parts| parts.groups.clone());
-        Box::pin(async move { groups.ok_or(STOPPING)?.synced_groups(topics).await })
+        Box::pin(async move { groups.ok_or("the node is shutting down")?.synced_groups(topics).await })
     }
 
-    fn sync_offsets(&self, batch: GroupSyncBatch) -> BoxFuture<Result<GroupSyncResults, String>> {
+    fn sync_offsets(&self, batch: GroupSyncBatch) -> BoxFuture<GroupSyncResults> {
         let groups = self.0.upgrade().map(|parts| parts.groups.clone());
-        Box::pin(async move { Ok(groups.ok_or(STOPPING)?.sync_offsets(batch).await) })
+        Box::pin(async move {
+            match groups {
+                Some(groups) => groups.sync_offsets(batch).await,
+                None => GroupSyncResults::new(),
+            }
+        })
     }
 
     fn assign(

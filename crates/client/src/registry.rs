@@ -180,6 +180,23 @@ impl SchemaRegistry {
         }
     }
 
+    /// Lists one page of the versions of the subjects with a prefix.
+    ///
+    /// # Errors
+    /// Fails if the request fails.
+    pub async fn schemas_page<T: DeserializeOwned>(
+        &self,
+        prefix: &str,
+        with_deleted: bool,
+        offset: usize,
+        limit: usize,
+    ) -> Result<Vec<T>, HttpError> {
+        let prefix = encoded(prefix);
+        let path =
+            format!("/schemas?subjectPrefix={prefix}&deleted={with_deleted}&offset={offset}&limit={limit}");
+        self.send_request(&path, None).await
+    }
+
     /// Registers a schema under a subject, unless it is already registered.
     ///
     /// # Errors

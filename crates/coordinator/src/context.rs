@@ -8,6 +8,7 @@ use chronik_base::{ErrorCode, TopicPartition};
 
 use crate::classic::Member;
 use crate::config::CoordinatorConfig;
+use crate::deletion_marks::DeletionMarks;
 use crate::event::{Action, Now, RequestId, WriteToken};
 use crate::group::Group;
 use crate::group_offsets::OffsetEntry;
@@ -103,6 +104,7 @@ pub(crate) struct GroupContext {
     pub(crate) groups_by_topic: BTreeMap<Arc<str>, BTreeSet<Arc<str>>>,
     /// The pending offsets of open transactions.
     pub(crate) transactional: TransactionalOffsets,
+    pub(crate) deletion_marks: DeletionMarks,
     next_token: WriteToken,
 }
 
@@ -119,6 +121,7 @@ impl GroupContext {
             actions: Vec::new(),
             groups_by_topic: BTreeMap::new(),
             transactional: TransactionalOffsets::default(),
+            deletion_marks: DeletionMarks::new(),
             next_token: WriteToken(0),
         }
     }
@@ -128,6 +131,7 @@ impl GroupContext {
         self.timers.clear();
         self.writes.clear();
         self.groups_by_topic.clear();
+        self.deletion_marks.clear();
         self.transactional = TransactionalOffsets::default();
     }
 

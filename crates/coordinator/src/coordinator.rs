@@ -8,6 +8,7 @@ use chronik_base::ErrorCode;
 use crate::classic::{ClassicGroup, ClassicState, Member, rebalance};
 use crate::config::CoordinatorConfig;
 use crate::context::{GroupContext, OffsetKey};
+use crate::deletion_marks;
 use crate::event::{Action, Event, Now, RequestId};
 use crate::group::{Group, GroupMembership};
 use crate::group_offsets::OffsetEntry;
@@ -79,6 +80,11 @@ impl GroupCoordinator {
                     self.remove_offsets_of(&topic, |entry| entry.is_stale(topic_id));
                 }
             }
+            Event::MirrorPromoted { topic, ends } => {
+                if self.state == CoordinatorState::Serving {
+                    self.clamp_synced_offsets(&topic, &ends);
+                }
+            }
             Event::MetadataChanged(metadata) => {
                 self.ctx.metadata = metadata;
                 self.ctx.metadata_number += 1;
@@ -117,7 +123,10 @@ impl GroupCoordinator {
                 self.load_offset(&key, value.is_some(), |entry| entry.apply(order, value));
             }
             GroupRecord::GroupMetadata { group, value } => self.load_group(group, value),
-            GroupRecord::Modern { key, value } => self.load_modern(key, value),
+            GroupRecord::Modern { key, value } => match deletion_marks::decode_key(&key) {
+                Some(mark) => self.ctx.load_mark(mark, value.is_some()),
+                None => self.load_modern(key, value),
+            },
         }
     }
 
@@ -280,6 +289,10 @@ impl GroupCoordinator {
             GroupRequest::TxnOffsetCommit(request) => {
                 self.commit_in_transaction(id, request);
                 self.forget_if_unused(&request.commit.group_id);
+            }
+            GroupRequest::OffsetSync(request) => {
+                self.sync_offsets(id, request);
+                self.forget_if_unused(&request.group_id);
             }
             GroupRequest::OffsetFetch(request) => self.fetch_offsets(id, request),
             GroupRequest::OffsetDelete(request) => self.delete_offsets(id, request),

@@ -1,11 +1,13 @@
 //! The group coordinator's input events and output actions.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_base::{ErrorCode, Timestamp, TopicId};
 
 use crate::departure::MemberDeparture;
 use crate::limits::LimitExceeded;
+use crate::link_offsets::MirroredLogEnd;
 use crate::modern::{AssignmentJob, ComputedAssignment};
 use crate::records::GroupRecord;
 use crate::request::{GroupRequest, TransactionalWrite};
@@ -67,6 +69,13 @@ pub enum Event {
         topic: Arc<str>,
         /// The topic's current id.
         topic_id: TopicId,
+    },
+    /// A cluster link's mirror topic has been promoted, so its synced offsets are clamped again. It may be repeated.
+    MirrorPromoted {
+        /// The topic's name.
+        topic: Arc<str>,
+        /// Where mirroring ended, by partition.
+        ends: Arc<BTreeMap<i32, MirroredLogEnd>>,
     },
     /// Topics, racks or group configs changed. Groups notice with their next heartbeat.
     MetadataChanged(Arc<dyn MetadataView>),

@@ -16,6 +16,7 @@ use crate::group_type::GroupType;
 use crate::offsets::OffsetWrites;
 use crate::records::OffsetCommitRecord;
 use crate::timers::Timer;
+use crate::view::MirrorView;
 
 /// The number of groups visited in one step of the scan.
 const GROUPS_PER_STEP: Capacity = Capacity::new(100, 1);
@@ -29,6 +30,9 @@ impl GroupCoordinator {
             None => Bound::Unbounded,
         };
         let ctx = &mut self.ctx;
+        if self.expiry_cursor.is_none() {
+            ctx.remove_obsolete_marks();
+        }
         let mut looked_at = 0;
         let mut last = None;
         for (id, group) in
@@ -103,7 +107,14 @@ fn has_expired(group: &Group, committed: &OffsetCommitRecord, ctx: &GroupContext
         GroupMembership::Classic(classic) => classic.state_since.filter(|_| classic.protocol_type.is_some()),
         GroupMembership::Modern(modern) => Some(modern.assignment_timestamp_ms),
     };
+    let promoted_ms = match committed.source_offset.and_then(|_| ctx.metadata.mirror(committed.topic_id)) {
+        Some(MirrorView::Promoted(at_ms)) => Some(at_ms),
+        // The link deletes the offset when it expires at the source.
+        Some(_) => return false,
+        None => None,
+    };
     // Administrators and consumers with manual assignment commit without being members.
-    let unused_since = empty_since.unwrap_or(Timestamp::MIN).max(committed.commit_timestamp_ms);
+    let unused_since =
+        empty_since.max(promoted_ms).unwrap_or(Timestamp::MIN).max(committed.commit_timestamp_ms);
     now.saturating_sub(unused_since) >= ctx.config.offsets_retention_ms
 }

@@ -98,6 +98,12 @@ impl Group {
         }
     }
 
+    /// Returns true if clients of this cluster use or have used the group, and not only a cluster link.
+    pub(crate) fn is_local(&self) -> bool {
+        self.classic().is_none_or(|classic| classic.protocol_type.is_some())
+            || self.offsets.entries().any(|(_, entry)| entry.is_local())
+    }
+
     /// Returns true while the group's deletion is being written.
     pub(crate) fn is_dead(&self) -> bool {
         match &self.membership {

@@ -29,9 +29,11 @@ impl LogOrder {
 /// The state of one partition in one group. A node holds millions of these, so rarely used fields are boxed.
 #[derive(Debug, Default)]
 pub(crate) struct OffsetEntry {
-    /// Whether the next five fields hold an offset that is durable in the log. Only such offsets are visible to
+    /// Whether the next six fields hold an offset that is durable in the log. Only such offsets are visible to
     /// clients.
     is_committed: bool,
+    /// Whether a cluster link made the commit.
+    is_synced: bool,
     offset: i64,
     leader_epoch: i32,
     topic_id: TopicId,
@@ -45,6 +47,8 @@ pub(crate) struct OffsetEntry {
 struct OptionalOffsetFields {
     metadata: Arc<str>,
     expire_timestamp_ms: Option<Timestamp>,
+    /// The offset at a link's source, if it differs.
+    clamped_from: Option<i64>,
 }
 
 /// Pending changes to an offset. Writes complete in token order, so only the last one is tracked.
@@ -72,7 +76,15 @@ impl OffsetEntry {
             metadata: self.extras.as_ref().map(|extras| extras.metadata.clone()).unwrap_or_default(),
             commit_timestamp_ms: self.commit_timestamp_ms,
             expire_timestamp_ms: self.extras.as_ref().and_then(|extras| extras.expire_timestamp_ms),
+            source_offset: self
+                .is_synced
+                .then(|| self.extras.as_ref().and_then(|extras| extras.clamped_from).unwrap_or(self.offset)),
         })
+    }
+
+    /// Returns true if a client of this cluster has committed the offset, or has it in an open transaction.
+    pub(crate) fn is_local(&self) -> bool {
+        (self.is_committed && !self.is_synced) || self.is_in_transaction()
     }
 
     /// Returns the committed offset, unless a write or transaction is about to change it.
@@ -146,8 +158,10 @@ impl OffsetEntry {
         self.leader_epoch = value.leader_epoch;
         self.topic_id = value.topic_id;
         self.commit_timestamp_ms = value.commit_timestamp_ms;
-        self.extras = (!metadata.is_empty() || expire_timestamp_ms.is_some())
-            .then(|| Box::new(OptionalOffsetFields { metadata, expire_timestamp_ms }));
+        self.is_synced = value.source_offset.is_some();
+        let clamped_from = value.source_offset.filter(|source| *source != self.offset);
+        self.extras = (!metadata.is_empty() || expire_timestamp_ms.is_some() || clamped_from.is_some())
+            .then(|| Box::new(OptionalOffsetFields { metadata, expire_timestamp_ms, clamped_from }));
         if let Some(pending) = &mut self.pending {
             pending.committed_order = Some(order);
         }
@@ -287,6 +301,7 @@ mod tests {
             metadata: "".into(),
             commit_timestamp_ms: 0,
             expire_timestamp_ms: None,
+            source_offset: None,
         }
     }
 

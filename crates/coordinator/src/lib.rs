@@ -45,6 +45,7 @@ mod compact_map;
 mod config;
 mod context;
 mod coordinator;
+mod deletion_marks;
 mod departure;
 mod event;
 mod expiry;
@@ -52,6 +53,7 @@ mod group;
 mod group_offsets;
 mod group_type;
 mod limits;
+mod link_offsets;
 mod membership_writes;
 mod modern;
 mod offsets;
@@ -71,6 +73,9 @@ pub use departure::{DepartureReason, MemberDeparture};
 pub use event::{Action, Event, Now, RequestId, WriteToken};
 pub use group_type::{GroupState, GroupType};
 pub use limits::{CoordinatorResource, LimitExceeded, ResourceLimits};
+pub use link_offsets::{
+    MirroredLogEnd, OffsetSyncRequest, OffsetSyncResponse, OffsetSyncScope, SyncedCommit,
+};
 pub use modern::{
     AssignmentJob, ComputedAssignment, GroupError, HeartbeatSender, ModernOperation, ModernRequest,
     ModernResponse, ResolvedRegex, ShareProgress, is_modern_key,
@@ -88,4 +93,4 @@ pub use response::{
     ListGroupsResponse, MemberDescription, OffsetCommitResponse, OffsetDeleteResponse, OffsetFetchResponse,
     OffsetFetchTopic, SyncGroupResponse, TopicErrors,
 };
-pub use view::{GroupSettings, MetadataView, TopicView};
+pub use view::{GroupSettings, MetadataView, MirrorView, TopicView};

@@ -11,8 +11,8 @@ use crate::event::RequestId;
 use crate::group::{Group, GroupMembership};
 use crate::group_offsets::OffsetEntry;
 use crate::group_type::GroupType;
-use crate::records::OffsetCommitRecord;
-use crate::request::{OffsetCommitPartition, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest};
+use crate::records::{GroupRecord, OffsetCommitRecord};
+use crate::request::{OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest};
 use crate::response::{
     GroupResponse, OffsetCommitResponse, OffsetDeleteResponse, OffsetFetchResponse, OffsetFetchTopic,
     TopicErrors,
@@ -28,20 +28,39 @@ const RECORD_BYTES: usize = 64;
 
 /// Offset commits and deletions to write.
 #[derive(Default)]
-pub(crate) struct OffsetWrites(Vec<(OffsetKey, Option<OffsetCommitRecord>)>);
+pub(crate) struct OffsetWrites {
+    offsets: Vec<(OffsetKey, Option<OffsetCommitRecord>)>,
+    /// Changed deletion marks, which are written first.
+    pub(crate) marks: Vec<GroupRecord>,
+}
 
 impl OffsetWrites {
-    /// Adds the deletion of an offset.
+    /// Adds the deletion of an offset, which a cluster link will not undo.
     pub(crate) fn remove(&mut self, ctx: &mut GroupContext, group: &mut Group, key: OffsetKey) {
-        begin_write(ctx, group, &key, None);
-        self.0.push((key, None));
+        let entry = group.offsets.get(&key.topic, key.partition);
+        self.marks.extend(entry.and_then(|entry| ctx.mark_deleted(&group.id, entry)));
+        self.set(ctx, group, key, None);
+    }
+
+    /// Adds a value or a tombstone, without any check.
+    pub(crate) fn set(
+        &mut self,
+        ctx: &mut GroupContext,
+        group: &mut Group,
+        key: OffsetKey,
+        value: Option<OffsetCommitRecord>,
+    ) {
+        begin_write(ctx, group, &key, value.as_ref());
+        self.offsets.push((key, value));
     }
 
     /// Writes the records. If there are none, the response is sent immediately.
     pub(crate) fn write(self, ctx: &mut GroupContext, reply: Option<(RequestId, GroupResponse)>) {
-        if !self.0.is_empty() {
-            let records = self.0.iter().map(|(key, value)| key.record(value.clone())).collect();
-            ctx.persist(records, WriteCompletion::Offsets { offsets: self.0, reply });
+        let Self { offsets, marks: mut records } = self;
+        records.dedup();
+        records.extend(offsets.iter().map(|(key, value)| key.record(value.clone())));
+        if !records.is_empty() {
+            ctx.persist(records, WriteCompletion::Offsets { offsets, reply });
         } else if let Some((id, response)) = reply {
             ctx.reply(id, response);
         }
@@ -82,8 +101,9 @@ pub(crate) fn begin_commit(
                 metadata: partition.metadata.clone().unwrap_or_default(),
                 commit_timestamp_ms: ctx.now.wall_ms,
                 expire_timestamp_ms,
+                source_offset: None,
             };
-            let accepted = if metadata_fits(partition, ctx.config.offset_metadata_max) {
+            let accepted = if metadata_fits(&value.metadata, ctx.config.offset_metadata_max) {
                 ctx.admit(&group.id, &group.offsets.growth(&key, producer, &value))
             } else {
                 Err(ErrorCode::OffsetMetadataTooLarge)
@@ -127,8 +147,8 @@ impl GroupCoordinator {
         let expires =
             (request.retention_time_ms >= 0).then(|| now.wall_ms.saturating_add(request.retention_time_ms));
         let (offsets, response) = begin_commit(ctx, group, request, None, expires);
-        let writes = OffsetWrites(offsets.into_iter().map(|(key, value)| (key, Some(value))).collect());
-        writes.write(ctx, Some((id, response)));
+        let offsets = offsets.into_iter().map(|(key, value)| (key, Some(value))).collect();
+        OffsetWrites { offsets, marks: Vec::new() }.write(ctx, Some((id, response)));
     }
 
     /// Returns the group of a commit, if the sender may commit to it. A commit by a non-member creates the group. A
@@ -310,14 +330,17 @@ fn check_commit(
 
 /// Checks that one record for each of these topics' partitions stays within the write limit. Every record repeats the
 /// group and topic names, and a request may list a partition any number of times.
-fn fits_log<'a>(group: &str, topics: impl Iterator<Item = (&'a Arc<str>, usize)>) -> Result<(), ErrorCode> {
+pub(crate) fn fits_log<'a>(
+    group: &str,
+    topics: impl Iterator<Item = (&'a Arc<str>, usize)>,
+) -> Result<(), ErrorCode> {
     let bytes = topics.fold(0usize, |bytes, (topic, partitions)| {
         bytes.saturating_add(partitions.saturating_mul(group.len() + topic.len() + RECORD_BYTES))
     });
     if bytes <= WRITTEN_BYTES_MAX { Ok(()) } else { Err(ErrorCode::InvalidCommitOffsetSize) }
 }
 
-fn metadata_fits(partition: &OffsetCommitPartition, max: usize) -> bool {
+pub(crate) fn metadata_fits(text: &str, max: usize) -> bool {
     // A string never has more UTF-16 code units than bytes.
-    partition.metadata.as_deref().is_none_or(|text| text.len() <= max || text.encode_utf16().count() <= max)
+    text.len() <= max || text.encode_utf16().count() <= max
 }

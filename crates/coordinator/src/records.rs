@@ -26,8 +26,8 @@ pub enum GroupRecord {
         /// The group; `None` is a tombstone.
         value: Option<GroupMetadataRecord>,
     },
-    /// A record of a consumer, share or Streams group, already encoded. All such records of one write must go into
-    /// one batch.
+    /// A record of a consumer, share or Streams group, or a deletion mark for cluster links, already encoded. All such
+    /// records of one write must go into one batch.
     Modern {
         /// The key, starting with its version.
         key: Bytes,
@@ -51,6 +51,8 @@ pub struct OffsetCommitRecord {
     pub commit_timestamp_ms: Timestamp,
     /// The expiry time, if the client requested a retention time (OffsetCommit versions 2 to 4).
     pub expire_timestamp_ms: Option<Timestamp>,
+    /// The offset at the source, before clamping, if a cluster link made the commit.
+    pub source_offset: Option<i64>,
 }
 
 impl OffsetCommitRecord {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_base::TopicId;
 
+use crate::link_offsets::OffsetSyncRequest;
 use crate::modern::ModernRequest;
 
 /// A request to the group coordinator.
@@ -20,6 +21,7 @@ pub enum GroupRequest {
     TxnOffsetCommit(TxnOffsetCommitRequest),
     OffsetFetch(OffsetFetchRequest),
     OffsetDelete(OffsetDeleteRequest),
+    OffsetSync(OffsetSyncRequest),
     DescribeGroups(DescribeGroupsRequest),
     ListGroups(ListGroupsRequest),
     DeleteGroups(DeleteGroupsRequest),

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use chronik_base::ErrorCode;
 
 use crate::group_type::{GroupState, GroupType};
+use crate::link_offsets::OffsetSyncResponse;
 use crate::modern::{GroupError, ModernResponse};
 use crate::records::OffsetCommitRecord;
 use crate::request::{GroupRequest, OffsetCommitRequest};
@@ -21,6 +22,7 @@ pub enum GroupResponse {
     OffsetCommit(OffsetCommitResponse),
     OffsetFetch(OffsetFetchResponse),
     OffsetDelete(OffsetDeleteResponse),
+    OffsetSync(Result<OffsetSyncResponse, ErrorCode>),
     DescribeGroups(DescribeGroupsResponse),
     ListGroups(ListGroupsResponse),
     DeleteGroups(DeleteGroupsResponse),
@@ -311,6 +313,7 @@ impl GroupResponse {
             GroupRequest::ListGroups(_) => {
                 GroupResponse::ListGroups(ListGroupsResponse { error, groups: Vec::new() })
             }
+            GroupRequest::OffsetSync(_) => GroupResponse::OffsetSync(Err(error)),
             GroupRequest::Modern(_) => GroupResponse::Modern(Err(error.into())),
             GroupRequest::DeleteGroups(request) => GroupResponse::DeleteGroups(DeleteGroupsResponse {
                 groups: request.groups.iter().map(|id| (id.clone(), error)).collect(),
@@ -340,6 +343,7 @@ impl GroupResponse {
             GroupResponse::DescribeGroups(response) => {
                 response.groups.iter_mut().for_each(|group| group.error = error);
             }
+            GroupResponse::OffsetSync(result) => *result = Err(error),
             GroupResponse::Modern(result) => *result = Err(error.into()),
             GroupResponse::ListGroups(response) => response.error = error,
             GroupResponse::DeleteGroups(response) => {

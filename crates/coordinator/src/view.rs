@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use chronik_base::TopicId;
+use chronik_base::{Timestamp, TopicId};
 
 use crate::group_type::GroupType;
 
@@ -19,6 +19,21 @@ pub trait MetadataView: Debug + Send + Sync {
     fn topics_version(&self) -> i64;
     /// Returns the effective configs of a group.
     fn settings(&self, group: &str, group_type: GroupType) -> GroupSettings;
+    /// Returns the stage of a topic that a cluster link has created.
+    fn mirror(&self, _topic: TopicId) -> Option<MirrorView> {
+        None
+    }
+}
+
+/// The stage of a cluster link's topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MirrorView {
+    /// It follows its source.
+    Following,
+    /// It is about to be promoted.
+    Sealing,
+    /// It was promoted at this wall-clock time, in milliseconds.
+    Promoted(Timestamp),
 }
 
 /// A topic in a [`MetadataView`].

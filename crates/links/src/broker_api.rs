@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
-use chronik_base::{BoxFuture, KafkaApi};
+use chronik_base::BoxFuture;
 use chronik_meta::{Assignments, Image, Link};
 use chronik_status::LinkSyncStatus;
 
@@ -13,10 +13,6 @@ use crate::source::Source;
 
 /// The broker's other components.
 pub trait LinkBroker: Send + Sync {
-    /// Returns this cluster's Kafka API for the principal `Link:NAME`, to which no ACL applies; `None` after shutdown.
-    /// It keeps the broker alive, so it must not be stored.
-    fn kafka_api(&self, link: &str) -> Option<Arc<dyn KafkaApi>>;
-
     /// Audits a change that a link has made.
     fn audit(&self, operation: Operation, kind: ResourceKind, resource: &str, what: String);
 
@@ -24,7 +20,7 @@ pub trait LinkBroker: Send + Sync {
     fn synced_groups(&self, topics: BTreeSet<String>) -> BoxFuture<Result<BTreeSet<String>, String>>;
 
     /// Passes the source's offsets to the groups' coordinators, which accept them only from the metadata leader.
-    fn sync_offsets(&self, batch: GroupSyncBatch) -> BoxFuture<Result<GroupSyncResults, String>>;
+    fn sync_offsets(&self, batch: GroupSyncBatch) -> BoxFuture<GroupSyncResults>;
 
     /// Assigns `count` partitions from index `first`, with `replicas` replicas each.
     ///

@@ -7,7 +7,7 @@
 //! | `mirror`, `forward` | on a partition's leader: copying the source's batches; sending writes to the source |
 //! | `report`, `calls`, `reporter` | what the leaders and the controller know, and its way to other nodes |
 //! | `blockers` | why a partition cannot be promoted |
-//! | `sync` | committed offsets, ACLs, quotas and schemas |
+//! | `offset_calls`, `sync` | committed offsets, ACLs and quotas |
 //! | `controller` | on the metadata leader: follows topics, runs the syncs, and drives promotions |
 //! | `status`, `admin` | the operator's requests, on any node |
 

@@ -10,6 +10,7 @@ use chronik_schema_registry::{
 };
 
 use crate::clock::SystemClock;
+use crate::link_schemas::{LinkSchemas, syncing_link};
 
 /// The schemas topic, as used by the registry.
 struct SchemasTopic {
@@ -18,10 +19,13 @@ struct SchemasTopic {
 }
 
 /// Creates this node's registry. It uses no resources until it gets a request or a topic requires schema validation.
-pub(crate) fn registry(broker: &Broker) -> Arc<Registry> {
+pub(crate) fn registry(broker: &Arc<Broker>) -> Arc<Registry> {
     let topic = SchemasTopic { topic: broker.shared_topic(TOPIC), clock: SystemClock::new() };
     let bytes_max = broker.startup_config().schema_registry_max_bytes;
-    let registry = Arc::new(Registry::new(Box::new(topic)).with_max_bytes(bytes_max));
+    let weak = Arc::downgrade(broker);
+    let link = move || syncing_link(&weak.upgrade()?.quorum().image());
+    let registry = Arc::new(Registry::new(Box::new(topic)).with_max_bytes(bytes_max).with_link(link));
+    broker.links().set_schemas(Arc::new(LinkSchemas::new(broker, &registry)));
     broker.set_schemas(Arc::new(RegisteredSchemas(Arc::downgrade(&registry))));
     registry
 }

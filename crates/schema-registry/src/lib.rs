@@ -4,6 +4,7 @@
 //!   Neither does I/O.
 //! - `registry.rs` reads the topic on demand and writes to it. Any node may write: [`Log`] appends only if there was no
 //!   concurrent append; otherwise the request is evaluated again.
+//! - `link/` copies the schemas of a cluster link's source.
 //! - `routes/` is the HTTP API.
 
 mod authorization;
@@ -12,6 +13,7 @@ mod contract;
 mod decide;
 mod deletion;
 mod error;
+mod link;
 mod log;
 #[cfg(test)]
 mod model_tests;
@@ -31,6 +33,7 @@ pub use chronik_schemas::{ParsedSchema, SchemaType};
 pub use contract::Reference;
 pub use deletion::SoftDeleted;
 pub use error::RegistryError;
+pub use link::SchemaCopyReport;
 pub use log::{Log, SchemaLogError, SchemaLogPosition, SchemaLogRead, TOPIC};
 pub use names::truncated_name;
 pub use on_behalf::{NewSchema, SchemaSelector, SubjectSchema, authorize_describe};

@@ -14,7 +14,7 @@ use chronik_records::{
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use crate::decide::RegistryDecision;
+use crate::decide::{RegistryDecision, check_unlinked};
 use crate::error::RegistryError;
 use crate::log::{Log, SchemaLogError, SchemaLogPosition, SchemaLogRead, TOPIC};
 use crate::parser::CachingParser;
@@ -50,7 +50,9 @@ pub struct Registry {
     /// Serializes this node's writes, which would otherwise only conflict with each other.
     writing: Mutex<()>,
     /// `schema.registry.max.bytes`.
-    bytes_max: usize,
+    pub(crate) bytes_max: usize,
+    /// Returns the name of a cluster link that is copying schemas here.
+    link: Box<dyn Fn() -> Option<Arc<str>> + Send + Sync>,
 }
 
 /// The last completed read. Reads are numbered in the order in which they start.
@@ -112,6 +114,7 @@ impl Registry {
             reads_begun: Default::default(),
             writing: Mutex::default(),
             bytes_max: usize::MAX,
+            link: Box::new(|| None),
         }
     }
 
@@ -119,6 +122,12 @@ impl Registry {
     #[must_use]
     pub fn with_max_bytes(self, bytes_max: usize) -> Self {
         Self { bytes_max, ..self }
+    }
+
+    /// Rejects clients' new versions and configs while `link` returns the name of a cluster link.
+    #[must_use]
+    pub fn with_link(self, link: impl Fn() -> Option<Arc<str>> + Send + Sync + 'static) -> Self {
+        Self { link: Box::new(link), ..self }
     }
 
     /// Catches up with the end of the topic.
@@ -208,6 +217,19 @@ impl Registry {
     /// Evaluates a request on the latest state and writes the resulting records. Evaluates it again after a write
     /// conflict.
     pub(crate) async fn write<T: Send + 'static>(
+        &self,
+        decide: impl Fn(&RegistryState, &CachingParser) -> LookupResult<RegistryDecision<T>>
+        + Send
+        + Sync
+        + 'static,
+    ) -> LookupResult<T> {
+        let link = (self.link)();
+        self.write_unchecked(move |state, parser| check_unlinked(link.as_deref(), decide(state, parser)?))
+            .await
+    }
+
+    /// Like [`Registry::write`], also while a cluster link copies schemas.
+    pub(crate) async fn write_unchecked<T: Send + 'static>(
         &self,
         decide: impl Fn(&RegistryState, &CachingParser) -> LookupResult<RegistryDecision<T>>
         + Send

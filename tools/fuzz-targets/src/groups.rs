@@ -313,6 +313,7 @@ impl World {
                 metadata: protocol(input),
                 commit_timestamp_ms: START.wall_ms - i64::from(input.byte()) * 10_000,
                 expire_timestamp_ms: input.flag().then(|| input.i64()),
+                source_offset: None,
             });
             return GroupRecord::OffsetCommit { group, topic: topic(input), partition: input.i32(), value };
         }

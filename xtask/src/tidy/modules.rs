@@ -246,7 +246,7 @@ const BROKER: DependencyTable = &[
     ("dispatch", &["access", "api", "call", "outcome", "parts", "requests"]),
     ("fetches", &["access", "cluster", "old_errors"]),
     ("groups", &["coordinators", "util"]),
-    ("links", &["access", "administration", "audit", "on_behalf", "parts"]),
+    ("links", &["administration", "audit", "parts"]),
     ("old_errors", &[]),
     ("on_behalf", &["access", "audit", "dispatch", "outcome", "parts"]),
     ("outcome", &[]),

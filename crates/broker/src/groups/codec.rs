@@ -65,6 +65,7 @@ fn encode_offset(record: &OffsetCommitRecord) -> Bytes {
         commit_timestamp: record.commit_timestamp_ms,
         expire_timestamp: record.expire_timestamp_ms.unwrap_or(-1),
         topic_id: record.topic_id,
+        source_offset: record.source_offset.unwrap_or(-1),
     };
     let version = match record.expire_timestamp_ms {
         Some(_) => OFFSET_EXPIRES_VERSION,
@@ -83,6 +84,7 @@ fn decode_offset(value: Bytes) -> Result<OffsetCommitRecord, DecodeError> {
         metadata: arc(&value.metadata),
         commit_timestamp_ms: value.commit_timestamp,
         expire_timestamp_ms: (value.expire_timestamp != -1).then_some(value.expire_timestamp),
+        source_offset: (value.source_offset >= 0).then_some(value.source_offset),
     })
 }
 
@@ -142,6 +144,7 @@ mod tests {
             metadata: "m".into(),
             commit_timestamp_ms: 1_700_000_000_000,
             expire_timestamp_ms: None,
+            source_offset: None,
         }
     }
 
@@ -155,7 +158,8 @@ mod tests {
         let record =
             |value| GroupRecord::OffsetCommit { group: "g".into(), topic: "t".into(), partition: 7, value };
         let with_id = OffsetCommitRecord { topic_id: TopicId::from_random([1; 16]), ..offset() };
-        for value in [None, Some(offset()), Some(with_id)] {
+        let synced = OffsetCommitRecord { source_offset: Some(0), ..with_id.clone() };
+        for value in [None, Some(offset()), Some(with_id), Some(synced)] {
             assert_eq!(there_and_back(&record(value.clone())), record(value));
         }
         // The only version with an expiry has no leader epoch.

@@ -5,6 +5,7 @@ mod departures;
 mod lag;
 mod lag_history;
 mod limits;
+mod link_offsets;
 mod modern;
 mod regex;
 mod view;
@@ -209,10 +210,14 @@ impl CoordinatorKind for ConsumerGroups {
         }
     }
 
-    /// Removes the offsets of topics that were deleted, whether or not they were created again.
+    /// Removes the offsets of topics that were deleted, whether or not they were created again, and clamps the synced
+    /// offsets of promoted ones.
     fn on_loaded(groups: &Arc<Groups>, shard: &Arc<Shard<Self>>) {
         let topics: Vec<Arc<str>> = shard.inspect(|coordinator| coordinator.topics().cloned().collect());
         for topic in topics {
+            if let Some(event) = link_offsets::promotion(&groups.view().image, &topic) {
+                shard.handle_event(groups, event);
+            }
             let event = match groups.replicas.topics().by_name(&topic) {
                 Some(current) => Event::TopicIdentified { topic, topic_id: current.id },
                 None => Event::TopicDeleted { topic },

@@ -8,6 +8,7 @@ use chronik_coordinator::{
 };
 use chronik_meta::{Image, TopicChange};
 
+use super::link_offsets::promotion;
 use super::{Groups, GroupsView};
 
 /// The outcome of a [`ModernOperation`].
@@ -36,8 +37,12 @@ impl Groups {
     pub(crate) fn follow(self: &Arc<Self>, after: &Arc<Image>, changes: &[TopicChange]) {
         let Some(view) = self.view().next(after, changes, self.settings.now()).map(Arc::new) else { return };
         *self.kind.view.write() = view.clone();
+        let changed = changes.iter().filter(|change| change.mirror_state_changed);
+        let promotions: Vec<Event> =
+            changed.filter_map(|change| promotion(after, &change.after.as_ref()?.name)).collect();
         for shard in self.shards() {
             shard.handle_event(self, Event::MetadataChanged(view.clone()));
+            promotions.iter().for_each(|event| shard.handle_event(self, event.clone()));
         }
     }
 

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use chronik_base::{Capacity, TopicId};
 use chronik_config::GroupConfig;
 use chronik_context::SettingsSnapshot;
-use chronik_coordinator::{GroupSettings, GroupType, MetadataView, TopicView};
-use chronik_meta::{ConfigResourceKind, Image, Topic, TopicChange};
+use chronik_coordinator::{GroupSettings, GroupType, MetadataView, MirrorView, TopicView};
+use chronik_meta::{ConfigResourceKind, Image, MirrorState, Topic, TopicChange};
 
 /// See [`GroupSettings::inline_assignment_max`].
 const INLINE_ASSIGNMENT_MAX: Capacity = Capacity::new(2_000, 3);
@@ -48,6 +48,7 @@ impl GroupsView {
         let racks = |image: &Image| image.brokers().map(|broker| broker.rack.clone()).collect::<Vec<_>>();
         let matters = has_other_topics
             || has_other_replicas
+            || changes.iter().any(|change| change.mirror_state_changed)
             || !Arc::ptr_eq(&self.settings, &settings)
             || before.resource_configs_differ(after, ConfigResourceKind::Group)
             || before.feature("share.version") != after.feature("share.version")
@@ -94,6 +95,14 @@ impl MetadataView for GroupsView {
         let racks: BTreeSet<&String> =
             replicas.filter_map(|id| self.image.broker(*id)?.rack.as_ref()).collect();
         racks.into_iter().cloned().collect()
+    }
+
+    fn mirror(&self, topic: TopicId) -> Option<MirrorView> {
+        Some(match self.image.linked_topic(&topic)?.state {
+            MirrorState::Mirroring | MirrorState::Draining { .. } => MirrorView::Following,
+            MirrorState::Sealing { .. } => MirrorView::Sealing,
+            MirrorState::Promoted { at_ms, .. } => MirrorView::Promoted(at_ms),
+        })
     }
 
     fn topics_version(&self) -> i64 {

@@ -1,7 +1,7 @@
 //! The compatibility level and the mode, of a subject or (`None`) of the whole registry.
 
 use reqwest::Method;
-use serde::de::IgnoredAny;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Value, json};
 
 use super::{SchemaRegistry, encoded};
@@ -58,6 +58,20 @@ impl SchemaRegistry {
         let path = format!("{}?defaultToGlobal={is_inherited}", setting.path(subject));
         let found = self.stored_settings(&path).await?;
         Ok(found.get(setting.response_field()).and_then(Value::as_str).map(str::to_owned))
+    }
+
+    /// Returns the whole config of a subject, a context or the registry; `None` if it has none of its own.
+    ///
+    /// # Errors
+    /// Fails if the request fails.
+    pub async fn own_config<T: DeserializeOwned>(
+        &self,
+        subject: Option<&str>,
+    ) -> Result<Option<T>, HttpError> {
+        match self.send_request(&RegistrySetting::Compatibility.path(subject), None).await {
+            Err(HttpError::Refused { code: Some(code), .. }) if NOT_SET.contains(&code) => Ok(None),
+            response => response.map(Some),
+        }
     }
 
     /// Sets a value. `is_forced` allows the mode `IMPORT` although schemas exist.

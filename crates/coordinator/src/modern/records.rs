@@ -24,6 +24,7 @@ use super::request::ResolvedRegex;
 use crate::assignor::Assignor;
 use crate::context::GroupContext;
 use crate::coordinator::GroupCoordinator;
+use crate::deletion_marks::DELETION_MARK_KEY;
 use crate::departure::DepartureReason;
 use crate::group::{Group, GroupMembership};
 use crate::group_type::GroupType;
@@ -81,7 +82,7 @@ static KEYS: [(i16, GroupType, PartBuilder); 20] = [
 
 /// Returns whether a key version belongs in a [`GroupRecord::Modern`](crate::GroupRecord::Modern).
 pub fn is_modern_key(version: i16) -> bool {
-    KEYS.iter().any(|(known, ..)| *known == version)
+    version == DELETION_MARK_KEY || KEYS.iter().any(|(known, ..)| *known == version)
 }
 
 /// Encodes a record's key. Returns `None` for a classic group.

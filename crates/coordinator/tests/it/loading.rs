@@ -16,6 +16,7 @@ fn offset(partition: i32, offset: Option<i64>) -> GroupRecord {
         metadata: "".into(),
         commit_timestamp_ms: START_WALL_MS,
         expire_timestamp_ms: None,
+        source_offset: None,
     });
     GroupRecord::OffsetCommit { group: GROUP.into(), topic: "t".into(), partition, value }
 }

@@ -12,6 +12,7 @@ mod histories;
 mod join;
 mod leave;
 mod limits;
+mod link_offsets;
 mod loading;
 mod modern;
 mod offsets;

@@ -19,6 +19,7 @@ fn value(offset: i64) -> OffsetCommitRecord {
         metadata: "".into(),
         commit_timestamp_ms: START_WALL_MS,
         expire_timestamp_ms: None,
+        source_offset: None,
     }
 }
 

@@ -237,6 +237,7 @@ fn offsets_of_an_earlier_topic_are_removed_after_loading() {
             metadata: "".into(),
             commit_timestamp_ms: START_WALL_MS,
             expire_timestamp_ms: None,
+            source_offset: None,
         };
         GroupRecord::OffsetCommit { group: GROUP.into(), topic: "t".into(), partition, value: Some(value) }
     };

@@ -208,10 +208,9 @@ impl MirrorPlanner<'_> {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
-    use std::sync::Arc;
 
     use chronik_access::{Operation, ResourceKind};
-    use chronik_base::{BoxFuture, KafkaApi, Uuid};
+    use chronik_base::{BoxFuture, Uuid};
     use chronik_config::Settings;
     use chronik_context::NodeSettings;
     use chronik_meta::{Assignments, Command};
@@ -224,18 +223,14 @@ mod tests {
     struct SmallBroker;
 
     impl LinkBroker for SmallBroker {
-        fn kafka_api(&self, _: &str) -> Option<Arc<dyn KafkaApi>> {
-            None
-        }
-
         fn audit(&self, _: Operation, _: ResourceKind, _: &str, _: String) {}
 
         fn synced_groups(&self, _: BTreeSet<String>) -> BoxFuture<Result<BTreeSet<String>, String>> {
-            Box::pin(std::future::pending())
+            Box::pin(async { Ok(BTreeSet::new()) })
         }
 
-        fn sync_offsets(&self, _: GroupSyncBatch) -> BoxFuture<Result<GroupSyncResults, String>> {
-            Box::pin(std::future::pending())
+        fn sync_offsets(&self, _: GroupSyncBatch) -> BoxFuture<GroupSyncResults> {
+            Box::pin(async { GroupSyncResults::new() })
         }
 
         fn assign(&self, _: &Image, _: usize, count: usize, _: usize) -> Result<Assignments, String> {

@@ -61,6 +61,8 @@ pub struct OffsetCommitValue {
     pub expire_timestamp: i64,
     /// The topic's id (KIP-516), zero if unknown. Since version 4.
     pub topic_id: Uuid,
+    /// Chronik's own: the offset at the source if a cluster link made the commit, otherwise -1. Since version 4.
+    pub source_offset: i64,
 }
 
 impl Default for OffsetCommitValue {
@@ -72,6 +74,7 @@ impl Default for OffsetCommitValue {
             commit_timestamp: 0,
             expire_timestamp: -1,
             topic_id: Uuid::ZERO,
+            source_offset: -1,
         }
     }
 }
@@ -87,10 +90,12 @@ impl Decode for OffsetCommitValue {
             commit_timestamp: r.i64("OffsetCommitValue.commit_timestamp")?,
             expire_timestamp: if version == 1 { r.i64("OffsetCommitValue.expire_timestamp")? } else { -1 },
             topic_id: Uuid::ZERO,
+            source_offset: -1,
         };
         r.tagged(flexible, "OffsetCommitValue", |r, tag| {
             match tag {
                 0 => out.topic_id = r.uuid("OffsetCommitValue.topic_id")?,
+                10000 => out.source_offset = r.i64("OffsetCommitValue.source_offset")?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -117,10 +122,16 @@ impl Encode for OffsetCommitValue {
         }
         if flexible {
             let has_topic_id = self.topic_id != Uuid::ZERO;
-            w.uvarint(u32::from(has_topic_id));
+            let has_source_offset = self.source_offset != -1;
+            w.uvarint(u32::from(has_topic_id) + u32::from(has_source_offset));
             if has_topic_id {
                 w.tagged(0, |w| {
                     w.uuid(self.topic_id);
+                });
+            }
+            if has_source_offset {
+                w.tagged(10000, |w| {
+                    w.i64(self.source_offset);
                 });
             }
         }

@@ -3,6 +3,7 @@
 
 mod candidate;
 mod compatibility;
+mod copy;
 mod delete;
 mod register;
 mod settings;
@@ -14,6 +15,7 @@ use crate::state::RegistryState;
 
 pub(crate) use candidate::{SchemaRequest, lookup};
 pub(crate) use compatibility::{Incompatibility, check};
+pub(crate) use copy::{check_unlinked, copy_configs, copy_versions, plan_copy, reserve_ids};
 pub(crate) use delete::{delete_context, delete_subject, delete_version};
 pub(crate) use register::{RegisteredVersion, register};
 pub(crate) use settings::{delete_config, delete_mode, set_config, set_mode};

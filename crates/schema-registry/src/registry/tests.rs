@@ -1,5 +1,7 @@
 //! Tests the I/O shell with an in-memory topic that can be slow, deleted, written concurrently or unreachable.
 
+mod link;
+
 use std::sync::Mutex as Lock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 

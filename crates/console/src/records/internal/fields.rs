@@ -69,7 +69,7 @@ macro_rules! objects {
 objects! {
     group_records:
     OffsetCommitKey { group, topic, partition }
-    OffsetCommitValue { offset, leader_epoch, metadata, commit_timestamp, expire_timestamp, topic_id }
+    OffsetCommitValue { offset, leader_epoch, metadata, commit_timestamp, expire_timestamp, topic_id, source_offset }
     GroupMetadataKey { group }
     GroupMetadataValue { protocol_type, generation, protocol, leader, current_state_timestamp, members }
     MemberMetadata {

@@ -1,0 +1,76 @@
+//! Marks that a group's offsets of a mirror topic were deleted or have expired here, so that the cluster link does not
+//! restore the source's outdated ones.
+//!
+//! A mark outlives its group. It ends when the group commits at the source, when the source has no offsets either, or
+//! with the mirroring. It takes effect before it is written, which is harmless: it only keeps absent offsets absent.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use chronik_base::{TopicId, Uuid};
+
+use crate::context::GroupContext;
+use crate::group_offsets::OffsetEntry;
+use crate::limits::{Charge, CoordinatorResource};
+use crate::offsets::OffsetWrites;
+use crate::records::GroupRecord;
+use crate::view::MirrorView;
+
+/// The version of a mark's key.
+pub(crate) const DELETION_MARK_KEY: i16 = 1003;
+
+/// A group and a topic.
+pub(crate) type DeletionMark = (Arc<str>, TopicId);
+/// Each mark counts as one offset towards the node's limits.
+pub(crate) type DeletionMarks = BTreeMap<DeletionMark, Charge>;
+
+/// Returns `None` for any other key.
+pub(crate) fn decode_key(key: &[u8]) -> Option<DeletionMark> {
+    let (topic, group) = key.strip_prefix(&DELETION_MARK_KEY.to_be_bytes())?.split_first_chunk::<16>()?;
+    Some((std::str::from_utf8(group).ok()?.into(), Uuid(*topic)))
+}
+
+impl GroupContext {
+    pub(crate) fn load_mark(&mut self, mark: DeletionMark, is_set: bool) {
+        if is_set {
+            let resources = [CoordinatorResource::Offsets, CoordinatorResource::GroupBytes];
+            let charge = self.config.limits.charge(resources, [1, mark.0.len()]);
+            self.deletion_marks.insert(mark, charge);
+        } else {
+            self.deletion_marks.remove(&mark);
+        }
+    }
+
+    /// Sets or removes a mark, and returns the record to write.
+    pub(crate) fn change_mark(&mut self, mark: DeletionMark, is_set: bool) -> GroupRecord {
+        let (group, Uuid(topic)) = &mark;
+        let key = [DELETION_MARK_KEY.to_be_bytes().as_slice(), topic.as_slice(), group.as_bytes()].concat();
+        self.load_mark(mark, is_set);
+        GroupRecord::Modern { key: key.into(), value: is_set.then_some(Bytes::from_static(&[0, 0])) }
+    }
+
+    /// Sets the mark for an offset that is about to be deleted, if its topic follows a source.
+    pub(crate) fn mark_deleted(&mut self, group: &Arc<str>, entry: &OffsetEntry) -> Option<GroupRecord> {
+        let topic = entry.committed()?.topic_id;
+        self.follows_source(topic).then(|| self.change_mark((group.clone(), topic), true))
+    }
+
+    pub(crate) fn marked_topics(&self, group: &Arc<str>) -> Vec<TopicId> {
+        let all = (group.clone(), Uuid::ZERO)..=(group.clone(), Uuid([u8::MAX; 16]));
+        self.deletion_marks.range(all).map(|((_, topic), _)| *topic).collect()
+    }
+
+    /// Removes the marks of promoted and deleted topics.
+    pub(crate) fn remove_obsolete_marks(&mut self) {
+        let obsolete: Vec<DeletionMark> =
+            self.deletion_marks.keys().filter(|(_, topic)| !self.follows_source(*topic)).cloned().collect();
+        let mut writes = OffsetWrites::default();
+        writes.marks.extend(obsolete.into_iter().map(|mark| self.change_mark(mark, false)));
+        writes.write(self, None);
+    }
+
+    pub(crate) fn follows_source(&self, topic: TopicId) -> bool {
+        self.metadata.mirror(topic) == Some(MirrorView::Following)
+    }
+}

@@ -1,0 +1,13 @@
+//! Makes committed offsets, ACLs and quotas follow the source's. Each sync compares the whole state, so any metadata
+//! leader can continue it. The `*_plan` modules decide, without I/O.
+
+mod access;
+mod acl_plan;
+mod offset_plan;
+mod offsets;
+mod preview;
+mod quota_plan;
+
+pub(crate) use access::{sync_acls, sync_quotas};
+pub(crate) use offsets::OffsetSync;
+pub(crate) use preview::dry_run;

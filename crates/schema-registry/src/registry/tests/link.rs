@@ -1,0 +1,141 @@
+//! Copies from a mock registry, which has no contexts wildcard and returns two versions per page.
+
+use std::io;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use chronik_base::BoxFuture;
+use chronik_client::{RegistryApi, SchemaRegistry};
+use chronik_http::axum::http::{Method, StatusCode};
+use serde_json::{Value, json};
+
+use super::{InMemory, add};
+use crate::link::SchemaCopyReport;
+use crate::log::{Log, SchemaLogPosition, SchemaLogRead};
+use crate::registry::Registry;
+
+#[derive(Debug)]
+struct MockRegistry {
+    versions: Vec<Value>,
+    /// By path.
+    configs: Value,
+}
+
+impl RegistryApi for MockRegistry {
+    fn send(&self, _: Method, path: &str, _: Bytes) -> BoxFuture<io::Result<(StatusCode, Bytes)>> {
+        let (status, body) = if let Some((query, rest)) = path.split_once("&offset=") {
+            let offset = rest.split('&').next().unwrap().parse().unwrap();
+            let is_listed = |version: &&Value| {
+                query.contains("Prefix=&") && (query.contains("deleted=true") || version["hidden"] != true)
+            };
+            let page: Vec<Value> =
+                self.versions.iter().filter(is_listed).skip(offset).take(2).cloned().collect();
+            (StatusCode::OK, Value::from(page))
+        } else if let Some(level) = self.configs.get(path) {
+            (StatusCode::OK, json!({"compatibilityLevel": level}))
+        } else {
+            (StatusCode::NOT_FOUND, json!({"error_code": 40408}))
+        };
+        Box::pin(std::future::ready(Ok((status, body.to_string().into()))))
+    }
+}
+
+fn source(versions: &[Value], configs: Value) -> SchemaRegistry {
+    SchemaRegistry::within(Arc::new(MockRegistry { versions: versions.to_vec(), configs }))
+}
+
+/// Returns a version with the schema that `add` registers for the size `id`.
+fn version(subject: &str, version: i32, id: i32) -> Value {
+    let schema = json!({"type": "fixed", "name": "F", "size": id}).to_string();
+    json!({"subject": subject, "version": version, "id": id, "schema": schema})
+}
+
+fn referrer(subject: &str, id: i32, target: &str) -> Value {
+    let mut value = version(subject, 1, id);
+    value["references"] = json!([{"name": "G", "subject": target, "version": 1}]);
+    value
+}
+
+/// Returns the number, id and deletion of each version, and the compatibility level.
+async fn stored(registry: &Registry, subject: &'static str) -> (Vec<(i32, i32, bool)>, &'static str) {
+    let found = registry.read(move |state, _| {
+        let versions = state.versions(subject).iter().map(|one| (one.version, one.id, one.deleted));
+        Ok((versions.collect(), state.config_in_scope(subject).compatibility_level.unwrap().name()))
+    });
+    found.await.unwrap()
+}
+
+async fn records(log: &InMemory) -> i64 {
+    match log.read(SchemaLogPosition::default()).await.unwrap() {
+        SchemaLogRead::Batches { next, .. } => next.offset,
+        _ => 0,
+    }
+}
+
+#[tokio::test]
+async fn versions_deletions_and_configs_follow_and_only_changes_are_written() {
+    let log = InMemory::default();
+    let registry = Registry::new(Box::new(log.clone()));
+    let mut versions =
+        [version("a", 1, 7), version("a", 3, 9), referrer("b", 12, "a"), version(":.lab:a", 1, 7)];
+    let first = source(&versions, json!({"/config": "FULL", "/config/a": "NONE"}));
+    // The reserved ids, a context, four versions and two configs.
+    for (is_dry_run, written) in [(true, 0), (false, 8), (false, 8)] {
+        let report = registry.copy_from(&first, 0, is_dry_run).await.unwrap();
+        assert_eq!(report, SchemaCopyReport { versions: 4, ..SchemaCopyReport::default() });
+        assert_eq!(records(&log).await, written);
+    }
+    assert_eq!(stored(&registry, "a").await, (vec![(1, 7, false), (3, 9, false)], "NONE"));
+    let target = registry.read(|state, _| Ok(state.versions("b")[0].schema.references[0].subject.clone()));
+    assert_eq!(target.await.unwrap(), "a");
+    versions[1]["hidden"] = true.into();
+    registry.copy_from(&source(&versions, json!({"/config": "FULL"})), 0, false).await.unwrap();
+    assert_eq!(stored(&registry, "a").await, (vec![(1, 7, false), (3, 9, true)], "FULL"));
+}
+
+#[tokio::test]
+async fn conflicts_and_their_referrers_are_rejected() {
+    let registry = Registry::new(Box::new(InMemory::default()));
+    assert_eq!(add(&registry, "a", 50).await, Ok(1));
+    assert_eq!(add(&registry, "same", 2).await, Ok(2));
+    let versions = [
+        version("a", 1, 3),
+        version("b", 1, 1),
+        referrer("c", 4, "a"),
+        referrer("d", 5, "c"),
+        version("e\n", 1, 6),
+        version("f", 1, 2),
+    ];
+    let report = registry.copy_from(&source(&versions, json!({})), 0, false).await.unwrap();
+    let expected = [
+        r#"version 1 of subject "a" is not copied: it has id 3 at the source, and 1 here"#,
+        r#"version 1 of subject "b" is not copied: id 1 belongs to another schema here, in subject "a""#,
+        r#"version 1 of subject "c" is not copied: it references version 1 of "a""#,
+        r#"version 1 of subject "d" is not copied: it references version 1 of "c""#,
+        r#"version 1 of subject "e\n" is not copied: its subject, version, id or text is invalid"#,
+    ];
+    assert_eq!(report.rejections, expected);
+    assert_eq!(stored(&registry, "a").await.0, [(1, 1, false)]);
+    assert!(stored(&registry, "d").await.0.is_empty());
+    assert_eq!(stored(&registry, "f").await.0, [(1, 2, false)]);
+}
+
+#[tokio::test]
+async fn clients_do_not_take_the_ids_of_the_source() {
+    let log = InMemory::default();
+    let linked = Registry::new(Box::new(log.clone())).with_link(|| Some("old".into()));
+    linked.copy_from(&source(&[version("a", 1, 7)], json!({})), 0, false).await.unwrap();
+    assert_eq!(add(&linked, "a", 7).await, Ok(7));
+    assert_eq!(add(&linked, "a", 8).await.unwrap_err().code(), 42205);
+    let promoted = Registry::new(Box::new(log));
+    assert_eq!(add(&promoted, "a", 8).await, Ok(100_008));
+}
+
+#[tokio::test]
+async fn responses_are_bounded_and_not_quoted() {
+    let registry = Registry::new(Box::new(InMemory::default())).with_max_bytes(1024);
+    let large = source(&[version("a", 1, 1), version("a", 2, 2)], json!({}));
+    assert_eq!(registry.copy_from(&large, 0, true).await.unwrap_err().code(), 42209);
+    let error = registry.copy_from(&source(&[json!("private")], json!({})), 0, true).await.unwrap_err();
+    assert!(error.message.contains("invalid") && !error.message.contains("private"), "{error}");
+}
