@@ -33,7 +33,7 @@ pub(super) fn select_groups(
         if listing.protocol_type == "share" {
             status.note(LinkNotice::new(
                 format!("share group {} does not follow the source", printable(&id)),
-                "let it finish its records there, and set its start here with `chronik group reset-offsets`",
+                "drain it there, and set its start here with `chronik group reset-offsets --share`",
             ));
         } else {
             groups.insert(id);
