@@ -172,6 +172,7 @@ async fn create(
     body: Result<Json<LinkCreateRequest>, ApiError>,
 ) -> Result<Audited<LinkPlan>, ApiError> {
     let Json(request) = body.map_err(redaction::body_error)?;
+    redaction::check_address(&request.settings)?;
     let settings = redaction::audit_text(&request.settings);
     let what = format!("create link {:.100}{}: {settings}", request.name, dry_run_mark(request.dry_run));
     Ok(audited(what, links.create(request).await))
@@ -184,6 +185,7 @@ async fn alter(
     body: Result<Json<LinkChanges>, ApiError>,
 ) -> Result<Audited<LinkDescription>, ApiError> {
     let Json(changes) = body.map_err(redaction::body_error)?;
+    redaction::check_address(&changes)?;
     let what = format!("alter link {name}: {}", redaction::audit_text(&changes));
     Ok(audited(what, links.alter(&name, changes).await))
 }

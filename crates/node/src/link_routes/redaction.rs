@@ -1,6 +1,7 @@
 //! Keeps the credentials in a request out of error responses and the audit log.
 
 use chronik_http::ApiError;
+use chronik_http::axum::http::StatusCode;
 use chronik_status::LinkChanges;
 use serde_json::Value;
 
@@ -17,6 +18,16 @@ pub(super) fn body_error(error: ApiError) -> ApiError {
         "send a JSON object as described at /v1/openapi.json, with strings as the values of `properties`; the input \
          is not shown, because it may contain credentials",
     )
+}
+
+/// Rejects credentials in an address, which the parser's error would quote.
+pub(super) fn check_address(changes: &LinkChanges) -> Result<(), ApiError> {
+    if changes.bootstrap_servers.as_ref().is_some_and(|servers| servers.contains('@')) {
+        let error =
+            ApiError::new(StatusCode::BAD_REQUEST, "invalid_link_request", "bootstrap_servers contains @");
+        return Err(error.hint("use HOST:PORT, and put credentials in `properties`"));
+    }
+    Ok(())
 }
 
 /// Lists the given settings as `name=value`.

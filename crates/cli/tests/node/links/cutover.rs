@@ -1,5 +1,6 @@
 //! Forwarding, promotion, failover and failback.
 
+use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
 use chronik_client::{Client, ClientError, ClientOptions, timestamp};
@@ -178,6 +179,8 @@ fn a_new_leader_continues_the_mirror_and_any_node_promotes_it() {
     clusters.wait_mirrored("orders");
     let target = &clusters.target;
     for id in target.nodes.keys() {
+        let mode = || target.data_dir(*id).join("raft").metadata().unwrap().permissions().mode();
+        wait_until("the Raft log is private", || mode() & 0o777 == 0o700);
         let servers = format!("{},{}", target.address(leader), target.address(*id));
         let promoted = target.ok(&format!("link promote old --topics orders --bootstrap-server {servers}"));
         assert_contains(&promoted, "promoted orders");

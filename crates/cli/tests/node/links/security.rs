@@ -1,10 +1,11 @@
 //! Links from and to clusters that require TLS and authentication.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Output;
 
-use super::{assert_contains, standalone, start};
+use super::{Clusters, assert_contains, standalone, start};
 use crate::common::{stderr, stdout};
 use crate::fleet::{Fleet, wait_until};
 use crate::security::{ADMIN, Secured};
@@ -171,4 +172,17 @@ fn acls_quotas_and_schemas_follow_but_passwords_do_not() {
     register("orders-value", "\"long\"");
     wait_synced();
     assert_contains(&admin(&target, "acl list"), "User:local");
+}
+
+#[test]
+fn only_a_link_hides_the_metadata_from_other_users() {
+    let mut clusters = Clusters::new();
+    let metadata = clusters.target.data_dir(1).join("meta");
+    let mode = || fs::metadata(&metadata).unwrap().permissions().mode() & 0o777;
+    fs::set_permissions(&metadata, fs::Permissions::from_mode(0o755)).unwrap();
+    start(&mut clusters.target, &[]);
+    clusters.target.ok("topic create local");
+    assert_eq!(mode(), 0o755);
+    let _linked = clusters.linked();
+    wait_until("only the owner has access", || mode() == 0o700);
 }
