@@ -240,3 +240,63 @@ groups:
         annotations:
           summary: "The certificate {{ $labels.subject }} of {{ $labels.instance }} expires within two weeks"
           description: "Rotate the certificate by replacing its file. The node reloads it automatically."
+
+  # These rules aggregate by link, because its series move between nodes with each election.
+  - name: chronik-links
+    rules:
+      - alert: ChronikLinkStopped
+        expr: max by (link) (chronik_link_stopped_partitions) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Link {{ $labels.link }} has stopped partitions"
+          description: "Run `chronik link status {{ $labels.link }}` to see the cause and the remedy."
+      - alert: ChronikLinkSourceUnreachable
+        expr: max by (link) (chronik_link_source_reachable) == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The source of link {{ $labels.link }} is unreachable"
+          description: "Run `chronik link status {{ $labels.link }}` to see the error."
+      - alert: ChronikLinkMirroringFails
+        expr: sum by (link) (chronik_link_failing_partitions) > 0 unless on (link) chronik_link_source_reachable == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Link {{ $labels.link }} fails to mirror some partitions"
+          description: "Run `chronik link status {{ $labels.link }}` to see the errors."
+      - alert: ChronikLinkLag
+        expr: max by (link) (chronik_link_lag_seconds) > 300 unless on (link) chronik_link_paused == 1 unless on (link) chronik_link_source_reachable == 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Link {{ $labels.link }} is more than 5 minutes behind"
+          description: "A failover would lose these records. Check the throttle, the network and the disks."
+      - alert: ChronikLinkPaused
+        expr: max by (link) (chronik_link_paused) == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "Link {{ $labels.link }} has been paused for an hour"
+          description: "Resume it before the source deletes records that are not mirrored."
+      - alert: ChronikLinkSyncFailing
+        expr: max by (link, sync) (chronik_link_sync_failing) == 1 unless on (link) chronik_link_source_reachable == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Link {{ $labels.link }} fails to sync {{ $labels.sync }}"
+          description: "Run `chronik link status {{ $labels.link }}` to see the error."
+      - alert: ChronikLinkCutoverStuck
+        expr: max by (link) (chronik_link_sealing_topics) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "A cutover of link {{ $labels.link }} has not finished, and writes are rejected"
+          description: "Run `chronik link status {{ $labels.link }}` to see the partitions that it waits for."
+      - alert: ChronikLinkLateWrites
+        expr: max by (link) (chronik_link_late_records) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The source of link {{ $labels.link }} has records that promoted topics lack"
+          description: "Run `chronik link status {{ $labels.link }}` to see their offsets, and move the remaining producers."

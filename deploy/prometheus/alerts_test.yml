@@ -219,3 +219,70 @@ tests:
       - {eval_time: 12m, alertname: ChronikQueueDropsRecords, exp_alerts: []}
     promql_expr_test:
       - {expr: 'count(ALERTS{alertname=~"ChronikQueue.*",alertstate="firing"})', eval_time: 20m, exp_samples: [{labels: '{}', value: 2}]}
+
+  - name: lasting problems of a link fire, and brief ones do not
+    interval: 1m
+    input_series:
+      - {series: 'chronik_link_source_reachable{instance="a",link="old"}', values: '1x20'}
+      - {series: 'chronik_link_paused{instance="a",link="old"}', values: '0x20'}
+      - {series: 'chronik_link_stopped_partitions{instance="a",link="old"}', values: '2x20'}
+      - {series: 'chronik_link_failing_partitions{instance="a",link="old"}', values: '1x20'}
+      - {series: 'chronik_link_lag_seconds{instance="a",link="old"}', values: '400x20'}
+      - {series: 'chronik_link_sync_failing{instance="a",link="old",sync="offsets"}', values: '1x20'}
+      - {series: 'chronik_link_sealing_topics{instance="a",link="old"}', values: '1x20'}
+      - {series: 'chronik_link_late_records{instance="a",link="old"}', values: '7x20'}
+      - {series: 'chronik_link_source_reachable{instance="a",link="brief"}', values: '1x5 0x2 1x11'}
+      - {series: 'chronik_link_stopped_partitions{instance="a",link="brief"}', values: '0x20'}
+      - {series: 'chronik_link_failing_partitions{instance="a",link="brief"}', values: '0x17 1x2'}
+      - {series: 'chronik_link_lag_seconds{instance="a",link="brief"}', values: '1x10 400x9'}
+      - {series: 'chronik_link_sync_failing{instance="a",link="brief",sync="offsets"}', values: '0x15 1x4'}
+      - {series: 'chronik_link_sealing_topics{instance="a",link="brief"}', values: '0x19 1'}
+      - {series: 'chronik_link_late_records{instance="a",link="brief"}', values: '0x20'}
+    promql_expr_test:
+      - expr: 'count by (alertname, link) (ALERTS{alertname=~"ChronikLink.*",alertstate="firing"})'
+        eval_time: 30s
+        exp_samples: []
+      - expr: 'count by (alertname, link) (ALERTS{alertname=~"ChronikLink.*",alertstate="firing"})'
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="ChronikLinkStopped",link="old"}', value: 1}
+          - {labels: '{alertname="ChronikLinkMirroringFails",link="old"}', value: 1}
+          - {labels: '{alertname="ChronikLinkLag",link="old"}', value: 1}
+          - {labels: '{alertname="ChronikLinkSyncFailing",link="old"}', value: 1}
+          - {labels: '{alertname="ChronikLinkCutoverStuck",link="old"}', value: 1}
+          - {labels: '{alertname="ChronikLinkLateWrites",link="old"}', value: 1}
+
+  - name: an unreachable source fires one alert, across a change of the metadata leader
+    interval: 1m
+    input_series:
+      - {series: 'chronik_link_source_reachable{instance="a",link="old"}', values: '0 0 0 stale'}
+      - {series: 'chronik_link_source_reachable{instance="b",link="old"}', values: '_ _ _ 0x20'}
+      - {series: 'chronik_link_failing_partitions{instance="c",link="old"}', values: '4x20'}
+      - {series: 'chronik_link_lag_seconds{instance="c",link="old"}', values: '400+60x20'}
+      - {series: 'chronik_link_sync_failing{instance="b",link="old",sync="offsets"}', values: '_ _ _ 1x20'}
+    promql_expr_test:
+      - expr: 'count by (alertname, link) (ALERTS{alertname=~"ChronikLink.*",alertstate="firing"})'
+        eval_time: 4m
+        exp_samples: []
+      - expr: 'count by (alertname, link) (ALERTS{alertname=~"ChronikLink.*",alertstate="firing"})'
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="ChronikLinkSourceUnreachable",link="old"}', value: 1}
+      - expr: 'count by (alertname, link) (ALERTS{alertname=~"ChronikLink.*",alertstate="firing"})'
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="ChronikLinkSourceUnreachable",link="old"}', value: 1}
+
+  - name: a paused link may lag for an hour
+    interval: 1m
+    input_series:
+      - {series: 'chronik_link_paused{instance="a",link="old"}', values: '1x70'}
+      - {series: 'chronik_link_lag_seconds{instance="a",link="old"}', values: '0+60x70'}
+    promql_expr_test:
+      - expr: 'count by (alertname, link) (ALERTS{alertname=~"ChronikLink.*",alertstate="firing"})'
+        eval_time: 50m
+        exp_samples: []
+      - expr: 'count by (alertname, link) (ALERTS{alertname=~"ChronikLink.*",alertstate="firing"})'
+        eval_time: 65m
+        exp_samples:
+          - {labels: '{alertname="ChronikLinkPaused",link="old"}', value: 1}

@@ -456,6 +456,7 @@ impl Broker {
         self.parts.audit.write_metrics(page);
         self.parts.replicas.write_metrics(page);
         self.parts.remote_storage.write_metrics(page);
+        self.parts.links.write_metrics(page);
         self.parts.fetches.write_metrics(page);
         self.parts.groups.write_metrics(page);
         self.parts.shares.write_metrics(page);
@@ -481,7 +482,7 @@ impl Broker {
 
     /// Returns this node's view of the cluster.
     pub fn cluster_status(&self) -> ClusterStatus {
-        self.parts.status.cluster()
+        self.parts.status.cluster(self.parts.links.notices())
     }
 
     /// Sets or clears [`ClusterStatus::apply_error`].

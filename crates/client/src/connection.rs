@@ -124,6 +124,7 @@ pub struct BrokerConnection {
     replace_at: Option<Instant>,
     response_bytes_max: usize,
     response_memory_max: usize,
+    last_response_bytes: usize,
 }
 
 impl BrokerConnection {
@@ -163,6 +164,7 @@ impl BrokerConnection {
             replace_at: None,
             response_bytes_max: HANDSHAKE_RESPONSE_MAX,
             response_memory_max: HANDSHAKE_RESPONSE_MAX,
+            last_response_bytes: 0,
         }
     }
 
@@ -298,7 +300,13 @@ impl BrokerConnection {
         let version = self.pick_version::<R>(version_max)?;
         let request = make(version);
         let reply = self.exchange(version, &request, self.timeout + longer).await?;
+        self.last_response_bytes = reply.len();
         self.decode(R::KEY, version, reply)
+    }
+
+    /// Returns the size of the response to the last [`BrokerConnection::call`], without its header.
+    pub fn last_response_bytes(&self) -> usize {
+        self.last_response_bytes
     }
 
     /// Sends the request that `make` builds for the highest version up to `version_max`, without expecting a response.

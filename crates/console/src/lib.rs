@@ -12,6 +12,7 @@ mod configs;
 mod failure;
 mod form;
 mod groups;
+mod links;
 mod new_schema;
 mod nodes;
 mod overview;
@@ -40,7 +41,7 @@ use chronik_http::axum::http::{StatusCode, Uri};
 use chronik_http::{ApiError, Routes};
 use chronik_schema_registry::Registry;
 use chronik_search::Search;
-use chronik_status::{ClusterStatus, RemoteStatus, TopicSummary};
+use chronik_status::{ClusterStatus, LinkDescription, LinkStatus, RemoteStatus, TopicSummary};
 
 use crate::page::page;
 
@@ -64,6 +65,18 @@ pub trait ConsoleBackend: Send + Sync + 'static {
 
     /// Returns whether any topic has used the object store.
     fn has_remote_logs(&self) -> bool;
+
+    /// Returns the cluster links, ordered by name.
+    fn links(&self) -> Vec<LinkDescription>;
+
+    /// Returns a link's status from all nodes.
+    fn link_status(&self, name: String) -> BoxFuture<Result<LinkStatus, ApiError>>;
+
+    /// Pauses or resumes a link. The caller authorizes and audits the change.
+    fn set_link_paused(&self, name: String, paused: bool) -> BoxFuture<Result<(), ApiError>>;
+
+    /// Returns the name of a mirror topic's link, until the topic is promoted.
+    fn link_of(&self, topic: &str) -> Option<String>;
 
     /// Returns this node's id.
     fn node_id(&self) -> NodeId;
@@ -116,6 +129,7 @@ pub fn routes(
         assets::add,
         audit::add,
         groups::add,
+        links::add,
         new_schema::add,
         nodes::add,
         quotas::add,

@@ -24,11 +24,12 @@ pub(crate) enum MenuSection {
     Access,
     Audit,
     Storage,
+    Links,
     Nodes,
 }
 
 impl MenuSection {
-    const ALL: [(MenuSection, &'static str, &'static str); 9] = [
+    const ALL: [(MenuSection, &'static str, &'static str); 10] = [
         (MenuSection::Overview, "/console", "Overview"),
         (MenuSection::Topics, "/console/topics", "Topics"),
         (MenuSection::Groups, "/console/groups", "Groups"),
@@ -37,6 +38,7 @@ impl MenuSection {
         (MenuSection::Access, "/console/access", "Access"),
         (MenuSection::Audit, "/console/audit", "Audit log"),
         (MenuSection::Storage, "/console/storage", "Storage"),
+        (MenuSection::Links, "/console/links", "Links"),
         (MenuSection::Nodes, "/console/nodes", "Nodes"),
     ];
 
@@ -44,7 +46,7 @@ impl MenuSection {
     fn is_open_to(self, requester: &Requester) -> bool {
         let on_cluster = |right| requester.rights.sees(right, ResourceKind::Cluster, CLUSTER_NAME);
         match self {
-            Self::Nodes | Self::Storage => on_cluster(Right::Describe),
+            Self::Nodes | Self::Storage | Self::Links => on_cluster(Right::Describe),
             Self::Access => on_cluster(Right::Describe) || on_cluster(Right::DescribeConfigs),
             Self::Audit => !requester.rights.is_audit_topic_denied(),
             Self::Overview | Self::Topics | Self::Groups | Self::Transactions | Self::Schemas => true,
@@ -65,6 +67,12 @@ pub(crate) fn own_form(path: &'static str, id: &'static str) -> Operation {
 /// Declares a form route that changes the cluster.
 pub(crate) fn page_form(path: &'static str, id: &'static str) -> Operation {
     own_form(path, id).writes_on_behalf()
+}
+
+/// Declares a form route that changes the cluster without a Kafka request. The middleware requires Alter on the
+/// cluster, and audits the change.
+pub(crate) fn direct_form(path: &'static str, id: &'static str) -> Operation {
+    own_form(path, id).writes()
 }
 
 /// A page for the requesting user.

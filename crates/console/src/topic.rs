@@ -26,7 +26,7 @@ use crate::page::{
 use crate::paging::{ListWindow, Sort};
 use crate::reports::{self, TopicThroughput};
 use crate::values::{bytes, number, setting, signed};
-use crate::{SharedConsole, access, groups, reassignments, schemas};
+use crate::{SharedConsole, access, groups, links, reassignments, schemas};
 
 pub(crate) use self::sizes::{TopicSize, sizes_of};
 
@@ -98,6 +98,7 @@ async fn show(
         true => config("retention.ms").map(|value| setting("retention.ms", value)),
         false => Some("unlimited".to_owned()),
     };
+    let link = console.node.link_of(&topic);
     let changes = html! {
         @if may_with_cluster(&requester, Right::Alter) && metadata.brokers.len() > 1 {
             details {
@@ -105,10 +106,11 @@ async fn show(
                 (reassignments::topic_form(&topic, &metadata.brokers, &Form::default()))
             }
         }
-        (changes(&requester, &topic, found.partitions.len(), !found.is_internal && is_deleted_from))
+        (changes(&requester, &topic, found.partitions.len(), !found.is_internal && is_deleted_from, link.is_some()))
     };
     let body = html! {
         (tabs(&requester, &topic, ""))
+        @if let Some(link) = &link { (links::mirror_mark(&requester, link)) }
         @if let Some(Ok(configs)) = &configs { (changed_values(query.as_deref(), &configs.0)) }
         div #usage data-refresh="5" {
             (tiles(&table, sizes.is_some(), &throughput, retention.as_deref()))
@@ -187,7 +189,13 @@ async fn acls_of(requester: &Requester, client: &Client, topic: &str) -> Markup 
     }
 }
 
-fn changes(requester: &Requester, topic: &str, partitions: usize, can_be_emptied: bool) -> Markup {
+fn changes(
+    requester: &Requester,
+    topic: &str,
+    partitions: usize,
+    can_be_emptied: bool,
+    is_linked: bool,
+) -> Markup {
     let base = format!("/console/topics/{topic}");
     let destructive = |action: &str, verb: &str| {
         html! {
@@ -198,7 +206,7 @@ fn changes(requester: &Requester, topic: &str, partitions: usize, can_be_emptied
         }
     };
     html! {
-        @if may_with_topic(requester, Right::Alter, topic) {
+        @if !is_linked && may_with_topic(requester, Right::Alter, topic) {
             details {
                 summary { "Add partitions" }
                 form.fields method="post" action={ (base) "/partitions" }
@@ -211,7 +219,7 @@ fn changes(requester: &Requester, topic: &str, partitions: usize, can_be_emptied
             }
         }
         @if may_with_topic(requester, Right::Delete, topic) {
-            @if can_be_emptied {
+            @if can_be_emptied && !is_linked {
                 (confirm("Empty the topic", "All records will be deleted. The topic will remain, and its offsets will continue.", destructive("empty", "Empty")))
             }
             (confirm("Delete the topic", "The topic and all its records will be deleted.", destructive("delete", "Delete")))

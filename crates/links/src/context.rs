@@ -77,6 +77,11 @@ impl SourceCache {
         self.connector.source(link, &settings.bootstrap_servers.join(","), properties, cluster_id)
     }
 
+    /// Returns the bytes that a link's current client has received.
+    pub(crate) fn received_bytes(&self, link: Uuid) -> u64 {
+        self.by_link.lock().get(&link).map_or(0, |(_, source)| source.received_bytes())
+    }
+
     /// Drops the connections and the secrets of deleted links.
     pub(crate) fn follow(&self, image: &Image) {
         self.by_link.lock().retain(|id, _| image.link_by_id(id).is_some());

@@ -10,6 +10,7 @@
 //! | `offset_calls`, `sync` | committed offsets, ACLs and quotas |
 //! | `controller` | on the metadata leader: follows topics, runs the syncs, and drives promotions |
 //! | `status`, `admin` | the operator's requests, on any node |
+//! | `monitoring` | metrics, and the notices in the cluster's status |
 
 mod admin;
 mod blockers;
@@ -22,6 +23,7 @@ mod file_modes;
 mod forward;
 mod links;
 mod mirror;
+mod monitoring;
 mod offset_calls;
 mod report;
 mod reporter;
@@ -36,4 +38,5 @@ pub use context::{LinkContext, SourceCache};
 pub use error::{LinkError, LinkErrorKind};
 pub use forward::Forwarder;
 pub use links::Links;
+pub use monitoring::LINK_METRICS;
 pub use offset_calls::{GroupSyncBatch, GroupSyncOutcome, GroupSyncResults, PlannedCommit, PlannedGroup};

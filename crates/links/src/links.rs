@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_meta::Image;
+use chronik_metrics::MetricsPage;
 use chronik_status::{
-    CutoverRequest, CutoverResponse, LinkChanges, LinkCreateRequest, LinkDescription, LinkList, LinkPlan,
-    LinkRecopyRequest, LinkStatus, LinkStatusRequest,
+    CutoverRequest, CutoverResponse, LinkChanges, LinkCreateRequest, LinkDescription, LinkList, LinkNotice,
+    LinkPlan, LinkRecopyRequest, LinkStatus, LinkStatusRequest,
 };
 
 use crate::admin::{cutover, inspect, lifecycle};
@@ -18,6 +19,7 @@ use crate::error::LinkError;
 use crate::file_modes::protect_credentials;
 use crate::forward::Forwarder;
 use crate::mirror::Mirrors;
+use crate::monitoring::{link_notices, local_health, write_metrics};
 use crate::reporter::MirrorReporter;
 use crate::status::describe;
 
@@ -85,6 +87,18 @@ impl Links {
             LinkCall::Report { offset, topics } => json(&self.reporter.respond(offset, topics).await),
             LinkCall::Controller(call) => self.controller.respond(call).await,
         }
+    }
+
+    /// Writes this node's metrics of all links.
+    pub fn write_metrics(&self, page: &mut MetricsPage) {
+        write_metrics(&local_health(&self.controller, &self.context.metadata.image()), page);
+    }
+
+    /// Returns the problems that this node reports in the cluster's status.
+    pub fn notices(&self) -> Vec<LinkNotice> {
+        let (image, node) = (self.context.metadata.image(), &self.context.node);
+        let links = local_health(&self.controller, &image);
+        links.iter().flat_map(|health| link_notices(health, node.id, node.now_ms())).collect()
     }
 
     /// Lists the links in this node's metadata.

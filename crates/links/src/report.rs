@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use chronik_base::TopicId;
+use chronik_base::{TopicId, Uuid};
+use chronik_meta::{Image, MirrorState};
 use chronik_status::{ActiveSourceGroup, LateWrites, LinkSyncKind, LinkSyncStatus};
 use serde::{Deserialize, Serialize};
 
@@ -65,7 +66,43 @@ pub(crate) struct ControllerReport {
 }
 
 impl ControllerReport {
+    pub(crate) fn late_records(&self) -> u64 {
+        self.late_writes.values().map(|writes| writes.records).fold(0, u64::saturating_add)
+    }
+
     pub(crate) fn sync(&self, kind: LinkSyncKind) -> Option<&LinkSyncStatus> {
         self.syncs.iter().find(|sync| sync.kind == kind)
+    }
+}
+
+/// When a link's current failures began, on the controller's monotonic clock. It is never sent to another node.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ControllerFaults {
+    /// Since when the source has not returned its metadata, and the latest error.
+    pub(crate) unreachable: Option<(u64, String)>,
+    pub(crate) failing_since_ms: BTreeMap<LinkSyncKind, u64>,
+    pub(crate) sealing_since_ms: BTreeMap<TopicId, u64>,
+}
+
+impl ControllerFaults {
+    pub(crate) fn record_contact(&mut self, error: Option<String>, now_ms: u64) {
+        let since_ms = self.unreachable.as_ref().map_or(now_ms, |(since_ms, _)| *since_ms);
+        self.unreachable = error.map(|error| (since_ms, error));
+    }
+
+    pub(crate) fn record_sync(&mut self, kind: LinkSyncKind, has_failed: bool, now_ms: u64) {
+        if has_failed {
+            self.failing_since_ms.entry(kind).or_insert(now_ms);
+        } else {
+            self.failing_since_ms.remove(&kind);
+        }
+    }
+
+    pub(crate) fn record_sealing(&mut self, image: &Image, link: Uuid, now_ms: u64) {
+        self.sealing_since_ms = image
+            .topics_of_link(link)
+            .filter(|(_, linked)| matches!(linked.state, MirrorState::Sealing { .. }))
+            .map(|(topic, _)| (topic.id, self.sealing_since_ms.get(&topic.id).copied().unwrap_or(now_ms)))
+            .collect();
     }
 }

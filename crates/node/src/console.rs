@@ -9,12 +9,16 @@ use chronik_broker::{BESIDE_BROKER, Broker, BrokerPeerHandler, Traffic};
 use chronik_console::{
     ConsoleBackend, LAG_INTERVAL, LedTopic, MetricsHistory, MetricsSample, SAMPLE_INTERVAL,
 };
-use chronik_http::Routes;
+use chronik_http::{ApiError, Routes};
 use chronik_schema_registry::Registry;
 use chronik_search::Search;
-use chronik_status::{ClusterStatus, TopicSummary};
+use chronik_status::{
+    ClusterStatus, LinkChanges, LinkDescription, LinkStatus, LinkStatusRequest, TopicSummary,
+};
 use tokio::task::JoinHandle;
 use tokio::time::MissedTickBehavior;
+
+use crate::link_routes::api_error;
 
 /// The first byte of the console's calls between nodes. Those of search begin with their version, so a node that
 /// predates the console's calls rejects them.
@@ -46,6 +50,28 @@ impl ConsoleBackend for ConsoleNode {
 
     fn has_remote_logs(&self) -> bool {
         self.0.quorum().image().has_remote_logs()
+    }
+
+    fn links(&self) -> Vec<LinkDescription> {
+        self.0.links().list().links
+    }
+
+    fn link_status(&self, name: String) -> BoxFuture<Result<LinkStatus, ApiError>> {
+        let links = self.0.links().clone();
+        Box::pin(async move { links.status(&name, LinkStatusRequest::default()).await.map_err(api_error) })
+    }
+
+    fn set_link_paused(&self, name: String, paused: bool) -> BoxFuture<Result<(), ApiError>> {
+        let links = self.0.links().clone();
+        let changes = LinkChanges { paused: Some(paused), ..LinkChanges::default() };
+        Box::pin(async move { links.alter(&name, changes).await.map(drop).map_err(api_error) })
+    }
+
+    fn link_of(&self, topic: &str) -> Option<String> {
+        let image = self.0.quorum().image();
+        let linked =
+            image.linked_topic(&image.topic(topic)?.id).filter(|linked| !linked.state.is_promoted())?;
+        Some(image.link_by_id(&linked.link)?.name.to_string())
     }
 
     fn node_id(&self) -> NodeId {

@@ -131,7 +131,7 @@ fn change(operation: Operation) -> Operation {
         .writes()
 }
 
-fn api_error(error: LinkError) -> ApiError {
+pub(crate) fn api_error(error: LinkError) -> ApiError {
     let (status, code) = match error.kind {
         LinkErrorKind::Invalid => (StatusCode::BAD_REQUEST, "invalid_link_request"),
         LinkErrorKind::NotFound => (StatusCode::NOT_FOUND, "unknown_link_or_topic"),

@@ -97,6 +97,7 @@ const JMX_EQUIVALENTS: &str = include_str!("jmx_equivalents.md");
 pub fn metric_sections() -> Vec<Section> {
     let mut sections = vec![NODE_SECTION];
     sections.extend_from_slice(chronik_broker::METRIC_SECTIONS);
+    sections.push(chronik_broker::LINK_METRICS);
     sections.push(Section {
         title: "Search",
         about: "For topics with `search.enabled`; omitted if the node has no indexes.",

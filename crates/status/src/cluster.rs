@@ -5,6 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::lag::FollowerTotal;
+use crate::links::LinkNotice;
 use crate::problem::Problem;
 use crate::storage::StorageStatus;
 use crate::upgrade::UpgradeStatus;
@@ -46,6 +47,10 @@ pub struct ClusterStatus {
     /// Why the node cannot apply `apply.file` or `container.topics`, while it retries.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub apply_error: Option<String>,
+    /// The problems of cluster links. A node reports the partitions that it fails to mirror, and the metadata leader
+    /// reports the rest.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub link_notices: Vec<LinkNotice>,
     /// Counts over all topics.
     pub totals: Totals,
     /// Partitions that need attention, the worst first ([`PartitionStatus::is_offline`], then

@@ -40,9 +40,22 @@ impl ClusterStatus {
         problems.extend(self.out_of_sync());
         problems.extend(self.lagging_followers());
         problems.extend(self.lagging_voters());
+        problems.extend(self.link_problems());
         problems.extend(self.notices());
         problems.sort_by_key(|problem| problem.severity);
         problems
+    }
+
+    /// These are only notices, so that another cluster's outage cannot block a rolling restart.
+    fn link_problems(&self) -> impl Iterator<Item = Problem> {
+        self.link_notices.iter().map(|notice| Problem {
+            severity: Severity::Notice,
+            // The CLI and the console collect this kind from every node, and earlier versions cannot read a new one.
+            kind: ProblemKind::NotReady,
+            what: notice.what.clone(),
+            action: notice.action.clone(),
+            advice: Advice::Inspect,
+        })
     }
 
     fn not_serving(&self) -> Option<Problem> {

@@ -13,9 +13,9 @@ use chronik_peer::DialState as Link;
 use chronik_quorum::{QuorumRole, QuorumStatus, is_cordoned, is_in_maintenance};
 use chronik_replica::MemberState;
 use chronik_status::{
-    BrokerStatus, ClusterStatus, FollowerLag, FollowerTotal, LagReport, MetadataRole, MetadataStatus, Mode,
-    ObserverStatus, PARTITIONS_MAX, PartitionLag, PartitionStatus, PeerState, PeerStatus, TopicSummary,
-    Totals, VoterStatus,
+    BrokerStatus, ClusterStatus, FollowerLag, FollowerTotal, LagReport, LinkNotice, MetadataRole,
+    MetadataStatus, Mode, ObserverStatus, PARTITIONS_MAX, PartitionLag, PartitionStatus, PeerState,
+    PeerStatus, TopicSummary, Totals, VoterStatus,
 };
 
 use super::StatusReporter;
@@ -141,7 +141,7 @@ fn state_of(
 
 impl StatusReporter {
     /// Returns this node's view of the cluster.
-    pub(crate) fn cluster(&self) -> ClusterStatus {
+    pub(crate) fn cluster(&self, link_notices: Vec<LinkNotice>) -> ClusterStatus {
         let image = self.metadata.image();
         let quorum = self.metadata.quorum().status();
         let survey = survey(&image);
@@ -164,6 +164,7 @@ impl StatusReporter {
             peers: self.peer_status(),
             id_conflicts: conflicts.map(|conflict| conflict.problem).collect(),
             apply_error: self.apply_error.lock().clone(),
+            link_notices,
             totals: survey.totals,
             partitions: survey.bad,
             partitions_left_out: survey.omitted,

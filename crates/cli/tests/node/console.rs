@@ -74,7 +74,7 @@ fn a_browser_sees_and_changes_topics_records_and_groups() {
     assert_eq!(post(&node, "/console/topics/orders/delete", "", "name=other").status, 400);
     assert_eq!(post(&node, "/console/topics/orders/delete", "", "name=orders").status, 303);
     assert_eq!(get(&node, "/console/topics/orders").status, 404);
-    for page in ["/console", "/console/topics", "/console/nodes"] {
+    for page in ["/console", "/console/topics", "/console/links", "/console/nodes"] {
         let response = get(&node, page);
         assert_eq!(response.status, 200, "{page}");
         assert!(response.header("content-security-policy").starts_with("default-src 'none'"));
@@ -226,6 +226,8 @@ fn a_user_sees_only_authorized_resources() {
     let overview = with_cookie("/console").body;
     assert!(overview.contains("/console/topics/orders/records") && !overview.contains("wages"), "{overview}");
     assert!(!overview.contains("Partitions") && with_cookie("/console/nodes/1").status == 403, "{overview}");
+    assert!(!overview.contains("/console/links") && with_cookie("/console/links").status == 403);
+    assert_eq!(post(&node, "/console/links/old/pause", &cookie, "").status, 403);
 
     assert_eq!(post(&node, "/console/sign-out", &cookie, "").status, 303);
     assert_eq!(with_cookie("/console/topics").status, 303);

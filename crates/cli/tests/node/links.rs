@@ -2,6 +2,7 @@
 
 mod cutover;
 mod mirroring;
+mod monitoring;
 mod requests;
 mod security;
 mod stops;

@@ -164,6 +164,7 @@ pub(super) async fn finish_sealing(syncer: Arc<LinkSyncer>, is_failover: bool) {
     let (context, started) = (&syncer.context, Instant::now());
     loop {
         let image = context.metadata.image();
+        syncer.faults.lock().record_sealing(&image, syncer.link, context.node.now_ms());
         let topics = topics_in(&image, syncer.link, MirrorState::Sealing { is_failover });
         if topics.is_empty() {
             return;

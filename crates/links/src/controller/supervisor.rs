@@ -17,7 +17,7 @@ use super::promotion::{drain_topics, finish_sealing};
 use super::syncer::{ALL_SYNCS, LinkSyncer, SchemaSlot};
 use crate::calls::{CALL_TIMEOUT, ControllerCall, LinkCall, call_peer, json, parse_response};
 use crate::context::LinkContext;
-use crate::report::ControllerReport;
+use crate::report::{ControllerFaults, ControllerReport};
 use crate::reporter::MirrorReporter;
 
 /// How often a node of a cluster with links checks whether it is the metadata leader.
@@ -113,6 +113,11 @@ impl LinkController {
     /// Returns a link's report, if this node is the metadata leader.
     pub(crate) fn report(&self, link: Uuid) -> Option<ControllerReport> {
         Some(self.syncer(link)?.report())
+    }
+
+    /// Returns when a link's failures began, if this node is the metadata leader.
+    pub(crate) fn faults(&self, link: Uuid) -> Option<ControllerFaults> {
+        self.syncer(link).map(|syncer| syncer.faults.lock().clone())
     }
 
     /// Makes a call to the metadata leader, which may be this node.

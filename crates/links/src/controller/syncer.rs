@@ -16,7 +16,7 @@ use super::clients::{active_groups, late_writes};
 use super::topics::{REFRESHED_MAX, TopicFollower};
 use crate::broker_api::SchemaSync;
 use crate::context::{LinkContext, MirrorTopic};
-use crate::report::{ControllerReport, MirrorReports};
+use crate::report::{ControllerFaults, ControllerReport, MirrorReports};
 use crate::reporter::MirrorReporter;
 use crate::source::Source;
 use crate::sync::{OffsetSync, sync_acls, sync_quotas};
@@ -67,6 +67,7 @@ pub(super) struct LinkSyncer {
     results: Mutex<BTreeMap<LinkSyncKind, (LinkSyncStatus, Option<u64>)>>,
     /// The rest of the report.
     findings: Mutex<ControllerReport>,
+    pub(super) faults: Mutex<ControllerFaults>,
 }
 
 impl LinkSyncer {
@@ -81,6 +82,7 @@ impl LinkSyncer {
             offsets: AsyncMutex::default(),
             results: Mutex::default(),
             findings: Mutex::default(),
+            faults: Mutex::default(),
         })
     }
 
@@ -131,7 +133,10 @@ impl LinkSyncer {
             return;
         };
         let status = match (self.context.sources.of(&link), kind) {
-            (Err(error), _) => LinkSyncStatus::failed(kind, error),
+            (Err(error), _) => {
+                self.faults.lock().record_contact(Some(error.to_string()), self.context.node.now_ms());
+                LinkSyncStatus::failed(kind, error)
+            }
             (Ok(source), LinkSyncKind::Topics) => self.sync_topics(&link, &source, refreshed_max).await,
             (Ok(source), LinkSyncKind::Offsets) => self.sync_offsets(&link, &source).await,
             (Ok(source), LinkSyncKind::Acls) => sync_acls(&self.context, &link, &source).await,
@@ -143,6 +148,7 @@ impl LinkSyncer {
     }
 
     fn record(&self, link: &str, status: LinkSyncStatus) {
+        self.faults.lock().record_sync(status.kind, status.error.is_some(), self.context.node.now_ms());
         let mut results = self.results.lock();
         let ((last, success_ms), sync) = (results.entry(status.kind).or_default(), status.kind.name());
         match (&last.error, status.error.as_deref()) {
@@ -159,6 +165,8 @@ impl LinkSyncer {
     async fn sync_topics(&self, link: &Link, source: &Source, refreshed_max: usize) -> LinkSyncStatus {
         let mut follower = self.topics.lock().await;
         let status = follower.run(&self.context, link, source, refreshed_max).await;
+        let failure = status.as_ref().err().map(ToString::to_string);
+        self.faults.lock().record_contact(failure, self.context.node.now_ms());
         let errors =
             follower.outcomes.iter().filter_map(|(name, plan)| Some((name.clone(), plan.error.clone()?)));
         self.findings.lock().topic_errors = errors.collect();

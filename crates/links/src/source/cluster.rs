@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use chronik_base::NodeId;
@@ -78,6 +79,11 @@ impl Source {
             brokers: Mutex::default(),
             coordinators: Mutex::default(),
         }))
+    }
+
+    /// Returns the total size of the responses so far.
+    pub(crate) fn received_bytes(&self) -> u64 {
+        self.0.dialer.received_bytes.load(Ordering::Relaxed)
     }
 
     /// Returns how to reach the source's schema registry, if the link has `schema.registry.url`.

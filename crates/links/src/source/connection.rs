@@ -1,5 +1,6 @@
 //! Connections to the brokers of a source, with the cluster id check and the limits on responses.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use std::{fmt, io};
@@ -44,6 +45,7 @@ pub struct SourceConnection {
     opened_at: Instant,
     /// Whether the last call failed or was cancelled.
     is_broken: bool,
+    received_bytes: Arc<AtomicU64>,
 }
 
 impl SourceConnection {
@@ -87,6 +89,7 @@ impl SourceConnection {
         self.is_broken = true;
         let response = self.inner.call(version, wait, make).await.map_err(call_failed)?;
         self.is_broken = false;
+        self.received_bytes.fetch_add(self.inner.last_response_bytes() as u64, Ordering::Relaxed);
         Ok(response)
     }
 }
@@ -103,6 +106,8 @@ pub(super) struct SourceDialer {
     pub(super) bootstrap: Vec<String>,
     resolver: Option<SourceResolver>,
     cluster_id: OnceLock<String>,
+    /// The total of all connections.
+    pub(super) received_bytes: Arc<AtomicU64>,
 }
 
 impl SourceDialer {
@@ -113,7 +118,7 @@ impl SourceDialer {
         cluster_id: Option<&str>,
     ) -> Self {
         let cluster_id = cluster_id.map(|id| OnceLock::from(id.to_owned())).unwrap_or_default();
-        Self { options, bootstrap, resolver, cluster_id }
+        Self { options, bootstrap, resolver, cluster_id, received_bytes: Arc::default() }
     }
 
     /// Connects to a broker, or with `None` to a bootstrap server, and checks its version and cluster id.
@@ -140,7 +145,12 @@ impl SourceDialer {
         inner.limit_responses(bytes_max, memory_max);
         let response = inner.call(i16::MAX, Duration::ZERO, |_| metadata_request(Some(&[]))).await;
         self.check_cluster(address, &response.map_err(|error| connect_failed(address, error.into()))?)?;
-        Ok(SourceConnection { inner, opened_at: Instant::now(), is_broken: false })
+        Ok(SourceConnection {
+            inner,
+            opened_at: Instant::now(),
+            is_broken: false,
+            received_bytes: self.received_bytes.clone(),
+        })
     }
 
     async fn open(

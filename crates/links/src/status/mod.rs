@@ -8,5 +8,6 @@ mod tests;
 mod topic;
 
 pub(crate) use cutover::cutover_response;
+pub(crate) use lag::partition_lag;
 pub(crate) use link::{describe, link_status};
 pub(crate) use topic::LinkView;
