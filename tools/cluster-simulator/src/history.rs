@@ -46,6 +46,8 @@ pub struct FetchedEntries {
     pub offsets: std::ops::Range<i64>,
     /// With `read_committed`, each also says whether the consumer gets to see it.
     pub entries: Vec<(i64, LogEntry, Option<bool>)>,
+    /// The leader epoch of each entry.
+    pub epochs: Vec<i32>,
     pub high_watermark: i64,
     pub last_stable_offset: i64,
 }

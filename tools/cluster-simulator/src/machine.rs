@@ -220,7 +220,7 @@ impl Machine {
             settings,
             log_dirs,
             disk,
-            link_connector: chronik_broker::SourceConnector::default(),
+            link_connector: crate::source::transport::connector(),
             object_store: Some(Arc::new(self.bucket.borrow().clone())),
             address: address_of(self.host),
             advertised: None,

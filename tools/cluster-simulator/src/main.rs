@@ -13,6 +13,7 @@ mod mutants;
 mod plan;
 mod runner;
 mod scenario;
+mod source;
 mod wakeups;
 mod world;
 

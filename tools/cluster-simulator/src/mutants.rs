@@ -19,7 +19,7 @@ pub const MUTANTS: &[(&str, Focus)] = &[
     ("FailedDiskUnreported", Only(FaultyDisk)),
     ("FeedKeepsPartition", Only(Elections)),
     ("ObjectsKept", Only(Elections)),
-    ("CacheKept", Only(Elections)),
+    ("CacheKept", Only(TurnOff)),
     ("UnownedLogKept", Only(HungDisk)),
     ("EpochStartsPastEnd", Only(FullAfterElection)),
     ("FollowerKeepsRejected", Only(FullAfterElection)),
@@ -59,6 +59,14 @@ pub const MUTANTS: &[(&str, Focus)] = &[
     ("MemberNotPaused", Only(Queue)),
     ("DropNotCounted", Only(Queue)),
     ("DueTimeForgotten", Only(Queue)),
+    // Cluster links.
+    ("LinkRestampsEpochs", Only(Link)),
+    ("LinkSkipsEpochCheck", Only(Link)),
+    ("LinkSkipsRetentionGap", Only(Link)),
+    ("FailoverKeepsTransactions", Only(Link)),
+    ("PromoteSkipsDrain", Only(Link)),
+    ("ForwardAcksEarly", Only(Link)),
+    ("LinkOverwritesGroup", Only(Link)),
     // Transactions.
     ("MarkerTwice", Only(LateMarkers)),
     ("OldEndTaken", Only(LateMarkers)),

@@ -56,6 +56,8 @@ pub enum Episode {
     TurnOff,
     /// The workers of a queue crash, vanish and choke on poison, sometimes during a storm.
     Queue,
+    /// A link mirrors another cluster and is promoted or fails over, with faults on both sides.
+    Link,
 }
 
 impl Episode {
@@ -86,6 +88,12 @@ pub enum Topic {
     Expiring,
     /// Allows unclean elections.
     Lossy,
+    /// This and the following topics are a link's mirrors, and exist only during its episode.
+    SourceEvents,
+    /// Compacted.
+    SourceTable,
+    /// Loses records at the source.
+    SourceLossy,
 }
 
 impl Topic {
@@ -96,11 +104,18 @@ impl Topic {
             Self::Ledger => "ledger",
             Self::Expiring => "expiring",
             Self::Lossy => "lossy",
+            Self::SourceEvents => "source-events",
+            Self::SourceTable => "source-table",
+            Self::SourceLossy => "source-lossy",
         }
     }
 
+    pub fn is_compacted(self) -> bool {
+        matches!(self, Self::Table | Self::SourceTable)
+    }
+
     pub fn partitions(self) -> Vec<PartitionId> {
-        let count = if matches!(self, Self::Events | Self::Ledger) { 2 } else { 1 };
+        let count = if matches!(self, Self::Events | Self::Ledger | Self::SourceEvents) { 2 } else { 1 };
         (0..count).map(|index| PartitionId { topic: self, index }).collect()
     }
 }
@@ -158,8 +173,10 @@ impl Plan {
         let has_victim = episodes.iter().any(|episode| episode.destroys_data()) || chance(15);
         let (uses_bucket, restores) =
             (episodes.iter().any(Episode::uses_bucket), episodes.contains(&Episode::Restore));
-        let is_unfinalized = !has_victim && !uses_bucket && !episodes.contains(&Episode::Queue) && chance(20);
-        let is_tiered = uses_bucket || (!is_unfinalized && chance(25));
+        let has_link = episodes.contains(&Episode::Link);
+        let is_unfinalized =
+            !has_victim && !has_link && !uses_bucket && !episodes.contains(&Episode::Queue) && chance(20);
+        let is_tiered = uses_bucket || (!is_unfinalized && chance(if has_link { 50 } else { 25 }));
         let topics = [
             (Topic::Events, true),
             (Topic::Table, episodes.contains(&Episode::LaggingFollower) || chance(50)),
@@ -228,7 +245,7 @@ impl Plan {
             ("remote.segment.bytes", pick(&[2_000, 50_000, 4 << 20])),
             ("remote.deletion.delay.ms", self.deletion_delay_ms),
             ("remote.upload.interval.ms", pick(&[500, 1_000, 2_000])),
-            ("remote.cache.disk.bytes", pick(&[0, 1 << 20])),
+            ("remote.cache.disk.bytes", if chance(80) { 1 << 20 } else { 0 }),
         ];
         let texts = [
             ("flush", "os", !self.fsyncs),
@@ -243,6 +260,8 @@ impl Plan {
     pub fn pick_topic_configs(&self, topic: Topic) -> Configs {
         let mut configs = match topic {
             Topic::Events | Topic::Ledger => vec![],
+            Topic::SourceEvents | Topic::SourceLossy => vec![("segment.ms", "1500")],
+            Topic::SourceTable => vec![("min.cleanable.dirty.ratio", "0.01"), ("segment.ms", "1500")],
             Topic::Table => vec![
                 ("cleanup.policy", "compact"),
                 ("delete.retention.ms", "300"),
@@ -254,7 +273,7 @@ impl Plan {
         };
         if self.is_tiered && (chance(75) || self.episodes.iter().any(Episode::uses_bucket)) {
             configs.push(("remote.storage.enable", "true"));
-            configs.extend((topic != Topic::Table).then_some(("local.retention.ms", "2000")));
+            configs.extend((!topic.is_compacted()).then_some(("local.retention.ms", "2000")));
         }
         configs.into_iter().map(|(name, value)| (name, value.to_owned())).collect()
     }

@@ -8,7 +8,7 @@ use chronik_broker::RemoteStorage;
 use chronik_config::Settings;
 use chronik_log::LogDir;
 use chronik_log::{PartitionKey, PartitionLog};
-use chronik_meta::{Image, Partition};
+use chronik_meta::{Image, LinkedTopic, Partition};
 
 use crate::history::History;
 use crate::host::network::HOSTS_PER_CLUSTER;
@@ -17,7 +17,7 @@ use crate::host::store::Bucket;
 use crate::host::time::{after_ms, now_us, sleep_ms};
 use crate::host::trace::{OrFail, ensure};
 use crate::machine::Machine;
-use crate::plan::{PartitionId, Plan};
+use crate::plan::{PartitionId, Plan, Topic};
 
 pub struct World {
     pub plan: &'static Plan,
@@ -134,6 +134,19 @@ impl World {
         let image = self.newest_image.borrow();
         let topic = image.topic(partition.topic.name()).or_fail(format_args!("{partition} is gone"));
         PartitionKey { topic_id: topic.id, partition: partition.index }
+    }
+
+    pub fn linked_topic(&self, topic: Topic) -> Arc<LinkedTopic> {
+        let image = self.image();
+        let linked = image.topic(topic.name()).and_then(|found| image.linked_topic(&found.id));
+        linked.or_fail(format_args!("{} is no mirror topic", topic.name())).clone()
+    }
+
+    /// Returns the highest of the running replicas' high watermarks.
+    pub fn high_watermark(&self, partition: PartitionId) -> i64 {
+        let key = self.key_of(partition);
+        let of_node = |node| self.inspect_log(node, key, PartitionLog::high_watermark);
+        self.nodes().into_iter().filter_map(of_node).fold(0, i64::max)
     }
 
     /// Looks at a node's log. During a move between directories, that is the longer copy.

@@ -4,4 +4,5 @@ pub mod backups;
 pub mod contents;
 pub mod deletion;
 pub mod health;
+pub mod links;
 pub mod replicas;

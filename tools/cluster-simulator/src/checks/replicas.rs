@@ -108,11 +108,7 @@ pub async fn watch(world: &'static World) {
 }
 
 fn note_high_watermark(world: &World, partition: PartitionId) {
-    let high_watermarks = world
-        .nodes()
-        .into_iter()
-        .filter_map(|node| world.inspect_log(node, world.key_of(partition), PartitionLog::high_watermark));
     let highest =
-        high_watermarks.fold(world.history.borrow_mut().partition(partition).high_watermark, i64::max);
+        world.high_watermark(partition).max(world.history.borrow_mut().partition(partition).high_watermark);
     world.history.borrow_mut().partition(partition).high_watermark = highest;
 }

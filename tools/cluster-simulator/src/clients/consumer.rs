@@ -86,6 +86,7 @@ pub async fn fetch_unchecked(
         let is_visible = is_committed.then(|| !aborted.leaves_out(&batch));
         let entries = entries_of(&batch).into_iter().filter(|(at, _)| *at >= offset);
         fetched.entries.extend(entries.map(|(at, entry)| (at, entry, is_visible)));
+        fetched.epochs.resize(fetched.entries.len(), batch.header().partition_leader_epoch);
         fetched.offsets.end = batch.header().next_offset();
     }
     Ok(fetched)

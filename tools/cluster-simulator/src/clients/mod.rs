@@ -3,8 +3,9 @@
 pub mod admin;
 pub mod connection;
 pub mod consumer;
+pub mod forwarding;
 mod group_member;
-mod offsets;
+pub mod offsets;
 pub mod producer;
 pub mod queue;
 mod share_consumer;

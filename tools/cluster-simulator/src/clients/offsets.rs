@@ -8,14 +8,22 @@ use super::connection::{Destination, Reply, SimulatedClient, check, message};
 use crate::host::time::sleep_ms;
 use crate::host::trace::{OrFail, ensure};
 use crate::host::{chance, within};
-use crate::plan::Topic;
+use crate::plan::{PartitionId, Topic};
 use crate::world::World;
 
 /// Returns a group's stable offset for a partition of the events, or -1.
 pub async fn fetch_offset(client: &mut SimulatedClient, group: &'static str, index: i32) -> i64 {
+    fetch_partition_offset(client, group, PartitionId { topic: Topic::Events, index }).await
+}
+
+pub async fn fetch_partition_offset(
+    client: &mut SimulatedClient,
+    group: &'static str,
+    partition: PartitionId,
+) -> i64 {
     let topic = message!(OffsetFetchRequestTopic {
-        name: Topic::Events.name().into(),
-        partition_indexes: vec![index]
+        name: partition.topic.name().into(),
+        partition_indexes: vec![partition.index]
     });
     let request = message!(OffsetFetchRequest {
         group_id: group.into(),
@@ -28,6 +36,28 @@ pub async fn fetch_offset(client: &mut SimulatedClient, group: &'static str, ind
         check(found.error_code).map(|()| found.committed_offset)
     };
     client.call(Destination::Group(group), (7, &request), read).await.or_fail("OffsetFetch fails")
+}
+
+fn commit_request(group: &str, partition: PartitionId, committed_offset: i64) -> OffsetCommitRequest {
+    let partitions =
+        vec![message!(OffsetCommitRequestPartition { partition_index: partition.index, committed_offset })];
+    let topics = vec![message!(OffsetCommitRequestTopic { name: partition.topic.name().into(), partitions })];
+    message!(OffsetCommitRequest { group_id: group.into(), generation_id_or_member_epoch: -1, topics })
+}
+
+fn commit_result(response: OffsetCommitResponse) -> Reply {
+    check(response.topics[0].partitions[0].error_code)
+}
+
+/// Commits without being a member, and retries until that is acknowledged.
+pub async fn commit_offset(
+    client: &mut SimulatedClient,
+    group: &'static str,
+    partition: PartitionId,
+    offset: i64,
+) {
+    let request = commit_request(group, partition, offset);
+    client.call(Destination::Group(group), (9, &request), commit_result).await.or_fail("OffsetCommit fails");
 }
 
 /// The only writer of one offset.
@@ -47,23 +77,13 @@ impl Committer {
 
     pub async fn commit(&mut self, client: &mut SimulatedClient, member_id: Str, epoch: i32) -> Reply {
         self.next += 1;
-        let partition = message!(OffsetCommitRequestPartition {
-            partition_index: self.index,
-            committed_offset: self.next
-        });
-        let topics = vec![message!(OffsetCommitRequestTopic {
-            name: Topic::Events.name().into(),
-            partitions: vec![partition]
-        })];
-        let group_id = self.group.into();
-        let request = message!(OffsetCommitRequest {
-            group_id,
+        let partition = PartitionId { topic: Topic::Events, index: self.index };
+        let request = OffsetCommitRequest {
             member_id,
             generation_id_or_member_epoch: epoch,
-            topics
-        });
-        let read = |response: OffsetCommitResponse| check(response.topics[0].partitions[0].error_code);
-        let result = client.send(Destination::Group(self.group), (9, &request), read).await;
+            ..commit_request(self.group, partition, self.next)
+        };
+        let result = client.send(Destination::Group(self.group), (9, &request), commit_result).await;
         match result {
             Ok(()) => self.acknowledged = self.next,
             Err(_) => self.in_doubt.push(self.next),

@@ -34,7 +34,7 @@ impl PendingBatch {
         let records = history.records.len()..history.records.len() + within(1..4) as usize;
         for id in records.clone() {
             // Keys retire, so that no later record hides a value that should have been deleted.
-            let is_tombstone = partition.topic == Topic::Table && chance(40);
+            let is_tombstone = partition.topic.is_compacted() && chance(40);
             let key = now_ms() / 400 + within(if is_tombstone { 0..3 } else { 3..8 });
             let value = vec![
                 id as u8;
@@ -101,14 +101,19 @@ async fn pause(world: &World, ms_max: u64) {
     }
 }
 
+pub async fn new_producer_id(client: &mut SimulatedClient) -> i64 {
+    let request = message!(InitProducerIdRequest { transactional_id: None });
+    let id = client
+        .call(Destination::AnyNode, (4, &request), |got| check(got.error_code).map(|()| got.producer_id));
+    let id = id.await.or_fail("no producer id");
+    client.world.history.borrow_mut().on_producer_id(id, 0);
+    id
+}
+
 pub async fn run_idempotent(world: &'static World, partition: PartitionId) {
     let (mut client, pause_ms) = (SimulatedClient::new(world), pick(&[100, 300]));
     while !world.is_ending.get() {
-        let request = message!(InitProducerIdRequest { transactional_id: None });
-        let id = client
-            .call(Destination::AnyNode, (4, &request), |got| check(got.error_code).map(|()| got.producer_id));
-        let (producer_id, mut base_sequence) = (id.await.or_fail("no producer id"), 0);
-        world.history.borrow_mut().on_producer_id(producer_id, 0);
+        let (producer_id, mut base_sequence) = (new_producer_id(&mut client).await, 0);
         while !world.is_ending.get() && chance(99) {
             let options = message!(BatchOptions { producer_id, producer_epoch: 0, base_sequence });
             let batch = PendingBatch::new(world, partition, options, None);

@@ -9,6 +9,7 @@ use chronik_status::{RecoveryPointStatus, RestoreRequest, RestoredRecords, Topic
 use super::operator::delete_some_records;
 use super::storm;
 use crate::checks::backups::{CommittedState, check_restore, read_copy};
+use crate::checks::contents::read_replica;
 use crate::checks::health::wait_until_healthy;
 use crate::clients::admin::{TOPIC_RESOURCE, delete_topic, elect, reassign, set_config};
 use crate::clients::connection::SimulatedClient;
@@ -308,7 +309,8 @@ pub async fn turn_off(world: &'static World) {
     move_to(world, partition, &replicas[1..]).await;
     sleep_ms(500).await;
     move_to(world, partition, &replicas).await;
-    sleep_ms(1_000).await;
+    // The new replica serves the older records from the bucket, which also fills its read cache.
+    tokio::join!(read_replica(world, partition, replicas[0]), sleep_ms(1_000));
     set("remote.log.delete.on.disable", "true").await;
     set("remote.storage.enable", "false").await;
     sleep_ms(2_000).await;

@@ -4,6 +4,7 @@ mod backups;
 mod data_loss;
 mod idle;
 mod leadership;
+mod link;
 mod node;
 mod operator;
 
@@ -51,6 +52,7 @@ pub async fn run(world: &'static World, episode: Episode) {
         Episode::Ownership if chance(50) => backups::recover(world).await,
         Episode::Ownership => backups::wrong_store(world).await,
         Episode::Queue => queue::run(world, chance(50).then(|| storm(world, within(6..20)))).await,
+        Episode::Link => Box::pin(link::run(world)).await,
         Episode::TurnOff => backups::turn_off(world).await,
         Episode::LastReplica => data_loss::last_replica(world).await,
     }
