@@ -258,6 +258,7 @@ impl Broker {
             cluster,
             replicas,
         });
+        parts.administration.set_links(parts.links.clone());
         peer_handler.set(&parts);
         parts.replicas.start();
         parts.remote_storage.start();

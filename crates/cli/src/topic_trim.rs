@@ -4,14 +4,13 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
-use chronik_client::{Client, ConfigOwner, HttpError, get_json, timestamp};
-use chronik_status::RemoteStatus;
+use chronik_client::{Client, ConfigOwner, timestamp};
 use clap::{ArgGroup, Args};
 use serde::Serialize;
 
-use crate::connect::{ConnectArgs, RejectionCounter};
+use crate::connect::RejectionCounter;
 use crate::topic_offsets::{OffsetsRow, TopicPartitionsArgs};
-use crate::{arg_parsers, output, storage};
+use crate::{arg_parsers, output};
 
 /// Arguments of `chronik topic trim`.
 #[derive(Args)]
@@ -51,11 +50,11 @@ fn past_time(text: &str) -> Result<i64, String> {
 }
 
 /// Runs the command.
-pub async fn run(connect: &ConnectArgs, client: &Client, args: &TrimArgs) -> anyhow::Result<ExitCode> {
+pub async fn run(is_json: bool, client: &Client, args: &TrimArgs) -> anyhow::Result<ExitCode> {
     let mut rows = plan(args, &args.selection.offsets(client, args.to_datetime).await?)?;
     let mut rejections = RejectionCounter::default();
     if args.dry_run {
-        check_not_mirror(connect, &args.selection.topic).await?;
+        check_not_mirrored(client, &args.selection.topic).await?;
         check_cleanup_policy(client, &args.selection.topic).await?;
     } else {
         // Unchanged partitions are included, so that a retry persists a deletion that the leader failed to.
@@ -68,7 +67,7 @@ pub async fn run(connect: &ConnectArgs, client: &Client, args: &TrimArgs) -> any
         failed.values().for_each(|error| rejections.note(error));
         rows.retain(|row| !failed.contains_key(&row.partition));
     }
-    if connect.json {
+    if is_json {
         output::json(&rows);
     } else if !rows.is_empty() {
         let cells = rows.iter().map(|row| {
@@ -83,25 +82,16 @@ pub async fn run(connect: &ConnectArgs, client: &Client, args: &TrimArgs) -> any
     Ok(rejections.exit_code())
 }
 
-/// Fails if the topic is a read replica's mirror. Those are the only remote logs that a read replica lists.
-async fn check_not_mirror(connect: &ConnectArgs, topic: &str) -> anyhow::Result<()> {
-    let status = remote_status(connect, topic).await.unwrap_or_else(|error| {
-        // Apache Kafka has neither the route nor read replicas.
-        if !matches!(error.downcast_ref(), Some(HttpError::NotHttp { .. } | HttpError::NotFound { .. })) {
-            output::warning(&format!("cannot check whether {topic} is a read replica's mirror: {error}"));
-        }
-        RemoteStatus::default()
+async fn check_not_mirrored(client: &Client, topic: &str) -> anyhow::Result<()> {
+    let is_mirror = client.is_mirror_topic(topic).await.unwrap_or_else(|error| {
+        output::warning(&format!("cannot check that the topic is not a mirror: {error}"));
+        false
     });
     ensure!(
-        status.logs.is_empty() || status.nodes.iter().all(|node| node.follows.is_none()),
-        "topic {topic} cannot be trimmed: it is a read replica's mirror. Trim it in the source cluster"
+        !is_mirror,
+        "topic {topic} cannot be trimmed: it is a mirror. Trim it in the source cluster, and the mirror follows"
     );
     Ok(())
-}
-
-async fn remote_status(connect: &ConnectArgs, topic: &str) -> anyhow::Result<RemoteStatus> {
-    let (server, path) = (storage::server(connect).await?, format!("/v1/storage/status?topic={topic}"));
-    Ok(get_json(&connect.security()?, &server, &path, connect.timeout()).await?)
 }
 
 /// Fails if the brokers would reject the deletion because of `cleanup.policy`. DeleteRecords has no dry run.

@@ -141,7 +141,7 @@ impl Client {
                     )
                 } else {
                     (code == ErrorCode::PolicyViolation.code())
-                        .then_some("its cleanup.policy is compact only, or it is a read replica's mirror")
+                        .then_some("its cleanup.policy is compact only, or it is a read replica's mirror or a link's mirror topic")
                 };
                 let what = || format!("{name}-{}", partition.partition_index);
                 if let Err(error) = ClientError::check(code, why, what) {
@@ -170,12 +170,32 @@ impl Client {
     /// # Errors
     /// Fails if the change is rejected.
     pub async fn add_partitions(&self, name: &str, count: i32) -> Result<(), ClientError> {
+        self.request_partitions(name, count, false).await
+    }
+
+    /// Returns whether a topic is a mirror, of a link or of a read replica. Kafka's API has no field for that, but a
+    /// mirror rejects an invalid partition count with another error.
+    ///
+    /// # Errors
+    /// Fails if the topic does not exist, or without the Alter permission on it.
+    pub async fn is_mirror_topic(&self, name: &str) -> Result<bool, ClientError> {
+        let Err(error) = self.request_partitions(name, 0, true).await else { return Ok(false) };
+        match error.code() {
+            Some(ErrorCode::PolicyViolation) => Ok(true),
+            Some(ErrorCode::InvalidPartitions | ErrorCode::InvalidRequest) => Ok(false),
+            _ => Err(error),
+        }
+    }
+
+    async fn request_partitions(
+        &self,
+        name: &str,
+        count: i32,
+        validate_only: bool,
+    ) -> Result<(), ClientError> {
         let topic = CreatePartitionsTopic { name: Str::from(name), count, assignments: None };
-        let request = CreatePartitionsRequest {
-            topics: vec![topic],
-            timeout_ms: self.timeout_ms(),
-            validate_only: false,
-        };
+        let request =
+            CreatePartitionsRequest { topics: vec![topic], timeout_ms: self.timeout_ms(), validate_only };
         let response = self.send(To::Controller, &request).await?;
         response.results.iter().try_for_each(|result| {
             outcome(name.to_owned(), result.error_code, result.error_message.as_deref()).1

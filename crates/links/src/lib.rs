@@ -9,10 +9,12 @@
 //! | `blockers` | why a partition cannot be promoted |
 //! | `offset_calls`, `sync` | committed offsets, ACLs and quotas |
 //! | `controller` | on the metadata leader: follows topics, runs the syncs, and drives promotions |
+//! | `auto_creation` | the names that must stay free for mirrors |
 //! | `status`, `admin` | the operator's requests, on any node |
 //! | `monitoring` | metrics, and the notices in the cluster's status |
 
 mod admin;
+mod auto_creation;
 mod blockers;
 mod broker_api;
 mod calls;
@@ -36,7 +38,7 @@ mod testing;
 pub use broker_api::{LinkBroker, SchemaSync};
 pub use context::{LinkContext, SourceCache};
 pub use error::{LinkError, LinkErrorKind};
-pub use forward::Forwarder;
+pub use forward::{ForwardAck, ForwardError, ForwardedWrite, Forwarder};
 pub use links::Links;
 pub use monitoring::LINK_METRICS;
 pub use offset_calls::{GroupSyncBatch, GroupSyncOutcome, GroupSyncResults, PlannedCommit, PlannedGroup};

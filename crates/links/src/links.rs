@@ -1,8 +1,10 @@
 //! Assembles the components, and is their interface.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use chronik_base::LogLimiter;
 use chronik_meta::Image;
 use chronik_metrics::MetricsPage;
 use chronik_status::{
@@ -11,6 +13,7 @@ use chronik_status::{
 };
 
 use crate::admin::{cutover, inspect, lifecycle};
+use crate::auto_creation::about_to_mirror;
 use crate::broker_api::SchemaSync;
 use crate::calls::{LinkCall, json};
 use crate::context::LinkContext;
@@ -28,6 +31,7 @@ pub struct Links {
     context: Arc<LinkContext>,
     reporter: Arc<MirrorReporter>,
     controller: LinkController,
+    auto_creation_log: LogLimiter,
 }
 
 impl Links {
@@ -37,7 +41,8 @@ impl Links {
         let mirrors = Mirrors::new(&context);
         let forwarder = Forwarder::new(&context, &mirrors);
         let reporter = Arc::new(MirrorReporter { context: context.clone(), mirrors, forwarder });
-        Arc::new(Self { controller: LinkController::new(&reporter), context, reporter })
+        let auto_creation_log = LogLimiter::default();
+        Arc::new(Self { controller: LinkController::new(&reporter), context, reporter, auto_creation_log })
     }
 
     /// Starts mirroring and the controller, which end at shutdown. Must be called within a tokio runtime.
@@ -74,8 +79,15 @@ impl Links {
     }
 
     /// Returns what sends the writes to mirror topics to their sources.
+    #[inline]
     pub fn forwarder(&self) -> &Arc<Forwarder> {
         &self.reporter.forwarder
+    }
+
+    /// Returns the missing topics that must not be auto-created, because a link selects them, and its source has them
+    /// or does not respond. It waits for the sources for up to 3 s.
+    pub async fn about_to_mirror(&self, names: &[&str]) -> BTreeSet<String> {
+        about_to_mirror(&self.context, &self.auto_creation_log, names).await
     }
 
     /// Responds to a call from another node.

@@ -15,6 +15,20 @@ use crate::names::topic_name_problem;
 use crate::partitions::Partitions;
 
 impl Image {
+    /// Checks that this cluster decides a topic's partition count.
+    ///
+    /// # Errors
+    /// The topic is a mirror, of a read replica or of a link.
+    pub fn check_not_mirrored(&self, topic: &Topic) -> Result<(), MetaError> {
+        if self.is_mirror(topic.id) {
+            return Err(MetaError::Mirror(topic.name.to_string()));
+        }
+        if self.linked_topic(&topic.id).is_some_and(|linked| !linked.state.is_promoted()) {
+            return Err(LinkRejection::PartitionsFollowSource(topic.name.to_string()).into());
+        }
+        Ok(())
+    }
+
     /// Checks whether `command` can be applied to this image.
     pub fn check(&self, command: &Command) -> Result<(), MetaError> {
         self.check_level(command)?;
@@ -35,12 +49,7 @@ impl Image {
             Command::DeleteTopic { id } => self.known(id).map(|_| ()),
             Command::CreatePartitions { topic, first, assignments } => {
                 let known = self.known(topic)?;
-                if self.is_mirror(*topic) {
-                    return Err(MetaError::Mirror(known.name.to_string()));
-                }
-                if self.linked_topic(topic).is_some_and(|linked| !linked.state.is_promoted()) {
-                    return Err(LinkRejection::PartitionsFollowSource(known.name.to_string()).into());
-                }
+                self.check_not_mirrored(known)?;
                 let actual = known.partitions.len();
                 if usize::try_from(*first) != Ok(actual) {
                     return Err(MetaError::PartitionCountChanged { topic: *topic, expected: *first, actual });

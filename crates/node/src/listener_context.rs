@@ -129,7 +129,9 @@ pub(crate) fn listener_contexts(
                 chronik_search::http::routes(search.clone()),
                 console::routes(&node.broker, &history, &registry, &search),
             ];
-            routes.extend(chronik_rest::routes(registry.clone()));
+            let broker = node.broker.clone();
+            let producer_id_min = move || broker.quorum().image().colliding_producer_ids().end;
+            routes.extend(chronik_rest::routes(registry.clone(), producer_id_min));
             routes.extend(chronik_schema_registry::routes(registry));
             chronik_http::router(node.status.clone(), options, routes)
         });

@@ -219,6 +219,7 @@ impl Node {
             settings: settings.clone(),
             log_dirs,
             disk: Arc::new(OsDisk),
+            link_connector: chronik_broker::SourceConnector::default(),
             object_store: None,
             address,
             advertised,

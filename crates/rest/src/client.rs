@@ -101,8 +101,29 @@ pub fn refusal(error: ClientError) -> ApiError {
         | ErrorCode::GroupAuthorizationFailed
         | ErrorCode::ClusterAuthorizationFailed => StatusCode::FORBIDDEN,
         ErrorCode::UnknownServerError => StatusCode::INTERNAL_SERVER_ERROR,
+        ErrorCode::RequestTimedOut | ErrorCode::NotEnoughReplicasAfterAppend => {
+            StatusCode::SERVICE_UNAVAILABLE
+        }
         _ if error.is_temporary() => StatusCode::SERVICE_UNAVAILABLE,
         _ => StatusCode::BAD_REQUEST,
     };
     ApiError::new(status, &code.name().to_lowercase(), error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_http::axum::response::IntoResponse;
+
+    use super::*;
+
+    #[test]
+    fn a_write_that_timed_out_is_not_a_bad_request() {
+        let status = |code: ErrorCode| {
+            let error =
+                ClientError::Refused { what: "orders-0".to_owned(), code: code.code(), message: None };
+            refusal(error).into_response().status()
+        };
+        assert_eq!(status(ErrorCode::RequestTimedOut), StatusCode::SERVICE_UNAVAILABLE);
+        assert_eq!(status(ErrorCode::InvalidTopicException), StatusCode::BAD_REQUEST);
+    }
 }

@@ -123,9 +123,13 @@ impl<T> IdempotencyCache<T> {
         self.hasher.hash_one(content)
     }
 
-    /// Returns a producer for the first attempt of a request.
-    pub(crate) async fn producer(&self, client: &Client) -> Result<IdempotentProducer, ApiError> {
-        let idle = self.idle.lock().pop();
+    /// Returns a producer for the first attempt of a request. One with an id below `id_min` is not reused.
+    pub(crate) async fn producer(
+        &self,
+        client: &Client,
+        id_min: i64,
+    ) -> Result<IdempotentProducer, ApiError> {
+        let idle = self.idle.lock().pop().filter(|producer| producer.id >= id_min);
         match idle.and_then(IdempotentProducer::for_next_request) {
             Some(producer) => Ok(producer),
             None => IdempotentProducer::new(client).await,

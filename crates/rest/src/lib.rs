@@ -32,15 +32,22 @@ pub(crate) struct RestState {
     registry: Arc<Registry>,
     /// Writes with an idempotency key.
     written: idempotency::IdempotencyCache<records::RecordsWritten>,
+    producer_id_min: Box<dyn Fn() -> i64 + Send + Sync>,
 }
 
 type SharedRestState = Arc<RestState>;
 
 /// Returns the routes under `/v1`, and those of Confluent's REST Proxy. Records are encoded and decoded with the
-/// schemas in `registry`.
-pub fn routes(registry: Arc<Registry>) -> Vec<Routes> {
-    let shared =
-        Arc::new(RestState { registry: registry.clone(), written: idempotency::IdempotencyCache::default() });
+/// schemas in `registry`. `producer_id_min` returns the lowest producer id whose writes a cluster link can forward.
+pub fn routes(
+    registry: Arc<Registry>,
+    producer_id_min: impl Fn() -> i64 + Send + Sync + 'static,
+) -> Vec<Routes> {
+    let shared = Arc::new(RestState {
+        registry: registry.clone(),
+        written: idempotency::IdempotencyCache::default(),
+        producer_id_min: Box::new(producer_id_min),
+    });
     let topics = Routes::new("topics", "Topics, their records and configs");
     let groups = Routes::new("groups", "Groups of every type");
     let queues = Routes::new("queues", "Share groups as work queues");

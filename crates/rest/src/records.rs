@@ -182,7 +182,8 @@ async fn write_records(
     let work = async {
         let producer = match &request {
             Some(request) => {
-                let producer = request.producer.get_or_try_init(|| shared.written.producer(&client));
+                let id_min = (shared.producer_id_min)();
+                let producer = request.producer.get_or_try_init(|| shared.written.producer(&client, id_min));
                 Some(*producer.await?)
             }
             None => None,

@@ -110,7 +110,7 @@ pub(crate) struct NewRecord {
 /// An idempotent producer: its records are written once, however often they are sent.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct IdempotentProducer {
-    id: i64,
+    pub(crate) id: i64,
     epoch: i16,
     turn: u32,
 }

@@ -6,14 +6,15 @@ mod config_resource;
 mod features;
 mod promote;
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::{NodeId, Timestamp};
 use chronik_context::topic_names::is_reserved;
 use chronik_context::{Metadata, Node, NodeSettings, SettingsSnapshot};
+use chronik_links::Links;
 use chronik_meta::{Command, Image, MetaError, Results};
 use chronik_peer::Peers;
 use chronik_protocol::Str;
@@ -36,6 +37,7 @@ pub(crate) struct Administration {
     settings: Arc<NodeSettings>,
     metadata: Arc<Metadata>,
     peers: Peers,
+    links: OnceLock<Arc<Links>>,
 }
 
 /// The timeout of requests that specify none: wait as long as the quorum takes.
@@ -48,7 +50,20 @@ impl Administration {
         metadata: Arc<Metadata>,
         peers: Peers,
     ) -> Self {
-        Self { node, settings, metadata, peers }
+        Self { node, settings, metadata, peers, links: OnceLock::new() }
+    }
+
+    /// Sets the cluster links, which are created after this component.
+    pub(crate) fn set_links(&self, links: Arc<Links>) {
+        let _ = self.links.set(links);
+    }
+
+    /// See [`Links::about_to_mirror`].
+    pub(crate) async fn about_to_mirror(&self, names: &[&str]) -> BTreeSet<String> {
+        match self.links.get() {
+            Some(links) => links.about_to_mirror(names).await,
+            None => BTreeSet::new(),
+        }
     }
 
     /// Returns this node's id. A node's configs can be described only on that node.
@@ -127,13 +142,16 @@ impl Administration {
     }
 
     /// Auto-creates topics with the node's defaults, and returns the changes for the audit log. A topic that cannot be
-    /// created is reported to the client as missing.
+    /// created, or that a link is about to mirror, is reported to the client as missing.
     #[must_use]
-    pub(crate) async fn create_missing_topics(&self, names: Vec<Str>) -> Vec<AuditEntry> {
+    pub(crate) async fn create_missing_topics(&self, mut names: Vec<Str>) -> Vec<AuditEntry> {
+        let requested: Vec<&str> = names.iter().map(|name| &**name).collect();
+        let mirrors = self.about_to_mirror(&requested).await;
+        names.retain(|name| !mirrors.contains(&**name));
         self.create_topics_with(names, &BTreeMap::new()).await
     }
 
-    /// Like [`Self::create_missing_topics`], with topic configs.
+    /// Like [`Self::create_missing_topics`], with topic configs. The caller checks [`Self::about_to_mirror`].
     #[must_use]
     pub(crate) async fn create_topics_with(
         &self,

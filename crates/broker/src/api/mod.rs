@@ -179,7 +179,7 @@ macro_rules! serve {
 }
 
 serve! {
-    Produce 3..=13, p00_produce(requests, replicas, cluster, transactions, schemas), each, unrecorded;
+    Produce 3..=13, p00_produce(requests, replicas, cluster, transactions, schemas, links), each, unrecorded;
     Fetch 4..=18, p01_fetch(fetches, quotas), each, unrecorded;
     ListOffsets 1..=11, p02_list_offsets(replicas), each, unrecorded;
     Metadata 0..=13, p03_metadata(cluster, administration, groups, transactions, quotas), each, unrecorded;

@@ -22,16 +22,22 @@
 //! - A transaction's first batch in a partition waits for verification by the coordinator (KIP-890). From version 12,
 //!   this also adds the partition to the transaction.
 //! - A batch with the sequence of an aborted batch is not a duplicate, and gets `UNKNOWN_PRODUCER_ID`.
+//!
+//! # Mirror topics
+//! - A link that forwards writes sends the batch to its source. Whatever `acks` is, the request completes once both
+//!   clusters have committed it. Otherwise, and for a transactional batch, the error is `INVALID_TOPIC_EXCEPTION`.
+//! - A request waits for the first seconds of a promotion. After that, it gets `NOT_ENOUGH_REPLICAS`.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_access::{Operation, ResourceKind};
-use chronik_base::ErrorCode;
+use chronik_base::{BoxFuture, ErrorCode};
+use chronik_links::{ForwardAck, ForwardError, ForwardedWrite, Links};
 use chronik_log::LogAppendInfo;
 use chronik_partitions::{
     Acks, AppendTime, Partition, PartitionAppendError, ProduceCompletion, ProduceWait, ProduceWaiter,
-    Replicas, Topic,
+    Replicas, Topic, WriteSource,
 };
 use chronik_protocol::messages::produce::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, ProduceRequest,
@@ -47,7 +53,7 @@ use crate::call::{Call, Responder};
 use crate::cluster::Cluster;
 use crate::cluster::{Address, LeaderHints};
 use crate::old_errors::code_in;
-use crate::outcome::{CloseReason, Outcome};
+use crate::outcome::{CloseReason, Outcome, Response};
 use crate::requests::Requests;
 use crate::schemas::{SchemaChecks, SchemaReferences, SchemaRejections, SchemaValidation};
 use crate::transactions::{AppendResultSlot, TransactionalAppend, Transactions};
@@ -60,6 +66,7 @@ const LEADERS_FROM: i16 = 10;
 /// The first version in which a write adds the partition to the transaction.
 const JOINS_FROM: i16 = 12;
 
+#[allow(clippy::too_many_arguments, reason = "the API table passes each component")]
 pub(crate) fn handle(
     call: &Call<'_>,
     request: ProduceRequest,
@@ -68,6 +75,7 @@ pub(crate) fn handle(
     cluster: &Arc<Cluster>,
     transactions: &Arc<Transactions>,
     schemas: &Arc<SchemaChecks>,
+    links: &Arc<Links>,
 ) -> Outcome {
     let Some(acks) = Acks::from_wire(request.acks) else {
         return call.ready(&refuse_all(request, ErrorCode::InvalidRequiredAcks));
@@ -90,33 +98,26 @@ pub(crate) fn handle(
         replicas,
         cluster,
         transactions,
+        links,
     };
-    if !topics.iter().flatten().any(|topic| topic.wants_schemas()) {
+    let promotion = match links.forwarder().has_promotions() {
+        true => promotion_wait(links, &topics, request.timeout_ms),
+        false => None,
+    };
+    if promotion.is_none() && !topics.iter().flatten().any(|topic| topic.wants_schemas()) {
         return producing.append_all(request, acks, topics, SchemaRejections::new());
     }
     match schemas.check(named_schemas(&request, &topics)) {
-        SchemaValidation::Now(refusals) => producing.append_all(request, acks, topics, refusals),
-        SchemaValidation::Deferred(refusals) => {
-            let (responder, began, connection) = (call.responder, call.began, producing.connection.clone());
-            let (requests, replicas, cluster) = (requests.clone(), replicas.clone(), cluster.clone());
-            let transactions = transactions.clone();
-            Outcome::Deferred(Box::pin(async move {
-                let refusals = refusals.await;
-                let producing = ProduceContext {
-                    responder,
-                    began,
-                    connection: &connection,
-                    requests: &requests,
-                    replicas: &replicas,
-                    cluster: &cluster,
-                    transactions: &transactions,
-                };
-                let outcome = producing.append_all(request, acks, topics, refusals);
-                replicas.storage().write();
-                outcome
-            }))
+        SchemaValidation::Now(refusals) if promotion.is_none() => {
+            producing.append_all(request, acks, topics, refusals)
         }
+        validation => producing.append_later(request, acks, topics, validation, promotion),
     }
+}
+
+#[cold]
+fn promotion_wait(links: &Links, topics: &ResolvedTopics, timeout_ms: i32) -> Option<BoxFuture<()>> {
+    links.forwarder().promotion_wait(topics.iter().flatten().map(|topic| topic.id).collect(), timeout_ms)
 }
 
 /// The topics of a request, in request order.
@@ -152,6 +153,7 @@ struct ProduceContext<'a> {
     replicas: &'a Arc<Replicas>,
     cluster: &'a Arc<Cluster>,
     transactions: &'a Arc<Transactions>,
+    links: &'a Arc<Links>,
 }
 
 /// The node handles that a deferred response needs. The connection stores them.
@@ -162,6 +164,44 @@ struct Handles {
 }
 
 impl ProduceContext<'_> {
+    /// Appends once the schemas are known and `promotion` has ended. The connection's later requests wait too.
+    #[cold]
+    fn append_later(
+        &self,
+        request: ProduceRequest,
+        acks: Acks,
+        topics: ResolvedTopics,
+        validation: SchemaValidation,
+        promotion: Option<BoxFuture<()>>,
+    ) -> Outcome {
+        let (responder, began, connection) = (self.responder, self.began, self.connection.clone());
+        let (requests, replicas, cluster) =
+            (self.requests.clone(), self.replicas.clone(), self.cluster.clone());
+        let (transactions, links) = (self.transactions.clone(), self.links.clone());
+        Outcome::Deferred(Box::pin(async move {
+            let refusals = match validation {
+                SchemaValidation::Now(refusals) => refusals,
+                SchemaValidation::Deferred(refusals) => refusals.await,
+            };
+            if let Some(promotion) = promotion {
+                promotion.await;
+            }
+            let producing = ProduceContext {
+                responder,
+                began,
+                connection: &connection,
+                requests: &requests,
+                replicas: &replicas,
+                cluster: &cluster,
+                transactions: &transactions,
+                links: &links,
+            };
+            let outcome = producing.append_all(request, acks, topics, refusals);
+            replicas.storage().write();
+            outcome
+        }))
+    }
+
     fn append_all(
         &self,
         request: ProduceRequest,
@@ -190,6 +230,9 @@ impl ProduceContext<'_> {
             transaction,
             refusals,
             expansion: Expansion::default(),
+            links: self.links,
+            timeout_ms: request.timeout_ms,
+            forwarded: Vec::new(),
         };
         let mut response = ProduceResponse {
             responses: Vec::with_capacity(request.topic_data.len()),
@@ -235,7 +278,9 @@ impl ProduceContext<'_> {
         }
         wait.stages().inspect(|stages| stages.queued());
         let opened = appender.transaction.map(|transaction| transaction.opened).unwrap_or_default();
-        if acks == Acks::None {
+        if !appender.forwarded.is_empty() {
+            self.respond_after_forwarding(response, wait, acks, opened, appender.forwarded)
+        } else if acks == Acks::None {
             without_response(&response)
         } else {
             self.respond(response, wait, acks, opened)
@@ -279,6 +324,41 @@ impl ProduceContext<'_> {
             node.requests.produced(responder, arrived, &connection, wait.stages());
             reply
         }))
+    }
+
+    /// Like [`Self::respond`], with forwarded batches. Even with `acks=0` the request stays pending, so that its memory
+    /// is accounted for, and a failure closes the connection.
+    #[cold]
+    fn respond_after_forwarding(
+        &self,
+        mut response: ProduceResponse,
+        wait: Arc<ProduceWait>,
+        acks: Acks,
+        opened: Vec<(usize, AppendResultSlot)>,
+        forwarded: Vec<(usize, ForwardedWrite)>,
+    ) -> Outcome {
+        let (responder, began, connection) = (self.responder, self.began, self.connection.clone());
+        let (requests, replicas, cluster) =
+            (self.requests.clone(), self.replicas.clone(), self.cluster.clone());
+        let is_congested = forwarded.iter().any(|(_, write)| write.is_congested);
+        wait.finish_submitting();
+        let reply = async move {
+            fill_forwarded_results(&mut response, forwarded).await;
+            ProduceCompletion(wait.clone()).await;
+            requests.record_response(responder, began, &connection);
+            if acks == Acks::None {
+                let close = matches!(without_response(&response), Outcome::Close(_));
+                return Response { close, ..Response::default() };
+            }
+            fill_verified_results(&mut response, opened);
+            settle_errors(&mut response, &wait, responder.version);
+            redirect(&cluster, &replicas, &connection, &mut response, responder.version);
+            responder.frame(&response)
+        };
+        match is_congested {
+            true => Outcome::Deferred(Box::pin(async { Outcome::Ready(reply.await) })),
+            false => Outcome::Pending(Box::pin(reply)),
+        }
     }
 }
 
@@ -370,6 +450,10 @@ struct BatchAppender<'a> {
     /// The batches that failed schema validation, by index in the request.
     refusals: SchemaRejections,
     expansion: Expansion,
+    links: &'a Links,
+    timeout_ms: i32,
+    /// The batches that go to a link's source, by index in the request.
+    forwarded: Vec<(usize, ForwardedWrite)>,
 }
 
 impl BatchAppender<'_> {
@@ -416,6 +500,10 @@ impl BatchAppender<'_> {
             }
         };
         expansion.bytes += batch.uncompressed_size.saturating_sub(records.len() as u64);
+        if partition.write_source() == WriteSource::Link {
+            waiter.settle(ErrorCode::None);
+            return self.forward(partition, &records, slot);
+        }
         let (size, count) = (batch.size(), batch.count());
         let bytes = if batch.rewritten { batch.to_bytes(0, 0) } else { records };
         if batch.header.attributes.is_transactional() {
@@ -449,6 +537,48 @@ impl BatchAppender<'_> {
             replicas.on_appended(partition, acks, size, count);
         }
         partition_response(index, appended)
+    }
+
+    #[cold]
+    fn forward(
+        &mut self,
+        partition: &Arc<Partition>,
+        records: &Bytes,
+        slot: usize,
+    ) -> PartitionProduceResponse {
+        match self.links.forwarder().forward(partition, records, self.timeout_ms, self.time) {
+            Ok(write) => {
+                self.forwarded.push((slot, write));
+                PartitionProduceResponse { index: partition.index, ..PartitionProduceResponse::default() }
+            }
+            Err(error) => forwarded_response(partition.index, Err(error)),
+        }
+    }
+}
+
+fn forwarded_response(index: i32, result: Result<ForwardAck, ForwardError>) -> PartitionProduceResponse {
+    match result {
+        Ok(ack) => PartitionProduceResponse {
+            index,
+            base_offset: ack.base_offset,
+            log_append_time_ms: ack.log_append_time,
+            log_start_offset: ack.log_start_offset,
+            ..PartitionProduceResponse::default()
+        },
+        Err(ForwardError { code, message, log_start_offset }) => {
+            PartitionProduceResponse { log_start_offset, ..refused(index, code, Some(message)) }
+        }
+    }
+}
+
+async fn fill_forwarded_results(response: &mut ProduceResponse, forwarded: Vec<(usize, ForwardedWrite)>) {
+    let mut partitions: Vec<_> =
+        response.responses.iter_mut().flat_map(|topic| &mut topic.partition_responses).collect();
+    for (slot, write) in forwarded {
+        let result = write.committed().await;
+        if let Some(partition) = partitions.get_mut(slot) {
+            **partition = forwarded_response(partition.index, result);
+        }
     }
 }
 

@@ -5,7 +5,7 @@
 //!   version 10. Duplicates are listed once.
 //! - A missing topic is created if both the request and `auto.create.topics.enable` allow it, and the same response
 //!   describes it. If it was just deleted, the first response has no partitions and `LEADER_NOT_AVAILABLE`, as in
-//!   Kafka.
+//!   Kafka. A topic that a link is about to mirror is not created.
 //! - Authorized operations are also reported for missing topics, as in Kafka.
 //!
 //! # Brokers and leaders

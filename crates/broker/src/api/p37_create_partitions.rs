@@ -5,6 +5,7 @@
 //!   (its target, during a reassignment).
 //! - The checks and messages are Kafka's. `validate_only` stops after them.
 //! - The offsets topic cannot grow, because its partition count maps groups to partitions.
+//! - A mirror topic gets `POLICY_VIOLATION` for any other count than its own, even an invalid one.
 //! - A change that is not committed within the request's timeout gets `REQUEST_TIMED_OUT`, but may still take effect. A
 //!   timeout of 0 means none.
 //! - A client over its `controller_mutation_rate` gets `THROTTLING_QUOTA_EXCEEDED` (KIP-599). Older clients, which do
@@ -118,6 +119,9 @@ fn plan(
         return Err(RequestError::new(ErrorCode::InvalidRequest, message));
     }
     let current = topic.partitions.len();
+    if usize::try_from(requested.count) != Ok(current) {
+        image.check_not_mirrored(topic)?;
+    }
     let refuse = |message| Err(RequestError::new(ErrorCode::InvalidPartitions, message));
     let count = match usize::try_from(requested.count) {
         Ok(count) if count > current => count,
@@ -166,8 +170,30 @@ fn build_response(names: Vec<Str>, outcomes: Vec<Result<(), RequestError>>) -> C
 #[cfg(test)]
 mod tests {
     use super::*;
+    use chronik_base::Uuid;
     use chronik_context::testing::image;
+    use chronik_meta::{LinkCommand, NewLinkedPartition, NewLinkedTopic};
     use chronik_protocol::messages::create_partitions::CreatePartitionsAssignment;
+
+    #[test]
+    fn a_count_of_zero_identifies_a_mirror() {
+        let (mut image, link) = (image(1, &[]), Uuid([20; 16]));
+        let (name, source_cluster_id) = ("old".into(), "source".into());
+        image.apply(
+            &LinkCommand::Create { name, id: link, created: 0, source_cluster_id, settings: Arc::default() }
+                .into(),
+        );
+        let partitions = vec![NewLinkedPartition { replicas: vec![1], leader_epoch: 10 }];
+        let topic =
+            NewLinkedTopic { link, name: "m".into(), id: Uuid([21; 16]), partitions, ..Default::default() };
+        image.apply(&LinkCommand::CreateTopic(Box::new(topic)).into());
+        let code = |(name, count): (&str, i32)| {
+            let requested = CreatePartitionsTopic { name: Str::from(name), count, assignments: None };
+            plan(&image, &requested, 0, 10).unwrap_err().code
+        };
+        assert_eq!([("m", 0), ("m", 2)].map(code), [ErrorCode::PolicyViolation; 2]);
+        assert_eq!([("m", 1), ("t", 0)].map(code), [ErrorCode::InvalidPartitions; 2]);
+    }
 
     #[test]
     fn replicas_that_a_move_takes_away_are_not_counted() {

@@ -156,6 +156,10 @@ struct TopicCreator {
 impl TopicCreator {
     /// Returns the first failure.
     async fn create(&self, missing: Vec<TopicInfo>) -> Option<String> {
+        let names: Vec<&str> = missing.iter().map(|topic| &*topic.name).collect();
+        if let Some(name) = self.administration.about_to_mirror(&names).await.first() {
+            return Some(format!("waiting for a cluster link to mirror {name}: see `chronik link status`"));
+        }
         let frame = match self.submit(missing) {
             Outcome::Ready(frame) => frame,
             Outcome::Pending(work) => work.await,

@@ -42,6 +42,14 @@ impl ShareGroups {
                 config.errors_deadletterqueue_copy_record_enable,
             ))
         }) {
+            if !self.administration.about_to_mirror(&[name.as_str()]).await.is_empty() {
+                let error = format!(
+                    "dead letters wait for a cluster link to mirror {name}: see `chronik link status`"
+                );
+                led.change(|loaded| loaded.dead_letter_error = Some(error));
+                tokio::time::sleep(RETRY).await;
+                continue;
+            }
             let (group, topic, partition) = (&led.group, &led.partition.topic, led.partition.index);
             let may_log = || self.log_line.allow(self.groups.node.now_ms());
             let (last, is_written) = match self.dead_letter_topic(&name).await {

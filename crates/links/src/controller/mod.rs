@@ -24,6 +24,6 @@ mod topics;
 pub(crate) use clients::active_groups;
 pub(crate) use planner::{MirrorPlans, PlanMode, summarize};
 pub(crate) use seal::{provisional_ends, transition};
-pub(crate) use selection::select_new;
+pub(crate) use selection::{select_new, would_mirror};
 pub(crate) use supervisor::LinkController;
 pub(crate) use topics::{commit_plans, plan_topics};

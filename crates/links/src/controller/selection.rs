@@ -45,6 +45,12 @@ pub(crate) fn select_new<'a>(
     selected
 }
 
+/// Returns whether a link would create a mirror if its source had an ordinary topic of this name.
+pub(crate) fn would_mirror(image: &Image, link: &Link, audit_topic: Option<&str>, name: &str) -> bool {
+    let is_kafkas = is_internal(name) || is_reserved(name);
+    !is_kafkas && link.settings.topics.matches(name) && obstacle(image, link, audit_topic, name).is_none()
+}
+
 fn has_match(metadata: &SourceMetadata, pattern: &str) -> bool {
     match pattern.contains('*') {
         true => metadata.topics.keys().any(|name| glob_matches(pattern, name)),

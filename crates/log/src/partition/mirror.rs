@@ -8,6 +8,7 @@ use chronik_records::BatchHeader;
 
 use super::PartitionLog;
 use crate::error::AppendError;
+use crate::producers::SequenceVerdict;
 
 /// Each leader epoch takes memory, and space in every checkpoint.
 const MIRRORED_EPOCHS_MAX: usize = 100_000;
@@ -44,6 +45,26 @@ impl PartitionLog {
         // Only this cluster's coordinators are exempt for having no sequence.
         self.check_producer_limit(&state, &BatchHeader { base_sequence: 0, ..*header })?;
         self.push(&mut state, header, batch, now_ms, false)
+    }
+
+    /// Checks a client's batch that the link's source is to append. Returns its base offset if the log already has it.
+    ///
+    /// # Errors
+    /// The batch could overtake another of its producer, is outdated, or would exceed the limit on producers.
+    pub fn check_forwarded(&self, header: &BatchHeader, now_ms: i64) -> Result<Option<i64>, AppendError> {
+        let state = self.lock();
+        let led_since_ms = state.led_since.map(|(since_ms, _)| since_ms);
+        let expire_ms = self.shared.options.producer_id_expiration_ms;
+        match state.producers.judge_forwarded(
+            header,
+            led_since_ms,
+            self.high_watermark(),
+            now_ms,
+            expire_ms,
+        )? {
+            SequenceVerdict::Append => self.check_producer_limit(&state, header).map(|()| None),
+            SequenceVerdict::Duplicate { base_offset, .. } => Ok(Some(base_offset)),
+        }
     }
 
     /// Returns the producer id and the first offset of up to `most` open transactions, oldest first.

@@ -220,3 +220,26 @@ fn a_rejection_in_a_higher_epoch_does_not_hide_one_of_the_real_producer() {
     let overtaking = p.check(&batch(0, 10, 10, 0), 1, DAY).map_err(SequenceError::error_code);
     assert_eq!(overtaking, Err(ErrorCode::NotEnoughReplicas));
 }
+
+#[test]
+fn a_forwarded_batch_never_overtakes_a_missing_one() {
+    let judge = |p: &PartitionProducers, sequence, now_ms| {
+        p.judge_forwarded(&batch(0, sequence, 10, 0), Some(0), 1_000, now_ms, DAY)
+            .map_err(SequenceError::error_code)
+    };
+    let (mut p, later) = (PartitionProducers::default(), 2 * YOUNG_FOR_MS);
+    assert_eq!(
+        judge(&p, 10, 1),
+        Err(ErrorCode::NotLeaderOrFollower),
+        "the previous leader may have sequence 0"
+    );
+    p.refuse(&batch(0, 0, 10, 0), ErrorCode::NotEnoughReplicas, later);
+    assert_eq!(judge(&p, 10, later), Err(ErrorCode::NotEnoughReplicas));
+    assert_eq!(judge(&p, 0, later), Ok(SequenceVerdict::Append));
+    (0..12).for_each(|i: i32| p.note(&batch(0, i * 10, 10, i64::from(i) * 10), 1));
+    assert_eq!(judge(&p, 130, 1), Err(ErrorCode::NotLeaderOrFollower));
+    assert_eq!(judge(&p, 130, later), Ok(SequenceVerdict::Append), "the source decides");
+    // The source remembers only five batches.
+    assert_eq!(judge(&p, 30, later), Ok(SequenceVerdict::Duplicate { base_offset: 30, last_offset: 39 }));
+    assert_eq!(judge(&p, 0, later), Err(ErrorCode::DuplicateSequenceNumber));
+}

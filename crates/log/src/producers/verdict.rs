@@ -8,6 +8,7 @@ use super::{PartitionProducers, SequenceError, SequenceVerdict};
 impl PartitionProducers {
     /// Checks a client's batch. `led` is the time and offset at which this node became leader: batches first sent to
     /// the previous leader may arrive late.
+    #[inline]
     pub(crate) fn judge(
         &self,
         header: &BatchHeader,
@@ -28,6 +29,25 @@ impl PartitionProducers {
                 self.sent_before(header, high_watermark).or_else(ahead).unwrap_or(Err(error))
             }
             (checked, _) => checked,
+        }
+    }
+
+    /// Checks a batch for a link's source. A mirror lags, so only the source can call a sequence out of order.
+    pub(crate) fn judge_forwarded(
+        &self,
+        header: &BatchHeader,
+        led_since_ms: Option<i64>,
+        high_watermark: i64,
+        now_ms: i64,
+        expire_ms: i64,
+    ) -> Result<SequenceVerdict, SequenceError> {
+        // The previous leader may have forwarded the batch at any offset.
+        let led = led_since_ms.map(|since_ms| (since_ms, i64::MAX));
+        match self.judge(header, led, high_watermark, now_ms, expire_ms) {
+            Err(SequenceError::OutOfOrder { .. }) => {
+                self.sent_before(header, high_watermark).unwrap_or(Ok(SequenceVerdict::Append))
+            }
+            judged => judged,
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The state of a partition's local log, for other crates.
 
-use chronik_log::{DamagedRange, PartitionLog, ProducerInfo};
+use chronik_log::{AppendError, DamagedRange, PartitionLog, ProducerInfo};
+use chronik_records::BatchHeader;
 
 use super::state::Partition;
 
@@ -80,6 +81,11 @@ impl LocalLogView<'_> {
     /// See [`PartitionLog::producers`].
     pub fn producers(&self) -> Vec<ProducerInfo> {
         self.0.producers()
+    }
+
+    /// See [`PartitionLog::check_forwarded`].
+    pub fn check_forwarded(&self, header: &BatchHeader, now_ms: i64) -> Result<Option<i64>, AppendError> {
+        self.0.check_forwarded(header, now_ms)
     }
 
     /// See [`PartitionLog::is_damaged`].

@@ -1,0 +1,207 @@
+//! The unacknowledged batches of one partition, in the order of their arrival.
+//!
+//! The source accepts any sequence from a producer that it does not know, so it cannot be relied on for the order. It
+//! gets one batch at a time, and a batch that fails takes its producer's unsent ones with it.
+
+use std::collections::BTreeSet;
+
+use chronik_base::ErrorCode;
+use chronik_records::BatchHeader;
+
+use super::result::{ForwardAck, ForwardError, ForwardResult};
+use crate::source::{SourceError, SourceErrorKind};
+
+pub(super) const RETRY_BACKOFF_MS: u64 = 100;
+
+/// What the source's response, or the lack of one, means for a batch.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum SourceVerdict {
+    Appended(ForwardAck),
+    /// Nothing was written, and another attempt may succeed.
+    Unavailable,
+    /// The batch is written only if the broker lost its leadership during the request. It is sent again even without a
+    /// sequence, as clients do: otherwise each election would reorder their records.
+    Moved,
+    /// The batch may be written.
+    Unknown,
+    Rejected(ForwardError),
+}
+
+impl SourceVerdict {
+    /// Classifies the error of a Produce request, or of one of its partitions.
+    pub(super) fn of(error: &SourceError, log_start_offset: i64) -> Self {
+        use ErrorCode as E;
+        let rejected =
+            |code| Self::Rejected(ForwardError { code, message: error.to_string(), log_start_offset });
+        match (error.code(), error.kind()) {
+            (Some(E::NotLeaderOrFollower), _) => Self::Moved,
+            // Clients take DUPLICATE_SEQUENCE_NUMBER as an acknowledgement, but it has no offset to wait for.
+            (
+                Some(
+                    E::RequestTimedOut
+                    | E::NotEnoughReplicasAfterAppend
+                    | E::KafkaStorageError
+                    | E::NetworkException
+                    | E::DuplicateSequenceNumber,
+                ),
+                _,
+            )
+            | (None, SourceErrorKind::Interrupted | SourceErrorKind::InvalidResponse) => Self::Unknown,
+            (Some(_), _) if error.is_retriable() => Self::Unavailable,
+            // A Java producer would stop for good, also for its other topics.
+            (Some(E::ClusterAuthorizationFailed), _) => rejected(E::TopicAuthorizationFailed),
+            (Some(code), _) => rejected(code),
+            (None, SourceErrorKind::Rejected(_)) => rejected(E::UnknownServerError),
+            (None, _) => Self::Unavailable,
+        }
+    }
+}
+
+/// The next step for the batch with an id.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum ForwardAction {
+    /// Wait until it is committed here, and call [`ForwardQueue::on_confirmed`].
+    Confirm(u64, ForwardAck),
+    Respond(u64, ForwardResult),
+}
+
+pub(super) struct ForwardEntry {
+    pub(super) id: u64,
+    header: BatchHeader,
+    deadline_ms: u64,
+    /// Whether a failed attempt may have written the batch.
+    pub(super) is_uncertain: bool,
+    ack: Option<ForwardAck>,
+}
+
+#[derive(Default)]
+pub(super) struct ForwardQueue {
+    entries: Vec<ForwardEntry>,
+    /// The batch whose response is outstanding, even if it has failed meanwhile.
+    sending: Option<u64>,
+    retry_at_ms: u64,
+}
+
+fn producer_of(header: &BatchHeader) -> Option<(i64, i16)> {
+    (header.has_producer_id() && header.base_sequence >= 0)
+        .then_some((header.producer_id, header.producer_epoch))
+}
+
+impl ForwardQueue {
+    pub(super) fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.entries.is_empty() && !self.is_sending()
+    }
+
+    pub(super) fn is_sending(&self) -> bool {
+        self.sending.is_some()
+    }
+
+    /// Returns whether the producer's previous batch is here. The log may not know that one yet.
+    pub(super) fn has_predecessor(&self, header: &BatchHeader) -> bool {
+        let Some(producer) = producer_of(header) else { return false };
+        self.entries.iter().rev().any(|entry| {
+            producer_of(&entry.header) == Some(producer)
+                && entry.header.last_sequence().checked_add(1).unwrap_or(0) == header.base_sequence
+        })
+    }
+
+    /// Adds a batch. `ack` is its position if the log already has it.
+    pub(super) fn push(
+        &mut self,
+        id: u64,
+        header: BatchHeader,
+        deadline_ms: u64,
+        ack: Option<ForwardAck>,
+    ) -> Vec<ForwardAction> {
+        self.entries.push(ForwardEntry { id, header, deadline_ms, is_uncertain: false, ack });
+        Vec::from_iter(ack.map(|ack| ForwardAction::Confirm(id, ack)))
+    }
+
+    /// Returns the batch that can be sent now.
+    pub(super) fn sendable(&self, now_ms: u64) -> Option<&ForwardEntry> {
+        if self.is_sending() || now_ms < self.retry_at_ms {
+            return None;
+        }
+        self.entries.iter().find(|entry| entry.ack.is_none())
+    }
+
+    pub(super) fn on_sent(&mut self, id: u64) {
+        self.sending = Some(id);
+    }
+
+    pub(super) fn on_response(&mut self, verdict: SourceVerdict, now_ms: u64) -> Vec<ForwardAction> {
+        let sent = self.sending.take();
+        let Some(entry) = self.entries.iter_mut().find(|entry| Some(entry.id) == sent) else {
+            return Vec::new();
+        };
+        let id = entry.id;
+        entry.is_uncertain |= matches!(verdict, SourceVerdict::Moved | SourceVerdict::Unknown);
+        let error = match verdict {
+            SourceVerdict::Appended(ack) => {
+                entry.ack = Some(ack);
+                return vec![ForwardAction::Confirm(id, ack)];
+            }
+            SourceVerdict::Rejected(error) => error,
+            // Only the producer may risk a duplicate.
+            SourceVerdict::Unknown if producer_of(&entry.header).is_none() => {
+                ForwardError::retriable("the link's source did not acknowledge it: see `chronik link status`")
+            }
+            SourceVerdict::Unavailable | SourceVerdict::Moved | SourceVerdict::Unknown => {
+                self.retry_at_ms = now_ms + RETRY_BACKOFF_MS;
+                return Vec::new();
+            }
+        };
+        self.fail(&error, |entry| entry.id == id)
+    }
+
+    /// Handles the end of the wait for a batch in the local log.
+    pub(super) fn on_confirmed(&mut self, id: u64, is_committed: bool) -> Vec<ForwardAction> {
+        if !is_committed {
+            let error = ForwardError::retriable("the link has not mirrored it: see `chronik link status`");
+            return self.fail(&error, |entry| entry.id == id);
+        }
+        let at = self.entries.iter().position(|entry| entry.id == id);
+        let ack = at.and_then(|at| self.entries.remove(at).ack);
+        Vec::from_iter(ack.map(|ack| ForwardAction::Respond(id, Ok(ack))))
+    }
+
+    pub(super) fn expire(&mut self, now_ms: u64) -> Vec<ForwardAction> {
+        let error =
+            ForwardError::retriable("forwarding to the link's source timed out: see `chronik link status`");
+        self.fail(&error, |entry| entry.deadline_ms <= now_ms)
+    }
+
+    pub(super) fn fail_unsent(&mut self, error: &ForwardError) -> Vec<ForwardAction> {
+        let sending = self.sending;
+        self.fail(error, |entry| entry.ack.is_none() && Some(entry.id) != sending)
+    }
+
+    /// Fails the selected batches, and the unsent ones of their producers that follow.
+    pub(super) fn fail(
+        &mut self,
+        error: &ForwardError,
+        is_selected: impl Fn(&ForwardEntry) -> bool,
+    ) -> Vec<ForwardAction> {
+        let (mut actions, mut failed, sending) = (Vec::new(), BTreeSet::<(i64, i16)>::new(), self.sending);
+        self.entries.retain(|entry| {
+            let producer = producer_of(&entry.header);
+            let is_sent = entry.ack.is_some() || Some(entry.id) == sending;
+            let error = if is_selected(entry) {
+                failed.extend(producer);
+                error.clone()
+            } else if !is_sent && producer.is_some_and(|producer| failed.contains(&producer)) {
+                ForwardError::retriable("an earlier batch of this producer failed: retry")
+            } else {
+                return true;
+            };
+            let error = if is_sent || entry.is_uncertain { error.after_send() } else { error };
+            actions.push(ForwardAction::Respond(entry.id, Err(error)));
+            false
+        });
+        actions
+    }
+}

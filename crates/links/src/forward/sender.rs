@@ -1,0 +1,335 @@
+//! The task that forwards a link's batches. It has one request in flight per source broker, and ends when it is idle.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_base::{BoxFuture, LogLimiter, NodeId, Uuid};
+use chronik_log::PartitionKey;
+use chronik_meta::{Link, LinkSettings};
+use chronik_partitions::{Partition, WriteSource};
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
+use tokio::sync::watch;
+
+use super::backlog::{BatchConfirmation, ForwardBacklog, SharedBacklog};
+use super::policy::{ForwardPolicy, promoting};
+use super::queue::{RETRY_BACKOFF_MS, SourceVerdict};
+use super::request::{OutboundBatch, PRODUCE_VERSION_MAX, by_broker, produce_request, verdicts};
+use super::result::ForwardError;
+use crate::context::LinkContext;
+use crate::mirror::Mirrors;
+use crate::source::{SourceConnection, SourceError, SourceMetadata, SourceResult};
+
+/// The resolution of timeouts and backoffs.
+const TICK_MS: u64 = 50;
+/// How long the connections outlive the last batch.
+const IDLE_MS: u64 = 60_000;
+
+/// A connection, and the settings with which it was opened.
+type ForwardConnection = (Arc<LinkSettings>, SourceConnection);
+
+enum ForwardEvent {
+    Metadata(SourceResult<SourceMetadata>),
+    Produced(Box<ForwardResponse>),
+    Confirmed { key: PartitionKey, id: u64, is_committed: bool },
+}
+
+struct ForwardResponse {
+    broker: NodeId,
+    connection: Option<ForwardConnection>,
+    verdicts: Vec<(OutboundBatch, SourceVerdict)>,
+    error: Option<SourceError>,
+}
+
+pub(super) struct ForwardSender {
+    context: Arc<LinkContext>,
+    mirrors: Arc<Mirrors>,
+    link: Uuid,
+    policy: Arc<ForwardPolicy>,
+    running: FuturesUnordered<BoxFuture<ForwardEvent>>,
+    metadata: SourceMetadata,
+    /// The topics whose leaders must be looked up.
+    stale_topics: BTreeSet<String>,
+    /// `u64::MAX` during a lookup.
+    lookup_at_ms: u64,
+    tick_at_ms: u64,
+    last_busy_ms: u64,
+    idle_connections: BTreeMap<NodeId, ForwardConnection>,
+    busy_brokers: BTreeSet<NodeId>,
+    log_line: LogLimiter,
+}
+
+impl ForwardSender {
+    pub(super) fn new(context: &Arc<LinkContext>, mirrors: &Arc<Mirrors>, link: Uuid) -> Self {
+        Self {
+            context: context.clone(),
+            mirrors: mirrors.clone(),
+            link,
+            policy: Arc::default(),
+            running: FuturesUnordered::new(),
+            metadata: SourceMetadata::default(),
+            stale_topics: BTreeSet::new(),
+            lookup_at_ms: 0,
+            tick_at_ms: 0,
+            last_busy_ms: 0,
+            idle_connections: BTreeMap::new(),
+            busy_brokers: BTreeSet::new(),
+            log_line: LogLimiter::default(),
+        }
+    }
+
+    pub(super) async fn run(
+        mut self,
+        shared: Arc<SharedBacklog>,
+        mut policy: watch::Receiver<Arc<ForwardPolicy>>,
+    ) {
+        let (node, mut events) = (self.context.node.clone(), Vec::new());
+        while let Some(wait_ms) = self.turn(&shared, &mut policy, std::mem::take(&mut events)) {
+            tokio::select! {
+                biased;
+                () = node.closing() => {}
+                Some(event) = self.running.next() => events.push(event),
+                () = shared.added.notified() => {}
+                Ok(()) = policy.changed() => {}
+                () = tokio::time::sleep(Duration::from_millis(wait_ms)) => {}
+            }
+            events.extend(std::iter::from_fn(|| self.running.next().now_or_never().flatten()));
+        }
+    }
+
+    /// Handles the events, and starts what is due. Returns how long to wait at most, or `None` if the task ends.
+    fn turn(
+        &mut self,
+        shared: &SharedBacklog,
+        policy: &mut watch::Receiver<Arc<ForwardPolicy>>,
+        events: Vec<ForwardEvent>,
+    ) -> Option<u64> {
+        let backlog = &mut *shared.backlog.lock();
+        let now_ms = self.context.node.now_ms();
+        // Under the lock, it is at least as new as the policy that admitted any batch.
+        let policy = policy.borrow_and_update().clone();
+        self.follow(backlog, policy);
+        events.into_iter().for_each(|event| self.handle(backlog, event, now_ms));
+        if self.context.node.is_closing() {
+            backlog.change_all(self.context.node.wall_ms(), |_, queue| {
+                queue.fail(&ForwardError::not_leader(), |_| true)
+            });
+            *backlog = ForwardBacklog::default();
+            return None;
+        }
+        if now_ms >= self.tick_at_ms {
+            self.tick(backlog, now_ms);
+        }
+        backlog.confirmations.drain(..).for_each(|confirmation| self.confirm(confirmation, now_ms));
+        let link = self.policy.image.link_by_id(&self.link).cloned();
+        if let Some(link) = &link {
+            self.send(backlog, link, now_ms);
+            self.look_up_leaders(link, now_ms);
+        }
+        if !backlog.queues.is_empty() {
+            self.last_busy_ms = now_ms;
+            return Some(TICK_MS);
+        }
+        let left_ms = (self.last_busy_ms + IDLE_MS).saturating_sub(now_ms);
+        backlog.has_task = left_ms > 0 && link.is_some();
+        backlog.has_task.then_some(left_ms)
+    }
+
+    fn follow(&mut self, backlog: &mut ForwardBacklog, policy: Arc<ForwardPolicy>) {
+        if !Arc::ptr_eq(&self.policy, &policy) {
+            backlog.direct_writes.retain(|key, _| policy.image.linked_topic(&key.topic_id).is_some());
+            self.metadata.topics.retain(|name, _| policy.image.topic(name).is_some());
+            (self.policy, self.tick_at_ms) = (policy, 0);
+        }
+    }
+
+    fn handle(&mut self, backlog: &mut ForwardBacklog, event: ForwardEvent, now_ms: u64) {
+        match event {
+            ForwardEvent::Metadata(result) => {
+                self.lookup_at_ms = now_ms + RETRY_BACKOFF_MS;
+                match result {
+                    Ok(metadata) => {
+                        self.stale_topics.retain(|name| !metadata.topics.contains_key(name));
+                        self.metadata.topics.extend(metadata.topics);
+                    }
+                    Err(error) => self.log(&error, now_ms),
+                }
+            }
+            ForwardEvent::Produced(response) => self.on_response(backlog, *response, now_ms),
+            ForwardEvent::Confirmed { key, id, is_committed } => {
+                backlog.change(key, self.context.node.wall_ms(), |_, queue| {
+                    queue.on_confirmed(id, is_committed)
+                });
+            }
+        }
+    }
+
+    fn on_response(&mut self, backlog: &mut ForwardBacklog, response: ForwardResponse, now_ms: u64) {
+        let ForwardResponse { broker, connection, verdicts, error } = response;
+        self.busy_brokers.remove(&broker);
+        self.idle_connections.extend(connection.map(|connection| (broker, connection)));
+        if let Some(error) = error {
+            self.log(&error, now_ms);
+        }
+        for (batch, verdict) in verdicts {
+            if let SourceVerdict::Appended(ack) = &verdict {
+                let offsets = ack.base_offset..ack.base_offset + i64::from(batch.count);
+                backlog.direct_writes.entry(batch.key).or_default().on_forwarded(offsets, now_ms);
+            } else {
+                self.stale_topics.insert(batch.topic.to_string());
+            }
+            backlog.change(batch.key, self.context.node.wall_ms(), |_, queue| {
+                queue.on_response(verdict, now_ms)
+            });
+        }
+    }
+
+    fn log(&self, error: &SourceError, now_ms: u64) {
+        if let Some(link) = self.policy.image.link_by_id(&self.link)
+            && let Some(suppressed) = self.log_line.allow(now_ms)
+        {
+            tracing::warn!(suppressed, link = %link.name, %error, "failed to forward writes to the source");
+        }
+    }
+
+    /// Fails the batches that have timed out, or can no longer be sent or acknowledged.
+    fn tick(&mut self, backlog: &mut ForwardBacklog, now_ms: u64) {
+        self.tick_at_ms = now_ms + TICK_MS;
+        let is_isolated = self.context.metadata.quorum().is_isolated(now_ms);
+        backlog.change_all(self.context.node.wall_ms(), |partition, queue| {
+            if partition.write_source() != WriteSource::Link {
+                return queue.fail(&promoting(), |_| true);
+            }
+            if is_isolated && partition.is_stalled(now_ms) {
+                return queue.fail(&ForwardError::not_leader(), |_| true);
+            }
+            let mut actions = queue.expire(now_ms);
+            if let Err(error) = self.policy.may_send(partition.key(), self.mirrors.report(partition).as_ref())
+            {
+                actions.extend(queue.fail_unsent(&error));
+            }
+            actions
+        });
+    }
+
+    fn confirm(&self, confirmation: BatchConfirmation, now_ms: u64) {
+        let BatchConfirmation { id, partition, expected, deadline_ms } = confirmation;
+        let (context, limit) =
+            (self.context.clone(), Duration::from_millis(deadline_ms.saturating_sub(now_ms)));
+        self.running.push(Box::pin(async move {
+            let result = tokio::time::timeout(limit, expected.is_committed(&context, &partition)).await;
+            ForwardEvent::Confirmed { key: partition.key(), id, is_committed: result.unwrap_or(false) }
+        }));
+    }
+
+    fn send(&mut self, backlog: &mut ForwardBacklog, link: &Arc<Link>, now_ms: u64) {
+        for (broker, batches) in by_broker(self.sendable(backlog, now_ms)) {
+            for batch in &batches {
+                backlog.queues.entry(batch.key).and_modify(|(_, queue)| queue.on_sent(batch.id));
+            }
+            self.busy_brokers.insert(broker);
+            let connection = self.idle_connections.remove(&broker);
+            self.running.push(Box::pin(produce(
+                self.context.clone(),
+                link.clone(),
+                broker,
+                connection,
+                batches,
+            )));
+        }
+    }
+
+    /// Returns the next batch of each partition that is ready, and whose leader has no request in flight.
+    fn sendable(&mut self, backlog: &mut ForwardBacklog, now_ms: u64) -> Vec<OutboundBatch> {
+        let mut batches = Vec::new();
+        for (&key, (partition, queue)) in &backlog.queues {
+            if let Some(entry) = queue.sendable(now_ms)
+                && let Some(broker) = self.leader(partition)
+                && !self.busy_brokers.contains(&broker)
+                && let Some(report) = self.mirrors.report(partition)
+                && self.policy.may_send(key, Some(&report)) == Ok(true)
+                && let Some(batch) = backlog.batches.get(&entry.id)
+            {
+                if !entry.is_uncertain {
+                    backlog.direct_writes.entry(key).or_default().before_send(&report, now_ms);
+                }
+                let (topic, records, count) =
+                    (partition.topic.clone(), batch.records.clone(), batch.header.record_count);
+                batches.push(OutboundBatch { id: entry.id, key, topic, broker, records, count });
+            }
+        }
+        batches
+    }
+
+    /// Returns a partition's leader at the source, or schedules a lookup.
+    fn leader(&mut self, partition: &Partition) -> Option<NodeId> {
+        let leader =
+            self.metadata.partition(&partition.topic, partition.index).ok().and_then(|found| found.leader);
+        if leader.is_none() {
+            self.stale_topics.insert(partition.topic.to_string());
+        }
+        leader
+    }
+
+    fn look_up_leaders(&mut self, link: &Arc<Link>, now_ms: u64) {
+        if self.stale_topics.is_empty() || now_ms < self.lookup_at_ms {
+            return;
+        }
+        self.lookup_at_ms = u64::MAX;
+        let (context, link, names) =
+            (self.context.clone(), link.clone(), std::mem::take(&mut self.stale_topics));
+        self.running
+            .push(Box::pin(async move { ForwardEvent::Metadata(metadata(&context, &link, &names).await) }));
+    }
+}
+
+async fn metadata(
+    context: &LinkContext,
+    link: &Link,
+    names: &BTreeSet<String>,
+) -> SourceResult<SourceMetadata> {
+    let names: Vec<&str> = names.iter().map(String::as_str).collect();
+    context.sources.of(link)?.metadata(Some(names.as_slice())).await
+}
+
+async fn connect(
+    context: &LinkContext,
+    link: &Link,
+    broker: NodeId,
+    idle: Option<ForwardConnection>,
+) -> SourceResult<SourceConnection> {
+    if let Some((settings, mut connection)) = idle
+        && Arc::ptr_eq(&settings, &link.settings)
+        && connection.is_usable()
+    {
+        return Ok(connection);
+    }
+    context.sources.of(link)?.connect(broker).await
+}
+
+async fn produce(
+    context: Arc<LinkContext>,
+    link: Arc<Link>,
+    broker: NodeId,
+    idle: Option<ForwardConnection>,
+    batches: Vec<OutboundBatch>,
+) -> ForwardEvent {
+    let (connection, (verdicts, error)) = match connect(&context, &link, broker, idle).await {
+        Ok(mut connection) => {
+            let request = produce_request(&batches);
+            let outcome = match connection.call(PRODUCE_VERSION_MAX, Duration::ZERO, move |_| request).await {
+                Ok(response) => verdicts(&batches, &response),
+                Err(error) => (vec![SourceVerdict::of(&error, -1); batches.len()], Some(error)),
+            };
+            (Some((link.settings.clone(), connection)), outcome)
+        }
+        Err(error) => {
+            // The broker stays busy, so that its other partitions do not dial it in turn.
+            tokio::time::sleep(Duration::from_millis(RETRY_BACKOFF_MS)).await;
+            (None, (vec![SourceVerdict::Unavailable; batches.len()], Some(error)))
+        }
+    };
+    let verdicts = batches.into_iter().zip(verdicts).collect();
+    ForwardEvent::Produced(Box::new(ForwardResponse { broker, connection, verdicts, error }))
+}
