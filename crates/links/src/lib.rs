@@ -40,5 +40,6 @@ pub use context::{LinkContext, SourceCache};
 pub use error::{LinkError, LinkErrorKind};
 pub use forward::{ForwardAck, ForwardError, ForwardedWrite, Forwarder};
 pub use links::Links;
+pub use mirror::{MirrorFetch, MirrorResponse, MirrorSession, MirrorTarget};
 pub use monitoring::LINK_METRICS;
 pub use offset_calls::{GroupSyncBatch, GroupSyncOutcome, GroupSyncResults, PlannedCommit, PlannedGroup};

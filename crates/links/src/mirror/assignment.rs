@@ -1,0 +1,90 @@
+//! The mirror partitions that the metadata assigns to this node.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use chronik_base::{NodeId, Timestamp, TopicId};
+use chronik_log::PartitionKey;
+use chronik_meta::{Image, Link};
+
+/// A partition that this node leads. Times are on the monotonic clock, and negative before its origin.
+#[derive(Clone, Debug, Default)]
+pub(super) struct MirrorAssignment {
+    pub(super) topic: Arc<str>,
+    /// Zero before Kafka 2.8.
+    pub(super) source_id: TopicId,
+    pub(super) leader_epoch: i32,
+    /// False while paused, stopped or sealing.
+    pub(super) is_running: bool,
+    /// `None` unless the source compacts the topic.
+    pub(super) delete_retention_ms: Option<i64>,
+    pub(super) created_ms: i64,
+    pub(super) caught_up_ms: Option<i64>,
+}
+
+/// This node's share of a link.
+#[derive(Debug, Default)]
+pub(super) struct LinkAssignment {
+    pub(super) partitions: BTreeMap<PartitionKey, MirrorAssignment>,
+    pub(super) sealing: Vec<PartitionKey>,
+    /// The link's throttle, divided equally among the nodes that mirror.
+    pub(super) bytes_per_second: Option<u64>,
+}
+
+impl LinkAssignment {
+    /// `origin` is the wall-clock time at which the monotonic clock was 0.
+    pub(super) fn of(image: &Image, link: &Link, node: NodeId, origin: Timestamp) -> Self {
+        let (mut assigned, mut leaders) = (Self::default(), BTreeSet::from([node]));
+        for (topic, linked) in image.topics_of_link(link.id).filter(|(_, linked)| !linked.state.is_promoted())
+        {
+            let follows = linked.state.follows_source();
+            for (index, state) in topic.partitions.iter() {
+                let is_running = follows && !link.settings.paused && !linked.stopped.contains_key(&index);
+                if is_running && state.leader >= 0 {
+                    leaders.insert(state.leader);
+                }
+                if state.leader != node {
+                    continue;
+                }
+                let key = PartitionKey { topic_id: topic.id, partition: index };
+                let assignment = MirrorAssignment {
+                    topic: topic.name.clone(),
+                    source_id: linked.source.topic_id,
+                    leader_epoch: state.leader_epoch,
+                    is_running,
+                    delete_retention_ms: linked.source.delete_retention_ms,
+                    created_ms: topic.created.saturating_sub(origin),
+                    caught_up_ms: linked.caught_up_ms.map(|time| time.saturating_sub(origin)),
+                };
+                assigned.partitions.insert(key, assignment);
+                if !follows {
+                    assigned.sealing.push(key);
+                }
+            }
+        }
+        let rate = link.settings.throttle_bytes_per_second;
+        Self { bytes_per_second: rate.map(|rate| rate / leaders.len() as u64), ..assigned }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_meta::MirrorStopCause;
+
+    use super::*;
+    use crate::testing::{linked_image, stopped_image};
+
+    #[test]
+    fn only_the_leader_mirrors_and_not_while_paused_or_stopped() {
+        let running = |image: &Image, node, paused| {
+            let mut link = Link::clone(image.link("old").unwrap());
+            Arc::make_mut(&mut link.settings).paused = paused;
+            let assigned = LinkAssignment::of(image, &link, node, 0);
+            Vec::from_iter(assigned.partitions.values().map(|one| one.is_running))
+        };
+        assert_eq!(running(&linked_image(), 1, false), [true; 2]);
+        assert!(running(&linked_image(), 2, false).is_empty());
+        assert_eq!(running(&linked_image(), 1, true), [false; 2]);
+        assert_eq!(running(&stopped_image(MirrorStopCause::Truncated), 1, false), [false; 2]);
+    }
+}

@@ -1,0 +1,165 @@
+//! Runs the scheduler's jobs.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_base::{ErrorCode, TopicPartition};
+use chronik_log::PartitionKey;
+use chronik_meta::{Command, LinkCommand, MirrorStop};
+use chronik_protocol::messages::fetch::FetchRequest;
+
+use super::job::{MirrorCommit, MirrorEvent, MirrorJob, MirrorTicket, ValidationQuery};
+use super::lane::LaneFetch;
+use super::logs::last_batch;
+use super::session::{BY_NAME_VERSION_MAX, MirrorResponse};
+use super::validation::{MirrorSetback, ValidationFindings};
+use crate::context::LinkContext;
+use crate::source::{ByPartition, OffsetBound, Source, SourceEpochEnd, SourceMetadata, SourceResult};
+
+pub(super) struct MirrorExecutor {
+    pub(super) context: Arc<LinkContext>,
+    /// An error if this node cannot use the link's properties.
+    pub(super) source: SourceResult<Source>,
+}
+
+/// The responses of one source broker.
+#[derive(Default)]
+struct ValidationResponses {
+    starts: ByPartition<i64>,
+    ends: ByPartition<i64>,
+    epoch_ends: ByPartition<SourceEpochEnd>,
+}
+
+impl MirrorExecutor {
+    pub(super) async fn run(self: Arc<Self>, job: MirrorJob) -> MirrorEvent {
+        // Boxing keeps the task of a fetch small.
+        match job {
+            MirrorJob::Metadata { topics, tickets } => {
+                let result = Box::pin(self.metadata(topics)).await;
+                MirrorEvent::Metadata { tickets, result }
+            }
+            MirrorJob::Validate { metadata, queries } => Box::pin(self.validate(metadata, queries)).await,
+            MirrorJob::Commit(changes) => Box::pin(self.commit(changes)).await,
+            MirrorJob::Fetch(mut fetch) => {
+                self.context.replicas.mirror_writer().ready().await;
+                if fetch.lane.is_backfill {
+                    // All appends share one queue.
+                    self.context.replicas.storage().backlog_shrunk().await;
+                }
+                let sent_ms = self.context.node.now_ms();
+                let result = self.fetch(&mut fetch).await;
+                MirrorEvent::Fetched { fetch, sent_ms, result }
+            }
+        }
+    }
+
+    async fn metadata(&self, topics: Vec<Arc<str>>) -> Result<Arc<SourceMetadata>, MirrorSetback> {
+        let source = self.source.clone()?;
+        let names: Vec<&str> = topics.iter().map(|name| &**name).collect();
+        Ok(Arc::new(source.metadata(Some(names.as_slice())).await?))
+    }
+
+    async fn fetch(&self, fetch: &mut LaneFetch) -> Result<MirrorResponse, MirrorSetback> {
+        let mut connection = match fetch.client.connection.take() {
+            Some(mut connection) => {
+                if !connection.is_usable() {
+                    return Err(MirrorSetback::Revalidate);
+                }
+                connection
+            }
+            None => self.source.clone()?.connect(fetch.lane.broker).await?,
+        };
+        let version_max = if fetch.lane.has_topic_ids { i16::MAX } else { BY_NAME_VERSION_MAX };
+        let version = connection.version::<FetchRequest>(version_max)?;
+        let request = fetch.request();
+        let response =
+            connection.call(version, Duration::from_millis(fetch.wait_ms), move |_| request).await?;
+        fetch.client.connection = Some(connection);
+        Ok(fetch.client.session.read(version, &response, fetch.includes_idle)?)
+    }
+
+    async fn validate(&self, metadata: Arc<SourceMetadata>, queries: Vec<ValidationQuery>) -> MirrorEvent {
+        let sent_ms = self.context.node.now_ms();
+        let mut responses = ValidationResponses::default();
+        if let Ok(source) = &self.source {
+            let names: Vec<TopicPartition> = queries.iter().map(|query| query.name.clone()).collect();
+            let epochs: Vec<(TopicPartition, i32)> = queries
+                .iter()
+                .filter_map(|query| Some((query.name.clone(), query.validation.position.last_epoch?)))
+                .collect();
+            responses.starts = source.offsets(&metadata, &names, OffsetBound::Start).await;
+            // A frozen broker costs one timeout.
+            let has_responded = responses.starts.values().any(Result::is_ok);
+            if has_responded {
+                responses.ends = source.offsets(&metadata, &names, OffsetBound::End).await;
+                responses.epoch_ends = source.epoch_ends(&metadata, &epochs).await;
+            }
+        }
+        let mut results = Vec::with_capacity(queries.len());
+        for query in queries {
+            let found = self.findings(&query, &mut responses).await;
+            results.push((query, found));
+        }
+        MirrorEvent::Validated { sent_ms, results }
+    }
+
+    async fn findings(
+        &self,
+        query: &ValidationQuery,
+        responses: &mut ValidationResponses,
+    ) -> Result<ValidationFindings, MirrorSetback> {
+        let start = responses.starts.remove(&query.name).ok_or(MirrorSetback::Revalidate)??;
+        let end = responses.ends.remove(&query.name).ok_or(MirrorSetback::Revalidate)??;
+        let epoch_end = match responses.epoch_ends.remove(&query.name) {
+            // Before Kafka 2.3, the query needs a broker's permissions.
+            Some(Err(error)) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => None,
+            other => other.transpose()?,
+        };
+        let last_batch = match query.validation.needs_last_batch(epoch_end) {
+            true => {
+                last_batch(&self.context.replicas, query.ticket.0, query.validation.position.log_end).await?
+            }
+            false => None,
+        };
+        Ok(ValidationFindings { start, end, epoch_end, last_batch })
+    }
+
+    async fn commit(&self, changes: Vec<(MirrorTicket, MirrorCommit)>) -> MirrorEvent {
+        let commands: Vec<Command> =
+            changes.iter().map(|&((key, _), change)| self.command(key, change).into()).collect();
+        let mut results = self.context.metadata.commit(commands).await.into_iter();
+        let image = self.context.metadata.image();
+        let outcomes = changes.into_iter().map(|(ticket, change)| {
+            let error = results.next().and_then(Result::err);
+            if error.is_none()
+                && let MirrorCommit::Stop { evidence: (cause, source_offset), log_end, .. } = change
+                && let Some(topic) = image.topic_by_id(&ticket.0.topic_id)
+            {
+                let (topic, partition) = (&*topic.name, ticket.0.partition);
+                tracing::warn!(
+                    topic,
+                    partition,
+                    ?cause,
+                    log_end,
+                    source_offset,
+                    "stopped mirroring a partition"
+                );
+            }
+            (ticket, error.map(|error| format!("this cluster's metadata cannot be changed: {error}")))
+        });
+        MirrorEvent::Committed(outcomes.collect())
+    }
+
+    fn command(&self, key: PartitionKey, change: MirrorCommit) -> LinkCommand {
+        let (node, topic, partition) = (&self.context.node, key.topic_id, key.partition);
+        match change {
+            MirrorCommit::RaiseEpoch(epoch) => {
+                LinkCommand::RaiseLeaderEpochs { partitions: vec![(topic, partition, epoch)] }
+            }
+            MirrorCommit::Stop { evidence: (cause, source_offset), leader_epoch, log_end } => {
+                let stop = MirrorStop { cause, at_ms: node.wall_ms(), local_offset: log_end, source_offset };
+                LinkCommand::StopPartition { topic, partition, leader: node.id, leader_epoch, stop }
+            }
+        }
+    }
+}

@@ -1,0 +1,179 @@
+//! Mirroring that continues: offsets, epochs, log starts, lag and scheduling.
+
+use super::harness::{MirrorHarness, STEP_MS, batch};
+use crate::source::{SourceError, SourceErrorKind};
+use crate::testing::SOURCE_ORDERS;
+
+#[test]
+fn a_new_leader_resumes_at_the_log_end_and_keeps_the_log_start() {
+    for mut link in MirrorHarness::both() {
+        link.change_leader();
+        link.source[0].write(1);
+        assert_eq!(link.run(500), (25, None));
+        assert_eq!((link.local[0].start, link.local[0].headers.len()), (0, 5));
+    }
+}
+
+#[test]
+fn an_idle_partition_follows_the_log_start() {
+    for mut link in MirrorHarness::both() {
+        link.source[0].start = 12;
+        assert_eq!((link.run(100), link.local[0].start), ((20, None), 12));
+    }
+}
+
+#[test]
+fn a_first_copy_can_start_inside_a_batch() {
+    let mut link = MirrorHarness::new(SOURCE_ORDERS);
+    link.source[0].write(4);
+    link.source[0].start = 7;
+    assert_eq!(link.run(500), (20, None));
+    assert_eq!((link.local[0].start, link.local[0].headers[0].base_offset), (7, 5));
+}
+
+#[test]
+fn an_emptied_partition_has_no_lag() {
+    let mut link = MirrorHarness::new(SOURCE_ORDERS);
+    link.source[0].elect(0);
+    (link.source[0].start, link.source[0].end) = (40, 40);
+    link.run(500);
+    let report = link.report();
+    assert_eq!((report.log_start, report.high_watermark, report.source_end), (40, 40, Some(40)));
+    link.change_leader();
+    link.source[0].write(1);
+    assert_eq!(link.run(500), (45, None));
+}
+
+#[test]
+fn the_local_epoch_is_raised_before_a_later_batch_is_appended() {
+    for mut link in MirrorHarness::both() {
+        (0..12).for_each(|_| link.source[0].elect(20));
+        link.source[0].write(1);
+        assert_eq!(link.run(500), (25, None));
+        assert_eq!((link.report().leader_epoch, link.local[0].headers[4].partition_leader_epoch), (22, 12));
+    }
+}
+
+#[test]
+fn a_batch_without_an_epoch_is_no_truncation() {
+    for mut link in MirrorHarness::both() {
+        link.source[0].elect(20);
+        link.source[0].push(batch(20, -1, 0));
+        assert_eq!(link.run(500), (25, None));
+        link.change_leader();
+        link.source[0].write(1);
+        assert_eq!(link.run(500), (30, None));
+    }
+}
+
+#[test]
+fn a_high_watermark_that_is_behind_is_no_truncation() {
+    for mut link in MirrorHarness::both() {
+        link.source[0].elect(20);
+        link.source[0].uncommitted = 10;
+        assert_eq!(link.run(40_000), (20, None));
+        assert_eq!(link.report().source_end, Some(20));
+        assert!(link.report().problem.unwrap().contains("high watermark 10"));
+        link.source[0].uncommitted = 0;
+        link.source[0].write(1);
+        assert_eq!((link.run(2_000), link.report().problem), ((25, None), None));
+    }
+}
+
+#[test]
+fn only_compaction_explains_missing_last_offsets() {
+    for mut link in MirrorHarness::both() {
+        link.source[0].end = 30;
+        assert_eq!(link.run(1_000), (20, None));
+        assert!(link.report().problem.unwrap().contains("no records from offset 20"));
+        link.local[0].assignment.delete_retention_ms = Some(60_000);
+        assert_eq!(link.run(2_000), (30, None));
+        link.change_leader();
+        link.source[0].write(1);
+        assert_eq!(link.run(500), (35, None));
+    }
+}
+
+#[test]
+fn an_outage_is_reported_and_retried_with_backoff() {
+    let mut link = MirrorHarness::mirrored(SOURCE_ORDERS);
+    assert_eq!(link.report().direct_write_age_ms, None);
+    (link.outage, link.requests) = (Some(SourceError::new(SourceErrorKind::Unreachable, "down")), 0);
+    link.source[0].write(1);
+    link.run(10_000);
+    let report = link.report();
+    assert_eq!((report.problem.as_deref(), report.source_end), (Some("down"), Some(20)));
+    assert!(report.caught_up_age_ms > Some(9_900) && link.requests < 20, "{} requests", link.requests);
+    link.outage = None;
+    assert_eq!((link.run(2_000), link.report().problem), ((25, None), None));
+    assert!(link.report().direct_write_age_ms.unwrap() < 2_000);
+}
+
+#[test]
+fn a_pause_discards_the_response_in_flight() {
+    let mut link = MirrorHarness::mirrored(SOURCE_ORDERS);
+    link.source[0].write(1);
+    link.run(STEP_MS);
+    link.pause(500);
+    assert_eq!((link.local[0].end(), link.report().source_end), (20, Some(20)));
+    assert_eq!(link.run(500), (25, None));
+}
+
+#[test]
+fn appends_that_were_rolled_back_are_fetched_again() {
+    for mut link in MirrorHarness::both() {
+        link.source[0].write(1);
+        link.run(STEP_MS);
+        link.local[0].headers.pop();
+        assert_eq!((link.run(500), link.local[0].headers.len()), ((25, None), 5));
+    }
+}
+
+#[test]
+fn a_partition_that_awaits_its_replicas_delays_no_other() {
+    let mut link = MirrorHarness::mirrored(SOURCE_ORDERS);
+    link.local[0].is_unready = true;
+    link.source.iter_mut().for_each(|log| log.write(1));
+    assert_eq!((link.run(4_000), link.local[1].end()), ((20, None), 5));
+    assert!(link.report().problem.unwrap().contains("min.insync.replicas"));
+    link.local[0].is_unready = false;
+    assert_eq!(link.run(2_000), (25, None));
+}
+
+#[test]
+fn a_stalled_backfill_does_not_delay_the_tail() {
+    let mut link = MirrorHarness::new(SOURCE_ORDERS);
+    link.stalls_backfill = true;
+    link.source[1].write(4);
+    link.run(500);
+    link.source[0].write(1);
+    assert_eq!((link.run(2 * STEP_MS), link.local[1].end()), ((5, None), 0));
+}
+
+#[test]
+fn the_throttle_limits_a_backfill_and_prefers_the_tail() {
+    let mut link = MirrorHarness::new(SOURCE_ORDERS);
+    // Ten responses per second, with ten offsets each.
+    link.bytes_per_second = Some(2_800);
+    link.source[1].write(200);
+    link.run(5_000);
+    assert!((490..=530).contains(&link.local[1].end()), "{}", link.local[1].end());
+    link.source[0].write(1);
+    assert_eq!(link.run(2 * STEP_MS), (5, None));
+    link.bytes_per_second = None;
+    link.run(1_000);
+    assert_eq!(link.local[1].end(), 1_000);
+}
+
+#[test]
+fn a_partition_that_never_catches_up_has_a_lag_in_time() {
+    let mut link = MirrorHarness::new(SOURCE_ORDERS);
+    // The link copies two batches per step, and so stays a second behind.
+    link.source[0].write(200);
+    for _ in 0..400 {
+        link.source[0].write(2);
+        link.run(STEP_MS);
+    }
+    let lag_ms = link.report().caught_up_age_ms.unwrap();
+    assert!((1_000..1_400).contains(&lag_ms), "{lag_ms}");
+}

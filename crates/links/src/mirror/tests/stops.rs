@@ -1,0 +1,149 @@
+//! What stops a partition, and what only looks like it.
+
+use std::mem;
+
+use chronik_base::Uuid;
+use chronik_meta::MirrorStopCause::{
+    DifferentCluster, InvalidBatch, MissedTombstones, OldFormat, Recreated, RetentionOvertook, Truncated,
+};
+
+use super::harness::{FakeSourceLog, MirrorHarness, STEP_MS, batch};
+use crate::source::{SourceError, SourceErrorKind};
+use crate::testing::SOURCE_ORDERS;
+
+#[test]
+fn a_truncation_is_found_however_far_the_source_has_grown_again() {
+    for batches in [0, 2, 4] {
+        for mut link in MirrorHarness::both() {
+            link.source[0].elect(10);
+            link.source[0].write(batches);
+            link.source[1].write(1);
+            assert_eq!(link.run(6_000), (20, Some((Truncated, Some(10)))), "{batches}");
+            assert_eq!((link.local[1].end(), link.local[1].stop), (5, None));
+        }
+    }
+}
+
+#[test]
+fn without_epochs_the_last_batch_reveals_a_truncation() {
+    for (end, expected) in [(20, (40, None)), (10, (20, Some((Truncated, None))))] {
+        let mut link = MirrorHarness::mirrored(Uuid::ZERO);
+        link.denies_epochs = true;
+        link.source[0].elect(end);
+        link.source[0].write(4);
+        assert_eq!(link.run(500), expected);
+    }
+}
+
+#[test]
+fn a_deposed_leader_stops_the_partition_only_if_it_stays() {
+    let mut link = MirrorHarness::mirrored(SOURCE_ORDERS);
+    let mut other = link.source[0].clone();
+    link.source[0].elect(20);
+    link.source[0].write(1);
+    for ms in [500, 20_000, 2_000] {
+        assert_eq!(link.run(ms), (25, None));
+        mem::swap(&mut link.source[0], &mut other);
+    }
+    assert_eq!(link.run(20_000), (25, None));
+    assert_eq!(link.run(15_000), (25, Some((Truncated, None))));
+}
+
+#[test]
+fn retention_that_overtakes_the_mirror_is_not_skipped() {
+    for mut link in MirrorHarness::both() {
+        link.source.iter_mut().for_each(|log| log.write(2));
+        (link.source[0].start, link.source[1].start) = (21, 5);
+        assert_eq!(link.run(500), (20, Some((RetentionOvertook, Some(21)))));
+        assert_eq!((link.local[0].start, link.report().source_end), (0, Some(30)));
+        assert_eq!(link.local[1].stop, Some((RetentionOvertook, Some(5))));
+    }
+}
+
+#[test]
+fn a_recreated_topic_is_not_appended_to_its_predecessor() {
+    for batches in [1, 4, 6] {
+        for (mut link, id) in MirrorHarness::both().into_iter().zip([Uuid([9; 16]), Uuid::ZERO]) {
+            link.pause(100);
+            (link.source_id, link.source[0]) = (id, FakeSourceLog { value: 1, ..Default::default() });
+            link.source[0].write(batches);
+            assert_eq!(link.run(6_000), (20, Some((Recreated, None))), "{batches}");
+        }
+    }
+}
+
+#[test]
+fn a_last_batch_that_compaction_removed_is_no_recreation() {
+    let mut link = MirrorHarness::mirrored(Uuid::ZERO);
+    link.source[0].batches.pop();
+    link.source[0].write(1);
+    link.change_leader();
+    assert_eq!(link.run(500), (25, None));
+}
+
+#[test]
+fn tombstones_are_missed_only_after_a_long_lag_and_a_compaction() {
+    let missed = (20, Some((MissedTombstones, Some(20))));
+    for (pause_ms, removed, expected) in [(500, 5, (30, None)), (3_000, 0, (25, None)), (3_000, 5, missed)] {
+        for changes_leader in [false, true] {
+            let mut link = MirrorHarness::mirrored(SOURCE_ORDERS);
+            link.local[0].assignment.delete_retention_ms = Some(2_000);
+            link.run(3_000);
+            link.pause(pause_ms);
+            if changes_leader {
+                link.local[0].assignment.caught_up_ms = Some(3_000);
+                link.change_leader();
+            }
+            link.source[0].end += removed;
+            link.source[0].write(1);
+            assert_eq!(link.run(500), expected);
+        }
+    }
+}
+
+#[test]
+fn the_batches_before_a_bad_one_are_mirrored() {
+    let changed = |at: usize, value: u8| {
+        let mut bytes = batch(25, 0, 0);
+        bytes[at] = value;
+        bytes
+    };
+    let cases = [
+        (changed(16, 1)[..34].to_vec(), OldFormat),
+        // The base offset, the length and a record.
+        (changed(4, 1), InvalidBatch),
+        (changed(9, 1), InvalidBatch),
+        (changed(70, 99), InvalidBatch),
+    ];
+    for (bad, cause) in cases {
+        for mut link in MirrorHarness::both() {
+            link.source[0].write(1);
+            link.source[0].push(bad.clone());
+            assert_eq!(link.run(2_000), (25, Some((cause, Some(25)))));
+        }
+    }
+}
+
+#[test]
+fn a_batch_that_was_damaged_in_transit_is_fetched_again() {
+    let mut link = MirrorHarness::mirrored(SOURCE_ORDERS);
+    link.source[0].write(1);
+    link.source[0].batches[4].1[70] ^= 1;
+    assert_eq!(link.run(3 * STEP_MS), (20, None));
+    link.source[0].batches[4].1[70] ^= 1;
+    assert_eq!(link.run(500), (25, None));
+}
+
+#[test]
+fn an_absurd_epoch_does_not_exhaust_the_local_ones() {
+    let mut link = MirrorHarness::mirrored(SOURCE_ORDERS);
+    link.source[0].push(batch(20, i32::MAX, 0));
+    assert_eq!((link.run(500), link.report().leader_epoch), ((20, Some((InvalidBatch, None))), 10));
+}
+
+#[test]
+fn a_different_cluster_stops_the_partition() {
+    let mut link = MirrorHarness::mirrored(SOURCE_ORDERS);
+    link.outage = Some(SourceError::new(SourceErrorKind::DifferentCluster, "another cluster"));
+    assert_eq!(link.run(500), (20, Some((DifferentCluster, None))));
+}
