@@ -1,6 +1,7 @@
 //! Cluster links, with Chronik as the source.
 
 mod cutover;
+mod forwarding;
 mod mirroring;
 mod monitoring;
 mod requests;

@@ -1,0 +1,46 @@
+//! Writes to mirror topics, and to those that are about to be mirrored.
+
+use rdkafka::ClientConfig;
+use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
+
+use super::{Clusters, TIMEOUT, assert_contains, orders_by_offset};
+use crate::fleet::wait_until;
+
+#[test]
+fn pipelined_writes_keep_their_order_with_any_acks() {
+    let Clusters { source, target } = &Clusters::new().linked();
+    target.ok("link alter old --forward-writes");
+    let (mut expected, mut offsets) = (orders_by_offset(source), 3_i64..);
+    for (setting, value) in [("acks", "0"), ("acks", "1"), ("enable.idempotence", "true")] {
+        let mut config = ClientConfig::new();
+        config.set("bootstrap.servers", target.servers()).set("batch.num.messages", "1").set(setting, value);
+        let producer: BaseProducer = config.create().unwrap();
+        // Enough requests for backpressure.
+        for offset in offsets.by_ref().take(40) {
+            producer.send(BaseRecord::<str, str>::to("orders").payload(offset.to_string().as_str())).unwrap();
+            expected += &format!("{offset}:{offset},");
+        }
+        producer.flush(TIMEOUT).unwrap();
+        wait_until(&format!("the writes with {setting}={value} are mirrored"), || {
+            orders_by_offset(target) == expected
+        });
+    }
+    assert_eq!(orders_by_offset(source), expected);
+
+    let trim = target.attempt("topic trim orders --to-offset 1 --dry-run");
+    assert_contains(&String::from_utf8_lossy(&trim.stderr), "cannot be trimmed: it is a mirror");
+}
+
+#[test]
+fn auto_creation_leaves_the_names_of_the_source_free() {
+    let clusters = Clusters::new().linked();
+    let Clusters { source, target } = &clusters;
+    target.ok("link pause old");
+    source.produce("late", "theirs\n");
+    let producer: BaseProducer =
+        ClientConfig::new().set("bootstrap.servers", target.servers()).create().unwrap();
+    producer.client().fetch_metadata(Some("late"), TIMEOUT).unwrap();
+    target.produce("local", "ours\n");
+    target.ok("link resume old");
+    clusters.wait_mirrored("late");
+}
