@@ -166,7 +166,7 @@ fn compare(
     }
 }
 
-/// Each acknowledged record is stored once. Only those and abort markers follow the `mirrored` offsets, in a later epoch.
+/// Each acknowledged record is stored once. Only those and abort markers follow `mirrored`, in a later epoch.
 fn check_local_writes(
     world: &World,
     (partition, node): (PartitionId, NodeId),
