@@ -146,7 +146,7 @@ pub(crate) fn stop_notice(link: &str, topic: &str, partition: i32, stop: MirrorS
         MirrorStopCause::MissedTombstones => (
             "it lagged for longer than the source's delete.retention.ms, and may have missed tombstones"
                 .to_owned(),
-            recopy,
+            format!("raise delete.retention.ms at the source, and {recopy}"),
         ),
         MirrorStopCause::OldFormat => (
             format!("the source has message format v0 or v1{there}"),

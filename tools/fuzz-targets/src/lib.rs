@@ -19,6 +19,7 @@ mod recovery;
 mod sasl;
 mod schemas;
 mod seeds;
+mod source;
 
 pub use batch::batch;
 pub use bearer::bearer;
@@ -32,6 +33,7 @@ pub use recovery::recovery;
 pub use sasl::sasl;
 pub use schemas::schemas;
 pub use seeds::{Seed, seeds};
+pub use source::source;
 
 /// A fuzz target.
 pub type Target = fn(&[u8]);
@@ -49,4 +51,5 @@ pub const TARGETS: &[(&str, Target)] = &[
     ("recovery", recovery),
     ("sasl", sasl),
     ("schemas", schemas),
+    ("source", source),
 ];

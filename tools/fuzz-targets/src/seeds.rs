@@ -26,7 +26,26 @@ pub fn seeds() -> Vec<Seed> {
     names(&mut seeds);
     greetings(&mut seeds);
     schemas(&mut seeds);
+    source_responses(&mut seeds);
     seeds
+}
+
+/// Adds fetches, and responses with one item whose remaining fields are zero.
+fn source_responses(seeds: &mut Vec<Seed>) {
+    let starts: [(&str, &[u8]); 11] = [
+        ("fetch-by-name", b"\0\x0a"),
+        ("fetch-by-id", b"\0\x11\0\0\0\0\0\0\0\x01"),
+        ("fetch-truncated", b"\0\x0c\0\0\0\0\x01\x0a"),
+        ("fetch-old-format", b"\0\x0a\0\x01\0\x10\x01\x01"),
+        ("metadata", b"\x01\x07\0\0\0\0\0\0\0\x01\0\0\0\0\0\x01b\0\0\0\x01\0\0\0\x01c\0\0\0\0\0\0\0\x01\0\0\0\x01t\0\0\0\0\x01"),
+        ("offsets", b"\x02\x04\0\0\0\0\0\0\0\x01\0\x01t\0\0\0\x01"),
+        ("epochs", b"\x03\x02\0\0\0\0\0\0\0\x01\0\x01t\0\0\0\x01"),
+        ("configs", b"\x05\x02\0\0\0\0\0\0\0\x01\0\0\0\0\x02\0\x01t\0\0\0\x01"),
+        ("group", b"\x08\x02\0\0\0\0\0\0\0\x01\0\0\0\x01g\0\0\0\x08consumer\0\0\0\0\0\x01"),
+        ("commits", b"\x0a\x05\0\0\0\0\0\0\0\x01\0\x01t\0\0\0\x01"),
+        ("acls", b"\x0b\x01\0\0\0\0\0\0\0\0\0\0\0\x01\x02\0\x01t\x03\0\0\0\x01"),
+    ];
+    seeds.extend(starts.map(|(name, start)| ("source", name.to_owned(), [start, &[0; 32][..]].concat())));
 }
 
 /// Adds a schema of each type, with an older version, a referenced schema and a value.

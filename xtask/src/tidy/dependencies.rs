@@ -325,6 +325,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "chronik-records",
             "chronik-log",
             "chronik-coordinator",
+            "chronik-links",
             "chronik-schemas",
             "chronik-search",
             "chronik-simulated-disk",
