@@ -179,7 +179,7 @@ pub fn run(args: &TopicArgs) -> ExitCode {
                 topic_offsets::run(is_json, &client, selection, *at).await
             }
             TopicCommand::Producers(selection) => topic_producers::run(is_json, &client, selection).await,
-            TopicCommand::Trim(trim) => topic_trim::run(&args.cluster, &client, trim).await,
+            TopicCommand::Trim(trim) => topic_trim::run(is_json, &client, trim).await,
             TopicCommand::Reassign(reassign) => topic_reassign::run(&args.cluster, &client, reassign).await,
             TopicCommand::Elect(elect) => elect::run(&args.cluster, &client, elect).await,
             TopicCommand::Restore(restore) => topic_restore::run(&args.cluster, restore).await,
