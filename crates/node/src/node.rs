@@ -503,7 +503,7 @@ pub(crate) fn reject_kafka_data_dir(path: &Path) -> Result<(), StartError> {
     {
         return Err(StartError::Unusable(format!(
             "{} contains Apache Kafka data (meta.properties), which Chronik cannot read: set data.dir \
-             to a separate directory, and migrate topics with MirrorMaker",
+             to a separate directory, and migrate topics with `chronik link create`",
             path.display()
         )));
     }

@@ -5,6 +5,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Output;
 
+use base64::prelude::*;
+
 use super::{Clusters, assert_contains, standalone, start};
 use crate::common::{stderr, stdout};
 use crate::fleet::{Fleet, wait_until};
@@ -101,7 +103,10 @@ fn credentials_are_rotated_and_never_shown() {
     shown += &target.nodes[&1].log_lines().join("\n");
     target.nodes.clear();
     assert_eq!(shown.lines().find(|line| line.contains("marked-secret")), None);
-    let stored = content(bucket.path());
+    let mut stored = content(bucket.path());
+    let images = stored.split("\"metadata\":\"").skip(1).filter_map(|rest| rest.split('"').next());
+    let images: Vec<u8> = images.flat_map(|image| BASE64_STANDARD.decode(image).unwrap()).collect();
+    stored += &String::from_utf8_lossy(&images);
     assert!(stored.contains("987654321"), "the metadata must be readable, or this test checks nothing");
     assert!(stored.contains("without the file") && !stored.contains("marked-secret"));
 }
