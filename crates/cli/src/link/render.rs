@@ -44,8 +44,12 @@ pub fn recopy(plan: &LinkPlan) -> String {
 
 fn planned_topics(plan: &LinkPlan) -> String {
     let rows = plan.topics.iter().map(|topic| {
-        let configs: Vec<String> =
-            topic.configs.iter().map(|(name, value)| format!("{name}={value}")).collect();
+        let configs: Vec<String> = topic
+            .configs
+            .iter()
+            .filter(|(name, _)| *name == "cleanup.policy" || name.starts_with("retention."))
+            .map(|(name, value)| format!("{name}={value}"))
+            .collect();
         [
             topic.topic.clone(),
             topic.partitions.to_string(),
@@ -53,7 +57,7 @@ fn planned_topics(plan: &LinkPlan) -> String {
             configs.join(" "),
         ]
     });
-    table(["TOPIC", "PARTITIONS", "REPLICAS", "CONFIGS"], rows)
+    table(["TOPIC", "PARTITIONS", "REPLICAS", "RETENTION"], rows)
 }
 
 /// Renders a link's status, which ends with the verdict.
