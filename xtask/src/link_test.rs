@@ -3,7 +3,7 @@
 use crate::apache_kafka::{KAFKA_VERSION, KafkaCluster, KafkaDistribution};
 use crate::client_suites::{self, ClientSuite};
 use crate::test_run::Outcome;
-use crate::{maven, shell, toolchains};
+use crate::{link_benchmark, maven, shell, toolchains};
 use anyhow::{Context, Result, ensure};
 use chronik_node_launcher::free_ports;
 use std::path::{Path, PathBuf};
@@ -39,10 +39,19 @@ pub struct Args {
     /// Also moves a Streams application and, before Kafka 3.0, tests the old message formats.
     #[arg(long)]
     long: bool,
+    /// Benchmarks a link beside MirrorMaker 2 instead, at this share of the full size (default: 100).
+    /// Without --binary, builds the release binary.
+    #[arg(long, value_name = "PERCENT", num_args = 0..=1, default_missing_value = "100")]
+    #[arg(value_parser = clap::value_parser!(u8).range(1..=100), conflicts_with_all = ["long", "kafka_version"])]
+    benchmark: Option<u8>,
 }
 
 /// Runs the test once.
 pub fn run(args: &Args) -> Result<()> {
+    if let Some(percent) = args.benchmark {
+        let distribution = KafkaDistribution::fetch_version(KAFKA_VERSION, args.kafka.as_deref())?;
+        return link_benchmark::run(distribution, args.binary.as_deref(), percent);
+    }
     let broker = match &args.binary {
         Some(binary) => std::path::absolute(binary)?,
         None => shell::build_for_tests()?.join("chronik"),

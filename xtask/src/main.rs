@@ -19,6 +19,7 @@ mod dist;
 mod fallbacks;
 mod guard;
 mod kafka_settings;
+mod link_benchmark;
 mod link_test;
 mod long_tests;
 mod maven;
