@@ -150,12 +150,14 @@ fn is_before_4(version: &str) -> bool {
 
 /// Returns the artifacts of a broker and its logging.
 fn artifacts(version: &str) -> Vec<maven::Artifact<'_>> {
-    let mut artifacts = if version.starts_with("2.1.") {
-        // Its own ZooKeeper client cannot connect on Java 17.
-        vec![("org.apache.kafka", "kafka_2.12", version), ("org.apache.zookeeper", "zookeeper", "3.5.9")]
-    } else {
-        vec![("org.apache.kafka", "kafka_2.13", version)]
-    };
+    if version.starts_with("2.1.") {
+        // Its own ZooKeeper client cannot connect on Java 17. This one also provides the logging.
+        return vec![
+            ("org.apache.kafka", "kafka_2.12", version),
+            ("org.apache.zookeeper", "zookeeper", "3.5.9"),
+        ];
+    }
+    let mut artifacts = vec![("org.apache.kafka", "kafka_2.13", version)];
     if is_before_4(version) {
         artifacts.push(("org.slf4j", "slf4j-reload4j", "1.7.36"));
     } else {

@@ -51,6 +51,10 @@ class Cluster:
         metadata = retried("Metadata", lambda: self.admin.list_topics(timeout=5)).topics.get(topic)
         return {index: partition.leader for index, partition in metadata.partitions.items()} if metadata else {}
 
+    def is_fully_replicated(self) -> bool:
+        topics = retried("Metadata", lambda: self.admin.list_topics(timeout=5)).topics.values()
+        return all(len(partition.isrs) == len(partition.replicas) for topic in topics for partition in topic.partitions.values())
+
     def create(self, topic: str, replicas: list[list[int]], config: dict[str, str] | None = None) -> None:
         new = NewTopic(topic, len(replicas), replica_assignment=replicas, config=config or {})
         self.admin.create_topics([new])[topic].result()

@@ -54,8 +54,11 @@ class Group(Worker):
         self.commits: list[tuple[dict[int, int], int]] = []
         super().__init__(name, [*CLIENTS[client], "consume", cluster.bootstrap, name])
 
+    def committed(self) -> dict[int, int]:
+        return self.cluster.committed(self.name, "orders")
+
     def record_commits(self) -> dict[int, int]:
-        offsets = self.cluster.committed(self.name, "orders")
+        offsets = self.committed()
         self.commits.append((offsets, len(self.orders())))
         return offsets
 
@@ -67,6 +70,12 @@ class Group(Worker):
         for offsets, count in self.commits:
             repeated = [order for order in consumed[count:] if order[1] < offsets[order[0]]]
             assert not repeated, f"{self.name} committed {offsets}, and then consumed {repeated[:5]}"
+
+
+def wait_for_commits(groups: list[Group]) -> None:
+    """Waits until each group commits again, which shows that it has found its coordinator."""
+    for group, earlier in [(group, group.committed()) for group in groups]:
+        wait_until(f"{group.name} commits", lambda: group.committed() != earlier)
 
 
 def wait_for_progress(when: str, *workers: Worker) -> None:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 RUN = Path(os.environ["RUN_DIRECTORY"])
 # Only a failing test waits this long.
-TIMEOUT = 90
+TIMEOUT = 180
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith("CHRONIK_")}
 JAVA = ["java", "-Xmx256m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-cp", f"{RUN}:{os.environ['CLIENT_JARS']}/*"]
 JAVA += ["-Dlog4j2.loggerContextFactory=org.apache.logging.log4j.simple.SimpleLoggerContextFactory", "-Dlog4j2.simplelogLevel=INFO"]

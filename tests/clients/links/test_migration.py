@@ -10,7 +10,7 @@ from pathlib import Path
 from confluent_kafka import Producer, TopicPartition
 
 from clusters import Chronik, Cluster, assert_same
-from load import CLIENTS, Group, OrderProducer, orders_in, wait_for_progress
+from load import CLIENTS, Group, OrderProducer, orders_in, wait_for_commits, wait_for_progress
 from processes import RUN, TIMEOUT, wait_until
 
 GUIDE = Path(__file__).resolve().parents[3] / "docs/guides/migrate-from-kafka.md"
@@ -78,6 +78,7 @@ def wait_for_election(cluster: Cluster, killed: int) -> None:
 
 
 def move_groups(groups: list[Group], kafka: Cluster, chronik: Chronik, guide: Guide) -> list[Group]:
+    wait_for_commits(groups)
     for group in groups:
         group.stop()
     written = set(orders_in(kafka))
@@ -113,6 +114,8 @@ def test_the_guide_moves_clients_without_losing_or_repeating_records(kafka: Clus
     guide = Guide(kafka, chronik)
     kafka.create("orders", [[2, 1], [1, 2], [2, 1]])
     old_producers = {client: OrderProducer(client, kafka, "kafka") for client in CLIENTS}
+    # Afterwards both brokers know the topic. Before, librdkafka's consumer may report that it does not exist.
+    wait_for_progress("at the source", old_producers["franz-go"])
     old_groups = [Group(client, kafka) for client in CLIENTS]
     write_every_codec(kafka)
     write_compaction_gaps(kafka)
@@ -135,6 +138,7 @@ def test_the_guide_moves_clients_without_losing_or_repeating_records(kafka: Clus
         producers.append(OrderProducer(client, chronik, "chronik"))
         wait_for_progress("through forwarding", *producers)
 
+    wait_until("Kafka can lose a node", kafka.is_fully_replicated)
     os.kill(int(os.environ["SOURCE_NODE_2_PID"]), signal.SIGKILL)
     wait_for_election(kafka, 2)
     wait_for_progress("after Kafka's leader was killed", *producers, *old_groups)
@@ -142,6 +146,7 @@ def test_the_guide_moves_clients_without_losing_or_repeating_records(kafka: Clus
     groups = move_groups(old_groups, kafka, chronik, guide)
     wait_for_progress("on the mirror", *groups)
 
+    wait_until("Chronik can lose a node", chronik.is_fully_replicated)
     leader = chronik.leaders("orders")[0]
     chronik.nodes[leader].kill()
     wait_for_election(chronik, leader)

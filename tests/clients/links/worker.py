@@ -10,6 +10,9 @@ import sys
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer
 
+# librdkafka sends each record in its own request without waiting, so a slow broker would fall ever further behind.
+MAX_UNACKNOWLEDGED = 20
+
 
 def is_stopped(wait: float) -> bool:
     return bool(select.select([sys.stdin], [], [], wait)[0])
@@ -28,6 +31,8 @@ def produce(bootstrap: str, name: str) -> None:
             break
         producer.produce("orders", key=str(number), value=f"{name}:{number}", on_delivery=report)
         producer.poll(0)
+        while len(producer) >= MAX_UNACKNOWLEDGED:
+            producer.poll(0.1)
     producer.flush()
 
 
