@@ -27,6 +27,11 @@ impl LinkBroker for LinkAdapter {
         Box::pin(async move { groups.ok_or("the node is shutting down")?.synced_groups(topics).await })
     }
 
+    fn local_groups(&self, topics: BTreeSet<String>) -> BoxFuture<Result<BTreeSet<String>, String>> {
+        let groups = self.0.upgrade().map(|parts| parts.groups.clone());
+        Box::pin(async move { groups.ok_or("the node is shutting down")?.local_groups(topics).await })
+    }
+
     fn sync_offsets(&self, batch: GroupSyncBatch) -> BoxFuture<GroupSyncResults> {
         let groups = self.0.upgrade().map(|parts| parts.groups.clone());
         Box::pin(async move {

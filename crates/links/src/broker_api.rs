@@ -19,6 +19,10 @@ pub trait LinkBroker: Send + Sync {
     /// Returns the groups that have synced or deleted offsets of these topics. It fails if a node does not respond.
     fn synced_groups(&self, topics: BTreeSet<String>) -> BoxFuture<Result<BTreeSet<String>, String>>;
 
+    /// Returns the groups that have offsets of these topics, and have been used in this cluster. It fails if a node does
+    /// not respond.
+    fn local_groups(&self, topics: BTreeSet<String>) -> BoxFuture<Result<BTreeSet<String>, String>>;
+
     /// Passes the source's offsets to the groups' coordinators, which accept them only from the metadata leader.
     fn sync_offsets(&self, batch: GroupSyncBatch) -> BoxFuture<GroupSyncResults>;
 

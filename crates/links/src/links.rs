@@ -173,7 +173,7 @@ impl Links {
     /// # Errors
     /// The link or a topic is unknown, or the metadata cannot be changed.
     pub async fn failover(&self, name: &str, request: CutoverRequest) -> Result<CutoverResponse, LinkError> {
-        Box::pin(cutover::failover(&self.reporter, name, request)).await
+        Box::pin(cutover::failover(&self.controller, name, request)).await
     }
 
     /// Deletes a link. Its promoted topics remain.

@@ -10,8 +10,8 @@ use chronik_base::{BoxFuture, NodeId, TopicPartition, Transport, Uuid};
 use chronik_context::node_calls::SYNC_OFFSETS;
 use chronik_context::topic_names::OFFSETS_TOPIC;
 use chronik_coordinator::{
-    Event, GroupRequest, GroupResponse, MirroredLogEnd, OffsetSyncRequest, OffsetSyncResponse,
-    OffsetSyncScope, SyncedCommit,
+    Event, GroupCoordinator, GroupRequest, GroupResponse, MirroredLogEnd, OffsetSyncRequest,
+    OffsetSyncResponse, OffsetSyncScope, SyncedCommit,
 };
 use chronik_links::{GroupSyncBatch, GroupSyncOutcome, GroupSyncResults, PlannedCommit, PlannedGroup};
 use chronik_meta::Image;
@@ -23,10 +23,12 @@ use crate::coordinators::CoordinatorResponses;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 enum OffsetSyncCall {
     /// Lists the synced groups of these topics.
     List(BTreeSet<String>),
+    /// Lists the groups with offsets of these topics that are not synced.
+    ListLocal(BTreeSet<String>),
     /// The response is [`GroupSyncResults`].
     Apply(GroupSyncBatch),
 }
@@ -37,9 +39,21 @@ impl Groups {
         self: Arc<Self>,
         topics: BTreeSet<String>,
     ) -> Result<BTreeSet<String>, String> {
+        self.list_for_link(OffsetSyncCall::List(topics)).await
+    }
+
+    /// Returns the groups of all nodes that have offsets of these topics, and have been used in this cluster.
+    pub(crate) async fn local_groups(
+        self: Arc<Self>,
+        topics: BTreeSet<String>,
+    ) -> Result<BTreeSet<String>, String> {
+        self.list_for_link(OffsetSyncCall::ListLocal(topics)).await
+    }
+
+    async fn list_for_link(self: Arc<Self>, call: OffsetSyncCall) -> Result<BTreeSet<String>, String> {
         let mut groups = BTreeSet::new();
         for node in coordinating_nodes(&self.metadata.image()) {
-            let found: Vec<String> = self.call_for_link(node, OffsetSyncCall::List(topics.clone())).await?;
+            let found: Vec<String> = self.call_for_link(node, call.clone()).await?;
             groups.extend(found);
         }
         Ok(groups)
@@ -99,6 +113,13 @@ impl Groups {
                 }
                 encode(&groups)
             }
+            Ok(OffsetSyncCall::ListLocal(topics)) => {
+                let mut groups = Vec::new();
+                for shard in self.shards() {
+                    groups.extend(shard.inspect(|coordinator| local_groups_of(coordinator, &topics)));
+                }
+                encode(&groups)
+            }
             Ok(OffsetSyncCall::Apply(batch)) if from == self.metadata.controller() => {
                 return self.submit_batch(batch);
             }
@@ -129,6 +150,20 @@ impl Groups {
             encode(&results.collect::<GroupSyncResults>())
         })
     }
+}
+
+fn local_groups_of(coordinator: &GroupCoordinator, topics: &BTreeSet<String>) -> BTreeSet<String> {
+    let (mut local, mut synced_by_topic) = (BTreeSet::new(), BTreeMap::new());
+    for (id, topic, _, commit) in coordinator.committed_offsets() {
+        let Some(topic) = topics.get(&**topic) else { continue };
+        let synced = synced_by_topic
+            .entry(topic)
+            .or_insert_with(|| coordinator.synced_groups(&BTreeSet::from([topic.clone()])));
+        if commit.source_offset.is_none() || !synced.contains(id) {
+            local.insert(id.to_string());
+        }
+    }
+    local
 }
 
 fn coordinating_nodes(image: &Image) -> BTreeSet<NodeId> {

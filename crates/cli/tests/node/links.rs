@@ -5,6 +5,7 @@ mod forwarding;
 mod mirroring;
 mod monitoring;
 mod requests;
+mod safeguards;
 mod security;
 mod stops;
 

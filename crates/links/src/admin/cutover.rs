@@ -8,7 +8,7 @@ use chronik_meta::{Image, Link, LinkCommand, MirrorState, MirrorTransition};
 use chronik_status::{
     CUTOVER_TIMEOUT_DEFAULT_MS, CUTOVER_TIMEOUT_MAX_MS, CutoverRequest, CutoverResponse, LinkNotice, names,
 };
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::lookup::{commit_current, find_link, find_topics, latest_image};
 use crate::blockers::{groups_notice, paused_notice, stop_notice};
@@ -16,8 +16,9 @@ use crate::calls::ControllerCall;
 use crate::context::{LinkContext, MirrorTopic};
 use crate::controller::{LinkController, active_groups, provisional_ends, transition};
 use crate::error::{LinkError, LinkErrorKind};
-use crate::reporter::MirrorReporter;
-use crate::status::cutover_response;
+use crate::report::ControllerReport;
+use crate::status::{add_late_writes, cutover_response};
+use crate::sync::hidden_groups;
 
 const TIMEOUT_MIN_MS: u64 = 1_000;
 /// The time for sealing or rolling back after a drain's deadline.
@@ -39,13 +40,19 @@ pub(crate) async fn promote(
     let mut warning = None;
     if !topics.is_empty() {
         check_running(link, &topics)?;
-        if !request.allow_active_groups {
-            warning = check_groups(context, link, &topics).await?;
-        }
+        let (started, limit) = (Instant::now(), GROUPS_TIMEOUT.min(Duration::from_millis(timeout_ms)));
+        let checked = timeout(limit, check_groups(context, link, &topics, request.allow_active_groups)).await;
+        warning = checked.unwrap_or_else(|_| Ok(Some(unknown_groups("listing them timed out"))))?;
+        let left_ms = timeout_ms.saturating_sub(started.elapsed().as_millis() as u64);
+        reject((left_ms == 0).then(|| {
+            LinkNotice::new(
+                format!("the source did not respond within {timeout_ms} ms"),
+                "raise --timeout or, if the source is lost, use `chronik link failover`",
+            )
+        }))?;
         let now_ms = controller.call::<Timestamp>(ControllerCall::WallClock).await;
-        let deadline_ms = now_ms
-            .map_err(|error| LinkErrorKind::Unavailable.error(error))?
-            .saturating_add_unsigned(timeout_ms);
+        let deadline_ms =
+            now_ms.map_err(|error| LinkErrorKind::Unavailable.error(error))?.saturating_add_unsigned(left_ms);
         commit_current(context, |image| {
             let due = resolve(image, &ids)?
                 .into_iter()
@@ -59,20 +66,24 @@ pub(crate) async fn promote(
     }
     let mut response = wait(context, name, &ids, timeout_ms + COMPLETION_MS).await?;
     response.notices.extend(warning);
+    if topics.len() < ids.len() {
+        report_late_writes(controller, link, &mut response).await;
+    }
     Ok(response)
 }
 
 pub(crate) async fn failover(
-    reporter: &MirrorReporter,
+    controller: &LinkController,
     name: &str,
     request: CutoverRequest,
 ) -> Result<CutoverResponse, LinkError> {
-    let (context, timeout_ms) = (&*reporter.context, check_request(&request)?);
+    let (context, timeout_ms) = (&*controller.context, check_request(&request)?);
     let image = latest_image(context).await;
-    let mut topics = find_topics(&image, find_link(&image, name)?, &request.topics)?;
+    let link = find_link(&image, name)?;
+    let mut topics = find_topics(&image, link, &request.topics)?;
     let ids: Vec<TopicId> = topics.iter().map(|(topic, _)| topic.id).collect();
     topics.retain(|(_, linked)| linked.state.follows_source());
-    let reports = reporter.collect(&image, &topics).await;
+    let reports = controller.reporter.collect(&image, &topics).await;
     commit_current(context, |image| {
         let due = resolve(image, &ids)?.into_iter().filter(|(_, linked)| linked.state.follows_source());
         let due = due.map(|mirror| transition(mirror, provisional_ends(mirror, &reports)));
@@ -80,9 +91,22 @@ pub(crate) async fn failover(
     })
     .await?;
     let mut response = wait(context, name, &ids, timeout_ms).await?;
+    if topics.len() < ids.len() {
+        report_late_writes(controller, link, &mut response).await;
+    }
     let stops = topics.iter().filter_map(|mirror| first_stop(name, *mirror));
     response.notices.extend(stops.map(|notice| LinkNotice::new(notice.what, "")));
     Ok(response)
+}
+
+/// Updates the results of earlier cutovers with what the source has received since.
+async fn report_late_writes(controller: &LinkController, link: &Link, response: &mut CutoverResponse) {
+    match controller.call::<ControllerReport>(ControllerCall::Report { link: link.id.0 }).await {
+        Ok(report) => add_late_writes(&link.name, response, &report),
+        Err(error) => response
+            .notices
+            .push(LinkNotice::new(format!("later writes at the source are unknown: {error}"), "")),
+    }
 }
 
 /// Returns the request's timeout.
@@ -114,18 +138,30 @@ fn check_running(link: &Link, topics: &[MirrorTopic<'_>]) -> Result<(), LinkErro
     reject(paused_notice(link).or_else(|| topics.iter().find_map(|mirror| first_stop(&link.name, *mirror))))
 }
 
-/// Rejects a promotion that would leave consumers behind. Returns a warning if the source does not show all groups.
+/// Rejects a promotion that would leave offsets or consumers behind. Returns a warning if the consumers are unknown.
 async fn check_groups(
     context: &LinkContext,
     link: &Link,
     topics: &[MirrorTopic<'_>],
+    allows_active_groups: bool,
 ) -> Result<Option<LinkNotice>, LinkError> {
+    let source = context.sources.of(link)?;
+    // The final sync repeats this check, so its failure can be ignored here.
+    let hidden = hidden_groups(link, &source).await.ok().flatten();
+    let hidden_cause = hidden.is_some().then_some("the link's principal may not describe them all");
+    reject(hidden.filter(|_| link.settings.syncs_offsets))?;
+    if allows_active_groups {
+        return Ok(None);
+    }
     let selected: BTreeSet<&str> = topics.iter().map(|(topic, _)| &*topic.name).collect();
-    let (source, is_selected) = (context.sources.of(link)?, |name: &str| selected.contains(name));
-    let found = timeout(GROUPS_TIMEOUT, active_groups(&source, &is_selected)).await;
-    let (groups, failure) = found.unwrap_or_else(|_| (Vec::new(), Some("listing them timed out".to_owned())));
+    let is_selected = |name: &str| selected.contains(name);
+    let (groups, failure) = active_groups(&source, &is_selected).await;
     reject(groups_notice(&groups))?;
-    Ok(failure.map(|error| LinkNotice::new(format!("groups may still consume at the source: {error}"), "")))
+    Ok(failure.as_deref().or(hidden_cause).map(unknown_groups))
+}
+
+fn unknown_groups(cause: &str) -> LinkNotice {
+    LinkNotice::new(format!("groups may still consume at the source: {cause}"), "")
 }
 
 fn change_to(state: MirrorState, topics: Vec<MirrorTransition>) -> Option<LinkCommand> {

@@ -15,6 +15,7 @@ use chronik_status::{
 use tokio::time::timeout;
 
 use super::lookup::{commit_current, find_link, latest_image, unknown_topic};
+use super::permissions::missing_permissions;
 use super::settings::{changed, resumption};
 use crate::blockers::paused_notice;
 use crate::calls::ControllerCall;
@@ -29,6 +30,8 @@ use crate::sync::dry_run;
 
 /// How long one step of a request may wait for the source.
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long `alter` waits for the source to report permissions.
+const PERMISSIONS_TIMEOUT: Duration = Duration::from_secs(5);
 
 async fn from_source<T>(step: impl Future<Output = T>) -> Result<T, LinkError> {
     timeout(SOURCE_TIMEOUT, step).await.map_err(|_| {
@@ -107,6 +110,7 @@ async fn preview(
     let audit_topic = context.settings.fixed.audit_topic.as_deref();
     let names = select_new(&context.metadata.image(), link, audit_topic, metadata, &mut status);
     let plans = from_source(plan_topics(context, link, source, metadata, &names, PlanMode::Follow)).await?;
+    status.error = from_source(missing_permissions(source, &names, link.settings.forwards_writes)).await??;
     let mut plan = describe_plans(link, &plans, status);
     let topics: BTreeSet<String> = plan.topics.iter().map(|planned| planned.topic.clone()).collect();
     let schemas = async {
@@ -162,7 +166,11 @@ pub(crate) async fn alter(
         let source = context.sources.uncached(name, &settings, Some(&link.source_cluster_id))?;
         if !settings.paused {
             from_source(source.metadata(Some(&[]))).await??;
+            check_mirrors(&image, link, &source, settings.forwards_writes).await?;
         }
+    } else if changes.forward_writes == Some(true) && !settings.paused {
+        let source = context.sources.of(link)?;
+        check_mirrors(&image, link, &source, true).await?;
     }
     commit_current(context, |image| {
         let current = find_link(image, name)?;
@@ -175,6 +183,30 @@ pub(crate) async fn alter(
     }
     let image = context.metadata.image();
     Ok(describe(&image, find_link(&image, name)?))
+}
+
+/// Rejects settings that the source's ACLs do not allow for the link's mirrors. An outage does not prevent the change.
+async fn check_mirrors(
+    image: &Image,
+    link: &Link,
+    source: &Source,
+    forwards_writes: bool,
+) -> Result<(), LinkError> {
+    let topics: Vec<&str> = image
+        .topics_of_link(link.id)
+        .filter(|(_, linked)| linked.state.follows_source())
+        .map(|(topic, _)| &*topic.name)
+        .collect();
+    match timeout(PERMISSIONS_TIMEOUT, missing_permissions(source, &topics, forwards_writes)).await {
+        Ok(Ok(Some(missing))) => {
+            Err(unchanged(&format!("{missing}, or pause the link to alter it without this check")))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn unchanged(cause: &str) -> LinkError {
+    LinkErrorKind::Conflict.error(format!("nothing was changed: {cause}"))
 }
 
 async fn resume_partitions(context: &LinkContext, link: &Link) -> Result<(), LinkError> {
@@ -202,6 +234,10 @@ pub(crate) async fn recopy(
     let mut plans =
         from_source(plan_topics(context, link, &source, &metadata, &names, PlanMode::Replace)).await?;
     check_plans(&plans, "nothing was changed")?;
+    if let Some(missing) = from_source(missing_permissions(&source, &names, false)).await?? {
+        return Err(unchanged(&missing));
+    }
+    check_local_groups(context, &names).await?;
     let plan = describe_plans(link, &plans, LinkSyncStatus::new(LinkSyncKind::Topics));
     if !request.dry_run {
         commit_plans(context, link, &mut plans).await;
@@ -234,6 +270,24 @@ fn check_recopy<'a>(
         return Err(LinkErrorKind::Conflict.error(format!("topic {name} cannot be copied again: {obstacle}")));
     }
     Ok(names.into_iter().collect())
+}
+
+/// Rejects the deletion of offsets that no sync would restore.
+async fn check_local_groups(context: &LinkContext, topics: &[&str]) -> Result<(), LinkError> {
+    let topics = topics.iter().map(|&topic| topic.to_owned()).collect();
+    let groups = context.broker.local_groups(topics).await.map_err(|error| {
+        LinkErrorKind::Unavailable.error(format!("failed to list this cluster's groups: {error}"))
+    })?;
+    if groups.is_empty() {
+        return Ok(());
+    }
+    let groups: Vec<String> = groups.iter().map(|id| printable(id)).collect();
+    Err(unchanged(&format!(
+        "a new copy would delete the offsets of groups that consume in this cluster ({}): stop them, note their \
+         offsets (`chronik group describe`), and run `chronik group delete-offsets GROUP --topic TOPIC`; once the \
+         new copy has caught up, set them with `chronik group reset-offsets`",
+        chronik_status::names(&groups, 0)
+    )))
 }
 
 fn check_plans(plans: &MirrorPlans, effect: &str) -> Result<(), LinkError> {

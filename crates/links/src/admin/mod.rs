@@ -4,4 +4,5 @@ pub(crate) mod cutover;
 pub(crate) mod inspect;
 pub(crate) mod lifecycle;
 mod lookup;
+mod permissions;
 mod settings;

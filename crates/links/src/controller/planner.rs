@@ -12,6 +12,7 @@ use chronik_status::{LinkNotice, LinkSyncStatus, names};
 
 use super::configs::{SourceConfigs, carry_over};
 use super::selection::{origin_of, source_topic};
+use super::tombstones::RetentionRaise;
 use crate::broker_api::LinkBroker;
 use crate::context::MirrorTopic;
 use crate::source::{SourceMetadata, SourceTopic};
@@ -27,6 +28,7 @@ pub(crate) struct MirrorPlan {
     pub(crate) notices: Vec<LinkNotice>,
     /// Why the topic does not follow its source completely.
     pub(crate) error: Option<String>,
+    pub(crate) raise: Option<RetentionRaise>,
 }
 
 /// By topic name.
@@ -158,7 +160,7 @@ impl MirrorPlanner<'_> {
     fn reconfigure(
         &self,
         (topic, linked): MirrorTopic<'_>,
-        source: MirrorOrigin,
+        mut source: MirrorOrigin,
         plan: &mut MirrorPlan,
     ) -> Result<(), String> {
         let merged = linked.source.merged_configs(&topic.configs, &source.configs);
@@ -166,6 +168,7 @@ impl MirrorPlanner<'_> {
             let action = "to follow the source, unset it with `chronik topic alter`";
             plan.notices.push(LinkNotice::new(format!("{name} is overridden in this cluster"), action));
         }
+        let raise = RetentionRaise::defer(topic.id, &linked.source, &mut source);
         if source != *linked.source || merged != *topic.configs {
             let settings = &self.settings.settings;
             validate_topic(&merged, settings)
@@ -173,6 +176,7 @@ impl MirrorPlanner<'_> {
                 .map_err(|error| format!("the source's configs conflict with the local ones: {error}"))?;
             plan.commands.push(LinkCommand::SyncTopic { topic: topic.id, source });
         }
+        plan.raise = raise;
         Ok(())
     }
 
@@ -226,6 +230,10 @@ mod tests {
         fn audit(&self, _: Operation, _: ResourceKind, _: &str, _: String) {}
 
         fn synced_groups(&self, _: BTreeSet<String>) -> BoxFuture<Result<BTreeSet<String>, String>> {
+            Box::pin(async { Ok(BTreeSet::new()) })
+        }
+
+        fn local_groups(&self, _: BTreeSet<String>) -> BoxFuture<Result<BTreeSet<String>, String>> {
             Box::pin(async { Ok(BTreeSet::new()) })
         }
 

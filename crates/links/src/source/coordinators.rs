@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chronik_base::NodeId;
+use chronik_base::{ErrorCode, NodeId};
 use chronik_protocol::Str;
 use chronik_protocol::messages::find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
 use chronik_protocol::messages::list_groups::{ListGroupsRequest, ListGroupsResponse, ListedGroup};
@@ -59,6 +59,22 @@ impl Source {
         // This saves a lookup for each group, and forgets deleted groups.
         *self.coordinators().lock() = coordinators;
         Ok(list)
+    }
+
+    /// Returns the groups that the link's principal may not describe. They need not exist, and are not created.
+    pub(crate) async fn denied_groups(&self, groups: Vec<String>) -> SourceResult<Vec<String>> {
+        let routes: ItemRoutes<String> = groups.into_iter().map(|group| (group, Ok(None))).collect();
+        let mut denied = Vec::new();
+        for (group, coordinator) in self.query(&FindCoordinatorQuery, routes).await {
+            let Err(error) = coordinator else { continue };
+            match error.code() {
+                Some(ErrorCode::GroupAuthorizationFailed) => denied.push(group),
+                // A broker authorizes the request before it looks for the coordinator.
+                Some(_) => {}
+                None => return Err(error),
+            }
+        }
+        Ok(denied)
     }
 
     /// Runs a query at the coordinators of the groups.

@@ -15,6 +15,7 @@ mod error;
 mod groups;
 mod metadata;
 mod partitions;
+mod permissions;
 #[cfg(test)]
 mod tests;
 

@@ -8,6 +8,7 @@ use chronik_status::{
 use super::topic::topic_state;
 use crate::blockers::offsets_between;
 use crate::context::MirrorTopic;
+use crate::report::ControllerReport;
 
 pub(crate) fn cutover_response(link: &str, selected: &[MirrorTopic<'_>]) -> CutoverResponse {
     let (mut topics, mut pending) = (Vec::new(), Vec::new());
@@ -29,6 +30,27 @@ pub(crate) fn cutover_response(link: &str, selected: &[MirrorTopic<'_>]) -> Cuto
         notices.push(LinkNotice::new(what, format!("`chronik link status {link}` shows what it waits for")));
     }
     CutoverResponse { done: pending.is_empty(), topics, notices }
+}
+
+/// Replaces the figures of the partitions that the source has more records of.
+pub(crate) fn add_late_writes(link: &str, response: &mut CutoverResponse, report: &ControllerReport) {
+    for topic in &mut response.topics {
+        let Some(late) = report.late_writes.get(&topic.topic) else { continue };
+        // Late writes are counted by topic, so the share of one among several partitions is unknown.
+        let records = (late.first_offsets.len() == 1).then_some(late.records);
+        for end in topic.partitions.iter_mut().filter(|end| late.first_offsets.contains_key(&end.partition)) {
+            end.missing_records = records;
+            end.source_end_offset = records.map(|records| end.end_offset.saturating_add_unsigned(records));
+        }
+        response.notices.push(LinkNotice::new(
+            format!(
+                "topic {}: {} only at the source",
+                topic.topic,
+                count(late.records, "record is", "records are")
+            ),
+            format!("`chronik link status {link}` shows their offsets, and the remedy"),
+        ));
+    }
 }
 
 fn partition(partition: i32, end: &MirrorEnd) -> CutoverPartition {

@@ -7,7 +7,7 @@ mod link;
 mod tests;
 mod topic;
 
-pub(crate) use cutover::cutover_response;
+pub(crate) use cutover::{add_late_writes, cutover_response};
 pub(crate) use lag::partition_lag;
 pub(crate) use link::{describe, link_status};
 pub(crate) use topic::LinkView;

@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep};
 use super::offset_plan::{
     OffsetBounds, OffsetPlanner, following_notice, local_notice, remedy, select_groups,
 };
+use super::visibility::hidden_groups;
 use crate::context::LinkContext;
 use crate::offset_calls::{GroupSyncBatch, GroupSyncOutcome, PlannedGroup};
 use crate::source::{ByName, ByPartition, Source, SourceCommit, SourceResult, printable};
@@ -74,6 +75,7 @@ impl OffsetSync {
 
 impl OffsetRound<'_> {
     async fn run(&mut self, sync: &mut OffsetSync, bounds: &OffsetBounds) -> SourceResult<()> {
+        self.status.error = hidden_groups(self.link, self.source).await?.map(|notice| notice.to_string());
         let list = self.source.list_groups().await?;
         let mut groups = select_groups(self.link, list, &mut self.status);
         let topics: BTreeSet<&str> = bounds.keys().map(|key| &*key.topic).collect();

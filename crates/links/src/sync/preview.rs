@@ -7,6 +7,7 @@ use chronik_status::{LinkNotice, LinkSyncKind, LinkSyncStatus};
 
 use super::access::{compare_acls, compare_quotas};
 use super::offset_plan::select_groups;
+use super::visibility::hidden_groups;
 use crate::context::LinkContext;
 use crate::source::{Source, printable};
 
@@ -43,6 +44,10 @@ pub(crate) async fn dry_run(
 
 async fn preview_offsets(link: &Link, source: &Source, topics: &BTreeSet<String>) -> LinkSyncStatus {
     let mut status = LinkSyncStatus::new(LinkSyncKind::Offsets);
+    match hidden_groups(link, source).await {
+        Ok(notice) => status.error = notice.map(|notice| notice.to_string()),
+        Err(error) => return LinkSyncStatus::failed(LinkSyncKind::Offsets, error),
+    }
     let groups = match source.list_groups().await {
         Ok(list) => select_groups(link, list, &mut status),
         Err(error) => return LinkSyncStatus::failed(LinkSyncKind::Offsets, error),

@@ -16,7 +16,7 @@ fn attempt(cluster: &Secured, user: &str, words: &str) -> Output {
     cluster.run_as(user, &words.split(' ').collect::<Vec<_>>())
 }
 
-fn admin(cluster: &Secured, words: &str) -> String {
+pub(super) fn admin(cluster: &Secured, words: &str) -> String {
     let output = attempt(cluster, "admin", words);
     assert!(output.status.success(), "{words}: {}{}", stdout(&output), stderr(&output));
     stdout(&output)
@@ -28,7 +28,7 @@ fn file(cluster: &Secured, name: &str, text: &str) -> String {
     cluster.file(name).display().to_string()
 }
 
-fn create_alice(cluster: &Secured) {
+pub(super) fn create_alice(cluster: &Secured) {
     admin(
         cluster,
         &format!("user create alice --password-file {}", file(cluster, "alice.pw", "marked-secret-of-alice")),
@@ -36,7 +36,7 @@ fn create_alice(cluster: &Secured) {
 }
 
 /// Returns the flag for a properties file as Java clients use it. It names `copy.pem`, a copy of the CA.
-fn source_config(source: &Secured, user: &str, password: &str) -> String {
+pub(super) fn source_config(source: &Secured, user: &str, password: &str) -> String {
     let ca = file(source, "copy.pem", &fs::read_to_string(source.file("certs/ca.pem")).unwrap());
     let address = &source.node.bootstrap;
     let properties = format!(

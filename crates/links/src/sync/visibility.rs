@@ -1,0 +1,42 @@
+//! Detects that the source may hide some of a link's groups: ListGroups omits them without an error.
+
+use std::collections::BTreeMap;
+
+use chronik_meta::Link;
+use chronik_status::{LinkNotice, names};
+
+use crate::source::{Source, SourceResult, printable};
+
+/// Replaces the `*` of a pattern. Only an ACL that covers the whole pattern is expected to cover the resulting id.
+const PROBE: &str = "~chronik-link-probe";
+
+/// Returns a notice if the source's list may lack groups that the link selects.
+pub(crate) async fn hidden_groups(link: &Link, source: &Source) -> SourceResult<Option<LinkNotice>> {
+    if source.lists_all_groups().await == Ok(true) {
+        return Ok(None);
+    }
+    let groups = &link.settings.groups;
+    let probes: BTreeMap<String, &String> = groups
+        .include
+        .iter()
+        .filter(|pattern| groups.matches(pattern))
+        .map(|pattern| (probe_id(pattern), pattern))
+        .collect();
+    let denied = source.denied_groups(probes.keys().cloned().collect()).await?;
+    let patterns: Vec<String> = denied
+        .iter()
+        .filter_map(|id| probes.get(id))
+        .map(|pattern| format!("'{}'", printable(pattern)))
+        .collect();
+    Ok((!patterns.is_empty()).then(|| {
+        LinkNotice::new(
+            format!("the source may hide groups that match {}, whose offsets would be lost", names(&patterns, 0)),
+            "at the source, allow the link's principal Describe on these groups; or limit the link's --groups to \
+             those that it may describe, or set --sync-offsets=false",
+        )
+    }))
+}
+
+fn probe_id(pattern: &str) -> String {
+    pattern.split_once('*').map_or_else(|| pattern.to_owned(), |(prefix, _)| format!("{prefix}{PROBE}"))
+}
