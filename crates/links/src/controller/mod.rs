@@ -3,6 +3,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | `selection`, `configs`, `planner` | which topics are mirrored, and with which partitions and configs; no I/O |
+//! | `tombstones` | when a longer `delete.retention.ms` at the source counts; no I/O |
 //! | `topics` | reads the source's topics, and commits the plans |
 //! | `clients` | the groups and producers that still use the source |
 //! | `syncer` | the periodic syncs of one link |
@@ -19,6 +20,7 @@ mod seal;
 mod selection;
 mod supervisor;
 mod syncer;
+mod tombstones;
 mod topics;
 
 pub(crate) use clients::active_groups;

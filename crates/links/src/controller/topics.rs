@@ -112,20 +112,30 @@ impl TopicFollower {
                 continue;
             };
             let can_wait = index % turns != self.round && found.partitions.len() <= topic.partitions.len();
-            match self.outcomes.remove(&*topic.name) {
-                Some(outcome) if can_wait && outcome.error.is_none() => {
-                    outcomes.insert(topic.name.to_string(), outcome);
+            match self.outcomes.get(&*topic.name) {
+                Some(outcome) if can_wait && outcome.error.is_none() && outcome.raise.is_none() => {
+                    outcomes.extend(self.outcomes.remove_entry(&*topic.name));
                 }
                 _ => due.push(&topic.name),
             }
         }
         outcomes.extend(plan_topics(context, link, source, &metadata, &due, PlanMode::Follow).await);
+        self.release_raises(context, &mut outcomes);
         commit_plans(context, link, &mut outcomes).await;
         self.outcomes = outcomes;
         self.outcomes.extend(stop_missing(context, link, source, &missing).await?);
         forget_deleted(context, link, source, &metadata).await?;
         summarize(&self.outcomes, &mut status);
         Ok(status)
+    }
+
+    fn release_raises(&self, context: &LinkContext, plans: &mut MirrorPlans) {
+        let (image, wall_ms) = (context.metadata.image(), context.node.wall_ms());
+        for (name, plan) in plans {
+            let earlier = self.outcomes.get(name).and_then(|outcome| outcome.raise.as_ref());
+            plan.commands
+                .extend(plan.raise.as_mut().and_then(|raise| raise.release(earlier, &image, wall_ms)));
+        }
     }
 }
 

@@ -16,7 +16,7 @@ pub(super) struct MirrorAssignment {
     pub(super) leader_epoch: i32,
     /// False while paused, stopped or sealing.
     pub(super) is_running: bool,
-    /// `None` unless the source compacts the topic.
+    /// The lowest since the mirror was last caught up. `None` if the source has not compacted the topic since.
     pub(super) delete_retention_ms: Option<i64>,
     pub(super) created_ms: i64,
     pub(super) caught_up_ms: Option<i64>,

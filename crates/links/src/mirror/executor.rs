@@ -39,6 +39,7 @@ impl MirrorExecutor {
                 MirrorEvent::Metadata { tickets, result }
             }
             MirrorJob::Validate { metadata, queries } => Box::pin(self.validate(metadata, queries)).await,
+            MirrorJob::Ends { metadata, partitions } => Box::pin(self.ends(metadata, partitions)).await,
             MirrorJob::Commit(changes) => Box::pin(self.commit(changes)).await,
             MirrorJob::Fetch(mut fetch) => {
                 self.context.replicas.mirror_writer().ready().await;
@@ -78,6 +79,21 @@ impl MirrorExecutor {
         Ok(fetch.client.session.read(version, &response, fetch.includes_idle)?)
     }
 
+    async fn ends(
+        &self,
+        metadata: Arc<SourceMetadata>,
+        partitions: Vec<(MirrorTicket, TopicPartition)>,
+    ) -> MirrorEvent {
+        let sent_ms = self.context.node.now_ms();
+        let names = Vec::from_iter(partitions.iter().map(|(_, name)| name.clone()));
+        let mut found = match &self.source {
+            Ok(source) => source.offsets(&metadata, &names, OffsetBound::End).await,
+            Err(_) => ByPartition::default(),
+        };
+        let ends = partitions.iter().filter_map(|(ticket, name)| Some((*ticket, found.remove(name)?.ok()?)));
+        MirrorEvent::Ends { sent_ms, ends: ends.collect() }
+    }
+
     async fn validate(&self, metadata: Arc<SourceMetadata>, queries: Vec<ValidationQuery>) -> MirrorEvent {
         let sent_ms = self.context.node.now_ms();
         let mut responses = ValidationResponses::default();
@@ -115,7 +131,7 @@ impl MirrorExecutor {
             Some(Err(error)) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => None,
             other => other.transpose()?,
         };
-        let last_batch = match query.validation.needs_last_batch(epoch_end) {
+        let last_batch = match query.validation.needs_last_batch() {
             true => {
                 last_batch(&self.context.replicas, query.ticket.0, query.validation.position.log_end).await?
             }

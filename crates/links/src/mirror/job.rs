@@ -45,6 +45,11 @@ pub(super) enum MirrorJob {
         metadata: Arc<SourceMetadata>,
         queries: Vec<ValidationQuery>,
     },
+    /// Lists the high watermarks of throttled partitions with the same leader.
+    Ends {
+        metadata: Arc<SourceMetadata>,
+        partitions: Vec<(MirrorTicket, TopicPartition)>,
+    },
     Commit(Vec<(MirrorTicket, MirrorCommit)>),
     Fetch(LaneFetch),
 }
@@ -57,6 +62,11 @@ pub(super) enum MirrorEvent {
     Validated {
         sent_ms: u64,
         results: Vec<(ValidationQuery, Result<ValidationFindings, MirrorSetback>)>,
+    },
+    /// Omits the partitions that failed, whose lag then becomes stale.
+    Ends {
+        sent_ms: u64,
+        ends: Vec<(MirrorTicket, i64)>,
     },
     /// With the error of each change that failed.
     Committed(Vec<(MirrorTicket, Option<String>)>),

@@ -28,6 +28,8 @@ const UNWATCHED_MS_MAX: u64 = 5_000;
 /// A partition backfills if it starts this many offsets behind, or does not reach the source's end for this long.
 const TAIL_OFFSETS_MAX: i64 = 10_000;
 const TAIL_BEHIND_MS_MAX: u64 = 1_000;
+/// How long a fetch response stands for the source's end.
+const FETCHED_END_MS: u64 = 2_000;
 const CORRUPT_FETCHES_MAX: u32 = 5;
 /// The number of exhausted responses after which the source is known to have no batch up to its end.
 const EMPTY_FETCHES_MIN: u32 = 3;
@@ -64,7 +66,7 @@ struct GenerationState {
     route: Option<SourcePartition>,
     /// Where an empty mirror begins.
     first_offset: i64,
-    /// Boxed, because few partitions have one.
+    /// Boxed, because it lasts only until the first response.
     comparison: Option<Box<BatchComparison>>,
     has_appended: bool,
     fetched_ms: u64,
@@ -274,6 +276,26 @@ impl PartitionMirror {
             (Ok(new), Some(old)) if new.leader_epoch > old.leader_epoch => Err(MirrorSetback::Revalidate),
             (Err(setback @ MirrorSetback::Suspicion(..)), _) => Err(setback),
             _ => Ok(()),
+        }
+    }
+
+    /// Returns whether fetches do not keep the source's end current.
+    pub(super) fn needs_end(&self, now_ms: u64) -> bool {
+        self.current.comparison.is_some() || now_ms >= self.current.fetched_ms + FETCHED_END_MS
+    }
+
+    /// Records a listed high watermark. A partition is never caught up before its last batch is compared.
+    pub(super) fn on_end(&self, end: i64, position: &MirrorPosition, sent_ms: u64) {
+        let mut progress = self.progress.lock();
+        if self.current.comparison.is_some() && end <= position.log_end {
+            let problem = "the link's --throttle or a quota at the source delays the comparison of its last batch; \
+                           wait, or raise the limit";
+            progress.problem = Some(problem.to_owned());
+        } else if self.needs_end(sent_ms) {
+            progress.observe(end, sent_ms, position);
+            if self.failures == 0 {
+                progress.problem = None;
+            }
         }
     }
 

@@ -192,6 +192,22 @@ impl MirrorScheduler {
         }
     }
 
+    /// Keeps the lag known while the throttle, or a quota at the source, delays fetches.
+    fn request_ends(&mut self, tickets: &[MirrorTicket], metadata: &Arc<SourceMetadata>, now_ms: u64) {
+        let mut by_leader: BTreeMap<NodeId, Vec<_>> = BTreeMap::new();
+        for ticket in tickets {
+            if let Some(mirror) = self.partitions.get(&ticket.0).filter(|mirror| mirror.needs_end(now_ms))
+                && let Some(id) = mirror.lane()
+                && let Some(lane) = self.lanes.get(&id).filter(|lane| !lane.is_fetching)
+                && lane.due_ms.max(self.throttle.due_ms(id.is_backfill)) > now_ms + IDLE_INTERVAL_MS
+            {
+                by_leader.entry(id.broker).or_default().push((*ticket, mirror.name()));
+            }
+        }
+        let job = |partitions| MirrorJob::Ends { metadata: metadata.clone(), partitions };
+        self.jobs.extend(by_leader.into_values().map(job));
+    }
+
     fn commit(&mut self, changes: &[(MirrorTicket, MirrorCommit)]) {
         self.jobs
             .extend(changes.chunks(COMMIT_PARTITIONS_MAX).map(|changes| MirrorJob::Commit(changes.to_vec())));
@@ -232,7 +248,8 @@ impl MirrorScheduler {
     pub(super) fn on_event(&mut self, event: MirrorEvent, logs: &mut dyn MirrorLogs, now_ms: u64) {
         match event {
             MirrorEvent::Metadata { tickets, result: Ok(metadata) } => {
-                self.on_metadata(tickets, &metadata, logs, now_ms)
+                self.request_ends(&tickets, &metadata, now_ms);
+                self.on_metadata(tickets, &metadata, logs, now_ms);
             }
             MirrorEvent::Metadata { tickets, result: Err(setback) } => {
                 for ticket in tickets {
@@ -245,6 +262,15 @@ impl MirrorScheduler {
                     self.step(ticket, now_ms, |mirror| {
                         let position = mirror.led(logs.position(ticket.0))?;
                         mirror.on_validation(&validation, &found?, position, sent_ms)
+                    });
+                }
+            }
+            MirrorEvent::Ends { sent_ms, ends } => {
+                for (ticket, end) in ends {
+                    self.step(ticket, now_ms, |mirror| {
+                        mirror
+                            .led(logs.position(ticket.0))
+                            .map(|position| mirror.on_end(end, &position, sent_ms))
                     });
                 }
             }

@@ -1,7 +1,8 @@
 //! Decides whether a source's log continues a mirror.
 //!
-//! Leader epochs reveal a truncation (KIP-320), and topic ids a re-created topic. Where the source lacks either, the
-//! mirror's last batch is fetched again and compared. A low high watermark alone is normal after an election.
+//! Leader epochs reveal a truncation (KIP-320), and topic ids a re-created topic. A source may lack either, and
+//! reuses both after a restore from a backup, so the mirror's last batch is also fetched again and compared.
+//! A low high watermark alone is normal after an election.
 
 use chronik_base::mutant;
 use chronik_meta::MirrorStopCause;
@@ -76,11 +77,11 @@ pub(super) struct ValidationFindings {
 
 impl MirrorValidation {
     /// Returns whether the mirror's last batch must be read.
-    pub(super) fn needs_last_batch(&self, epoch_end: Option<SourceEpochEnd>) -> bool {
-        self.position.log_start < self.position.log_end && !self.is_confirmed_by(epoch_end)
+    pub(super) fn needs_last_batch(&self) -> bool {
+        self.position.log_start < self.position.log_end
     }
 
-    fn is_confirmed_by(&self, epoch_end: Option<SourceEpochEnd>) -> bool {
+    fn agrees_with(&self, epoch_end: Option<SourceEpochEnd>) -> bool {
         let MirrorPosition { log_end, last_epoch, .. } = self.position;
         self.has_topic_id
             && epoch_end.is_some_and(|end| Some(end.leader_epoch) == last_epoch && end.end_offset >= log_end)
@@ -96,8 +97,7 @@ impl MirrorValidation {
             }
             return Err(MirrorSetback::Stop((MirrorStopCause::RetentionOvertook, Some(found.start))));
         }
-        if log_end == 0 || self.is_confirmed_by(found.epoch_end) || mutant::is_planted("LinkSkipsEpochCheck")
-        {
+        if log_end == 0 || mutant::is_planted("LinkSkipsEpochCheck") {
             return Ok(None);
         }
         self.judge_end(found)
@@ -109,6 +109,9 @@ impl MirrorValidation {
         let compare = |stop: StopEvidence, must_exist: bool| {
             last.filter(|_| found.start < log_end).map(|last| BatchComparison { last, stop, must_exist })
         };
+        if self.agrees_with(found.epoch_end) {
+            return Ok(compare(self.divergence(None), false));
+        }
         // The mirror of an emptied partition begins with a placeholder in epoch 0.
         let has_no_epoch = last.is_none() && last_epoch == Some(0) && log_start.max(found.start) >= log_end;
         let Some(epoch_end) = found.epoch_end.filter(|end| end.end_offset >= 0 && !has_no_epoch) else {

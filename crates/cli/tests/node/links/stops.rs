@@ -2,8 +2,9 @@
 
 use std::fs;
 
-use super::{Clusters, assert_contains, orders_by_offset, start};
-use crate::fleet::wait_until;
+use super::{Clusters, assert_contains, orders_by_offset, standalone, start};
+use crate::fleet::{Fleet, wait_until};
+use crate::stored_formats::copy;
 
 /// Waits for the stop, and checks that the mirror is as it was.
 fn expect_stop(clusters: &Clusters, cause: &str) {
@@ -83,4 +84,67 @@ fn a_different_cluster_at_the_address_is_not_mirrored() {
     clusters.target.ok("link resume old");
     clusters.wait_mirrored("orders");
     assert_eq!(orders_by_offset(&clusters.target), "0:a,1:b,2:c,3:d,");
+}
+
+#[test]
+fn a_source_that_was_restored_from_a_backup_is_not_appended() {
+    let mut source = standalone(&[]);
+    source.ok("topic create orders -p 1");
+    source.produce("orders", "a\n");
+    source.stop(1);
+    let data = source.data_dir(1);
+    let backup = data.with_extension("backup");
+    copy(&data, &backup);
+    start(&mut source, &[]);
+    source.produce("orders", "b\nc\n");
+    let mut clusters = Clusters { target: standalone(&[]), source }.linked();
+    clusters.target.ok("link pause old");
+
+    clusters.source.nodes.clear();
+    clusters.source.wipe(1);
+    fs::rename(&backup, &data).unwrap();
+    start(&mut clusters.source, &[]);
+    for lines in ["x\ny\n", "z\n"] {
+        clusters.source.produce("orders", lines);
+    }
+    clusters.target.ok("link resume old");
+    expect_stop(&clusters, "truncated");
+    recopy(&clusters);
+}
+
+#[test]
+fn a_later_config_change_does_not_hide_missed_tombstones() {
+    for change in ["delete.retention.ms=1d", "cleanup.policy=delete"] {
+        let source = standalone(&["--log-cleaner-backoff-ms=50", "--checkpoint-interval-ms=100"]);
+        // The second partition keeps the topic's configs following after the first has stopped.
+        source.ok("topic create orders -p 2");
+        source.ok(
+            "topic alter orders --set cleanup.policy=compact --set delete.retention.ms=1 --set segment.ms=1 \
+                   --set min.cleanable.dirty.ratio=0",
+        );
+        produce_keyed(&source, "1:a\n2:b\n3:c\n");
+        let mut clusters = Clusters { target: standalone(&[]), source }.linked();
+        clusters.target.ok("link pause old");
+        produce_keyed(&clusters.source, "1:\n");
+        wait_until("the tombstone has expired", || {
+            produce_keyed(&clusters.source, "4:d\n");
+            !clusters.source.ok("consume orders --format %k").contains('1')
+        });
+        clusters.source.ok(&format!("topic alter orders --set {change}"));
+        clusters.target.ok("link resume old");
+        expect_stop(&clusters, "missed_tombstones");
+
+        clusters.target.attempt("link sync old");
+        start(&mut clusters.target, &[]);
+        clusters.target.ok("link resume old");
+        expect_stop(&clusters, "missed_tombstones");
+        recopy(&clusters);
+    }
+}
+
+/// Writes lines of `KEY:VALUE` to partition 0 of `orders`. An empty value is a tombstone.
+fn produce_keyed(fleet: &Fleet, lines: &str) {
+    let words = ["produce", "orders", "-p", "0", "-K", ":", "-Z"];
+    let output = fleet.nodes[&1].admin_with_input(&words, lines);
+    assert!(output.status.success(), "{output:?}");
 }

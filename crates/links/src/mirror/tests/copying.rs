@@ -177,3 +177,32 @@ fn a_partition_that_never_catches_up_has_a_lag_in_time() {
     let lag_ms = link.report().caught_up_age_ms.unwrap();
     assert!((1_000..1_400).contains(&lag_ms), "{lag_ms}");
 }
+
+#[test]
+fn a_throttled_partition_keeps_knowing_its_lag() {
+    for mut link in MirrorHarness::both() {
+        link.bytes_per_second = Some(1);
+        link.source[0].write(10);
+        for end in [75, 80] {
+            link.source[0].write(1);
+            assert_eq!(link.run(20_000), (30, None));
+            let report = link.report();
+            assert_eq!((report.source_end, report.problem), (Some(end), None));
+            assert!(report.source_age_ms.unwrap() < 6_000);
+            link.pause(100);
+        }
+    }
+}
+
+#[test]
+fn a_throttled_partition_is_not_caught_up_before_its_comparison() {
+    let mut link = MirrorHarness::mirrored(SOURCE_ORDERS);
+    link.bytes_per_second = Some(1);
+    link.source[1].write(10);
+    link.pause(100);
+    link.run(20_000);
+    let report = link.report();
+    assert!(report.caught_up_age_ms > Some(20_000) && report.problem.unwrap().contains("--throttle"));
+    link.bytes_per_second = None;
+    assert_eq!((link.run(500), link.report().problem), ((20, None), None));
+}

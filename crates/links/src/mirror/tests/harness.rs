@@ -262,6 +262,13 @@ impl MirrorHarness {
                     results: queries.into_iter().zip(found).collect(),
                 }
             }
+            MirrorJob::Ends { partitions, .. } => {
+                let ends = partitions.into_iter().map(|(ticket, name)| {
+                    let log = &self.source[name.partition as usize];
+                    (ticket, log.end - log.uncommitted)
+                });
+                MirrorEvent::Ends { sent_ms: self.now_ms, ends: ends.collect() }
+            }
             MirrorJob::Commit(changes) => {
                 for &((key, _), change) in &changes {
                     let log = &mut self.local[key.partition as usize];
@@ -293,8 +300,7 @@ impl MirrorHarness {
         let (source, local) = (&self.source[index], &self.local[index]);
         let epoch_end =
             local.last_epoch().filter(|_| !self.denies_epochs).map(|epoch| source.epoch_end(epoch));
-        let last_batch =
-            local.headers.last().filter(|_| query.validation.needs_last_batch(epoch_end)).copied();
+        let last_batch = local.headers.last().filter(|_| query.validation.needs_last_batch()).copied();
         ValidationFindings {
             start: source.start,
             end: source.end - source.uncommitted,

@@ -73,12 +73,27 @@ fn a_recreated_topic_is_not_appended_to_its_predecessor() {
 }
 
 #[test]
-fn a_last_batch_that_compaction_removed_is_no_recreation() {
-    let mut link = MirrorHarness::mirrored(Uuid::ZERO);
-    link.source[0].batches.pop();
-    link.source[0].write(1);
-    link.change_leader();
-    assert_eq!(link.run(500), (25, None));
+fn a_last_batch_that_compaction_removed_is_no_divergence() {
+    for (batches, end) in [(0, 20), (1, 25)] {
+        for mut link in MirrorHarness::both() {
+            link.source[0].batches.pop();
+            link.source[0].write(batches);
+            link.change_leader();
+            assert_eq!((link.run(500), link.report().source_end), ((end, None), Some(end)));
+        }
+    }
+}
+
+#[test]
+fn a_restored_source_that_reuses_its_epoch_is_a_truncation() {
+    for batches in [2, 3] {
+        let mut link = MirrorHarness::mirrored(SOURCE_ORDERS);
+        link.pause(100);
+        link.source[0].batches.truncate(2);
+        (link.source[0].end, link.source[0].value) = (10, 1);
+        link.source[0].write(batches);
+        assert_eq!(link.run(500), (20, Some((Truncated, None))), "{batches}");
+    }
 }
 
 #[test]
