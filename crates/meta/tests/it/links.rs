@@ -8,8 +8,8 @@ use chronik_access::{
 };
 use chronik_base::{ErrorCode, Uuid};
 use chronik_meta::{
-    Command, Configs, Endpoint, Image, LinkCommand, LinkSettings, LinkedTopic, MetaError,
-    MirrorEnd, MirrorOrigin, MirrorState, MirrorStop, MirrorStopCause, MirrorTransition, NamePatterns,
+    Command, Configs, Endpoint, Image, LinkCommand, LinkSettings, LinkedTopic, MetaError, MirrorEnd,
+    MirrorOrigin, MirrorState, MirrorStop, MirrorStopCause, MirrorTransition, NamePatterns,
     NewLinkedPartition, NewLinkedTopic, glob_matches, leader_epoch_above,
 };
 
