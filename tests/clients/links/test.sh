@@ -21,5 +21,6 @@ if [ -n "${LONG:-}" ]; then
   [[ ${SOURCE_VERSION:?} != 2.* ]] || tests+=(test_old_formats.py)
 fi
 export PYTHONDONTWRITEBYTECODE=1
-counted ' PASSED +\[' ' (FAILED|ERROR) +\[' "$confluent/venv/bin/python" -m pytest -v --exitfirst --tb=short --color=no \
+# librdkafka's threads may log in the middle of a result line.
+counted '(^| )PASSED' ' (FAILED|ERROR) +\[' "$confluent/venv/bin/python" -m pytest -v --exitfirst --tb=short --color=no \
   --disable-warnings --show-capture=stdout -p no:cacheprovider "${tests[@]}"
