@@ -1,4 +1,4 @@
-//! Asks the source what the link's principal may do.
+//! Queries the source what the link's principal may do.
 
 use std::time::Duration;
 
