@@ -1,5 +1,6 @@
 //! Runs the scheduler's jobs.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +15,9 @@ use super::logs::last_batch;
 use super::session::{BY_NAME_VERSION_MAX, MirrorResponse};
 use super::validation::{MirrorSetback, ValidationFindings};
 use crate::context::LinkContext;
-use crate::source::{ByPartition, OffsetBound, Source, SourceEpochEnd, SourceMetadata, SourceResult};
+use crate::source::{
+    ByName, ByPartition, OffsetBound, Source, SourceConfig, SourceEpochEnd, SourceMetadata, SourceResult,
+};
 
 pub(super) struct MirrorExecutor {
     pub(super) context: Arc<LinkContext>,
@@ -28,6 +31,25 @@ struct ValidationResponses {
     starts: ByPartition<i64>,
     ends: ByPartition<i64>,
     epoch_ends: ByPartition<SourceEpochEnd>,
+    /// Of the topics that lag. They may have changed during a pause or an outage.
+    configs: ByName<BTreeMap<String, SourceConfig>>,
+}
+
+impl ValidationResponses {
+    /// Returns the topics whose mirrors have some of the source's records, but not all.
+    fn lagging_topics<'a>(&self, queries: &'a [ValidationQuery]) -> Vec<&'a str> {
+        let is_lagging = |query: &&ValidationQuery| matches!(self.ends.get(&query.name), Some(Ok(end)) if (1..*end).contains(&query.validation.position.log_end));
+        let topics: BTreeSet<&str> =
+            queries.iter().filter(is_lagging).map(|query| &*query.name.topic).collect();
+        topics.into_iter().collect()
+    }
+
+    fn delete_retention_ms(&self, topic: &str) -> SourceResult<Option<i64>> {
+        let configs = self.configs.get(topic).map(Result::as_ref).transpose().map_err(Clone::clone)?;
+        let value = |name: &str| Some(configs?.get(name)?.value.as_str());
+        let is_compacted = value("cleanup.policy").is_some_and(|policy| policy.contains("compact"));
+        Ok(value("delete.retention.ms").filter(|_| is_compacted).and_then(|ms| ms.parse().ok()))
+    }
 }
 
 impl MirrorExecutor {
@@ -109,6 +131,7 @@ impl MirrorExecutor {
             if has_responded {
                 responses.ends = source.offsets(&metadata, &names, OffsetBound::End).await;
                 responses.epoch_ends = source.epoch_ends(&metadata, &epochs).await;
+                responses.configs = source.topic_configs(&responses.lagging_topics(&queries)).await;
             }
         }
         let mut results = Vec::with_capacity(queries.len());
@@ -137,7 +160,8 @@ impl MirrorExecutor {
             }
             false => None,
         };
-        Ok(ValidationFindings { start, end, epoch_end, last_batch })
+        let delete_retention_ms = responses.delete_retention_ms(&query.name.topic)?;
+        Ok(ValidationFindings { start, end, epoch_end, last_batch, delete_retention_ms })
     }
 
     async fn commit(&self, changes: Vec<(MirrorTicket, MirrorCommit)>) -> MirrorEvent {

@@ -66,6 +66,8 @@ struct GenerationState {
     route: Option<SourcePartition>,
     /// Where an empty mirror begins.
     first_offset: i64,
+    /// From the validation, until the mirror has caught up. The metadata may not have this value yet.
+    delete_retention_ms: Option<i64>,
     /// Boxed, because it lasts only until the first response.
     comparison: Option<Box<BatchComparison>>,
     has_appended: bool,
@@ -324,6 +326,7 @@ impl PartitionMirror {
             self.progress.lock().observe(found.end, sent_ms, &position);
         }
         self.current.comparison = verdict?.map(Box::new);
+        self.current.delete_retention_ms = found.delete_retention_ms;
         self.current.first_offset = if found.start > log_end { found.start } else { 0 };
         let is_far =
             if log_end == 0 { found.end > found.start } else { found.end - log_end > TAIL_OFFSETS_MAX };
@@ -448,7 +451,8 @@ impl PartitionMirror {
         position: &MirrorPosition,
         now_ms: u64,
     ) -> Result<(), MirrorSetback> {
-        let Some(retention_ms) = self.assignment.delete_retention_ms else { return Ok(()) };
+        let known = [self.assignment.delete_retention_ms, self.current.delete_retention_ms];
+        let Some(retention_ms) = known.into_iter().flatten().min() else { return Ok(()) };
         let since_ms = self.caught_up_ms(position).max(self.first_fetch_ms.map(u64::cast_signed));
         if now_ms.cast_signed().saturating_sub(since_ms.unwrap_or(self.assignment.created_ms)) <= retention_ms
         {
@@ -494,6 +498,7 @@ impl PartitionMirror {
     fn choose_lane(&mut self, is_behind: bool, now_ms: u64) {
         if !is_behind {
             (self.is_backfill, self.current.behind_since_ms) = (Some(false), None);
+            self.current.delete_retention_ms = None;
         } else if now_ms >= *self.current.behind_since_ms.get_or_insert(now_ms) + TAIL_BEHIND_MS_MAX {
             self.is_backfill = Some(true);
         }

@@ -73,6 +73,8 @@ pub(super) struct ValidationFindings {
     pub(super) epoch_end: Option<SourceEpochEnd>,
     /// See [`MirrorValidation::needs_last_batch`].
     pub(super) last_batch: Option<BatchHeader>,
+    /// The source's `delete.retention.ms`, if the topic is compacted and the mirror lags.
+    pub(super) delete_retention_ms: Option<i64>,
 }
 
 impl MirrorValidation {

@@ -1,4 +1,4 @@
-//! Queries the source what the link's principal may do.
+//! Queries the permissions of the link's principal at the source.
 
 use std::time::Duration;
 

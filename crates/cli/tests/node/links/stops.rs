@@ -118,18 +118,11 @@ fn a_later_config_change_does_not_hide_missed_tombstones() {
         let source = standalone(&["--log-cleaner-backoff-ms=50", "--checkpoint-interval-ms=100"]);
         // The second partition keeps the topic's configs following after the first has stopped.
         source.ok("topic create orders -p 2");
-        source.ok(
-            "topic alter orders --set cleanup.policy=compact --set delete.retention.ms=1 --set segment.ms=1 \
-                   --set min.cleanable.dirty.ratio=0",
-        );
+        source.ok(COMPACT_AT_ONCE);
         produce_keyed(&source, "1:a\n2:b\n3:c\n");
         let mut clusters = Clusters { target: standalone(&[]), source }.linked();
         clusters.target.ok("link pause old");
-        produce_keyed(&clusters.source, "1:\n");
-        wait_until("the tombstone has expired", || {
-            produce_keyed(&clusters.source, "4:d\n");
-            !clusters.source.ok("consume orders --format %k").contains('1')
-        });
+        expire_tombstone(&clusters.source);
         clusters.source.ok(&format!("topic alter orders --set {change}"));
         clusters.target.ok("link resume old");
         expect_stop(&clusters, "missed_tombstones");
@@ -140,6 +133,31 @@ fn a_later_config_change_does_not_hide_missed_tombstones() {
         expect_stop(&clusters, "missed_tombstones");
         recopy(&clusters);
     }
+}
+
+#[test]
+fn compaction_that_begins_during_a_pause_does_not_hide_missed_tombstones() {
+    let source = standalone(&["--log-cleaner-backoff-ms=50", "--checkpoint-interval-ms=100"]);
+    source.ok("topic create orders");
+    produce_keyed(&source, "1:a\n2:b\n3:c\n");
+    let clusters = Clusters { target: standalone(&[]), source }.linked();
+    clusters.target.ok("link alter old --sync-interval 1h");
+    clusters.target.ok("link pause old");
+    clusters.source.ok(COMPACT_AT_ONCE);
+    expire_tombstone(&clusters.source);
+    clusters.target.ok("link resume old");
+    expect_stop(&clusters, "missed_tombstones");
+}
+
+const COMPACT_AT_ONCE: &str = "topic alter orders --set cleanup.policy=compact --set delete.retention.ms=1 \
+                               --set segment.ms=1 --set min.cleanable.dirty.ratio=0";
+
+fn expire_tombstone(source: &Fleet) {
+    produce_keyed(source, "1:\n");
+    wait_until("the tombstone has expired", || {
+        produce_keyed(source, "4:d\n");
+        !source.ok("consume orders --format %k").contains('1')
+    });
 }
 
 /// Writes lines of `KEY:VALUE` to partition 0 of `orders`. An empty value is a tombstone.

@@ -302,6 +302,7 @@ impl MirrorHarness {
             local.last_epoch().filter(|_| !self.denies_epochs).map(|epoch| source.epoch_end(epoch));
         let last_batch = local.headers.last().filter(|_| query.validation.needs_last_batch()).copied();
         ValidationFindings {
+            delete_retention_ms: None,
             start: source.start,
             end: source.end - source.uncommitted,
             epoch_end,
