@@ -78,6 +78,7 @@ fn record_type(key: &[u8]) -> Option<(&'static str, PayloadDecoder, PayloadDecod
         1000 => is("ShareState", to_json::<group::ShareStateKey>, to_json::<share::ShareStateValue>),
         1001 => is("StreamsGroupTopologyDescription", of_group, to_json::<TopologyDescription>),
         1002 => is("SharePage", to_json::<group::SharePageKey>, to_json::<share::SharePage>),
+        1003 => is("LinkDeletionMark", deletion_mark_key, |value| (value.len() == 2).then(|| json!({}))),
         _ => None,
     }
 }
@@ -122,6 +123,11 @@ fn to_json<T: Decode + MessageJson>(bytes: &[u8]) -> Option<Value> {
 fn entry_key(key: &[u8], entry: &str) -> Option<Value> {
     let key: group::ModernGroupEntryKey = decode(key)?;
     Some(json!({ "group": &*key.group, entry: &*key.entry }))
+}
+
+fn deletion_mark_key(key: &[u8]) -> Option<Value> {
+    let (topic, group) = key.get(2..)?.split_first_chunk()?;
+    Some(json!({ "group": str::from_utf8(group).ok()?, "topic_id": chronik_base::Uuid(*topic).to_string() }))
 }
 
 /// Decodes a classic group, with the subscriptions and assignments of its members if they are consumers.

@@ -41,7 +41,7 @@ enum FullCheck {
     #[default]
     None,
     /// The segments with these base offsets remain.
-    Running(std::ops::Range<i64>),
+    Running(Box<std::ops::Range<i64>>),
     ValidUntil(u64),
 }
 
@@ -65,7 +65,7 @@ pub(crate) struct KnownDamage {
     /// The segments that wait for an inspection, by base offset. Their reads are verified meanwhile.
     suspects: BTreeSet<i64>,
     /// The latest failed read, and until when it is reported.
-    read_failure: Option<(Box<str>, u64)>,
+    read_failure: Option<Box<(String, u64)>>,
     /// The number of consecutive inspections that found nothing, and when the count expires.
     unexplained: (u8, u64),
     full_check: FullCheck,
@@ -229,7 +229,7 @@ impl PartitionLog {
     pub(crate) fn note_read_failure(&self, error: &str) {
         let is_new = self.read_failure().is_none();
         let until_ms = self.shared.clock.monotonic_ms() + READ_FAILURE_MS;
-        self.lock().damage.read_failure = Some((error.into(), until_ms));
+        self.lock().damage.read_failure = Some(Box::new((error.into(), until_ms)));
         if is_new && let Ok(housekeeper) = self.shared.housekeeper() {
             tracing::error!(partition = %self.key, error, "failed to read the log; check the disk");
             housekeeper.on_damage(self.key);
@@ -239,8 +239,8 @@ impl PartitionLog {
     /// Returns the error of a read that the disk has failed recently.
     pub fn read_failure(&self) -> Option<String> {
         let state = self.lock();
-        let (error, until_ms) = state.damage.read_failure.as_ref()?;
-        (self.shared.clock.monotonic_ms() < *until_ms).then(|| error.to_string())
+        let (error, until_ms) = state.damage.read_failure.as_deref()?;
+        (self.shared.clock.monotonic_ms() < *until_ms).then(|| error.clone())
     }
 
     /// States whether another replica may yet repair the corrupt ranges. If so, reading them is a retriable error.
@@ -262,7 +262,7 @@ impl PartitionLog {
                 drop(state);
                 return !has_suspects && !self.is_damaged();
             }
-            _ => state.damage.full_check = FullCheck::Running(i64::MIN..state.end),
+            _ => state.damage.full_check = FullCheck::Running(Box::new(i64::MIN..state.end)),
         }
         drop(state);
         if let Ok(housekeeper) = self.shared.housekeeper() {
