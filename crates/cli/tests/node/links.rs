@@ -110,6 +110,7 @@ fn committed(fleet: &Fleet, group: &str) -> Option<i64> {
 fn open_transaction(fleet: &Fleet, value: &str) -> BaseProducer {
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", fleet.servers()).set("transactional.id", value);
+    config.set("transaction.timeout.ms", "600000");
     let producer: BaseProducer = config.create().unwrap();
     producer.init_transactions(TIMEOUT).unwrap();
     producer.begin_transaction().unwrap();

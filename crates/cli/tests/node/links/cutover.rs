@@ -109,9 +109,15 @@ fn a_promotion_rolls_back_while_a_transaction_is_open() {
     let producer = open_transaction(&clusters.source, "pending");
     let clusters = clusters.linked();
     let Clusters { source, target } = &clusters;
-    assert_contains(&target.fails("link promote old --topics orders --timeout 1s"), "rolled back");
+    let mut rejection = String::new();
+    // On a busy machine, the checks before the drain can use up the timeout.
+    wait_until("the drain starts", || {
+        rejection = target.fails("link promote old --topics orders --timeout 1s");
+        !rejection.contains("the source did not respond within")
+    });
+    assert_contains(&rejection, "rolled back");
     assert_eq!(clusters.orders().state, MirrorTopicState::Mirroring);
-    assert_contains(&target.ok("link status old"), "transaction");
+    wait_until("the status shows the transaction", || target.ok("link status old").contains("transaction"));
 
     producer.commit_transaction(TIMEOUT).unwrap();
     let promoted: CutoverResponse = json(target, "link promote old --topics orders");

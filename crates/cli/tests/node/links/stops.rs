@@ -153,11 +153,12 @@ const COMPACT_AT_ONCE: &str = "topic alter orders --set cleanup.policy=compact -
                                --set segment.ms=1 --set min.cleanable.dirty.ratio=0";
 
 fn expire_tombstone(source: &Fleet) {
-    produce_keyed(source, "1:\n");
-    wait_until("the tombstone has expired", || {
-        produce_keyed(source, "4:d\n");
-        !source.ok("consume orders --format %k").contains('1')
-    });
+    // The later records roll the tombstone's segment. Their keys differ, so that the log is final once it has
+    // expired. Writing during the wait would add segments faster than a slow disk fsyncs them.
+    for line in ["1:\n", "4:d\n", "5:e\n"] {
+        produce_keyed(source, line);
+    }
+    wait_until("the tombstone has expired", || source.ok("consume orders --format %k,") == "2,3,4,5,");
 }
 
 /// Writes lines of `KEY:VALUE` to partition 0 of `orders`. An empty value is a tombstone.
