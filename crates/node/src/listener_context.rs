@@ -125,10 +125,13 @@ pub(crate) fn listener_contexts(
         let routes: MakeRoutes = Box::new(move || {
             let mut routes = vec![
                 crate::remote_storage::routes(&node.broker),
+                crate::link_routes::routes(&node.broker),
                 chronik_search::http::routes(search.clone()),
                 console::routes(&node.broker, &history, &registry, &search),
             ];
-            routes.extend(chronik_rest::routes(registry.clone()));
+            let broker = node.broker.clone();
+            let producer_id_min = move || broker.quorum().image().colliding_producer_ids().end;
+            routes.extend(chronik_rest::routes(registry.clone(), producer_id_min));
             routes.extend(chronik_schema_registry::routes(registry));
             chronik_http::router(node.status.clone(), options, routes)
         });
