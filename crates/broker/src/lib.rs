@@ -52,7 +52,7 @@ pub use chronik_context::metric_families::METRIC_SECTIONS;
 pub use chronik_context::node_calls::BESIDE_BROKER;
 pub use chronik_context::{INTERNAL_LISTENER, KAFKA_LISTENER, QuorumMembership, endpoint_name};
 pub use chronik_links::source::{Source as LinkSource, SourceConnector};
-pub use chronik_links::{LINK_METRICS, LinkError, LinkErrorKind, Links, SchemaSync};
+pub use chronik_links::{LINK_METRICS, LinkError, LinkErrorKind, Links, SchemaSync, SchemaSyncMode};
 pub use chronik_partitions::{
     CommittedBounds, CommittedError, Replicas, STAGES, Traffic, check_log_exists, forget_last_run,
 };

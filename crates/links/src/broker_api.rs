@@ -45,9 +45,20 @@ pub trait LinkBroker: Send + Sync {
     fn check_room(&self, image: &Image, promised: usize, more: usize, limit: usize) -> Result<(), String>;
 }
 
+/// How much a [`SchemaSync`] copies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SchemaSyncMode {
+    /// Nothing: the versions are only compared.
+    DryRun,
+    /// All versions, and the next part of the configs.
+    Incremental,
+    /// All versions and all configs.
+    Full,
+}
+
 /// Copies a source's schemas into this cluster's registry.
 pub trait SchemaSync: Send + Sync {
     /// Copies the missing schemas with their ids or, in a dry run, reports what that would do. The future may be dropped
     /// at any point.
-    fn sync(&self, link: Arc<Link>, source: Source, is_dry_run: bool) -> BoxFuture<LinkSyncStatus>;
+    fn sync(&self, link: Arc<Link>, source: Source, mode: SchemaSyncMode) -> BoxFuture<LinkSyncStatus>;
 }

@@ -35,7 +35,7 @@ mod sync;
 #[cfg(test)]
 mod testing;
 
-pub use broker_api::{LinkBroker, SchemaSync};
+pub use broker_api::{LinkBroker, SchemaSync, SchemaSyncMode};
 pub use context::{LinkContext, SourceCache};
 pub use error::{LinkError, LinkErrorKind};
 pub use forward::{ForwardAck, ForwardError, ForwardedWrite, Forwarder};

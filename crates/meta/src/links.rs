@@ -30,6 +30,8 @@ pub struct Link {
     pub deleted_topics: OrderedMap<Arc<str>, ()>,
     /// The ACLs that the link has created, and the quotas last taken from the source. It has no credentials.
     pub synced: Arc<SecurityMetadata>,
+    /// Keeps [`Image::is_link_promoted`] true when a topic is created or deleted afterwards.
+    pub stays_promoted: bool,
 }
 
 /// The settings of a [`Link`]. [`LinkSettings::check`] enforces their limits.
@@ -177,8 +179,12 @@ impl Image {
         self.linked_topics().filter(move |(_, linked)| linked.link == link)
     }
 
-    /// Returns whether a link has topics, and all of them are promoted.
+    /// Returns whether a link has topics, and all of them are promoted. That outlasts new and deleted topics, until
+    /// the topic patterns change or a sync is switched on.
     pub fn is_link_promoted(&self, link: Uuid) -> bool {
+        if self.link_by_id(&link).is_some_and(|link| link.stays_promoted) {
+            return true;
+        }
         let mut topics = self.topics_of_link(link).peekable();
         topics.peek().is_some() && topics.all(|(_, linked)| linked.state.is_promoted())
     }

@@ -8,7 +8,7 @@ use chronik_base::{TopicId, Uuid};
 
 use crate::command::{Assignments, ConfigChanges};
 use crate::image::{Image, Partition, Topic};
-use crate::links::Link;
+use crate::links::{Link, LinkSettings};
 use crate::links_command::{LinkCommand, MirrorTransition, NewLinkedPartition, NewLinkedTopic};
 use crate::links_topic::{EPOCH_STEP, LinkedTopic, MirrorOrigin, MirrorState, MirrorStop};
 use crate::ordered::OrderedMap;
@@ -33,9 +33,11 @@ impl Image {
                     settings: settings.clone(),
                     deleted_topics: OrderedMap::new(),
                     synced: Arc::default(),
+                    stays_promoted: false,
                 })
             }
             LinkCommand::Alter { link, settings, .. } => self.change_link(link, |link| {
+                link.stays_promoted &= !restarts_syncs(&link.settings, settings);
                 link.settings = settings.clone();
                 link.version = link.version.saturating_add(1);
             }),
@@ -92,9 +94,17 @@ impl Image {
     pub(crate) fn record_linked_deletion(&mut self, id: &TopicId) {
         let Some((topic, linked)) = self.topic_by_id(id).zip(self.linked_topic(id)) else { return };
         let (name, link) = (topic.name.clone(), linked.link);
+        self.keep_promoted(link);
         self.change_link(&link, |link| {
             link.deleted_topics.insert(name, ());
         });
+    }
+
+    /// Records that a link is promoted, before its set of topics changes.
+    fn keep_promoted(&mut self, id: Uuid) {
+        if self.link_by_id(&id).is_some() && self.is_link_promoted(id) {
+            self.change_link(&id, |link| link.stays_promoted = true);
+        }
     }
 
     fn create_link(&mut self, link: Link) {
@@ -160,6 +170,7 @@ impl Image {
     }
 
     fn create_mirror(&mut self, new: &NewLinkedTopic) {
+        self.keep_promoted(new.link);
         if let Some(old) = &new.replaces {
             self.remove_topic(old);
         }
@@ -253,6 +264,12 @@ impl Image {
             });
         }
     }
+}
+
+/// Returns whether `new` has other topic patterns, or switches a sync on.
+fn restarts_syncs(old: &LinkSettings, new: &LinkSettings) -> bool {
+    let flags = |of: &LinkSettings| [of.syncs_offsets, of.syncs_acls, of.syncs_quotas, of.syncs_schemas];
+    old.topics != new.topics || flags(old).into_iter().zip(flags(new)).any(|(was_on, is_on)| is_on && !was_on)
 }
 
 fn raise_version(linked: &mut LinkedTopic) {

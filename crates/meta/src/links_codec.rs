@@ -64,6 +64,7 @@ fn put_link(out: &mut MetaEncoder, link: &Link) {
     put_settings(out, &link.settings);
     put_map(out, &link.deleted_topics, |out, name, _| out.text(name));
     put_security(out, &link.synced);
+    out.u8(u8::from(link.stays_promoted));
 }
 
 fn get_link(input: &mut MetaDecoder<'_>) -> Result<Link, CodecError> {
@@ -78,6 +79,7 @@ fn get_link(input: &mut MetaDecoder<'_>) -> Result<Link, CodecError> {
             Ok((Arc::<str>::from(input.text("a topic's name")?), ()))
         })?,
         synced: Arc::new(get_security(input)?),
+        stays_promoted: input.flag("a flag")?,
     })
 }
 

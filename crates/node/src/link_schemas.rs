@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use chronik_base::sync::Mutex;
 use chronik_base::{BoxFuture, Uuid};
-use chronik_broker::{Broker, LinkSource, SchemaSync};
+use chronik_broker::{Broker, LinkSource, SchemaSync, SchemaSyncMode};
 use chronik_client::SchemaRegistry;
 use chronik_meta::{Image, Link};
 use chronik_schema_registry::{Registry, SchemaCopyReport};
@@ -43,7 +43,7 @@ impl LinkSchemas {
         &self,
         link: Uuid,
         source: &LinkSource,
-        is_dry_run: bool,
+        mode: SchemaSyncMode,
     ) -> Result<LinkSyncStatus, String> {
         let image = self.broker.upgrade().map(|broker| broker.quorum().image());
         let (image, registry) = image.zip(self.registry.upgrade()).ok_or("the node is shutting down")?;
@@ -51,7 +51,9 @@ impl LinkSchemas {
             return Ok(LinkSyncStatus::new(LinkSyncKind::Schemas));
         }
         let client = client(source)?;
-        let first = self.next_configs.lock().remove(&link).unwrap_or(0);
+        let next = self.next_configs.lock().remove(&link).unwrap_or(0);
+        let first = (mode != SchemaSyncMode::Full).then_some(next);
+        let is_dry_run = mode == SchemaSyncMode::DryRun;
         let report =
             registry.copy_from(&client, first, is_dry_run).await.map_err(|error| error.to_string())?;
         if report.next_config > 0 {
@@ -62,10 +64,10 @@ impl LinkSchemas {
 }
 
 impl SchemaSync for LinkSchemas {
-    fn sync(&self, link: Arc<Link>, source: LinkSource, is_dry_run: bool) -> BoxFuture<LinkSyncStatus> {
+    fn sync(&self, link: Arc<Link>, source: LinkSource, mode: SchemaSyncMode) -> BoxFuture<LinkSyncStatus> {
         let schemas = self.clone();
         Box::pin(async move {
-            let result = schemas.copy(link.id, &source, is_dry_run).await;
+            let result = schemas.copy(link.id, &source, mode).await;
             result.unwrap_or_else(|error| LinkSyncStatus::failed(LinkSyncKind::Schemas, error))
         })
     }

@@ -18,6 +18,7 @@ use super::lookup::{commit_current, find_link, latest_image, unknown_topic};
 use super::permissions::missing_permissions;
 use super::settings::{changed, resumption};
 use crate::blockers::paused_notice;
+use crate::broker_api::SchemaSyncMode;
 use crate::calls::ControllerCall;
 use crate::context::{LinkContext, has_same_connection};
 use crate::controller::{
@@ -115,7 +116,7 @@ async fn preview(
     let topics: BTreeSet<String> = plan.topics.iter().map(|planned| planned.topic.clone()).collect();
     let schemas = async {
         match link.settings.syncs_schemas {
-            true => Some(from_source(controller.schemas.sync(link, source, true)).await),
+            true => Some(from_source(controller.schemas.sync(link, source, SchemaSyncMode::DryRun)).await),
             false => None,
         }
     };

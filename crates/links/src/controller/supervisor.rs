@@ -19,6 +19,7 @@ use crate::calls::{CALL_TIMEOUT, ControllerCall, LinkCall, call_peer, json, pars
 use crate::context::LinkContext;
 use crate::report::{ControllerFaults, ControllerReport};
 use crate::reporter::MirrorReporter;
+use crate::sync::LinkSyncCause;
 
 /// How often a node of a cluster with links checks whether it is the metadata leader.
 const TICK: Duration = Duration::from_millis(250);
@@ -159,7 +160,7 @@ impl LinkController {
         let syncer = self.syncer(link).ok_or_else(|| self.not_leader())?;
         let syncs = Box::pin(async {
             for kind in kinds {
-                syncer.sync(*kind, usize::MAX).await;
+                syncer.sync(*kind, LinkSyncCause::Explicit).await;
             }
         });
         let deposed = async {

@@ -14,12 +14,12 @@ use tokio::sync::Mutex as AsyncMutex;
 
 use super::clients::{active_groups, late_writes};
 use super::topics::{REFRESHED_MAX, TopicFollower};
-use crate::broker_api::SchemaSync;
+use crate::broker_api::{SchemaSync, SchemaSyncMode};
 use crate::context::{LinkContext, MirrorTopic};
 use crate::report::{ControllerFaults, ControllerReport, MirrorReports};
 use crate::reporter::MirrorReporter;
 use crate::source::Source;
-use crate::sync::{OffsetSync, sync_acls, sync_quotas};
+use crate::sync::{LinkSyncCause, LinkSyncRetry, OffsetSync, sync_acls, sync_quotas};
 
 /// Topics come first, because offsets need them.
 pub(super) const ALL_SYNCS: [LinkSyncKind; 6] = [
@@ -43,9 +43,14 @@ impl SchemaSlot {
         let _ = self.0.set(schemas);
     }
 
-    pub(crate) async fn sync(&self, link: &Arc<Link>, source: &Source, is_dry_run: bool) -> LinkSyncStatus {
+    pub(crate) async fn sync(
+        &self,
+        link: &Arc<Link>,
+        source: &Source,
+        mode: SchemaSyncMode,
+    ) -> LinkSyncStatus {
         match self.0.get() {
-            Some(schemas) => schemas.sync(link.clone(), source.clone(), is_dry_run).await,
+            Some(schemas) => schemas.sync(link.clone(), source.clone(), mode).await,
             None => LinkSyncStatus::failed(
                 LinkSyncKind::Schemas,
                 "the schema registry is not running: enable it on every node",
@@ -109,7 +114,7 @@ impl LinkSyncer {
 
     async fn repeat(&self, kind: LinkSyncKind) {
         while let Some(link) = self.current() {
-            self.sync(kind, REFRESHED_MAX).await;
+            self.sync(kind, LinkSyncCause::Periodic).await;
             self.pause(&link).await;
         }
     }
@@ -125,12 +130,15 @@ impl LinkSyncer {
         let _ = tokio::time::timeout(Duration::from_millis(link.settings.sync_interval_ms), changed).await;
     }
 
-    /// Runs one sync, if it is enabled. See [`TopicFollower::run`] for `refreshed_max`.
-    pub(super) async fn sync(&self, kind: LinkSyncKind, refreshed_max: usize) {
-        let Some(running) = self.running.get(&kind) else { return };
+    /// Runs one sync, if it is enabled. Returns the error, if any.
+    pub(super) async fn sync(&self, kind: LinkSyncKind, cause: LinkSyncCause) -> Option<String> {
+        let running = self.running.get(&kind)?;
         let _running = running.lock().await;
-        let Some(link) = self.current().filter(|link| !link.settings.paused && is_enabled(link, kind)) else {
-            return;
+        let link = self.current().filter(|link| !link.settings.paused && is_enabled(link, kind))?;
+        let (refreshed_max, mode) = match cause {
+            LinkSyncCause::Periodic => (REFRESHED_MAX, SchemaSyncMode::Incremental),
+            LinkSyncCause::Explicit => (usize::MAX, SchemaSyncMode::Incremental),
+            LinkSyncCause::Final => (REFRESHED_MAX, SchemaSyncMode::Full),
         };
         let status = match (self.context.sources.of(&link), kind) {
             (Err(error), _) => {
@@ -138,13 +146,15 @@ impl LinkSyncer {
                 LinkSyncStatus::failed(kind, error)
             }
             (Ok(source), LinkSyncKind::Topics) => self.sync_topics(&link, &source, refreshed_max).await,
-            (Ok(source), LinkSyncKind::Offsets) => self.sync_offsets(&link, &source).await,
+            (Ok(source), LinkSyncKind::Offsets) => self.sync_offsets(&link, &source, cause).await,
             (Ok(source), LinkSyncKind::Acls) => sync_acls(&self.context, &link, &source).await,
             (Ok(source), LinkSyncKind::Quotas) => sync_quotas(&self.context, &link, &source).await,
-            (Ok(source), LinkSyncKind::Schemas) => self.schemas.sync(&link, &source, false).await,
+            (Ok(source), LinkSyncKind::Schemas) => self.schemas.sync(&link, &source, mode).await,
             (Ok(source), LinkSyncKind::Clients) => self.find_clients(&link, &source).await,
         };
+        let error = status.error.clone();
         self.record(&link.name, status);
+        error
     }
 
     fn record(&self, link: &str, status: LinkSyncStatus) {
@@ -173,27 +183,32 @@ impl LinkSyncer {
         status.unwrap_or_else(|error| LinkSyncStatus::failed(LinkSyncKind::Topics, error))
     }
 
-    async fn sync_offsets(&self, link: &Link, source: &Source) -> LinkSyncStatus {
+    async fn sync_offsets(&self, link: &Link, source: &Source, cause: LinkSyncCause) -> LinkSyncStatus {
         // The topics are chosen under the lock, and without draining ones, so a final sync is never overwritten.
         let mut offsets = self.offsets.lock().await;
-        let image = self.context.metadata.image();
-        let topics: Vec<_> = image
-            .topics_of_link(link.id)
-            .filter(|(_, linked)| linked.state == MirrorState::Mirroring)
-            .collect();
-        let reports = self.reporter.collect(&image, &topics).await;
-        let status = offsets.run(&self.context, link, source, &offset_bounds(&topics, &reports), false).await;
-        LinkSyncStatus { error: status.error.or(reports.failures.into_iter().next()), ..status }
+        let mut retry = LinkSyncRetry::new(cause, Duration::ZERO);
+        let (bounds, failures) = loop {
+            let image = self.context.metadata.image();
+            let topics: Vec<_> = image
+                .topics_of_link(link.id)
+                .filter(|(_, linked)| linked.state == MirrorState::Mirroring)
+                .collect();
+            let reports = self.reporter.collect(&image, &topics).await;
+            if reports.failures.is_empty() || !retry.wait().await {
+                break (offset_bounds(&topics, &reports), reports.failures);
+            }
+        };
+        let status = offsets.run(&self.context, link, source, &bounds, cause).await;
+        LinkSyncStatus { error: status.error.or(failures.into_iter().next()), ..status }
     }
 
     /// Syncs what clients need to use promoted topics. Quotas are not essential, so their error is only recorded.
     pub(super) async fn sync_final_resources(&self) -> Result<(), String> {
         let kinds = [LinkSyncKind::Acls, LinkSyncKind::Quotas, LinkSyncKind::Schemas];
-        let syncs = kinds.map(|kind| Box::pin(self.sync(kind, REFRESHED_MAX)));
-        join_all(syncs).await;
-        let report = self.report();
-        for kind in [LinkSyncKind::Acls, LinkSyncKind::Schemas] {
-            if let Some(error) = report.sync(kind).and_then(|sync| sync.error.as_ref()) {
+        let syncs = kinds.map(|kind| Box::pin(self.sync(kind, LinkSyncCause::Final)));
+        let errors = join_all(syncs).await;
+        for (kind, error) in kinds.into_iter().zip(errors) {
+            if let Some(error) = error.filter(|_| kind != LinkSyncKind::Quotas) {
                 return Err(format!(
                     "a sync failed (to promote without it, alter the link with --sync-{}=false): {error}",
                     kind.name()
@@ -212,7 +227,8 @@ impl LinkSyncer {
         reports: &MirrorReports,
     ) -> Option<String> {
         let mut offsets = self.offsets.lock().await;
-        offsets.run(&self.context, link, source, &offset_bounds(topics, reports), true).await.error
+        let bounds = offset_bounds(topics, reports);
+        offsets.run(&self.context, link, source, &bounds, LinkSyncCause::Final).await.error
     }
 
     async fn find_clients(&self, link: &Link, source: &Source) -> LinkSyncStatus {

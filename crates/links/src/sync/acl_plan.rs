@@ -2,7 +2,8 @@
 //!
 //! - Only ACLs for topics, groups and transactional ids follow. Those for the cluster would let the source's principals
 //!   administer this one, and the first of them could lock its own administrators out.
-//! - ACLs that name a local or promoted topic do not change, so the source's topic can be closed after a promotion.
+//! - ACLs that name a topic that this link has sealed do not change, so the source's topic can be closed afterwards.
+//! - Of those that name a local or internal topic, only denials follow: they limit the wildcards that follow too.
 //! - The link removes only what it has added, and does not restore what was removed here.
 
 use std::collections::BTreeSet;
@@ -37,8 +38,11 @@ pub(super) fn plan_acls(
     let (local, owned) = (image.security().acls(), link.synced.acls());
     let topics = own_topics(image, link);
     let is_own = |name: &str| topics.contains(name) || is_internal(name) || name == SCHEMAS_TOPIC;
-    let is_frozen = |acl: &Acl| {
-        acl.kind == ResourceKind::Topic && matches!(&acl.pattern, Pattern::Literal(name) if is_own(name))
+    let is_frozen = |acl: &Acl| match &acl.pattern {
+        _ if acl.kind != ResourceKind::Topic => false,
+        Pattern::Literal(name) if acl.permission == Permission::Deny => is_sealed(image, link, name),
+        Pattern::Literal(name) => is_own(name),
+        Pattern::Prefixed(_) => false,
     };
     let source: BTreeSet<Acl> =
         bindings.into_iter().filter_map(|binding| validated(binding, status)).collect();
@@ -74,6 +78,12 @@ pub(super) fn plan_acls(
     plan.added.sort_by_key(|acl| acl.permission == Permission::Allow);
     plan.removed.sort_by_key(|acl| acl.permission == Permission::Deny);
     plan
+}
+
+/// Returns whether `name` is a sealing or promoted topic of this link.
+fn is_sealed(image: &Image, link: &Link, name: &str) -> bool {
+    let linked = image.topic(name).and_then(|topic| image.linked_topic(&topic.id));
+    linked.is_some_and(|linked| linked.link == link.id && !linked.state.follows_source())
 }
 
 /// Returns the users' topics that do not follow this link's source.
@@ -179,6 +189,22 @@ mod tests {
         let cluster = AclBinding { kind: ResourceKind::Cluster, ..allow(CLUSTER_NAME) };
         let source = vec![cluster, allow("t"), allow("__consumer_offsets"), allow(""), allow("*")];
         assert_eq!(sync(&mut linked_image(), source), ("+* -".to_owned(), 5));
+    }
+
+    #[test]
+    fn denials_follow_unless_the_link_has_sealed_their_topic() {
+        let deny = |topic: &str| AclBinding { permission: Permission::Deny, ..allow(topic) };
+        for state in [
+            MirrorState::Sealing { is_failover: false },
+            MirrorState::Promoted { at_ms: 0, is_failover: false },
+        ] {
+            let mut image = linked_image();
+            let topics = vec![MirrorTransition { topic: ORDERS, version: 1, ends: Default::default() }];
+            image.apply(&LinkCommand::ChangeState { state, rollback: None, topics }.into());
+            let source = vec![allow("*"), deny("__consumer_offsets"), deny("orders"), deny("t")];
+            assert_eq!(sync(&mut image, source).0, "+__consumer_offsets,t,* -");
+            assert_eq!(sync(&mut image, Vec::new()).0, "+ -*,__consumer_offsets,t");
+        }
     }
 
     #[test]

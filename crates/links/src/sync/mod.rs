@@ -7,9 +7,11 @@ mod offset_plan;
 mod offsets;
 mod preview;
 mod quota_plan;
+mod retry;
 mod visibility;
 
 pub(crate) use access::{sync_acls, sync_quotas};
 pub(crate) use offsets::OffsetSync;
 pub(crate) use preview::dry_run;
+pub(crate) use retry::{LinkSyncCause, LinkSyncRetry};
 pub(crate) use visibility::hidden_groups;

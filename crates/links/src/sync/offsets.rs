@@ -12,14 +12,14 @@ use tokio::time::{Instant, sleep};
 use super::offset_plan::{
     OffsetBounds, OffsetPlanner, following_notice, local_notice, remedy, select_groups,
 };
+use super::retry::{LinkSyncCause, LinkSyncRetry, RETRY_PAUSE};
 use super::visibility::hidden_groups;
 use crate::context::LinkContext;
 use crate::offset_calls::{GroupSyncBatch, GroupSyncOutcome, PlannedGroup};
 use crate::source::{ByName, ByPartition, Source, SourceCommit, SourceResult, printable};
 
-/// How long one sync retries groups whose coordinator is starting or moving.
+/// How long a periodic or final sync retries groups whose coordinator is starting or moving.
 const RETRY_TIME: Duration = Duration::from_secs(2);
-const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// The offset sync of one link.
 #[derive(Default)]
@@ -33,7 +33,7 @@ struct OffsetRound<'a> {
     context: &'a LinkContext,
     link: &'a Link,
     source: &'a Source,
-    is_final: bool,
+    cause: LinkSyncCause,
     status: LinkSyncStatus,
     /// The groups that clients of this cluster have used, each with whether it has just committed at the source.
     local: BTreeMap<String, (GroupSyncOutcome, bool)>,
@@ -47,11 +47,14 @@ impl OffsetSync {
         link: &Link,
         source: &Source,
         bounds: &OffsetBounds,
-        is_final: bool,
+        cause: LinkSyncCause,
     ) -> LinkSyncStatus {
         let status = LinkSyncStatus::new(LinkSyncKind::Offsets);
-        let mut round = OffsetRound { context, link, source, is_final, status, local: BTreeMap::new() };
-        let is_promoted = context.metadata.image().is_link_promoted(link.id);
+        let mut round = OffsetRound { context, link, source, cause, status, local: BTreeMap::new() };
+        // A mirror that was created after the link's promotion still needs its offsets.
+        let image = context.metadata.image();
+        let is_promoted = image.is_link_promoted(link.id)
+            && image.topics_of_link(link.id).all(|(_, linked)| linked.state.is_promoted());
         if !is_promoted && let Err(error) = round.run(self, bounds).await {
             round.status.error = Some(error.to_string());
         }
@@ -88,30 +91,33 @@ impl OffsetRound<'_> {
             return Ok(());
         }
         let ids: Vec<&str> = groups.iter().map(String::as_str).collect();
-        let commits = self.source.committed_offsets(&ids, self.is_final).await;
+        let is_final = self.cause == LinkSyncCause::Final;
+        let commits = self.source.committed_offsets(&ids, is_final).await;
         let metadata = self.source.metadata(Some(&topics)).await?;
-        let planner = OffsetPlanner::new(
-            &self.context.metadata.image(),
-            self.link.id,
-            bounds,
-            &metadata,
-            self.is_final,
-        );
+        let planner =
+            OffsetPlanner::new(&self.context.metadata.image(), self.link.id, bounds, &metadata, is_final);
         let mut planned = self.plan(sync, &planner, commits);
         planned.retain(|id, group| !group.commits.is_empty() || synced.contains(id));
-        let deadline = Instant::now() + RETRY_TIME;
+        let mut retry = LinkSyncRetry::new(self.cause, RETRY_TIME);
         for batch in planner.batches(planned) {
-            self.deliver(batch, deadline).await;
+            self.deliver(batch, &mut retry).await;
         }
-        if !self.is_final && !self.local.is_empty() {
+        if !is_final && !self.local.is_empty() {
             self.report_local().await;
         }
         Ok(())
     }
 
     async fn synced_groups(&mut self, topics: &[&str]) -> BTreeSet<String> {
-        let topics = topics.iter().map(|&topic| topic.to_owned()).collect();
-        match self.context.broker.synced_groups(topics).await {
+        let topics: BTreeSet<String> = topics.iter().map(|&topic| topic.to_owned()).collect();
+        let mut retry = LinkSyncRetry::new(self.cause, Duration::ZERO);
+        let result = loop {
+            let result = self.context.broker.synced_groups(topics.clone()).await;
+            if result.is_ok() || !retry.wait().await {
+                break result;
+            }
+        };
+        match result {
             Ok(groups) => groups.into_iter().filter(|id| self.link.settings.groups.matches(id)).collect(),
             Err(error) => {
                 self.status.error = Some(format!("failed to list this cluster's groups: {error}"));
@@ -139,7 +145,7 @@ impl OffsetRound<'_> {
         planned
     }
 
-    async fn deliver(&mut self, mut batch: GroupSyncBatch, deadline: Instant) {
+    async fn deliver(&mut self, mut batch: GroupSyncBatch, retry: &mut LinkSyncRetry) {
         loop {
             let mut results = self.context.broker.sync_offsets(batch.clone()).await;
             for (id, group) in std::mem::take(&mut batch.groups) {
@@ -151,7 +157,7 @@ impl OffsetRound<'_> {
                     Some(Err(code)) => ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError),
                     None => ErrorCode::CoordinatorNotAvailable,
                 };
-                if remedy(error).is_none() && Instant::now() < deadline {
+                if remedy(error).is_none() && retry.allows(Instant::now()) {
                     batch.groups.insert(id, group);
                 } else {
                     let action = remedy(error).unwrap_or("if this persists, run `chronik cluster status`");

@@ -302,6 +302,27 @@ fn promotion_allows_new_partitions_and_the_deletion_of_the_link() {
 }
 
 #[test]
+fn a_link_stays_promoted_until_its_patterns_change_or_a_sync_is_switched_on() {
+    for event in [Command::Link(mirror("u", OTHER, None)), Command::DeleteTopic { id: TOPIC }] {
+        let mut unfinished = Cluster::linked(&[]);
+        unfinished.accept(create("empty", Uuid([0x12; 16])));
+        unfinished.accept(event.clone());
+        assert!(!unfinished.image.links().any(|link| unfinished.image.is_link_promoted(link.id)));
+        for (altered, expected) in [
+            (LinkSettings { paused: true, syncs_schemas: false, ..settings() }, true),
+            (LinkSettings { topics: NamePatterns::all(), ..settings() }, false),
+            (LinkSettings { syncs_quotas: true, ..settings() }, false),
+        ] {
+            let mut cluster = Cluster::linked(&[FAILING_OVER, FAILED_OVER]);
+            cluster.accept(event.clone());
+            assert!(Image::decode(&cluster.image.encode()).unwrap().is_link_promoted(LINK));
+            cluster.accept(alter(altered));
+            assert_eq!(cluster.image.is_link_promoted(LINK), expected);
+        }
+    }
+}
+
+#[test]
 fn a_deleted_topic_returns_only_on_request() {
     for path in [vec![], vec![FAILING_OVER, FAILED_OVER]] {
         let mut cluster = Cluster::linked(&path);

@@ -35,14 +35,14 @@ pub struct SchemaCopyReport {
 
 impl Registry {
     /// Copies what differs from `source`, or only compares the versions. `first_config` is the previous report's
-    /// [`SchemaCopyReport::next_config`]. The future may be dropped at any point.
+    /// [`SchemaCopyReport::next_config`], or `None` to compare all configs. The future may be dropped at any point.
     ///
     /// # Errors
     /// Either registry is unavailable, or the schemas exceed a limit. Some may have been copied.
     pub async fn copy_from(
         &self,
         source: &SchemaRegistry,
-        first_config: usize,
+        first_config: Option<usize>,
         is_dry_run: bool,
     ) -> Result<SchemaCopyReport, RegistryError> {
         let versions = download::versions(source, self.bytes_max).await?;
@@ -66,14 +66,15 @@ impl Registry {
         &self,
         source: &SchemaRegistry,
         names: &[String],
-        mut next: usize,
+        first: Option<usize>,
     ) -> Result<usize, RegistryError> {
+        let mut next = first.unwrap_or(0);
         let deadline = Instant::now() + CONFIG_TIME;
         for chunk in names.get(next..).unwrap_or_default().chunks(CONFIG_REQUESTS) {
             let configs = download::configs(source, chunk).await?;
             self.write_unchecked(move |state, _| Ok(decide::copy_configs(state, &configs))).await?;
             next += chunk.len();
-            if next < names.len() && Instant::now() >= deadline {
+            if first.is_some() && next < names.len() && Instant::now() >= deadline {
                 return Ok(next);
             }
         }

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::BoxFuture;
@@ -36,7 +37,14 @@ impl RegistryApi for MockRegistry {
         } else {
             (StatusCode::NOT_FOUND, json!({"error_code": 40408}))
         };
-        Box::pin(std::future::ready(Ok((status, body.to_string().into()))))
+        let response = Ok((status, Bytes::from(body.to_string())));
+        let is_slow = path == "/config/slow";
+        Box::pin(async move {
+            if is_slow {
+                tokio::time::sleep(Duration::from_millis(550)).await;
+            }
+            response
+        })
     }
 }
 
@@ -81,7 +89,7 @@ async fn versions_deletions_and_configs_follow_and_only_changes_are_written() {
     let first = source(&versions, json!({"/config": "FULL", "/config/a": "NONE"}));
     // The reserved ids, a context, four versions and two configs.
     for (is_dry_run, written) in [(true, 0), (false, 8), (false, 8)] {
-        let report = registry.copy_from(&first, 0, is_dry_run).await.unwrap();
+        let report = registry.copy_from(&first, None, is_dry_run).await.unwrap();
         assert_eq!(report, SchemaCopyReport { versions: 4, ..SchemaCopyReport::default() });
         assert_eq!(records(&log).await, written);
     }
@@ -89,8 +97,20 @@ async fn versions_deletions_and_configs_follow_and_only_changes_are_written() {
     let target = registry.read(|state, _| Ok(state.versions("b")[0].schema.references[0].subject.clone()));
     assert_eq!(target.await.unwrap(), "a");
     versions[1]["hidden"] = true.into();
-    registry.copy_from(&source(&versions, json!({"/config": "FULL"})), 0, false).await.unwrap();
+    registry.copy_from(&source(&versions, json!({"/config": "FULL"})), None, false).await.unwrap();
     assert_eq!(stored(&registry, "a").await, (vec![(1, 7, false), (3, 9, true)], "FULL"));
+}
+
+#[tokio::test]
+async fn a_full_copy_has_no_time_limit_for_configs() {
+    let registry = Registry::new(Box::new(InMemory::default()));
+    let mut versions = vec![version("slow", 1, 7), version("z", 1, 7)];
+    versions.extend((0..16).map(|index| version(&format!("t{index}"), 1, 7)));
+    let slow = source(&versions, json!({"/config": "FULL", "/config/z": "NONE"}));
+    for (first, next, level) in [(Some(0), 16, "FULL"), (None, 0, "NONE")] {
+        assert_eq!(registry.copy_from(&slow, first, false).await.unwrap().next_config, next);
+        assert_eq!(stored(&registry, "z").await.1, level);
+    }
 }
 
 #[tokio::test]
@@ -106,7 +126,7 @@ async fn conflicts_and_their_referrers_are_rejected() {
         version("e\n", 1, 6),
         version("f", 1, 2),
     ];
-    let report = registry.copy_from(&source(&versions, json!({})), 0, false).await.unwrap();
+    let report = registry.copy_from(&source(&versions, json!({})), None, false).await.unwrap();
     let expected = [
         r#"version 1 of subject "a" is not copied: it has id 3 at the source, and 1 here"#,
         r#"version 1 of subject "b" is not copied: id 1 belongs to another schema here, in subject "a""#,
@@ -124,7 +144,7 @@ async fn conflicts_and_their_referrers_are_rejected() {
 async fn clients_do_not_take_the_ids_of_the_source() {
     let log = InMemory::default();
     let linked = Registry::new(Box::new(log.clone())).with_link(|| Some("old".into()));
-    linked.copy_from(&source(&[version("a", 1, 7)], json!({})), 0, false).await.unwrap();
+    linked.copy_from(&source(&[version("a", 1, 7)], json!({})), None, false).await.unwrap();
     assert_eq!(add(&linked, "a", 7).await, Ok(7));
     assert_eq!(add(&linked, "a", 8).await.unwrap_err().code(), 42205);
     let promoted = Registry::new(Box::new(log));
@@ -135,7 +155,7 @@ async fn clients_do_not_take_the_ids_of_the_source() {
 async fn responses_are_bounded_and_not_quoted() {
     let registry = Registry::new(Box::new(InMemory::default())).with_max_bytes(1024);
     let large = source(&[version("a", 1, 1), version("a", 2, 2)], json!({}));
-    assert_eq!(registry.copy_from(&large, 0, true).await.unwrap_err().code(), 42209);
-    let error = registry.copy_from(&source(&[json!("private")], json!({})), 0, true).await.unwrap_err();
+    assert_eq!(registry.copy_from(&large, None, true).await.unwrap_err().code(), 42209);
+    let error = registry.copy_from(&source(&[json!("private")], json!({})), None, true).await.unwrap_err();
     assert!(error.message.contains("invalid") && !error.message.contains("private"), "{error}");
 }
