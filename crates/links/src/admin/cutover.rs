@@ -26,6 +26,9 @@ const COMPLETION_MS: u64 = 10_000;
 /// How long the source may take to list its active groups.
 const GROUPS_TIMEOUT: Duration = Duration::from_secs(10);
 
+const RETRY_REMEDY: &str =
+    "retry, or pass --allow-active-groups; if the source is lost, use `chronik link failover`";
+
 pub(crate) async fn promote(
     controller: &LinkController,
     name: &str,
@@ -42,7 +45,8 @@ pub(crate) async fn promote(
         check_running(link, &topics)?;
         let (started, limit) = (Instant::now(), GROUPS_TIMEOUT.min(Duration::from_millis(timeout_ms)));
         let checked = timeout(limit, check_groups(context, link, &topics, request.allow_active_groups)).await;
-        warning = checked.unwrap_or_else(|_| Ok(Some(unknown_groups("listing them timed out"))))?;
+        let has_timed_out = checked.is_err();
+        warning = checked.unwrap_or(Ok(None))?;
         let left_ms = timeout_ms.saturating_sub(started.elapsed().as_millis() as u64);
         reject((left_ms == 0).then(|| {
             LinkNotice::new(
@@ -50,6 +54,10 @@ pub(crate) async fn promote(
                 "raise --timeout or, if the source is lost, use `chronik link failover`",
             )
         }))?;
+        reject(
+            (has_timed_out && !request.allow_active_groups)
+                .then(|| unknown_groups("listing them timed out", RETRY_REMEDY)),
+        )?;
         let now_ms = controller.call::<Timestamp>(ControllerCall::WallClock).await;
         let deadline_ms =
             now_ms.map_err(|error| LinkErrorKind::Unavailable.error(error))?.saturating_add_unsigned(left_ms);
@@ -157,11 +165,12 @@ async fn check_groups(
     let is_selected = |name: &str| selected.contains(name);
     let (groups, failure) = active_groups(&source, &is_selected).await;
     reject(groups_notice(&groups))?;
-    Ok(failure.as_deref().or(hidden_cause).map(unknown_groups))
+    reject(failure.map(|cause| unknown_groups(&cause, RETRY_REMEDY)))?;
+    Ok(hidden_cause.map(|cause| unknown_groups(cause, "")))
 }
 
-fn unknown_groups(cause: &str) -> LinkNotice {
-    LinkNotice::new(format!("groups may still consume at the source: {cause}"), "")
+fn unknown_groups(cause: &str, remedy: &str) -> LinkNotice {
+    LinkNotice::new(format!("groups may still consume at the source: {cause}"), remedy)
 }
 
 fn change_to(state: MirrorState, topics: Vec<MirrorTransition>) -> Option<LinkCommand> {

@@ -107,6 +107,16 @@ fn a_frozen_source_does_not_extend_the_timeout() {
 }
 
 #[test]
+fn a_promotion_does_not_start_while_the_groups_of_the_source_are_unknown() {
+    let Clusters { source, target } = &Clusters::new().linked();
+    source.nodes[&1].signal(Signal::STOP);
+    let rejection = target.fails("link promote old --topics orders --timeout 18");
+    source.nodes[&1].signal(Signal::CONT);
+    assert_contains(&rejection, "nothing was promoted: groups may still consume at the source");
+    target.ok("link promote old --topics orders --allow-active-groups");
+}
+
+#[test]
 fn a_repeated_cutover_reports_late_writes() {
     let clusters = Clusters::new().linked();
     clusters.target.ok("link promote old --topics orders");
