@@ -235,21 +235,27 @@ pub(super) async fn decode(
             }
         }
         if !formats.is_default_for(part) {
-            records = blocking(move || apply_format(records, part, formats)).await?;
+            records = blocking(move || apply_format(records, part, formats, BYTES_MAX)).await??;
         }
     }
     Ok(records)
 }
 
-fn apply_format(mut records: Vec<PageRecord>, part: RecordPart, formats: RecordFormats) -> Vec<PageRecord> {
+fn apply_format(
+    mut records: Vec<PageRecord>,
+    part: RecordPart,
+    formats: RecordFormats,
+    bytes_max: usize,
+) -> Result<Vec<PageRecord>, ApiError> {
     let mut size = 0;
     for record in &mut records {
         let key = record.key.as_ref().map(|key| key.bytes.clone());
         let Some(content) = record.part_mut(part) else { continue };
-        if size > BYTES_MAX {
-            // The schema decoded a windowed key only in part.
-            content.meaning = None;
-            continue;
+        if size > bytes_max {
+            let limit = chronik_status::bytes(bytes_max as u64);
+            return Err(bad(format!(
+                "the decoded records exceed {limit}: select fewer, or download JSON lines"
+            )));
         }
         let by_schema = content.meaning.as_ref().and_then(|it| parse_stored_value(it.json.as_bytes()).ok());
         let decoded = formats.decode(part, &content.bytes, key.as_deref(), by_schema);
@@ -260,12 +266,23 @@ fn apply_format(mut records: Vec<PageRecord>, part: RecordPart, formats: RecordF
         }));
         size += content.shown().len();
     }
-    records
+    Ok(records)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_format_applies_to_all_records_or_fails() {
+        let formats = RecordFormats::of("t", &crate::form::Form::of_query("value_format=short")).unwrap();
+        let value =
+            Some(RecordContent { bytes: Bytes::from_static(b"\x12\x67"), ..RecordContent::default() });
+        let records = vec![PageRecord { value, ..PageRecord::default() }; 3];
+        let decode = |bytes_max| apply_format(records.clone(), RecordPart::Value, formats, bytes_max);
+        assert_eq!(decode(12).unwrap()[2].value.as_ref().unwrap().shown(), b"4711");
+        assert!(decode(7).is_err());
+    }
 
     #[test]
     fn record_selections_round_trip() {
