@@ -1,6 +1,7 @@
 //! `cargo xtask test`: runs all test suites and prints a summary.
 //!
-//! The end-to-end tests run first and alone, because clusters are sensitive to CPU starvation. The client suites mostly
+//! The end-to-end tests run first, beside only low-priority builds, because clusters are sensitive to CPU starvation.
+//! The client suites mostly
 //! wait for downloads and timeouts, so they run in parallel with the remaining suites.
 //!
 //! A test that this machine cannot run is a [`Skip`]. A test with `#[ignore]` is not: it belongs to `--long`.

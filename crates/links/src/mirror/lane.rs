@@ -65,6 +65,7 @@ impl LaneFetch {
     pub(super) fn request(&mut self) -> FetchRequest {
         let (total, each) = if self.lane.is_backfill { BACKFILL_BYTES.get() } else { TAIL_BYTES.get() };
         FetchRequest {
+            // At most one of the scheduler's constant poll times.
             max_wait_ms: self.wait_ms as i32,
             max_bytes: total.min(self.bytes_max),
             ..self.client.session.request(each)
