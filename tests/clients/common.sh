@@ -90,6 +90,30 @@ secured() {
   "$BROKER" acl allow User:CN=client all --topic 'alice-*' --group 'alice-*' "${admin[@]}" >/dev/null
 }
 
+# kerberized FLAG...   starts the realm of realm.sh, and a broker that requires GSSAPI, if a KDC is installed. Its tests find
+#   KERBEROS_BOOTSTRAP  the broker's address; alice is a super user
+#   KERBEROS_FOLDER     krb5.conf and the keytabs
+kerberized() {
+  local tool ready
+  [ -n "${BROKER:-}" ] || return 0
+  for tool in krb5kdc kadmin.local kinit; do PATH=$PATH:/usr/sbin command -v "$tool" >/dev/null || return 0; done
+  export KERBEROS_FOLDER=$work/kerberos
+  rm -rf "$KERBEROS_FOLDER"
+  mkdir "$KERBEROS_FOLDER"
+  mkfifo "$KERBEROS_FOLDER/ready"
+  # Both exit with this shell, because then their standard input closes.
+  exec 7> >(exec "$repo/tests/clients/realm.sh" "$KERBEROS_FOLDER" >"$KERBEROS_FOLDER/ready")
+  read -r ready <"$KERBEROS_FOLDER/ready" || die "the KDC did not become ready; see $KERBEROS_FOLDER"
+  rm "$KERBEROS_FOLDER/ready"
+  mkfifo "$KERBEROS_FOLDER/ready"
+  exec 8> >(KRB5_CONFIG=$KERBEROS_FOLDER/krb5.conf KRB5RCACHEDIR=$KERBEROS_FOLDER exec "$BROKER" standalone --ephemeral \
+    --listen 127.0.0.1:0 --until-stdin-closes --security required --super-users User:alice --sasl-enabled-mechanisms GSSAPI \
+    --sasl-kerberos-keytab "$KERBEROS_FOLDER/node.keytab" "$@" >"$KERBEROS_FOLDER/ready" 2>"$KERBEROS_FOLDER/broker.log")
+  read -r -t 30 ready <"$KERBEROS_FOLDER/ready" || die "the Kerberos broker did not become ready; see $KERBEROS_FOLDER/broker.log"
+  KERBEROS_BOOTSTRAP=$(sed -n 's/.*"bootstrap": *"\([^"]*\)".*/\1/p' <<<"$ready")
+  export KERBEROS_BOOTSTRAP
+}
+
 # once FILE... -- COMMAND...   runs COMMAND unless it already succeeded with the same FILEs.
 once() {
   local files=() stamp=$work/installed

@@ -14,7 +14,7 @@ pub struct FuzzArgs {
     target: Option<String>,
 }
 
-/// Coverage instrumentation for the fuzzer. The code has no `unsafe` and every invariant is an assertion, so no
+/// Coverage instrumentation for the fuzzer. Its targets have no `unsafe` and every invariant is an assertion, so no
 /// sanitizer is needed and the project's own toolchain is enough.
 const FUZZ_FLAGS: &str = "--cfg fuzzing -Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 \
                           -Cllvm-args=-sanitizer-coverage-inline-8bit-counters \

@@ -6,7 +6,9 @@
 //! The randomised steps share one seed, which is new in each run unless `--seed` gives it.
 
 use crate::test_run::{self, Outcome};
-use crate::{assignor_compare, client_suites, fallbacks, kafka_settings, link_test, maven, shell};
+use crate::{
+    assignor_compare, client_suites, fallbacks, kafka_settings, kerberos_compare, link_test, maven, shell,
+};
 use anyhow::{Result, ensure};
 use clap::ValueEnum;
 use std::path::{Path, PathBuf};
@@ -88,6 +90,8 @@ pub enum Step {
     KafkaSettings,
     /// `cargo xtask assignor-compare` (needs Java and Maven).
     AssignorCompare,
+    /// `cargo xtask kerberos-compare` (needs Java and Maven).
+    KerberosCompare,
     /// The differential test against Apache Avro, with the jars in AVRO_JARS if it is set (needs Java and Maven).
     Avro,
     /// The JSON Schema Test Suite, from JSON_SCHEMA_SUITE if it is set (needs pip otherwise).
@@ -187,6 +191,7 @@ impl Step {
                 test_run::follow(name, &mut ignored_tests(&["--package", "xtask", "apache_kafka::"])?)
             }
             Self::AssignorCompare => test_run::follow(name, &mut assignor_compare::test_command()?),
+            Self::KerberosCompare => test_run::follow(name, &mut kerberos_compare::test_command()?),
             Self::KafkaSettings => test_run::follow(name, &mut kafka_settings::test_command(None)?),
             Self::Avro => {
                 let mut tests = schema_tests("avro::")?;

@@ -19,6 +19,7 @@ mod dist;
 mod fallbacks;
 mod guard;
 mod kafka_settings;
+mod kerberos_compare;
 mod link_benchmark;
 mod link_test;
 mod long_tests;
@@ -81,6 +82,8 @@ enum Command {
     KafkaSettings(kafka_settings::Args),
     /// Compare the consumer group assignors with Apache Kafka's on 1,000 seeded rebalances.
     AssignorCompare,
+    /// Compare the Kerberos principal rules with Apache Kafka's on 20,000 seeded cases.
+    KerberosCompare,
     /// Runs the fuzz targets of fuzz/ (needs a C++ compiler).
     Fuzz(commands::FuzzArgs),
     /// Builds the documentation of the broker's crates, with warnings as errors.
@@ -104,6 +107,7 @@ fn main() -> ExitCode {
         Command::Coverage(args) => coverage::run(&args),
         Command::Guard(args) => guard::run(&args),
         Command::AssignorCompare => assignor_compare::run(),
+        Command::KerberosCompare => kerberos_compare::run(),
         Command::KafkaSettings(args) => kafka_settings::run(&args),
         Command::Fuzz(args) => commands::fuzz(&args),
         Command::Docs => commands::docs(),

@@ -1,8 +1,8 @@
 //! A single ACL binding.
 
 use std::fmt;
-use std::net::IpAddr;
 
+use crate::groups::Subject;
 use crate::host::{self, Cidr};
 use crate::operation::Operation;
 use crate::principal::Principal;
@@ -41,7 +41,7 @@ pub struct Acl {
     pub kind: ResourceKind,
     /// The resource name pattern.
     pub pattern: Pattern,
-    /// The principal; `User:*` matches all principals.
+    /// The principal; `User:*` matches all principals, and `Group:NAME` the group's members.
     pub principal: Principal,
     /// The client's IP address or a CIDR range (KIP-1276), as text; `*` is any.
     pub host: String,
@@ -104,9 +104,9 @@ impl Acl {
         }
     }
 
-    /// Returns whether the ACL applies to `principal` connecting from `host`.
-    pub(crate) fn applies_to(&self, principal: &Principal, host: IpAddr) -> bool {
-        (self.principal == *principal || self.principal.is_wildcard()) && host::matches(self.address(), host)
+    /// Returns whether the ACL applies to a client's principal and host.
+    pub(crate) fn applies_to(&self, subject: &Subject<'_>) -> bool {
+        subject.is(&self.principal) && host::matches(self.address(), subject.host)
     }
 
     /// Returns the host to match against. In Kafka's ACLs a link-local address includes the interface:
@@ -173,7 +173,7 @@ mod tests {
                 operation: Operation::Read,
                 permission,
             };
-            acl.applies_to(&Principal::user("a"), host.parse().unwrap())
+            acl.applies_to(&Subject::alone(&Principal::user("a"), host.parse().unwrap()))
         };
         let is_from = |written: &str, host: &str| decides(Permission::Deny, written, host);
         for written in ["*", "2001:db8::7", "2001:db8:0:0:0:0:0:7", "2001:DB8::0:7"] {

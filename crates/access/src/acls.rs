@@ -1,14 +1,15 @@
 //! The ACLs of a cluster, and authorization against them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 use std::ops::Bound;
 
 use crate::acl::{Acl, Permission};
 use crate::filter::AclFilter;
+use crate::groups::Subject;
 use crate::operation::Operation;
 use crate::principal::Principal;
 use crate::resource::{Pattern, ResourceKind};
+use crate::resource_acls::ResourceAcls;
 
 /// Authorizer settings that apply in addition to the ACLs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -49,16 +50,19 @@ impl AccessDecision<'_> {
 pub struct Acls {
     /// By resource type and [`Pattern::code`]. No inner map or set is empty.
     by_pattern: BTreeMap<(ResourceKind, i8), AclsByName>,
+    count: usize,
 }
 
 /// ACLs of one resource type and pattern type, by the name in their pattern.
-type AclsByName = BTreeMap<String, BTreeSet<Acl>>;
+type AclsByName = BTreeMap<String, ResourceAcls>;
 
 impl Acls {
     /// Adds an ACL. Returns false if it already exists.
     pub fn insert(&mut self, acl: Acl) -> bool {
         let by_name = self.by_pattern.entry((acl.kind, acl.pattern.code())).or_default();
-        by_name.entry(acl.pattern.name().to_owned()).or_default().insert(acl)
+        let is_new = by_name.entry(acl.pattern.name().to_owned()).or_default().insert(acl);
+        self.count += usize::from(is_new);
+        is_new
     }
 
     /// Removes an ACL. Returns false if it does not exist.
@@ -73,6 +77,7 @@ impl Acls {
         if by_name.is_empty() {
             self.by_pattern.remove(&key);
         }
+        self.count -= usize::from(removed);
         removed
     }
 
@@ -83,12 +88,12 @@ impl Acls {
 
     /// Iterates over all ACLs in a deterministic order.
     pub fn iter(&self) -> impl Iterator<Item = &Acl> {
-        self.by_pattern.values().flat_map(AclsByName::values).flatten()
+        self.by_pattern.values().flat_map(AclsByName::values).flat_map(ResourceAcls::iter)
     }
 
     /// Returns the number of ACLs.
     pub fn len(&self) -> usize {
-        self.by_pattern.values().flat_map(AclsByName::values).map(BTreeSet::len).sum()
+        self.count
     }
 
     /// Returns whether there are no ACLs.
@@ -101,25 +106,24 @@ impl Acls {
         self.iter().filter(|acl| filter.finds(acl))
     }
 
-    /// Authorizes `principal`, connecting from `host`, for `operation` on the resource `name`. A deny takes precedence
-    /// over any allow.
+    /// Authorizes a client for `operation` on the resource `name`. A deny takes precedence over any allow, whichever
+    /// group it comes from. ACLs for other principals add no cost.
     pub fn decide(
         &self,
         rules: &AuthorizerRules,
-        principal: &Principal,
-        host: IpAddr,
+        subject: &Subject<'_>,
         operation: Operation,
         kind: ResourceKind,
         name: &str,
     ) -> AccessDecision<'_> {
-        if rules.super_users.contains(principal) {
+        if rules.super_users.contains(subject.principal) {
             return AccessDecision::SuperUser;
         }
         let mut allowed = None;
         let mut has_acls = false;
-        for acl in self.about(kind, name) {
+        for acls in self.about(kind, name) {
             has_acls = true;
-            if acl.applies_to(principal, host) && acl.decides(operation) {
+            for acl in acls.naming(*subject).filter(|acl| acl.decides(operation) && acl.applies_to(subject)) {
                 match acl.permission {
                     Permission::Deny => return AccessDecision::ByAcl(acl),
                     Permission::Allow => allowed = allowed.or(Some(acl)),
@@ -134,19 +138,19 @@ impl Acls {
     }
 
     /// Returns the ACLs that match a resource: literal, prefixed and wildcard (`*`).
-    fn about(&self, kind: ResourceKind, name: &str) -> impl Iterator<Item = &Acl> {
+    fn about(&self, kind: ResourceKind, name: &str) -> impl Iterator<Item = &ResourceAcls> {
         let literal = self.named(kind, Pattern::LITERAL, name);
         let wildcard = self.named(kind, Pattern::LITERAL, "*").filter(|_| name != "*");
-        literal.into_iter().chain(wildcard).flatten().chain(self.prefixes_of(kind, name))
+        literal.into_iter().chain(wildcard).chain(self.prefixes_of(kind, name))
     }
 
-    fn named(&self, kind: ResourceKind, pattern_code: i8, name: &str) -> Option<&BTreeSet<Acl>> {
+    fn named(&self, kind: ResourceKind, pattern_code: i8, name: &str) -> Option<&ResourceAcls> {
         self.by_pattern.get(&(kind, pattern_code))?.get(name)
     }
 
     /// The prefixed ACLs that match `name`, longest prefix first. Each step finds a different stored prefix and
     /// compares no more bytes than stored prefixes have, so a longer `name` adds no cost.
-    fn prefixes_of(&self, kind: ResourceKind, name: &str) -> impl Iterator<Item = &Acl> {
+    fn prefixes_of(&self, kind: ResourceKind, name: &str) -> impl Iterator<Item = &ResourceAcls> {
         let by_name = self.by_pattern.get(&(kind, Pattern::PREFIXED));
         let mut upper = Bound::Included(name);
         let next = move || {
@@ -161,31 +165,29 @@ impl Acls {
                 upper = Bound::Included(name.get(..common.map(|(c, _)| c.len_utf8()).sum())?);
             }
         };
-        std::iter::from_fn(next).flatten()
+        std::iter::from_fn(next)
     }
 
-    /// Returns whether `principal` is authorized for `operation` on at least one resource of a type. As in Kafka, only
+    /// Returns whether a client is authorized for `operation` on at least one resource of a type. As in Kafka, only
     /// ACLs for the operation itself and for all operations count.
     pub fn decide_for_any(
         &self,
         rules: &AuthorizerRules,
-        principal: &Principal,
-        host: IpAddr,
+        subject: &Subject<'_>,
         operation: Operation,
         kind: ResourceKind,
     ) -> bool {
         // Kafka first authorizes a resource of this name, to cover super users and resources without an ACL.
-        if self.decide(rules, principal, host, operation, kind, "hardcode").is_allowed() {
+        if self.decide(rules, subject, operation, kind, "hardcode").is_allowed() {
             return true;
         }
         let applies = |acl: &Acl, permission| {
             acl.permission == permission
                 && (acl.operation == operation || acl.operation == Operation::Everything)
-                && acl.applies_to(principal, host)
+                && acl.applies_to(subject)
         };
-        let denies = |acl: &Acl| applies(acl, Permission::Deny);
-        let denies_literal =
-            |name| self.named(kind, Pattern::LITERAL, name).into_iter().flatten().any(denies);
+        let denies = |acls: &ResourceAcls| acls.naming(*subject).any(|acl| applies(acl, Permission::Deny));
+        let denies_literal = |name| self.named(kind, Pattern::LITERAL, name).is_some_and(denies);
         if denies_literal("*") {
             return false;
         }
@@ -201,8 +203,12 @@ impl Acls {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use std::net::IpAddr;
+
     use proptest::prelude::*;
+
+    use super::*;
+    use crate::GroupNames;
 
     const HOST: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
 
@@ -210,16 +216,15 @@ mod tests {
     fn by_hand(
         acls: &Acls,
         rules: &AuthorizerRules,
-        subject: &Principal,
-        host: IpAddr,
+        subject: &Subject<'_>,
         op: Operation,
         name: &str,
     ) -> bool {
         let about = |acl: &&Acl| acl.kind == ResourceKind::Topic && acl.pattern.matches(name);
-        let decides = |acl: &&Acl| acl.applies_to(subject, host) && acl.decides(op);
+        let decides = |acl: &&Acl| acl.applies_to(subject) && acl.decides(op);
         let all: Vec<&Acl> = acls.iter().filter(about).collect();
         let own: Vec<&&Acl> = all.iter().filter(|acl| decides(acl)).collect();
-        match (rules.super_users.contains(subject), all.is_empty(), own.is_empty()) {
+        match (rules.super_users.contains(subject.principal), all.is_empty(), own.is_empty()) {
             (true, ..) => true,
             (_, true, _) => rules.allow_without_acl,
             (_, _, true) => false,
@@ -232,8 +237,11 @@ mod tests {
     }
 
     fn principal() -> impl Strategy<Value = Principal> {
-        prop_oneof![Just("User:*"), Just("User:a"), Just("User:b"), Just("Team:a")]
-            .prop_map(|text| text.parse().unwrap())
+        "User:[*ab]|Team:[ag]|Group:[*agh]".prop_map(|text| text.parse().unwrap())
+    }
+
+    fn groups() -> impl Strategy<Value = GroupNames> {
+        proptest::collection::vec("[bgh]", 0..3).prop_map(GroupNames::from_iter)
     }
 
     fn acl() -> impl Strategy<Value = Acl> {
@@ -259,43 +267,74 @@ mod tests {
         #[test]
         fn the_index_agrees_with_a_linear_scan(
             all in proptest::collection::vec(acl(), 0..12),
-            subject in principal(),
+            user in "[ab]",
+            (claimed, local) in (groups(), groups()),
             host in prop_oneof![Just("10.0.0.1"), Just("10.0.0.2")],
             expected in "[aéè]{0,5}",
             allow_without_acl: bool,
             is_super: bool,
         ) {
             let host: IpAddr = host.parse().unwrap();
+            let subject = Subject { principal: &Principal::user(user), host, claimed: &claimed, local: &local };
             let mut acls = Acls::default();
             for acl in &all {
                 acls.insert(acl.clone());
             }
             // Snapshots are written in this order.
             prop_assert!(acls.iter().eq(all.iter().collect::<BTreeSet<_>>()));
+            prop_assert_eq!(acls.len(), acls.iter().count());
             let matching = |acl: &&Acl| acl.kind == ResourceKind::Topic && acl.pattern.matches(&expected);
-            let mut found: Vec<&Acl> = acls.about(ResourceKind::Topic, &expected).collect();
+            let mut found: Vec<&Acl> = acls.about(ResourceKind::Topic, &expected).flat_map(ResourceAcls::iter).collect();
             found.sort();
             prop_assert!(acls.iter().filter(matching).eq(found));
             let super_users = if is_super { [Principal::user("a")].into() } else { BTreeSet::new() };
             let rules = AuthorizerRules { super_users, allow_without_acl };
             for op in Operation::ALL.iter().filter(|op| **op != Operation::Everything) {
-                let decision = acls.decide(&rules, &subject, host, *op, ResourceKind::Topic, &expected);
+                let decision = acls.decide(&rules, &subject, *op, ResourceKind::Topic, &expected);
                 prop_assert_eq!(
                     decision.is_allowed(),
-                    by_hand(&acls, &rules, &subject, host, *op, &expected),
+                    by_hand(&acls, &rules, &subject, *op, &expected),
                     "{} {}", op, expected
                 );
             }
             for acl in &all {
                 acls.remove(acl);
             }
-            prop_assert!(acls.is_empty());
+            prop_assert_eq!(acls, Acls::default());
         }
     }
 
     fn allow(pattern: Pattern, operation: Operation, permission: Permission) -> Acl {
         let principal = Principal::user("a");
         Acl { kind: ResourceKind::Topic, pattern, principal, host: "*".to_owned(), operation, permission }
+    }
+
+    #[test]
+    fn a_deny_for_any_group_wins_over_an_allow_for_the_user() {
+        let rule = |principal: &str, permission| Acl {
+            principal: principal.parse().unwrap(),
+            ..allow(Pattern::Literal("t".to_owned()), Operation::Write, permission)
+        };
+        let (allow, deny) = (rule("Group:g", Permission::Allow), rule("Group:h", Permission::Deny));
+        let mut acls = Acls::default();
+        for acl in [&allow, &deny, &rule("User:a", Permission::Allow), &rule("Group:*", Permission::Allow)] {
+            acls.insert(acl.clone());
+        }
+        let (rules, write, topic) = (AuthorizerRules::default(), Operation::Write, ResourceKind::Topic);
+        for (user, claimed, local, expected) in [
+            ("b", "g", "", AccessDecision::ByAcl(&allow)),
+            ("b", "", "g,x,y,z", AccessDecision::ByAcl(&allow)),
+            ("a", "g", "h", AccessDecision::ByAcl(&deny)),
+            ("a", "h,x,y,z", "g", AccessDecision::ByAcl(&deny)),
+            ("g", "G,a", "", AccessDecision::NotAllowed),
+        ] {
+            let [claimed, local]: [GroupNames; 2] =
+                [claimed, local].map(|names| names.split_terminator(',').map(str::to_owned).collect());
+            let subject =
+                Subject { principal: &Principal::user(user), host: HOST, claimed: &claimed, local: &local };
+            assert_eq!(acls.decide(&rules, &subject, write, topic, "t"), expected, "{subject:?}");
+            assert_eq!(acls.decide_for_any(&rules, &subject, write, topic), expected.is_allowed());
+        }
     }
 
     /// A lookup that copied each prefix of this name would need 500 GB.
@@ -308,7 +347,13 @@ mod tests {
         let (rules, subject) = (AuthorizerRules::default(), Principal::user("a"));
         for (start, is_allowed) in [("aaa", true), ("aab", false), ("aac", true), ("b", false)] {
             let name = start.to_owned() + &"a".repeat(1_000_000);
-            let decision = acls.decide(&rules, &subject, HOST, Operation::Read, ResourceKind::Topic, &name);
+            let decision = acls.decide(
+                &rules,
+                &Subject::alone(&subject, HOST),
+                Operation::Read,
+                ResourceKind::Topic,
+                &name,
+            );
             assert_eq!(decision.is_allowed(), is_allowed, "{start}");
         }
     }
@@ -325,8 +370,7 @@ mod tests {
             let subject = Principal::user("a");
             acls.decide_for_any(
                 &AuthorizerRules::default(),
-                &subject,
-                HOST,
+                &Subject::alone(&subject, HOST),
                 Operation::Write,
                 ResourceKind::Topic,
             )

@@ -51,6 +51,12 @@ operations! {
 }
 
 impl Operation {
+    /// Parses a name. `describe-configs`, `DescribeConfigs` and `DESCRIBE_CONFIGS` are equivalent.
+    pub fn from_name(name: &str) -> Option<Self> {
+        let plain = name.replace(['-', '_'], "");
+        Self::ALL.iter().copied().find(|one| one.name().eq_ignore_ascii_case(&plain))
+    }
+
     /// Returns the wire code.
     pub fn code(self) -> i8 {
         self as i8

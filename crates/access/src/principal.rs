@@ -4,7 +4,10 @@ use std::fmt;
 use std::str::FromStr;
 
 /// The principal type of users.
-const USER: &str = "User";
+pub(crate) const USER: &str = "User";
+
+/// The principal type of groups of users.
+pub(crate) const GROUP: &str = "Group";
 
 /// A client identity, as named in ACLs: `User:alice`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -29,6 +32,16 @@ impl Principal {
     /// Returns the principal `User:<name>`.
     pub fn user(name: impl Into<String>) -> Self {
         Self { kind: USER.to_owned(), name: name.into() }
+    }
+
+    /// Returns the principal `Group:<name>`, which in an ACL matches the group's members.
+    pub fn group(name: impl Into<String>) -> Self {
+        Self { kind: GROUP.to_owned(), name: name.into() }
+    }
+
+    /// Returns whether the type is `Group`.
+    pub fn is_group(&self) -> bool {
+        self.kind == GROUP
     }
 
     /// Returns the principal of unauthenticated clients.

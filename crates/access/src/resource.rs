@@ -41,6 +41,12 @@ impl ResourceKind {
         Self::ALL.iter().copied().find(|kind| kind.code() == code)
     }
 
+    /// Parses a name, such as `TransactionalId` or `transactional-id`.
+    pub fn from_name(name: &str) -> Option<Self> {
+        let plain = name.replace(['-', '_'], "");
+        Self::ALL.iter().copied().find(|kind| kind.name().eq_ignore_ascii_case(&plain))
+    }
+
     /// Returns the wire code.
     pub fn code(self) -> i8 {
         self as i8

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use chronik_access::{Acl, Limit, Pattern, Permission, QuotaEntity, QuotaKey};
+use chronik_access::{Acl, Limit, Pattern, Permission, Principal, QuotaEntity, QuotaKey};
 use chronik_client::SchemaDefinition;
 use chronik_config::readable_value;
 use serde::Serialize;
@@ -25,6 +25,10 @@ pub enum ResourceChange {
     CreateAcl(Acl),
     /// Deletes an ACL.
     DeleteAcl(Acl),
+    /// Adds users to a local group.
+    AddMembers(String, Vec<Principal>),
+    /// Removes users from a local group.
+    RemoveMembers(String, Vec<Principal>),
     /// Changes the quotas of an entity.
     AlterQuotas(QuotaEntity, Vec<ValueEdit<QuotaKey, Limit>>),
     /// Changes the compatibility level of a subject, or (`None`) of the registry, from the old to the new one.
@@ -53,7 +57,7 @@ pub struct ValueEdit<K = String, V = String> {
 pub struct ChangeSummary {
     /// `create`, `update` or `delete`.
     pub action: &'static str,
-    /// `topic`, `cluster`, `acl`, `quota` or `schema`.
+    /// `topic`, `cluster`, `acl`, `user_group`, `quota` or `schema`.
     pub kind: &'static str,
     /// The resource; empty for the cluster.
     pub name: String,
@@ -74,6 +78,14 @@ impl ResourceChange {
             Self::DeleteTopic(name) => ("delete", "topic", name.clone(), Vec::new()),
             Self::CreateAcl(acl) => ("create", "acl", acl_text(acl), Vec::new()),
             Self::DeleteAcl(acl) => ("delete", "acl", acl_text(acl), Vec::new()),
+            Self::AddMembers(group, users) => {
+                let values = users.iter().map(|user| edit(&user.to_string(), None, Some("member")));
+                ("update", "user_group", group.clone(), values.collect())
+            }
+            Self::RemoveMembers(group, users) => {
+                let values = users.iter().map(|user| edit(&user.to_string(), Some("member"), None));
+                ("update", "user_group", group.clone(), values.collect())
+            }
             Self::AlterQuotas(entity, edits) => {
                 let values = edits
                     .iter()

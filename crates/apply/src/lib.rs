@@ -1,4 +1,4 @@
-//! Topics, configs, ACLs, quotas and schemas from a declarative file (`docs/guides/topics-as-code.md`).
+//! Topics, configs, ACLs, user groups, quotas and schemas from a declarative file (`docs/guides/topics-as-code.md`).
 //!
 //! 1. `file/` reads the file into a [`ClusterSpec`], and checks all that needs no cluster.
 //! 2. [`TargetCluster::read`] fetches the [`ClusterResources`] that the file concerns.

@@ -6,6 +6,7 @@ use chronik_access::{Acl, QuotaEntity, Quotas};
 use chronik_client::SchemaDefinition;
 
 use crate::configs::ConfigValues;
+use crate::spec::GroupMembers;
 
 /// The resources of a cluster, as far as they were read.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -17,6 +18,8 @@ pub struct ClusterResources {
     pub(crate) topics: BTreeMap<String, ExistingTopic>,
     /// `None` if the cluster has no authorizer.
     pub(crate) acls: Option<BTreeSet<Acl>>,
+    /// `None` if they were not read, or if the cluster is not one that has them.
+    pub(crate) user_groups: Option<GroupMembers>,
     pub(crate) quotas: BTreeMap<QuotaEntity, Quotas>,
     pub(crate) subjects: BTreeMap<String, ExistingSubject>,
     /// The compatibility levels that are set for subjects, and (`None`) for the registry.

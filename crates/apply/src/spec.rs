@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_access::{Acl, QuotaEntity, Quotas};
+use chronik_access::{Acl, Principal, QuotaEntity, Quotas};
 use chronik_client::SchemaDefinition;
 
 use crate::configs::ConfigValues;
@@ -10,6 +10,9 @@ use crate::resources::qualified;
 
 /// The name of the default user, client id or IP address in a quota.
 pub(crate) const DEFAULT_ENTITY: &str = "<default>";
+
+/// The members of local user groups, by group.
+pub(crate) type GroupMembers = BTreeMap<String, BTreeSet<Principal>>;
 
 /// The declared resources. A section is `None` if the file lacks it, and can then not be pruned.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -20,6 +23,8 @@ pub struct ClusterSpec {
     pub topics: Option<BTreeMap<String, TopicSpec>>,
     /// The ACLs.
     pub acls: Option<BTreeSet<Acl>>,
+    /// The members of local user groups, by group.
+    pub user_groups: Option<GroupMembers>,
     /// The quotas by entity.
     pub quotas: Option<BTreeMap<QuotaEntity, Quotas>>,
     /// The schemas, in the order of registration.
@@ -67,6 +72,8 @@ pub enum SpecSection {
     Configs,
     /// ACLs.
     Acls,
+    /// Local user groups and their members.
+    UserGroups,
     /// Quotas.
     Quotas,
     /// Subjects.
@@ -75,7 +82,8 @@ pub enum SpecSection {
 
 impl SpecSection {
     /// All sections.
-    pub const ALL: [Self; 5] = [Self::Topics, Self::Configs, Self::Acls, Self::Quotas, Self::Schemas];
+    pub const ALL: [Self; 6] =
+        [Self::Topics, Self::Configs, Self::Acls, Self::UserGroups, Self::Quotas, Self::Schemas];
 
     /// Returns the name in files and flags.
     pub fn name(self) -> &'static str {
@@ -83,6 +91,7 @@ impl SpecSection {
             Self::Topics => "topics",
             Self::Configs => "configs",
             Self::Acls => "acls",
+            Self::UserGroups => "user_groups",
             Self::Quotas => "quotas",
             Self::Schemas => "schemas",
         }

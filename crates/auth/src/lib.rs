@@ -41,6 +41,8 @@
 //! - [`check_password`] is for HTTP Basic authentication, and [`Bearers::check`] for Bearer.
 //! - For OAUTHBEARER, [`Credentials::bearers`] returns a [`Bearers`]. Its owner fetches the provider's
 //!   keys whenever [`Bearers::keys_due`] returns true.
+//! - For GSSAPI, [`SaslServer::with_acceptor`] takes a [`KerberosService`], and a client starts with
+//!   [`KerberosLogin::start_sasl`]. Both block in the system's Kerberos library, which contacts the KDC for a client.
 //!
 //! # TLS
 //! ```no_run
@@ -71,6 +73,8 @@
 mod bearer;
 mod credential_cache;
 mod ecdsa;
+mod java_regex;
+mod kerberos;
 mod password;
 mod random;
 mod sanitize;
@@ -79,7 +83,13 @@ mod secret;
 mod tls;
 mod token;
 
-pub use bearer::{Bearer, BearerProblem, BearerRules, Bearers, KeysProblem};
+pub use bearer::{
+    Bearer, BearerProblem, BearerRules, Bearers, Claims, KeysProblem, SSO_PREFIX, unverified_claims,
+};
+pub use kerberos::{
+    AcceptedTicket, KerberosError, KerberosLogin, KerberosRules, KerberosService, KerberosSettings, Keytab,
+    PendingContext, SecurityContext, TicketAcceptor, TicketSource,
+};
 pub use password::{
     DEFAULT_ITERATIONS, MAX_ITERATIONS, MIN_ITERATIONS, PasswordProblem, SaltedPassword, credential_of,
     credential_of_salted, is_password_of, salted_password,

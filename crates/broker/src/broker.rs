@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_access::{Operation, RequiredPermission};
+use chronik_access::{GroupNames, Operation, Principal, RequiredPermission};
 use chronik_auth::{Bearers, Mechanism, SaslServer, SaslStep, Secret};
 use chronik_base::{Clock, NodeId, SchemaLookup};
 use chronik_config::{FeaturesUpgrade, NodeConfig, Settings};
@@ -21,8 +21,8 @@ use chronik_partitions::{OpenLog, Replicas, Traffic};
 use chronik_peer::Peers;
 use chronik_quorum::{Quorum, QuorumError, QuorumTiming, RaftTiming};
 use chronik_status::{
-    BalanceReport, ClusterStatus, LagReport, PromoteRequest, PromoteResponse, Refusal, StopCheck,
-    TopicSummary,
+    AclExplainRequest, AclExplanation, BalanceReport, ClusterStatus, LagReport, PromoteRequest,
+    PromoteResponse, Refusal, StopCheck, TopicSummary,
 };
 use chronik_store::ObjectStore;
 use chronik_tiering::{RemoteStorage, TieredStore, TieringContext};
@@ -31,7 +31,7 @@ use crate::access::{
     Access, Administrator, AdmittedClient, ClientListener, ConnectionContext, CredentialSources,
     HttpRejection, HttpRequester, Passwords,
 };
-use crate::administration::Administration;
+use crate::administration::{Administration, UserGroupAdmin};
 use crate::audit::{Audit, AuditEntry, HttpChange};
 use crate::audit_topic::{AuditTopic, AuditWriter};
 use crate::balancer::{Balancer, BalancerParts};
@@ -328,6 +328,20 @@ impl Broker {
         self.parts.access.authenticator().scram_step(peer, listener, server, message).await
     }
 
+    /// Checks the token of HTTP's `Negotiate` scheme. Returns the principal, and the expiry of its Kerberos ticket in
+    /// milliseconds since the Unix epoch.
+    ///
+    /// # Errors
+    /// The message for the client, after `connection.failed.authentication.delay.ms`.
+    pub async fn check_ticket(
+        &self,
+        peer: IpAddr,
+        listener: Option<&ClientListener>,
+        token: Vec<u8>,
+    ) -> Result<(chronik_access::Principal, i64), String> {
+        self.parts.access.authenticator().check_ticket(peer, listener, token).await
+    }
+
     /// Waits until the node has loaded the user, if it exists. Waits only during the first seconds after startup.
     pub async fn wait_for_user(&self, user: &str) {
         self.parts.access.wait_for_user(user).await;
@@ -344,6 +358,11 @@ impl Broker {
         self.parts.access.is_valid(token)
     }
 
+    /// Counts an authentication with single sign-on in the metrics.
+    pub fn count_authentication(&self, is_accepted: bool) {
+        self.parts.access.authenticator().count(is_accepted);
+    }
+
     /// Returns the settings as of startup.
     pub fn startup_config(&self) -> &NodeConfig {
         &self.parts.settings.fixed
@@ -352,6 +371,26 @@ impl Broker {
     /// Returns whether any client of this node is subject to ACLs.
     pub fn enforces_acls(&self) -> bool {
         self.parts.access.enforces_acls()
+    }
+
+    /// Returns the local user groups.
+    pub fn user_groups(&self) -> UserGroupAdmin {
+        UserGroupAdmin(self.parts.administration.clone())
+    }
+
+    /// Explains how this node authorizes the operation of `request` for `user` at `host`, whose token claims `claimed`.
+    ///
+    /// # Errors
+    /// The operation or the resource is invalid.
+    pub async fn explain_access(
+        &self,
+        user: &Principal,
+        host: IpAddr,
+        claimed: &GroupNames,
+        request: &AclExplainRequest,
+    ) -> Result<AclExplanation, String> {
+        self.parts.administration.catch_up().await;
+        self.parts.access.explain(user, host, claimed, request)
     }
 
     /// Returns a handle that authorizes and executes requests on behalf of an admitted client.

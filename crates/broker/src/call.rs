@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::future::Future;
 
+use chronik_coordinator::RequestSource;
 use chronik_protocol::{ApiKey, Encode, Str, response_frame};
 use tokio::time::Instant;
 
@@ -65,6 +66,14 @@ impl Responder {
 }
 
 impl Call<'_> {
+    /// Returns the client as the sender of a request to a coordinator.
+    pub(crate) fn source(&self) -> RequestSource {
+        self.requester
+            .connection()
+            .limited_principal()
+            .map_or(RequestSource::Anonymous, RequestSource::Principal)
+    }
+
     /// Responds immediately.
     pub(crate) fn ready(&self, body: &impl Encode) -> Outcome {
         Outcome::Ready(self.responder.frame(body))

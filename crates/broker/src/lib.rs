@@ -42,8 +42,9 @@ mod util;
 
 pub use access::{
     Administrator, AdmittedClient, ClientListener, ClientSoftware, ConnectionContext, HttpCredentials,
-    HttpRejection, HttpRequester, Passwords, mock_credentials,
+    HttpRejection, HttpRequester, Passwords, kerberos_service, mock_credentials,
 };
+pub use administration::{UserGroupAdmin, UserGroupError};
 pub use api::served_apis;
 pub use audit::HttpChange;
 pub use broker::{Broker, BrokerError, BrokerOptions};

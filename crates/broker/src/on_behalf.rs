@@ -1,16 +1,18 @@
 //! Executes Kafka requests on behalf of a client without a Kafka connection.
 //!
 //! HTTP routes use this with the principal of their request. Such requests pass through the same handlers, ACLs and
-//! quotas as all others. A request for another node is forwarded in a call that carries the principal.
+//! quotas as all others. A request for another node is forwarded in a call that carries the principal and
+//! the groups in its token.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use chronik_access::{Operation, Principal, ResourceKind};
+use chronik_access::{GroupNames, Operation, Principal, ResourceKind};
 use chronik_base::{BoxFuture, Chunk, KafkaApi, NodeId, Transport};
-use chronik_context::node_calls::FORWARD_REQUEST;
+use chronik_context::node_calls::{FORWARD_REQUEST, FORWARD_WITH_GROUPS};
+use chronik_meta::USER_GROUP_LEVEL;
 use chronik_partitions::join_chunks;
 use chronik_protocol::ApiKey;
 
@@ -33,8 +35,13 @@ pub struct OnBehalf {
 
 impl OnBehalf {
     pub(crate) fn new(parts: Arc<Parts>, admitted: AdmittedClient) -> Self {
-        let connection = connection(&admitted.principal, admitted.peer, admitted.is_checked);
-        Self { parts, admitted, connection }
+        let connection = context(&admitted.principal, admitted.peer, admitted.is_checked);
+        Self { parts, connection: Arc::new(connection.claiming(admitted.groups.clone())), admitted }
+    }
+
+    /// Returns the groups in the client's token.
+    pub fn claimed_groups(&self) -> GroupNames {
+        self.admitted.groups.clone()
     }
 
     /// Authorizes `operation` on a resource that the client did not name, such as an entry of a listing.
@@ -80,23 +87,27 @@ impl KafkaApi for OnBehalf {
                 tokio::time::timeout(limit, response).await.map_err(late)?
             });
         };
-        let AdmittedClient { principal, peer, is_checked, .. } = &self.admitted;
-        let payload = encode(principal, *peer, *is_checked, &request);
-        let call = self.parts.peers.call(node, FORWARD_REQUEST, payload, limit);
-        Box::pin(async move { call.await.map_err(|error| error.to_string()) })
+        let (kind, payload) = encode(&self.admitted, &request);
+        let call = self.parts.peers.call(node, kind, payload, limit);
+        let level = self.parts.metadata.image().level();
+        let remedy = match kind == FORWARD_WITH_GROUPS && level < USER_GROUP_LEVEL {
+            true => "; a token with groups needs an upgraded node: finish the rolling upgrade",
+            false => "",
+        };
+        Box::pin(async move { call.await.map_err(|error| format!("{error}{remedy}")) })
     }
 }
 
-/// Handles another node's [`FORWARD_REQUEST`] call.
-pub(crate) fn handle_peer_call(parts: &Arc<Parts>, payload: Bytes) -> BoxFuture<Result<Bytes, String>> {
-    match decode(payload) {
+/// Handles another node's [`FORWARD_REQUEST`] or [`FORWARD_WITH_GROUPS`] call.
+pub(crate) fn handle_peer_call(
+    parts: &Arc<Parts>,
+    kind: u8,
+    payload: Bytes,
+) -> BoxFuture<Result<Bytes, String>> {
+    match decode(kind, payload) {
         Some((connection, request)) => Box::pin(execute(parts.clone(), Arc::new(connection), request)),
         None => Box::pin(std::future::ready(Err("malformed call payload".to_owned()))),
     }
-}
-
-fn connection(principal: &Arc<Principal>, peer: IpAddr, is_checked: bool) -> Arc<ConnectionContext> {
-    Arc::new(context(principal, peer, is_checked))
 }
 
 fn context(principal: &Principal, peer: IpAddr, is_checked: bool) -> ConnectionContext {
@@ -105,28 +116,40 @@ fn context(principal: &Principal, peer: IpAddr, is_checked: bool) -> ConnectionC
     if *principal == Principal::anonymous() { context } else { context.of(principal.clone()) }
 }
 
-/// Encodes whether ACLs apply, the client's length-prefixed address and principal, and the request.
-fn encode(principal: &Principal, peer: IpAddr, is_checked: bool, request: &[u8]) -> Bytes {
-    let (peer, principal) = (peer.to_string(), principal.to_string());
-    let mut payload = BytesMut::with_capacity(16 + peer.len() + principal.len() + request.len());
-    payload.put_u8(is_checked.into());
-    for text in [&peer, &principal] {
-        payload.put_u32(u32::try_from(text.len()).unwrap_or(u32::MAX));
+/// Returns the call's kind and payload: whether ACLs apply, the client's length-prefixed address and principal, and the
+/// request. [`FORWARD_WITH_GROUPS`] has a count and that many groups before the request. It is a kind of its own, so that
+/// a node of an earlier version rejects it instead of missing a denial.
+fn encode(client: &AdmittedClient, request: &[u8]) -> (u8, Bytes) {
+    let put_count =
+        |payload: &mut BytesMut, count: usize| payload.put_u32(u32::try_from(count).unwrap_or(u32::MAX));
+    let put_text = |payload: &mut BytesMut, text: &str| {
+        put_count(payload, text.len());
         payload.put_slice(text.as_bytes());
+    };
+    let mut payload = BytesMut::with_capacity(128 + request.len());
+    payload.put_u8(client.is_checked.into());
+    put_text(&mut payload, &client.peer.to_string());
+    put_text(&mut payload, &client.principal.to_string());
+    let kind = if client.groups.is_empty() { FORWARD_REQUEST } else { FORWARD_WITH_GROUPS };
+    if kind == FORWARD_WITH_GROUPS {
+        put_count(&mut payload, client.groups.len());
+        client.groups.iter().for_each(|group| put_text(&mut payload, group));
     }
     payload.put_slice(request);
-    payload.freeze()
+    (kind, payload.freeze())
 }
 
-fn decode(mut payload: Bytes) -> Option<(ConnectionContext, Bytes)> {
+fn decode(kind: u8, mut payload: Bytes) -> Option<(ConnectionContext, Bytes)> {
     let is_checked = payload.try_get_u8().ok()? != 0;
-    let mut text = || {
+    let text = |payload: &mut Bytes| {
         let length = usize::try_from(payload.try_get_u32().ok()?).ok()?;
         let bytes = (length <= payload.len()).then(|| payload.split_to(length))?;
         String::from_utf8(bytes.into()).ok()
     };
-    let (peer, principal) = (text()?.parse().ok()?, text()?.parse().ok()?);
-    Some((context(&principal, peer, is_checked), payload))
+    let (peer, principal) = (text(&mut payload)?.parse().ok()?, text(&mut payload)?.parse().ok()?);
+    let count = if kind == FORWARD_WITH_GROUPS { payload.try_get_u32().ok()? } else { 0 };
+    let groups = (0..count).map(|_| text(&mut payload)).collect::<Option<_>>()?;
+    Some((context(&principal, peer, is_checked).claiming(groups), payload))
 }
 
 /// Executes a request on this node. The request continues even if the caller stops waiting.
@@ -174,16 +197,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_forwarded_call_carries_its_principal() {
+    fn a_forwarded_call_carries_its_principal_and_groups() {
         let peer = IpAddr::from([10, 0, 0, 7]);
-        for (principal, is_known) in [(Principal::user("al ice"), true), (Principal::anonymous(), false)] {
-            let payload = encode(&principal, peer, true, b"request");
+        for (principal, groups, expected_kind) in [
+            (Principal::user("al ice"), vec![], FORWARD_REQUEST),
+            (Principal::user("bob"), vec!["a b".to_owned(), String::new()], FORWARD_WITH_GROUPS),
+            (Principal::anonymous(), vec![], FORWARD_REQUEST),
+        ] {
+            let is_known = principal != Principal::anonymous();
+            let (principal, groups) = (Arc::new(principal), groups.into_iter().collect());
+            let client = AdmittedClient { principal, groups, peer, path: "/", is_checked: true };
+            let (kind, payload) = encode(&client, b"request");
             for cut in 0..payload.len() - b"request".len() {
-                assert!(decode(payload.slice(..cut)).is_none(), "{cut}");
+                assert!(decode(kind, payload.slice(..cut)).is_none(), "{cut}");
             }
-            let (context, request) = decode(payload).unwrap();
-            assert_eq!(&request[..], b"request");
-            assert_eq!((context.principal().as_ref(), context.peer.ip()), (&principal, peer));
+            let (context, request) = decode(kind, payload).unwrap();
+            assert_eq!((kind, &request[..]), (expected_kind, &b"request"[..]));
+            assert_eq!((context.principal(), context.claimed_groups()), (client.principal, client.groups));
+            assert_eq!(context.peer.ip(), peer);
             assert_eq!((context.is_known(), context.preauthorization()), (is_known, Some(true)));
         }
     }

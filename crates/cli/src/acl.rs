@@ -2,18 +2,24 @@
 
 use std::process::ExitCode;
 
-use chronik_access::{CLUSTER_NAME, Operation, Pattern, Permission, Principal, ResourceKind};
-use chronik_client::{AclBinding, AclBindingFilter, BatchOutcome, Client};
+use chronik_access::{
+    CLUSTER_NAME, Operation, Pattern, Permission, Principal, ResourceKind, check_group_name,
+};
+use chronik_client::{AclBinding, AclBindingFilter, BatchOutcome, Client, HttpError};
 use clap::{Args, Subcommand};
 use serde::Serialize;
 
+use crate::acl_explain::{self, AclExplainArgs};
 use crate::connect::{self, ConnectArgs, RejectionCounter};
 use crate::output;
+use crate::user_group::hint_api;
 
 const EXAMPLES: &str = "Examples:
   chronik acl allow User:alice read,write --topic 'orders*' --group billing
   chronik acl allow User:ops all --cluster --topic '*' --group '*'
+  chronik acl allow Group:analysts read --topic 'orders*'
   chronik acl deny User:mallory all --topic '*'
+  chronik acl explain alice write topic:orders
   chronik acl list --principal User:alice
   chronik acl remove --principal User:alice --topic 'orders*'
 
@@ -37,17 +43,19 @@ enum AclCommand {
     Deny(AclRuleArgs),
     /// List ACLs
     List {
-        /// Only ACLs for this principal
-        #[arg(long, value_name = "User:NAME", value_parser = principal)]
+        /// Only ACLs for this principal: User:NAME or Group:NAME
+        #[arg(long, value_name = "PRINCIPAL", value_parser = principal)]
         principal: Option<Principal>,
         #[command(flatten)]
         resources: Resources,
     },
+    /// Show whether a user may do something, and the rule that decides
+    Explain(AclExplainArgs),
     /// Remove ACLs
     #[command(arg_required_else_help = true)]
     Remove {
-        /// Remove the ACLs for this principal
-        #[arg(long, value_name = "User:NAME", value_parser = principal)]
+        /// Remove the ACLs for this principal: User:NAME or Group:NAME
+        #[arg(long, value_name = "PRINCIPAL", value_parser = principal)]
         principal: Option<Principal>,
         #[command(flatten)]
         resources: Resources,
@@ -56,8 +64,8 @@ enum AclCommand {
 
 #[derive(Args)]
 struct AclRuleArgs {
-    /// The principal: User:NAME, or User:* for all users
-    #[arg(value_name = "User:NAME", value_parser = principal)]
+    /// The principal: User:NAME, Group:NAME, or User:* for all users
+    #[arg(value_name = "PRINCIPAL", value_parser = principal)]
     principal: Principal,
     /// The operations: read, write, create, delete, alter, describe, describe-configs, alter-configs, all
     #[arg(value_delimiter = ',', required = true, value_parser = operation)]
@@ -86,14 +94,11 @@ struct Resources {
 }
 
 fn principal(text: &str) -> Result<Principal, String> {
-    text.parse().map_err(|_| "expected User:NAME".to_owned())
+    text.parse().map_err(|_| "expected User:NAME or Group:NAME".to_owned())
 }
 
-/// Parses an operation. `describe-configs`, `DescribeConfigs` and `DESCRIBE_CONFIGS` are equivalent.
 fn operation(text: &str) -> Result<Operation, String> {
-    let plain = |text: &str| text.replace(['-', '_'], "").to_ascii_lowercase();
-    let found = Operation::ALL.iter().copied().find(|one| plain(one.name()) == plain(text));
-    found.ok_or_else(|| {
+    Operation::from_name(text).ok_or_else(|| {
         let names: Vec<&str> = Operation::ALL.iter().map(|one| one.name()).collect();
         format!("expected one of {}", names.join(", "))
     })
@@ -131,6 +136,7 @@ pub fn run(args: &AclArgs) -> ExitCode {
             AclCommand::List { principal, resources } => {
                 list(args, &args.cluster.connect().await?, principal.as_ref(), resources).await
             }
+            AclCommand::Explain(explain) => acl_explain::run(&args.cluster, explain).await,
             AclCommand::Remove { principal, resources } => {
                 remove(args, &args.cluster.connect_to_change().await?, principal.as_ref(), resources).await
             }
@@ -160,7 +166,7 @@ fn creations(rule: &AclRuleArgs, permission: Permission) -> anyhow::Result<Vec<A
     let fitting = pairs.filter(|((kind, _), operation)| fits(*operation, *kind));
     let creations = fitting.map(|((kind, pattern), operation)| AclBinding {
         permission,
-        principal: rule.principal.to_string(),
+        principal: rule.principal.clone().with_group_spelling().to_string(),
         operation,
         kind: *kind,
         pattern: pattern.clone(),
@@ -171,16 +177,32 @@ fn creations(rule: &AclRuleArgs, permission: Permission) -> anyhow::Result<Vec<A
 
 async fn create(args: &AclArgs, rule: &AclRuleArgs, permission: Permission) -> anyhow::Result<ExitCode> {
     let creations = creations(rule, permission)?;
-    if let Some((kind, name)) = rule.principal.to_string().split_once(':')
-        && kind != "User"
-    {
+    let principal = rule.principal.clone().with_group_spelling();
+    let name = principal.name();
+    if principal.is_group() {
+        check_group_name(name).map_err(anyhow::Error::msg)?;
+    } else if principal.kind().to_ascii_lowercase().contains("group") {
         output::warning(&format!(
-            "{kind}:{name} matches no user: the principal type of users is User, which is case-sensitive; did you \
+            "{principal} matches no user: the principal type of groups is Group; did you mean Group:{name}?"
+        ));
+    } else if principal.kind() != "User" {
+        output::warning(&format!(
+            "{principal} matches no user: the principal type of users is User, which is case-sensitive; did you \
              mean User:{name}?"
         ));
     }
     let client = args.cluster.connect_to_change().await?;
     let created = client.create_acls(creations).await?;
+    if principal.is_group()
+        && !created.done.is_empty()
+        && let Some(api) = hint_api(&args.cluster)
+        && let Err(HttpError::Refused { status: 404, .. }) = api.user_group(name).await
+    {
+        output::note(&format!(
+            "{principal} has no local members: until `chronik user group add` adds some, its ACLs apply only to \
+             tokens that claim it"
+        ));
+    }
     Ok(print(args, created))
 }
 
@@ -224,14 +246,21 @@ fn print(args: &AclArgs, changed: BatchOutcome<AclBinding>) -> ExitCode {
 
 /// Builds the filters for a principal and resources. An omitted one matches everything.
 fn filters(principal: Option<&Principal>, resources: &Resources) -> Vec<AclBindingFilter> {
-    let of = |resource| AclBindingFilter {
-        principal: principal.cloned(),
-        resource,
-        ..AclBindingFilter::default()
-    };
-    let named: Vec<AclBindingFilter> =
-        resources.all().into_iter().map(|resource| of(Some(resource))).collect();
-    if named.is_empty() { vec![of(None)] } else { named }
+    // Other tools can create ACLs with the spelling as typed.
+    let mut principals = vec![principal.cloned(), principal.cloned().map(Principal::with_group_spelling)];
+    principals.dedup();
+    let mut named: Vec<_> = resources.all().into_iter().map(Some).collect();
+    if named.is_empty() {
+        named.push(None);
+    }
+    let filters = principals.iter().flat_map(|principal| {
+        named.iter().map(|resource| AclBindingFilter {
+            principal: principal.clone(),
+            resource: resource.clone(),
+            ..AclBindingFilter::default()
+        })
+    });
+    filters.collect()
 }
 
 async fn list(

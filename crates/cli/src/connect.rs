@@ -2,7 +2,7 @@
 
 use std::future::Future;
 use std::process::ExitCode;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, ensure};
@@ -13,11 +13,12 @@ use chronik_client::{
 use chronik_config::{COMMAND_CONFIG_VARIABLE, PROFILE_VARIABLE};
 use clap::Args;
 
+use crate::profile::sso_login::{ProfileTokens, StoredLogin};
 use crate::profile::store::{self, ProfileStore};
 use crate::{arg_parsers, output};
 
 /// The bootstrap servers used if neither a flag nor the client properties specify any.
-const DEFAULT_SERVERS: &str = "localhost:9092";
+pub const DEFAULT_SERVERS: &str = "localhost:9092";
 
 /// The default of `--timeout`.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -66,7 +67,8 @@ pub struct ConnectArgs {
 
 /// The flags, combined with the client properties.
 pub struct ClientSettings {
-    servers: Vec<String>,
+    /// The bootstrap servers.
+    pub servers: Vec<String>,
     /// The source of `servers`.
     origin: String,
     /// The profile that the properties come from.
@@ -178,6 +180,12 @@ impl ConnectArgs {
         // One timeout covers both a request and its retries.
         let from_file = millis("default.api.timeout.ms")?.max(millis("request.timeout.ms")?);
         let timeout = self.timeout.or(from_file).unwrap_or(DEFAULT_TIMEOUT);
+        let mut security = flags.settings_with(properties)?;
+        if let Some(name) = profile.filter(|_| StoredLogin::of(properties).is_some()) {
+            security
+                .login
+                .get_or_insert_with(|| Login::with_tokens(Arc::new(ProfileTokens(name.to_owned()))));
+        }
         let settings = ClientSettings {
             servers: match chronik_base::parse_servers(servers) {
                 Err(error) if self.bootstrap_server.is_none() => anyhow::bail!("{origin}: {error}"),
@@ -189,7 +197,7 @@ impl ConnectArgs {
             timeout,
             connect_timeout: timeout
                 .min(millis("socket.connection.setup.timeout.ms")?.unwrap_or(CONNECT_TIMEOUT)),
-            security: flags.settings_with(properties)?,
+            security,
             registry_login: properties.registry_login().map_err(|reason| flags.invalid(reason).to_string()),
             registry_url: text("schema.registry.url"),
             acks: text("acks"),

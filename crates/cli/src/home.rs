@@ -20,6 +20,12 @@ pub fn expand(path: &str) -> Result<String, String> {
     expand_in(path, std::env::var("HOME").ok().as_deref())
 }
 
+/// Returns a path that works from any working directory, for a profile.
+pub fn absolute(path: &str) -> anyhow::Result<String> {
+    let absolute = std::path::absolute(expand(path).map_err(anyhow::Error::msg)?)?;
+    absolute.into_os_string().into_string().map_err(|_| anyhow::anyhow!("the path is not UTF-8"))
+}
+
 fn expand_in(path: &str, home: Option<&str>) -> Result<String, String> {
     let Some(rest) = path.strip_prefix('~') else { return Ok(path.to_owned()) };
     if !rest.is_empty() && !rest.starts_with('/') {

@@ -1,6 +1,7 @@
 //! The `chronik` binary: starts a node, shows its settings, and administers any Kafka cluster.
 
 mod acl;
+mod acl_explain;
 mod apply;
 mod arg_parsers;
 mod cluster;
@@ -25,6 +26,7 @@ mod input;
 mod kafka_tools;
 mod link;
 mod log;
+mod login;
 mod names;
 mod output;
 mod produce;
@@ -52,6 +54,7 @@ mod topic_size;
 mod topic_trim;
 mod transaction;
 mod user;
+mod user_group;
 mod version;
 
 use std::process::ExitCode;
@@ -112,6 +115,10 @@ enum TopLevelCommand {
     Schema(schema::SchemaCommandArgs),
     /// Store and select the connection settings of clusters
     Profile(profile::ProfileArgs),
+    /// Authenticate with single sign-on, and store the tokens in a profile
+    Login(login::LoginArgs),
+    /// Delete and revoke the tokens of `chronik login`
+    Logout(login::LogoutArgs),
     /// Create and update topics, configs, ACLs, quotas and schemas from a file
     Apply(apply::ApplyArgs),
     /// Show what `apply` would change, with an exit code for CI
@@ -177,6 +184,8 @@ fn main() -> ExitCode {
         TopLevelCommand::Quota(args) => quota::run(&args),
         TopLevelCommand::Schema(args) => schema::run(&args),
         TopLevelCommand::Profile(args) => profile::run(&args),
+        TopLevelCommand::Login(args) => login::log_in(&args),
+        TopLevelCommand::Logout(args) => login::log_out(&args),
         TopLevelCommand::Apply(args) => apply::apply(&args),
         TopLevelCommand::Diff(args) => apply::diff(&args),
         TopLevelCommand::Export(args) => apply::export(&args),

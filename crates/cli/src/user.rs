@@ -1,4 +1,4 @@
-//! `chronik user`: manages SCRAM users.
+//! `chronik user`: manages SCRAM users and local user groups.
 
 use std::io::IsTerminal;
 use std::process::ExitCode;
@@ -12,11 +12,13 @@ use serde::Serialize;
 
 use crate::connect::{self, ConnectArgs, RejectionCounter};
 use crate::output;
+use crate::user_group::{self, UserGroupArgs, groups_of};
 
 const EXAMPLES: &str = "Examples:
   chronik user create alice                                 prompts for a password
   chronik user create billing --password-file billing.pw
   chronik user list
+  chronik user group add ops alice
   chronik user delete alice";
 
 /// Arguments of `chronik user`.
@@ -41,12 +43,14 @@ enum UserCommand {
     },
     /// List users
     List,
-    /// Delete users. Their ACLs are kept
+    /// Delete users. Their ACLs and group memberships are kept
     Delete {
         /// The user names
         #[arg(required = true)]
         names: Vec<String>,
     },
+    /// Manage local groups of users, which ACLs name as Group:NAME
+    Group(UserGroupArgs),
 }
 
 /// Runs the command.
@@ -60,6 +64,7 @@ pub fn run(args: &UserArgs) -> ExitCode {
                 };
                 create(args, &args.cluster.connect_to_change().await?, name, &password).await
             }
+            UserCommand::Group(group) => user_group::run(&args.cluster, group).await,
             UserCommand::List => list(args, &args.cluster.connect().await?).await,
             UserCommand::Delete { names } => {
                 delete(args, &args.cluster.connect_to_change().await?, names).await
@@ -85,6 +90,9 @@ pub fn prompt_password(name: &str) -> anyhow::Result<Secret> {
 
 async fn create(args: &UserArgs, client: &Client, name: &str, password: &Secret) -> anyhow::Result<ExitCode> {
     client.set_password(name, password).await?;
+    if let Some(groups) = groups_of(&args.cluster, name).await {
+        output::note(&format!("{name} is a member of {groups}, whose ACLs apply"));
+    }
     done(args, &RejectionCounter::default(), "set the password of", &[name.to_owned()])
 }
 
@@ -101,6 +109,14 @@ async fn delete(args: &UserArgs, client: &Client, names: &[String]) -> anyhow::R
         match client.delete_user(name, mechanisms.keys().copied()).await {
             Ok(()) => deleted.push(name.clone()),
             Err(error) => rejections.note(&error),
+        }
+    }
+    for name in &deleted {
+        if let Some(groups) = groups_of(&args.cluster, name).await {
+            output::warning(&format!(
+                "{name} remains a member of {groups}, as a new user of that name would be: remove it with \
+                 `chronik user group remove '*' User:{name}`"
+            ));
         }
     }
     done(args, &rejections, "deleted", &deleted)

@@ -204,7 +204,9 @@ impl Client {
     /// # Errors
     /// Fails if the request fails or is rejected.
     pub async fn users(&self) -> Result<ScramUsers, ClientError> {
-        let response = self.send(To::Any, &DescribeUserScramCredentialsRequest { users: None }).await?;
+        // An empty list means all users too. Kafka never responds if it denies a null list.
+        let request = DescribeUserScramCredentialsRequest { users: Some(Vec::new()) };
+        let response = self.send(To::Any, &request).await?;
         let message = response.error_message.as_deref();
         ClientError::check(response.error_code, message, || "cannot list users".to_owned())?;
         let users = response.results.into_iter().map(|user| {

@@ -199,7 +199,8 @@ impl ClientProperties {
                     self.get(replaced);
                 }
                 let mechanism = is_sasl.then(|| self.mechanism().ok()).flatten();
-                let mechanism = mechanism.filter(|mechanism| *mechanism != Mechanism::OauthBearer);
+                let mechanism =
+                    mechanism.filter(|mechanism| matches!(mechanism, Mechanism::Plain | Mechanism::Scram(_)));
                 Some(Login::new(
                     mechanism.unwrap_or(Mechanism::Scram(ScramMechanism::Sha512)),
                     user,
@@ -223,9 +224,9 @@ impl ClientProperties {
     pub fn registry_login(&self) -> Result<Option<Login>, PropertiesError> {
         let get = |name: &str| self.get(name).or_else(|| self.get(&format!("schema.registry.{name}")));
         if get("basic.auth.credentials.source") == Some("SASL_INHERIT") {
-            let Login { user, password, oauth: None, .. } = self.login()? else {
+            let Login { user, password, oauth: None, kerberos: None, .. } = self.login()? else {
                 return Err(PropertiesError::Missing(
-                    "SASL_INHERIT needs a password, and OAUTHBEARER has none: set \
+                    "SASL_INHERIT needs a password, and OAUTHBEARER and GSSAPI have none: set \
                      basic.auth.credentials.source=USER_INFO and basic.auth.user.info",
                 ));
             };
@@ -257,16 +258,20 @@ impl ClientProperties {
         name.parse::<Mechanism>().map_err(|_| PropertiesError::Value {
             name: "sasl.mechanism",
             value: name.to_owned(),
-            problem: "use SCRAM-SHA-512, SCRAM-SHA-256, PLAIN or OAUTHBEARER".to_owned(),
+            problem: "use SCRAM-SHA-512, SCRAM-SHA-256, PLAIN, OAUTHBEARER or GSSAPI".to_owned(),
         })
     }
 
     fn login(&self) -> Result<Login, PropertiesError> {
         let mechanism = self.mechanism()?;
-        let mut jaas = jaas_options(self.get("sasl.jaas.config").unwrap_or_default());
+        let mut jaas = jaas_options(self.get("sasl.jaas.config").unwrap_or_default())?;
         if mechanism == Mechanism::OauthBearer {
             let oauth = Some(Arc::new(self.oauth(&jaas)?));
             return Ok(Login { oauth, ..Login::new(mechanism, "", Secret::default()) });
+        }
+        if mechanism == Mechanism::Gssapi {
+            let kerberos = Some(Arc::new(self.kerberos(&jaas)?));
+            return Ok(Login { kerberos, ..Login::new(mechanism, "", Secret::default()) });
         }
         let is_delegation_token =
             jaas.remove("tokenauth").is_some_and(|value| value.eq_ignore_ascii_case("true"));
@@ -281,13 +286,9 @@ impl ClientProperties {
         let user = self.get("sasl.username").map(str::to_owned).or_else(|| jaas.remove("username"));
         let password = self.get("sasl.password").map(str::to_owned).or_else(|| jaas.remove("password"));
         match (user, password) {
-            (Some(user), Some(password)) => Ok(Login {
-                mechanism,
-                user,
-                password: Secret::from(password),
-                is_delegation_token,
-                oauth: None,
-            }),
+            (Some(user), Some(password)) => {
+                Ok(Login { is_delegation_token, ..Login::new(mechanism, &user, Secret::from(password)) })
+            }
             _ => Err(PropertiesError::Missing(
                 "the user name or password is missing: set sasl.jaas.config, or sasl.username and \
                  sasl.password",
@@ -342,7 +343,9 @@ impl ClientProperties {
 }
 
 /// Parses the options in `…LoginModule required username="alice" password="secret";`.
-pub(crate) fn jaas_options(config: &str) -> HashMap<String, String> {
+pub(crate) fn jaas_options(config: &str) -> Result<HashMap<String, String>, PropertiesError> {
+    let malformed =
+        || PropertiesError::invalid("sasl.jaas.config", "it is malformed: add the missing closing quote");
     let mut options = HashMap::new();
     let mut rest = config.chars().peekable();
     let mut before = String::new();
@@ -351,9 +354,11 @@ pub(crate) fn jaas_options(config: &str) -> HashMap<String, String> {
             ';' => break,
             '=' => {
                 while rest.next_if(|c| c.is_whitespace()).is_some() {}
-                let Some(value) = jaas_word(&mut rest) else { break };
+                let value = jaas_word(&mut rest).ok_or_else(malformed)?;
                 options.insert(std::mem::take(&mut before), value);
             }
+            // A value without its closing quote has ended at the opening quote of the next one.
+            '"' if !options.is_empty() => return Err(malformed()),
             // The module name and `required` precede the first option.
             c if c.is_whitespace() => {
                 if rest.peek().is_some_and(|next| !next.is_whitespace() && *next != '=') {
@@ -363,7 +368,7 @@ pub(crate) fn jaas_options(config: &str) -> HashMap<String, String> {
             c => before.push(c),
         }
     }
-    options
+    Ok(options)
 }
 
 /// Parses a word, or a quoted string with Java's escapes.
@@ -434,7 +439,7 @@ mod tests {
     #[test]
     fn jaas_options_are_not_confused_with_their_values() {
         let options = |config: &str| {
-            let options = jaas_options(config);
+            let options = jaas_options(config).unwrap();
             (options.get("username").cloned(), options.get("password").cloned())
         };
         let alice = |password: &str| (Some("alice".to_owned()), Some(password.to_owned()));
@@ -443,7 +448,12 @@ mod tests {
             alice(" username=\"b\"")
         );
         assert_eq!(options("M required username=alice password='a;\\tb\\\\';"), alice("a;\tb\\"));
-        assert_eq!(options(r#"M required username="alice" password="x"#), (Some("alice".to_owned()), None));
+        for unclosed in
+            [r#"M required username="alice" password="x;"#, r#"M required username="alice password="x";"#]
+        {
+            let error = jaas_options(unclosed).unwrap_err().to_string();
+            assert_eq!(error, "sasl.jaas.config: it is malformed: add the missing closing quote");
+        }
     }
 
     #[test]
@@ -543,7 +553,7 @@ mod tests {
         assert!(error("security.protocol=TLS").contains("use PLAINTEXT, SSL"));
         let no_user = "security.protocol=SASL_SSL\nsasl.mechanism=PLAIN";
         assert!(error(no_user).contains("set sasl.jaas.config"));
-        assert!(error("security.protocol=SASL_SSL").contains("GSSAPI"));
+        assert!(error("security.protocol=SASL_SSL\nsasl.password=a").contains("sasl.mechanism is GSSAPI"));
         let missing =
             SecuritySettings::from_properties("security.protocol=SSL\nssl.truststore.location=/no/such");
         assert!(missing.unwrap().load().unwrap_err().to_string().contains("/no/such"));

@@ -9,13 +9,14 @@ use std::task::{Context, Waker};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
-use chronik_auth::{Mechanism, SaslClient, SaslClientError};
+use chronik_auth::{KerberosLogin, Mechanism, SaslClient, SaslClientError};
 use chronik_base::{Chunk, ErrorCode, KafkaApi, NodeId};
 use chronik_protocol::messages::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
 use chronik_protocol::messages::sasl_authenticate::SaslAuthenticateRequest;
 use chronik_protocol::messages::sasl_handshake::SaslHandshakeRequest;
 use chronik_protocol::{ApiKey, Decode, Reader, Request, ResponseHeader, Str, Versioned, request_frame};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, ReadBuf};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 
 use crate::oauth::TokenProvider;
@@ -33,6 +34,9 @@ const HANDSHAKE_RESPONSE_MAX: usize = 1 << 20;
 
 /// A response of up to this many bytes is read into one allocation, and never copied.
 const PREALLOCATED_MAX: usize = 64 << 20;
+
+/// A response of up to this many bytes never waits for a budget.
+const UNRESERVED_MAX: usize = 32 << 10;
 
 /// The size of a frame's length prefix.
 const LENGTH_BYTES: usize = 4;
@@ -125,6 +129,9 @@ pub struct BrokerConnection {
     response_bytes_max: usize,
     response_memory_max: usize,
     last_response_bytes: usize,
+    budget: Option<Arc<Semaphore>>,
+    /// The last response's share of `budget`.
+    reservation: Option<OwnedSemaphorePermit>,
 }
 
 impl BrokerConnection {
@@ -165,6 +172,8 @@ impl BrokerConnection {
             response_bytes_max: HANDSHAKE_RESPONSE_MAX,
             response_memory_max: HANDSHAKE_RESPONSE_MAX,
             last_response_bytes: 0,
+            budget: None,
+            reservation: None,
         }
     }
 
@@ -176,6 +185,17 @@ impl BrokerConnection {
     /// Limits the size of later responses, and the memory of their decoded structs. Both are in bytes.
     pub fn limit_responses(&mut self, bytes_max: usize, memory_max: usize) {
         (self.response_bytes_max, self.response_memory_max) = (bytes_max, memory_max);
+    }
+
+    /// Makes each later response above 32 KiB wait, within its request's timeout, for one permit per byte. `budget` must
+    /// cover the largest response. Call [`BrokerConnection::take_reservation`] after each call.
+    pub fn reserve_responses(&mut self, budget: Arc<Semaphore>) {
+        self.budget = Some(budget);
+    }
+
+    /// Returns the permits of the last response.
+    pub fn take_reservation(&mut self) -> Option<OwnedSemaphorePermit> {
+        self.reservation.take()
     }
 
     async fn greet(
@@ -203,7 +223,15 @@ impl BrokerConnection {
                 Box::pin(connection.authenticate_with_token(tokens));
             authentication.await?;
         } else if let Some(login) = options.security.login() {
-            let start = login.start()?;
+            let start = match &login.kerberos {
+                Some(tickets) => {
+                    let start = tickets.for_broker(address, KerberosLogin::start_sasl);
+                    let late = |_| format!("the KDC did not respond within {:?}", options.request_timeout);
+                    let start = timeout(options.request_timeout, start).await.map_err(late);
+                    start.map_err(BrokerConnectError::Unreachable)?.map_err(BrokerConnectError::Sasl)?
+                }
+                None => login.start()?,
+            };
             connection.authenticate(login.mechanism, start).await?;
         }
         connection.end_handshake(options);
@@ -449,6 +477,10 @@ impl BrokerConnection {
                 return Err(ClientError::NotKafka { address, api, seen });
             }
         };
+        let reservation = match self.budget.clone().filter(|_| length > UNRESERVED_MAX) {
+            Some(budget) => budget.acquire_many_owned(u32::from_be_bytes(prefix)).await.ok(),
+            None => None,
+        };
         // The pages become resident only as the bytes arrive.
         let mut reply = BytesMut::with_capacity(length.min(PREALLOCATED_MAX));
         let mut rest = stream.take(length as u64);
@@ -458,6 +490,7 @@ impl BrokerConnection {
             }
         }
         debug_assert_eq!(reply.remaining(), length);
+        self.reservation = reservation;
         Ok(reply.freeze())
     }
 }

@@ -3,7 +3,7 @@
 use std::io;
 
 use chronik_auth::Secret;
-use chronik_base::text;
+use chronik_base::text::{self, TextError};
 
 use crate::{ClientProperties, PropertiesError, SecuritySettings};
 
@@ -62,7 +62,9 @@ impl SecurityFlags<'_> {
     /// Fails if the file cannot be read or parsed.
     pub fn properties(&self) -> Result<ClientProperties, FlagsError> {
         match self.command_config.filter(|path| !path.is_empty()) {
-            Some(path) => ClientProperties::parse(&read(path)?).map_err(|reason| self.invalid(reason)),
+            Some(path) => {
+                ClientProperties::parse(&read(path, properties_text)?).map_err(|reason| self.invalid(reason))
+            }
             None => Ok(ClientProperties::default()),
         }
     }
@@ -90,17 +92,22 @@ impl SecurityFlags<'_> {
 /// # Errors
 /// Fails if the line is empty or the file cannot be read.
 pub fn read_secret(path: &str) -> Result<Secret, FlagsError> {
-    match read(path)?.lines().next() {
+    match read(path, text::text)?.lines().next() {
         None | Some("") => Err(FlagsError::NoPassword { path: path.to_owned() }),
         Some(line) => Ok(Secret::from(line)),
     }
 }
 
+/// Decodes a properties file. One that is not UTF-8 is in ISO 8859-1, the encoding in which Java reads it.
+fn properties_text(bytes: Vec<u8>) -> Result<String, TextError> {
+    let text = String::from_utf8(text::plain(bytes)?);
+    Ok(text.unwrap_or_else(|error| error.into_bytes().into_iter().map(char::from).collect()))
+}
+
 /// Reads a text file, whichever program wrote it.
-fn read(path: &str) -> Result<String, FlagsError> {
-    let text = std::fs::read(path).and_then(|bytes| {
-        text::text(bytes).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
-    });
+fn read(path: &str, decode: fn(Vec<u8>) -> Result<String, TextError>) -> Result<String, FlagsError> {
+    let text = std::fs::read(path)
+        .and_then(|bytes| decode(bytes).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error)));
     text.map_err(|reason| FlagsError::Unreadable { path: path.to_owned(), reason })
 }
 
@@ -118,6 +125,13 @@ mod tests {
         for flags in [SecurityFlags::default(), empty] {
             let settings = flags.settings().unwrap();
             assert!(settings.tls.is_none() && settings.login.is_none());
+        }
+    }
+
+    #[test]
+    fn properties_are_utf_8_or_else_latin_1() {
+        for bytes in [&b"a=gr\xf6\xdfe"[..], "a=größe".as_bytes(), "\u{feff}a=größe".as_bytes()] {
+            assert_eq!(properties_text(bytes.to_vec()).unwrap(), "a=größe");
         }
     }
 

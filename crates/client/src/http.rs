@@ -1,6 +1,7 @@
 //! JSON over HTTP, which a node serves on the same port as the Kafka protocol. Each request uses its own connection.
 //!
 //! A SCRAM login authenticates with SCRAM (RFC 7804) and never sends its password. Only a PLAIN login uses Basic.
+//! A GSSAPI login sends a Kerberos ticket with each request (`Negotiate`, RFC 4559).
 
 use std::error::Error;
 use std::io;
@@ -11,7 +12,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use chronik_auth::{Mechanism, Secret};
+use chronik_auth::{KerberosLogin, Mechanism, Secret};
 use chronik_http_client::{read_body, root_cause};
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, WWW_AUTHENTICATE};
 use reqwest::{Method, StatusCode, Url};
@@ -280,6 +281,14 @@ async fn send(
         None => {
             let bearer = token.map(|token| format!("Bearer {}", token.expose()));
             sender.send(method, path, bearer, body).await
+        }
+        Some(login @ Login { kerberos: Some(tickets), .. }) => {
+            let ticket = tickets.for_broker(address, KerberosLogin::http_authorization).await;
+            let ticket = ticket.map_err(|problem| HttpError::Authentication {
+                address: address.to_owned(),
+                reason: login.failure(&problem),
+            })?;
+            sender.send(method, path, Some(ticket), body).await
         }
         Some(login) if login.mechanism == Mechanism::Plain => {
             let pair = BASE64_STANDARD.encode(format!("{}:{}", login.user, login.password.expose()));

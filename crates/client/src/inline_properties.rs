@@ -5,7 +5,7 @@
 
 mod convert;
 
-use chronik_auth::{ClientTls, TlsSettings, TlsSource};
+use chronik_auth::{ClientTls, TicketSource, TlsSettings, TlsSource};
 
 pub use self::convert::InlineProperties;
 use crate::client_properties::jaas_options;
@@ -31,7 +31,9 @@ const SECURITY_PREFIXES: [&str; 6] = ["security.", "sasl.", "ssl.", "https.", "b
 
 const NO_FILES: &str = "a node reads no files for a link: pass the properties to `chronik link` with \
      --source-config, or put the content in ssl.truststore.certificates, ssl.keystore.certificate.chain, \
-     ssl.keystore.key, https.ca.pem or sasl.oauthbearer.token";
+     ssl.keystore.key, https.ca.pem, sasl.oauthbearer.token or sasl.kerberos.keytab.base64";
+const NO_TICKET_CACHE: &str = "a link cannot use a ticket cache for GSSAPI, which is the default of sasl.mechanism: \
+     name a keytab in the properties of --source-config, or put its content in sasl.kerberos.keytab.base64";
 const NO_PROVIDERS: &str = "a link does not support config providers: write the values themselves";
 
 /// How to reach the schema registry of a link's source.
@@ -50,7 +52,8 @@ impl ClientProperties {
     /// Fails if a property is invalid, is not self-contained, or has no effect.
     pub fn inline_settings(&self) -> Result<(SecuritySettings, Option<SourceRegistry>), PropertiesError> {
         for (name, value) in self.pairs().filter(|(_, value)| !value.is_empty()) {
-            if names_file(name) || (name == JAAS && jaas_options(value).keys().any(|name| names_file(name))) {
+            if names_file(name) || (name == JAAS && jaas_options(value)?.keys().any(|name| names_file(name)))
+            {
                 return Err(self.rejected(name, NO_FILES));
             }
             if name.starts_with("config.providers") {
@@ -75,7 +78,11 @@ impl ClientProperties {
     fn link_settings(&self) -> Result<(SecuritySettings, Option<SourceRegistry>), PropertiesError> {
         self.reject_plugins()?;
         let settings = self.security(None, None)?;
-        if settings.login.is_some() {
+        if let Some(tickets) = settings.login.as_ref().and_then(|login| login.kerberos.as_ref()) {
+            if matches!(tickets.login.source, TicketSource::Cache(_)) {
+                return Err(PropertiesError::Missing(NO_TICKET_CACHE));
+            }
+        } else if settings.login.is_some() {
             self.get(JAAS).map_or(Ok(()), check_jaas)?;
         }
         let registry =
@@ -93,7 +100,7 @@ impl ClientProperties {
             }
             if (name.ends_with(".class") || name == "security.providers") && !is_built_in_class(value) {
                 let problem = "a link cannot load Java classes: remove the property, and use a client \
-                               certificate, PLAIN, SCRAM, or OAUTHBEARER with client credentials";
+                               certificate, PLAIN, SCRAM, GSSAPI, or OAUTHBEARER with client credentials";
                 return Err(self.rejected(name, problem));
             }
         }
@@ -166,7 +173,7 @@ fn check_jaas(config: &str) -> Result<(), PropertiesError> {
             || name.starts_with("extension_")
             || name.starts_with("ssl.truststore.")
     };
-    if !jaas_options(config).keys().all(is_known) {
+    if !jaas_options(config)?.keys().all(is_known) {
         let problem =
             format!("unknown option: use only {}, extension_* and ssl.truststore.*", JAAS_OPTIONS.join(", "));
         return Err(PropertiesError::invalid(JAAS, &problem));
@@ -175,13 +182,17 @@ fn check_jaas(config: &str) -> Result<(), PropertiesError> {
 }
 
 fn require_inline(settings: &SecuritySettings) -> Result<(), PropertiesError> {
+    let tickets = settings.login.as_ref().and_then(|login| login.kerberos.as_deref());
+    if tickets.is_some_and(|tickets| !matches!(tickets.login.source, TicketSource::Keytab(_))) {
+        return Err(PropertiesError::invalid(JAAS, NO_FILES));
+    }
     let mut sources = settings.tls.as_ref().map(ClientTls::sources).unwrap_or_default();
     match settings.login.as_ref().and_then(|login| login.oauth.as_deref()).map(|oauth| &oauth.origin) {
         Some(TokenOrigin::File(_)) => return Err(PropertiesError::invalid(ENDPOINT_URL, NO_FILES)),
         Some(TokenOrigin::Endpoint(endpoint)) => {
             sources.extend(endpoint.trust.iter().map(|trust| &trust.source))
         }
-        Some(TokenOrigin::Static(_)) | None => {}
+        Some(TokenOrigin::Static(_) | TokenOrigin::Source(_)) | None => {}
     }
     sources.into_iter().try_for_each(require_plain_pem)
 }

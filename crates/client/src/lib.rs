@@ -4,6 +4,7 @@
 //! any broker, as needed. A connection has one request in flight; the client is not built for throughput.
 
 mod access;
+mod access_api;
 mod client;
 mod client_properties;
 mod configs;
@@ -15,6 +16,7 @@ mod http;
 mod http_scram;
 mod inline_properties;
 mod json_record;
+mod kerberos;
 mod log_dirs;
 mod member;
 mod oauth;
@@ -34,6 +36,7 @@ mod total_lag;
 mod transactions;
 
 pub use access::{AclBinding, AclBindingFilter, BatchOutcome, ScramUsers};
+pub use access_api::AccessApi;
 pub use chronik_auth::{ClientTls, Mechanism, Secret, TlsIdentity, TlsSource, TrustStore, random_id};
 /// The protocol messages, for callers that build requests.
 pub use chronik_protocol as protocol;
@@ -53,9 +56,10 @@ pub use http::{
 pub use http_scram::ScramParameters;
 pub use inline_properties::{InlineProperties, SourceRegistry};
 pub use json_record::{JsonRecord, json_headers};
+pub use kerberos::KerberosTickets;
 pub use log_dirs::{LogDirDescription, LogDirReplica};
 pub use member::{Consumer, GroupMembership};
-pub use oauth::OauthSettings;
+pub use oauth::{OauthSettings, TokenSource};
 pub use offset_moves::{MoveTo, OffsetMove};
 pub use partitioner::partition_for_key;
 pub use produce::ProduceAck;
@@ -65,8 +69,8 @@ pub use read::{
 };
 pub use redrive::{DEAD_LETTER_TOPIC, DeadLetter, LetterRange, RedriveStep};
 pub use registry::{
-    CompatibilityVerdict, ReferredSchema, RegisteredSchema, RegistryApi, RegistrySetting, SchemaDefinition,
-    SchemaReference, SchemaRegistry, SubjectSchema,
+    CompatibilityVerdict, InProcessRoutes, ReferredSchema, RegisteredSchema, RegistrySetting,
+    SchemaDefinition, SchemaReference, SchemaRegistry, SubjectSchema,
 };
 pub use reqwest::Method as HttpMethod;
 pub use security::{Login, Security, SecuritySettings};

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_auth::{ClientTls, SaslClient, SaslClientError, Secret, TlsError, TlsSettings, TrustStore};
-use chronik_base::Timestamp;
+use chronik_base::{BoxFuture, Timestamp};
 use chronik_http_client::{read_body, root_cause};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::header::{ACCEPT, CONTENT_TYPE};
@@ -59,6 +59,24 @@ pub(crate) enum TokenOrigin {
     /// The path of a file whose first line is the token.
     File(String),
     Endpoint(Box<TokenEndpoint>),
+    Source(Arc<dyn TokenSource>),
+}
+
+/// Supplies tokens that the caller stores and renews.
+pub trait TokenSource: std::fmt::Debug + Send + Sync {
+    /// Returns a current token, or why there is none.
+    fn token(self: Arc<Self>) -> BoxFuture<Result<Secret, String>>;
+}
+
+impl crate::Login {
+    /// Creates credentials for OAUTHBEARER.
+    pub fn with_tokens(source: Arc<dyn TokenSource>) -> Self {
+        let oauth = OauthSettings { origin: TokenOrigin::Source(source), extensions: BTreeMap::new() };
+        Self {
+            oauth: Some(Arc::new(oauth)),
+            ..Self::new(crate::Mechanism::OauthBearer, "", Secret::default())
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -119,6 +137,7 @@ impl TokenProvider {
         let endpoint = match &self.settings.origin {
             TokenOrigin::Static(token) => return Ok(token.clone()),
             TokenOrigin::File(path) => return read_token(path),
+            TokenOrigin::Source(source) => return source.clone().token().await,
             TokenOrigin::Endpoint(endpoint) => endpoint,
         };
         let mut cached = self.cached.lock().await;

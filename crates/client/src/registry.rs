@@ -2,7 +2,7 @@
 
 mod settings;
 mod subjects;
-mod within;
+pub(crate) mod within;
 
 use std::collections::HashSet;
 use std::io;
@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 
 pub use self::settings::RegistrySetting;
 pub use self::subjects::{CompatibilityVerdict, SchemaDefinition, SubjectSchema};
-pub use self::within::RegistryApi;
+pub use self::within::InProcessRoutes;
 use crate::http::exchange;
 use crate::{HttpError, HttpUrl, Login, Security, SecuritySettings};
 
@@ -67,7 +67,7 @@ pub struct SchemaRegistry {
     endpoints: Vec<RegistryServer>,
     limit: Duration,
     /// The in-process transport, for a client inside a node.
-    within: Option<Arc<dyn RegistryApi>>,
+    within: Option<Arc<dyn InProcessRoutes>>,
 }
 
 /// One of the registry's servers.
@@ -294,7 +294,7 @@ impl SchemaRegistry {
     ) -> Result<T, HttpError> {
         let body = Bytes::from(body.map(Value::to_string).unwrap_or_default());
         if let Some(api) = &self.within {
-            return within::send(&**api, method, path, body).await;
+            return within::send(&**api, "the schema registry", method, path, body).await;
         }
         let mut problem = None;
         for RegistryServer { address, base, security } in &self.endpoints {
@@ -328,6 +328,6 @@ fn known<T>(response: Result<T, HttpError>) -> Result<Option<T>, HttpError> {
 }
 
 /// Percent-encodes a path segment.
-fn encoded(name: &str) -> String {
+pub(crate) fn encoded(name: &str) -> String {
     utf8_percent_encode(name, NON_ALPHANUMERIC).to_string()
 }

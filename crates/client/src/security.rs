@@ -12,6 +12,7 @@ use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::client::Resumption;
 use tokio_rustls::rustls::pki_types::ServerName;
 
+use crate::KerberosTickets;
 use crate::oauth::{OauthSettings, TokenProvider};
 
 /// A bidirectional byte stream, with or without TLS.
@@ -24,20 +25,29 @@ impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Stream for T {}
 pub struct Login {
     /// The SASL mechanism.
     pub mechanism: Mechanism,
-    /// The user's name; empty with OAUTHBEARER.
+    /// The user's name; empty with OAUTHBEARER and GSSAPI.
     pub user: String,
-    /// The user's password; empty with OAUTHBEARER.
+    /// The user's password; empty with OAUTHBEARER and GSSAPI.
     pub password: Secret,
     /// Whether `user` and `password` are the id and the HMAC of a delegation token (KIP-48). SCRAM only.
     pub is_delegation_token: bool,
     /// The origin of the tokens. OAUTHBEARER only.
     pub oauth: Option<Arc<OauthSettings>>,
+    /// The origin of the tickets. GSSAPI only.
+    pub kerberos: Option<Arc<KerberosTickets>>,
 }
 
 impl Login {
     /// Creates credentials from a user name and password.
     pub fn new(mechanism: Mechanism, user: &str, password: Secret) -> Self {
-        Self { mechanism, user: user.to_owned(), password, is_delegation_token: false, oauth: None }
+        Self {
+            mechanism,
+            user: user.to_owned(),
+            password,
+            is_delegation_token: false,
+            oauth: None,
+            kerberos: None,
+        }
     }
 
     /// Starts a SASL exchange, and returns its first message.
@@ -52,7 +62,7 @@ impl Login {
 
     /// Formats the message for a failed authentication.
     pub(crate) fn failure(&self, problem: &str) -> String {
-        if self.oauth.is_some() {
+        if self.oauth.is_some() || self.kerberos.is_some() {
             return format!("authentication with {} failed: {problem}", self.mechanism);
         }
         let kind = if self.is_delegation_token { "delegation token" } else { "user" };

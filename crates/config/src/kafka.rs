@@ -17,6 +17,7 @@ pub(crate) struct WithoutEffect {
 }
 
 const ANY_INT: ValueType = ValueType::int_from(i32::MIN as i64);
+const ANY_DOUBLE: ValueType = ValueType::Double { min: f64::MIN, max: f64::MAX };
 const ANY_LONG: ValueType = ValueType::long_from(i64::MIN);
 
 /// All settings without effect, grouped by reason.
@@ -162,6 +163,16 @@ pub(crate) static WITHOUT_EFFECT: &[WithoutEffect] = &[
             ("ssl.allow.dn.changes", ValueType::Bool, Some("false")),
             ("ssl.allow.san.changes", ValueType::Bool, Some("false")),
         ],
+    },
+    WithoutEffect {
+        why: "A node verifies Kerberos tickets with its keytab, and has no ticket of its own to renew.",
+        running: &[
+            ("sasl.kerberos.kinit.cmd", ValueType::Text, Some("/usr/bin/kinit")),
+            ("sasl.kerberos.min.time.before.relogin", ANY_LONG, Some("60000")),
+            ("sasl.kerberos.ticket.renew.jitter", ANY_DOUBLE, Some("0.05")),
+            ("sasl.kerberos.ticket.renew.window.factor", ANY_DOUBLE, Some("0.8")),
+        ],
+        at_start: &[],
     },
     WithoutEffect {
         why: "Inter-broker authentication does not use the client mechanisms.",

@@ -45,10 +45,9 @@ pub(crate) static REFUSED: &[(&[&str], &str)] = &[
     (
         &["sasl.jaas.config"],
         "users are stored in the cluster: create them with `chronik user`, and the first one with \
-         `admin.password.file`. For a JWKS URL with a private CA, set \
+         `admin.password.file`. For Kerberos, set `sasl.kerberos.keytab`. For a JWKS URL with a private CA, set \
          `sasl.oauthbearer.jwks.endpoint.truststore.location`",
     ),
-    (&["sasl.kerberos."], "Kerberos is not supported"),
     (
         &[
             "sasl.mechanism.controller.protocol",
@@ -235,7 +234,17 @@ pub(crate) static KAFKA_DIFFERENCES: &[KafkaDifference] = &[
     KafkaDifference {
         name: "sasl.enabled.mechanisms",
         kafka: "`GSSAPI`; dynamic",
-        why: "Kerberos is not supported. A listener's security settings are static.",
+        why: "GSSAPI needs a keytab. A listener's security settings are static.",
+    },
+    KafkaDifference {
+        name: "sasl.kerberos.principal.to.local.rules",
+        kafka: "dynamic",
+        why: "A listener's security settings are static.",
+    },
+    KafkaDifference {
+        name: "sasl.kerberos.service.name",
+        kafka: "dynamic",
+        why: "A listener's security settings are static.",
     },
     KafkaDifference {
         name: "socket.request.max.bytes",

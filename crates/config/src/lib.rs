@@ -36,6 +36,7 @@ mod memory_limit;
 mod migration;
 mod mode;
 mod node;
+mod node_macro;
 mod properties;
 mod remote;
 mod search_schema;

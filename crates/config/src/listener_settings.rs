@@ -10,10 +10,15 @@ use crate::settings::{Layer, Settings};
 const PREFIX: &str = "listener.name.";
 
 /// The settings that can be overridden per listener.
-pub(crate) const SETTINGS: [&str; 18] = [
+pub(crate) const SETTINGS: [&str; 23] = [
     "connections.max.reauth.ms",
     "proxy.protocol.trusted.addresses",
     "sasl.enabled.mechanisms",
+    "sasl.kerberos.default.realm",
+    "sasl.kerberos.keytab",
+    "sasl.kerberos.principal",
+    "sasl.kerberos.principal.to.local.rules",
+    "sasl.kerberos.service.name",
     "sasl.users",
     "ssl.cipher.suites",
     "ssl.client.auth",
@@ -78,6 +83,9 @@ pub(crate) fn find(name: &str) -> Option<Result<(String, &'static Setting), Stri
     let rest = name.strip_prefix(PREFIX)?;
     let own = SETTINGS.iter().find_map(|own| Some((rest.strip_suffix(own)?.strip_suffix('.')?, *own)));
     if let Some((listener, own)) = own.filter(|(listener, _)| !listener.is_empty()) {
+        let without_mechanism =
+            listener.strip_suffix(".gssapi").filter(|_| own.starts_with("sasl.kerberos."));
+        let listener = without_mechanism.unwrap_or(listener);
         return Some(setting(own).map(|own| (key_of(listener), own)).ok_or_else(|| not_taken(name, "")));
     }
     // A SASL mechanism may appear between the listener and the setting.

@@ -9,6 +9,7 @@ use crate::address::{HostPort, Peer};
 use crate::container_topic::ContainerTopic;
 use crate::ip_range::IpRange;
 use crate::kafka::{WITHOUT_EFFECT, WithoutEffect};
+use crate::node_macro::node_settings;
 use crate::security::{Authorizer, ClusterEncryption, Principals, SecurityMode};
 use crate::setting::{Chapter, Setting, Unit, UpdateMode, ValueType};
 use crate::settings::Settings;
@@ -17,45 +18,6 @@ use crate::users::ConfiguredUsers;
 use crate::value::{
     BalancerMode, FeaturesUpgrade, Flush, FromValue, HttpWrites, LogFormat, Password, ReplicaSelector,
 };
-
-macro_rules! node_settings {
-    ($($(#[doc = $doc:literal])+ $field:ident: $ty:ty = $name:literal, $kind:expr, $unit:ident, $default:expr, $change:ident, $chapter:ident;)*) => {
-        /// Every node setting as a plain field, so that hot paths avoid lookups by name. Topic defaults are in
-        /// [`TopicConfig`](crate::TopicConfig) instead.
-        #[derive(Clone, Debug, PartialEq)]
-        pub struct NodeConfig {
-            $($(#[doc = $doc])+ #[doc = concat!("\n\nSetting `", $name, "`.")] pub $field: $ty,)*
-        }
-
-        static NODE_SETTINGS: &[Setting] = &[
-            $(Setting {
-                name: $name,
-                kind: $kind,
-                unit: Unit::$unit,
-                default: $default,
-                change: UpdateMode::$change,
-                chapter: Chapter::$chapter,
-                doc: concat!($($doc),+),
-                topic_setting: None,
-                inert: false,
-            }),*
-        ];
-
-        impl NodeConfig {
-            /// Builds the config from `settings`.
-            pub fn from_settings(settings: &Settings) -> Self {
-                Self {
-                    $($field: <$ty as FromValue>::from_value(settings.get($name)).unwrap_or_default(),)*
-                }
-            }
-        }
-
-        #[cfg(test)]
-        fn fits(settings: &Settings) -> Vec<(&'static str, bool)> {
-            vec![$(($name, <$ty as FromValue>::from_value(settings.get($name)).is_some())),*]
-        }
-    };
-}
 
 node_settings! {
     /// This node's id in the cluster. It is stored in the data directory at first startup; starting later with a
@@ -238,10 +200,23 @@ node_settings! {
     /// The maximum number of partitions in the cluster, not counting replicas, and therefore on any node. Creating more
     /// is rejected.
     max_partitions_per_node: usize = "max.partitions.per.node", ValueType::int_from(1), None, Some("100000"), Running, Limits;
+    /// The maximum number of memberships in all local user groups. Adding more is rejected; stored ones always load.
+    max_user_group_memberships: usize = "max.user.group.memberships", ValueType::int_from(1), None, Some("100000"), Running, Limits;
     /// The maximum number of idempotent and transactional producer ids that the node tracks, each counted once per
     /// partition that it has written to. At the limit, a batch from a producer that is new to its partition gets
     /// POLICY_VIOLATION.
     max_producer_ids_per_node: u64 = "max.producer.ids.per.node", ValueType::long_from(1), None, Some("5000000"), Running, Limits;
+    /// The percentage of a node's limits on groups, offsets, members, transactions and producer ids that one
+    /// authenticated principal may use, of what the others leave. Beyond it, that principal gets POLICY_VIOLATION for
+    /// new ones. 100 turns this off.
+    max_usage_percent_per_principal: usize = "max.usage.percent.per.principal", ValueType::Int { min: 1, max: 100 }, None, Some("95"), Running, Limits;
+    /// The maximum number of ACLs in the cluster. Creating more is rejected.
+    max_acls: usize = "max.acls", ValueType::int_from(1), None, Some("500000"), Running, Limits;
+    /// The maximum number of users with SCRAM credentials in the cluster. Creating more is rejected.
+    max_users: usize = "max.users", ValueType::int_from(1), None, Some("100000"), Running, Limits;
+    /// The maximum number of users, client ids, pairs of both, and IP addresses with quotas in the cluster. A quota for
+    /// another one is rejected.
+    max_quotas: usize = "max.quotas", ValueType::int_from(1), None, Some("200000"), Running, Limits;
     /// The maximum size of a record batch when it is decompressed for validation. A larger batch is rejected.
     max_decompressed_bytes: usize = "max.decompressed.bytes", ValueType::int_from(1024), Bytes, Some("64MiB"), AtStart, Limits;
     /// The number of quota windows. A client may burst up to its quota for this many windows minus one, and is then
@@ -334,11 +309,21 @@ node_settings! {
     cluster_encryption: ClusterEncryption = "cluster.encryption", ValueType::Choice(ClusterEncryption::WORDS), None, Some("preferred"), AtStart, Security;
     /// The enabled SASL mechanisms. PLAIN sends the password itself and OAUTHBEARER sends the token, so use them only
     /// with TLS.
-    sasl_enabled_mechanisms: Vec<String> = "sasl.enabled.mechanisms", ValueType::List(&["SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN", "OAUTHBEARER"]), None, Some("SCRAM-SHA-256,SCRAM-SHA-512"), AtStart, Security;
+    sasl_enabled_mechanisms: Vec<String> = "sasl.enabled.mechanisms", ValueType::List(&["SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN", "OAUTHBEARER", "GSSAPI"]), None, Some("SCRAM-SHA-256,SCRAM-SHA-512"), AtStart, Security;
     /// Users in addition to those of `chronik user`, which take precedence, as in `alice="secret" bob="other"`.
     /// Outside quotes, spaces, commas and semicolons separate users. They can authenticate with PLAIN and SCRAM, over the
     /// Kafka protocol and over HTTP. Set the same users on all nodes.
     sasl_users: ConfiguredUsers = "sasl.users", ValueType::Secret, None, None, AtStart, Security;
+    /// The keytab with this node's Kerberos keys, for GSSAPI. It is read for each authentication.
+    sasl_kerberos_keytab: Option<String> = "sasl.kerberos.keytab", ValueType::Text, None, None, AtStart, Security;
+    /// Accept only tickets for this principal, as in `kafka/node1.example.com@EXAMPLE.COM`.
+    sasl_kerberos_principal: Option<String> = "sasl.kerberos.principal", ValueType::Text, None, None, AtStart, Security;
+    /// Without `sasl.kerberos.principal`, accept tickets for every `SERVICE/HOST` in the keytab. If unset, it is `kafka`.
+    sasl_kerberos_service_name: Option<String> = "sasl.kerberos.service.name", ValueType::Text, None, None, AtStart, Security;
+    /// The rules that map a Kerberos principal to a user name. See `docs/guides/kerberos.md`.
+    sasl_kerberos_principal_to_local_rules: Vec<String> = "sasl.kerberos.principal.to.local.rules", ValueType::List(&[]), None, Some("DEFAULT"), AtStart, Security;
+    /// The realm of the rule `DEFAULT`. If unset, it is the `default_realm` of `krb5.conf`.
+    sasl_kerberos_default_realm: Option<String> = "sasl.kerberos.default.realm", ValueType::Text, None, None, AtStart, Security;
     /// The JWKS URL at which the identity provider publishes the signing keys for OAUTHBEARER tokens: `https://…` or
     /// `file:///…`.
     sasl_oauthbearer_jwks_endpoint_url: Option<String> = "sasl.oauthbearer.jwks.endpoint.url", ValueType::Text, None, None, AtStart, Security;
@@ -357,6 +342,9 @@ node_settings! {
     sasl_oauthbearer_clock_skew_seconds: i64 = "sasl.oauthbearer.clock.skew.seconds", ValueType::int_from(0), Seconds, Some("30"), AtStart, Security;
     /// The token claim that contains the user name.
     sasl_oauthbearer_sub_claim_name: String = "sasl.oauthbearer.sub.claim.name", ValueType::Text, None, Some("sub"), AtStart, Security;
+    /// The token claim that contains the user's groups, for `Group:NAME` in ACLs. Dots select a nested claim. If unset,
+    /// tokens give no groups.
+    sasl_oauthbearer_groups_claim_name: Option<String> = "sasl.oauthbearer.groups.claim.name", ValueType::Text, None, None, AtStart, Security;
     /// The token claim that contains the scopes.
     sasl_oauthbearer_scope_claim_name: String = "sasl.oauthbearer.scope.claim.name", ValueType::Text, None, Some("scope"), AtStart, Security;
     /// The required scopes. A token must have all of them.
@@ -365,6 +353,30 @@ node_settings! {
     sasl_oauthbearer_allow_unverified_audience: bool = "sasl.oauthbearer.allow.unverified.audience", ValueType::Bool, None, Some("false"), AtStart, Security;
     /// Accept tokens from any issuer without a warning if `sasl.oauthbearer.expected.issuer` is not set.
     sasl_oauthbearer_allow_unverified_issuer: bool = "sasl.oauthbearer.allow.unverified.issuer", ValueType::Bool, None, Some("false"), AtStart, Security;
+    /// The issuer URL of an OpenID Connect provider, which enables single sign-on. Its users are `User:sso/NAME`. See
+    /// `docs/guides/single-sign-on.md`.
+    sso_issuer_url: Option<String> = "sso.issuer.url", ValueType::Text, None, None, AtStart, Security;
+    /// The console's client id at the provider.
+    sso_client_id: Option<String> = "sso.client.id", ValueType::Text, None, None, AtStart, Security;
+    /// The console's client secret. A public client has none.
+    sso_client_secret: Option<Password> = "sso.client.secret", ValueType::Secret, None, None, AtStart, Security;
+    /// The address at which browsers reach the console, such as `https://chronik.example.com`. The provider must allow
+    /// redirects to its paths `/console/sso/callback` and, after logout, `/console/sign-in`.
+    sso_console_url: Option<String> = "sso.console.url", ValueType::Text, None, None, AtStart, Security;
+    /// The id of a public client with the device flow, which enables `chronik login`. It needs OAUTHBEARER in
+    /// `sasl.enabled.mechanisms`.
+    sso_cli_client_id: Option<String> = "sso.cli.client.id", ValueType::Text, None, None, AtStart, Security;
+    /// The scopes to request besides `openid`.
+    sso_scopes: Vec<String> = "sso.scopes", ValueType::List(&[]), None, Some("profile,email"), AtStart, Security;
+    /// The ID token's claim that names the user. Choose one that users cannot change.
+    sso_user_claim: String = "sso.user.claim", ValueType::Text, None, Some("sub"), AtStart, Security;
+    /// The ID token's claim that contains the user's groups. Dots select a nested claim. If empty, tokens give no groups.
+    sso_groups_claim: String = "sso.groups.claim", ValueType::Text, None, Some("groups"), AtStart, Security;
+    /// A console session ends this long after single sign-on, which limits how long a change at the provider goes
+    /// unnoticed.
+    sso_session_lifetime_ms: u64 = "sso.session.lifetime.ms", ValueType::Long { min: 1_000, max: 2_592_000_000 }, Millis, Some("1h"), AtStart, Security;
+    /// A PEM file with the CAs to trust for the provider, instead of the operating system's.
+    sso_ca_file: Option<PathBuf> = "sso.ca.file", ValueType::Text, None, None, AtStart, Security;
     /// The secret key for delegation tokens: any text, the same on all nodes. If unset, it is derived from the cluster
     /// secret (`cluster.secret.file`); without either, delegation tokens are disabled. Changing it invalidates all
     /// tokens.

@@ -217,6 +217,8 @@ impl Settings {
             }
             kafka.splice(..0, migration::variables(&sources.environment));
             container::apply_defaults(&mut loaded, &sources.mount_points);
+        } else {
+            kafka.extend(migration::jvm_options(&kafka, &sources.environment));
         }
         if !kafka.is_empty() {
             migration::translate(&mut loaded, kafka, sources.read_file);

@@ -1,13 +1,17 @@
-//! The access page: lists and edits users, ACLs and quotas.
+//! The access page: lists and edits users, user groups, ACLs and quotas.
+
+use std::collections::BTreeMap;
 
 use chronik_access::{
     CLUSTER_NAME, Operation as Right, Pattern, Permission, Principal, ResourceKind, ScramMechanism,
 };
 use chronik_client::{AclBinding, AclBindingFilter, ClientError, ScramUsers, Secret};
+use chronik_http::axum::extract::State;
 use chronik_http::axum::http::StatusCode;
 use chronik_http::axum::response::Response;
 use chronik_http::{ApiError, Requester, Routes};
 use chronik_rest::client_of;
+use chronik_status::UserGroup;
 use maud::{Markup, html};
 
 use crate::SharedConsole;
@@ -20,7 +24,7 @@ use crate::values::{from_hexadecimal, hexadecimal};
 pub(crate) const PATH: &str = "/console/access";
 
 /// The resource types that the form offers, with their CLI names.
-const KINDS: [(ResourceKind, &str); 4] = [
+pub(crate) const KINDS: [(ResourceKind, &str); 4] = [
     (ResourceKind::Topic, "topic"),
     (ResourceKind::Group, "group"),
     (ResourceKind::TransactionalId, "transactional-id"),
@@ -36,11 +40,15 @@ pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
         .add(page_form("/console/access/users/delete", "console_delete_user"), delete_user)
 }
 
-async fn show(requester: Requester) -> Result<ConsolePage, PageError> {
+async fn show(State(console): State<SharedConsole>, requester: Requester) -> Result<ConsolePage, PageError> {
     let client = client_of(&requester);
     let users = refused_as_none(client.users().await)?;
     let acls = refused_as_none(client.acls(&[AclBindingFilter::default()]).await)?;
     let quotas = refused_as_none(client.quotas().await)?;
+    let groups = match sees_cluster(&requester, Right::Describe) {
+        true => Some(console.node.user_groups().await?.groups),
+        false => None,
+    };
     let may_alter = may_with_cluster(&requester, Right::Alter);
     let body = html! {
         h1 { "Access" }
@@ -50,13 +58,22 @@ async fn show(requester: Requester) -> Result<ConsolePage, PageError> {
         h2 { "Users" }
         @match &users {
             None => { p { "You are not authorized to view users." } }
-            Some(users) => { (users_of(users, requester.principal.name(), may_alter)) }
+            Some(users) => { (users_of(users, groups.as_deref().unwrap_or_default(), requester.principal.name(), may_alter)) }
+        }
+        h2 { "User groups" }
+        @match &groups {
+            None => { p { "You are not authorized to view user groups." } }
+            Some(groups) => { (crate::user_groups::section(groups, may_alter)) }
         }
         h2 { "ACLs" }
         @match &acls {
             None if !requester.is_authentication_enabled => { p { "There are no ACLs while authentication is disabled." } }
             None => { p { "You are not authorized to view ACLs." } }
             Some(acls) => { (rules_of(acls, may_alter)) }
+        }
+        details {
+            summary { "Explain why an operation is allowed or denied" }
+            (crate::user_groups::explain_form(&requester, &Form::default()))
         }
         h2 { "Quotas" }
         @match &quotas {
@@ -80,18 +97,25 @@ fn refused_as_none<T>(response: Result<T, ClientError>) -> Result<Option<T>, Cli
     }
 }
 
-fn users_of(users: &ScramUsers, own: &str, may_alter: bool) -> Markup {
+fn users_of(users: &ScramUsers, groups: &[UserGroup], own: &str, may_alter: bool) -> Markup {
+    let mut groups_of: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for group in groups {
+        for user in group.members.iter().filter_map(|member| member.strip_prefix("User:")) {
+            groups_of.entry(user).or_default().push(&group.name);
+        }
+    }
     html! {
         @if users.is_empty() { p { "No users have a password yet." } }
         @else {
             div.scroll {
                 table.sortable {
-                    thead { tr { th { "User" } th { "Mechanisms" } @if may_alter { td {} } } }
+                    thead { tr { th { "User" } th { "Mechanisms" } @if !groups.is_empty() { th { "Groups" } } @if may_alter { td {} } } }
                     tbody {
                         @for (user, mechanisms) in users {
                             tr {
                                 th scope="row" { (wrapping(user)) }
                                 td { (mechanisms.keys().map(|one| one.name()).collect::<Vec<_>>().join(", ")) }
+                                @if !groups.is_empty() { td { @if let Some(names) = groups_of.get(user.as_str()) { (wrapping(names.join(", "))) } } }
                                 @if may_alter { td.row-end { (user_deletion(user, user == own)) } }
                             }
                         }
@@ -114,7 +138,7 @@ fn users_of(users: &ScramUsers, own: &str, may_alter: bool) -> Markup {
 
 /// Renders a hidden field for [`exact_value`]. Browsers change control characters, and [`Form`] trims whitespace, so
 /// such values are sent in hexadecimal.
-fn exact_field(name: &str, value: &str) -> Markup {
+pub(crate) fn exact_field(name: &str, value: &str) -> Markup {
     html! {
         @if value.contains(char::is_control) || value.trim() != value {
             input type="hidden" name={ (name) "_hex" } value=(hexadecimal(value.as_bytes()));
@@ -125,7 +149,7 @@ fn exact_field(name: &str, value: &str) -> Markup {
 }
 
 /// Returns the value of an [`exact_field`].
-fn exact_value(form: &Form, name: &str) -> Result<String, ApiError> {
+pub(crate) fn exact_value(form: &Form, name: &str) -> Result<String, ApiError> {
     let Some(digits) = form.text(&format!("{name}_hex")) else { return form.needed(name).map(str::to_owned) };
     let value = from_hexadecimal(digits).and_then(|bytes| String::from_utf8(bytes).ok());
     value.ok_or_else(|| bad(format!("invalid {name}_hex: expected UTF-8 in hexadecimal")))
@@ -139,7 +163,7 @@ fn user_deletion(user: &str, is_own: bool) -> Markup {
         }
         false => {
             format!(
-                "{user} will no longer be able to authenticate with a password. The user's ACLs and quotas will remain."
+                "{user} will no longer be able to authenticate with a password. The user's ACLs, quotas and group memberships will remain, and will apply to a new user of that name."
             )
         }
     };
@@ -219,7 +243,7 @@ fn new_rule() -> Markup {
             summary { "New ACL" }
             form.fields method="post" action="/console/access/rules"
                 data-command="chronik acl {permission} {principal} {operation} --{kind} {resource}" {
-                label { "Principal " input name="principal" required placeholder="User:alice" autocomplete="off" autocapitalize="none"; }
+                label { "Principal " input name="principal" required placeholder="User:alice or Group:ops" autocomplete="off" autocapitalize="none"; }
                 label { "Permission " select name="permission" { option value="allow" { "Allow" } option value="deny" { "Deny" } } }
                 label { "Operation " select name="operation" {
                     @for right in Right::ALL { option value=(right.name()) { (right.name()) } }
@@ -241,7 +265,8 @@ async fn create_acl(requester: Requester, form: Form) -> Result<Response, PageEr
     let principal: Principal = form
         .needed("principal")?
         .parse()
-        .map_err(|_| bad("invalid principal: expected User:NAME".to_owned()))?;
+        .map(Principal::with_group_spelling)
+        .map_err(|_| bad("invalid principal: expected User:NAME or Group:NAME".to_owned()))?;
     let kind = form.needed("kind")?;
     let kind = KINDS.into_iter().find(|(_, name)| *name == kind).map(|(kind, _)| kind);
     let kind = kind.ok_or_else(|| bad("unknown resource type".to_owned()))?;

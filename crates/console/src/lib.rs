@@ -30,24 +30,30 @@ mod storage;
 mod topic;
 mod topics;
 mod transactions;
+mod user_groups;
 mod values;
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::{BoxFuture, CallError, NodeId};
 use chronik_http::axum::http::{StatusCode, Uri};
-use chronik_http::{ApiError, Routes};
+use chronik_http::{ApiError, Requester, Routes};
 use chronik_schema_registry::Registry;
 use chronik_search::Search;
-use chronik_status::{ClusterStatus, LinkDescription, LinkStatus, RemoteStatus, TopicSummary};
+use chronik_status::{
+    AclExplainRequest, AclExplanation, ClusterStatus, LinkDescription, LinkStatus, RemoteStatus,
+    TopicSummary, UserGroupChanges, UserGroupList, UserGroupOutcome,
+};
 
 use crate::page::page;
 
 pub use groups::LAG_INTERVAL;
 pub use reports::handle_peer_call;
 pub use samples::{LedTopic, MetricsHistory, MetricsSample, SAMPLE_INTERVAL};
+pub use session::{LOGIN_PATH, SSO_CALLBACK_PATH};
 
 /// The node state that the console reads.
 pub trait ConsoleBackend: Send + Sync + 'static {
@@ -77,6 +83,27 @@ pub trait ConsoleBackend: Send + Sync + 'static {
 
     /// Returns the name of a mirror topic's link, until the topic is promoted.
     fn link_of(&self, topic: &str) -> Option<String>;
+
+    /// Returns the local user groups. The caller authorizes the request.
+    fn user_groups(&self) -> BoxFuture<Result<UserGroupList, ApiError>>;
+
+    /// Adds and removes members of a local group. The caller authorizes and audits the change.
+    fn alter_user_group(
+        &self,
+        name: String,
+        changes: UserGroupChanges,
+    ) -> BoxFuture<Result<UserGroupOutcome, ApiError>>;
+
+    /// Removes all members of a local group. The caller authorizes and audits the change.
+    fn delete_user_group(&self, name: String) -> BoxFuture<Result<(), ApiError>>;
+
+    /// Explains an authorization, if `requester`, at the address `peer`, may see it.
+    fn explain_acl(
+        &self,
+        requester: Requester,
+        peer: IpAddr,
+        request: AclExplainRequest,
+    ) -> BoxFuture<Result<AclExplanation, ApiError>>;
 
     /// Returns this node's id.
     fn node_id(&self) -> NodeId;
@@ -141,6 +168,7 @@ pub fn routes(
         topic::add,
         topics::add,
         transactions::add,
+        user_groups::add,
     ];
     let routes = sections.into_iter().fold(routes, |routes, add| add(routes));
     routes.around(failure::keep_input).with_state(Arc::new(Console {

@@ -22,7 +22,7 @@ use crate::values::number;
 const PATH: &str = "/console/links";
 
 /// The outcome of a change. A failed one is described too, because it may have taken effect.
-type AuditedRedirect = (Extension<AuditDetail>, Result<Response, PageError>);
+pub(crate) type AuditedRedirect = (Extension<AuditDetail>, Result<Response, PageError>);
 
 pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
     routes

@@ -1,14 +1,25 @@
 //! Login and logout. The session is kept in a cookie that scripts cannot read and other sites cannot use.
 
-use chronik_http::axum::http::{HeaderValue, header};
-use chronik_http::axum::response::{IntoResponse, Response};
+use chronik_http::axum::http::{HeaderValue, Uri, header};
+use chronik_http::axum::response::Response;
 use chronik_http::{ApiError, Query, Routes, SessionHandle};
-use maud::{Markup, html};
+use maud::html;
 use serde::Deserialize;
 
 use crate::SharedConsole;
 use crate::form::{Form, go_to};
-use crate::page::{own_form, page, whole};
+use crate::page::{own_form, page, prose, whole};
+
+/// The login page, to which the identity provider redirects after a logout.
+pub const LOGIN_PATH: &str = "/console/sign-in";
+
+/// The target of the identity provider's redirect after a login.
+pub const SSO_CALLBACK_PATH: &str = "/console/sso/callback";
+
+const SSO_PATH: &str = "/console/sso";
+
+/// The longest percent-encoded address that single sign-on returns to. A cookie holds it.
+const NEXT_BYTES_MAX: usize = 3_000;
 
 /// The page to return to after login.
 #[derive(Deserialize)]
@@ -19,58 +30,110 @@ struct LoginQuery {
 
 pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
     routes
-        .add(page("/console/sign-in", "console_login_page").public(), show)
-        .add(own_form("/console/sign-in", "console_login").public(), log_in)
+        .add(page(LOGIN_PATH, "console_login_page").public(), show)
+        .add(own_form(LOGIN_PATH, "console_login").public(), log_in)
+        .add(page(SSO_PATH, "console_sso").public(), begin_sso)
+        .add(page(SSO_CALLBACK_PATH, "console_sso_callback").public(), finish_sso)
         .add(own_form("/console/sign-out", "console_sign_out").public(), log_out)
 }
 
-async fn show(Query(LoginQuery { next }): Query<LoginQuery>) -> Response {
-    whole("Sign in", &login_form(&next, None))
+async fn show(sessions: SessionHandle, Query(LoginQuery { next }): Query<LoginQuery>) -> Response {
+    login_page(&sessions, &next, None)
 }
 
-fn login_form(next: &str, refusal: Option<&ApiError>) -> Markup {
-    html! {
+/// The password form does not depend on the identity provider.
+fn login_page(sessions: &SessionHandle, next: &str, refusal: Option<&ApiError>) -> Response {
+    // The login's cookie must be set at the origin that the provider returns to.
+    let sso_url = sessions.sso_origin().map(|origin| format!("{origin}{SSO_PATH}?{}", next_query(next)));
+    let content = html! {
         main #main .login {
             h1 { "Chronik" }
-            @if let Some(refusal) = refusal { p.failing role="alert" { (refusal.body().message) } }
-            form.fields method="post" action="/console/sign-in" {
+            @if let Some(refusal) = refusal {
+                p.failing role="alert" { (refusal.body().message) }
+                @if refusal.body().code.starts_with("sso_") { p.hint { (prose(&refusal.body().hint)) } }
+            }
+            @if let Some(url) = &sso_url {
+                a.sso href=(url) { "Sign in with single sign-on" }
+                p.hint { "Or as a local user:" }
+            }
+            form.fields method="post" action=(LOGIN_PATH) {
                 input type="hidden" name="next" value=(next);
-                label { "User " input name="user" required autofocus autocomplete="username" autocapitalize="none"; }
+                label {
+                    "User "
+                    input name="user" required autofocus[sso_url.is_none()] autocomplete="username" autocapitalize="none";
+                }
                 label { "Password " input name="password" type="password" required autocomplete="current-password"; }
-                button { "Sign in" }
+                button.quiet[sso_url.is_some()] { "Sign in" }
             }
         }
+    };
+    let mut response = whole("Sign in", &content);
+    if let Some(refusal) = refusal {
+        *response.status_mut() = refusal.status();
     }
+    response
+}
+
+fn next_query(next: &str) -> String {
+    let query = form_urlencoded::Serializer::new(String::new()).append_pair("next", own_path(next)).finish();
+    if query.len() <= NEXT_BYTES_MAX { query } else { String::new() }
 }
 
 async fn log_in(sessions: SessionHandle, form: Form) -> Response {
     let next = form.text("next").unwrap_or_default().to_owned();
     let (user, password) = (form.text("user").unwrap_or_default(), form.raw("password").unwrap_or_default());
     match sessions.log_in(user, password).await {
-        Ok(cookie) => with_cookie(go_to(own_path(&next)), cookie),
-        Err(refusal) => {
-            let mut response = whole("Sign in", &login_form(&next, Some(&refusal)));
-            *response.status_mut() = refusal.status();
-            response
-        }
+        Ok(cookie) => with_cookies(go_to(own_path(&next)), [cookie]),
+        Err(refusal) => login_page(&sessions, &next, Some(&refusal)),
+    }
+}
+
+async fn begin_sso(sessions: SessionHandle, Query(LoginQuery { next }): Query<LoginQuery>) -> Response {
+    match sessions.begin_sso(&next_query(&next)).await {
+        Ok((url, cookie)) => with_cookies(go_to(&url), [cookie]),
+        Err(refusal) => login_page(&sessions, &next, Some(&refusal)),
+    }
+}
+
+async fn finish_sso(sessions: SessionHandle, uri: Uri) -> Response {
+    let kept = form_urlencoded::parse(sessions.sso_text().unwrap_or_default().as_bytes()).next();
+    let next = kept.map(|(_, next)| next.into_owned()).unwrap_or_default();
+    match sessions.finish_sso(uri.query().unwrap_or_default()).await {
+        Ok(cookies) => with_cookies(continue_to("Authenticated", own_path(&next)), cookies),
+        Err(refusal) => login_page(&sessions, &next, Some(&refusal)),
     }
 }
 
 async fn log_out(sessions: SessionHandle) -> Response {
-    let response = go_to("/console/sign-in");
-    match sessions.log_out() {
-        Some(cookie) => with_cookie(response, cookie),
-        None => response,
-    }
+    let response = match sessions.log_out().await {
+        Ok(Some(provider)) => continue_to("Signed out", &provider),
+        Ok(None) => go_to(LOGIN_PATH),
+        Err(refusal) => login_page(&sessions, "", Some(&refusal)),
+    };
+    with_cookies(response, sessions.clear_cookie())
 }
 
-fn with_cookie(response: Response, cookie: HeaderValue) -> Response {
-    ([(header::SET_COOKIE, cookie)], response).into_response()
+/// Starts a new navigation. A redirect would not do: after another site's redirect, browsers omit the session cookie,
+/// and the Content Security Policy forbids a form to end at another site.
+fn continue_to(title: &str, url: &str) -> Response {
+    let mut response =
+        whole(title, &html! { main #main .login { h1 { (title) } p { a href=(url) { "Continue" } } } });
+    if let Ok(refresh) = HeaderValue::try_from(format!("0; url={url}")) {
+        response.headers_mut().insert(header::REFRESH, refresh);
+    }
+    response
+}
+
+fn with_cookies(mut response: Response, cookies: impl IntoIterator<Item = HeaderValue>) -> Response {
+    for cookie in cookies {
+        response.headers_mut().append(header::SET_COOKIE, cookie);
+    }
+    response
 }
 
 /// Restricts the redirect target, which any link can set, to the console's own pages.
 fn own_path(next: &str) -> &str {
-    let is_own = next.starts_with("/console") && !next.contains(['\\', '\r', '\n']);
+    let is_own = next.starts_with("/console") && !next.contains(|c: char| c == '\\' || c.is_control());
     if is_own { next } else { "/console" }
 }
 

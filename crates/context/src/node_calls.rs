@@ -48,3 +48,5 @@ pub const REPORT_QUEUES: u8 = 66;
 pub const CLUSTER_LINKS: u8 = 67;
 /// Syncs committed offsets from a link's source; `broker/src/groups/link_offsets.rs` has the JSON.
 pub const SYNC_OFFSETS: u8 = 68;
+/// [`FORWARD_REQUEST`] for a client whose token names groups.
+pub const FORWARD_WITH_GROUPS: u8 = 69;

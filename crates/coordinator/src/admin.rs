@@ -102,7 +102,7 @@ pub(crate) fn begin_deletion(group: &mut Group, ctx: &mut GroupContext) -> Vec<G
     group.offset_write = Some(ctx.next_token());
     let removed = group.offsets.entries().filter(|(_, entry)| entry.may_exist());
     let mut records: Vec<GroupRecord> =
-        group.offsets.entries().filter_map(|(_, entry)| ctx.mark_deleted(&group.id, entry)).collect();
+        group.offsets.entries().filter_map(|(_, entry)| ctx.mark_deleted(group, entry)).collect();
     records.dedup();
     records.extend(removed.map(|(key, _)| OffsetKey::new(&group.id, key).record(None)));
     records.append(&mut group.membership_tombstones());

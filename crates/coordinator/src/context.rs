@@ -12,7 +12,7 @@ use crate::deletion_marks::DeletionMarks;
 use crate::event::{Action, Now, RequestId, WriteToken};
 use crate::group::Group;
 use crate::group_offsets::OffsetEntry;
-use crate::limits::{CoordinatorResource, LimitExceeded};
+use crate::limits::{CoordinatorResource, LimitExceeded, RequestSource, UsageAccount};
 use crate::records::{GroupMetadataRecord, GroupRecord, OffsetCommitRecord};
 use crate::request::{OffsetFetchRequest, TransactionalWrite};
 use crate::response::{GroupResponse, HeartbeatResponse, JoinGroupResponse, SyncGroupResponse};
@@ -92,6 +92,8 @@ pub(crate) struct PendingWrite {
 pub(crate) struct GroupContext {
     pub(crate) config: CoordinatorConfig,
     pub(crate) now: Now,
+    /// The sender of the request that is being handled.
+    pub(crate) source: RequestSource,
     pub(crate) metadata: Arc<dyn MetadataView>,
     /// Counts the changes of `metadata`, from 1. A group compares it with the last one that it saw.
     pub(crate) metadata_number: u64,
@@ -113,6 +115,7 @@ impl GroupContext {
         Self {
             config,
             now: Now::default(),
+            source: RequestSource::Node,
             metadata: Arc::new(NoTopics),
             metadata_number: 1,
             job_count: 0,
@@ -140,13 +143,14 @@ impl GroupContext {
         self.now.monotonic_ms.saturating_add(ms)
     }
 
-    /// Checks that the state a request adds to a group fits the node's limits, and reports the violation if not.
+    /// Checks that the state a request adds to a group fits the limits, and reports the violation if not.
     pub(crate) fn admit(
         &mut self,
         group: &Arc<str>,
+        account: &UsageAccount,
         growth: &[(CoordinatorResource, usize)],
     ) -> Result<(), ErrorCode> {
-        self.config.limits.check(group, growth).map_err(|exceeded| {
+        account.admit(group, &self.source, growth).map_err(|exceeded| {
             // Report once per request, however many of its partitions are rejected.
             if !matches!(self.actions.last(), Some(Action::LimitExceeded(_))) {
                 self.actions.push(Action::LimitExceeded(exceeded));

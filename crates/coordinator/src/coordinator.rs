@@ -13,7 +13,7 @@ use crate::event::{Action, Event, Now, RequestId};
 use crate::group::{Group, GroupMembership};
 use crate::group_offsets::OffsetEntry;
 use crate::group_type::{GroupState, GroupType};
-use crate::limits::CoordinatorResource;
+use crate::limits::{CoordinatorResource, RequestSource, UsageAccount};
 use crate::modern::{RecordPart, ShareProgress};
 use crate::records::{GroupMetadataRecord, GroupRecord, OffsetCommitRecord};
 use crate::request::GroupRequest;
@@ -59,7 +59,11 @@ impl GroupCoordinator {
     pub fn handle(&mut self, now: Now, event: Event) -> Vec<Action> {
         self.ctx.now = now;
         match event {
-            Event::Request { id, request } => self.request(id, request),
+            Event::Request { id, request, source } => {
+                self.ctx.source = source;
+                self.request(id, request);
+                self.ctx.source = RequestSource::Node;
+            }
             Event::Persisted { token, result } => self.persisted(token, result),
             Event::TransactionEnded { producer_id, next_epoch, is_committed } => {
                 let end = EndOfTransaction { producer_id, next_epoch, is_committed };
@@ -124,7 +128,10 @@ impl GroupCoordinator {
             }
             GroupRecord::GroupMetadata { group, value } => self.load_group(group, value),
             GroupRecord::Modern { key, value } => match deletion_marks::decode_key(&key) {
-                Some(mark) => self.ctx.load_mark(mark, value.is_some()),
+                Some(mark) => {
+                    let account = value.map(|_| UsageAccount::new(&self.ctx.config.limits));
+                    self.ctx.load_mark(mark, account.as_ref());
+                }
                 None => self.load_modern(key, value),
             },
         }
@@ -350,14 +357,16 @@ impl GroupCoordinator {
         self.state == CoordinatorState::Loading
     }
 
-    /// Creates a group if it does not exist and the node's limits allow it.
+    /// Creates a group if it does not exist and the limits allow it.
     pub(crate) fn create_group(&mut self, id: &Arc<str>) -> Result<(), ErrorCode> {
         if !self.groups.contains_key(id) {
+            let account = UsageAccount::new(&self.ctx.config.limits);
             self.ctx.admit(
                 id,
+                &account,
                 &[(CoordinatorResource::Groups, 1), (CoordinatorResource::GroupBytes, id.len())],
             )?;
-            let group = Group::new(id.clone(), Some(self.ctx.now.wall_ms), &self.ctx.config.limits);
+            let group = Group::new(id.clone(), Some(self.ctx.now.wall_ms), &account);
             self.groups.insert(id.clone(), group);
         }
         Ok(())
@@ -372,8 +381,7 @@ impl GroupCoordinator {
     ) {
         if has_value {
             let group = self.groups.entry(key.group.clone());
-            group.or_insert_with_key(|id| Group::new(id.clone(), None, &self.ctx.config.limits)).in_log =
-                true;
+            group.or_insert_with_key(|id| Group::loaded(id, &self.ctx.config.limits)).in_log = true;
         }
         if let Some(group) = self.groups.get_mut(&key.group) {
             self.ctx.update_offset(group, key, apply);
@@ -385,11 +393,11 @@ impl GroupCoordinator {
         let Some(record) = value else {
             return self.load_group_tombstone(&id, GroupType::Classic);
         };
-        let group = self.groups.entry(id).or_insert_with_key(|id| Group::new(id.clone(), None, limits));
-        let mut classic = ClassicGroup::new(group.id.clone(), record.state_timestamp_ms, limits);
+        let group = self.groups.entry(id).or_insert_with_key(|id| Group::loaded(id, limits));
+        let mut classic = ClassicGroup::new(group.id.clone(), record.state_timestamp_ms, group.account());
         let protocol = record.protocol.clone().unwrap_or_default();
         for member in record.members {
-            classic.add(Member::loaded(member, protocol.clone(), limits), &record.protocol_type);
+            classic.add(Member::loaded(member, protocol.clone(), group.account()), &record.protocol_type);
         }
         classic.state = if classic.size() == 0 { ClassicState::Empty } else { ClassicState::Stable };
         classic.generation = record.generation;
@@ -406,7 +414,7 @@ impl GroupCoordinator {
     pub(crate) fn load_group_tombstone(&mut self, id: &str, group_type: GroupType) {
         let Some(group) = self.groups.get_mut(id) else { return };
         if group.group_type() == group_type {
-            let empty = ClassicGroup::new(group.id.clone(), None, &self.ctx.config.limits);
+            let empty = ClassicGroup::new(group.id.clone(), None, group.account());
             group.replace_membership(GroupMembership::Classic(empty));
             group.in_log = false;
         }

@@ -11,8 +11,9 @@ use bytes::Bytes;
 use chronik_base::{TopicId, Uuid};
 
 use crate::context::GroupContext;
+use crate::group::Group;
 use crate::group_offsets::OffsetEntry;
-use crate::limits::{Charge, CoordinatorResource};
+use crate::limits::{Charge, CoordinatorResource, UsageAccount};
 use crate::offsets::OffsetWrites;
 use crate::records::GroupRecord;
 use crate::view::MirrorView;
@@ -32,28 +33,29 @@ pub(crate) fn decode_key(key: &[u8]) -> Option<DeletionMark> {
 }
 
 impl GroupContext {
-    pub(crate) fn load_mark(&mut self, mark: DeletionMark, is_set: bool) {
-        if is_set {
+    /// Sets a mark and charges it to its group's account. Without an account, removes it.
+    pub(crate) fn load_mark(&mut self, mark: DeletionMark, account: Option<&UsageAccount>) {
+        if let Some(account) = account {
             let resources = [CoordinatorResource::Offsets, CoordinatorResource::GroupBytes];
-            let charge = self.config.limits.charge(resources, [1, mark.0.len()]);
+            let charge = account.charge(resources, [1, mark.0.len()]);
             self.deletion_marks.insert(mark, charge);
         } else {
             self.deletion_marks.remove(&mark);
         }
     }
 
-    /// Sets or removes a mark, and returns the record to write.
-    pub(crate) fn change_mark(&mut self, mark: DeletionMark, is_set: bool) -> GroupRecord {
+    /// Like [`Self::load_mark`], and returns the record to write.
+    pub(crate) fn change_mark(&mut self, mark: DeletionMark, account: Option<&UsageAccount>) -> GroupRecord {
         let (group, Uuid(topic)) = &mark;
         let key = [DELETION_MARK_KEY.to_be_bytes().as_slice(), topic.as_slice(), group.as_bytes()].concat();
-        self.load_mark(mark, is_set);
-        GroupRecord::Modern { key: key.into(), value: is_set.then_some(Bytes::from_static(&[0, 0])) }
+        self.load_mark(mark, account);
+        GroupRecord::Modern { key: key.into(), value: account.map(|_| Bytes::from_static(&[0, 0])) }
     }
 
     /// Sets the mark for an offset that is about to be deleted, if its topic follows a source.
-    pub(crate) fn mark_deleted(&mut self, group: &Arc<str>, entry: &OffsetEntry) -> Option<GroupRecord> {
+    pub(crate) fn mark_deleted(&mut self, group: &Group, entry: &OffsetEntry) -> Option<GroupRecord> {
         let topic = entry.committed()?.topic_id;
-        self.follows_source(topic).then(|| self.change_mark((group.clone(), topic), true))
+        self.follows_source(topic).then(|| self.change_mark((group.id.clone(), topic), Some(group.account())))
     }
 
     pub(crate) fn marked_topics(&self, group: &Arc<str>) -> Vec<TopicId> {
@@ -66,7 +68,7 @@ impl GroupContext {
         let obsolete: Vec<DeletionMark> =
             self.deletion_marks.keys().filter(|(_, topic)| !self.follows_source(*topic)).cloned().collect();
         let mut writes = OffsetWrites::default();
-        writes.marks.extend(obsolete.into_iter().map(|mark| self.change_mark(mark, false)));
+        writes.marks.extend(obsolete.into_iter().map(|mark| self.change_mark(mark, None)));
         writes.write(self, None);
     }
 

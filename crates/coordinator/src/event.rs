@@ -6,7 +6,7 @@ use std::sync::Arc;
 use chronik_base::{ErrorCode, Timestamp, TopicId};
 
 use crate::departure::MemberDeparture;
-use crate::limits::LimitExceeded;
+use crate::limits::{LimitExceeded, RequestSource};
 use crate::link_offsets::MirroredLogEnd;
 use crate::modern::{AssignmentJob, ComputedAssignment};
 use crate::records::GroupRecord;
@@ -40,6 +40,8 @@ pub enum Event {
         id: RequestId,
         /// The request.
         request: GroupRequest,
+        /// Its sender.
+        source: RequestSource,
     },
     /// The write of an [`Action::Persist`] completed: its records are durable in the log, or never will be.
     Persisted {

@@ -8,7 +8,7 @@ use crate::classic::{ClassicGroup, ClassicState};
 use crate::event::WriteToken;
 use crate::group_offsets::GroupOffsets;
 use crate::group_type::{GroupState, GroupType};
-use crate::limits::{Charge, CoordinatorResource, ResourceLimits};
+use crate::limits::{Charge, CoordinatorResource, ResourceLimits, UsageAccount};
 use crate::membership_writes::MembershipWrites;
 use crate::modern::{ModernGroup, RecordPart};
 
@@ -32,22 +32,31 @@ pub(crate) struct Group {
     /// members and offsets.
     pub(crate) in_log: bool,
     /// The charge for the group itself. Members and offsets have their own.
-    _charge: Charge,
+    charge: Charge,
 }
 
 impl Group {
     /// Creates an empty classic group.
-    pub(crate) fn new(id: Arc<str>, now: Option<Timestamp>, limits: &ResourceLimits) -> Box<Self> {
+    pub(crate) fn new(id: Arc<str>, now: Option<Timestamp>, account: &UsageAccount) -> Box<Self> {
         Box::new(Self {
-            _charge: limits
+            charge: account
                 .charge([CoordinatorResource::Groups, CoordinatorResource::GroupBytes], [1, id.len()]),
-            membership: GroupMembership::Classic(ClassicGroup::new(id.clone(), now, limits)),
+            membership: GroupMembership::Classic(ClassicGroup::new(id.clone(), now, account)),
             id,
             writes: MembershipWrites::default(),
-            offsets: GroupOffsets::new(limits),
+            offsets: GroupOffsets::new(account),
             offset_write: None,
             in_log: false,
         })
+    }
+
+    /// Creates an empty classic group for records of the log.
+    pub(crate) fn loaded(id: &Arc<str>, limits: &ResourceLimits) -> Box<Self> {
+        Self::new(id.clone(), None, &UsageAccount::new(limits))
+    }
+
+    pub(crate) fn account(&self) -> &UsageAccount {
+        self.charge.account()
     }
 
     pub(crate) fn classic(&self) -> Option<&ClassicGroup> {

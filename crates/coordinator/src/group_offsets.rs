@@ -6,7 +6,7 @@ use chronik_base::{Timestamp, TopicId, TopicPartition};
 
 use crate::compact_map::CompactMap;
 use crate::event::WriteToken;
-use crate::limits::{Charge, CoordinatorResource, ResourceLimits};
+use crate::limits::{Charge, CoordinatorResource, UsageAccount};
 use crate::records::OffsetCommitRecord;
 use crate::transactions::ProducerIdAndEpoch;
 
@@ -229,8 +229,8 @@ pub(crate) struct GroupOffsets {
 }
 
 impl GroupOffsets {
-    pub(crate) fn new(limits: &ResourceLimits) -> Self {
-        let charge = limits.charge([CoordinatorResource::Offsets, CoordinatorResource::GroupBytes], [0, 0]);
+    pub(crate) fn new(account: &UsageAccount) -> Self {
+        let charge = account.charge([CoordinatorResource::Offsets, CoordinatorResource::GroupBytes], [0, 0]);
         Self { entries: CompactMap::default(), charge }
     }
 
@@ -322,8 +322,9 @@ mod tests {
 
     #[test]
     fn a_failed_first_commit_leaves_nothing() {
-        let limits = ResourceLimits::default();
-        let (mut offsets, key) = (GroupOffsets::new(&limits), TopicPartition::new("t", 0));
+        let limits = crate::ResourceLimits::default();
+        let (mut offsets, key) =
+            (GroupOffsets::new(&UsageAccount::new(&limits)), TopicPartition::new("t", 0));
         assert!(offsets.update(key.clone(), |entry| entry.begin_write(WriteToken(1), Some(&value(5)))));
         assert_eq!(limits.used(CoordinatorResource::Offsets), 1);
         assert!(!offsets.update(key, |entry| entry.end_write(WriteToken(1))));

@@ -11,7 +11,7 @@
 //! let now = Now { monotonic_ms: 0, wall_ms: 1_700_000_000_000 };
 //! coordinator.loaded(now); // a partition without records
 //! let request = GroupRequest::OffsetFetch(OffsetFetchRequest { group_id: "g".into(), ..Default::default() });
-//! let actions = coordinator.handle(now, Event::Request { id: RequestId(7), request });
+//! let actions = coordinator.handle(now, Event::Request { id: RequestId(7), request, source: Default::default() });
 //! assert!(matches!(actions[..], [Action::Reply { request: RequestId(7), .. }]));
 //! ```
 //!
@@ -72,7 +72,7 @@ pub use coordinator::GroupCoordinator;
 pub use departure::{DepartureReason, MemberDeparture};
 pub use event::{Action, Event, Now, RequestId, WriteToken};
 pub use group_type::{GroupState, GroupType};
-pub use limits::{CoordinatorResource, LimitExceeded, ResourceLimits};
+pub use limits::{CoordinatorResource, LimitExceeded, PrincipalAtLimit, RequestSource, ResourceLimits};
 pub use link_offsets::{
     MirroredLogEnd, OffsetSyncRequest, OffsetSyncResponse, OffsetSyncScope, SyncedCommit,
 };

@@ -44,7 +44,7 @@ pub struct SyncedCommit {
 }
 
 /// The result of an [`OffsetSyncRequest`].
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OffsetSyncResponse {
     /// Whether clients of this cluster use or have used the group, so that nothing was written.
     pub is_local: bool,
@@ -52,6 +52,8 @@ pub struct OffsetSyncResponse {
     pub has_members: bool,
     /// The number of the source's offsets that stay absent or, in a local group, are ahead.
     pub skipped: usize,
+    /// The partitions of those that stay absent.
+    pub missing: Vec<TopicPartition>,
 }
 
 /// Where the mirroring of a promoted partition ended.
@@ -130,10 +132,12 @@ impl GroupCoordinator {
             let ahead = request.commits.iter().filter(|(key, commit)| {
                 committed(group, key).is_none_or(|local| local.offset < commit.source_offset)
             });
+            let missing = request.commits.keys().filter(|key| committed(group, key).is_none());
             return Ok(OffsetSyncResponse {
                 is_local: true,
                 has_members: !group.is_empty(),
                 skipped: ahead.count(),
+                missing: missing.cloned().collect(),
             });
         }
         // The write in flight may be a client's first commit.
@@ -143,7 +147,7 @@ impl GroupCoordinator {
         request.check(ctx)?;
         for topic in ctx.marked_topics(&group.id) {
             if request.ends_mark(ctx, topic) {
-                writes.marks.push(ctx.change_mark((group.id.clone(), topic), false));
+                writes.marks.push(ctx.change_mark((group.id.clone(), topic), None));
             }
         }
         let keys = group.offsets.entries().map(|(key, _)| key);
@@ -153,8 +157,8 @@ impl GroupCoordinator {
         for key in gone {
             writes.set(ctx, group, key, None);
         }
-        let skipped = write_changed(ctx, group, request, writes)?;
-        Ok(OffsetSyncResponse { skipped, ..OffsetSyncResponse::default() })
+        let missing = write_changed(ctx, group, request, writes)?;
+        Ok(OffsetSyncResponse { skipped: missing.len(), missing, ..OffsetSyncResponse::default() })
     }
 
     /// Moves a promoted topic's synced offsets as close to the source's as its log allows. After a failover, the log may
@@ -185,14 +189,14 @@ fn committed(group: &Group, key: &TopicPartition) -> Option<OffsetCommitRecord> 
     group.offsets.get(&key.topic, key.partition)?.committed()
 }
 
-/// Adds the commits that differ from the group's, and returns the number that deletion marks prevent.
+/// Adds the commits that differ from the group's, and returns the partitions in which deletion marks prevent that.
 fn write_changed(
     ctx: &mut GroupContext,
     group: &mut Group,
     request: &OffsetSyncRequest,
     writes: &mut OffsetWrites,
-) -> Result<usize, ErrorCode> {
-    let mut skipped = 0;
+) -> Result<Vec<TopicPartition>, ErrorCode> {
+    let mut missing = Vec::new();
     for (key, commit) in &request.commits {
         let Some(topic_id) = request.topic_id(ctx, key) else { continue };
         let commit_timestamp_ms = ctx.now.wall_ms;
@@ -208,12 +212,12 @@ fn write_changed(
         };
         let old = committed(group, key).map(|old| OffsetCommitRecord { commit_timestamp_ms, ..old });
         if old.is_none() && ctx.deletion_marks.contains_key(&(group.id.clone(), topic_id)) {
-            skipped += 1;
+            missing.push(key.clone());
         } else if old.as_ref() != Some(&value) {
-            ctx.admit(&group.id, &group.offsets.growth(key, None, &value))?;
+            ctx.admit(&group.id, group.account(), &group.offsets.growth(key, None, &value))?;
             let key = OffsetKey::new(&group.id, key);
             writes.set(ctx, group, key, Some(value));
         }
     }
-    Ok(skipped)
+    Ok(missing)
 }

@@ -38,7 +38,7 @@ impl OffsetWrites {
     /// Adds the deletion of an offset, which a cluster link will not undo.
     pub(crate) fn remove(&mut self, ctx: &mut GroupContext, group: &mut Group, key: OffsetKey) {
         let entry = group.offsets.get(&key.topic, key.partition);
-        self.marks.extend(entry.and_then(|entry| ctx.mark_deleted(&group.id, entry)));
+        self.marks.extend(entry.and_then(|entry| ctx.mark_deleted(group, entry)));
         self.set(ctx, group, key, None);
     }
 
@@ -104,7 +104,7 @@ pub(crate) fn begin_commit(
                 source_offset: None,
             };
             let accepted = if metadata_fits(&value.metadata, ctx.config.offset_metadata_max) {
-                ctx.admit(&group.id, &group.offsets.growth(&key, producer, &value))
+                ctx.admit(&group.id, group.account(), &group.offsets.growth(&key, producer, &value))
             } else {
                 Err(ErrorCode::OffsetMetadataTooLarge)
             };

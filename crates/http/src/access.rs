@@ -74,8 +74,31 @@ pub trait Guard: Send + Sync + 'static {
     fn log_in(&self, caller: HttpPeer, user: String, password: String)
     -> BoxFuture<Result<String, ApiError>>;
 
-    /// Ends a session.
-    fn log_out(&self, session: &str);
+    /// Ends a session on all nodes. Returns the URL that also ends it at the identity provider, if there is one.
+    ///
+    /// # Errors
+    /// The node that holds the session did not respond.
+    fn log_out(&self, session: String) -> BoxFuture<Result<Option<String>, ApiError>>;
+
+    /// Returns single sign-on, if it is configured.
+    fn single_sign_on(&self) -> Option<Arc<dyn SingleSignOn>>;
+}
+
+/// Starts browser sessions for the users of an identity provider.
+pub trait SingleSignOn: Send + Sync {
+    /// Returns the console's origin, such as `https://chronik.example.com`.
+    fn origin(&self) -> &str;
+
+    /// Returns the provider's URL for a new login, and the secrets that the browser must keep until it returns.
+    fn begin(self: Arc<Self>) -> BoxFuture<Result<(String, String), ApiError>>;
+
+    /// Completes a login with the query of the provider's redirect, and returns the secret id of the new session.
+    fn finish(
+        self: Arc<Self>,
+        peer: SocketAddr,
+        secrets: Option<String>,
+        query: String,
+    ) -> BoxFuture<Result<String, ApiError>>;
 }
 
 /// Whether requests may change state (`http.writes`).

@@ -60,7 +60,7 @@ pub use schemars;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-pub use access::{Guard, HttpPeer, OnAuthenticated, Writes};
+pub use access::{Guard, HttpPeer, OnAuthenticated, SingleSignOn, Writes};
 pub use audit::{AuditDetail, HttpAuditEvent, Recorder};
 pub use base64_record::{Base64Header, Base64Record};
 pub use cors::Origins;

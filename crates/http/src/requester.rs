@@ -10,7 +10,7 @@ use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::Response;
 use bytes::Bytes;
-use chronik_access::{Operation, Principal, ResourceKind};
+use chronik_access::{GroupNames, Operation, Principal, ResourceKind};
 use chronik_base::{BoxFuture, KafkaApi, NodeId};
 
 use crate::error::ApiError;
@@ -27,6 +27,11 @@ pub trait Rights: KafkaApi + ReadQuota {
 
     /// Authorizes `operation` on a resource that the request did not name, such as an entry in a listing.
     fn sees(&self, operation: Operation, kind: ResourceKind, name: &str) -> bool;
+
+    /// Returns the groups in the client's token.
+    fn claimed_groups(&self) -> GroupNames {
+        GroupNames::default()
+    }
 
     /// Returns whether the node has an `audit.topic` that the principal may not read.
     fn is_audit_topic_denied(&self) -> bool {

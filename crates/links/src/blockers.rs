@@ -1,9 +1,13 @@
-//! Why a partition cannot be promoted, with the remedy.
+//! Why a partition or a topic cannot be promoted, with the remedy.
 
-use chronik_meta::{Link, MirrorStop, MirrorStopCause};
+use std::collections::{BTreeMap, BTreeSet};
+
+use chronik_meta::{Image, Link, MirrorStop, MirrorStopCause, glob_matches};
 use chronik_status::{ActiveSourceGroup, LinkNotice, count, duration, names};
 
+use crate::context::MirrorTopic;
 use crate::report::MirrorReport;
+use crate::sync::COMMIT_QUIET_MS;
 
 /// What keeps a partition from being promoted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -12,6 +16,7 @@ pub(crate) enum PartitionBlocker<'a> {
     Unreported,
     Failing(&'a str),
     Written { age_ms: u64 },
+    Unwatched { watched_ms: u64, quiet_ms: u64 },
     OpenTransaction { producer_id: i64, first_offset: i64 },
     Forwarding,
     UnknownLag,
@@ -31,6 +36,14 @@ impl PartitionBlocker<'_> {
             Self::Written { age_ms } => (
                 format!("is still written at the source, last {} ago", duration(age_ms)),
                 "stop its producers, or move them to this cluster with --forward-writes",
+            ),
+            Self::Unwatched { watched_ms, quiet_ms } => (
+                format!(
+                    "has been watched for writes at the source for only {} of {}",
+                    duration(watched_ms),
+                    duration(quiet_ms)
+                ),
+                "wait; each new leader in this cluster starts over",
             ),
             Self::OpenTransaction { producer_id, first_offset } => (
                 format!("has an open transaction of producer {producer_id}, from offset {first_offset}"),
@@ -75,8 +88,12 @@ pub(crate) fn check_mirroring<'a>(
 
 /// Checks that no producer has written directly to the source for `quiet_ms`.
 pub(crate) fn check_quiet(report: &MirrorReport, quiet_ms: u64) -> Result<(), PartitionBlocker<'static>> {
-    match report.direct_write_age_ms {
-        Some(age_ms) if age_ms < quiet_ms => Err(PartitionBlocker::Written { age_ms }),
+    match (report.direct_write_age_ms, report.watched_ms) {
+        (Some(age_ms), _) if age_ms < quiet_ms => Err(PartitionBlocker::Written { age_ms }),
+        (_, Some(watched_ms)) if watched_ms < quiet_ms => {
+            // An open transaction is known already, and may need an operator.
+            check_transactions(report).and(Err(PartitionBlocker::Unwatched { watched_ms, quiet_ms }))
+        }
         _ => Ok(()),
     }
 }
@@ -106,11 +123,78 @@ pub(crate) fn paused_notice(link: &Link) -> Option<LinkNotice> {
 pub(crate) fn groups_notice<'a>(
     groups: impl IntoIterator<Item = &'a ActiveSourceGroup>,
 ) -> Option<LinkNotice> {
-    let ids: Vec<String> = groups.into_iter().map(|group| group.group.clone()).collect();
+    let groups = Vec::from_iter(groups);
+    let ids: Vec<String> = groups.iter().map(|group| group.group.clone()).collect();
     let subject = count(ids.len() as u64, "group still consumes", "groups still consume");
-    let action = "move each group to this cluster as a whole, or promote with --allow-active-groups";
+    let mut action =
+        "move each group to this cluster as a whole, or promote with --allow-active-groups".to_owned();
+    if groups.iter().any(|group| group.members == 0) {
+        let quiet = duration(COMMIT_QUIET_MS);
+        action += &format!("; a group without members counts until its offsets have not changed for {quiet}");
+    }
     (!ids.is_empty())
         .then(|| LinkNotice::new(format!("{subject} at the source ({})", names(&ids, 0)), action))
+}
+
+/// Describes those of `groups` that consume one of `topics`.
+pub(crate) fn consumers_notice(
+    groups: &[ActiveSourceGroup],
+    topics: &[MirrorTopic<'_>],
+) -> Option<LinkNotice> {
+    let selected: BTreeSet<&str> = topics.iter().map(|(topic, _)| &*topic.name).collect();
+    groups_notice(
+        groups.iter().filter(|group| group.topics.iter().any(|name| selected.contains(name.as_str()))),
+    )
+}
+
+pub(crate) fn unknown_groups_notice(cause: &str) -> LinkNotice {
+    LinkNotice::new(
+        format!("groups may still consume at the source: {cause}"),
+        "retry, or pass --allow-active-groups; if the source is lost, use `chronik link failover`",
+    )
+}
+
+pub(crate) fn hidden_groups_notice() -> LinkNotice {
+    LinkNotice {
+        action: "allow it Describe on the groups at the source, or check them yourself and promote with \
+                 --allow-active-groups"
+            .to_owned(),
+        ..unknown_groups_notice("the link's principal may not describe them all")
+    }
+}
+
+/// Describes the topics in `causes` that should have a mirror but have none, and match `patterns`, if there are any.
+pub(crate) fn unmirrored_notice(
+    image: &Image,
+    link: &Link,
+    patterns: &[String],
+    causes: &BTreeMap<String, String>,
+) -> Option<LinkNotice> {
+    let (wildcards, exact): (BTreeSet<&str>, BTreeSet<&str>) =
+        patterns.iter().map(|pattern| pattern.trim()).partition(|pattern| pattern.contains('*'));
+    let is_requested = |name: &str| {
+        patterns.is_empty()
+            || exact.contains(name)
+            || wildcards.iter().any(|pattern| glob_matches(pattern, name))
+    };
+    let is_missing = |name: &str| {
+        image.topic(name).is_none()
+            && !link.deleted_topics.contains_key(name)
+            && link.settings.topics.matches(name)
+    };
+    let mut missing = causes.iter().filter(|(name, _)| is_missing(name) && is_requested(name));
+    let (name, cause) = missing.next()?;
+    let others = match missing.count() as u64 {
+        0 => String::new(),
+        others => format!(" (and {})", count(others, "more topic", "more topics")),
+    };
+    Some(LinkNotice::new(
+        format!("topic {name}{others} has no mirror: {cause}"),
+        format!(
+            "correct any cause and run `chronik link sync {}`, or add the topic to the link's --exclude-topics",
+            link.name
+        ),
+    ))
 }
 
 /// Returns a cause's name in JSON.

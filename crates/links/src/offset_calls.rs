@@ -38,7 +38,7 @@ pub struct PlannedCommit {
 }
 
 /// What a coordinator did with a [`PlannedGroup`].
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupSyncOutcome {
     /// Whether clients of this cluster use or have used the group, so that nothing was written.
     pub is_local: bool,
@@ -46,6 +46,8 @@ pub struct GroupSyncOutcome {
     pub has_members: bool,
     /// The number of the source's offsets that stay absent or, in a local group, are ahead.
     pub skipped: usize,
+    /// The first partition whose offset stays absent, by topic name.
+    pub first_missing: BTreeMap<String, i32>,
 }
 
 /// The outcome or the Kafka error code of each group. A group whose coordinator did not respond is absent.

@@ -3,9 +3,12 @@
 use std::collections::BTreeMap;
 
 use chronik_base::{TopicId, Uuid};
-use chronik_meta::{Image, MirrorState};
-use chronik_status::{ActiveSourceGroup, LateWrites, LinkSyncKind, LinkSyncStatus};
+use chronik_meta::{Image, Link, MirrorState};
+use chronik_status::{ActiveSourceGroup, LateWrites, LinkNotice, LinkSyncKind, LinkSyncStatus};
 use serde::{Deserialize, Serialize};
+
+/// The syncs that find the source's groups.
+pub(crate) const GROUP_SYNCS: [LinkSyncKind; 2] = [LinkSyncKind::Offsets, LinkSyncKind::Clients];
 
 /// A mirror partition, as its leader sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,6 +30,9 @@ pub(crate) struct MirrorReport {
     pub(crate) last_timestamp: Option<i64>,
     /// The time since the source's log was last seen to grow by a write that this cluster did not forward.
     pub(crate) direct_write_age_ms: Option<u64>,
+    /// How far back this leader would have seen such a write: to its first `source_end`, or without limit if that was 0.
+    /// A pause hides none, because the end grows. `None` while `source_end` is.
+    pub(crate) watched_ms: Option<u64>,
     /// Whether a forwarded write awaits the source's response.
     pub(crate) is_forwarding: bool,
     /// The oldest open transactions or, once sealed, those that this leader aborted, as producer id and first offset.
@@ -59,15 +65,26 @@ impl MirrorReports {
 pub(crate) struct ControllerReport {
     pub(crate) syncs: Vec<LinkSyncStatus>,
     pub(crate) groups: Vec<ActiveSourceGroup>,
+    /// The groups whose offsets have recently changed at the source, unless they have been used in this cluster.
+    pub(crate) committing: Vec<ActiveSourceGroup>,
+    /// Whether `groups` may lack some that the link's principal may not describe.
+    pub(crate) hides_groups: bool,
+    /// The groups that lack an offset that they have at the source, by topic name.
+    pub(crate) missing_offsets: BTreeMap<String, LinkNotice>,
     /// By topic name.
     pub(crate) late_writes: BTreeMap<String, LateWrites>,
-    /// Why a mirror's partitions or configs do not follow the source's, by topic name.
+    /// Why a mirror was not created, or its partitions or configs do not follow the source's, by topic name.
     pub(crate) topic_errors: BTreeMap<String, String>,
 }
 
 impl ControllerReport {
     pub(crate) fn late_records(&self) -> u64 {
         self.late_writes.values().map(|writes| writes.records).fold(0, u64::saturating_add)
+    }
+
+    /// Returns why a promotion of `topic` would lose a group's offsets.
+    pub(crate) fn offsets_blocker(&self, link: &Link, topic: &str) -> Option<LinkNotice> {
+        self.missing_offsets.get(topic).filter(|_| link.settings.syncs_offsets).cloned()
     }
 
     pub(crate) fn sync(&self, kind: LinkSyncKind) -> Option<&LinkSyncStatus> {

@@ -132,6 +132,18 @@ pub enum AppendError {
         /// The limit.
         limit: u64,
     },
+    /// The batch would add a producer id while its principal is at its limit.
+    #[error(
+        "producer {producer_id} is new to this partition, and its principal has {used} producer ids on this node, and may have {limit} (max.usage.percent.per.principal of what others leave of max.producer.ids.per.node): reuse producers instead of creating new ones, raise either setting, or lower producer.id.expiration.ms"
+    )]
+    TooManyProducersOfPrincipal {
+        /// The producer.
+        producer_id: i64,
+        /// The principal's producer ids.
+        used: usize,
+        /// Its limit.
+        limit: usize,
+    },
     /// A mirrored batch would add a leader epoch while the log is at its limit.
     #[error("the source's records have more than {limit} leader epochs: delete the oldest records there")]
     TooManyEpochs {
@@ -198,9 +210,9 @@ impl AppendError {
         match self {
             AppendError::Sequence(e) => e.error_code(),
             AppendError::Transaction(e) => e.error_code(),
-            AppendError::TooManyProducers { .. } | AppendError::TooManyEpochs { .. } => {
-                ErrorCode::PolicyViolation
-            }
+            AppendError::TooManyProducers { .. }
+            | AppendError::TooManyProducersOfPrincipal { .. }
+            | AppendError::TooManyEpochs { .. } => ErrorCode::PolicyViolation,
             AppendError::LargerThanSegment { .. } => ErrorCode::RecordListTooLarge,
             AppendError::NotContiguous { .. } | AppendError::OutOfRange(_) => ErrorCode::OffsetOutOfRange,
             AppendError::LaterEpoch { .. } => ErrorCode::UnknownLeaderEpoch,

@@ -64,8 +64,8 @@ pub use listener::{LogListener, LogProgress};
 pub use manager::LogManager;
 pub use options::{CleanupPolicy, FlushHeuristic, FlushMode, LogOptions, PartitionOptions, TimestampType};
 pub use partition::{
-    AbortedTransaction, DamagedRange, LoadedRead, LogAppendInfo, PartitionLog, Patch, ReadOutcome, ReadPlan,
-    ReadRequest, TimestampAndOffset,
+    AbortedTransaction, DamagedRange, LoadedRead, LogAppendInfo, PartitionLog, Patch, PrincipalLookup,
+    ReadOutcome, ReadPlan, ReadRequest, TimestampAndOffset,
 };
 pub use producers::guards::VerificationGuard;
 

@@ -204,8 +204,9 @@ impl LogManager {
 
     /// Sets `max.producer.ids.per.node`. While [`LogStats::producer_ids`] is at the limit, a client's batch is
     /// rejected unless its partition knows the producer. Replication and transaction markers are not limited.
-    pub fn set_max_producer_ids(&self, limit: u64) {
-        self.house.shared.max_producer_ids.store(limit, Ordering::Relaxed);
+    /// The same holds for a principal that has `percent` of what all other producer ids leave.
+    pub fn set_max_producer_ids(&self, limit: u64, percent: usize) {
+        self.house.shared.producer_id_limits.set(limit, percent);
     }
 
     /// Sets the cleaner's options, effective from its next pass.

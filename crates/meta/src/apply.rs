@@ -81,6 +81,7 @@ impl Image {
             }
             Command::CreateAcls { .. }
             | Command::DeleteAcls { .. }
+            | Command::AlterUserGroup { .. }
             | Command::PutCredential { .. }
             | Command::AlterQuotas { .. } => Ok(()),
             Command::DeleteCredential { user, mechanism } => match self.security.credential(user, *mechanism)
@@ -266,12 +267,15 @@ impl Image {
             }
             Command::CreateAcls { acls } => Arc::make_mut(&mut self.security).create_acls(acls),
             Command::DeleteAcls { acls } => Arc::make_mut(&mut self.security).delete_acls(acls),
+            Command::AlterUserGroup { group, added, removed } => {
+                Arc::make_mut(&mut self.security).alter_user_group(group, added, removed);
+            }
             Command::PutCredential { user, mechanism, credential } => {
                 let security = Arc::make_mut(&mut self.security);
-                security.credentials.insert((user.clone(), *mechanism), credential.clone());
+                security.put_credential((user.clone(), *mechanism), credential.clone());
             }
             Command::DeleteCredential { user, mechanism } => {
-                Arc::make_mut(&mut self.security).credentials.remove(&(user.clone(), *mechanism));
+                Arc::make_mut(&mut self.security).delete_credential(&(user.clone(), *mechanism));
             }
             Command::AlterQuotas { entity, changes } => {
                 Arc::make_mut(&mut self.security).alter_quotas(entity, changes);

@@ -1,7 +1,7 @@
 //! The commands that change the metadata image. Nodes that apply the same commands in the same order have the
 //! same image.
 
-use chronik_access::{Acl, Limit, QuotaEntity, QuotaKey, ScramCredential, ScramMechanism};
+use chronik_access::{Acl, Limit, Principal, QuotaEntity, QuotaKey, ScramCredential, ScramMechanism};
 use chronik_base::{NodeId, Timestamp, TopicId, Uuid};
 
 use crate::image::{Configs, Endpoint, Partition};
@@ -185,6 +185,15 @@ pub enum Command {
     DeleteAcls {
         /// The ACLs to remove.
         acls: Vec<Acl>,
+    },
+    /// Removes members from a local user group, and then adds others. Repeating it changes nothing.
+    AlterUserGroup {
+        /// The group's name.
+        group: String,
+        /// The users to add.
+        added: Vec<Principal>,
+        /// The users to remove.
+        removed: Vec<Principal>,
     },
     /// Sets a user's SCRAM credential for a mechanism.
     PutCredential {

@@ -12,8 +12,8 @@ use crate::links_command_codec::{get_link_command, known_link_command, link_comm
 use crate::remote::{get_remote_log, put_remote_log};
 use crate::resource_configs::ConfigResourceKind;
 use crate::security_codec::{
-    get_acls, get_credential, get_credential_key, get_entity, get_limit, put_acls, put_credential,
-    put_credential_key, put_entity, put_limit,
+    get_acls, get_credential, get_credential_key, get_entity, get_limit, get_members, put_acls,
+    put_credential, put_credential_key, put_entity, put_limit, put_members,
 };
 use crate::tokens::{get_token, put_token};
 
@@ -50,7 +50,8 @@ const YIELD_PARTITIONS: u8 = 30;
 const COMMIT_REMOTE_LOG: u8 = 31;
 const FORGET_REMOTE_LOG: u8 = 32;
 const IMPORT_TOPIC: u8 = 33;
-// The kinds continue in `links_command_codec.rs`.
+// The kinds 34 to 49 are in `links_command_codec.rs`.
+const ALTER_USER_GROUP: u8 = 50;
 
 /// Returns the name and the highest version of a command kind.
 fn known(kind: u8) -> Option<(&'static str, u8)> {
@@ -88,6 +89,7 @@ fn known(kind: u8) -> Option<(&'static str, u8)> {
         COMMIT_REMOTE_LOG => ("CommitRemoteLog", 1),
         FORGET_REMOTE_LOG => ("ForgetRemoteLog", 0),
         IMPORT_TOPIC => ("ImportTopic", 0),
+        ALTER_USER_GROUP => ("AlterUserGroup", 0),
         _ => return known_link_command(kind),
     })
 }
@@ -165,6 +167,11 @@ impl Command {
                 out.optional_nodes(target.as_ref());
             }
             Command::CreateAcls { acls } | Command::DeleteAcls { acls } => put_acls(&mut out, acls.iter()),
+            Command::AlterUserGroup { group, added, removed } => {
+                out.text(group);
+                put_members(&mut out, added.iter());
+                put_members(&mut out, removed.iter());
+            }
             Command::PutCredential { user, mechanism, credential } => {
                 put_credential_key(&mut out, user, *mechanism);
                 put_credential(&mut out, credential);
@@ -289,6 +296,11 @@ impl Command {
             },
             CREATE_ACLS => Command::CreateAcls { acls: get_acls(&mut input)? },
             DELETE_ACLS => Command::DeleteAcls { acls: get_acls(&mut input)? },
+            ALTER_USER_GROUP => Command::AlterUserGroup {
+                group: input.text("a user group")?.to_owned(),
+                added: get_members(&mut input)?,
+                removed: get_members(&mut input)?,
+            },
             PUT_CREDENTIAL => {
                 let (user, mechanism) = get_credential_key(&mut input)?;
                 Command::PutCredential { user, mechanism, credential: get_credential(&mut input)? }
@@ -355,6 +367,7 @@ impl Command {
             Command::Reassign { .. } => REASSIGN,
             Command::CreateAcls { .. } => CREATE_ACLS,
             Command::DeleteAcls { .. } => DELETE_ACLS,
+            Command::AlterUserGroup { .. } => ALTER_USER_GROUP,
             Command::PutCredential { .. } => PUT_CREDENTIAL,
             Command::DeleteCredential { .. } => DELETE_CREDENTIAL,
             Command::AlterQuotas { .. } => ALTER_QUOTAS,

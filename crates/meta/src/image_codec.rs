@@ -16,14 +16,14 @@ use crate::links_codec::{get_link_tables, put_link_tables};
 use crate::partitions::Partitions;
 use crate::remote::{get_remote_log, put_remote_log};
 use crate::resource_configs::ResourceConfigs;
-use crate::security_codec::{get_security, put_security};
+use crate::security_codec::{get_security, get_user_groups, put_security, put_user_groups};
 use crate::tokens::{get_token, put_token};
 
 /// The latest encoding version. Version 1 added fencing and election state; 2 added ACLs, credentials and quotas; 3
 /// added features and delegation tokens; 4 added the history epochs; 5 added the configs of groups and client metrics;
 /// 6 added remote logs; 7 extended them, and is written only if there are any; 8 added cluster links, and is written
-/// only if there has ever been one.
-const VERSION: u8 = 8;
+/// only if there has ever been one; 9 added user groups, and is written only if there are any.
+const VERSION: u8 = 9;
 
 /// Returns the encoding version for a metadata level: the lowest sufficient one, so that earlier releases can read the
 /// image.
@@ -41,8 +41,10 @@ impl Image {
     /// Encodes the image. Equal images always have equal bytes.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = MetaEncoder::default();
-        let version = if self.has_moved_producer_ids() {
+        let version = if !self.security.user_groups().is_empty() {
             VERSION
+        } else if self.has_moved_producer_ids() {
+            8
         } else if self.has_remote_logs() {
             7
         } else {
@@ -95,6 +97,9 @@ impl Image {
         }
         if version > 7 {
             put_link_tables(&mut out, &self.links);
+        }
+        if version > 8 {
+            put_user_groups(&mut out, &self.security);
         }
         out.bytes
     }
@@ -151,6 +156,9 @@ impl Image {
         }
         if version > 7 {
             image.links = get_link_tables(&mut input)?;
+        }
+        if version > 8 {
+            get_user_groups(&mut input, Arc::make_mut(&mut image.security))?;
         }
         input.finish()?;
         Ok(image)

@@ -76,6 +76,16 @@ impl Image {
         image
     }
 
+    /// Returns the commands that give another cluster these user groups.
+    pub fn user_groups_as_commands(&self) -> Vec<Command> {
+        let commands = self.security.user_groups().iter().map(|(group, members)| Command::AlterUserGroup {
+            group: group.to_owned(),
+            added: members.iter().cloned().collect(),
+            removed: Vec::new(),
+        });
+        commands.collect()
+    }
+
     /// Returns the commands that give another cluster these users, ACLs, quotas, and cluster and group configs.
     pub fn settings_as_commands(&self) -> Vec<Command> {
         let set = |configs: &Configs| {

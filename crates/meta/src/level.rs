@@ -13,8 +13,8 @@ use crate::image::{Endpoint, Image};
 
 /// A level of the metadata or of another feature. Metadata level 1 is the first release; 2 adds ACLs, credentials and
 /// quotas; 3 adds features and delegation tokens; 4 adds the history epochs; 5 adds the configs of groups and client
-/// metrics, yielding single partitions, and remote logs; 6 adds cluster links, and enables bundles and merged segments
-/// in the object store.
+/// metrics, yielding single partitions, and remote logs; 6 adds cluster links and user groups, and enables bundles and
+/// merged segments in the object store.
 pub type FeatureLevel = u16;
 
 /// The level of this build.
@@ -25,6 +25,9 @@ pub const REMOTE_LOG_LEVEL: FeatureLevel = 5;
 
 /// The level that cluster links require.
 pub const LINK_LEVEL: FeatureLevel = 6;
+
+/// The level from which nodes know groups of users.
+pub const USER_GROUP_LEVEL: FeatureLevel = 6;
 const _: () = assert!(LEVEL as u32 == chronik_base::DATA_FORMAT_VERSION, "see `Image::data_format`");
 
 impl Command {
@@ -43,6 +46,7 @@ impl Command {
             | Command::ImportTopic(_) => 5,
             Command::CommitRemoteLog { .. } | Command::ForgetRemoteLog { .. } => REMOTE_LOG_LEVEL,
             Command::Link(_) => LINK_LEVEL,
+            Command::AlterUserGroup { .. } => USER_GROUP_LEVEL,
             Command::UpdateFeatures { levels } => {
                 let raised = levels.iter().find(|(feature, _)| feature == METADATA_LEVEL);
                 raised.map_or(3, |(_, level)| 3.max(*level))

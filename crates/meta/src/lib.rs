@@ -46,6 +46,7 @@ mod resource_configs;
 mod results_codec;
 mod security;
 mod security_codec;
+mod security_limits;
 mod sessions;
 mod snapshot;
 mod store;
@@ -62,7 +63,7 @@ pub use features::{FEATURES, Feature, METADATA_LEVEL, feature_endpoints};
 pub use identity::{FORMAT, IdentityError, IdentityRole, NodeIdentity};
 pub use image::{Broker, Configs, ElectionCounts, Endpoint, Image, MetaOffset, Partition, Topic};
 pub use import::{ImportedPartition, ImportedTopic};
-pub use level::{FeatureLevel, LEVEL, LINK_LEVEL, REMOTE_LOG_LEVEL};
+pub use level::{FeatureLevel, LEVEL, LINK_LEVEL, REMOTE_LOG_LEVEL, USER_GROUP_LEVEL};
 pub use lineage::{HistoryPosition, Lineage};
 pub use links::{Link, LinkProperties, LinkSettings, NamePatterns, glob_matches};
 pub use links_command::{LinkCommand, MirrorTransition, NewLinkedPartition, NewLinkedTopic};
@@ -79,6 +80,9 @@ pub use remote::{RemoteLog, RemoteLogKind};
 pub use resource_configs::ConfigResourceKind;
 pub use results_codec::{decode_results, encode_results};
 pub use security::{CredentialKey, SecurityMetadata};
+pub use security_limits::{
+    ACL_TEXT_BYTES_MAX, SECURITY_NAME_BYTES_MAX, SecurityBudget, SecurityLimitError, SecurityLimits,
+};
 pub use sessions::{BrokerHeartbeat, BrokerSessions, SessionStatus};
 pub use store::{MetaLogTruncation, MetaStore, StoreError, StoreOptions, StoreRecovery};
 pub use tokens::DelegationToken;

@@ -30,7 +30,7 @@ pub struct Link {
     pub deleted_topics: OrderedMap<Arc<str>, ()>,
     /// The ACLs that the link has created, and the quotas last taken from the source. It has no credentials.
     pub synced: Arc<SecurityMetadata>,
-    /// Keeps [`Image::is_link_promoted`] true when a topic is created or deleted afterwards.
+    /// Set when its last mirror is promoted or deleted, so that [`Image::is_link_promoted`] outlasts later topics.
     pub stays_promoted: bool,
 }
 

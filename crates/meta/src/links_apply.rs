@@ -1,6 +1,6 @@
 //! Applies a link's command to an image.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chronik_access::{Acl, Limit, QuotaEntity, QuotaKey};
@@ -83,6 +83,13 @@ impl Image {
                 for transition in topics {
                     self.change_state(transition, *state, rollback.as_deref());
                 }
+                if state.is_promoted() {
+                    let promoted =
+                        topics.iter().filter_map(|transition| self.linked_topic(&transition.topic));
+                    for link in promoted.map(|linked| linked.link).collect::<BTreeSet<_>>() {
+                        self.record_finish(link, None);
+                    }
+                }
             }
             LinkCommand::MoveProducerIds { next, colliding_end } => {
                 self.move_producer_ids(*next, *colliding_end)
@@ -94,15 +101,20 @@ impl Image {
     pub(crate) fn record_linked_deletion(&mut self, id: &TopicId) {
         let Some((topic, linked)) = self.topic_by_id(id).zip(self.linked_topic(id)) else { return };
         let (name, link) = (topic.name.clone(), linked.link);
-        self.keep_promoted(link);
+        if !linked.state.is_promoted() {
+            self.record_finish(link, Some(id));
+        }
         self.change_link(&link, |link| {
             link.deleted_topics.insert(name, ());
         });
     }
 
-    /// Records that a link is promoted, before its set of topics changes.
-    fn keep_promoted(&mut self, id: Uuid) {
-        if self.link_by_id(&id).is_some() && self.is_link_promoted(id) {
+    /// Ends a link's syncs if it has topics besides `deleted`, and all of them are promoted.
+    fn record_finish(&mut self, id: Uuid, deleted: Option<&TopicId>) {
+        let mut topics = self.topics_of_link(id).filter(|(topic, _)| Some(&topic.id) != deleted).peekable();
+        let has_finished = topics.peek().is_some() && topics.all(|(_, linked)| linked.state.is_promoted());
+        drop(topics);
+        if has_finished {
             self.change_link(&id, |link| link.stays_promoted = true);
         }
     }
@@ -170,7 +182,6 @@ impl Image {
     }
 
     fn create_mirror(&mut self, new: &NewLinkedTopic) {
-        self.keep_promoted(new.link);
         if let Some(old) = &new.replaces {
             self.remove_topic(old);
         }

@@ -151,9 +151,10 @@ fn get_linked_topic(input: &mut MetaDecoder<'_>) -> Result<LinkedTopic, CodecErr
 pub(crate) fn put_state(out: &mut MetaEncoder, state: MirrorState) {
     match state {
         MirrorState::Mirroring => out.u8(0),
-        MirrorState::Draining { deadline_ms } => {
+        MirrorState::Draining { deadline_ms, allows_active_groups } => {
             out.u8(1);
             out.signed(deadline_ms);
+            out.u8(u8::from(allows_active_groups));
         }
         MirrorState::Sealing { is_failover } => {
             out.u8(2);
@@ -170,7 +171,10 @@ pub(crate) fn put_state(out: &mut MetaEncoder, state: MirrorState) {
 pub(crate) fn get_state(input: &mut MetaDecoder<'_>) -> Result<MirrorState, CodecError> {
     Ok(match input.u8("a mirror's state")? {
         0 => MirrorState::Mirroring,
-        1 => MirrorState::Draining { deadline_ms: input.signed("a time")? },
+        1 => MirrorState::Draining {
+            deadline_ms: input.signed("a time")?,
+            allows_active_groups: input.flag("a flag")?,
+        },
         2 => MirrorState::Sealing { is_failover: input.flag("a flag")? },
         3 => MirrorState::Promoted { at_ms: input.signed("a time")?, is_failover: input.flag("a flag")? },
         _ => return Err(CodecError::Malformed("a mirror's state")),

@@ -49,6 +49,8 @@ pub enum MirrorState {
     Draining {
         /// When the promotion is rolled back.
         deadline_ms: Timestamp,
+        /// Whether groups may still consume the topic at the source.
+        allows_active_groups: bool,
     },
     /// The link is fenced for good, and the leaders abort the open transactions.
     Sealing {

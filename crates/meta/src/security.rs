@@ -1,17 +1,22 @@
-//! ACLs, SCRAM credentials and quotas in the metadata.
+//! ACLs, user groups, SCRAM credentials and quotas in the metadata.
 
 use std::collections::BTreeMap;
 
-use chronik_access::{Acl, Acls, Limit, QuotaEntity, QuotaKey, Quotas, ScramCredential, ScramMechanism};
+use chronik_access::{
+    Acl, Acls, Limit, Principal, QuotaEntity, QuotaKey, Quotas, ScramCredential, ScramMechanism, UserGroups,
+};
 
 /// Identifies a credential: user name and mechanism.
 pub type CredentialKey = (String, ScramMechanism);
 
-/// The replicated ACLs, credentials and quotas.
+/// The replicated ACLs, user groups, credentials and quotas.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SecurityMetadata {
     pub(crate) acls: Acls,
+    pub(crate) user_groups: UserGroups,
     pub(crate) credentials: BTreeMap<CredentialKey, ScramCredential>,
+    /// The number of names in `credentials`.
+    user_count: usize,
     pub(crate) quotas: BTreeMap<QuotaEntity, Quotas>,
 }
 
@@ -19,6 +24,11 @@ impl SecurityMetadata {
     /// Returns the ACLs.
     pub fn acls(&self) -> &Acls {
         &self.acls
+    }
+
+    /// Returns the local user groups.
+    pub fn user_groups(&self) -> &UserGroups {
+        &self.user_groups
     }
 
     /// Returns a user's SCRAM credential for a mechanism.
@@ -29,6 +39,14 @@ impl SecurityMetadata {
     /// Iterates over all credentials, one per user and mechanism, ordered by name.
     pub fn credentials(&self) -> impl Iterator<Item = (&str, ScramMechanism, &ScramCredential)> {
         self.credentials.iter().map(|((user, mechanism), credential)| (&**user, *mechanism, credential))
+    }
+
+    pub(crate) fn has_user(&self, user: &str) -> bool {
+        ScramMechanism::ALL.into_iter().any(|mechanism| self.credential(user, mechanism).is_some())
+    }
+
+    pub(crate) fn user_count(&self) -> usize {
+        self.user_count
     }
 
     /// Every entity with quotas.
@@ -45,6 +63,26 @@ impl SecurityMetadata {
     pub(crate) fn delete_acls(&mut self, acls: &[Acl]) {
         for acl in acls {
             self.acls.remove(acl);
+        }
+    }
+
+    pub(crate) fn put_credential(&mut self, key: CredentialKey, credential: ScramCredential) {
+        self.user_count += usize::from(!self.has_user(&key.0));
+        self.credentials.insert(key, credential);
+    }
+
+    pub(crate) fn delete_credential(&mut self, key: &CredentialKey) {
+        if self.credentials.remove(key).is_some() && !self.has_user(&key.0) {
+            self.user_count -= 1;
+        }
+    }
+
+    pub(crate) fn alter_user_group(&mut self, group: &str, added: &[Principal], removed: &[Principal]) {
+        for member in removed {
+            self.user_groups.remove(group, member);
+        }
+        for member in added {
+            self.user_groups.add(group, member.clone());
         }
     }
 

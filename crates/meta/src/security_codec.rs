@@ -1,12 +1,13 @@
-//! The encoding of ACLs, credentials and quotas.
+//! The encoding of ACLs, user groups, credentials and quotas.
 
 use chronik_access::{
-    Acl, EntityKind, Limit, Operation, Pattern, Permission, QuotaEntity, QuotaKey, ResourceKind,
+    Acl, EntityKind, Limit, Operation, Pattern, Permission, Principal, QuotaEntity, QuotaKey, ResourceKind,
     ScramCredential, ScramMechanism,
 };
 
 use crate::codec::{CodecError, MetaDecoder, MetaEncoder};
 use crate::security::SecurityMetadata;
+use crate::tokens::get_principal;
 
 pub(crate) fn put_acls<'a>(out: &mut MetaEncoder, acls: impl ExactSizeIterator<Item = &'a Acl>) {
     out.list(acls, |out, acl| {
@@ -144,11 +145,38 @@ pub(crate) fn get_security(input: &mut MetaDecoder<'_>) -> Result<SecurityMetada
     security.create_acls(&get_acls(input)?);
     let credentials =
         input.list("passwords", |input| Ok((get_credential_key(input)?, get_credential(input)?)))?;
-    security.credentials = credentials.into_iter().collect();
+    credentials.into_iter().for_each(|(key, credential)| security.put_credential(key, credential));
     for (entity, changes) in
         input.list("quotas", |input| Ok((get_entity(input)?, input.list("limits", get_limit)?)))?
     {
         security.alter_quotas(&entity, &changes);
     }
     Ok(security)
+}
+
+pub(crate) fn put_members<'a>(out: &mut MetaEncoder, members: impl ExactSizeIterator<Item = &'a Principal>) {
+    out.list(members, |out, member| out.text(&member.to_string()));
+}
+
+pub(crate) fn get_members(input: &mut MetaDecoder<'_>) -> Result<Vec<Principal>, CodecError> {
+    input.list("members", get_principal)
+}
+
+/// Encodes the user groups, which are a later section of an image.
+pub(crate) fn put_user_groups(out: &mut MetaEncoder, security: &SecurityMetadata) {
+    out.list(security.user_groups.iter(), |out, (group, members)| {
+        out.text(group);
+        put_members(out, members.iter());
+    });
+}
+
+pub(crate) fn get_user_groups(
+    input: &mut MetaDecoder<'_>,
+    security: &mut SecurityMetadata,
+) -> Result<(), CodecError> {
+    for _ in 0..input.count("user groups")? {
+        let group = input.text("a user group")?.to_owned();
+        security.alter_user_group(&group, &get_members(input)?, &[]);
+    }
+    Ok(())
 }

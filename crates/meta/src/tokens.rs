@@ -74,6 +74,6 @@ pub(crate) fn get_token(input: &mut MetaDecoder<'_>) -> Result<DelegationToken, 
     })
 }
 
-fn get_principal(input: &mut MetaDecoder<'_>) -> Result<Principal, CodecError> {
+pub(crate) fn get_principal(input: &mut MetaDecoder<'_>) -> Result<Principal, CodecError> {
     input.text("a principal")?.parse().map_err(|_| CodecError::Malformed("a principal"))
 }

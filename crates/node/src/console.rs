@@ -1,5 +1,6 @@
 //! Connects the web console to the node, and samples the statistics that it shows.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -9,16 +10,20 @@ use chronik_broker::{BESIDE_BROKER, Broker, BrokerPeerHandler, Traffic};
 use chronik_console::{
     ConsoleBackend, LAG_INTERVAL, LedTopic, MetricsHistory, MetricsSample, SAMPLE_INTERVAL,
 };
-use chronik_http::{ApiError, Routes};
+use chronik_http::{ApiError, Requester, Routes};
 use chronik_schema_registry::Registry;
 use chronik_search::Search;
 use chronik_status::{
-    ClusterStatus, LinkChanges, LinkDescription, LinkStatus, LinkStatusRequest, TopicSummary,
+    AclExplainRequest, AclExplanation, ClusterStatus, LinkChanges, LinkDescription, LinkStatus,
+    LinkStatusRequest, TopicSummary, UserGroupChanges, UserGroupList, UserGroupOutcome,
 };
 use tokio::task::JoinHandle;
 use tokio::time::MissedTickBehavior;
 
+use crate::access_routes::{explain, group_error};
 use crate::link_routes::api_error;
+
+use crate::sessions::{HttpSessions, SESSION_CALL};
 
 /// The first byte of the console's calls between nodes. Those of search begin with their version, so a node that
 /// predates the console's calls rejects them.
@@ -74,6 +79,35 @@ impl ConsoleBackend for ConsoleNode {
         Some(image.link_by_id(&linked.link)?.name.to_string())
     }
 
+    fn user_groups(&self) -> BoxFuture<Result<UserGroupList, ApiError>> {
+        let groups = self.0.user_groups();
+        Box::pin(async move { groups.list(None).await.map_err(group_error) })
+    }
+
+    fn alter_user_group(
+        &self,
+        name: String,
+        changes: UserGroupChanges,
+    ) -> BoxFuture<Result<UserGroupOutcome, ApiError>> {
+        let groups = self.0.user_groups();
+        Box::pin(async move { groups.alter(&name, &changes).await.map_err(group_error) })
+    }
+
+    fn delete_user_group(&self, name: String) -> BoxFuture<Result<(), ApiError>> {
+        let groups = self.0.user_groups();
+        Box::pin(async move { groups.delete(&name).await.map(drop).map_err(group_error) })
+    }
+
+    fn explain_acl(
+        &self,
+        requester: Requester,
+        peer: IpAddr,
+        request: AclExplainRequest,
+    ) -> BoxFuture<Result<AclExplanation, ApiError>> {
+        let broker = self.0.clone();
+        Box::pin(async move { explain(&broker, &requester, peer, &request).await })
+    }
+
     fn node_id(&self) -> NodeId {
         self.0.node_id()
     }
@@ -116,18 +150,23 @@ impl ConsoleBackend for ConsoleNode {
     }
 }
 
-/// Routes the calls of other nodes that are not for the broker to the console or to search.
+/// Routes the calls of other nodes that are not for the broker to the console, its sessions or search.
 pub(crate) fn handle_peer_calls(
     peer_handler: &BrokerPeerHandler,
     broker: &Arc<Broker>,
     history: &Arc<MetricsHistory>,
     search: &Arc<Search>,
+    sessions: &Arc<HttpSessions>,
 ) {
+    let sessions = sessions.clone();
     let (broker, history, search) = (Arc::downgrade(broker), history.clone(), Arc::downgrade(search));
     peer_handler.set_beside(Box::new(move |payload| {
         let (Some(broker), Some(search)) = (broker.upgrade(), search.upgrade()) else {
             return Box::pin(std::future::ready(Err("the node is shutting down".to_owned())));
         };
+        if let Some((&SESSION_CALL, call)) = payload.split_first() {
+            return Box::pin(std::future::ready(sessions.handle_peer_call(call)));
+        }
         if payload.first() != Some(&CONSOLE_CALL) {
             return search.handle_peer_call(&payload);
         }

@@ -17,8 +17,7 @@ use chronik_config::{
     Settings,
 };
 use chronik_http::{
-    ApiError, Hosts, HttpOptions, HttpPeer, OnAuthenticated, Origins, ResponseMemory, Router,
-    StreamingConnection, Writes,
+    ApiError, Hosts, HttpOptions, HttpPeer, OnAuthenticated, Origins, Router, StreamingConnection, Writes,
 };
 use chronik_peer::ReadAhead;
 use hyper::body::{Body, Incoming};
@@ -33,9 +32,9 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use crate::control::{Control, Phase};
 use crate::http_guard::HttpGuard;
 use crate::http_memory::{ChargedBody, ChargedConnection, HttpMemory};
+use crate::listener_context::HttpServices;
 use crate::owner::ConnectionOwner;
 use crate::registry::RegisteredConnection;
-use crate::sessions::HttpSessions;
 use crate::socket::Socket;
 
 /// The timeout for receiving a request's headers: 10 s. From then until the response, including receiving the body, the
@@ -48,6 +47,12 @@ const BUFFER_BYTES_MAX: usize = 64 << 10;
 /// The content type of streaming responses, which never end on their own.
 const EVENT_STREAM: &str = "text/event-stream";
 
+/// Returns whether a listener ignores credentials.
+pub(crate) fn is_open(config: &NodeConfig, listener: &ListenerSettings) -> bool {
+    let uses_sasl = listener.protocol.is_some_and(Protocol::uses_sasl);
+    config.security == SecurityMode::Open && config.authorizer_class_name.is_none() && !uses_sasl
+}
+
 /// Builds the route options for the listener `own` of `settings`. `config` has that listener's overrides applied, and
 /// `listener` is the broker's view of it.
 pub(crate) fn options(
@@ -56,8 +61,7 @@ pub(crate) fn options(
     own: &ListenerSettings,
     broker: Arc<Broker>,
     listener: Option<Arc<ClientListener>>,
-    sessions: Arc<HttpSessions>,
-    response_memory: Arc<ResponseMemory>,
+    services: &HttpServices,
 ) -> HttpOptions {
     let listeners = settings.listeners();
     let host_of = |address: &str| address.rsplit_once(':').map(|(host, _)| host.to_owned());
@@ -67,12 +71,21 @@ pub(crate) fn options(
     let listens = listens.filter_map(|address| host_of(address));
     let peers = config.peers.iter().map(|peer| peer.address.host.clone());
     let uses_sasl = own.protocol.is_some_and(Protocol::uses_sasl);
-    let is_open =
-        config.security == SecurityMode::Open && config.authorizer_class_name.is_none() && !uses_sasl;
+    let is_open = is_open(config, own);
+    let sso = services.sso.clone().filter(|_| !is_open);
+    let (sso_host, sso_origin) = sso.as_ref().map(|sso| sso.service.host_and_origin()).unzip();
     let has_default_mechanisms = *settings.source("sasl.enabled.mechanisms") == SettingSource::Default
         && config.sasl_enabled_mechanisms == NodeConfig::default().sasl_enabled_mechanisms;
-    let guard =
-        Arc::new(HttpGuard { broker, listener, is_open, has_default_mechanisms, sessions, response_memory });
+    let guard = Arc::new(HttpGuard {
+        broker,
+        listener,
+        listener_name: own.title().into(),
+        is_open,
+        has_default_mechanisms,
+        sessions: services.sessions.clone(),
+        sso,
+        response_memory: services.response_memory.clone(),
+    });
     HttpOptions {
         guard: Some(guard.clone()),
         recorder: Some(guard),
@@ -83,8 +96,8 @@ pub(crate) fn options(
             HttpWrites::On => Writes::On,
             HttpWrites::Off => Writes::Off,
         },
-        hosts: Hosts::new(named.chain(listens).chain(peers)),
-        origins: Origins::new(config.http_cors_origins.iter().cloned()),
+        hosts: Hosts::new(named.chain(listens).chain(peers).chain(sso_host)),
+        origins: Origins::new(config.http_cors_origins.iter().cloned().chain(sso_origin)),
         time_limit: Duration::from_millis(config.http_request_timeout_ms),
         idle_limit: Duration::from_millis(config.connections_max_idle_ms),
         body_bytes_max: config.http_request_max_bytes,

@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use chronik_access::{Operation, Principal, RequiredPermission, ResourceKind};
+use chronik_access::{GroupNames, Operation, Principal, RequiredPermission, ResourceKind};
 use chronik_auth::{Mechanism, Secret};
 use chronik_base::{BoxFuture, ErrorCode, KafkaApi, NodeId};
 use chronik_broker::{
@@ -17,29 +17,30 @@ use chronik_broker::{
     OnBehalf, Passwords,
 };
 use chronik_client::ScramParameters;
+use chronik_console::LOGIN_PATH;
 use chronik_http::axum::http::{HeaderValue, StatusCode};
 use chronik_http::{
     ApiError, Credentials, Guard, HttpAuditEvent, HttpPeer, NoSlot, ReadQuota, Recorder, Requester,
-    ResponseMemory, Rights, Slot,
+    ResponseMemory, Rights, SingleSignOn, Slot,
 };
 
-use crate::sessions::HttpSessions;
+use crate::sessions::{HttpSessions, SessionUser, SessionWatch};
+use crate::sso::ConsoleSso;
 pub(crate) use scram::PendingExchanges;
-
-/// The console's login path, for the audit log.
-const LOGIN_PATH: &str = "/console/sign-in";
 
 /// Delegates authentication and authorization to the broker.
 pub(crate) struct HttpGuard {
     pub(crate) broker: Arc<Broker>,
     /// The listener that receives the requests, if it is named.
     pub(crate) listener: Option<Arc<ClientListener>>,
+    pub(crate) listener_name: Arc<str>,
     /// Authentication is disabled, so credentials are ignored.
     pub(crate) is_open: bool,
     /// Whether the operator has left `sasl.enabled.mechanisms` at its default.
     pub(crate) has_default_mechanisms: bool,
     /// Authenticated browser sessions.
     pub(crate) sessions: Arc<HttpSessions>,
+    pub(crate) sso: Option<Arc<ConsoleSso>>,
     pub(crate) response_memory: Arc<ResponseMemory>,
 }
 
@@ -75,6 +76,7 @@ impl Guard for HttpGuard {
     ) -> BoxFuture<Result<Requester, ApiError>> {
         let (broker, listener, is_open) = (self.broker.clone(), self.listener.clone(), self.is_open);
         let (sessions, is_default) = (self.sessions.clone(), self.has_default_mechanisms);
+        let (listener_name, has_sso) = (self.listener_name.clone(), self.sso.is_some());
         let memory = self.response_memory.lease();
         Box::pin(async move {
             let Some(caller) = caller else { return Err(unknown("the request has no client connection")) };
@@ -82,20 +84,39 @@ impl Guard for HttpGuard {
                 EnabledMechanisms::new(broker.http_mechanisms(listener.as_deref()), is_default, &caller);
             let HttpPeer { peer, certified, .. } = caller;
             let Credentials { authorization, session } = credentials;
-            // A session stands in for a password, so it is valid on every listener that has the same one.
-            let session = session.filter(|_| enabled.takes_passwords());
-            let passwords_of = |user: &str| broker.passwords_of(listener.as_deref(), user);
-            let session_principal =
-                session.as_deref().and_then(|session| sessions.principal(session, passwords_of));
-            let (mut proof, mut by_scram) = (None, None);
+            let user = match session.as_deref().filter(|_| authorization.is_none()) {
+                Some(id) => sessions.user(&broker, id).await,
+                None => None,
+            };
+            let user = user.filter(|user| match &user.password_listener {
+                None => has_sso,
+                Some(name) => {
+                    let passwords = broker.passwords_of(listener.as_deref(), user.principal.name());
+                    *name == *listener_name
+                        && enabled.takes_passwords()
+                        && passwords.iter().any(Option::is_some)
+                }
+            });
+            let (mut proof, mut authenticated) = (None, None);
             if let Some(header) = authorization.filter(|_| !is_open) {
                 if let Some((mechanism, parameters)) = scram_message(&header) {
                     enabled.check(mechanism)?;
                     let step = sessions.scram.step(&broker, listener.as_deref(), peer, mechanism, parameters);
-                    by_scram = Some(step.await?);
+                    authenticated = Some(step.await?);
+                } else if let Some(token) = negotiate_token(&header) {
+                    enabled.check(Mechanism::Gssapi)?;
+                    let checked = broker.check_ticket(peer.ip(), listener.as_deref(), token).await;
+                    let (principal, expires_ms) =
+                        checked.map_err(|reason| enabled.with_challenge(unknown(&reason)))?;
+                    let credential = VerifiedCredential::Until(expires_ms);
+                    authenticated = Some(Authenticated {
+                        principal: Arc::new(principal),
+                        credential,
+                        info: String::new(),
+                    });
                 } else {
                     proof = Some(self::proof(&header).ok_or_else(|| {
-                        unknown("the Authorization header is not valid Basic, Bearer, SCRAM-SHA-256 or SCRAM-SHA-512")
+                        unknown("the Authorization header is not valid Basic, Bearer, Negotiate, SCRAM-SHA-256 or SCRAM-SHA-512")
                     })?);
                 }
             }
@@ -109,16 +130,19 @@ impl Guard for HttpGuard {
                     enabled.check(Mechanism::OauthBearer)?;
                     VerifiedCredential::Token(token.clone())
                 }
-                None => session
-                    .filter(|_| session_principal.is_some())
-                    .map_or(VerifiedCredential::Permanent, VerifiedCredential::Session),
-            };
-            let (certified, credential, authentication_info) = match by_scram {
-                Some(Authenticated { principal, credential, info }) => {
-                    (Some(principal), credential, info.parse().ok())
+                Some(HttpCredentials::Session(..)) | None => {
+                    session.filter(|_| user.is_some()).map_or(VerifiedCredential::Permanent, |id| {
+                        VerifiedCredential::Session(SessionWatch::new(id))
+                    })
                 }
-                None => (session_principal.or(certified), credential, None),
             };
+            let (certified, credential, authentication_info) = match authenticated {
+                Some(Authenticated { principal, credential, info }) => {
+                    (Some(principal), credential, info.parse().ok().filter(|_| !info.is_empty()))
+                }
+                None => (certified, credential, None),
+            };
+            let proof = proof.or(user.map(|user| HttpCredentials::Session(user.principal, user.groups)));
             let identity =
                 HttpRequester { path, peer: peer.ip(), listener: listener.clone(), certified, proof };
             let admitted =
@@ -154,6 +178,7 @@ impl Guard for HttpGuard {
     ) -> BoxFuture<Result<String, ApiError>> {
         let (broker, sessions) = (self.broker.clone(), self.sessions.clone());
         let (listener, is_default) = (self.listener.clone(), self.has_default_mechanisms);
+        let password_listener = Some(self.listener_name.to_string());
         Box::pin(async move {
             EnabledMechanisms::new(broker.http_mechanisms(listener.as_deref()), is_default, &caller)
                 .check_password()?;
@@ -161,6 +186,12 @@ impl Guard for HttpGuard {
             // Read this before verifying the password: if the password changes meanwhile, the session must not stay
             // valid.
             let passwords = broker.passwords_of(listener.as_deref(), &user);
+            let (owner, own_listener, name) = (Arc::downgrade(&broker), listener.clone(), user.clone());
+            let is_valid = Arc::new(move || {
+                owner
+                    .upgrade()
+                    .is_some_and(|broker| broker.passwords_of(own_listener.as_deref(), &name) == passwords)
+            });
             let identity = HttpRequester {
                 path: LOGIN_PATH,
                 peer: caller.peer.ip(),
@@ -169,7 +200,11 @@ impl Guard for HttpGuard {
                 proof: Some(HttpCredentials::Password(user, Secret::from(password.as_str()))),
             };
             match broker.admit_http(identity, RequiredPermission::Entry).await {
-                Ok(admitted) => Ok(sessions.begin(admitted.principal, passwords)),
+                Ok(AdmittedClient { principal, groups, .. }) => {
+                    let user =
+                        SessionUser { principal: Arc::unwrap_or_clone(principal), groups, password_listener };
+                    Ok(sessions.begin(user, is_valid, None))
+                }
                 Err(HttpRejection::Unknown(reason) | HttpRejection::Forbidden(reason)) => {
                     Err(unknown(&reason))
                 }
@@ -177,8 +212,19 @@ impl Guard for HttpGuard {
         })
     }
 
-    fn log_out(&self, session: &str) {
-        self.sessions.end(session);
+    fn log_out(&self, session: String) -> BoxFuture<Result<Option<String>, ApiError>> {
+        let (broker, sessions) = (self.broker.clone(), self.sessions.clone());
+        Box::pin(async move {
+            sessions.end(&broker, &session).await.map_err(|problem| {
+                let message =
+                    format!("This browser is signed out, but its session could not be ended: {problem}");
+                ApiError::new(StatusCode::BAD_GATEWAY, "session_not_ended", message)
+            })
+        })
+    }
+
+    fn single_sign_on(&self) -> Option<Arc<dyn SingleSignOn>> {
+        Some(self.sso.clone()?)
     }
 }
 
@@ -238,7 +284,10 @@ impl<'a> EnabledMechanisms<'a> {
         if self.takes_passwords() {
             return error;
         }
-        let challenge = |name: &str| format!("{} realm=\"chronik\"", name.replace("OAUTHBEARER", "Bearer"));
+        let challenge = |name: &str| match name {
+            "GSSAPI" => "Negotiate".to_owned(),
+            _ => format!("{} realm=\"chronik\"", name.replace("OAUTHBEARER", "Bearer")),
+        };
         error.challenge(self.names().into_iter().map(challenge).collect::<Vec<_>>().join(", "))
     }
 
@@ -247,11 +296,11 @@ impl<'a> EnabledMechanisms<'a> {
     }
 }
 
-/// The result of a completed SCRAM exchange.
+/// The result of a completed SCRAM exchange, or of a Kerberos ticket.
 struct Authenticated {
     principal: Arc<Principal>,
     credential: VerifiedCredential,
-    /// The value of `Authentication-Info`.
+    /// The value of `Authentication-Info`, or empty.
     info: String,
 }
 
@@ -271,8 +320,8 @@ enum VerifiedCredential {
     /// A user's password, which matched one of these.
     Password(String, Passwords),
     Token(Secret),
-    Session(String),
-    /// A delegation token that expires at this time, in milliseconds since the Unix epoch.
+    Session(SessionWatch),
+    /// A delegation token or a Kerberos ticket that expires at this time, in milliseconds since the Unix epoch.
     Until(i64),
     /// The connection's certificate, or no credential. Never expires.
     Permanent,
@@ -312,6 +361,10 @@ impl Rights for GrantedRights {
         self.on_behalf.sees(operation, kind, name)
     }
 
+    fn claimed_groups(&self) -> GroupNames {
+        self.on_behalf.claimed_groups()
+    }
+
     fn is_audit_topic_denied(&self) -> bool {
         let config = self.broker.startup_config();
         config
@@ -337,7 +390,7 @@ impl Rights for GrantedRights {
         match &self.credential {
             VerifiedCredential::Password(user, passwords) => passwords_of(user) != *passwords,
             VerifiedCredential::Token(token) => !self.broker.is_valid(token),
-            VerifiedCredential::Session(id) => self.sessions.principal(id, passwords_of).is_none(),
+            VerifiedCredential::Session(session) => session.has_ended(&self.sessions, &self.broker),
             VerifiedCredential::Until(expires_ms) => {
                 UNIX_EPOCH + Duration::from_millis(u64::try_from(*expires_ms).unwrap_or(0))
                     <= SystemTime::now()
@@ -375,6 +428,12 @@ fn scram_message(header: &HeaderValue) -> Option<(Mechanism, ScramParameters)> {
         matches!(mechanism, Mechanism::Scram(_)) && scheme.eq_ignore_ascii_case(mechanism.name())
     })?;
     Some((mechanism, ScramParameters::parse(parameters)?))
+}
+
+/// The Kerberos token in an `Authorization` header (RFC 4559).
+fn negotiate_token(header: &HeaderValue) -> Option<Vec<u8>> {
+    let (scheme, token) = header.to_str().ok()?.split_once(' ')?;
+    scheme.eq_ignore_ascii_case("negotiate").then(|| BASE64_STANDARD.decode(token.trim()).ok())?
 }
 
 /// Parses a client's credentials: a user and password (RFC 7617), or a token (RFC 6750).
@@ -419,7 +478,7 @@ mod tests {
         let read = |text: &str| match proof(&HeaderValue::from_str(text).unwrap()) {
             Some(HttpCredentials::Password(user, password)) => format!("{user} {}", password.expose()),
             Some(HttpCredentials::Token(token)) => token.expose().to_owned(),
-            None => "none".to_owned(),
+            Some(HttpCredentials::Session(..)) | None => "none".to_owned(),
         };
         assert_eq!(read("basic YWxpY2U6YTpi"), "alice a:b");
         assert_eq!(read("Bearer a.b.c"), "a.b.c");

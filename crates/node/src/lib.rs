@@ -4,6 +4,7 @@
 //! [`chronik_broker::Broker::handle`] and back, in one task per connection. [`RequestMemory`] limits the memory for
 //! requests across all connections. The connection registry limits the number of connections, and closes idle ones.
 
+mod access_routes;
 mod addresses;
 mod apply;
 mod clock;
@@ -43,6 +44,7 @@ mod service;
 mod sessions;
 mod sniff;
 mod socket;
+mod sso;
 mod start_error;
 mod startup;
 mod status;

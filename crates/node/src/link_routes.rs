@@ -27,12 +27,12 @@ const LINK_PATH: &str = "/v1/links/{link}";
 type SharedLinks = State<Arc<Links>>;
 
 /// The outcome of a change. A failed one is described too, because it may have taken effect.
-type Audited<T> = (Extension<AuditDetail>, Result<Json<T>, ApiError>);
+pub(crate) type Audited<T> = (Extension<AuditDetail>, Result<Json<T>, ApiError>);
 
 /// Rejects any query, so that a guessed `?dry_run=true` changes nothing.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct NoQuery {}
+pub(crate) struct NoQuery {}
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]

@@ -2,7 +2,6 @@
 //! requirements.
 
 use std::sync::{Arc, LazyLock};
-use std::time::Duration;
 
 use chronik_broker::ClientListener;
 use chronik_config::{IpRange, NodeConfig, Protocol, Settings};
@@ -14,6 +13,7 @@ use crate::clock::SystemClock;
 use crate::listener::SharedListenerState;
 use crate::listeners::OpenListener;
 use crate::sessions::HttpSessions;
+use crate::sso::ConsoleSso;
 use crate::start_error::StartError;
 use crate::tls::Tls;
 use crate::{console, http};
@@ -83,20 +83,58 @@ impl Certificates {
     }
 }
 
+/// What the HTTP routes of all listeners share.
+#[derive(Clone)]
+pub(crate) struct HttpServices {
+    pub(crate) search: Arc<Search>,
+    pub(crate) registry: Arc<Registry>,
+    pub(crate) history: Arc<MetricsHistory>,
+    pub(crate) sessions: Arc<HttpSessions>,
+    pub(crate) sso: Option<Arc<ConsoleSso>>,
+    pub(crate) response_memory: Arc<chronik_http::ResponseMemory>,
+}
+
+/// Warns if the library's default replay cache is unusable. It is not an error, because `krb5.conf` can name another.
+fn check_replay_cache() {
+    let directory = ["KRB5RCACHEDIR", "TMPDIR"].into_iter().find_map(std::env::var_os);
+    let directory = std::path::PathBuf::from(directory.unwrap_or_else(|| "/var/tmp".into()));
+    if let Err(error) = tempfile::tempfile_in(&directory) {
+        tracing::warn!(
+            directory = %directory.display(),
+            %error,
+            "Kerberos clients will be rejected without a replay cache: set KRB5RCACHEDIR to a writable directory"
+        );
+    }
+}
+
+/// Checks that each listener that offers GSSAPI has the Kerberos library, valid rules, and a key in its keytab.
+pub(crate) fn check_kerberos(settings: &Settings) -> Result<(), StartError> {
+    for listener in
+        settings.listeners().iter().filter(|listener| listener.protocol.is_none_or(Protocol::uses_sasl))
+    {
+        let service = chronik_broker::kerberos_service(&settings.config_of(listener));
+        if matches!(service, Ok(Some(_))) {
+            check_replay_cache();
+        }
+        service.and_then(|service| service.map_or(Ok(()), |service| service.check_keytab())).map_err(
+            |error| {
+                let place =
+                    listener.name.as_ref().map(|name| format!("listener {name}: ")).unwrap_or_default();
+                StartError::Config(format!("{place}{error}"))
+            },
+        )?;
+    }
+    Ok(())
+}
+
 /// Builds the contexts of all listeners, in order.
 pub(crate) fn listener_contexts(
     open: &[OpenListener],
     settings: &Settings,
     certificates: &Certificates,
     shared: &Arc<SharedListenerState>,
-    search: &Arc<Search>,
-    registry: &Arc<Registry>,
-    history: &Arc<MetricsHistory>,
+    services: &HttpServices,
 ) -> Vec<Arc<ListenerContext>> {
-    let node_config = NodeConfig::from_settings(settings);
-    let response_memory = chronik_http::ResponseMemory::new(node_config.http_response_memory_bytes);
-    let session_timeout = Duration::from_millis(node_config.http_session_timeout_ms);
-    let sessions = Arc::new(HttpSessions::new(session_timeout));
     let of_nodes =
         settings.listener_of_nodes().map(chronik_config::ListenerConfig::title).unwrap_or_default();
     let listener_context = |(at, open): (usize, &OpenListener)| {
@@ -105,27 +143,21 @@ pub(crate) fn listener_contexts(
             .name
             .is_some()
             .then(|| Arc::new(ClientListener::new(own, &config, open.advertised.clone(), at == 0)));
-        let options = http::options(
-            &config,
-            settings,
-            own,
-            shared.broker.clone(),
-            listener.clone(),
-            sessions.clone(),
-            response_memory.clone(),
-        );
+        let options =
+            http::options(&config, settings, own, shared.broker.clone(), listener.clone(), services);
         let refused = || {
             format!(
                 "nodes must connect to the listener {of_nodes} (inter.broker.listener.name), not to {}",
                 own.title()
             )
         };
-        let (node, search, history, registry) =
-            (shared.clone(), search.clone(), history.clone(), registry.clone());
+        let (node, HttpServices { search, history, registry, sso, .. }) = (shared.clone(), services.clone());
         let routes: MakeRoutes = Box::new(move || {
             let mut routes = vec![
                 crate::remote_storage::routes(&node.broker),
                 crate::link_routes::routes(&node.broker),
+                crate::access_routes::routes(&node.broker),
+                crate::sso::routes(&node.broker, sso.as_ref().map(|sso| &*sso.service)),
                 chronik_search::http::routes(search.clone()),
                 console::routes(&node.broker, &history, &registry, &search),
             ];

@@ -28,7 +28,7 @@ use crate::clock::SystemClock;
 use crate::cluster_secret;
 use crate::join;
 use crate::listener::{self, SharedListenerState};
-use crate::listener_context::{Certificates, listener_contexts};
+use crate::listener_context::{Certificates, HttpServices, listener_contexts};
 use crate::listeners::{self, OpenListener};
 use crate::membership::{IdentityFile, NodeMembership, endpoints, random_uuid};
 use crate::metrics;
@@ -38,6 +38,8 @@ use crate::otlp::Export;
 use crate::schema_registry;
 use crate::search;
 use crate::secrets;
+use crate::sessions::HttpSessions;
+use crate::sso::{ConsoleSso, SsoService};
 use crate::start_error::{SPARE_DESCRIPTORS, StartError};
 use crate::startup::StartupServer;
 use crate::tls::Tls;
@@ -109,7 +111,9 @@ impl Node {
         let administrator = secrets::administrator(&config, &secret)?;
         let descriptors = enough_descriptors(&config)?;
         let shown = Certificates::from_settings(&settings, *clock)?;
-        let bearer_keys = BearerKeys::from_settings(&settings, &config, *clock)?;
+        let sso = SsoService::from_settings(&settings, &config)?;
+        crate::listener_context::check_kerberos(&settings)?;
+        let bearer_keys = BearerKeys::from_settings(&settings, &config, sso.as_ref(), *clock)?;
         let (declared, listeners, temp_dir) = match kept {
             Some(kept) => (kept.declared, kept.listeners, kept.temp_dir),
             None => (StartupSpec::load(&config)?, listeners::open_all(&settings)?, None),
@@ -245,7 +249,7 @@ impl Node {
             peers: peers.clone(),
             peer_handler: peer_handler.clone(),
             administrator,
-            bearers: bearer_keys.as_ref().map(|keys| keys.bearers.clone()),
+            bearers: bearer_keys.first().map(|keys| keys.bearers.clone()),
             first_peers: node_membership.peers.clone(),
         })
         .await?;
@@ -274,16 +278,25 @@ impl Node {
             &config,
         ));
         let history = Arc::new(chronik_console::MetricsHistory::default());
-        crate::console::handle_peer_calls(&peer_handler, &broker, &history, &search);
-        let listener_contexts =
-            listener_contexts(&listeners, &settings, &shown, &shared, &search, &schemas, &history);
+        let session_timeout = Duration::from_millis(config.http_session_timeout_ms);
+        let sessions = Arc::new(HttpSessions::new(broker.node_id(), session_timeout));
+        crate::console::handle_peer_calls(&peer_handler, &broker, &history, &search, &sessions);
+        let services = HttpServices {
+            search: search.clone(),
+            registry: schemas.clone(),
+            history: history.clone(),
+            sso: sso.map(|sso| Arc::new(ConsoleSso::new(sso, broker.clone(), sessions.clone()))),
+            sessions,
+            response_memory: chronik_http::ResponseMemory::new(config.http_response_memory_bytes),
+        };
+        let listener_contexts = listener_contexts(&listeners, &settings, &shown, &shared, &services);
         let export = Export::start(&config, &broker, &shared.status)?;
         let mut tasks = vec![listener::spawn_sweep(shared.clone())];
         tasks.push(tokio::spawn(async move { match changes_of_secret.await {} }));
         tasks.push(crate::console::spawn_history(broker.clone(), history.clone()));
         tasks.push(crate::console::spawn_lags(broker.clone(), history));
         tasks.extend(shown.all.into_iter().map(Tls::spawn_refresh));
-        tasks.extend(bearer_keys.map(BearerKeys::spawn));
+        tasks.extend(bearer_keys.into_iter().map(BearerKeys::spawn));
         for follower in followers {
             tasks.push(tokio::spawn(join::keep_follower(
                 broker.clone(),

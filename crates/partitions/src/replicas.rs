@@ -356,7 +356,8 @@ impl Replicas {
         self.feed_source.balancing.throttle.set_rate(now.config.balancer_throttle_bytes_per_sec);
         self.feed_source.throttle.set_rate(throttle_rate(&now.config));
         self.moves.throttle.set_rate(move_rate(&now.config));
-        self.context.storage.dirs.set_max_producer_ids(now.config.max_producer_ids_per_node);
+        let percent = now.config.max_usage_percent_per_principal;
+        self.context.storage.dirs.set_max_producer_ids(now.config.max_producer_ids_per_node, percent);
         if cleaner_options(&now.config) != cleaner_options(&before.config) {
             self.context.storage.dirs.set_cleaner(&cleaner_options(&now.config));
         }

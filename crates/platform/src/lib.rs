@@ -9,6 +9,7 @@
 mod cgroup;
 #[cfg(target_os = "linux")]
 mod forced;
+pub mod gssapi;
 #[cfg(target_os = "linux")]
 mod linux;
 mod portable;
@@ -49,6 +50,25 @@ pub fn abstract_socket_address(name: &[u8]) -> io::Result<std::os::unix::net::So
     return <std::os::unix::net::SocketAddr as std::os::linux::net::SocketAddrExt>::from_abstract_name(name);
     #[cfg(not(target_os = "linux"))]
     Err(io::Error::new(io::ErrorKind::Unsupported, format!("@{} is an abstract socket", name.escape_ascii())))
+}
+
+/// Returns a file that is on no disk, and a path that opens it in this process while the file is open.
+///
+/// # Errors
+/// The process has too many open files, or the system is not Linux.
+pub fn memory_file(content: &[u8]) -> io::Result<(File, String)> {
+    #[cfg(target_os = "linux")]
+    {
+        let mut file = File::from(rustix::fs::memfd_create("chronik", rustix::fs::MemfdFlags::CLOEXEC)?);
+        io::Write::write_all(&mut file, content)?;
+        let path = format!("/proc/self/fd/{}", std::os::fd::AsRawFd::as_raw_fd(&file));
+        Ok((file, path))
+    }
+    #[cfg(not(target_os = "linux"))]
+    Err(io::Error::new(
+        io::ErrorKind::Unsupported,
+        format!("a file of {} bytes in memory needs Linux", content.len()),
+    ))
 }
 
 /// Returns a text that differs between machines, and after a reboot. It is empty except on Linux.

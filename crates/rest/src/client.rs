@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_access::{Operation, ResourceKind};
-use chronik_base::ErrorCode;
+use chronik_base::{ErrorCode, KafkaApi};
 use chronik_client::{Client, ClientError, ClientOptions};
 use chronik_http::axum::http::StatusCode;
 use chronik_http::{ApiError, Requester};
@@ -16,13 +16,17 @@ const TIMEOUT: Duration = Duration::from_secs(25);
 
 /// Creates a client that acts as the principal of `requester`.
 pub fn client_of(requester: &Requester) -> Client {
+    client_within(Arc::new(requester.clone()))
+}
+
+pub(crate) fn client_within(api: Arc<dyn KafkaApi>) -> Client {
     let options = ClientOptions {
         client_id: chronik_http::CLIENT_ID.to_owned(),
         connect_timeout: TIMEOUT,
         request_timeout: TIMEOUT,
         ..ClientOptions::default()
     };
-    Client::within(Arc::new(requester.clone()), options)
+    Client::within(api, options)
 }
 
 /// Authorizes a request before it acquires any shared resource. The broker authorizes again when it is called.

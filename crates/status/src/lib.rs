@@ -12,6 +12,7 @@
 //! only ever added, and a missing field is read as its default. Times are in milliseconds and sizes in bytes. A missing
 //! node or partition is `null`, never -1.
 
+mod access;
 mod balance;
 mod cluster;
 mod find;
@@ -26,6 +27,10 @@ mod text;
 mod topic;
 mod upgrade;
 
+pub use access::{
+    AclExplainRequest, AclExplanation, DecidingRule, ExplainedAcl, UserGroup, UserGroupChanges,
+    UserGroupList, UserGroupOutcome,
+};
 pub use balance::{BalanceKind, BalanceMove, BalanceNode, BalanceReport};
 pub use cluster::{
     BrokerStatus, ClusterStatus, MetadataRole, MetadataStatus, Mode, ObserverStatus, PARTITIONS_MAX,

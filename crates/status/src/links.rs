@@ -282,7 +282,7 @@ pub struct LinkStatus {
     pub lag: MirrorLag,
     /// Whether there are mirror topics, and all of them are safe to promote.
     pub safe_to_promote: bool,
-    /// Why no topic is safe to promote. Each topic lists its own reasons.
+    /// Why no topic is safe to promote, and which selected topics have no mirror. Each topic lists its own reasons.
     pub blockers: Vec<LinkNotice>,
     /// The topics, ordered by name.
     pub topics: Vec<MirrorTopicStatus>,

@@ -274,6 +274,8 @@ pub struct RestoreResponse {
     pub users: u64,
     /// The number of ACLs.
     pub acls: u64,
+    /// The number of memberships in local user groups.
+    pub memberships: u64,
     /// The number of entities with quotas.
     pub quotas: u64,
     /// The number of topics that have fewer replicas than before, because this cluster has fewer nodes.

@@ -52,6 +52,9 @@ done
 add_unpacked bin/bash usr/bin/bash
 add_unpacked bin/busybox usr/bin/busybox
 add_unpacked bin/nc.openbsd usr/bin/nc
+add_unpacked "lib/$triplet/libgssapi_krb5.so.2" "lib/$triplet/libgssapi_krb5.so.2"
+# For Kerberos' replay cache.
+link ../tmp var/tmp
 link usr/bin bin
 # As in Confluent's image. Health checks use Bash's /dev/tcp.
 link bash usr/bin/sh

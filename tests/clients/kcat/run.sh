@@ -22,4 +22,5 @@ if ! command -v kcat >/dev/null; then
   export LD_LIBRARY_PATH
 fi
 
+kerberized
 counted '^ok ' '^FAIL ' "$here/tests.sh" "$work"

@@ -201,6 +201,18 @@ test_unknown_partition() {
   grep -i "unknown partition" "$work/error"
 }
 
+# Unlike Java, librdkafka requests mutual authentication.
+if [ -n "${KERBEROS_BOOTSTRAP:-}" ] && compgen -G '/usr/lib/*/sasl2/libgssapiv2.so*' >/dev/null; then
+  test_kerberos() {
+    export KRB5_CONFIG=$KERBEROS_FOLDER/krb5.conf KRB5CCNAME=FILE:$work/tickets BOOTSTRAP=$KERBEROS_BOOTSTRAP
+    local alice=(-X security.protocol=SASL_PLAINTEXT -X sasl.kerberos.principal=alice -X "sasl.kerberos.keytab=$KERBEROS_FOLDER/alice.keytab")
+    echo ticket | produce -t kerberos "${alice[@]}"
+    same "the record" ticket "$(consume -t kerberos -o beginning "${alice[@]}")"
+  }
+else
+  echo "SKIPPED kerberos - needs its own broker, and \`sudo apt-get install krb5-kdc krb5-admin-server krb5-user libsasl2-modules-gssapi-mit\`"
+fi
+
 failures=0
 for name in $(declare -F | sed -n 's/^declare -f test_//p'); do
   # A shell of its own, so that "set -e" ends a test at its first failing command.

@@ -30,15 +30,16 @@ runner.after(() => browser.close())
  * @param {import('node:test').TestContext} context
  * @param {string} origin
  * @param {import('playwright-core').BrowserContextOptions} [options]
+ * @param {string} [provider] The origin of an identity provider, which the page may visit too.
  */
-async function open(context, origin, options = {}) {
+async function open(context, origin, options = {}, provider = origin) {
   const visitor = await browser.newContext({ baseURL: origin, locale: 'en-GB', timezoneId: 'Asia/Tokyo', ...options })
   const page = await visitor.newPage()
   /** @type {string[]} */
   const problems = []
   page.on('pageerror', (error) => problems.push(String(error)))
   page.on('request', (request) => {
-    if (!request.url().startsWith(origin)) problems.push(`requested ${request.url()}`)
+    if (![origin, provider].some((own) => request.url().startsWith(own))) problems.push(`requested ${request.url()}`)
   })
   context.after(async () => {
     await visitor.close()
@@ -138,8 +139,9 @@ function freePort() {
 /**
  * Starts three nodes, which exit with this process. `stop(id)` kills one, and `start(id)` restarts it.
  * @param {string[]} flags
+ * @param {string[]} credentials The flags with which the CLI authenticates.
  */
-async function threeNodes(flags = []) {
+async function threeNodes(flags = [], credentials = []) {
   const home = mkdtempSync(path.join(os.tmpdir(), 'chronik-console-'))
   const ports = await Promise.all([freePort(), freePort(), freePort()])
   const nodes = ports.map((port) => `127.0.0.1:${port}`)
@@ -160,7 +162,7 @@ async function threeNodes(flags = []) {
   })
   for (const id of [1, 2, 3]) start(id)
   const broker = nodes.join(',')
-  chronik(broker, ['cluster', 'status', '--wait', '--timeout', '90'])
+  chronik(broker, ['cluster', 'status', '--wait', '--timeout', '90', ...credentials])
   return { broker, nodes, origin: `http://${nodes[0]}`, start, stop }
 }
 
@@ -218,4 +220,4 @@ function shop() {
   return shared
 }
 
-module.exports = { checkPage, chronik, open, shop, test, threeNodes }
+module.exports = { checkPage, chronik, freePort, open, shop, test, threeNodes }

@@ -114,9 +114,9 @@ def test_added_packages_have_their_licences_and_gpl_programs_their_sources(compa
     root = compat_bundle / "rootfs"
     with tarfile.open(str(compat_image.oci_archive).replace(".oci.", ".sources.")) as tar:
         sources = tar.getnames()
-    for package in ["bash", "busybox", "libbsd0", "libmd0", "libtinfo6", "netcat-openbsd"]:
+    for package in ["bash", "busybox", "libbsd0", "libmd0", "libtinfo6", "netcat-openbsd", "libgssapi-krb5-2", "libkeyutils1"]:
         assert (root / f"usr/share/doc/{package}/copyright").is_file()
-    for package in ["bash", "busybox"]:
+    for package in ["bash", "busybox", "libkeyutils1"]:
         record = (root / "var/lib/dpkg/status.d" / package).read_text()
         ((name, version),) = re.findall(r"Source: (.*) \((?:\d+:)?(.*)\)", record)
         assert f"sources/{name}_{version}.dsc" in sources

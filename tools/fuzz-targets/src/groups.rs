@@ -113,7 +113,7 @@ impl World {
         self.requests += 1;
         let id = RequestId(self.requests);
         self.waiting.insert(id);
-        self.handle(Event::Request { id, request });
+        self.handle(Event::Request { id, request, source: Default::default() });
     }
 
     fn handle(&mut self, event: Event) {

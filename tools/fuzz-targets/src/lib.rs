@@ -17,6 +17,7 @@ mod provider;
 mod query;
 mod recovery;
 mod sasl;
+mod sasl_gssapi;
 mod schemas;
 mod seeds;
 mod source;

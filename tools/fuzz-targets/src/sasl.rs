@@ -53,8 +53,9 @@ impl Credentials for TestUser {
 /// Runs one of the three scenarios, chosen by the first byte of `data`. The second byte chooses the mechanism.
 pub fn sasl(data: &[u8]) {
     let mut input = Input::new(data);
-    let (kind, mechanism) = (input.below(3), Mechanism::ALL[usize::from(input.below(4))]);
+    let (kind, mechanism) = (input.below(3), Mechanism::ALL[usize::from(input.below(5))]);
     match kind {
+        _ if mechanism == Mechanism::Gssapi => crate::sasl_gssapi::run(kind, input.rest()),
         0 => to_server(mechanism, input.rest()),
         1 => to_client(mechanism, input.rest()),
         _ => on_the_way(mechanism, input),
@@ -77,7 +78,7 @@ fn to_server(mechanism: Mechanism, messages: &[u8]) {
                 let has_proof = match mechanism {
                     Mechanism::Plain => message.ends_with(&format!("\0alice\0{PASSWORD}")),
                     Mechanism::OauthBearer => message.contains(&ALICE.token),
-                    Mechanism::Scram(_) => false,
+                    Mechanism::Scram(_) | Mechanism::Gssapi => false,
                 };
                 assert!(has_proof, "{mechanism} accepted {message:?}");
             }

@@ -82,7 +82,7 @@ fn schemas(seeds: &mut Vec<Seed>) {
 
 /// Adds client and server messages, claims, keys and properties files.
 fn authentication(seeds: &mut Vec<Seed>) {
-    let messages: [(&str, [u8; 2], &[u8]); 13] = [
+    let messages: [(&str, [u8; 2], &[u8]); 16] = [
         ("plain", [0, 0], b"alice\0alice\0pencil, =\""),
         ("scram", [0, 1], b"n,a=alice,n=alice,r=abc,tokenauth=true\xffc=biws,r=abcdef,p=AAAA"),
         ("scram-512", [0, 2], b"y,,n=al=2Cice,r=abc\xffc=eSws,r=abc,p=AAAA"),
@@ -96,6 +96,9 @@ fn authentication(seeds: &mut Vec<Seed>) {
         ("changed", [2, 2], b"\x01\x09\x01alice"),
         ("changed-proof", [2, 1], b"\x02\x50\x02alice"),
         ("plain-whole", [2, 0], b"\0\0\0alice"),
+        ("gssapi", [0, 4], b"TP\xff\xffS\x01\0\0\0bob"),
+        ("gssapi-server", [1, 4], b"P\xffS\x07\x01\0\0\xff"),
+        ("gssapi-rules", [2, 4], b"a/b@C\xffRULE:[2:$1@$0](.*@C)s/(.)@.*/$1/g/L\xffDEFAULT"),
     ];
     for (name, choice, message) in messages {
         seeds.push(("sasl", name.to_owned(), [&choice, message].concat()));

@@ -173,14 +173,16 @@ impl GroupWorld {
         self.apply_mutant(&mut request);
         let id = RequestId(self.next_number());
         self.coordinators[epoch].waiting.insert(id, (caller, request.clone()));
-        self.notify(epoch, Event::Request { id, request });
+        self.notify(epoch, Event::Request { id, request, source: Default::default() });
     }
 
     /// Returns the current coordinator's immediate response to a read-only request.
     pub(crate) fn inspect(&mut self, request: GroupRequest) -> Option<GroupResponse> {
         let (epoch, now, id) = (self.coordinator_epoch(), self.clock(), RequestId(self.next_number()));
-        let mut actions =
-            self.coordinators[epoch].machine.as_mut()?.handle(now, Event::Request { id, request });
+        let mut actions = self.coordinators[epoch]
+            .machine
+            .as_mut()?
+            .handle(now, Event::Request { id, request, source: Default::default() });
         let is_reply =
             |action: &mut Action| matches!(action, Action::Reply { request, .. } if *request == id);
         let reply = actions.extract_if(.., is_reply).next();

@@ -263,6 +263,7 @@ impl GroupWorld {
         let call = ShareStateCall {
             pages,
             must_exist: false,
+            principal: Default::default(),
             group_id: GROUP.into(),
             topic_id: topic_id(topic),
             partition,

@@ -91,8 +91,8 @@ pub fn translate(settings: &SecuritySettings) -> Result<Vec<(&'static str, Strin
     };
     let mut all = vec![("security.protocol", protocol.to_owned())];
     if let Some(login) = &settings.login {
-        if login.oauth.is_some() {
-            bail!("this load does not support OAUTHBEARER: use a user and a password");
+        if login.oauth.is_some() || login.kerberos.is_some() {
+            bail!("this load does not support {}: use a user and a password", login.mechanism);
         }
         if login.is_delegation_token {
             bail!(

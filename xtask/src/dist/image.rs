@@ -31,8 +31,8 @@ pub fn build(release: &Release) -> Result<Vec<PathBuf>> {
     build_variant(release, &ImageVariant { suffix: "", config, packages: None })
 }
 
-/// Builds `chronik-VERSION-linux-ARCH-compat` as `.docker.tar` and `.oci.tar`. `.sources.tar` has the sources of Bash
-/// and BusyBox, which the GPL requires of a distributor.
+/// Builds `chronik-VERSION-linux-ARCH-compat` as `.docker.tar` and `.oci.tar`. `.sources.tar` has the sources of Bash,
+/// BusyBox and keyutils, which the GPL and LGPL require of a distributor.
 pub fn build_compat(release: &Release) -> Result<Vec<PathBuf>> {
     let downloads = release.scratch("compat-downloads")?;
     let (packages, sources) = (downloads.join("packages"), downloads.join("sources"));

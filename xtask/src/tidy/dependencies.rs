@@ -7,8 +7,8 @@ use crate::crate_graph::{Metadata, Package};
 const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("chronik-base", &[]),
     ("chronik-access", &[]),
-    ("chronik-auth", &["chronik-access", "chronik-base"]),
     ("chronik-platform", &[]),
+    ("chronik-auth", &["chronik-access", "chronik-base", "chronik-platform"]),
     ("chronik-tasks", &["chronik-base"]),
     ("chronik-files", &["chronik-base", "chronik-platform"]),
     ("chronik-records", &["chronik-base"]),
@@ -25,6 +25,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("chronik-http-client", &[]),
     ("chronik-otlp", &["chronik-base", "chronik-http-client", "chronik-metrics", "chronik-tasks"]),
     ("chronik-identity", &["chronik-base"]),
+    ("chronik-sso", &["chronik-auth", "chronik-base", "chronik-http-client"]),
     (
         "chronik-store",
         &["chronik-auth", "chronik-base", "chronik-http-client", "chronik-platform", "chronik-tasks"],
@@ -192,7 +193,14 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("chronik-schemas", &[]),
     (
         "chronik-apply",
-        &["chronik-access", "chronik-base", "chronik-client", "chronik-config", "chronik-schemas"],
+        &[
+            "chronik-access",
+            "chronik-base",
+            "chronik-client",
+            "chronik-config",
+            "chronik-schemas",
+            "chronik-status",
+        ],
     ),
     (
         "chronik-schema-registry",
@@ -274,6 +282,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "chronik-rest",
             "chronik-schema-registry",
             "chronik-search",
+            "chronik-sso",
             "chronik-status",
             "chronik-store",
             "chronik-tasks",
@@ -288,6 +297,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "chronik-http-client",
             "chronik-protocol",
             "chronik-records",
+            "chronik-status",
         ],
     ),
     ("chronik-placement", &["chronik-base", "chronik-client", "chronik-protocol", "chronik-status"]),
@@ -310,6 +320,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "chronik-tasks",
             "chronik-records",
             "chronik-schemas",
+            "chronik-sso",
             "chronik-status",
         ],
     ),

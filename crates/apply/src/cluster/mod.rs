@@ -3,7 +3,7 @@
 mod read;
 mod write;
 
-use chronik_client::{Client, SchemaRegistry};
+use chronik_client::{AccessApi, Client, SchemaRegistry};
 
 pub use self::read::ReadResourcesError;
 pub use self::write::ChangeOutcome;
@@ -14,4 +14,6 @@ pub struct TargetCluster {
     pub client: Client,
     /// The client of the schema registry. It is used only for a file with schemas.
     pub registry: SchemaRegistry,
+    /// The client for local user groups.
+    pub access: AccessApi,
 }

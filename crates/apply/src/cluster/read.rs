@@ -15,8 +15,9 @@ use chronik_config::ConfigSource;
 
 use super::TargetCluster;
 use crate::configs::ConfigValues;
+use crate::plan::decides_administration;
 use crate::resources::{BrokerLayers, ClusterResources, ExistingSubject, ExistingTopic};
-use crate::spec::{ClusterSpec, SchemaSpec, SpecSection, is_system_topic};
+use crate::spec::{ClusterSpec, GroupMembers, SchemaSpec, SpecSection, is_system_topic};
 
 /// The config resource types.
 const TOPIC: i8 = 2;
@@ -32,6 +33,9 @@ pub enum ReadResourcesError {
     /// A request to the schema registry failed.
     #[error(transparent)]
     Registry(#[from] HttpError),
+    /// The request for the user groups failed.
+    #[error(transparent)]
+    UserGroups(HttpError),
 }
 
 impl TargetCluster {
@@ -59,8 +63,17 @@ impl TargetCluster {
             spec.configs.is_some() || spec.topics.as_ref().is_some_and(|topics| topics.contains_key(name))
         };
         self.read_topic_configs(&is_concerned, &mut resources).await?;
-        if spec.acls.is_some() {
+        // The lockout check needs both the ACLs and the members of their groups.
+        if spec.acls.is_some() || spec.user_groups.is_some() {
             resources.acls = self.acls().await?;
+        }
+        let has_admin_group = [&spec.acls, &resources.acls]
+            .into_iter()
+            .flatten()
+            .flatten()
+            .any(|acl| acl.principal.is_group() && decides_administration(acl));
+        if spec.user_groups.is_some() || has_admin_group {
+            resources.user_groups = self.user_groups().await?;
         }
         if spec.quotas.is_some() {
             resources.quotas = self.client.quotas().await?.into_iter().collect();
@@ -92,6 +105,7 @@ impl TargetCluster {
             }
             SpecSection::Configs => resources.configs = self.cluster_configs().await?,
             SpecSection::Acls => resources.acls = self.acls().await?,
+            SpecSection::UserGroups => resources.user_groups = self.user_groups().await?,
             SpecSection::Quotas => resources.quotas = self.client.quotas().await?.into_iter().collect(),
             SpecSection::Schemas => {
                 self.read_subjects(self.registry.subjects(false).await?, resources).await?
@@ -185,6 +199,18 @@ impl TargetCluster {
             Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => Ok(None),
             bindings => Ok(Some(bindings?.into_iter().filter_map(acl).collect())),
         }
+    }
+
+    async fn user_groups(&self) -> Result<Option<GroupMembers>, ReadResourcesError> {
+        let groups = match self.access.user_groups(None).await {
+            // Apache Kafka and earlier versions have none.
+            Err(HttpError::NotHttp { .. } | HttpError::NotFound { .. }) => return Ok(None),
+            groups => groups.map_err(ReadResourcesError::UserGroups)?,
+        };
+        let groups = groups.into_iter().map(|group| {
+            (group.name, group.members.iter().filter_map(|member| member.parse().ok()).collect())
+        });
+        Ok(Some(groups.collect()))
     }
 
     /// Reads these subjects, and all that they reference.

@@ -11,6 +11,7 @@ use chronik_client::protocol::messages::create_partitions::{CreatePartitionsRequ
 use chronik_client::protocol::messages::describe_cluster::DescribeClusterRequest;
 use chronik_client::protocol::messages::metadata::{MetadataRequest, MetadataRequestTopic};
 use chronik_client::{AclBinding, ClientError, ConfigOwner, HttpError, NewTopic, RegistrySetting, To};
+use chronik_status::UserGroupChanges;
 use serde::Serialize;
 
 use super::TargetCluster;
@@ -52,7 +53,7 @@ impl ChangeOutcome {
         }
     }
 
-    fn of_registry<T>(result: Result<T, HttpError>) -> Self {
+    fn of_http<T>(result: Result<T, HttpError>) -> Self {
         match result {
             Ok(_) => Self::Applied,
             Err(error @ HttpError::Refused { status: ..500, .. }) => Self::Failed(error.to_string()),
@@ -154,6 +155,15 @@ impl TargetCluster {
             }
             Change::CreateAcl(_) => return self.alter_acls(batch, true).await,
             Change::DeleteAcl(_) => return self.alter_acls(batch, false).await,
+            Change::AddMembers(group, users) | Change::RemoveMembers(group, users) => {
+                let users = users.iter().map(ToString::to_string).collect();
+                let mut changes = UserGroupChanges { dry_run: validate_only, ..UserGroupChanges::default() };
+                match change {
+                    Change::AddMembers(..) => changes.add = users,
+                    _ => changes.remove = users,
+                }
+                return Ok(vec![ChangeOutcome::of_http(self.access.alter_user_group(group, &changes).await)]);
+            }
             // The planner has checked these.
             Change::SetCompatibility(..)
             | Change::UnsetCompatibility(..)
@@ -167,20 +177,16 @@ impl TargetCluster {
                     level,
                     false,
                 );
-                return Ok(vec![ChangeOutcome::of_registry(set.await)]);
+                return Ok(vec![ChangeOutcome::of_http(set.await)]);
             }
             Change::UnsetCompatibility(subject, _) => {
                 return Ok(vec![self.unset_compatibility(subject).await]);
             }
             Change::RegisterSchema(subject, _, schema) => {
-                return Ok(vec![ChangeOutcome::of_registry(
-                    self.registry.add_version(subject, schema).await,
-                )]);
+                return Ok(vec![ChangeOutcome::of_http(self.registry.add_version(subject, schema).await)]);
             }
             Change::DeleteSubject(subject) => {
-                return Ok(vec![ChangeOutcome::of_registry(
-                    self.registry.delete(subject, None, false).await,
-                )]);
+                return Ok(vec![ChangeOutcome::of_http(self.registry.delete(subject, None, false).await)]);
             }
         }
         Ok(vec![ChangeOutcome::Applied; batch.len()])
@@ -192,7 +198,7 @@ impl TargetCluster {
                 "subject {subject} cannot inherit its level without losing {}: declare its `compatibility`",
                 others.join(", ")
             )),
-            result => ChangeOutcome::of_registry(result),
+            result => ChangeOutcome::of_http(result),
         }
     }
 

@@ -1,19 +1,19 @@
-//! Validates the ACLs and quotas of a file.
+//! Validates the ACLs, user groups and quotas of a file.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use chronik_access::{
     Acl, CLUSTER_NAME, EntityKind, Limit, Operation, Pattern, Permission, Principal, QuotaEntity, QuotaKey,
-    Quotas, ResourceKind,
+    Quotas, ResourceKind, check_new_group, parse_local_group, parse_new_member,
 };
 use chronik_base::units;
 use serde_saphyr::Spanned;
 
 use super::checker::{SpecChecker, check_length};
-use super::document::{DeclaredAcls, DeclaredQuotas};
+use super::document::{DeclaredAcls, DeclaredQuotas, DeclaredUserGroup};
 use crate::change::entity_text;
-use crate::spec::DEFAULT_ENTITY;
+use crate::spec::{DEFAULT_ENTITY, GroupMembers};
 
 pub(super) fn acls(checker: &mut SpecChecker<'_>, entries: &[Spanned<DeclaredAcls>]) -> BTreeSet<Acl> {
     let mut acls = BTreeSet::new();
@@ -41,7 +41,7 @@ fn expand(checker: &mut SpecChecker<'_>, placed: &Spanned<DeclaredAcls>) -> Resu
     let principal: Principal = entry
         .principal
         .parse()
-        .map_err(|_| format!("invalid principal {:?}: write User:NAME", entry.principal))?;
+        .map_err(|_| format!("invalid principal {:?}: write User:NAME or Group:NAME", entry.principal))?;
     let (resources, mut acls) = (resources(entry)?, Vec::new());
     for (permission, operation) in operations(entry)? {
         // Brokers accept such ACLs, so an export has to be able to declare them.
@@ -78,8 +78,7 @@ fn operations(entry: &DeclaredAcls) -> Result<BTreeSet<(Permission, Operation)>,
 }
 
 fn operation(name: &str) -> Result<Operation, String> {
-    let plain = name.replace(['-', '_'], "");
-    Operation::ALL.iter().copied().find(|one| one.name().eq_ignore_ascii_case(&plain)).ok_or_else(|| {
+    Operation::from_name(name).ok_or_else(|| {
         let names: Vec<&str> = Operation::ALL.iter().map(|one| one.name()).collect();
         format!("unknown operation {name:?}: expected one of {}", names.join(", "))
     })
@@ -107,6 +106,26 @@ fn resources(entry: &DeclaredAcls) -> Result<Vec<(ResourceKind, Pattern)>, Strin
         );
     }
     Ok(resources)
+}
+
+pub(super) fn user_groups(
+    checker: &mut SpecChecker<'_>,
+    entries: &[Spanned<DeclaredUserGroup>],
+) -> GroupMembers {
+    let (mut groups, mut lines) = (BTreeMap::new(), BTreeMap::new());
+    for entry in entries {
+        groups.extend(checker.check(entry, |_, group| {
+            let name = parse_local_group(&group.name)?.to_owned();
+            check_new_group(&name)?;
+            if let Some(line) = lines.insert(name.clone(), entry.defined.line()) {
+                return Err(format!("user group {name} is already declared in line {line}"));
+            }
+            let members: Result<BTreeSet<_>, _> =
+                group.members.iter().map(|user| parse_new_member(user)).collect();
+            Ok((name, members?))
+        }));
+    }
+    groups
 }
 
 pub(super) fn quotas(

@@ -18,6 +18,8 @@ pub(super) struct SpecDocument {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) acls: Option<Vec<Spanned<DeclaredAcls>>>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) user_groups: Option<Vec<Spanned<DeclaredUserGroup>>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) quotas: Option<Vec<Spanned<DeclaredQuotas>>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) schemas: Option<Vec<Spanned<DeclaredSchema>>>,
@@ -67,6 +69,13 @@ pub(super) struct DeclaredAcls {
     /// A trailing `*` is part of a name, and does not make it a prefix.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) literal: bool,
+}
+
+#[derive(Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct DeclaredUserGroup {
+    pub(super) name: String,
+    pub(super) members: Vec<String>,
 }
 
 #[derive(Deserialize, Serialize)]

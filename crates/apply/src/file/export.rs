@@ -10,12 +10,12 @@ use serde_saphyr::{Location, SerializeError, Spanned};
 use super::access::applies;
 use super::document::{
     ConfigEntries, DeclaredAcls, DeclaredCluster, DeclaredQuotas, DeclaredReference, DeclaredSchema,
-    DeclaredTopic, SpecDocument,
+    DeclaredTopic, DeclaredUserGroup, SpecDocument,
 };
 use crate::change::{acl_text, entity_text};
 use crate::configs::{ConfigLevel, ConfigValues, is_temporary};
 use crate::resources::ClusterResources;
-use crate::spec::{DEFAULT_ENTITY, SpecSection, is_system_topic};
+use crate::spec::{DEFAULT_ENTITY, GroupMembers, SpecSection, is_system_topic};
 
 /// An exported file. It serializes as its contents.
 #[derive(Serialize)]
@@ -54,6 +54,7 @@ pub fn export(resources: &ClusterResources, sections: &[SpecSection]) -> Exporte
         cluster: (cluster.configs.is_some() || level.is_some()).then_some(cluster),
         topics: has(SpecSection::Topics).then(|| topics(resources, &mut warnings)),
         acls: resources.acls.as_ref().filter(|_| has(SpecSection::Acls)).map(|all| acls(all, &mut warnings)),
+        user_groups: resources.user_groups.as_ref().filter(|_| has(SpecSection::UserGroups)).map(user_groups),
         quotas: has(SpecSection::Quotas).then(|| quotas(resources, &mut warnings)),
         schemas: has(SpecSection::Schemas).then(|| schemas(resources, &mut warnings)),
     };
@@ -135,6 +136,14 @@ fn acls(acls: &BTreeSet<Acl>, warnings: &mut Vec<String>) -> Vec<Spanned<Declare
         }
     }
     entries.into_values().map(unplaced).collect()
+}
+
+fn user_groups(groups: &GroupMembers) -> Vec<Spanned<DeclaredUserGroup>> {
+    let entries = groups.iter().map(|(name, members)| DeclaredUserGroup {
+        name: name.clone(),
+        members: members.iter().map(ToString::to_string).collect(),
+    });
+    entries.map(unplaced).collect()
 }
 
 fn quotas(resources: &ClusterResources, warnings: &mut Vec<String>) -> Vec<Spanned<DeclaredQuotas>> {

@@ -61,6 +61,7 @@ impl ClusterSpec {
                 .map(|entries| topics::configs(&mut checker, ConfigLevel::Cluster, &entries)),
             topics: document.topics.map(|entries| topics::topics(&mut checker, &entries)),
             acls: document.acls.map(|entries| access::acls(&mut checker, &entries)),
+            user_groups: document.user_groups.map(|entries| access::user_groups(&mut checker, &entries)),
             quotas: document.quotas.map(|entries| access::quotas(&mut checker, &entries)),
             compatibility: schemas::compatibility(
                 &mut checker,

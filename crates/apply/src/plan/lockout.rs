@@ -1,10 +1,21 @@
-//! Finds ACL changes that the operator could not undo: those that take away Alter on the cluster.
+//! Finds changes of ACLs and user groups that the operator could not undo: those that take away Alter on the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_access::{Acl, Operation, Permission, Principal, ResourceKind};
 
 use crate::resources::{BrokerLayers, ClusterResources};
+use crate::spec::GroupMembers;
+
+/// The settings with which tokens can claim groups.
+const CLAIM_SETTINGS: [&str; 2] = ["sasl.oauthbearer.groups.claim.name", "sso.issuer.url"];
+
+/// The ACLs and the local user groups at some point of a run.
+#[derive(Clone)]
+pub(super) struct AccessState<'a> {
+    pub(super) acls: BTreeSet<&'a Acl>,
+    pub(super) groups: GroupMembers,
+}
 
 /// The identity that applies a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,12 +38,12 @@ impl Operator {
         *self == Self::Node || !resources.brokers.is_empty() && resources.brokers.iter().all(on_broker)
     }
 
-    /// Describes how replacing the ACLs `before` with `after` can lock the operator out.
+    /// Describes how replacing `before` with `after` can lock the operator out.
     pub(super) fn lockout(
         &self,
         resources: &ClusterResources,
-        before: &BTreeSet<Acl>,
-        after: &BTreeSet<Acl>,
+        before: &AccessState<'_>,
+        after: &AccessState<'_>,
     ) -> Option<String> {
         let settings: Vec<&str> = resources.broker_values("allow.everyone.if.no.acl.found").collect();
         // If the setting is unknown, assume that access depends on it now, and that it does not help later.
@@ -44,11 +55,22 @@ impl Operator {
             Self::Principal(principal) => {
                 Some(principal).filter(loses).filter(|_| !self.is_unrestricted(resources))
             }
-            Self::Unknown => before.principals().chain(after.principals()).find(loses),
+            Self::Unknown => {
+                // A token can claim any groups: one that is denied, and one that gives a denied user its access.
+                let has_group = before.principals().any(|one| one.is_group() && before.includes(one));
+                let is_at_risk =
+                    |one: &&Principal| (has_group || one.is_group()) && after.denies_more(&before, one);
+                before.principals().chain(after.principals()).find(|one| loses(one) || is_at_risk(one))
+            }
             Self::Node => {
                 let has_super_user = resources.brokers.iter().any(|broker| !unrestricted(broker).is_empty());
-                let remains = has_super_user || after.principals().any(|principal| after.includes(principal));
-                before.principals().find(|principal| !remains && before.includes(principal))
+                let is_set = |name: &&str| resources.broker_values(name).any(|value| !value.is_empty());
+                let has_claims = CLAIM_SETTINGS.iter().any(is_set);
+                // Without claims, a group has only its local members, which count as users.
+                let is_client = |principal: &&Principal| has_claims || !principal.is_group();
+                let remains =
+                    has_super_user || after.principals().filter(is_client).any(|one| after.includes(one));
+                before.principals().filter(is_client).find(|principal| !remains && before.includes(principal))
             }
         }?;
         Some(format!("{principal} can lose Alter on the cluster, and with it the permission to change ACLs"))
@@ -65,11 +87,12 @@ fn unrestricted(broker: &BrokerLayers) -> Vec<Principal> {
 }
 
 /// Returns whether an ACL allows or denies changing ACLs.
-pub(super) fn decides_administration(acl: &Acl) -> bool {
+pub(crate) fn decides_administration(acl: &Acl) -> bool {
     acl.kind == ResourceKind::Cluster && matches!(acl.operation, Operation::Alter | Operation::Everything)
 }
 
-/// The hosts from which principals are allowed and denied Alter on the cluster.
+/// The hosts from which principals are allowed and denied Alter on the cluster. A group's hosts are also those of
+/// its local members.
 struct Administrators<'a> {
     hosts: BTreeMap<(Principal, Permission), BTreeSet<&'a str>>,
     /// All principals are allowed, because the cluster has no ACL.
@@ -77,12 +100,15 @@ struct Administrators<'a> {
 }
 
 impl<'a> Administrators<'a> {
-    fn new(acls: &'a BTreeSet<Acl>, allows_without_acl: bool) -> Self {
+    fn new(state: &AccessState<'a>, allows_without_acl: bool) -> Self {
         let mut hosts: BTreeMap<_, BTreeSet<&str>> = BTreeMap::new();
-        for acl in acls.iter().filter(|acl| decides_administration(acl)) {
-            hosts.entry((acl.principal.clone(), acl.permission)).or_default().insert(&acl.host);
+        for acl in state.acls.iter().copied().filter(|acl| decides_administration(acl)) {
+            let members = state.groups.get(acl.principal.name()).filter(|_| acl.principal.is_group());
+            for principal in members.into_iter().flatten().chain([&acl.principal]) {
+                hosts.entry((principal.clone(), acl.permission)).or_default().insert(&acl.host);
+            }
         }
-        let is_open = allows_without_acl && acls.iter().all(|acl| acl.kind != ResourceKind::Cluster);
+        let is_open = allows_without_acl && state.acls.iter().all(|acl| acl.kind != ResourceKind::Cluster);
         if is_open {
             hosts.insert((Principal::user("*"), Permission::Allow), BTreeSet::from(["*"]));
         }
@@ -108,9 +134,10 @@ impl<'a> Administrators<'a> {
         let allowed = self.hosts_of(principal, Permission::Allow);
         let keeps_hosts =
             allowed.contains("*") || before.hosts_of(principal, Permission::Allow).is_subset(&allowed);
-        let is_denied = !self
-            .hosts_of(principal, Permission::Deny)
-            .is_subset(&before.hosts_of(principal, Permission::Deny));
-        before.includes(principal) && (is_denied || !keeps_hosts)
+        before.includes(principal) && (self.denies_more(before, principal) || !keeps_hosts)
+    }
+
+    fn denies_more(&self, before: &Self, principal: &Principal) -> bool {
+        !self.hosts_of(principal, Permission::Deny).is_subset(&before.hosts_of(principal, Permission::Deny))
     }
 }

@@ -9,6 +9,7 @@ mod schemas;
 mod topics;
 
 pub use self::lockout::Operator;
+pub(crate) use self::lockout::decides_administration;
 use self::planner::ApplyPlanner;
 pub use self::planner::{ApplyOptions, ApplyPlan, PlannedChange};
 use crate::resources::ClusterResources;
@@ -17,12 +18,13 @@ use crate::spec::{ClusterSpec, SpecSection};
 /// Returns the changes that give a cluster with `resources` what `spec` declares.
 ///
 /// Schemas come first, because their permissions cannot be validated. Topics are deleted only once the others exist.
-/// Quotas and ACLs come last, because they may restrict the operator.
+/// Quotas, ACLs and user groups come last, because they may restrict the operator.
 pub fn plan(spec: &ClusterSpec, resources: &ClusterResources, options: &ApplyOptions) -> ApplyPlan {
     let mut planner = ApplyPlanner { spec, resources, options, plan: ApplyPlan::default() };
     for (section, is_declared) in [
         (SpecSection::Topics, spec.topics.is_some()),
         (SpecSection::Acls, spec.acls.is_some()),
+        (SpecSection::UserGroups, spec.user_groups.is_some()),
         (SpecSection::Quotas, spec.quotas.is_some()),
         (SpecSection::Schemas, spec.schemas.is_some()),
     ] {
@@ -42,6 +44,6 @@ pub fn plan(spec: &ClusterSpec, resources: &ClusterResources, options: &ApplyOpt
     schemas::prune(&mut planner);
     topics::prune(&mut planner, &defaults);
     access::quotas(&mut planner);
-    access::acls(&mut planner);
+    access::acls_and_groups(&mut planner);
     planner.plan
 }

@@ -1,5 +1,5 @@
 use super::{cluster, plan, plan_as, user, values};
-use crate::SpecSection::{Acls, Configs, Topics};
+use crate::SpecSection::{Acls, Configs, Topics, UserGroups};
 use crate::{ApplyPlan, Operator};
 
 fn file((defaults, overrides): (&str, &str)) -> String {
@@ -135,4 +135,47 @@ fn a_principal_type_in_the_wrong_case_is_rejected_unless_the_acl_exists() {
     assert!(plan(&resources, text, &[]).problems.concat().contains("write User:al"));
     resources.acls = super::read(text).unwrap().acls;
     assert_eq!(plan(&resources, text, &[]), Default::default());
+}
+
+#[test]
+fn lockouts_through_groups_are_found() {
+    let direct = "{principal: 'User:ops', allow: [alter], cluster: true}";
+    let admins = "{principal: 'Group:admins', allow: [all], cluster: true}";
+    let barred = "{principal: 'Group:barred', deny: [alter], cluster: true}";
+    let file = |acls: &[&str], admins: &str, barred: &str| {
+        let groups = format!("{{name: admins, members: [{admins}]}}, {{name: barred, members: [{barred}]}}");
+        format!("{{acls: [{}], user_groups: [{groups}]}}", acls.join(","))
+    };
+    // For User:ops, an unknown principal, and a node without super users.
+    for (before, after, expected) in [
+        (file(&[direct], "", ""), file(&[admins], "ops", ""), [false, false, false]),
+        (file(&[direct], "", ""), file(&[admins], "", ""), [true, true, true]),
+        (file(&[admins], "ops", ""), file(&[admins], "other", ""), [true, true, false]),
+        (file(&[admins], "ops", ""), file(&[admins], "", ""), [true, true, true]),
+        (file(&[admins], "ops", ""), file(&[admins, barred], "ops", "other"), [false, true, false]),
+        (file(&[admins, barred], "ops", ""), file(&[admins, barred], "ops", "ops"), [true, true, true]),
+        // The denial would apply until the member is removed.
+        (file(&[admins], "ops", "ops"), file(&[admins, barred], "ops", ""), [true, true, true]),
+    ] {
+        let mut resources = cluster(&before);
+        resources.brokers.iter_mut().for_each(|broker| broker.fixed.extend(values(&[("super.users", "")])));
+        let is_locked_out =
+            |operator| plan_as(operator, &resources, &after, &[Acls, UserGroups]).lockout.is_some();
+        assert_eq!(
+            [user("ops"), Operator::Unknown, Operator::Node].map(is_locked_out),
+            expected,
+            "{before} {after}"
+        );
+    }
+}
+
+#[test]
+fn a_denial_has_its_members_whenever_the_allow_exists() {
+    let text = "acls: [{principal: 'Group:a', allow: [read], topics: [t]}, {principal: 'Group:z', deny: [read], topics: [t]}]
+user_groups: [{name: a, members: [al]}, {name: z, members: [al]}]";
+    let names = |plan: ApplyPlan| Vec::from_iter(plan.changes.iter().map(|one| one.change.summary().name));
+    let mut order = ["deny Group:z Read on Topic:t", "z", "a", "allow Group:a Read on Topic:t"];
+    assert_eq!(names(plan(&cluster("{}"), text, &[])), order);
+    order.reverse();
+    assert_eq!(names(plan(&cluster(text), "{acls: [], user_groups: []}", &[Acls, UserGroups])), order);
 }

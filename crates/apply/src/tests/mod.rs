@@ -46,7 +46,12 @@ fn cluster(text: &str) -> ClusterResources {
         ("allow.everyone.if.no.acl.found", "false"),
     ]);
     let brokers = vec![BrokerLayers { fixed, ..Default::default() }; 2];
-    let mut resources = ClusterResources { brokers, acls: Some([].into()), ..Default::default() };
+    let mut resources = ClusterResources {
+        brokers,
+        acls: Some([].into()),
+        user_groups: Some([].into()),
+        ..Default::default()
+    };
     let plan = plan(&resources, text, &[]);
     assert_eq!(plan.problems, [""; 0], "{text}");
     plan.changes.into_iter().for_each(|planned| execute(&mut resources, planned.change));
@@ -77,6 +82,15 @@ fn execute(cluster: &mut ClusterResources, change: ResourceChange) {
         ResourceChange::DeleteTopic(name) => assert!(cluster.topics.remove(&name).is_some()),
         ResourceChange::CreateAcl(acl) => assert!(cluster.acls.as_mut().unwrap().insert(acl)),
         ResourceChange::DeleteAcl(acl) => assert!(cluster.acls.as_mut().unwrap().remove(&acl)),
+        ResourceChange::AddMembers(group, users) => {
+            let members = cluster.user_groups.as_mut().unwrap().entry(group).or_default();
+            assert!(users.into_iter().all(|user| members.insert(user)));
+        }
+        ResourceChange::RemoveMembers(group, users) => {
+            let groups = cluster.user_groups.as_mut().unwrap();
+            assert!(users.iter().all(|user| groups.get_mut(&group).unwrap().remove(user)));
+            groups.retain(|_, members| !members.is_empty());
+        }
         ResourceChange::AlterQuotas(entity, edits) => {
             let quotas = edited(&cluster.quotas.remove(&entity).unwrap_or_default(), &edits);
             cluster.quotas.extend((!quotas.is_empty()).then_some((entity, quotas)));

@@ -79,8 +79,11 @@ fn file(random: &mut Random, partitions: u64) -> String {
     });
     let quotas: Value = quotas.collect();
     let acls: Value = (0..random.below(8)).map(|_| acl(random)).collect();
+    let groups = some(random, &["null", "a: #b", "/订单"]).into_iter();
+    let groups: Value =
+        groups.map(|name| json!({"name": name, "members": some(random, &["a", "~", "User:a: b"])})).collect();
     let cluster = json!({"configs": configs(random, "log."), "schema_compatibility": "NONE"});
-    json!({"cluster": cluster, "topics": topics, "acls": acls, "quotas": quotas, "schemas": schemas(random)})
+    json!({"cluster": cluster, "topics": topics, "acls": acls, "user_groups": groups, "quotas": quotas, "schemas": schemas(random)})
         .to_string()
 }
 

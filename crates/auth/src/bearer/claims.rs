@@ -1,19 +1,19 @@
 //! Validates the claims of a token whose signature is already verified.
 
-use chronik_access::Principal;
 use chronik_base::Timestamp;
 use serde_json::{Map, Value};
 
 use super::{Bearer, BearerProblem, BearerRules};
 
-pub(super) type Claims = Map<String, Value>;
+/// The claims of a token, by name.
+pub type Claims = Map<String, Value>;
 
 pub(super) fn check(
     claims: &Claims,
     rules: &BearerRules,
     now_ms: Timestamp,
 ) -> Result<Bearer, BearerProblem> {
-    let BearerRules { issuer, audiences, scopes, clock_skew_ms, principal_claim, scope_claim, .. } = rules;
+    let BearerRules { issuer, audiences, scopes, clock_skew_ms, scope_claim, .. } = rules;
     let problem = |text: String| Err(BearerProblem::new(text));
 
     let expires_ms =
@@ -34,7 +34,7 @@ pub(super) fn check(
         let found = found.unwrap_or("missing").escape_debug();
         return problem(format!("the token's issuer is {found}, expected {issuer}"));
     }
-    let found = texts(claims, "aud")?;
+    let found = texts(claims.get("aud"), "aud")?;
     let is_for_us = match audiences.is_empty() {
         true => found.is_empty() || rules.any_audience,
         false => found.iter().any(|one| audiences.contains(one)),
@@ -42,7 +42,7 @@ pub(super) fn check(
     if !is_for_us {
         return problem(format!("the token's audience is {found:?}, expected {audiences:?}"));
     }
-    let found = texts(claims, scope_claim)?;
+    let found = texts(claims.get(scope_claim), scope_claim)?;
     let found: Vec<&str> = found.iter().flat_map(|scopes| scopes.split_whitespace()).collect();
     let missing: Vec<&str> =
         scopes.iter().map(String::as_str).filter(|scope| !found.contains(scope)).collect();
@@ -52,11 +52,15 @@ pub(super) fn check(
         return Err(BearerProblem { missing_scope: Some(missing), reason });
     }
 
-    let name = claims.get(principal_claim).and_then(Value::as_str).map(str::trim).unwrap_or_default();
-    if name.is_empty() {
-        return problem(format!("the token has no principal claim ({principal_claim})"));
-    }
-    Ok(Bearer { principal: Principal::user(name), expires_ms })
+    let (principal, groups) = rules.identify(claims)?;
+    Ok(Bearer { principal, groups, expires_ms })
+}
+
+/// Returns whether the claims name the issuer and one of the audiences of `rules`.
+pub(super) fn are_for(claims: &Claims, rules: &BearerRules) -> bool {
+    let audiences = texts(claims.get("aud"), "aud").unwrap_or_default();
+    claims.get("iss").and_then(Value::as_str) == rules.issuer.as_deref()
+        && audiences.iter().any(|audience| rules.audiences.contains(audience))
 }
 
 /// Reads a claim in seconds and returns milliseconds. A malformed value is an error, never treated as absent.
@@ -70,9 +74,9 @@ fn time(claims: &Claims, name: &str) -> Result<Option<Timestamp>, BearerProblem>
 }
 
 /// Reads a claim that is a string or an array of strings.
-fn texts(claims: &Claims, name: &str) -> Result<Vec<String>, BearerProblem> {
+pub(super) fn texts(claim: Option<&Value>, name: &str) -> Result<Vec<String>, BearerProblem> {
     let text = |value: &Value| value.as_str().map(str::to_owned);
-    let texts = match claims.get(name) {
+    let texts = match claim {
         None => Some(Vec::new()),
         Some(Value::Array(values)) => values.iter().map(text).collect(),
         Some(value) => text(value).map(|one| vec![one]),

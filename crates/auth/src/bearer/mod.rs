@@ -1,15 +1,20 @@
 //! Validates bearer tokens (JWT) from an identity provider, as Kafka does (KIP-768).
 
 mod claims;
+mod identity;
 mod jws;
 mod keys;
 
 use std::sync::Arc;
 
-use chronik_access::Principal;
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use chronik_access::{GroupNames, Principal};
 use chronik_base::Timestamp;
 use chronik_base::sync::Mutex;
 
+pub use claims::Claims;
+pub use identity::SSO_PREFIX;
 pub use keys::KeysProblem;
 
 use crate::sanitize::shown;
@@ -33,6 +38,10 @@ pub struct BearerRules {
     pub principal_claim: String,
     /// The claim that names the scopes (`scope.claim.name`).
     pub scope_claim: String,
+    /// The claim that names the user's groups (`groups.claim.name`). Dots select a nested claim.
+    pub groups_claim: Option<String>,
+    /// Whether these are ID tokens of single sign-on, whose users get the [`SSO_PREFIX`].
+    pub is_sso: bool,
     /// The key refresh interval (`jwks.endpoint.refresh.ms`).
     pub keys_max_age_ms: i64,
 }
@@ -48,6 +57,8 @@ impl Default for BearerRules {
             clock_skew_ms: 30_000,
             principal_claim: "sub".to_owned(),
             scope_claim: "scope".to_owned(),
+            groups_claim: None,
+            is_sso: false,
             keys_max_age_ms: 3_600_000,
         }
     }
@@ -58,6 +69,8 @@ impl Default for BearerRules {
 pub struct Bearer {
     /// The authenticated principal.
     pub principal: Principal,
+    /// The groups in the token.
+    pub groups: GroupNames,
     /// The expiry, in milliseconds since the Unix epoch.
     pub expires_ms: Timestamp,
 }
@@ -82,6 +95,7 @@ impl BearerProblem {
 pub struct Bearers {
     rules: BearerRules,
     state: Mutex<KeyRefreshState>,
+    sso: Option<Arc<Bearers>>,
 }
 
 #[derive(Debug, Default)]
@@ -98,7 +112,13 @@ struct KeyRefreshState {
 impl Bearers {
     /// Creates a validator, which rejects all tokens until it has keys.
     pub fn new(rules: BearerRules) -> Self {
-        Self { rules, state: Mutex::default() }
+        Self { rules, state: Mutex::default(), sso: None }
+    }
+
+    /// Leaves the tokens of single sign-on to their own validator, and reserves the names of their users.
+    #[must_use]
+    pub fn with_sso(self, sso: Option<Arc<Bearers>>) -> Self {
+        Self { sso, ..self }
     }
 
     /// Returns true when the keys should be fetched and passed to [`Bearers::set_keys`]: they are missing or stale, or
@@ -137,6 +157,20 @@ impl Bearers {
 
     /// Validates a token and returns its principal and expiry.
     pub fn check(&self, token: &str, now_ms: Timestamp) -> Result<Bearer, BearerProblem> {
+        let Some(sso) = &self.sso else { return self.verify(token, now_ms) };
+        if unverified_claims(token).is_some_and(|claims| claims::are_for(&claims, &sso.rules)) {
+            return sso.verify(token, now_ms);
+        }
+        let bearer = self.verify(token, now_ms)?;
+        if bearer.principal.name().starts_with(SSO_PREFIX) {
+            return Err(BearerProblem::new(format!(
+                "the token's subject starts with {SSO_PREFIX}, which is reserved for single sign-on"
+            )));
+        }
+        Ok(bearer)
+    }
+
+    fn verify(&self, token: &str, now_ms: Timestamp) -> Result<Bearer, BearerProblem> {
         let token = Token::parse(token)?;
         let keys = self.state.lock().keys.clone();
         if keys.candidates(&token).next().is_none() {
@@ -154,4 +188,9 @@ impl Bearers {
         let claims = token.verify(keys.candidates(&token))?;
         claims::check(&claims, &self.rules, now_ms)
     }
+}
+
+/// Returns what a JWT claims, without checking its signature.
+pub fn unverified_claims(token: &str) -> Option<Claims> {
+    serde_json::from_slice(&URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?).ok()
 }

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use super::gssapi::GssapiClient;
 use super::scram::ScramClient;
 use super::{Binding, MAX_MESSAGE_BYTES, Mechanism, oauthbearer, plain};
-use crate::Secret;
+use crate::{KerberosError, PendingContext, Secret};
 
 /// The client side of one SASL exchange, after its first message.
 #[derive(Debug)]
@@ -15,6 +16,7 @@ enum SaslClientState {
     Plain,
     Scram(ScramClient),
     Bearer,
+    Gssapi(GssapiClient),
     Refused(String),
     Over,
 }
@@ -42,6 +44,9 @@ pub enum SaslClientError {
         "invalid server signature: the server does not have this user's credential and may be an impostor"
     )]
     WrongServer,
+    /// The server's GSSAPI message is invalid.
+    #[error(transparent)]
+    Kerberos(#[from] KerberosError),
     /// The exchange was already complete.
     #[error("the server sent a message after the SASL exchange completed")]
     Over,
@@ -64,6 +69,11 @@ impl SaslClient {
             Mechanism::OauthBearer => {
                 return Err(SaslClientError::Unsendable(
                     "OAUTHBEARER requires a token, not a user name and password",
+                ));
+            }
+            Mechanism::Gssapi => {
+                return Err(SaslClientError::Unsendable(
+                    "GSSAPI requires a Kerberos ticket, not a user name and password",
                 ));
             }
         })
@@ -94,6 +104,11 @@ impl SaslClient {
         Ok((Self(SaslClientState::Bearer), oauthbearer::message(token, extensions)?))
     }
 
+    /// Continues a GSSAPI exchange whose first message is the token of `context`.
+    pub fn with_kerberos(context: Box<dyn PendingContext>) -> Self {
+        Self(SaslClientState::Gssapi(GssapiClient::SentTicket(context)))
+    }
+
     /// Returns whether a SASL extension can be sent (RFC 7628, 3.1).
     pub fn is_valid_extension(name: &str, value: &str) -> bool {
         oauthbearer::is_extension(name, value)
@@ -116,16 +131,20 @@ impl SaslClient {
         if response.len() > MAX_MESSAGE_BYTES {
             return Err(SaslClientError::Malformed("too long"));
         }
-        let text = str::from_utf8(response).map_err(|_| SaslClientError::Malformed("invalid UTF-8"))?;
+        let text = || str::from_utf8(response).map_err(|_| SaslClientError::Malformed("invalid UTF-8"));
         match std::mem::replace(&mut self.0, SaslClientState::Over) {
-            SaslClientState::Plain | SaslClientState::Bearer if text.is_empty() => Ok(None),
+            SaslClientState::Plain | SaslClientState::Bearer if response.is_empty() => Ok(None),
             SaslClientState::Plain => Err(SaslClientError::Malformed("PLAIN expects an empty response")),
-            SaslClientState::Scram(client) => Ok(client.step(text)?.map(|(client, message)| {
+            SaslClientState::Scram(client) => Ok(client.step(text()?)?.map(|(client, message)| {
                 self.0 = SaslClientState::Scram(client);
                 message
             })),
+            SaslClientState::Gssapi(client) => Ok(client.step(response)?.map(|(client, message)| {
+                self.0 = SaslClientState::Gssapi(client);
+                message
+            })),
             SaslClientState::Bearer => {
-                self.0 = SaslClientState::Refused(text.to_owned());
+                self.0 = SaslClientState::Refused(text()?.to_owned());
                 Ok(Some(oauthbearer::END.as_bytes().to_vec()))
             }
             SaslClientState::Refused(reason) => Err(SaslClientError::Refused(reason)),

@@ -14,6 +14,8 @@ pub enum Mechanism {
     Scram(ScramMechanism),
     /// `OAUTHBEARER`: a token from an identity provider. Use only over TLS.
     OauthBearer,
+    /// `GSSAPI`: a Kerberos ticket.
+    Gssapi,
 }
 
 /// An unknown mechanism name.
@@ -26,11 +28,12 @@ pub struct UnknownMechanism {
 
 impl Mechanism {
     /// All mechanisms.
-    pub const ALL: [Mechanism; 4] = [
+    pub const ALL: [Mechanism; 5] = [
         Mechanism::Plain,
         Mechanism::Scram(ScramMechanism::Sha256),
         Mechanism::Scram(ScramMechanism::Sha512),
         Mechanism::OauthBearer,
+        Mechanism::Gssapi,
     ];
 
     /// Returns the SASL name.
@@ -39,6 +42,7 @@ impl Mechanism {
             Mechanism::Plain => "PLAIN",
             Mechanism::Scram(mechanism) => mechanism.name(),
             Mechanism::OauthBearer => "OAUTHBEARER",
+            Mechanism::Gssapi => "GSSAPI",
         }
     }
 }

@@ -4,6 +4,7 @@ mod binding;
 mod client;
 mod credentials;
 mod error;
+mod gssapi;
 pub(crate) mod hashes;
 mod mechanism;
 mod oauthbearer;

@@ -93,7 +93,13 @@ pub(super) fn check(
         return Err(malformed());
     }
     let expires_ms = Some(bearer.expires_ms);
-    Ok(Ok(VerifiedIdentity { reply: Vec::new(), principal: bearer.principal, expires_ms, by_token: false }))
+    Ok(Ok(VerifiedIdentity {
+        reply: Vec::new(),
+        principal: bearer.principal,
+        groups: bearer.groups,
+        expires_ms,
+        by_token: false,
+    }))
 }
 
 /// A rejection that the client has not acknowledged yet.

@@ -1,18 +1,23 @@
 //! The server side of a SASL exchange.
 
-use chronik_access::Principal;
+use std::sync::Arc;
+
+use chronik_access::{GroupNames, Principal};
 use chronik_base::Timestamp;
 
 use super::error::SaslRejection;
+use super::gssapi::{GssapiServer, GssapiStep};
 use super::oauthbearer::{self, PendingRejection};
 use super::scram::{self, ScramServer};
 use super::{AuthError, Binding, Credentials, MAX_MESSAGE_BYTES, Mechanism, plain};
+use crate::TicketAcceptor;
 
 /// The server side of one SASL exchange. It ends with [`SaslStep::Done`] or an error, and cannot be reused.
 #[derive(Debug)]
 pub struct SaslServer {
     mechanism: Mechanism,
     binding: Binding,
+    acceptor: Option<Arc<dyn TicketAcceptor>>,
     state: SaslServerState,
     session_max_ms: Option<i64>,
     before: Option<(Mechanism, Principal)>,
@@ -22,6 +27,7 @@ pub struct SaslServer {
 enum SaslServerState {
     Begins,
     Scram(Box<ScramServer>),
+    Gssapi(Box<GssapiServer>),
     Refused(PendingRejection),
     Over,
 }
@@ -42,6 +48,8 @@ pub struct SaslSuccess {
     pub reply: Vec<u8>,
     /// The authenticated principal.
     pub principal: Principal,
+    /// The groups in the client's token.
+    pub groups: GroupNames,
     /// The re-authentication deadline, in milliseconds since the Unix epoch (KIP-368). After it, the connection accepts
     /// only re-authentication.
     pub expires_ms: Option<Timestamp>,
@@ -60,6 +68,7 @@ impl SaslSuccess {
 pub(super) struct VerifiedIdentity {
     pub(super) reply: Vec<u8>,
     pub(super) principal: Principal,
+    pub(super) groups: GroupNames,
     pub(super) expires_ms: Option<Timestamp>,
     pub(super) by_token: bool,
 }
@@ -70,6 +79,7 @@ impl SaslServer {
         Self {
             mechanism,
             binding: Binding::Unsupported,
+            acceptor: None,
             state: SaslServerState::Begins,
             session_max_ms: None,
             before: None,
@@ -93,6 +103,13 @@ impl SaslServer {
         self
     }
 
+    /// Sets the verifier of Kerberos tickets. Applies only to GSSAPI.
+    #[must_use]
+    pub fn with_acceptor(mut self, acceptor: Arc<dyn TicketAcceptor>) -> Self {
+        self.acceptor = Some(acceptor);
+        self
+    }
+
     /// Requires re-authentication after `ms` milliseconds (`connections.max.reauth.ms`); 0 disables it.
     #[must_use]
     pub fn session_max_ms(mut self, ms: u64) -> Self {
@@ -107,7 +124,7 @@ impl SaslServer {
         self
     }
 
-    /// Processes one client message. With PLAIN this can take milliseconds of CPU time.
+    /// Processes one client message. With PLAIN this can take milliseconds of CPU time, and GSSAPI reads files.
     pub fn step(
         &mut self,
         message: &[u8],
@@ -138,12 +155,17 @@ impl SaslServer {
                 "SASL message of {bytes} bytes exceeds the limit of {MAX_MESSAGE_BYTES}"
             )));
         }
-        let text =
-            str::from_utf8(message).map_err(|_| SaslRejection::silent("the SASL message is not UTF-8"))?;
+        let text = match self.mechanism {
+            Mechanism::Gssapi => "",
+            _ => {
+                str::from_utf8(message).map_err(|_| SaslRejection::silent("the SASL message is not UTF-8"))?
+            }
+        };
         let proof = match (state, self.mechanism) {
             (SaslServerState::Begins, Mechanism::Plain) => VerifiedIdentity {
                 reply: Vec::new(),
                 principal: plain::check(text, credentials)?,
+                groups: GroupNames::default(),
                 expires_ms: None,
                 by_token: false,
             },
@@ -163,6 +185,14 @@ impl SaslServer {
                     }
                 }
             }
+            (SaslServerState::Begins, Mechanism::Gssapi) => {
+                let acceptor = self.acceptor.as_deref();
+                let acceptor =
+                    acceptor.ok_or_else(|| SaslRejection::silent("no Kerberos keytab is configured"))?;
+                let step = GssapiServer::begin(acceptor, message)?;
+                return self.after_gssapi(step, now_ms);
+            }
+            (SaslServerState::Gssapi(server), _) => return self.after_gssapi(server.step(message)?, now_ms),
             (SaslServerState::Refused(refused), _) => {
                 return Err(SaslRejection::with_message(refused.to_client, refused.reason));
             }
@@ -173,8 +203,28 @@ impl SaslServer {
         self.done(proof, now_ms).map(SaslStep::Done)
     }
 
+    fn after_gssapi(&mut self, step: GssapiStep, now_ms: Timestamp) -> Result<SaslStep, SaslRejection> {
+        match step {
+            GssapiStep::Challenge(server, challenge) => {
+                self.state = SaslServerState::Gssapi(Box::new(server));
+                Ok(SaslStep::Challenge(challenge))
+            }
+            // As in Kafka, the session outlasts the ticket.
+            GssapiStep::Done(principal) => {
+                let proof = VerifiedIdentity {
+                    reply: Vec::new(),
+                    principal,
+                    groups: GroupNames::default(),
+                    expires_ms: None,
+                    by_token: false,
+                };
+                self.done(proof, now_ms).map(SaslStep::Done)
+            }
+        }
+    }
+
     fn done(&self, proof: VerifiedIdentity, now_ms: Timestamp) -> Result<SaslSuccess, SaslRejection> {
-        let VerifiedIdentity { reply, principal, expires_ms, by_token } = proof;
+        let VerifiedIdentity { reply, principal, groups, expires_ms, by_token } = proof;
         if let Some((_, before)) = self.before.as_ref().filter(|(_, before)| *before != principal) {
             return Err(SaslRejection::open(format!(
                 "Cannot change principals during re-authentication from {}.{}: {}.{}",
@@ -186,6 +236,6 @@ impl SaslServer {
         }
         let session = self.session_max_ms.map(|ms| now_ms.saturating_add(ms));
         let expires_ms = [session, expires_ms].into_iter().flatten().min();
-        Ok(SaslSuccess { reply, principal, expires_ms, by_token })
+        Ok(SaslSuccess { reply, principal, groups, expires_ms, by_token })
     }
 }

@@ -8,6 +8,7 @@ use rustls::pki_types::CertificateDer;
 
 use super::certificate::parse;
 use super::names::distinguished_name;
+use crate::java_regex::{Case, Replacement, UnknownGroup, compile, whole};
 
 /// Kafka's pattern for a rule.
 const RULE: &str = r"(DEFAULT)|RULE:((\\.|[^\\/])*)/((\\.|[^\\/])*)/([LU]?).*?|(.*?)";
@@ -32,23 +33,9 @@ enum MappingRule {
     Default,
     Replace {
         whole: Regex,
-        part: Regex,
-        replacement: Vec<ReplacementToken>,
+        replacement: Replacement,
         case: Case,
     },
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum ReplacementToken {
-    Text(String),
-    Group(usize),
-}
-
-#[derive(Clone, Copy, Debug)]
-enum Case {
-    Keep,
-    Lower,
-    Upper,
 }
 
 impl Default for PrincipalRules {
@@ -95,11 +82,7 @@ impl FromStr for PrincipalRules {
                 rules.push(MappingRule::Default);
             } else if let Some(pattern) = parts.get(2) {
                 let replacement = parts.get(4).map_or("", |part| part.as_str());
-                let case = match parts.get(6).map(|part| part.as_str()) {
-                    Some("L") => Case::Lower,
-                    Some("U") => Case::Upper,
-                    _ => Case::Keep,
-                };
+                let case = parts.get(6).and_then(|part| Case::parse(part.as_str())).unwrap_or(Case::Keep);
                 rules.push(MappingRule::new(pattern.as_str(), replacement, case).map_err(problem)?);
             }
         }
@@ -109,114 +92,15 @@ impl FromStr for PrincipalRules {
 
 impl MappingRule {
     fn new(pattern: &str, replacement: &str, case: Case) -> Result<Self, String> {
-        let pattern = &in_ascii(pattern);
-        let part = compile(pattern)?;
-        let replacement = pieces(replacement, &part)?;
-        Ok(Self::Replace { whole: compile(&format!(r"\A(?:{pattern})\z"))?, part, replacement, case })
+        let replacement = Replacement::new(pattern, replacement, UnknownGroup::Literal)?;
+        Ok(Self::Replace { whole: whole(pattern)?, replacement, case })
     }
 
     /// As in Java, the pattern must match the whole name, and then every match is replaced.
     fn apply(&self, name: &str) -> Option<String> {
-        let Self::Replace { whole, part, replacement, case } = self else { return Some(name.to_owned()) };
-        if !whole.is_match(name) {
-            return None;
-        }
-        let mut result = String::new();
-        let mut done = 0;
-        let mut from = 0;
-        // Unlike the crate's own `replace_all`, Java also accepts an empty match directly after another match.
-        while let Some(found) = (from <= name.len()).then(|| part.captures_at(name, from)).flatten() {
-            let Some(all) = found.get(0) else { break };
-            result.push_str(&name[done..all.start()]);
-            for piece in replacement {
-                match piece {
-                    ReplacementToken::Text(text) => result.push_str(text),
-                    ReplacementToken::Group(group) => {
-                        result.push_str(found.get(*group).map_or("", |part| part.as_str()))
-                    }
-                }
-            }
-            done = all.end();
-            let next = name[done..].chars().next().map_or(1, char::len_utf8);
-            from = if all.is_empty() { done + next } else { done };
-        }
-        result.push_str(&name[done..]);
-        Some(match case {
-            Case::Keep => result,
-            Case::Lower => result.to_lowercase(),
-            Case::Upper => result.to_uppercase(),
-        })
+        let Self::Replace { whole, replacement, case } = self else { return Some(name.to_owned()) };
+        whole.is_match(name).then(|| case.apply(replacement.apply(name, usize::MAX)))
     }
-}
-
-fn compile(pattern: &str) -> Result<Regex, String> {
-    Regex::new(pattern).map_err(|error| {
-        let error = error.to_string();
-        let reason = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
-        format!("has an invalid pattern: {reason}")
-    })
-}
-
-/// Java's `\w`, `\d` and `\s` match only ASCII.
-fn in_ascii(pattern: &str) -> String {
-    let mut result = String::with_capacity(pattern.len());
-    let mut rest = pattern.chars();
-    while let Some(c) = rest.next() {
-        let escaped = if c == '\\' { rest.next() } else { None };
-        match escaped {
-            Some('w') => result.push_str("[0-9A-Za-z_]"),
-            Some('W') => result.push_str("[^0-9A-Za-z_]"),
-            Some('d') => result.push_str("[0-9]"),
-            Some('D') => result.push_str("[^0-9]"),
-            Some('s') => result.push_str(r"[\t-\r ]"),
-            Some('S') => result.push_str(r"[^\t-\r ]"),
-            Some(other) => result.extend([c, other]),
-            None => result.push(c),
-        }
-    }
-    result
-}
-
-/// Parses a replacement in Java's syntax: `$1` is a group, and a backslash escapes the next character.
-fn pieces(replacement: &str, pattern: &Regex) -> Result<Vec<ReplacementToken>, String> {
-    let groups = pattern.captures_len() - 1;
-    let mut pieces = Vec::new();
-    let mut text = String::new();
-    let mut rest = replacement.chars().peekable();
-    while let Some(c) = rest.next() {
-        match c {
-            '\\' => text.extend(rest.next()),
-            '$' => {
-                let digit = |c: Option<&char>| c.and_then(|c| c.to_digit(10)).map(|digit| digit as usize);
-                let Some(mut group) = digit(rest.peek()) else {
-                    return Err("has a $ that is not followed by a group number. Write \\$ for a literal $"
-                        .to_owned());
-                };
-                if group > groups && groups == 0 {
-                    return Err(format!(
-                        "refers to group {group}, but the pattern has no groups. Add parentheses"
-                    ));
-                }
-                if group > groups {
-                    text.push('$');
-                    continue;
-                }
-                rest.next();
-                while let Some(longer) =
-                    digit(rest.peek()).map(|digit| group * 10 + digit).filter(|n| *n <= groups)
-                {
-                    group = longer;
-                    rest.next();
-                }
-                pieces.push(ReplacementToken::Text(std::mem::take(&mut text)));
-                pieces.push(ReplacementToken::Group(group));
-            }
-            other => text.push(other),
-        }
-    }
-    pieces.push(ReplacementToken::Text(text));
-    pieces.retain(|piece| *piece != ReplacementToken::Text(String::new()));
-    Ok(pieces)
 }
 
 #[cfg(test)]

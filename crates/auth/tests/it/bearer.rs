@@ -84,6 +84,26 @@ fn bearers(provider: &Provider, rules: BearerRules) -> Bearers {
 }
 
 #[test]
+fn names_of_single_sign_on_and_of_other_tokens_stay_apart() {
+    let provider = Provider::new();
+    let of_sso =
+        BearerRules { audiences: vec!["cli".to_owned()], scopes: Vec::new(), is_sso: true, ..rules() };
+    let any_audience = BearerRules { any_audience: true, ..BearerRules::default() };
+    let both = bearers(&provider, any_audience).with_sso(Some(bearers(&provider, of_sso).into()));
+    let token = |subject: &str, audience: &str| {
+        let mut claims = claims();
+        (claims["sub"], claims["aud"]) = (subject.into(), audience.into());
+        provider.token("e", &claims)
+    };
+    let name = |token: &str| both.check(token, NOW_MS).ok().map(|bearer| bearer.principal.to_string());
+    let (of_cli, of_kafka) = (token("alice", "cli"), token("alice", "kafka"));
+    assert_eq!(name(&of_cli).as_deref(), Some("User:sso/alice"));
+    assert_eq!(name(&of_kafka).as_deref(), Some("User:alice"));
+    let forged = format!("{}.{}", of_cli.rsplit_once('.').unwrap().0, of_kafka.rsplit_once('.').unwrap().1);
+    assert_eq!((name(&token("sso/alice", "kafka")), name(&forged)), (None, None));
+}
+
+#[test]
 fn token_claims_must_satisfy_the_rules() {
     let provider = Provider::new();
     let bearers = bearers(&provider, rules());

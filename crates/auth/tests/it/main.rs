@@ -4,6 +4,7 @@
 
 mod bearer;
 mod jwks;
+mod kerberos;
 mod sasl;
 mod stores;
 mod tls;

@@ -8,8 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_access::{Principal, ScramCredential, ScramMechanism};
 use chronik_auth::{
-    AuthError, Bearers, Credentials, DEFAULT_ITERATIONS, DelegationToken, Mechanism, MockCredentials,
-    PasswordProblem, SaslServer, SaslStep, Secret, check_password, credential_of,
+    AuthError, Bearer, Bearers, Credentials, DEFAULT_ITERATIONS, DelegationToken, KerberosService, Mechanism,
+    MockCredentials, PasswordProblem, SaslServer, SaslStep, Secret, check_password, credential_of,
 };
 use chronik_base::{ErrorCode, LogLimiter};
 use chronik_config::{NodeConfig, SecurityMode};
@@ -24,6 +24,7 @@ use tokio::time::Instant;
 use super::ClientListener;
 use super::configured_users::{ListenerUsers, UserCredentials};
 use super::connection::{ConnectionContext, Exchange};
+use super::kerberos::served_mechanisms;
 use crate::tokens::Tokens;
 
 /// The error from a node that is shutting down.
@@ -97,6 +98,7 @@ pub(crate) struct Authenticator {
     started: Instant,
     is_offered: bool,
     mechanisms: Vec<Mechanism>,
+    kerberos: Option<Arc<KerberosService>>,
     session_max_ms: u64,
     refusal_delay: Duration,
     /// See [`Administrator::reserved_principal`].
@@ -109,6 +111,8 @@ pub(crate) struct Authenticator {
     peers: Peers,
     /// Limits concurrent password checks, which take milliseconds of CPU each, so that other work is not starved.
     checks: Arc<Semaphore>,
+    /// The same for Kerberos tickets, which thus do not queue behind password guessing.
+    ticket_checks: Arc<Semaphore>,
     refused_line: LogLimiter,
     accepted: Counter,
     refused: Counter,
@@ -202,7 +206,7 @@ impl Authenticator {
     ) -> Self {
         let config = &settings.fixed;
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
-        let mechanisms = config.sasl_enabled_mechanisms.iter().filter_map(|name| name.parse().ok());
+        let (mechanisms, kerberos) = served_mechanisms(config);
         let configured =
             ListenerUsers::new(&settings.now().settings, || mock_credentials(&proofs.peers.secret(), config));
         Self {
@@ -211,7 +215,8 @@ impl Authenticator {
             metadata,
             started: Instant::now(),
             is_offered: config.security != SecurityMode::Open,
-            mechanisms: mechanisms.collect(),
+            mechanisms,
+            kerberos,
             session_max_ms: config.connections_max_reauth_ms,
             refusal_delay: Duration::from_millis(config.connection_failed_authentication_delay_ms),
             reserved: proofs.administrator.as_ref().and(Administrator::reserved_principal(config)),
@@ -221,6 +226,7 @@ impl Authenticator {
             settings: settings.clone(),
             peers: proofs.peers,
             checks: Arc::new(Semaphore::new((processors / 2).max(1))),
+            ticket_checks: Arc::new(Semaphore::new((processors / 2).max(1))),
             refused_line: LogLimiter::with_burst(REFUSED_LINES),
             accepted: Counter::default(),
             refused: Counter::default(),
@@ -241,6 +247,10 @@ impl Authenticator {
         listener.map_or(&self.mechanisms, |listener| &listener.mechanisms)
     }
 
+    fn kerberos(&self, listener: Option<&ClientListener>) -> Option<Arc<KerberosService>> {
+        listener.map_or(&self.kerberos, |listener| &listener.kerberos).clone()
+    }
+
     /// Starts an exchange with the mechanism that the client chose. If `bare` is set (SaslHandshake version 0), the
     /// following SASL messages have no Kafka request framing.
     pub(crate) fn begin(
@@ -257,6 +267,9 @@ impl Authenticator {
         let mechanism = known.ok_or(ErrorCode::UnsupportedSaslMechanism)?;
         let session_max_ms = connection.listener().map_or(self.session_max_ms, |own| own.session_max_ms);
         let mut server = SaslServer::new(mechanism).session_max_ms(session_max_ms);
+        if let Some(service) = self.kerberos(connection.listener()) {
+            server = server.with_acceptor(service);
+        }
         if let Some(before) = connection.sasl_session() {
             server = server.again(before.mechanism, before.principal.as_ref().clone());
         }
@@ -286,9 +299,12 @@ impl Authenticator {
                 Ok(SaslChallenge { bytes, session_ms: 0 })
             }
             Ok(SaslStep::Done(done)) => {
-                if mechanism == Mechanism::OauthBearer
-                    && let Err(reason) = self.check_subject(&done.principal)
-                {
+                let checked = match mechanism {
+                    Mechanism::OauthBearer => self.check_subject(&done.principal),
+                    Mechanism::Gssapi => self.check_kerberos_name(&done.principal),
+                    Mechanism::Plain | Mechanism::Scram(_) => Ok(()),
+                };
+                if let Err(reason) = checked {
                     self.refuse(connection.peer.ip(), mechanism, reason).await;
                     return Err(format!("Authentication failed: {reason}"));
                 }
@@ -321,6 +337,10 @@ impl Authenticator {
         };
         let checked = match mechanism {
             Mechanism::Plain => self.compute(step).await,
+            Mechanism::Gssapi => {
+                let users = self.users();
+                run_with_permit(&self.ticket_checks, move || step(users)).await
+            }
             // The first use of a delegation token takes milliseconds.
             Mechanism::Scram(_) if self.metadata.image().tokens().next().is_some() => {
                 let users = self.users();
@@ -413,7 +433,7 @@ impl Authenticator {
     }
 
     /// Authenticates an HTTP request by bearer token. The error is sent to the client.
-    pub(super) async fn check_token(&self, peer: IpAddr, token: &Secret) -> Result<Principal, String> {
+    pub(super) async fn check_token(&self, peer: IpAddr, token: &Secret) -> Result<Bearer, String> {
         self.wait_for_keys().await;
         let checked = self.bearers.as_ref().map(|bearers| bearers.check(token.expose(), self.node.wall_ms()));
         let reason = match checked {
@@ -423,13 +443,60 @@ impl Authenticator {
                     return Err(reason.to_owned());
                 }
                 self.accepted.inc();
-                return Ok(bearer.principal);
+                return Ok(bearer);
             }
             Some(Err(problem)) => problem.to_string(),
             None => "no token verification keys are configured".to_owned(),
         };
         self.refuse(peer, Mechanism::OauthBearer, &reason).await;
         Err("the token is not valid".to_owned())
+    }
+
+    /// Authenticates an HTTP request by Kerberos ticket. Returns the principal and the ticket's expiry. The error is
+    /// sent to the client.
+    pub(crate) async fn check_ticket(
+        &self,
+        peer: IpAddr,
+        listener: Option<&ClientListener>,
+        token: Vec<u8>,
+    ) -> Result<(Principal, i64), String> {
+        self.wait_for_users().await;
+        let service = self.kerberos(listener).ok_or("GSSAPI is not enabled")?;
+        match run_with_permit(&self.ticket_checks, move || service.negotiate(&token))
+            .await
+            .ok_or(UNCHECKED)?
+        {
+            Ok(ticket) => {
+                if let Err(reason) = self.check_kerberos_name(&ticket.principal) {
+                    self.refuse(peer, Mechanism::Gssapi, reason).await;
+                    return Err(reason.to_owned());
+                }
+                self.accepted.inc();
+                Ok((ticket.principal, self.node.wall_ms().saturating_add(ticket.lifetime_ms)))
+            }
+            Err(error) => {
+                self.refuse(peer, Mechanism::Gssapi, &error.to_string()).await;
+                Err("the Kerberos ticket is not valid; the node's log has the cause".to_owned())
+            }
+        }
+    }
+
+    /// Rejects a Kerberos principal that would get the permissions of a built-in principal.
+    fn check_kerberos_name(&self, principal: &Principal) -> Result<(), &'static str> {
+        if self.is_reserved(principal) {
+            return Err(
+                "the Kerberos principal maps to admin, which is reserved for the password in admin.password.file: \
+                 change sasl.kerberos.principal.to.local.rules, or add User:admin to super.users to make this one a \
+                 super user",
+            );
+        }
+        if *principal == Principal::anonymous() {
+            return Err(
+                "the Kerberos principal maps to ANONYMOUS, which is reserved for unauthenticated clients: change \
+                 sasl.kerberos.principal.to.local.rules",
+            );
+        }
+        Ok(())
     }
 
     /// See [`Administrator::reserved_principal`].
@@ -469,6 +536,11 @@ impl Authenticator {
         while !bearers.has_keys() && began.elapsed() < KEYS_WAIT {
             tokio::time::sleep(KEYS_LOOK).await;
         }
+    }
+
+    /// Counts an authentication that an identity provider verified.
+    pub(crate) fn count(&self, is_accepted: bool) {
+        if is_accepted { &self.accepted } else { &self.refused }.inc();
     }
 
     /// Counts and logs a failed authentication, and returns after a delay.

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use chronik_access::Principal;
+use chronik_access::{GroupNames, Principal};
 use chronik_auth::{Mechanism, SaslServer, SaslSuccess};
 use chronik_base::Timestamp;
 use chronik_base::sync::Mutex;
@@ -37,6 +37,8 @@ pub struct ConnectionContext {
     exchange: Mutex<Option<Box<Exchange>>>,
     is_bare: AtomicBool,
     was_without_user: AtomicBool,
+    /// The groups in the client's latest token.
+    groups: Mutex<GroupNames>,
     /// Cached authorizations.
     pub(super) allowed: Mutex<AuthorizationCache>,
     software: OnceLock<ClientSoftware>,
@@ -98,6 +100,7 @@ impl ConnectionContext {
             exchange: Mutex::default(),
             is_bare: AtomicBool::new(false),
             was_without_user: AtomicBool::new(false),
+            groups: Mutex::default(),
             allowed: Mutex::default(),
             software: OnceLock::new(),
             was_refused: AtomicBool::new(false),
@@ -132,6 +135,17 @@ impl ConnectionContext {
     #[must_use]
     pub fn of(self, principal: Principal) -> Self {
         Self { certified: Some(Arc::new(principal)), ..self }
+    }
+
+    /// Sets the groups in the token of a client that another layer admitted.
+    #[must_use]
+    pub(crate) fn claiming(self, groups: GroupNames) -> Self {
+        Self { groups: Mutex::new(groups), ..self }
+    }
+
+    /// Returns the groups in the client's token.
+    pub(crate) fn claimed_groups(&self) -> GroupNames {
+        self.groups.lock().clone()
     }
 
     /// Marks the context as admitted by another layer, for requests that arrive without a Kafka connection.
@@ -169,6 +183,12 @@ impl ConnectionContext {
         self.certified.as_ref().filter(|_| self.is_named_by_certificate())
     }
 
+    /// Returns the principal that `max.usage.percent.per.principal` applies to; `None` for an unauthenticated client.
+    pub(crate) fn limited_principal(&self) -> Option<Arc<str>> {
+        let principal = self.is_known().then(|| self.principal())?;
+        (*principal != Principal::anonymous()).then(|| principal.to_string().into())
+    }
+
     /// Returns whether the client is authenticated.
     pub(crate) fn is_known(&self) -> bool {
         self.by_certificate().is_some() || self.sasl_session.get().is_some()
@@ -185,7 +205,7 @@ impl ConnectionContext {
     }
 
     /// Records a successful authentication. A connection's principal never changes: re-authentication (KIP-368) only
-    /// updates the session expiry and whether a token was used.
+    /// updates the session expiry, the groups and whether a token was used.
     pub(crate) fn set_authenticated(&self, mechanism: Mechanism, done: SaslSuccess) {
         let expires_ms = done.expires_ms.unwrap_or(Timestamp::MAX);
         let sasl_session = self.sasl_session.get_or_init(|| SaslSession {
@@ -196,7 +216,8 @@ impl ConnectionContext {
         });
         sasl_session.expires_ms.store(expires_ms, Ordering::Relaxed);
         sasl_session.by_token.store(done.by_token, Ordering::Relaxed);
-        // Earlier entries were cached for the certificate's principal or the anonymous one.
+        *self.groups.lock() = done.groups;
+        // Earlier entries were cached for other groups, the certificate's principal or the anonymous one.
         *self.allowed.lock() = AuthorizationCache::default();
     }
 

@@ -3,7 +3,9 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use chronik_access::{CLUSTER_NAME, Operation, Principal, RequiredPermission, ResourceKind};
+use chronik_access::{
+    CLUSTER_NAME, GroupNames, Operation, Principal, RequiredPermission, ResourceKind, Subject,
+};
 use chronik_auth::Secret;
 use chronik_config::SecurityMode;
 
@@ -30,6 +32,8 @@ pub enum HttpCredentials {
     Password(String, Secret),
     /// A bearer token from an identity provider.
     Token(Secret),
+    /// A session of single sign-on that the caller has verified: its user, and the groups in its ID token.
+    Session(Principal, GroupNames),
 }
 
 /// The client of an admitted HTTP request.
@@ -37,6 +41,8 @@ pub enum HttpCredentials {
 pub struct AdmittedClient {
     /// The client's principal.
     pub principal: Arc<Principal>,
+    /// The groups in the client's token.
+    pub groups: GroupNames,
     /// The client's address.
     pub peer: IpAddr,
     /// The requested route.
@@ -76,19 +82,29 @@ impl Access {
         requester: HttpRequester,
         required: RequiredPermission,
     ) -> Result<AdmittedClient, HttpRejection> {
+        let mut groups = GroupNames::default();
         let anonymous = || Arc::new(Principal::anonymous());
         let HttpRequester { path, peer, listener, certified, proof } = requester;
         let listener = listener.as_deref();
         let requires_authentication = self.requires_authentication(listener);
         if self.security == SecurityMode::Open && !self.is_for_all && !requires_authentication {
             let principal = certified.unwrap_or_else(anonymous);
-            return Ok(AdmittedClient { principal, peer, path, is_checked: false });
+            return Ok(AdmittedClient { principal, groups, peer, path, is_checked: false });
         }
         let authenticated = match proof {
             Some(HttpCredentials::Password(user, password)) => {
                 Some(self.authenticator.check_password(peer, listener, user, password).await)
             }
-            Some(HttpCredentials::Token(token)) => Some(self.authenticator.check_token(peer, &token).await),
+            Some(HttpCredentials::Token(token)) => {
+                Some(self.authenticator.check_token(peer, &token).await.map(|bearer| {
+                    groups = bearer.groups;
+                    bearer.principal
+                }))
+            }
+            Some(HttpCredentials::Session(principal, claimed)) => {
+                groups = claimed;
+                Some(Ok(principal))
+            }
             None => None,
         };
         let authenticated = authenticated.transpose().map_err(HttpRejection::Unknown)?;
@@ -102,7 +118,13 @@ impl Access {
         }
         if !self.checks(listener, principal.is_some()) {
             self.log_unauthenticated(peer, "HTTP");
-            return Ok(AdmittedClient { principal: anonymous(), peer, path, is_checked: false });
+            return Ok(AdmittedClient {
+                principal: anonymous(),
+                groups: GroupNames::default(),
+                peer,
+                path,
+                is_checked: false,
+            });
         }
         let principal = principal.unwrap_or_else(anonymous);
         // The status stays visible, because it explains why a node cannot join.
@@ -119,9 +141,10 @@ impl Access {
             return Err(HttpRejection::Forbidden(super::ACLS_NOT_LOADED.to_owned()));
         }
         let image = self.metadata.image();
+        let local = image.security().user_groups().of(&principal);
+        let subject = Subject { principal: &principal, host: peer, claimed: &groups, local };
         let may = |operation, kind, name: &str| {
-            let decision =
-                image.security().acls().decide(&self.rules, &principal, peer, operation, kind, name);
+            let decision = image.security().acls().decide(&self.rules, &subject, operation, kind, name);
             if decision.is_allowed() {
                 return Ok(());
             }
@@ -152,6 +175,12 @@ impl Access {
                 all.map_err(|_| HttpRejection::Forbidden(reason()))
             }
         }
-        .map(|()| AdmittedClient { principal: principal.clone(), peer, path, is_checked: true })
+        .map(|()| AdmittedClient {
+            principal: principal.clone(),
+            groups: groups.clone(),
+            peer,
+            path,
+            is_checked: true,
+        })
     }
 }

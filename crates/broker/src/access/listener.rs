@@ -1,9 +1,13 @@
 //! A named listener as clients see it: its authentication settings and advertised addresses.
 
-use chronik_auth::Mechanism;
+use std::sync::Arc;
+
+use chronik_auth::{KerberosService, Mechanism};
 use chronik_config::{ListenerConfig as ListenerSettings, NodeConfig, Protocol};
 use chronik_context::{KAFKA_LISTENER, NAMED_LISTENER, endpoint_name};
 use chronik_meta::{Broker as RegisteredBroker, Endpoint};
+
+use super::kerberos::served_mechanisms;
 
 /// The settings shared by the connections of a named listener. Connections to `listen` have no such state and use the
 /// node's settings.
@@ -18,6 +22,7 @@ pub struct ClientListener {
     /// Whether clients must authenticate, if the listener overrides the node's setting.
     pub(super) uses_sasl: Option<bool>,
     pub(super) mechanisms: Vec<Mechanism>,
+    pub(super) kerberos: Option<Arc<KerberosService>>,
     pub(super) session_max_ms: u64,
 }
 
@@ -31,13 +36,15 @@ impl ClientListener {
         is_main: bool,
     ) -> Self {
         let name = listener.title().to_owned();
+        let (mechanisms, kerberos) = served_mechanisms(config);
         Self {
             endpoint: endpoint_name(&name),
             name,
             is_main,
             advertised,
             uses_sasl: listener.protocol.map(Protocol::uses_sasl),
-            mechanisms: config.sasl_enabled_mechanisms.iter().filter_map(|name| name.parse().ok()).collect(),
+            mechanisms,
+            kerberos,
             session_max_ms: config.connections_max_reauth_ms,
         }
     }

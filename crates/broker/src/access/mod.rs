@@ -7,16 +7,19 @@ mod allowed;
 mod authenticator;
 mod configured_users;
 mod connection;
+mod explain;
 mod http;
+mod kerberos;
 mod listener;
 
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use chronik_access::{AuthorizerRules, CLUSTER_NAME, Operation, Principal, ResourceKind};
+use chronik_access::{AuthorizerRules, CLUSTER_NAME, Operation, Principal, ResourceKind, Subject};
 use chronik_base::LogLimiter;
 use chronik_config::{Protocol, SecurityMode};
 use chronik_context::{Metadata, Node, NodeSettings};
+use chronik_meta::SecurityMetadata;
 use chronik_metrics::MetricsPage;
 use chronik_protocol::ApiKey;
 
@@ -27,6 +30,7 @@ pub use authenticator::{Administrator, Passwords, mock_credentials};
 pub(crate) use authenticator::{Authenticator, CredentialSources};
 pub use connection::{ClientSoftware, ConnectionContext};
 pub use http::{AdmittedClient, HttpCredentials, HttpRejection, HttpRequester};
+pub use kerberos::kerberos_service;
 pub use listener::ClientListener;
 pub(crate) use listener::{endpoint_by, is_reached_by};
 
@@ -84,6 +88,9 @@ impl Access {
         let uses_sasl =
             |listener: &chronik_config::ListenerConfig| listener.protocol.is_some_and(Protocol::uses_sasl);
         let any_requires_sasl = settings.now().settings.listeners().iter().any(uses_sasl);
+        for group in config.super_users.0.iter().filter(|principal| principal.is_group()) {
+            tracing::warn!(%group, remedy = "list its members, or grant it ACLs", "super.users ignores a group");
+        }
         let super_users = config.super_users.0.iter().cloned().chain(authenticator.administrator());
         Arc::new(Self {
             node,
@@ -274,15 +281,24 @@ impl<'a> RequestContext<'a> {
         }
         let image = self.access.metadata.image();
         let security = image.security();
-        if self.connection.allowed.lock().knows(security, operation, kind, name) {
+        // Holding the lock keeps a re-authentication from clearing the cache before this decision enters it.
+        let mut cache = self.connection.allowed.lock();
+        if cache.knows(security, operation, kind, name) {
             return true;
         }
-        let (rules, principal) = (&self.access.rules, self.connection.principal());
-        let decision = security.acls().decide(rules, &principal, self.host(), operation, kind, name);
-        if decision.is_allowed() {
-            self.connection.allowed.lock().keep(security, operation, kind, name);
+        let is_allowed = self.with_subject(security, |subject| {
+            security.acls().decide(&self.access.rules, subject, operation, kind, name).is_allowed()
+        });
+        if is_allowed {
+            cache.keep(security, operation, kind, name);
         }
-        decision.is_allowed()
+        is_allowed
+    }
+
+    fn with_subject<T>(self, security: &SecurityMetadata, decide: impl FnOnce(&Subject<'_>) -> T) -> T {
+        let (principal, claimed) = (self.connection.principal(), self.connection.claimed_groups());
+        let local = security.user_groups().of(&principal);
+        decide(&Subject { principal: &principal, host: self.connection.peer.ip(), claimed: &claimed, local })
     }
 
     /// Authorizes `operation` on the cluster.
@@ -296,8 +312,8 @@ impl<'a> RequestContext<'a> {
             return true;
         }
         let image = self.access.metadata.image();
-        let acls = image.security().acls();
-        acls.decide_for_any(&self.access.rules, &self.connection.principal(), self.host(), operation, kind)
+        let (security, rules) = (image.security(), &self.access.rules);
+        self.with_subject(security, |subject| security.acls().decide_for_any(rules, subject, operation, kind))
     }
 
     /// Returns the authorized operations on a resource as a bit set of Kafka's codes (KIP-430), if the client requested
@@ -326,9 +342,5 @@ impl<'a> RequestContext<'a> {
     /// Returns whether this node reads the password of `user` from `admin.password.file`.
     pub(crate) fn has_password_file(self, user: &str) -> bool {
         self.access.authenticator.administrator().is_some_and(|administrator| administrator.name() == user)
-    }
-
-    fn host(self) -> IpAddr {
-        self.connection.peer.ip()
     }
 }

@@ -5,6 +5,7 @@ mod assignment;
 mod config_resource;
 mod features;
 mod promote;
+mod user_groups;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
@@ -15,7 +16,7 @@ use chronik_base::{NodeId, Timestamp};
 use chronik_context::topic_names::is_reserved;
 use chronik_context::{Metadata, Node, NodeSettings, SettingsSnapshot};
 use chronik_links::Links;
-use chronik_meta::{Command, Image, MetaError, Results};
+use chronik_meta::{Command, Image, MetaError, Results, SecurityBudget, SecurityLimits};
 use chronik_peer::Peers;
 use chronik_protocol::Str;
 
@@ -30,6 +31,7 @@ pub(crate) use config_resource::{
     BROKER, CLIENT_METRICS, ConfigTarget, GROUP, TOPIC, check_remote_storage, limit_new_resources,
 };
 pub(crate) use features::{Direction, FeatureLevelUpdate, plan as plan_features};
+pub use user_groups::{UserGroupAdmin, UserGroupError};
 
 /// Validates, plans and commits administrative requests.
 pub(crate) struct Administration {
@@ -138,7 +140,32 @@ impl Administration {
                 planned.len()
             ];
         }
-        self.commit_planned(planned, NO_TIMEOUT).await
+        self.commit_planned(self.limit_security_changes(planned).await, NO_TIMEOUT).await
+    }
+
+    /// Rejects the plans that add an ACL, a user or a quota entity beyond its limits.
+    pub(crate) async fn limit_security_changes(
+        &self,
+        planned: Vec<Result<Command, RequestError>>,
+    ) -> Vec<Result<Command, RequestError>> {
+        let check = || -> Vec<_> {
+            let (image, config) = (self.image(), &self.settings().config);
+            let limits =
+                SecurityLimits { acls: config.max_acls, users: config.max_users, quotas: config.max_quotas };
+            let mut budget = SecurityBudget::new(image.security(), limits);
+            planned.iter().map(|plan| plan.as_ref().map_or(Ok(()), |command| budget.admit(command))).collect()
+        };
+        let mut verdicts = check();
+        if verdicts.iter().any(Result::is_err) {
+            // The client may just have made room through another node.
+            self.catch_up().await;
+            verdicts = check();
+        }
+        let checked = planned.into_iter().zip(verdicts).map(|(plan, verdict)| match verdict {
+            Ok(()) => plan,
+            Err(error) => Err(RequestError::new(chronik_base::ErrorCode::PolicyViolation, error.to_string())),
+        });
+        checked.collect()
     }
 
     /// Auto-creates topics with the node's defaults, and returns the changes for the audit log. A topic that cannot be

@@ -20,7 +20,7 @@ pub(super) fn forward<B: Encode + Send + 'static>(
     requests: Vec<(Arc<str>, GroupRequest)>,
     into: impl FnOnce(Vec<GroupResponse>) -> B + Send + 'static,
 ) -> Outcome {
-    respond(call, groups.submit(requests), into)
+    respond(call, groups.submit(call.source(), requests), into)
 }
 
 /// Responds with the coordinators' replies.

@@ -230,6 +230,7 @@ impl ProduceContext<'_> {
             transaction,
             refusals,
             expansion: Expansion::default(),
+            connection: self.connection,
             links: self.links,
             timeout_ms: request.timeout_ms,
             forwarded: Vec::new(),
@@ -450,6 +451,7 @@ struct BatchAppender<'a> {
     /// The batches that failed schema validation, by index in the request.
     refusals: SchemaRejections,
     expansion: Expansion,
+    connection: &'a ConnectionContext,
     links: &'a Links,
     timeout_ms: i32,
     /// The batches that go to a link's source, by index in the request.
@@ -465,7 +467,7 @@ impl BatchAppender<'_> {
         waiter: ProduceWaiter,
         slot: usize,
     ) -> PartitionProduceResponse {
-        let Self { version, replicas, acks, time, .. } = *self;
+        let Self { version, replicas, acks, time, connection, .. } = *self;
         let Self { transaction, refusals, expansion, .. } = self;
         let refusal = if refusals.is_empty() { None } else { refusals.remove(&slot) };
         let index = partition.index;
@@ -506,6 +508,7 @@ impl BatchAppender<'_> {
         }
         let (size, count) = (batch.size(), batch.count());
         let bytes = if batch.rewritten { batch.to_bytes(0, 0) } else { records };
+        let principal = || connection.limited_principal();
         if batch.header.attributes.is_transactional() {
             let Some(transaction) = transaction else {
                 // No transactional id was authorized. If the batch's producer has an open transaction, the batch would
@@ -518,7 +521,7 @@ impl BatchAppender<'_> {
             };
             let opened = AppendResultSlot::default();
             transaction.opened.push((slot, opened.clone()));
-            transaction.transactions.open(TransactionalAppend {
+            let pending = TransactionalAppend {
                 transactional_id: transaction.id.clone(),
                 joins: transaction.joins,
                 producer: producer(batch.header.producer_id, batch.header.producer_epoch),
@@ -529,10 +532,12 @@ impl BatchAppender<'_> {
                 waiter,
                 time,
                 opened,
-            });
+                principal: None,
+            };
+            transaction.transactions.open(pending, &principal);
             return PartitionProduceResponse { index, ..PartitionProduceResponse::default() };
         }
-        let appended = partition.append(bytes, acks, None, waiter, time);
+        let appended = partition.append_produced(bytes, None, &principal, acks, waiter, time);
         if appended.is_ok() {
             replicas.on_appended(partition, acks, size, count);
         }

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::{BoxFuture, ErrorCode, TopicPartition};
 use chronik_context::topic_names::is_internal;
+use chronik_coordinator::RequestSource;
 use chronik_coordinator::transactions::{AddPartitionsRequest, TransactionRequest, TransactionResponse};
 use chronik_partitions::Replicas;
 use chronik_protocol::messages::add_partitions_to_txn::{
@@ -49,7 +50,8 @@ pub(crate) fn handle(
         if let Some(refused) = refuse_unknown(transactions, &requested) {
             return call.ready(&refused);
         }
-        let replies = transactions.submit(requested.iter().map(to_coordinator).collect());
+        let replies =
+            transactions.submit(RequestSource::Node, requested.iter().map(to_coordinator).collect());
         return respond(call, replies, move |responses| results(&requested, responses));
     }
     let (id, version) = (request.v3_and_below_transactional_id, call.version);
@@ -103,7 +105,8 @@ pub(crate) fn handle_peer_call(
     if let Some(refused) = refuse_unknown(transactions, &request.transactions) {
         return Box::pin(std::future::ready(Ok(encode_payload(&refused, version))));
     }
-    let replies = transactions.submit(request.transactions.iter().map(to_coordinator).collect());
+    let replies =
+        transactions.submit(RequestSource::Node, request.transactions.iter().map(to_coordinator).collect());
     Box::pin(async move {
         let responses = match replies {
             CoordinatorResponses::Ready(responses) => responses,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::{ErrorCode, TopicPartition};
 use chronik_context::topic_names::OFFSETS_TOPIC;
+use chronik_coordinator::RequestSource;
 use chronik_coordinator::transactions::{AddPartitionsRequest, TransactionRequest};
 use chronik_protocol::ApiKey;
 use chronik_protocol::messages::add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
@@ -40,10 +41,10 @@ pub(crate) fn handle(
         producer: producer(request.producer_id, request.producer_epoch),
         partitions: Vec::new(),
     };
-    let (groups, transactions) = (groups.clone(), transactions.clone());
-    call.spawn(
-        async move { build_response(join_offsets(&groups, &transactions, &request.group_id, join).await) },
-    )
+    let (groups, transactions, source) = (groups.clone(), transactions.clone(), call.source());
+    call.spawn(async move {
+        build_response(join_offsets(&groups, &transactions, source, &request.group_id, join).await)
+    })
 }
 
 /// Adds the offsets partition. The topic may not exist yet, because not every client looks up the group coordinator
@@ -51,6 +52,7 @@ pub(crate) fn handle(
 async fn join_offsets(
     groups: &Groups,
     transactions: &Arc<Transactions>,
+    source: RequestSource,
     group: &str,
     mut join: AddPartitionsRequest,
 ) -> ErrorCode {
@@ -61,7 +63,7 @@ async fn join_offsets(
     let Some(partition) = partition else { return ErrorCode::CoordinatorNotAvailable };
     join.partitions = vec![TopicPartition::new(OFFSETS_TOPIC, partition)];
     let id = join.transactional_id.clone();
-    match transactions.submit_one(id, TransactionRequest::AddPartitions(join)).await {
+    match transactions.submit_one(source, id, TransactionRequest::AddPartitions(join)).await {
         Some(response) => response.error().unwrap_or(ErrorCode::None),
         None => ErrorCode::CoordinatorNotAvailable,
     }

@@ -75,9 +75,10 @@ pub(crate) fn handle(
         producer: producer(request.producer_id, request.producer_epoch),
         partitions: Vec::new(),
     };
-    let (groups, transactions) = (groups.clone(), transactions.clone());
+    let (groups, transactions, source) = (groups.clone(), transactions.clone(), call.source());
     call.spawn(async move {
-        let committed = commit_offsets(&groups, &transactions, commit, join, version >= JOINS_FROM).await;
+        let committed =
+            commit_offsets(&groups, &transactions, source, commit, join, version >= JOINS_FROM).await;
         build_response(result, committed, version)
     })
 }
@@ -86,6 +87,7 @@ pub(crate) fn handle(
 async fn commit_offsets(
     groups: &Arc<Groups>,
     transactions: &Arc<Transactions>,
+    source: coordinator::RequestSource,
     commit: coordinator::OffsetCommitRequest,
     mut join: AddPartitionsRequest,
     joins: bool,
@@ -118,7 +120,7 @@ async fn commit_offsets(
         commit,
         transaction,
     });
-    match groups.submit_one(group, request).await {
+    match groups.submit_one(source, group, request).await {
         Some(coordinator::GroupResponse::OffsetCommit(response)) => Ok(response.topics),
         _ => Err(ErrorCode::CoordinatorNotAvailable),
     }

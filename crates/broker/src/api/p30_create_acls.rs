@@ -1,6 +1,7 @@
 //! CreateAcls (30), versions 1 to 3: creates ACLs (KIP-140, KIP-290).
 //!
 //! - All ACLs of a request share one submission, and each has its own outcome.
+//! - A new ACL beyond `max.acls`, or with too long a text, gets `POLICY_VIOLATION`.
 //! - Without an authorizer (`authorizer.class.name`), each gets `SECURITY_DISABLED`, as in Kafka.
 //! - While the cluster has a node of an earlier version, each gets `UNSUPPORTED_VERSION`.
 

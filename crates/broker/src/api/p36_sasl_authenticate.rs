@@ -60,8 +60,11 @@ pub(crate) fn bare_message(parts: &Parts, connection: &Arc<ConnectionContext>, m
         return Outcome::Close(CloseReason { kind: "malformed request", detail });
     };
     let (access, connection) = (parts.access.clone(), connection.clone());
+    let is_gssapi = exchange.mechanism == chronik_auth::Mechanism::Gssapi;
     Outcome::Deferred(Box::pin(async move {
         Outcome::Ready(match access.authenticator().step(&connection, exchange, message).await {
+            // As in Kafka, the client's last GSSAPI message has no response.
+            Ok(_) if is_gssapi && !connection.expects_bare_message() => Response::default(),
             Ok(response) => {
                 let mut frame = BytesMut::with_capacity(4 + response.bytes.len());
                 frame.put_u32(u32::try_from(response.bytes.len()).unwrap_or(0));

@@ -47,7 +47,8 @@ pub(crate) fn handle(
         request.renewers.iter().map(|one| user(&one.principal_type, &one.principal_name)).collect();
     let shown = owner.clone().unwrap_or_else(|_| requester.clone());
     let refused = |error: ErrorCode| call.ready(&build_response(&shown, &requester, error));
-    if !call.requester.may_use_tokens() {
+    // A delegation token has only its owner's local groups, so it would escape the denials for the others.
+    if !call.requester.may_use_tokens() || !call.requester.connection().claimed_groups().is_empty() {
         return refused(ErrorCode::DelegationTokenRequestNotAllowed);
     }
     let owner = match owner {

@@ -2,7 +2,7 @@
 //! (KIP-546).
 //!
 //! - Each entity has its own outcome, and may be named only once.
-//! - The checks and messages are Kafka's. `validate_only` stops after them.
+//! - The checks and messages are Kafka's, plus `max.quotas` and the length of new names. `validate_only` stops after them.
 //! - Unlike in Kafka, an address must be an IP literal. Host names are not resolved.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -78,14 +78,19 @@ pub(crate) fn handle(
         };
         planned.insert(named, plan);
     }
-    if request.validate_only {
-        return call
-            .ready(&build_response(planned.into_iter().map(|(named, plan)| (named, plan.map(|_| ())))));
-    }
-    let administration = administration.clone();
+    let (administration, validate_only) = (administration.clone(), request.validate_only);
     call.spawn(async move {
         let (entities, plans): (Vec<_>, Vec<_>) = planned.into_iter().unzip();
-        let outcomes = administration.commit_security_changes(plans).await;
+        let outcomes = if validate_only {
+            administration
+                .limit_security_changes(plans)
+                .await
+                .into_iter()
+                .map(|plan| plan.map(drop))
+                .collect()
+        } else {
+            administration.commit_security_changes(plans).await
+        };
         build_response(entities.into_iter().zip(outcomes))
     })
 }

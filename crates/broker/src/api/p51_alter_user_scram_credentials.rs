@@ -3,6 +3,7 @@
 //!
 //! Each user has its own outcome, and may be named only once. The password of `admin` cannot be set while
 //! `admin.password.file` overrides it, but a credential that was stored earlier can be deleted.
+//! A new user beyond `max.users`, or with too long a name, gets `POLICY_VIOLATION`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

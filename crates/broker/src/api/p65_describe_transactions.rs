@@ -37,7 +37,7 @@ pub(crate) fn handle(
     let requested = ids.iter().zip(&seen).filter(|(_, seen)| **seen);
     let requests = requested.map(|(id, _)| (arc(id), TransactionRequest::Describe(arc(id)))).collect();
     let requester = call.requester.later();
-    respond(call, transactions.submit(requests), move |responses| {
+    respond(call, transactions.submit(call.source(), requests), move |responses| {
         let mut responses = responses.into_iter();
         let states = ids.iter().zip(&seen).map(|(id, seen)| match seen {
             true => describe(requester.now(), id, responses.next()),

@@ -42,14 +42,14 @@ pub(crate) fn handle(
     }
     let (group, sender) = (arc(&request.group_id), sender(call));
     let operation = ModernOperation::ConsumerHeartbeat(sender.clone(), request.clone(), None);
-    let first = match groups.submit(vec![modern_request(group.clone(), operation)]) {
+    let first = match groups.submit(call.source(), vec![modern_request(group.clone(), operation)]) {
         CoordinatorResponses::Deferred(responses) => Err(responses),
         CoordinatorResponses::Ready(mut responses) => match modern_result(responses.pop()) {
             result @ Ok(ModernResponse::UnresolvedRegex(_)) => Ok(result),
             result => return call.ready(&build_response(result)),
         },
     };
-    let (groups, requester) = (groups.clone(), call.requester.later());
+    let (groups, requester, source) = (groups.clone(), call.requester.later(), call.source());
     call.spawn(async move {
         let first = match first {
             Ok(result) => result,
@@ -63,7 +63,11 @@ pub(crate) fn handle(
         build_response(match chronik_tasks::spawn_blocking(resolve).await {
             Ok(Ok(resolved)) => {
                 groups
-                    .execute(group, ModernOperation::ConsumerHeartbeat(sender, request, Some(resolved)))
+                    .execute(
+                        source,
+                        group,
+                        ModernOperation::ConsumerHeartbeat(sender, request, Some(resolved)),
+                    )
                     .await
             }
             Ok(Err(error)) => Err(error),

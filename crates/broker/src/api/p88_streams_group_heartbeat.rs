@@ -57,7 +57,7 @@ pub(crate) fn handle(
     }
     let group = arc(&request.group_id);
     let operation = ModernOperation::StreamsHeartbeat(sender(call), Box::new(request));
-    let responses = match groups.submit(vec![modern_request(group, operation)]) {
+    let responses = match groups.submit(call.source(), vec![modern_request(group, operation)]) {
         CoordinatorResponses::Deferred(responses) => Err(responses),
         CoordinatorResponses::Ready(mut responses) => match build_response(modern_result(responses.pop())) {
             (response, missing) if missing.is_empty() => {

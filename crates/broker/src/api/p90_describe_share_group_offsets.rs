@@ -12,7 +12,9 @@ use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::ErrorCode;
-use chronik_coordinator::{GroupError, GroupType, ModernOperation, ModernResponse, ShareProgress};
+use chronik_coordinator::{
+    GroupError, GroupType, ModernOperation, ModernResponse, RequestSource, ShareProgress,
+};
 use chronik_protocol::Str;
 use chronik_protocol::messages::describe_share_group_offsets::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
@@ -92,7 +94,7 @@ pub(crate) fn handle(
 }
 
 async fn progress(groups: &Arc<Groups>, group: &str) -> Result<GroupProgress, GroupError> {
-    match groups.execute(arc(group), ModernOperation::DescribeShareOffsets).await {
+    match groups.execute(RequestSource::Node, arc(group), ModernOperation::DescribeShareOffsets).await {
         Ok(ModernResponse::ShareOffsets(all)) => {
             Ok(all.into_iter().map(|one| ((one.topic.name.clone(), one.partition), one)).collect())
         }

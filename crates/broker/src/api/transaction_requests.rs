@@ -23,7 +23,7 @@ pub(super) fn forward<B: Encode + Send + 'static>(
     into: impl FnOnce(TransactionResponse) -> B + Send + 'static,
 ) -> Outcome {
     let failed = TransactionResponse::refusal(&request, ErrorCode::UnknownServerError);
-    respond(call, transactions.submit(vec![(arc(transactional_id), request)]), |responses| {
+    respond(call, transactions.submit(call.source(), vec![(arc(transactional_id), request)]), |responses| {
         into(responses.into_iter().next().unwrap_or(failed))
     })
 }

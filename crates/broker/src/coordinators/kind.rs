@@ -7,7 +7,7 @@ use chronik_base::ErrorCode;
 use chronik_config::NodeConfig;
 use chronik_context::NodeSettings;
 use chronik_coordinator::transactions::ProducerIdAndEpoch;
-use chronik_coordinator::{Now, RequestId, TransactionalWrite, WriteToken};
+use chronik_coordinator::{Now, RequestId, RequestSource, TransactionalWrite, WriteToken};
 use chronik_protocol::DecodeError;
 
 use super::{Coordinators, Shard};
@@ -65,7 +65,7 @@ pub(crate) trait CoordinatorKind: Send + Sync + Sized + 'static {
     /// Applies the dynamic settings. Called before requests are handled.
     fn apply_settings(&self, config: &NodeConfig);
 
-    fn requested(id: RequestId, request: Self::Request) -> Self::Event;
+    fn requested(id: RequestId, request: Self::Request, source: RequestSource) -> Self::Event;
     fn persisted(token: WriteToken, result: Result<(), ErrorCode>) -> Self::Event;
     fn tick() -> Self::Event;
     fn handle(machine: &mut Self::Machine, now: Now, event: Self::Event) -> Vec<Self::Action>;

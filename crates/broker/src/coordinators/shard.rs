@@ -8,7 +8,7 @@ use std::time::Duration;
 use chronik_base::sync::Mutex;
 use chronik_base::{Capacity, ErrorCode, LogLimiter, mutant};
 use chronik_context::topic_names::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
-use chronik_coordinator::{Now, RequestId, TransactionalWrite, WriteToken};
+use chronik_coordinator::{Now, RequestId, RequestSource, TransactionalWrite, WriteToken};
 use chronik_log::VerificationGuard;
 use chronik_partitions::{Acks, Partition, ProduceCompletion, ProduceWait};
 use chronik_records::{BatchBuilder, BatchOptions, BuildError};
@@ -50,7 +50,7 @@ struct ShardState<K: CoordinatorKind> {
     waiting: HashMap<RequestId, oneshot::Sender<K::Response>>,
     next_request: u64,
     /// Requests that wait for the coordinator to load, in arrival order.
-    early: VecDeque<(RequestId, K::Request)>,
+    early: VecDeque<(RequestId, K::Request, RequestSource)>,
     /// Whether the coordinator must resign once no write is in flight.
     closing: bool,
 }
@@ -109,7 +109,7 @@ impl<K: CoordinatorKind> Shard<K> {
     ) -> oneshot::Receiver<K::Response> {
         let mut state = self.state.lock();
         let (id, receiver) = state.register_request();
-        self.event(coordinators, &mut state, K::requested(id, request));
+        self.event(coordinators, &mut state, K::requested(id, request, RequestSource::Node));
         receiver
     }
 
@@ -117,15 +117,16 @@ impl<K: CoordinatorKind> Shard<K> {
     pub(super) fn submit_in_turn(
         self: &Arc<Self>,
         coordinators: &Arc<Coordinators<K>>,
+        source: RequestSource,
         request: K::Request,
     ) -> oneshot::Receiver<K::Response> {
         let mut state = self.state.lock();
         let (id, receiver) = state.register_request();
         if self.is_loaded() || state.closing || K::is_for_loading(&request) {
-            self.event(coordinators, &mut state, K::requested(id, request));
+            self.event(coordinators, &mut state, K::requested(id, request, source));
             return receiver;
         }
-        state.early.push_back((id, request));
+        state.early.push_back((id, request, source));
         drop(state);
         let (shard, weak) = (Arc::downgrade(self), Arc::downgrade(coordinators));
         coordinators.runtime.spawn(async move {
@@ -141,9 +142,9 @@ impl<K: CoordinatorKind> Shard<K> {
     /// state.
     fn end_wait(self: &Arc<Self>, coordinators: &Arc<Coordinators<K>>, id: RequestId) {
         let mut state = self.state.lock();
-        let place = state.early.iter().position(|(early, _)| *early == id);
-        if let Some((id, request)) = place.and_then(|place| state.early.remove(place)) {
-            self.event(coordinators, &mut state, K::requested(id, request));
+        let place = state.early.iter().position(|(early, ..)| *early == id);
+        if let Some((id, request, source)) = place.and_then(|place| state.early.remove(place)) {
+            self.event(coordinators, &mut state, K::requested(id, request, source));
         }
     }
 
@@ -168,7 +169,7 @@ impl<K: CoordinatorKind> Shard<K> {
     pub(super) fn close(&self) {
         let mut state = self.state.lock();
         state.closing = true;
-        for (id, request) in std::mem::take(&mut state.early) {
+        for (id, request, _) in std::mem::take(&mut state.early) {
             send_response(&mut state, id, K::refusal(ErrorCode::NotCoordinator, &request));
         }
         self.resign_if_idle(&mut state);
@@ -213,8 +214,8 @@ impl<K: CoordinatorKind> Shard<K> {
         K::on_loaded(coordinators, self);
         let mut state = self.state.lock();
         self.loaded.store(true, Ordering::Release);
-        for (id, request) in std::mem::take(&mut state.early) {
-            self.event(coordinators, &mut state, K::requested(id, request));
+        for (id, request, source) in std::mem::take(&mut state.early) {
+            self.event(coordinators, &mut state, K::requested(id, request, source));
         }
     }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use chronik_base::{BoxFuture, ErrorCode};
+use chronik_coordinator::RequestSource;
 use tokio::sync::oneshot;
 
 use super::{CoordinatorKind, Coordinators};
@@ -34,7 +35,11 @@ impl<R> CoordinatorReply<R> {
 impl<K: CoordinatorKind> Coordinators<K> {
     /// Submits requests to the coordinators of these keys. If all are on this node, they process requests in call
     /// order, which preserves the request order of a connection.
-    pub(crate) fn submit(self: &Arc<Self>, requests: Vec<(Arc<str>, K::Request)>) -> CoordinatorResponses<K> {
+    pub(crate) fn submit(
+        self: &Arc<Self>,
+        source: RequestSource,
+        requests: Vec<(Arc<str>, K::Request)>,
+    ) -> CoordinatorResponses<K> {
         self.kind.apply_settings(&self.settings.now().config);
         let shards: Option<Vec<_>> = requests.iter().map(|(name, _)| self.shard_of(name).ok()).collect();
         if let Some(shards) = shards {
@@ -45,7 +50,7 @@ impl<K: CoordinatorKind> Coordinators<K> {
                 if is_isolated && !K::is_query(&request) && self.may_be_elsewhere(&name) {
                     return CoordinatorReply::Ready(K::refusal(ErrorCode::NotCoordinator, &request));
                 }
-                CoordinatorReply::new(shard.submit_in_turn(self, request))
+                CoordinatorReply::new(shard.submit_in_turn(self, source.clone(), request))
             });
             return collect_responses(pending.collect());
         }
@@ -54,7 +59,9 @@ impl<K: CoordinatorKind> Coordinators<K> {
             let mut pending = Vec::with_capacity(requests.len());
             for (name, request) in requests {
                 pending.push(match coordinators.shard(&name).await {
-                    Ok(shard) => CoordinatorReply::new(shard.submit_in_turn(&coordinators, request)),
+                    Ok(shard) => {
+                        CoordinatorReply::new(shard.submit_in_turn(&coordinators, source.clone(), request))
+                    }
                     Err(error) => CoordinatorReply::Ready(K::refusal(error, &request)),
                 });
             }
@@ -66,10 +73,11 @@ impl<K: CoordinatorKind> Coordinators<K> {
     /// Submits a request to the coordinator of one key. Returns `None` if the node shuts down first.
     pub(crate) async fn submit_one(
         self: &Arc<Self>,
+        source: RequestSource,
         name: Arc<str>,
         request: K::Request,
     ) -> Option<K::Response> {
-        let responses = match self.submit(vec![(name, request)]) {
+        let responses = match self.submit(source, vec![(name, request)]) {
             CoordinatorResponses::Ready(responses) => Some(responses),
             CoordinatorResponses::Deferred(responses) => responses.await,
         };

@@ -59,6 +59,7 @@ impl CoordinatorLimits {
             };
             self.shared.set_max(resource, max);
         }
+        self.shared.set_principal_percent(config.max_usage_percent_per_principal);
     }
 
     /// Counts and logs a rejection. The responses have no field for a message, so only the log names the limit.
@@ -69,6 +70,21 @@ impl CoordinatorLimits {
             let ResourceLabels { setting, remedy, .. } = names(exceeded.resource);
             // The client controls the id. Truncate and quote it to prevent log injection.
             let id: String = exceeded.name.chars().take(256).collect();
+            if let Some(principal) = &exceeded.principal {
+                tracing::warn!(
+                    suppressed,
+                    ?id,
+                    principal = ?principal.name,
+                    setting,
+                    limit = principal.limit,
+                    used = principal.used,
+                    requested = exceeded.requested,
+                    remedy,
+                    "rejected a request at a coordinator limit for one principal; raise the setting or \
+                     max.usage.percent.per.principal, or apply the remedy"
+                );
+                return;
+            }
             tracing::warn!(
                 suppressed,
                 ?id,

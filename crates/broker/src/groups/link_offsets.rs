@@ -11,7 +11,7 @@ use chronik_context::node_calls::SYNC_OFFSETS;
 use chronik_context::topic_names::OFFSETS_TOPIC;
 use chronik_coordinator::{
     Event, GroupCoordinator, GroupRequest, GroupResponse, MirroredLogEnd, OffsetSyncRequest,
-    OffsetSyncResponse, OffsetSyncScope, SyncedCommit,
+    OffsetSyncResponse, OffsetSyncScope, RequestSource, SyncedCommit,
 };
 use chronik_links::{GroupSyncBatch, GroupSyncOutcome, GroupSyncResults, PlannedCommit, PlannedGroup};
 use chronik_meta::Image;
@@ -137,7 +137,7 @@ impl Groups {
         let scope = Arc::new(scope);
         let ids: Vec<String> = batch.groups.keys().cloned().collect();
         let requests = batch.groups.into_iter().map(|(id, group)| request(id.into(), group, &scope));
-        let responses = self.submit(requests.collect());
+        let responses = self.submit(RequestSource::Node, requests.collect());
         Box::pin(async move {
             let responses = match responses {
                 CoordinatorResponses::Ready(responses) => responses,
@@ -192,8 +192,14 @@ fn request(id: Arc<str>, group: PlannedGroup, scope: &Arc<OffsetSyncScope>) -> (
     (id, GroupRequest::OffsetSync(request))
 }
 
-fn outcome(OffsetSyncResponse { is_local, has_members, skipped }: OffsetSyncResponse) -> GroupSyncOutcome {
-    GroupSyncOutcome { is_local, has_members, skipped }
+fn outcome(
+    OffsetSyncResponse { is_local, has_members, skipped, missing }: OffsetSyncResponse,
+) -> GroupSyncOutcome {
+    let mut first_missing = BTreeMap::new();
+    for key in missing {
+        first_missing.entry(key.topic.to_string()).or_insert(key.partition);
+    }
+    GroupSyncOutcome { is_local, has_members, skipped, first_missing }
 }
 
 /// Returns the coordinators' event for a topic, if it is a promoted mirror.

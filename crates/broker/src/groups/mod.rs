@@ -24,7 +24,7 @@ use chronik_context::topic_names::OFFSETS_TOPIC;
 use chronik_coordinator::assignor::Assignor;
 use chronik_coordinator::{
     Action, CoordinatorConfig, Event, GroupCoordinator, GroupRecord, GroupRequest, GroupResponse, Now,
-    RequestId, ResourceLimits, WriteToken,
+    RequestId, RequestSource, ResourceLimits, WriteToken,
 };
 use chronik_peer::Peers;
 use chronik_protocol::DecodeError;
@@ -100,8 +100,8 @@ impl CoordinatorKind for ConsumerGroups {
         self.limits.configure(config);
     }
 
-    fn requested(id: RequestId, request: GroupRequest) -> Event {
-        Event::Request { id, request }
+    fn requested(id: RequestId, request: GroupRequest, source: RequestSource) -> Event {
+        Event::Request { id, request, source }
     }
 
     fn persisted(token: WriteToken, result: Result<(), ErrorCode>) -> Event {

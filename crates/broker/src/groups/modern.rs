@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use chronik_base::ErrorCode;
 use chronik_coordinator::{
-    Event, GroupError, GroupRequest, GroupResponse, GroupType, ModernOperation, ModernRequest, ModernResponse,
+    Event, GroupError, GroupRequest, GroupResponse, GroupType, ModernOperation, ModernRequest,
+    ModernResponse, RequestSource,
 };
 use chronik_meta::{Image, TopicChange};
 
@@ -77,10 +78,11 @@ impl Groups {
     /// Executes an operation on a group that this node coordinates.
     pub(crate) async fn execute(
         self: &Arc<Self>,
+        source: RequestSource,
         group_id: Arc<str>,
         operation: ModernOperation,
     ) -> ModernResult {
         let (group_id, request) = modern_request(group_id, operation);
-        modern_result(self.submit_one(group_id, request).await)
+        modern_result(self.submit_one(source, group_id, request).await)
     }
 }

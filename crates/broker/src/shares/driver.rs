@@ -11,7 +11,7 @@ use chronik_config::{DELAYS_DATA_FORMAT, GroupConfig, ShareOffsetReset};
 use chronik_context::node_calls::SHARE_STATE;
 use chronik_context::topic_names::OFFSETS_TOPIC;
 use chronik_coordinator::share_partition::{DeliveryRules, RedeliveryBackoff, SharePartition};
-use chronik_coordinator::{ModernOperation, ModernResponse};
+use chronik_coordinator::{ModernOperation, ModernResponse, RequestSource};
 use chronik_protocol::messages::share_group_records::{
     ShareStateCall, ShareStateResult, ShareStateValue, ShareTotals,
 };
@@ -36,9 +36,14 @@ const RETRY_MOST: Duration = Duration::from_millis(500);
 /// The `share.version` from which groups have dead-letter topics.
 const DEAD_LETTERS_FROM: u16 = 2;
 
-pub(super) async fn run(shares: Arc<ShareGroups>, led: Arc<LedSharePartition>, must_exist: bool) {
+pub(super) async fn run(
+    shares: Arc<ShareGroups>,
+    led: Arc<LedSharePartition>,
+    must_exist: bool,
+    principal: Option<Arc<str>>,
+) {
     let closed = tokio::select! {
-        result = drive(&shares, &led, must_exist) => result.err().unwrap_or(ErrorCode::None),
+        result = drive(&shares, &led, must_exist, principal) => result.err().unwrap_or(ErrorCode::None),
         () = shares.groups.node.closing() => ErrorCode::NotLeaderOrFollower,
     };
     *led.loaded.lock() = None;
@@ -57,6 +62,7 @@ async fn drive(
     shares: &Arc<ShareGroups>,
     led: &Arc<LedSharePartition>,
     must_exist: bool,
+    principal: Option<Arc<str>>,
 ) -> Result<(), ErrorCode> {
     let (groups, key) = (&shares.groups, led.partition.key());
     let call = ShareStateCall {
@@ -66,8 +72,12 @@ async fn drive(
         ..ShareStateCall::default()
     };
     let state = ShareStateValue { leader_epoch: led.leader_epoch, ..ShareStateValue::default() };
+    let principal = principal.map(Str::from).unwrap_or_default();
     let ShareStateResult { state, pages, mut is_full, is_new_topic, .. } = shares
-        .call_with_retries(led, &ShareStateCall { is_open: true, state, must_exist, ..call.clone() })
+        .call_with_retries(
+            led,
+            &ShareStateCall { is_open: true, state, must_exist, principal, ..call.clone() },
+        )
         .await?;
     if is_new_topic {
         shares.start_topic(led);
@@ -269,7 +279,12 @@ impl ShareGroups {
     }
 
     async fn execute(&self, call: ShareStateCall) -> ShareStateResult {
-        match self.groups.execute(Arc::from(&*call.group_id), ModernOperation::ShareState(call)).await {
+        let source = match &*call.principal {
+            "" => RequestSource::Node,
+            principal => RequestSource::Principal(principal.into()),
+        };
+        match self.groups.execute(source, Arc::from(&*call.group_id), ModernOperation::ShareState(call)).await
+        {
             Ok(ModernResponse::ShareState(result)) => *result,
             Ok(_) => ShareStateResult::default(),
             Err(error) => ShareStateResult { error_code: error.code.code(), ..ShareStateResult::default() },

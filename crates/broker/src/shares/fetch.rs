@@ -84,7 +84,7 @@ impl ShareFetch {
         limits: ShareFetchLimits,
     ) -> Self {
         let partitions = partitions.map(|(key, needs_check)| {
-            let led = shares.load(&session.group, key, false);
+            let led = shares.load(&session.group, key, false, &|| connection.limited_principal());
             FetchedShare {
                 key,
                 led,
@@ -185,8 +185,9 @@ impl ShareFetch {
             match one.led.as_ref().map(|led| led.closed()) {
                 // The state was reset, or unloaded as idle.
                 Ok(Some(ErrorCode::FencedStateEpoch | ErrorCode::None)) => {
+                    let principal = || self.connection.limited_principal();
                     (one.led, one.needs_check, one.revision) =
-                        (self.shares.load(&self.session.group, one.key, false), true, 0);
+                        (self.shares.load(&self.session.group, one.key, false, &principal), true, 0);
                     retry_in = Duration::ZERO;
                 }
                 Ok(Some(error)) => one.led = Err(error),

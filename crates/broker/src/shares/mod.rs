@@ -23,7 +23,7 @@ use std::sync::Arc;
 
 use chronik_base::sync::Mutex;
 use chronik_base::{ErrorCode, LogLimiter};
-use chronik_log::PartitionKey;
+use chronik_log::{PartitionKey, PrincipalLookup};
 use chronik_peer::Peers;
 use prometheus_client::metrics::counter::Counter;
 
@@ -88,12 +88,13 @@ impl ShareGroups {
     }
 
     /// Returns a share-partition that this node leads, and starts loading it if necessary. With `must_exist`, that
-    /// fails if the group has no state for the topic.
+    /// fails if the group has no state for the topic. Otherwise, new state counts for `principal`.
     fn load(
         self: &Arc<Self>,
         group: &Arc<str>,
         key: PartitionKey,
         must_exist: bool,
+        principal: PrincipalLookup<'_>,
     ) -> Result<Arc<LedSharePartition>, ErrorCode> {
         let topic = self.groups.replicas.topics().by_id(key.topic_id).ok_or(ErrorCode::UnknownTopicId)?;
         let partition = topic.led(key.partition)?;
@@ -107,7 +108,7 @@ impl ShareGroups {
         }
         let led = LedSharePartition::new(self.groups.node.clone(), group.clone(), partition.clone(), epoch);
         partitions.insert(key, led.clone());
-        self.groups.runtime.spawn(driver::run(self.clone(), led.clone(), must_exist));
+        self.groups.runtime.spawn(driver::run(self.clone(), led.clone(), must_exist, principal()));
         Ok(led)
     }
 }

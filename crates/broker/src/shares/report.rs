@@ -179,7 +179,7 @@ impl ShareGroups {
         if report.position >= 0 && report.position >= partition.latest()? {
             return Ok(());
         }
-        let led = self.load(group, partition.key(), true)?;
+        let led = self.load(group, partition.key(), true, &|| None)?;
         led.stored(1, started).await?;
         while started.elapsed() < SCAN_TIME
             && let Some(revision) = self.read_due_times(&led).await

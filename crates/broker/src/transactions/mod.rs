@@ -18,7 +18,7 @@ use chronik_coordinator::transactions::{
     TransactionAction, TransactionConfig, TransactionCoordinator, TransactionEvent, TransactionRecord,
     TransactionRequest, TransactionResponse, TransactionState,
 };
-use chronik_coordinator::{Now, RequestId, WriteToken};
+use chronik_coordinator::{Now, RequestId, RequestSource, WriteToken};
 use chronik_metrics::MetricsPage;
 use chronik_peer::Peers;
 use chronik_protocol::DecodeError;
@@ -143,8 +143,8 @@ impl CoordinatorKind for TransactionalIds {
         self.groups.kind.limits.configure(config);
     }
 
-    fn requested(id: RequestId, request: TransactionRequest) -> TransactionEvent {
-        TransactionEvent::Request { id, request }
+    fn requested(id: RequestId, request: TransactionRequest, source: RequestSource) -> TransactionEvent {
+        TransactionEvent::Request { id, request, source }
     }
 
     fn persisted(token: WriteToken, result: Result<(), ErrorCode>) -> TransactionEvent {

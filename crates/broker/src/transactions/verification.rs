@@ -9,10 +9,11 @@ use bytes::Bytes;
 use chronik_base::sync::Mutex;
 use chronik_base::{ErrorCode, TopicPartition, Transport, mutant};
 use chronik_context::node_calls::JOIN_TRANSACTION;
+use chronik_coordinator::RequestSource;
 use chronik_coordinator::transactions::{
     AddPartitionsRequest, ProducerIdAndEpoch, TransactionRequest, TransactionResponse,
 };
-use chronik_log::{LogAppendInfo, VerificationGuard};
+use chronik_log::{LogAppendInfo, PrincipalLookup, VerificationGuard};
 use chronik_partitions::{Acks, AppendTime, Partition, PartitionAppendError, ProduceWaiter};
 use chronik_protocol::messages::add_partitions_to_txn::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, AddPartitionsToTxnTopic,
@@ -47,6 +48,8 @@ pub(crate) struct TransactionalAppend {
     pub(crate) waiter: ProduceWaiter,
     pub(crate) time: AppendTime,
     pub(crate) opened: AppendResultSlot,
+    /// Set for a batch that waits for verification, since only such a batch can add a producer id.
+    pub(crate) principal: Option<Arc<str>>,
 }
 
 /// The batches that wait for a coordinator, in order, by verification. A late result does not apply to batches that
@@ -66,7 +69,14 @@ impl TransactionalAppend {
         let size = self.batch.len();
         let (partition, acks) = (&self.partition, self.acks);
         let is_appended = append_and_store(&self.opened, || {
-            partition.append_transactional(self.batch, guard, acks, None, self.waiter, self.time)
+            partition.append_produced(
+                self.batch,
+                guard,
+                &|| self.principal.clone(),
+                acks,
+                self.waiter,
+                self.time,
+            )
         });
         if is_appended {
             transactions.replicas.on_appended(partition, acks, size, self.count);
@@ -102,7 +112,7 @@ fn append_and_store(
 
 impl Transactions {
     /// Appends a transactional batch, immediately or after verification.
-    pub(crate) fn open(self: &Arc<Self>, pending: TransactionalAppend) {
+    pub(crate) fn open(self: &Arc<Self>, mut pending: TransactionalAppend, principal: PrincipalLookup<'_>) {
         // Do not wait for an unreachable coordinator.
         if pending.time.is_isolated && pending.partition.is_stalled(pending.time.now_ms) {
             return pending.append(self, None);
@@ -119,6 +129,7 @@ impl Transactions {
                 drop(waiting);
                 return pending.append(self, None);
             };
+            pending.principal = principal();
             let verification = (guard, id.clone());
             if let Some(before) = waiting.get_mut(&verification) {
                 return before.push(pending);
@@ -241,7 +252,7 @@ impl Transactions {
             true => TransactionRequest::AddPartitions(request),
             false => TransactionRequest::Verify(request),
         };
-        match self.submit_one(id, request).await {
+        match self.submit_one(RequestSource::Node, id, request).await {
             Some(TransactionResponse::AddPartitions(result)) => result,
             Some(TransactionResponse::Verify(result)) => {
                 let failed = result?.into_iter().map(|(_, error)| error).find(|error| !error.is_ok());

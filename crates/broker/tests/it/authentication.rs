@@ -7,7 +7,7 @@ use crate::common::{TestBroker, decode_response, joined};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use chronik_access::{RequiredPermission, ScramMechanism};
+use chronik_access::{Operation, Pattern, Permission, RequiredPermission, ResourceKind, ScramMechanism};
 use chronik_auth::{
     BearerRules, Bearers, Mechanism, MockCredentials, SaslClient, Secret, random_salt, salted_password,
 };
@@ -17,6 +17,7 @@ use chronik_protocol::messages::alter_user_scram_credentials::{
     AlterUserScramCredentialsRequest, ScramCredentialDeletion, ScramCredentialUpsertion,
 };
 use chronik_protocol::messages::api_versions::ApiVersionsRequest;
+use chronik_protocol::messages::create_acls::{AclCreation, CreateAclsRequest};
 use chronik_protocol::messages::create_delegation_token::{
     CreatableRenewer, CreateDelegationTokenRequest, CreateDelegationTokenResponse,
 };
@@ -511,6 +512,53 @@ async fn a_jwt_does_not_authenticate_a_built_in_principal() {
         }
         world.broker.stop().await;
     }
+}
+
+#[tokio::test]
+async fn reauthentication_renews_the_groups_and_a_delegation_token_cannot_drop_them() {
+    let provider: serde_json::Value = serde_json::from_str(include_str!("group_tokens.json")).unwrap();
+    let bearers =
+        Bearers::new(BearerRules { groups_claim: Some("groups".to_owned()), ..BearerRules::default() });
+    bearers.set_keys(&provider["jwks"].to_string(), 0).unwrap();
+    let settings = [
+        ("security", "required"),
+        ("sasl.enabled.mechanisms", "OAUTHBEARER"),
+        ("delegation.token.secret.key", "key"),
+        ("super.users", "User:ops;Group:staff"),
+    ];
+    let folder = tempfile::tempdir().unwrap();
+    let broker =
+        TestBroker::start_with(folder.path(), &settings, |options| options.bearers = Some(Arc::new(bearers)))
+            .await;
+    let world = World { broker, _folder: folder };
+    let creations = [("Group:staff", Permission::Allow), ("Group:suspended", Permission::Deny)].map(
+        |(principal, permission)| AclCreation {
+            resource_type: ResourceKind::Cluster.code(),
+            resource_name: Str::from_static(chronik_access::CLUSTER_NAME),
+            resource_pattern_type: Pattern::LITERAL,
+            principal: Str::from_static(principal),
+            host: Str::from_static("*"),
+            operation: Operation::Describe.code(),
+            permission_type: permission.code(),
+        },
+    );
+    let request = CreateAclsRequest { creations: creations.into() };
+    let created = world.broker.send_on(&crate::common::connection("ops"), 3, &request).await;
+    assert!(created.results.iter().all(|result| result.error_code == 0));
+    let client = connection();
+    for (groups, is_allowed) in [("staff", true), ("both", false), ("staff", true), ("none", false)] {
+        let token = Secret::from(provider["tokens"][groups].as_str().unwrap());
+        world.choose(&client, Mechanism::OauthBearer).await.unwrap();
+        world.talk(&client, SaslClient::with_bearer_token(&token).unwrap()).await.unwrap();
+        let users =
+            world.broker.send_on(&client, 0, &DescribeUserScramCredentialsRequest { users: None }).await;
+        assert_eq!(users.error_code == 0, is_allowed, "{groups}");
+        let delegated = ErrorCode::from_code(make_token(&world, &client, None, -1).await.error_code).unwrap();
+        let expected =
+            if groups == "none" { ErrorCode::None } else { ErrorCode::DelegationTokenRequestNotAllowed };
+        assert_eq!(delegated, expected, "{groups}");
+    }
+    world.broker.stop().await;
 }
 
 #[tokio::test]

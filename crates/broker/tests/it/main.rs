@@ -24,6 +24,7 @@ mod modern_groups;
 mod near_replicas;
 mod quotas;
 mod repeats;
+mod stored_limits;
 mod transactions;
 mod versions;
 mod waits;

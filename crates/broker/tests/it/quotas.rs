@@ -252,6 +252,7 @@ async fn a_producer_over_quota_gets_a_response_over_http_too() {
     assert_eq!(world.create(&world.bob, 7, "t", 1).await, (0, 0, 0));
     world.limit(&[("user", Some("alice"))], "producer_byte_rate", 100_000.0).await;
     let admitted = AdmittedClient {
+        groups: Default::default(),
         principal: Arc::new("User:alice".parse().unwrap()),
         peer: "10.0.0.7".parse().unwrap(),
         path: "/v1/topics/{topic}/records",

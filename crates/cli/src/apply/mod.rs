@@ -16,6 +16,7 @@ use chronik_client::{Client, HttpError, HttpUrl, SecuritySettings};
 use clap::Args;
 
 use crate::connect::{self, ConnectArgs};
+use crate::user_group::access_api;
 use crate::{output, schema};
 
 const APPLY_HELP: &str =
@@ -57,7 +58,7 @@ pub struct ApplyArgs {
     /// Allow changes that can lose records, such as shortening retention or deleting a topic
     #[arg(long)]
     allow_data_loss: bool,
-    /// Allow ACL changes that can take away your permission to change ACLs
+    /// Allow changes of ACLs and user groups that can take away your permission to change ACLs
     #[arg(long)]
     allow_lockout: bool,
 }
@@ -74,7 +75,7 @@ pub struct DiffArgs {
 #[derive(Args)]
 #[command(after_help = EXPORT_HELP)]
 pub struct ExportArgs {
-    /// Export only these: topics, configs (of the cluster), acls, quotas, schemas
+    /// Export only these: topics, configs (of the cluster), acls, user_groups, quotas, schemas
     #[arg(long, value_name = "KIND[,...]", value_delimiter = ',', value_parser = section)]
     only: Vec<SpecSection>,
     #[command(flatten)]
@@ -85,7 +86,7 @@ pub struct ExportArgs {
 struct ComparisonArgs {
     /// The YAML or JSON file, or - for standard input
     file: PathBuf,
-    /// Include deleting what the file does not declare: topics, configs, acls, quotas, schemas
+    /// Include deleting what the file does not declare: topics, configs, acls, user_groups, quotas, schemas
     #[arg(long, value_name = "KIND[,...]", value_delimiter = ',', value_parser = section)]
     prune: Vec<SpecSection>,
     #[command(flatten)]
@@ -102,7 +103,8 @@ struct TargetArgs {
 }
 
 fn section(text: &str) -> Result<SpecSection, String> {
-    let found = SpecSection::ALL.into_iter().find(|section| section.name().eq_ignore_ascii_case(text.trim()));
+    let name = text.trim().replace('-', "_");
+    let found = SpecSection::ALL.into_iter().find(|section| section.name().eq_ignore_ascii_case(&name));
     found.ok_or_else(|| format!("expected a list of {}", SpecSection::ALL.map(SpecSection::name).join(", ")))
 }
 
@@ -115,7 +117,9 @@ pub fn apply(args: &ApplyArgs) -> ExitCode {
                 .push("the marked changes can lose records: pass --allow-data-loss to make them".to_owned());
         }
         if !args.allow_lockout && plan.lockout.is_some() {
-            plan.problems.push("the ACLs can lock you out: correct them, or pass --allow-lockout".to_owned());
+            plan.problems.push(
+                "the ACLs or user groups can lock you out: correct them, or pass --allow-lockout".to_owned(),
+            );
         }
         let is_json = args.comparison.target.cluster.json;
         if !is_json {
@@ -226,7 +230,8 @@ impl ComparisonArgs {
 
 impl TargetArgs {
     fn with_registry(&self, client: Client) -> anyhow::Result<TargetCluster> {
-        Ok(TargetCluster { client, registry: schema::registry(&self.cluster, &self.schema_registry)? })
+        let registry = schema::registry(&self.cluster, &self.schema_registry)?;
+        Ok(TargetCluster { client, registry, access: access_api(&self.cluster)? })
     }
 }
 
@@ -247,6 +252,7 @@ fn read_error(error: ReadResourcesError) -> anyhow::Error {
             anyhow!("{error}; grant DescribeConfigs on the topic")
         }
         ReadResourcesError::Broker(error) => error.into(),
+        ReadResourcesError::UserGroups(error) => error.into(),
         ReadResourcesError::Registry(error) => schema::registry_error(error),
     }
 }

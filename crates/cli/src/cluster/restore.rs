@@ -59,13 +59,17 @@ pub async fn run(connect: &ConnectArgs, args: &RestoreArgs) -> anyhow::Result<Ex
 
 fn print(response: &RestoreResponse) {
     restore_report::print(&response.partitions);
+    let users = count(response.users, "user", "users");
     output::line(&format!(
         "\n{} {} into cluster {}: {}, {}, {} and {}",
         if response.done { "restored" } else { "would restore" },
         storage::point_text(&response.recovery_point) + ",",
         response.cluster_id,
         count(response.partitions.len() as u64, "partition", "partitions"),
-        count(response.users, "user", "users"),
+        match response.memberships {
+            0 => users,
+            all => format!("{users}, {} in user groups", count(all, "membership", "memberships")),
+        },
         count(response.acls, "ACL", "ACLs"),
         count(response.quotas, "quota", "quotas"),
     ));

@@ -48,6 +48,10 @@ pub fn run(args: &ImportArgs, settings: &SettingArgs, matches: &ArgMatches) -> E
     let sources = match &args.file {
         Some(path) => setting_flags::read_config(path).map(|file| Sources {
             file: Some(file),
+            // It names the JAAS file of a broker that uses Kerberos.
+            environment: Vec::from_iter(
+                std::env::var("KAFKA_OPTS").map(|value| ("KAFKA_OPTS".to_owned(), value)),
+            ),
             read_file: Some(setting_flags::read_file),
             ..Sources::default()
         }),

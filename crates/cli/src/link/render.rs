@@ -67,8 +67,9 @@ pub fn status(status: &LinkStatus) -> String {
         topics(status),
         partitions(status),
         source_groups(status),
-        syncs(&status.syncs),
+        sync_table(&status.syncs),
         problems(status),
+        sync_notices(&status.syncs),
         line(&verdict(status)),
     ])
 }
@@ -158,10 +159,14 @@ fn source_groups(status: &LinkStatus) -> String {
 
 /// Renders the latest syncs, with their errors and what does not carry over.
 pub fn syncs(syncs: &[LinkSyncStatus]) -> String {
+    sections([sync_table(syncs), sync_notices(syncs)])
+}
+
+fn sync_table(syncs: &[LinkSyncStatus]) -> String {
     let rows = syncs.iter().map(|sync| {
         [sync.kind.name().to_owned(), sync.count.to_string(), or_dash(sync.success_age_ms.map(ago))]
     });
-    sections([table(["SYNC", "COUNT", "LAST-SUCCESS"], rows), sync_notices(syncs)])
+    table(["SYNC", "COUNT", "LAST-SUCCESS"], rows)
 }
 
 fn sync_notices(syncs: &[LinkSyncStatus]) -> String {
@@ -206,7 +211,7 @@ fn late_writes(topic: &MirrorTopicStatus) -> Option<LinkNotice> {
         .collect();
     let mut what = format!(
         "{} only at the source: {}",
-        count(writes.records, "record is", "records are"),
+        count(writes.records, "offset is", "offsets are"),
         names(&starts, 0)
     );
     let ids: Vec<String> = writes.producer_ids.iter().map(ToString::to_string).collect();
@@ -215,7 +220,8 @@ fn late_writes(topic: &MirrorTopicStatus) -> Option<LinkNotice> {
     }
     Some(LinkNotice::new(
         what,
-        "move the remaining producers, and copy the records with `chronik consume` and `chronik produce`",
+        "unless they are only transaction markers, move the remaining producers, and copy the records with \
+         `chronik consume` and `chronik produce`",
     ))
 }
 

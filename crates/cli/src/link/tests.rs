@@ -104,13 +104,13 @@ billing          3        orders  app@host and 2 more
 SYNC     COUNT  LAST-SUCCESS
 offsets  4      9 s ago
 
-FAILING  offsets: timed out
-
 PARTIAL  node 2 did not respond
 UNSAFE   group billing consumes orders at the source
          -> move it
-MISSING  2 records are only at the source: logs-0 from offset 7 (producer ids: 4)
-         -> move the remaining producers, and copy the records with `chronik consume` and `chronik produce`
+MISSING  2 offsets are only at the source: logs-0 from offset 7 (producer ids: 4)
+         -> unless they are only transaction markers, move the remaining producers, and copy the records with `chronik consume` and `chronik produce`
+
+FAILING  offsets: timed out
 
 lag at least 1,200 records, 3 s; NOT safe to promote
 ";

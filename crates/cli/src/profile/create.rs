@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, anyhow, ensure};
+use chronik_auth::Keytab;
 use chronik_client::{ClientProperties, SecurityFlags, read_secret};
 use clap::Args;
 
-use super::store::{ProfileStore, profile_name};
+use super::store::{ProfileStore, escaped, profile_name};
 use crate::connect::ConnectArgs;
 use crate::{home, schema, user};
 
@@ -28,9 +29,13 @@ pub struct CreateProfileArgs {
     /// File whose first line is the user's password [default: prompt for it]
     #[arg(long, value_name = "FILE", requires = "user")]
     user_password_file: Option<String>,
-    /// The SASL mechanism [default: that of --command-config, otherwise SCRAM-SHA-512]
-    #[arg(long, requires = "user", ignore_case = true, value_parser = ["SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN"])]
+    /// The SASL mechanism. With GSSAPI, the user is a Kerberos principal [default: that of --command-config, otherwise
+    /// SCRAM-SHA-512]
+    #[arg(long, requires = "user", ignore_case = true, value_parser = ["SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN", "GSSAPI"])]
     mechanism: Option<String>,
+    /// Use GSSAPI with this keytab instead of the ticket cache. The profile stores its path
+    #[arg(long, value_name = "FILE", requires = "user", conflicts_with = "user_password_file")]
+    keytab: Option<String>,
     /// Use TLS
     #[arg(long)]
     tls: bool,
@@ -44,6 +49,8 @@ pub struct CreateProfileArgs {
     #[arg(long)]
     replace: bool,
 }
+
+const KEYTAB: &str = "sasl.kerberos.keytab";
 
 type PropertyMap = BTreeMap<String, String>;
 
@@ -68,9 +75,10 @@ pub fn run(store: &ProfileStore, args: &CreateProfileArgs) -> anyhow::Result<()>
     for unused in properties.unused() {
         values.remove(unused);
     }
-    let lines: Vec<String> =
-        values.iter().map(|(name, value)| format!("{name}={}\n", escaped(value))).collect();
-    store.write(name, &lines.concat())
+    if let Some(path) = values.get(KEYTAB).filter(|path| !path.is_empty()) {
+        Keytab::read(path)?;
+    }
+    store.write(name, &values)
 }
 
 impl CreateProfileArgs {
@@ -80,8 +88,23 @@ impl CreateProfileArgs {
         let mut values: PropertyMap =
             file.pairs().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
         if let Some(user) = &self.user {
-            values.retain(|name, _| !name.starts_with("sasl."));
-            values.extend(self.sasl_properties(user, &file)?);
+            let mechanism = self.mechanism(&file);
+            let is_kerberos = mechanism == "GSSAPI";
+            ensure!(is_kerberos || self.keytab.is_none(), "--keytab needs GSSAPI: remove --mechanism");
+            ensure!(
+                !is_kerberos || self.user_password_file.is_none(),
+                "GSSAPI takes no password: run kinit, add --keytab, or choose another --mechanism"
+            );
+            values.retain(|name, _| {
+                !name.starts_with("sasl.") || is_kerberos && name == "sasl.kerberos.service.name"
+            });
+            if is_kerberos {
+                values.insert("sasl.kerberos.principal".to_owned(), user.clone());
+                values.extend(self.keytab.clone().map(|path| (KEYTAB.to_owned(), path)));
+            } else {
+                values.insert("sasl.jaas.config".to_owned(), self.jaas_config(user, &mechanism)?);
+            }
+            values.insert("sasl.mechanism".to_owned(), mechanism);
         }
         if self.ca.is_some() {
             values.retain(|name, _| !name.starts_with("ssl.truststore.") && !name.starts_with("ssl.ca."));
@@ -94,13 +117,13 @@ impl CreateProfileArgs {
         ] {
             values.extend(value.clone().map(|value| (name.to_owned(), value)));
         }
+        if let Some(name) = values.get_mut(KEYTAB) {
+            *name = Keytab::path_of(name).to_owned();
+        }
         // A profile is used from any working directory.
-        for (name, path) in
-            values.iter_mut().filter(|(name, path)| name.ends_with(".location") && !path.is_empty())
-        {
-            let absolute =
-                std::path::absolute(home::expand(path).map_err(|problem| anyhow!("{name}: {problem}"))?)?;
-            *path = absolute.to_str().with_context(|| format!("{name}: the path is not UTF-8"))?.to_owned();
+        let is_path = |name: &str| name.ends_with(".location") || name.ends_with(".keytab");
+        for (name, path) in values.iter_mut().filter(|(name, path)| is_path(name) && !path.is_empty()) {
+            *path = home::absolute(path).with_context(|| name.clone())?;
         }
         Ok(values)
     }
@@ -117,7 +140,13 @@ impl CreateProfileArgs {
         protocol
     }
 
-    fn sasl_properties(&self, user: &str, file: &ClientProperties) -> anyhow::Result<[(String, String); 2]> {
+    fn mechanism(&self, file: &ClientProperties) -> String {
+        let of_flags = self.mechanism.as_deref().or(self.keytab.as_ref().map(|_| "GSSAPI"));
+        let mechanism = of_flags.or(file.get("sasl.mechanism")).or(file.get("sasl.mechanisms"));
+        mechanism.unwrap_or("SCRAM-SHA-512").to_ascii_uppercase()
+    }
+
+    fn jaas_config(&self, user: &str, mechanism: &str) -> anyhow::Result<String> {
         let password = match &self.user_password_file {
             Some(path) => read_secret(path)?,
             None => user::prompt_password(user)?,
@@ -126,20 +155,11 @@ impl CreateProfileArgs {
             !password.expose().is_empty(),
             "the password is empty: enter one, or add --user-password-file"
         );
-        let mechanism =
-            self.mechanism.as_deref().or(file.get("sasl.mechanism")).or(file.get("sasl.mechanisms"));
-        let mechanism = mechanism.unwrap_or("SCRAM-SHA-512").to_ascii_uppercase();
         let module = if mechanism == "PLAIN" { "plain.PlainLoginModule" } else { "scram.ScramLoginModule" };
         // Unlike sasl.password, a quoted JAAS option keeps the spaces around a password.
         let [user, password] = [user, password.expose()].map(|text| escaped(text).replace('"', "\\\""));
-        let jaas = format!(
+        Ok(format!(
             "org.apache.kafka.common.security.{module} required username=\"{user}\" password=\"{password}\";"
-        );
-        Ok([("sasl.mechanism".to_owned(), mechanism), ("sasl.jaas.config".to_owned(), jaas)])
+        ))
     }
-}
-
-/// Escapes backslashes and line endings, as both properties and JAAS options require.
-fn escaped(text: &str) -> String {
-    text.replace('\\', "\\\\").replace('\n', "\\n").replace('\r', "\\r")
 }

@@ -1,6 +1,7 @@
 //! `chronik profile`: named connection settings.
 
 mod create;
+pub mod sso_login;
 pub mod store;
 
 use std::collections::BTreeMap;
@@ -24,12 +25,15 @@ const EXAMPLES: &str = "Examples:
   chronik profile use --none";
 
 /// The endings of the properties whose values are shown. Any other may be a secret.
-const PUBLIC_ENDINGS: [&str; 16] = [
+const PUBLIC_ENDINGS: [&str; 19] = [
     "bootstrap.servers",
     "broker.list",
     "client.id",
     "acks",
     ".algorithm",
+    ".kerberos.keytab",
+    ".kerberos.principal",
+    ".kerberos.service.name",
     ".level",
     ".location",
     ".mechanism",
@@ -136,7 +140,7 @@ fn describe(is_json: bool, store: &ProfileStore, name: &str) -> anyhow::Result<(
     let (file, properties) = (store.file(name)?.display().to_string(), store.read(name)?);
     let security = chronik_client::SecurityFlags::default().settings_with(&properties);
     let user = security.ok().and_then(|security| security.login).map(|login| login.user);
-    // OAUTHBEARER has no user name.
+    // OAUTHBEARER and GSSAPI have no user name.
     let user = user.filter(|user| !user.is_empty());
     let shown: BTreeMap<&str, &str> = properties
         .pairs()

@@ -1,6 +1,7 @@
 //! Stores profiles: a private client properties file for each, and a file that names the current one.
 
-use std::fs::{self, DirBuilder};
+use std::collections::BTreeMap;
+use std::fs::{self, DirBuilder, File};
 use std::io::{ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::PathBuf;
@@ -89,8 +90,22 @@ impl ProfileStore {
     }
 
     /// Creates or replaces a profile.
-    pub fn write(&self, name: &str, text: &str) -> anyhow::Result<()> {
-        self.replace(&format!("{name}{EXTENSION}"), text)
+    pub fn write(&self, name: &str, properties: &BTreeMap<String, String>) -> anyhow::Result<()> {
+        let lines = properties.iter().map(|(name, value)| format!("{name}={}\n", escaped(value)));
+        self.replace(&format!("{name}{EXTENSION}"), &lines.collect::<String>())
+    }
+
+    /// Waits until no other process changes the tokens of a login, and excludes others until the result is dropped.
+    pub async fn lock(&self) -> anyhow::Result<File> {
+        let directory = self.0.clone();
+        let lock = move || {
+            DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
+            let file = File::create(directory.join("lock"))?;
+            file.lock().map(|()| file)
+        };
+        chronik_tasks::spawn_blocking(lock)
+            .await?
+            .with_context(|| format!("failed to lock {}", self.0.display()))
     }
 
     /// Returns the profile that `chronik profile use` selected.
@@ -121,4 +136,9 @@ impl ProfileStore {
         };
         write().with_context(|| format!("failed to write {}", path.display()))
     }
+}
+
+/// Escapes backslashes and line endings, as both properties and JAAS options require.
+pub fn escaped(text: &str) -> String {
+    text.replace('\\', "\\\\").replace('\n', "\\n").replace('\r', "\\r")
 }

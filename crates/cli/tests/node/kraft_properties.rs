@@ -103,8 +103,8 @@ fn import_reports_every_setting_and_overwrites_nothing() {
         report["settings"].as_array().unwrap().iter().find(|entry| entry["name"] == name).unwrap()["outcome"]
             .clone()
     };
-    let (code, report) = import("sasl.kerberos.service.name=kafka");
-    assert!(code == Some(2) && outcome(&report, "sasl.kerberos.service.name") == "rejected" && !out.exists());
+    let (code, report) = import("principal.builder.class=a.Builder");
+    assert!(code == Some(2) && outcome(&report, "principal.builder.class") == "rejected" && !out.exists());
     let (code, report) = import("");
     assert!(
         code == Some(0)

@@ -1,5 +1,6 @@
 //! Cluster links, with Chronik as the source.
 
+mod authentication;
 mod cutover;
 mod forwarding;
 mod mirroring;

@@ -166,9 +166,13 @@ fn a_manual_upgrade_keeps_the_data_format_until_it_is_finalized() {
     assert_eq!(consumed(&fleet.nodes[&1]), expected(&stored));
     let set_group_config = || fleet.set(ConfigOwner::Group("workers"), "share.auto.offset.reset", "earliest");
     let share = "consume plain --share-group workers --max 1";
-    for message in
-        [set_group_config().unwrap_err().to_string(), fleet.fails(share), fleet.ok("cluster upgrade status")]
-    {
+    let add_member = "user group add ops alice";
+    for message in [
+        set_group_config().unwrap_err().to_string(),
+        fleet.fails(share),
+        fleet.fails(add_member),
+        fleet.ok("cluster upgrade status"),
+    ] {
         assert!(message.contains(FINALIZE), "{message}");
     }
     assert_eq!(file(&fleet, 1, "format"), "3\n");
@@ -178,6 +182,7 @@ fn a_manual_upgrade_keeps_the_data_format_until_it_is_finalized() {
         assert_eq!(file(&fleet, 1, "format"), latest_format());
     }
     set_group_config().unwrap();
+    assert_eq!(fleet.ok(add_member), "added User:alice to ops\n");
     assert_eq!(fleet.ok(share).lines().count(), 1);
 }
 

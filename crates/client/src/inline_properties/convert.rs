@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use chronik_auth::ClientTls;
+use chronik_auth::{ClientTls, KerberosLogin, Keytab, TicketSource};
 
-use super::{JAAS, OAUTH_MODULE, REGISTRY_PREFIX, REGISTRY_URL, SCRAM_MODULE};
+use super::{JAAS, NO_TICKET_CACHE, OAUTH_MODULE, REGISTRY_PREFIX, REGISTRY_URL, SCRAM_MODULE};
+use crate::kerberos::{KEYTAB, KEYTAB_CONTENT, PRINCIPAL, SERVICE_NAME};
 use crate::oauth::{OauthSettings, TokenEndpoint, TokenOrigin, read_token};
 use crate::oauth_properties::{ENDPOINT_URL, STATIC_TOKEN};
 use crate::{ClientProperties, Login, PropertiesError, Security};
@@ -26,7 +27,7 @@ impl fmt::Debug for InlineProperties {
 }
 
 impl ClientProperties {
-    /// Reads the JKS, PKCS#12, PEM and token files that the properties name, and returns equivalent properties that
+    /// Reads the JKS, PKCS#12, PEM, keytab and token files that the properties name, and returns equivalent properties that
     /// [`ClientProperties::inline_settings`] accepts. They do not include the bootstrap servers.
     ///
     /// # Errors
@@ -89,7 +90,22 @@ impl InlineProperties {
         if login.is_delegation_token {
             self.set(JAAS, &format!("{SCRAM_MODULE} required tokenauth=\"true\";"));
         }
+        login.kerberos.as_deref().map_or(Ok(()), |tickets| self.add_kerberos(&tickets.login))?;
         login.oauth.as_deref().map_or(Ok(()), |oauth| self.add_oauth(oauth))
+    }
+
+    fn add_kerberos(&mut self, login: &KerberosLogin) -> Result<(), PropertiesError> {
+        let keytab = match &login.source {
+            TicketSource::Keytab(keytab) => keytab.clone(),
+            TicketSource::KeytabFile(path) => {
+                Keytab::read(path).map_err(|error| PropertiesError::invalid(KEYTAB, &error.to_string()))?
+            }
+            TicketSource::Cache(_) => return Err(PropertiesError::Missing(NO_TICKET_CACHE)),
+        };
+        self.set(KEYTAB_CONTENT, keytab.to_base64().expose());
+        self.set(SERVICE_NAME, &login.service_name);
+        self.set(PRINCIPAL, login.principal.as_deref().unwrap_or_default());
+        Ok(())
     }
 
     fn add_oauth(&mut self, oauth: &OauthSettings) -> Result<(), PropertiesError> {
@@ -107,6 +123,8 @@ impl InlineProperties {
                 self.set(STATIC_TOKEN, token.expose());
             }
             TokenOrigin::Endpoint(endpoint) => self.add_endpoint(endpoint)?,
+            // Properties cannot name one.
+            TokenOrigin::Source(_) => {}
         }
         Ok(())
     }

@@ -42,7 +42,12 @@ pub(super) fn parse(text: &str) -> Result<Vec<LoginModule>, &'static str> {
 
 /// Returns the JAAS file that JVM options name, as in `KAFKA_OPTS`.
 pub fn jaas_path(options: &str) -> Option<&str> {
-    let (_, rest) = options.split_once("-Djava.security.auth.login.config=")?;
+    system_property(options, "java.security.auth.login.config")
+}
+
+/// Returns the value of `-Dname=` in JVM options.
+pub(super) fn system_property<'a>(options: &'a str, name: &str) -> Option<&'a str> {
+    let (_, rest) = options.split_once(&format!("-D{name}="))?;
     Some(rest.split_whitespace().next().unwrap_or_default().trim_matches(['=', '"', '\'']))
 }
 

@@ -4,6 +4,7 @@
 mod images;
 mod import;
 mod jaas;
+mod kerberos;
 mod names;
 mod quorum;
 mod report;
@@ -14,6 +15,7 @@ mod tests;
 pub(crate) use images::{mounted_file, variables};
 pub use import::KafkaImport;
 pub use jaas::{client_jaas_config, jaas_path};
+pub(crate) use kerberos::jvm_options;
 pub use report::{ReportEntry, ReportOutcome};
 
 use crate::error::ConfigError;

@@ -5,6 +5,7 @@ use std::io::ErrorKind;
 
 use super::images::{self, BITNAMI_CONFIG, BITNAMI_MOUNTED_CONFIG};
 use super::jaas::{self, LoginModule};
+use super::kerberos::{is_kerberos, names_realm};
 use super::quorum::KafkaQuorum;
 use super::{KafkaEntry, ReportOutcome, Translation};
 use crate::listener_settings::key_of;
@@ -64,7 +65,7 @@ impl Translation<'_> {
                 || BITNAMI_SECRETS.contains(&name.strip_suffix(".file").unwrap_or(name))
                 || matches!(name, "tls.type" | "tls.truststore.file" | "mounted.conf.dir")
                 || name.starts_with("tls.") && name.ends_with(".client.auth")
-                || name == "opts" && jaas::jaas_path(&entry.value).is_some();
+                || name == "opts" && (jaas::jaas_path(&entry.value).is_some() || names_realm(&entry.value));
             entry.is_variable() && is_of_image
                 || name.ends_with("sasl.jaas.config")
                     && (name == "sasl.jaas.config" || name.starts_with("listener.name."))
@@ -114,7 +115,7 @@ impl Translation<'_> {
         self.read_file.is_some_and(|read| !read(path).is_err_and(|error| error.kind() == ErrorKind::NotFound))
     }
 
-    fn read_secret(&mut self, entry: &KafkaEntry, path: &str) -> Option<String> {
+    pub(super) fn read_secret(&mut self, entry: &KafkaEntry, path: &str) -> Option<String> {
         match self.read_file.map_or(Err(ErrorKind::NotFound.into()), |read| read(path)) {
             Ok(text) => Some(text.trim_end_matches(['\r', '\n']).to_owned()),
             Err(error) => {
@@ -232,7 +233,7 @@ impl Translation<'_> {
         }
     }
 
-    fn has_override(&self, listener: &str, name: &str) -> bool {
+    pub(super) fn has_override(&self, listener: &str, name: &str) -> bool {
         self.settings
             .of_listeners
             .iter()
@@ -240,13 +241,14 @@ impl Translation<'_> {
     }
 
     fn apply_users(&mut self, security: &mut SecurityEntries, listeners: &[(String, Protocol)]) {
+        let jvm_options = security.entries.iter().find(|entry| entry.name == "opts").cloned();
         let file = self.read_jaas_file(security);
         let clients = self.bitnami_users(security, "client.users", "client.passwords");
         let nodes = self.bitnami_users(security, "inter.broker.user", "inter.broker.password");
         let inter_broker = self.text("inter.broker.listener.name").unwrap_or("INTERNAL".to_owned());
-        let mut first = None;
+        let (mut first, mut first_kerberos) = (None, None);
         for (listener, _) in listeners {
-            let own = self.take_jaas_users(security, listener);
+            let (own, mut kerberos) = self.take_jaas_users(security, listener);
             let in_file = file.as_ref().map(|(entry, modules)| {
                 let section = format!("{}.KafkaServer", listener.to_lowercase());
                 let section = if modules.iter().any(|module| module.section == section) {
@@ -254,16 +256,29 @@ impl Translation<'_> {
                 } else {
                     "KafkaServer"
                 };
-                (
-                    entry.clone(),
-                    self.users_of(entry, modules.iter().filter(|module| module.section == section)),
-                )
+                let modules = modules.iter().filter(|module| module.section == section);
+                if let Some(module) = modules.clone().find(|module| is_kerberos(module) && kerberos.is_none())
+                {
+                    self.apply_kerberos_login(entry, listener, module);
+                    kerberos = Some(entry.clone());
+                }
+                (entry.clone(), self.users_of(entry, modules))
             });
             let of_bitnami =
                 clients.iter().chain(nodes.iter().filter(|_| listener.eq_ignore_ascii_case(&inter_broker)));
             let of_bitnami =
                 of_bitnami.cloned().reduce(|(entry, users), (_, more)| (entry, [users, more].concat()));
-            match [own, in_file, of_bitnami].into_iter().flatten().find(|(_, users)| !users.is_empty()) {
+            let users = [own, in_file, of_bitnami].into_iter().flatten().find(|(_, users)| !users.is_empty());
+            if let Some(entry) = kerberos {
+                // GSSAPI is Kafka's default.
+                if !self.is_set_for(listener, "sasl.enabled.mechanisms") {
+                    let plain = if users.is_some() { "PLAIN," } else { "" };
+                    let mechanisms = format!("GSSAPI,{plain}SCRAM-SHA-256,SCRAM-SHA-512");
+                    self.apply_to_listener(&entry, listener, "sasl.enabled.mechanisms", &mechanisms);
+                }
+                first_kerberos.get_or_insert(entry);
+            }
+            match users {
                 // Without an override of its own, the listener has the users of the node's setting.
                 _ if self.is_set("sasl.users") || self.has_override(listener, "sasl.users") => {}
                 Some((entry, users)) => {
@@ -271,16 +286,24 @@ impl Translation<'_> {
                     first.get_or_insert(entry);
                 }
                 None if self.is_set("admin.password.file")
+                    || self.is_set_for(listener, "sasl.kerberos.keytab")
                     || self.is_set("sasl.oauthbearer.jwks.endpoint.url") => {}
                 None => {
                     let decision = format!(
                         "the listener {listener} requires SASL, but no users are configured for it, and those in \
                          Kafka's metadata are not copied: set admin.password.file and create them with `chronik user`, \
-                         or list them in sasl.users"
+                         or list them in sasl.users; for Kerberos, name the JAAS file in KAFKA_OPTS, or set \
+                         sasl.kerberos.keytab"
                     );
                     security.protocols.iter().for_each(|entry| self.review(entry, &decision));
                 }
             }
+        }
+        if let Some(options) = jvm_options.filter(|options| names_realm(&options.value))
+            && listeners.iter().any(|(listener, _)| self.is_set_for(listener, "sasl.kerberos.keytab"))
+        {
+            security.take("opts");
+            self.apply_default_realm(&options);
         }
         let has_acls =
             ["authorizer.class.name", "security", "super.users"].iter().any(|name| self.is_set(name));
@@ -289,7 +312,7 @@ impl Translation<'_> {
             self.apply_default(entry, "sasl.enabled.mechanisms", mechanisms);
         }
         let allow = "allow.everyone.if.no.acl.found";
-        match (first, &security.protocols) {
+        match (first.or(first_kerberos), &security.protocols) {
             _ if self.is_set(allow) || self.is_set("authorizer.class.name") => {}
             // Without an authorizer, Kafka allows authenticated users everything.
             (Some(entry), _) if !self.is_set("security") => self.apply(&entry, allow, "true"),
@@ -302,7 +325,10 @@ impl Translation<'_> {
 
     /// Reads the JAAS file that `KAFKA_OPTS` names, or that is mounted for Bitnami's image.
     fn read_jaas_file(&mut self, security: &mut SecurityEntries) -> Option<(KafkaEntry, Vec<LoginModule>)> {
-        let (entry, path) = match security.take("opts") {
+        let names_file =
+            |entry: &mut KafkaEntry| entry.name == "opts" && jaas::jaas_path(&entry.value).is_some();
+        let options = security.entries.extract_if(.., names_file).next();
+        let (entry, path) = match options {
             Some(entry) => {
                 let path = jaas::jaas_path(&entry.value)?;
                 let file = path.strip_prefix(BITNAMI_CONFIG).map(|file| file.trim_start_matches('/'));
@@ -319,27 +345,38 @@ impl Translation<'_> {
                 self.bitnami_file(security, "kafka_jaas.conf")?,
             ),
         };
-        self.report(&entry, ReportOutcome::Applied, None, &format!("PLAIN users are read from {path}."));
+        self.report(
+            &entry,
+            ReportOutcome::Applied,
+            None,
+            &format!("PLAIN users and Kerberos keytabs are read from {path}."),
+        );
         let parsed = jaas::parse(&self.read_secret(&entry, &path)?);
         let modules =
             parsed.inspect_err(|problem| self.reject(&entry, &format!("{path}: {problem}"))).ok()?;
         Some((entry, modules))
     }
 
-    /// Takes a listener's JAAS configurations, and returns the users of the one for PLAIN.
+    /// Takes a listener's JAAS configurations, and returns the users of the one for PLAIN, and the one for Kerberos.
     fn take_jaas_users(
         &mut self,
         security: &mut SecurityEntries,
         listener: &str,
-    ) -> Option<(KafkaEntry, Users)> {
-        let mut found = None;
+    ) -> (Option<(KafkaEntry, Users)>, Option<KafkaEntry>) {
+        let (mut found, mut kerberos) = (None, None);
         for mechanism in ["PLAIN", "SCRAM_SHA_256", "SCRAM_SHA_512", "OAUTHBEARER", "GSSAPI"] {
             let key = format!("LISTENER_NAME_{}_{mechanism}_SASL_JAAS_CONFIG", key_of(listener));
             for entry in
                 security.entries.extract_if(.., |entry| key_of(&entry.name) == key).collect::<Vec<_>>()
             {
-                match jaas::parse(&entry.value).map(|modules| self.users_of(&entry, modules.iter())) {
+                let modules = jaas::parse(&entry.value);
+                if let Some(module) = modules.iter().flatten().find(|module| is_kerberos(module)) {
+                    self.apply_kerberos_login(&entry, listener, module);
+                    kerberos = Some(entry.clone());
+                }
+                match modules.map(|modules| self.users_of(&entry, modules.iter())) {
                     Err(problem) => self.reject(&entry, problem),
+                    Ok(users) if users.is_empty() && kerberos.is_some() => {}
                     Ok(users) if users.is_empty() => self.no_effect(&entry, "It defines no PLAIN users."),
                     Ok(_) if found.is_some() => {
                         self.no_effect(&entry, "Another entry defines this listener's users.")
@@ -348,7 +385,7 @@ impl Translation<'_> {
                 }
             }
         }
-        found
+        (found, kerberos)
     }
 
     fn users_of<'m>(&mut self, entry: &KafkaEntry, modules: impl Iterator<Item = &'m LoginModule>) -> Users {
@@ -362,9 +399,10 @@ impl Translation<'_> {
                 "PlainLoginModule" => users.extend(module.options.iter().filter_map(user)),
                 // Its options are the credentials of Kafka's inter-broker client.
                 "ScramLoginModule" => {}
+                _ if is_kerberos(module) => {}
                 "OAuthBearerLoginModule" if !has_option("unsecuredValidator") && !has_option("ssl.") => {}
                 "OAuthBearerLoginModule" => self.reject(entry, "OAUTHBEARER is configured with the sasl.oauthbearer.* settings, not with JAAS options: move them there"),
-                _ => self.reject(entry, "only the login modules for PLAIN, SCRAM and OAUTHBEARER are supported: remove the others"),
+                _ => self.reject(entry, "only the login modules for PLAIN, SCRAM, OAUTHBEARER and Kerberos are supported: remove the others"),
             }
         }
         users

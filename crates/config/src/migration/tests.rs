@@ -51,6 +51,11 @@ fn read_file(path: &str) -> io::Result<String> {
             "/* users */\nKafkaServer {\n a.PlainLoginModule required // any listener\n user_bob=\"b//\";\n};\n\
              outer.KafkaServer { a.PlainLoginModule required user_eve=e; };\nClient { a.DigestLoginModule required; };"
         }
+        "/etc/kerberos.jaas" => {
+            "KafkaServer { com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true storeKey=true\n\
+             keyTab=\"/etc/node.keytab\" principal=\"kafka/a@EXAMPLE.COM\"; };"
+        }
+        "/etc/kafka/krb5.conf" => "[libdefaults]\n# default_realm = OLD\n default_realm = EXAMPLE.COM\n",
         "/kafka/meta.properties" => "version=1",
         "/mounted/server.properties" => "num.partitions=2\nlog.retention.hours=1",
         _ if path.starts_with("/bitnami/kafka/config/certs/") => return Err(io::ErrorKind::InvalidData.into()),
@@ -257,8 +262,7 @@ fn a_secured_cluster_stays_secured() {
 #[test]
 fn unsupported_security_is_rejected() {
     for line in [
-        "sasl.kerberos.service.name=kafka",
-        "sasl.enabled.mechanisms=GSSAPI",
+        "listener.name.client.gssapi.sasl.jaas.config=a.Krb5LoginModule required useTicketCache=true;",
         "authorizer.class.name=io.example.Authorizer",
         "principal.builder.class=io.example.Builder",
         "listener.name.client.plain.sasl.server.callback.handler.class=io.example.Ldap",
@@ -273,6 +277,44 @@ fn unsupported_security_is_rejected() {
     }
     assert!(warns(&load(&file("plugin.ssl.required=true")), "secures nothing"));
     assert!(warns(&load(&file("listeners=SASL_PLAINTEXT://:9092")), "no users are configured"));
+}
+
+#[test]
+fn kerberos_is_taken_from_jaas_and_the_options_of_the_jvm() {
+    const OPTIONS: &str =
+        "-Djava.security.auth.login.config=/etc/kerberos.jaas -Djava.security.krb5.conf=/etc/kafka/krb5.conf";
+    let of_listeners = |sources: &Sources| -> Vec<NodeConfig> {
+        let settings = load(sources);
+        assert!(!warns(&settings, "no users"));
+        settings.listeners().iter().map(|listener| settings.config_of(listener)).collect()
+    };
+    let keys = |config: &NodeConfig| {
+        [&config.sasl_kerberos_keytab, &config.sasl_kerberos_principal, &config.sasl_kerberos_default_realm]
+            .map(|value| value.clone().unwrap_or_default())
+    };
+    let properties = file(
+        "listeners=A://:1,B://:2\nlistener.security.protocol.map=A:SASL_PLAINTEXT,B:SASL_PLAINTEXT\n\
+         sasl.kerberos.kinit.cmd=/bin/kinit\nsasl.kerberos.ticket.renew.jitter=0.1\n\
+         sasl.kerberos.principal.to.local.rules=RULE:[1:$1@$0](.*@B)s/@.*//L, DEFAULT\n\
+         listener.name.b.gssapi.sasl.kerberos.service.name=other\n\
+         listener.name.b.gssapi.sasl.jaas.config=a.Krb5LoginModule required keyTab=\"file:/b\" principal=\"*\";",
+    );
+    let environment = vec![("KAFKA_OPTS".to_owned(), OPTIONS.to_owned())];
+    let [a, b] = &of_listeners(&Sources { environment, ..properties })[..] else { panic!() };
+    assert_eq!(keys(a), ["/etc/node.keytab", "kafka/a@EXAMPLE.COM", "EXAMPLE.COM"]);
+    assert_eq!(keys(b), ["/b", "", "EXAMPLE.COM"]);
+    assert_eq!(b.sasl_kerberos_service_name.as_deref(), Some("other"));
+    assert_eq!(a.sasl_enabled_mechanisms, ["GSSAPI", "SCRAM-SHA-256", "SCRAM-SHA-512"]);
+    assert_eq!(a.sasl_kerberos_principal_to_local_rules, ["RULE:[1:$1@$0](.*@B)s/@.*//L", "DEFAULT"]);
+    assert!(a.allow_everyone_if_no_acl_found);
+
+    let image = container(&format!(
+        "KAFKA_LISTENERS=SASL_PLAINTEXT://:9092\nKAFKA_SASL_ENABLED_MECHANISMS=GSSAPI\n\
+         KAFKA_SASL_KERBEROS_SERVICE_NAME=kafka\nKAFKA_OPTS={OPTIONS} -Djava.security.krb5.realm=OTHER"
+    ));
+    let listener = &of_listeners(&image)[0];
+    assert_eq!(keys(listener), ["/etc/node.keytab", "kafka/a@EXAMPLE.COM", "OTHER"]);
+    assert_eq!(listener.sasl_enabled_mechanisms, ["GSSAPI"]);
 }
 
 #[test]

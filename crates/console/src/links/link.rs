@@ -105,7 +105,7 @@ fn promotion(topic: &MirrorTopicStatus) -> Markup {
         @for blocker in &topic.blockers { div { (notice(blocker)) } }
         @if let Some(reason) = &topic.rollback { div { "The last promotion was rolled back: " (reason) } }
         @if let Some(late) = &topic.late_writes {
-            div.failing { "The source has " (count(late.records, "record", "records")) " that this topic lacks." }
+            div.failing { "The source has " (count(late.records, "offset", "offsets")) " that this topic lacks: records or transaction markers." }
         }
     }
 }

@@ -10,7 +10,7 @@ use super::member::Member;
 use super::subscription::subscribed_topics;
 use crate::event::{RequestId, WriteToken};
 use crate::group_type::GroupState;
-use crate::limits::{Charge, CoordinatorResource, ResourceLimits};
+use crate::limits::{Charge, CoordinatorResource, UsageAccount};
 use crate::records::GroupMetadataRecord;
 use crate::request::JoinGroupRequest;
 use crate::response::JoinGroupMember;
@@ -94,9 +94,9 @@ pub(crate) struct ClassicGroup {
 }
 
 impl ClassicGroup {
-    pub(crate) fn new(id: Arc<str>, now: Option<Timestamp>, limits: &ResourceLimits) -> Box<Self> {
+    pub(crate) fn new(id: Arc<str>, now: Option<Timestamp>, account: &UsageAccount) -> Box<Self> {
         Box::new(Self {
-            charge: limits.charge([CoordinatorResource::Groups, CoordinatorResource::GroupBytes], [0, 0]),
+            charge: account.charge([CoordinatorResource::Groups, CoordinatorResource::GroupBytes], [0, 0]),
             id,
             state: ClassicState::Empty,
             state_since: now,
@@ -212,11 +212,14 @@ impl ClassicGroup {
         Some(*member)
     }
 
+    pub(crate) fn account(&self) -> &UsageAccount {
+        self.charge.account()
+    }
+
     /// Records a newly issued member id (KIP-394).
     pub(crate) fn add_pending_join(&mut self, id: Arc<str>, timer: TimerHandle) {
         let charge = self
-            .charge
-            .limits()
+            .account()
             .charge([CoordinatorResource::Members, CoordinatorResource::GroupBytes], [1, id.len()]);
         self.pending_joins.insert(id, (timer, charge));
     }
@@ -376,7 +379,7 @@ impl ClassicGroup {
                     .values()
                     .all(|member| subscribed_topics(&member.metadata(protocol), &mut topics));
                 let growth = bytes_of(&topics).saturating_sub(self.subscribed.as_ref().map_or(0, bytes_of));
-                (readable && self.charge.limits().has_room(CoordinatorResource::GroupBytes, growth))
+                (readable && self.account().has_room(CoordinatorResource::GroupBytes, growth))
                     .then_some(topics)
             }
             _ => None,

@@ -60,7 +60,7 @@ impl GroupCoordinator {
             ctx.reject_join(id, ErrorCode::InconsistentGroupProtocol, member_id.clone());
             return stop_waiting_for(group, ctx, member_id);
         }
-        if let Err(error) = ctx.admit(&group.id, &growth(group, request)) {
+        if let Err(error) = ctx.admit(&group.id, group.account(), &growth(group, request)) {
             ctx.reject_join(id, error, member_id.clone());
             return stop_waiting_for(group, ctx, member_id);
         }
@@ -185,7 +185,7 @@ fn add_member(
     if let Some(delay) = &mut group.initial_delay {
         delay.new_member = true;
     }
-    let mut member = Member::joining(member_id, request, &ctx.config.limits);
+    let mut member = Member::joining(member_id, request, group.account());
     member.join = Some(id);
     // The session must not expire yet, because the client sends no heartbeats until it gets this response. There is
     // also no way to know whether the client is still alive, so the wait is bounded.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::event::RequestId;
-use crate::limits::{Charge, CoordinatorResource, ResourceLimits};
+use crate::limits::{Charge, CoordinatorResource, UsageAccount};
 use crate::records::MemberRecord;
 use crate::request::JoinGroupRequest;
 use crate::timers::TimerHandle;
@@ -42,7 +42,7 @@ pub(crate) struct Member {
 
 impl Member {
     /// Creates a member that joins for the first time.
-    pub(crate) fn joining(id: Arc<str>, request: &JoinGroupRequest, limits: &ResourceLimits) -> Self {
+    pub(crate) fn joining(id: Arc<str>, request: &JoinGroupRequest, account: &UsageAccount) -> Self {
         let mut member = Self {
             id,
             instance_id: request.group_instance_id.clone(),
@@ -57,14 +57,14 @@ impl Member {
             sync: None,
             session_deadline: 0,
             session_timer: None,
-            charge: limits.charge([CoordinatorResource::Members, CoordinatorResource::GroupBytes], [1, 0]),
+            charge: account.charge([CoordinatorResource::Members, CoordinatorResource::GroupBytes], [1, 0]),
         };
         member.update(request);
         member
     }
 
     /// Restores a member of a stable group from the log.
-    pub(crate) fn loaded(record: MemberRecord, protocol: Arc<str>, limits: &ResourceLimits) -> Self {
+    pub(crate) fn loaded(record: MemberRecord, protocol: Arc<str>, account: &UsageAccount) -> Self {
         let session_timeout_ms = millis(record.session_timeout_ms);
         let mut member = Self {
             id: record.member_id,
@@ -83,7 +83,7 @@ impl Member {
             sync: None,
             session_deadline: 0,
             session_timer: None,
-            charge: limits.charge([CoordinatorResource::Members, CoordinatorResource::GroupBytes], [1, 0]),
+            charge: account.charge([CoordinatorResource::Members, CoordinatorResource::GroupBytes], [1, 0]),
         };
         member.recharge();
         member

@@ -103,7 +103,7 @@ fn write_assignment(group: &mut ClassicGroup, ctx: &mut GroupContext, request: &
         .collect();
     let held: usize = group.members().map(|member| member.assignment.len()).sum();
     let growth = assignment.values().map(Bytes::len).sum::<usize>().saturating_sub(held);
-    if let Err(error) = ctx.admit(&group.id, &[(CoordinatorResource::GroupBytes, growth)]) {
+    if let Err(error) = ctx.admit(&group.id, group.account(), &[(CoordinatorResource::GroupBytes, growth)]) {
         rebalance::drop_assignments(group, ctx, error);
         return rebalance::begin(group, ctx);
     }

@@ -128,7 +128,7 @@ impl ModernGroup {
         let bytes = regex_bytes(resolved);
         check_size("list of topics that match the regular expression", bytes)?;
         let growth = bytes.saturating_sub(self.regexes.get(&resolved.regex).map_or(0, regex_bytes));
-        Ok(ctx.admit(&self.id, &[(CoordinatorResource::GroupBytes, growth)])?)
+        Ok(ctx.admit(&self.id, self.account(), &[(CoordinatorResource::GroupBytes, growth)])?)
     }
 
     fn put_regex(&mut self, resolved: &ResolvedRegex) {

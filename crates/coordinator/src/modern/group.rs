@@ -14,7 +14,7 @@ use crate::context::GroupContext;
 use crate::departure::{DepartureReason, MemberDeparture};
 use crate::event::Action;
 use crate::group_type::{GroupState, GroupType};
-use crate::limits::{Charge, CoordinatorResource, ResourceLimits};
+use crate::limits::{Charge, CoordinatorResource, UsageAccount};
 use crate::timers::Timer;
 use crate::view::GroupSettings;
 
@@ -102,7 +102,7 @@ pub(super) fn check_size(what: &str, bytes: usize) -> Result<(), GroupError> {
 
 impl ModernGroup {
     /// Creates an empty group. As in Kafka, epoch 1 is that of the empty assignment.
-    pub(crate) fn new(id: Arc<str>, group_type: GroupType, limits: &ResourceLimits) -> Box<Self> {
+    pub(crate) fn new(id: Arc<str>, group_type: GroupType, account: &UsageAccount) -> Box<Self> {
         Box::new(Self {
             id,
             group_type,
@@ -126,8 +126,12 @@ impl ModernGroup {
             changed: BTreeSet::from([RecordPart::Epoch]),
             unit_count: 0,
             range_bytes: 0,
-            charge: limits.charge([CoordinatorResource::Offsets, CoordinatorResource::GroupBytes], [0, 0]),
+            charge: account.charge([CoordinatorResource::Offsets, CoordinatorResource::GroupBytes], [0, 0]),
         })
+    }
+
+    pub(crate) fn account(&self) -> &UsageAccount {
+        self.charge.account()
     }
 
     /// Updates the charge for everything except the members' profiles.
@@ -264,6 +268,7 @@ impl ModernGroup {
         let members = usize::from(old.is_none());
         ctx.admit(
             &self.id,
+            self.account(),
             &[(CoordinatorResource::Members, members), (CoordinatorResource::GroupBytes, growth)],
         )?;
 
@@ -285,7 +290,7 @@ impl ModernGroup {
                 member.id = id.into();
                 member
             }
-            None => ModernMember::new(id.into(), &ctx.config.limits),
+            None => ModernMember::new(id.into(), self.account()),
         };
         member.set_profile(profile);
         let id = member.id.clone();

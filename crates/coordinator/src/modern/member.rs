@@ -11,7 +11,7 @@ use chronik_protocol::messages::streams_group_heartbeat::TaskOffset;
 use super::request::HeartbeatSender;
 use crate::assignor::Assignor;
 use crate::departure::DepartureReason;
-use crate::limits::{Charge, CoordinatorResource, ResourceLimits};
+use crate::limits::{Charge, CoordinatorResource, UsageAccount};
 use crate::timers::TimerHandle;
 
 /// The member epoch with which a member leaves.
@@ -133,7 +133,7 @@ pub(crate) struct ModernMember {
 }
 
 impl ModernMember {
-    pub(super) fn new(id: Arc<str>, limits: &ResourceLimits) -> Box<Self> {
+    pub(super) fn new(id: Arc<str>, account: &UsageAccount) -> Box<Self> {
         Box::new(Self {
             id,
             profile: None,
@@ -146,7 +146,7 @@ impl ModernMember {
             session_deadline: 0,
             rebalance_deadline: None,
             timer: None,
-            charge: limits.charge([CoordinatorResource::Members, CoordinatorResource::GroupBytes], [1, 0]),
+            charge: account.charge([CoordinatorResource::Members, CoordinatorResource::GroupBytes], [1, 0]),
         })
     }
 

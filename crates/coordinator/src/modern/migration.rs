@@ -15,6 +15,7 @@ use crate::classic::{CONSUMER, ClassicGroup, ClassicState, Member, rebalance};
 use crate::context::GroupContext;
 use crate::group::{Group, GroupMembership};
 use crate::group_type::GroupType;
+use crate::limits::UsageAccount;
 use crate::request::JoinGroupRequest;
 
 impl Group {
@@ -76,12 +77,12 @@ impl Group {
     /// The conversion always starts a rebalance, because the target assignment is outdated. It is not written until that
     /// completes: another coordinator would load the classic group as stable, and never assign the freed partitions.
     fn downgrade(&mut self, ctx: &mut GroupContext) {
-        let mut classic = ClassicGroup::new(self.id.clone(), Some(ctx.now.wall_ms), &ctx.config.limits);
+        let mut classic = ClassicGroup::new(self.id.clone(), Some(ctx.now.wall_ms), self.account());
         let Some(modern) = self.modern() else { return };
         classic.generation = if modern.members.is_empty() { 0 } else { modern.assignment_epoch };
         for member in modern.members.values() {
             ctx.timers.cancel(member.timer);
-            let mut member = classic_member_of(member, ctx);
+            let mut member = classic_member_of(member, self.account(), ctx);
             ctx.keep_session(&self.id, &mut member);
             classic.add(member, &CONSUMER.into());
         }
@@ -113,7 +114,7 @@ fn consumer_group_of(classic: &ClassicGroup, ctx: &GroupContext) -> Result<Box<M
     if !classic.is_consumer_group() {
         return Err("its members are not consumers");
     }
-    let mut modern = ModernGroup::new(classic.id.clone(), GroupType::Consumer, &ctx.config.limits);
+    let mut modern = ModernGroup::new(classic.id.clone(), GroupType::Consumer, classic.account());
     modern.refresh(ctx);
     if classic.size() > modern.settings.max_size {
         return Err("it has more members than group.consumer.max.size");
@@ -133,7 +134,7 @@ fn consumer_group_of(classic: &ClassicGroup, ctx: &GroupContext) -> Result<Box<M
         }
         let millis = |timeout: u64| i32::try_from(timeout).unwrap_or(i32::MAX);
         let timeouts = (millis(old.session_timeout_ms), millis(old.rebalance_timeout_ms));
-        let mut member = ModernMember::new(old.id.clone(), &ctx.config.limits);
+        let mut member = ModernMember::new(old.id.clone(), classic.account());
         member.set_profile(MemberProfile {
             instance_id: old.instance_id.clone(),
             client_id: old.client_id.clone(),
@@ -159,7 +160,7 @@ fn consumer_group_of(classic: &ClassicGroup, ctx: &GroupContext) -> Result<Box<M
     Ok(modern)
 }
 
-fn classic_member_of(member: &ModernMember, ctx: &GroupContext) -> Member {
+fn classic_member_of(member: &ModernMember, account: &UsageAccount, ctx: &GroupContext) -> Member {
     let profile = member.profile();
     let protocols = profile.classic.iter().flat_map(|classic| &classic.supported_protocols);
     let request = JoinGroupRequest {
@@ -173,7 +174,7 @@ fn classic_member_of(member: &ModernMember, ctx: &GroupContext) -> Member {
             .collect(),
         ..JoinGroupRequest::default()
     };
-    let mut classic = Member::joining(member.id.clone(), &request, &ctx.config.limits);
+    let mut classic = Member::joining(member.id.clone(), &request, account);
     classic.is_new = false;
     classic.assign(encode_assignment(member, &*ctx.metadata));
     classic

@@ -200,11 +200,10 @@ impl ModernGroup {
     }
 
     /// Applies a record's value. Returns `None` if it is malformed.
-    fn load_value(&mut self, ctx: &GroupContext, part: RecordPart, value: Bytes) -> Option<()> {
-        let kind = self.group_type;
-        let mut member = |id: Arc<str>| {
-            self.members.remove(&id).unwrap_or_else(|| ModernMember::new(id, &ctx.config.limits))
-        };
+    fn load_value(&mut self, part: RecordPart, value: Bytes) -> Option<()> {
+        let (kind, account) = (self.group_type, self.account().clone());
+        let mut member =
+            |id: Arc<str>| self.members.remove(&id).unwrap_or_else(|| ModernMember::new(id, &account));
         let loaded = match part {
             RecordPart::Member(id) => {
                 let profile = decode_profile(value, kind)?;
@@ -335,16 +334,16 @@ impl GroupCoordinator {
             }
             return;
         };
-        let group = self.groups.entry(id).or_insert_with_key(|id| Group::new(id.clone(), None, limits));
+        let group = self.groups.entry(id).or_insert_with_key(|id| Group::loaded(id, limits));
         if group.group_type() != group_type {
-            let mut modern = ModernGroup::new(group.id.clone(), group_type, limits);
+            let mut modern = ModernGroup::new(group.id.clone(), group_type, group.account());
             modern.changed.clear();
             group.replace_membership(GroupMembership::Modern(modern));
         }
         group.in_log = true;
         group.writes.unwritten.remove(&(group_type, part.clone()));
         if let Some(modern) = group.modern_mut() {
-            modern.load_value(&self.ctx, part, value);
+            modern.load_value(part, value);
         }
     }
 }

@@ -151,7 +151,7 @@ impl GroupError {
 impl From<ErrorCode> for GroupError {
     fn from(code: ErrorCode) -> Self {
         let message = (code == LimitExceeded::ERROR).then(|| {
-            "The coordinator has reached one of its max.*.per.node limits for groups: its log names the setting."
+            "The node or this principal has reached a max.*.per.node limit for groups: the node's log names the setting."
                 .to_owned()
         });
         Self { code, message }
@@ -245,7 +245,7 @@ impl GroupCoordinator {
         if may_create && group.classic().is_some() {
             // A share group has no use for committed offsets, so it does not take over a group that may have some.
             if group.is_unused() || (group.is_empty() && group_type != GroupType::Share) {
-                let modern = ModernGroup::new(group.id.clone(), group_type, &ctx.config.limits);
+                let modern = ModernGroup::new(group.id.clone(), group_type, group.account());
                 group.end_classic(ctx, modern);
             } else if group_type == GroupType::Consumer {
                 group.upgrade(ctx)?;

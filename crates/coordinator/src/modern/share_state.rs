@@ -48,7 +48,7 @@ impl GroupCoordinator {
             group.write_share_state(call)?;
         }
         // One group leaves at least as much memory as it takes.
-        result.is_full = !ctx.config.limits.has_room(CoordinatorResource::GroupBytes, group.range_bytes);
+        result.is_full = !group.account().has_room(CoordinatorResource::GroupBytes, group.range_bytes);
         Ok(ModernResponse::ShareState(Box::new(result)))
     }
 }
@@ -69,6 +69,7 @@ impl ModernGroup {
         let key_bytes = missing.len().saturating_mul(self.id.len());
         ctx.admit(
             &self.id,
+            self.account(),
             &[(CoordinatorResource::Offsets, missing.len()), (CoordinatorResource::GroupBytes, key_bytes)],
         )?;
         let end_offset = if known == 0 { UNINITIALIZED } else { 0 };

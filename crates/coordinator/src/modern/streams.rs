@@ -170,7 +170,7 @@ impl GroupCoordinator {
         let profile = updated_profile(old, sender, request);
         let has_moved = endpoint_of(&profile) != old.and_then(|old| endpoint_of(old.profile()));
         let id = group.put_member(ctx, old.map(|old| old.id.clone()), claim.member_id, profile)?;
-        group.note_task_offsets(ctx, &id, request);
+        group.note_task_offsets(&id, request);
         let has_changed = group.advance(ctx, &id, claim.epoch, owned.as_ref())?;
         group.note_shutdown(request);
         let has_endpoint = endpoint_of(group.member(&id)?.profile()).is_some();
@@ -228,7 +228,11 @@ impl ModernGroup {
             }
             _ => {}
         }
-        ctx.admit(&self.id, &[(CoordinatorResource::GroupBytes, encoded.len() * DECODED_FACTOR)])?;
+        ctx.admit(
+            &self.id,
+            self.account(),
+            &[(CoordinatorResource::GroupBytes, encoded.len() * DECODED_FACTOR)],
+        )?;
         let streams = self.streams.get_or_insert_default();
         streams.set_topology(encoded).ok_or(ErrorCode::StreamsInvalidTopology)?;
         streams.configure(&*ctx.metadata);
@@ -249,7 +253,7 @@ impl ModernGroup {
         self.member(&request.member_id)?;
         let encoded = encode_payload(&request.topology_description, 0);
         check_size("topology description", encoded.len())?;
-        ctx.admit(&self.id, &[(CoordinatorResource::GroupBytes, encoded.len())])?;
+        ctx.admit(&self.id, self.account(), &[(CoordinatorResource::GroupBytes, encoded.len())])?;
         let streams =
             self.streams.as_mut().filter(|streams| streams.topology.epoch == request.topology_epoch);
         let message = format!("Topology epoch {} is not the group's.", request.topology_epoch);
@@ -267,12 +271,13 @@ impl ModernGroup {
         }
     }
 
-    /// Keeps the reported offsets for the assignor and for descriptions, if the node's limits have room for them.
-    fn note_task_offsets(&mut self, ctx: &GroupContext, id: &str, request: &StreamsGroupHeartbeatRequest) {
+    /// Keeps the reported offsets for the assignor and for descriptions, if the limits have room for them.
+    fn note_task_offsets(&mut self, id: &str, request: &StreamsGroupHeartbeatRequest) {
+        let account = self.account().clone();
         let Some(member) = self.members.get_mut(id) else { return };
         for (at, reported) in [&request.task_offsets, &request.task_end_offsets].into_iter().enumerate() {
             if let (Some(reported), Some(kept)) = (reported, member.task_offsets.get_mut(at))
-                && ctx.config.limits.has_room(CoordinatorResource::GroupBytes, task_offset_bytes(reported))
+                && account.has_room(CoordinatorResource::GroupBytes, task_offset_bytes(reported))
             {
                 let detached =
                     |one: &TaskOffset| TaskOffset { subtopology_id: one.subtopology_id.detached(), ..*one };

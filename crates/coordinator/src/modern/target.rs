@@ -193,7 +193,7 @@ impl ModernGroup {
         self.next_assignment_ms = ctx.after(self.settings.assignment_interval_ms.max(RETRY_MS));
         self.is_over_limit = true;
         let growth = count.saturating_sub(self.unit_count).saturating_mul(UNIT_BYTES);
-        Ok(ctx.admit(&self.id, &[(CoordinatorResource::GroupBytes, growth)])?)
+        Ok(ctx.admit(&self.id, self.account(), &[(CoordinatorResource::GroupBytes, growth)])?)
     }
 }
 

@@ -10,10 +10,15 @@ use super::record::{TransactionState, TransactionValue};
 use super::transaction::{Transaction, weight};
 use super::{LAST_EPOCH, NO_PRODUCER_EPOCH, NO_PRODUCER_ID};
 use crate::event::RequestId;
-use crate::limits::CoordinatorResource;
+use crate::limits::{CoordinatorResource, RequestSource, UsageAccount};
 
 impl TransactionCoordinator {
-    pub(super) fn init(&mut self, request_id: RequestId, request: &InitRequest) -> RequestOutcome {
+    pub(super) fn init(
+        &mut self,
+        request_id: RequestId,
+        request: &InitRequest,
+        source: &RequestSource,
+    ) -> RequestOutcome {
         let reject = |error| RequestOutcome::Respond(TransactionResponse::Init(Err(error)));
         let id = &request.transactional_id;
         if id.is_empty() {
@@ -23,14 +28,19 @@ impl TransactionCoordinator {
             return reject(ErrorCode::InvalidTransactionTimeout);
         }
         if !self.transactions.contains_key(id) {
-            if let Err(error) = self.admit(id, CoordinatorResource::TransactionalIds, weight(id)) {
+            let account = UsageAccount::new(&self.config.limits);
+            if let Err(error) =
+                self.admit(id, &account, source, (CoordinatorResource::TransactionalIds, weight(id)))
+            {
                 return reject(error);
             }
             let Some(producer_id) = self.spare_id.take() else { return RequestOutcome::NeedsProducerId };
             let value = TransactionValue::new(producer_id, request.timeout_ms, self.now.wall_ms);
-            self.transactions.insert(id.clone(), Transaction::new(id, value, &self.config.limits));
+            self.transactions.insert(id.clone(), Transaction::new(id, value, &account));
         }
         let Some(transaction) = self.transactions.get(id) else { return RequestOutcome::Wait };
+        // A loaded id needs its owner now, because the partitions' leaders may add all of its partitions.
+        transaction.account().set_owner(source);
         if transaction.is_busy() {
             return RequestOutcome::Wait;
         }

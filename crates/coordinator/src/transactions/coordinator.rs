@@ -10,7 +10,7 @@ use super::record::{TransactionRecord, TransactionState, TransactionValue};
 use super::transaction::{Transaction, WaitingRequest};
 use crate::context::client_error;
 use crate::event::{Now, RequestId, WriteToken};
-use crate::limits::{CoordinatorResource, LimitExceeded, ResourceLimits};
+use crate::limits::{CoordinatorResource, LimitExceeded, RequestSource, ResourceLimits, UsageAccount};
 
 /// Settings of a [`TransactionCoordinator`]. `Default` gives Kafka's defaults, and no limits.
 #[derive(Clone, Debug)]
@@ -130,7 +130,7 @@ impl TransactionCoordinator {
     pub fn handle(&mut self, now: Now, event: TransactionEvent) -> Vec<TransactionAction> {
         self.now = now;
         match event {
-            TransactionEvent::Request { id, request } => {
+            TransactionEvent::Request { id, request, source } => {
                 let refused = match self.phase {
                     TransactionCoordinatorState::Loading => Some(ErrorCode::CoordinatorLoadInProgress),
                     TransactionCoordinatorState::Resigned => Some(ErrorCode::NotCoordinator),
@@ -140,7 +140,7 @@ impl TransactionCoordinator {
                     Some(error) => self.reply(id, TransactionResponse::refusal(&request, error)),
                     None => {
                         let until = now.monotonic_ms.saturating_add(self.config.max_wait_ms);
-                        self.process(WaitingRequest { id, request, until });
+                        self.process(WaitingRequest { id, request, source, until });
                     }
                 }
             }
@@ -175,7 +175,8 @@ impl TransactionCoordinator {
         }
         match record.value {
             Some(value) => {
-                let transaction = Transaction::new(&record.transactional_id, value, &self.config.limits);
+                let account = UsageAccount::new(&self.config.limits);
+                let transaction = Transaction::new(&record.transactional_id, value, &account);
                 self.transactions.insert(record.transactional_id, transaction);
             }
             None => {
@@ -260,8 +261,10 @@ impl TransactionCoordinator {
     /// Processes a request, or queues it for later.
     pub(super) fn process(&mut self, waiting: WaitingRequest) {
         let step = match &waiting.request {
-            TransactionRequest::Init(request) => self.init(waiting.id, request),
-            TransactionRequest::AddPartitions(request) => self.add_partitions(waiting.id, request),
+            TransactionRequest::Init(request) => self.init(waiting.id, request, &waiting.source),
+            TransactionRequest::AddPartitions(request) => {
+                self.add_partitions(waiting.id, request, &waiting.source)
+            }
             TransactionRequest::Verify(request) => RequestOutcome::Respond(self.verify(request)),
             TransactionRequest::End(request) => self.end(waiting.id, request),
             TransactionRequest::Describe(id) => RequestOutcome::Respond(self.describe(id)),
@@ -331,14 +334,15 @@ impl TransactionCoordinator {
         self.actions.push(TransactionAction::Reply { request, response });
     }
 
-    /// Checks that the state a request adds fits the node's limits, and reports the violation if not.
+    /// Checks that the state a request adds fits the limits, and reports the violation if not.
     pub(super) fn admit(
         &mut self,
         id: &Arc<str>,
-        resource: CoordinatorResource,
-        amount: usize,
+        account: &UsageAccount,
+        source: &RequestSource,
+        growth: (CoordinatorResource, usize),
     ) -> Result<(), ErrorCode> {
-        self.config.limits.check(id, &[(resource, amount)]).map_err(|exceeded| {
+        account.admit(id, source, &[growth]).map_err(|exceeded| {
             self.actions.push(TransactionAction::LimitExceeded(exceeded));
             LimitExceeded::ERROR
         })

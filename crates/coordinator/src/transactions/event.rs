@@ -7,7 +7,7 @@ use chronik_base::{ErrorCode, Timestamp, TopicPartition};
 
 use super::record::{TransactionRecord, TransactionState, TransactionValue};
 use crate::event::{RequestId, WriteToken};
-use crate::limits::LimitExceeded;
+use crate::limits::{LimitExceeded, RequestSource};
 
 /// A producer's id and epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -161,6 +161,8 @@ pub enum TransactionEvent {
         id: RequestId,
         /// The request.
         request: TransactionRequest,
+        /// Its sender.
+        source: RequestSource,
     },
     /// The write of a [`TransactionAction::Persist`] completed: its records are durable in the log, or may never be.
     Persisted {

@@ -8,16 +8,17 @@ use super::coordinator::{RequestOutcome, TransactionChange, TransactionCoordinat
 use super::event::{AddPartitionsRequest, TransactionAction, TransactionResponse};
 use super::record::{TransactionState, TransactionValue};
 use crate::event::RequestId;
-use crate::limits::CoordinatorResource;
+use crate::limits::{CoordinatorResource, RequestSource};
 
 impl TransactionCoordinator {
     pub(super) fn add_partitions(
         &mut self,
         request_id: RequestId,
         request: &AddPartitionsRequest,
+        source: &RequestSource,
     ) -> RequestOutcome {
         let respond = |result| RequestOutcome::Respond(TransactionResponse::AddPartitions(result));
-        let value = match self.admit_partitions(request).and_then(|()| self.value_of(request)) {
+        let value = match self.admit_partitions(request, source).and_then(|()| self.value_of(request)) {
             Ok(value) => value,
             Err(error) => return respond(Err(error)),
         };
@@ -48,8 +49,12 @@ impl TransactionCoordinator {
         self.change(id, next, last_epoch, Some((request_id, TransactionResponse::AddPartitions(Ok(())))))
     }
 
-    /// Checks that the partitions that are new to the transaction fit the node's limits.
-    fn admit_partitions(&mut self, request: &AddPartitionsRequest) -> Result<(), ErrorCode> {
+    /// Checks that the partitions that are new to the transaction fit the limits.
+    fn admit_partitions(
+        &mut self,
+        request: &AddPartitionsRequest,
+        source: &RequestSource,
+    ) -> Result<(), ErrorCode> {
         let value = self.value_of(request)?;
         if value.state.is_ending() {
             // The request waits, and is checked again once the ending transaction has released its partitions.
@@ -57,7 +62,11 @@ impl TransactionCoordinator {
         }
         let new = request.partitions.iter().filter(|partition| !value.partitions.contains(partition));
         let count = new.collect::<BTreeSet<_>>().len();
-        self.admit(&request.transactional_id, CoordinatorResource::TransactionPartitions, count)
+        let id = &request.transactional_id;
+        let Some(account) = self.transactions.get(id).map(|known| known.account().clone()) else {
+            return Ok(());
+        };
+        self.admit(id, &account, source, (CoordinatorResource::TransactionPartitions, count))
     }
 
     /// Merges the partitions into a write of the same producer that has not been returned to the caller yet. Returns

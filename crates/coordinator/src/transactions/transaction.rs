@@ -8,7 +8,7 @@ use super::NO_PRODUCER_EPOCH;
 use super::event::{EndingId, TransactionRequest};
 use super::record::TransactionValue;
 use crate::event::RequestId;
-use crate::limits::{Charge, CoordinatorResource, ResourceLimits};
+use crate::limits::{Charge, CoordinatorResource, RequestSource, UsageAccount};
 
 /// Returns the weight of a transactional id against its limit: one for every 256 bytes, so that the limit bounds
 /// memory.
@@ -21,6 +21,7 @@ pub(super) fn weight(id: &str) -> usize {
 pub(super) struct WaitingRequest {
     pub(super) id: RequestId,
     pub(super) request: TransactionRequest,
+    pub(super) source: RequestSource,
     /// When the request times out, on the monotonic clock.
     pub(super) until: u64,
 }
@@ -44,10 +45,10 @@ pub(super) struct Transaction {
 }
 
 impl Transaction {
-    pub(super) fn new(id: &str, value: TransactionValue, limits: &ResourceLimits) -> Self {
+    pub(super) fn new(id: &str, value: TransactionValue, account: &UsageAccount) -> Self {
         let resources = [CoordinatorResource::TransactionalIds, CoordinatorResource::TransactionPartitions];
         Self {
-            charge: limits.charge(resources, [weight(id), value.partitions.len()]),
+            charge: account.charge(resources, [weight(id), value.partitions.len()]),
             value,
             last_epoch: NO_PRODUCER_EPOCH,
             is_changing: false,
@@ -55,6 +56,10 @@ impl Transaction {
             waiting: VecDeque::new(),
             deadline: None,
         }
+    }
+
+    pub(super) fn account(&self) -> &UsageAccount {
+        self.charge.account()
     }
 
     pub(super) fn set_value(&mut self, value: TransactionValue) {

@@ -62,9 +62,13 @@ impl Harness {
 
     /// Sends a request. Request ids are consecutive.
     pub fn send(&mut self, request: GroupRequest) -> Vec<Action> {
+        self.send_from(RequestSource::Node, request)
+    }
+
+    pub fn send_from(&mut self, source: RequestSource, request: GroupRequest) -> Vec<Action> {
         self.next_request += 1;
         let id = RequestId(self.next_request);
-        self.handle(Event::Request { id, request })
+        self.handle(Event::Request { id, request, source })
     }
 
     /// Returns the id of the last request sent.

@@ -178,7 +178,7 @@ impl World {
         self.next_request += 1;
         let id = RequestId(self.next_request);
         self.waiting.insert(id, (client, request.clone()));
-        self.handle(Event::Request { id, request });
+        self.handle(Event::Request { id, request, source: Default::default() });
     }
 
     fn handle(&mut self, event: Event) {

@@ -19,7 +19,7 @@ fn limited(resource: CoordinatorResource, max: usize) -> (Harness, ResourceLimit
 }
 
 fn exceeded(group: &str, resource: CoordinatorResource, requested: usize) -> Action {
-    Action::LimitExceeded(LimitExceeded { name: group.into(), resource, requested })
+    Action::LimitExceeded(LimitExceeded { name: group.into(), resource, requested, principal: None })
 }
 
 fn offsets(group: &str, partitions: &[i32], metadata: &str) -> OffsetCommitRequest {
@@ -166,4 +166,41 @@ fn stored_state_above_the_limits_loads_and_is_served() {
     assert_eq!(errors(&mut h, None, offsets(GROUP, &[1, 2], "next")), [ErrorCode::None, REJECTED]);
     h.coordinator.resign();
     assert_eq!(CoordinatorResource::ALL.map(|resource| limits.used(resource)), [0; 6]);
+}
+
+#[test]
+fn a_group_counts_for_the_principal_that_last_added_to_it() {
+    let (mut h, limits) = limited(CoordinatorResource::Offsets, 10);
+    limits.set_principal_percent(50);
+    let [alice, bob] = ["alice", "bob"].map(|name| RequestSource::Principal(name.into()));
+    let usage = || ["alice", "bob"].map(|name| limits.used_by(name, CoordinatorResource::Offsets));
+    let mut send = |source: &RequestSource, partitions: &[i32]| {
+        let actions = h.send_from(source.clone(), GroupRequest::OffsetCommit(offsets(GROUP, partitions, "")));
+        h.persist_all(actions).into_iter().find_map(|action| match action {
+            Action::LimitExceeded(exceeded) => exceeded.principal,
+            _ => None,
+        })
+    };
+    assert_eq!((send(&alice, &[0, 1]), usage()), (None, [2, 0]));
+    assert_eq!((send(&bob, &[0, 1]), usage()), (None, [2, 0]), "an update adds nothing");
+    assert_eq!((send(&bob, &[2]), usage()), (None, [0, 3]));
+    let at_limit = |name: &str| Some(PrincipalAtLimit { name: name.into(), used: 5, limit: 5 });
+    assert_eq!((send(&RequestSource::Node, &[3, 4, 5]), usage()), (at_limit("bob"), [0, 5]));
+    assert_eq!((send(&alice, &[5]), usage()), (at_limit("alice"), [0, 5]), "she would own all of it");
+    assert_eq!((send(&RequestSource::Anonymous, &[5, 6]), usage()), (None, [0, 0]));
+    assert_eq!(limits.used(CoordinatorResource::Offsets), 7);
+}
+
+#[test]
+fn a_principal_is_charged_for_its_whole_group_until_the_coordinator_resigns() {
+    let limits = ResourceLimits::default();
+    let mut h = Harness::with(config(&limits));
+    h.stable_group(2);
+    let owned = || CoordinatorResource::ALL.map(|resource| limits.used_by("alice", resource));
+    assert_eq!(owned(), [0; 6]);
+    h.send_from(RequestSource::Principal("alice".into()), GroupRequest::JoinGroup(consumer_join(2)));
+    assert_eq!(owned(), CoordinatorResource::ALL.map(|resource| limits.used(resource)));
+    assert_eq!(limits.used_by("alice", CoordinatorResource::Members), 3);
+    h.coordinator.resign();
+    assert_eq!(owned(), [0; 6]);
 }

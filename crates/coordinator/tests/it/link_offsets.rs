@@ -144,12 +144,21 @@ fn deletions_at_the_source_follow_within_the_scope() {
 fn a_group_that_has_or_had_members_is_not_overwritten() {
     let mut g = Linked::at(5);
     g.h.stable_group(1);
-    let local = OffsetSyncResponse { is_local: true, has_members: true, skipped: 1 };
-    assert_eq!(g.sync(source_at(9)), Ok(local));
+    let local = OffsetSyncResponse { is_local: true, has_members: true, skipped: 1, missing: Vec::new() };
+    assert_eq!(g.sync(source_at(9)), Ok(local.clone()));
     g.run(|h| h.pass(DAY));
     g.restart();
     assert_eq!(g.sync(source_at(9)), Ok(OffsetSyncResponse { has_members: false, ..local }));
     assert_eq!(g.offset(), 5);
+}
+
+#[test]
+fn a_local_group_lacks_only_the_offsets_that_the_source_has() {
+    let mut g = Linked::at(5);
+    g.sync(source_without_offsets()).unwrap();
+    g.h.stable_group(1);
+    assert!(g.sync(source_without_offsets()).unwrap().missing.is_empty());
+    assert_eq!(g.sync(source_at(9)).unwrap().missing, [TopicPartition::new("t", 0)]);
 }
 
 #[test]
@@ -174,7 +183,8 @@ fn deleted_and_expired_offsets_return_only_with_a_new_commit_at_the_source() {
         g.run(|h| h.send(request));
         g.run(|h| h.pass(8 * DAY));
         g.restart();
-        assert_eq!(g.sync(source_at(5)).unwrap().skipped, 1);
+        let response = g.sync(source_at(5)).unwrap();
+        assert_eq!((response.skipped, response.missing), (1, vec![TopicPartition::new("t", 0)]));
         assert_eq!((g.offset(), g.h.state()), (-1, None));
         g.sync(OffsetSyncRequest { has_committed: true, ..source_at(6) }).unwrap();
         assert_eq!(g.offset(), 6);

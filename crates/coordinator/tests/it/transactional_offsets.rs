@@ -172,8 +172,16 @@ fn a_transaction_does_not_restore_a_deleted_offset() {
     let delete_group = DeleteGroupsRequest { groups: vec![GROUP.into()] };
     let removals = [
         Event::TopicDeleted { topic: "t".into() },
-        Event::Request { id: RequestId(100), request: GroupRequest::OffsetDelete(delete_offsets) },
-        Event::Request { id: RequestId(100), request: GroupRequest::DeleteGroups(delete_group) },
+        Event::Request {
+            id: RequestId(100),
+            request: GroupRequest::OffsetDelete(delete_offsets),
+            source: RequestSource::Node,
+        },
+        Event::Request {
+            id: RequestId(100),
+            request: GroupRequest::DeleteGroups(delete_group),
+            source: RequestSource::Node,
+        },
     ];
     // The group's only offset is in the transaction, whose write may still be in flight.
     for (removal, is_in_flight) in removals.iter().flat_map(|removal| [(removal, false), (removal, true)]) {

@@ -117,7 +117,7 @@ impl Harness {
     pub fn send(&mut self, request: TransactionRequest) -> RequestId {
         self.next_request += 1;
         let id = RequestId(self.next_request);
-        self.event(TransactionEvent::Request { id, request });
+        self.event(TransactionEvent::Request { id, request, source: Default::default() });
         id
     }
 

@@ -182,7 +182,7 @@ impl World {
     fn call(&mut self, client: usize, request: TransactionRequest) {
         let id = self.request();
         self.clients[client].in_flight = Some((id, request.clone()));
-        self.event(TransactionEvent::Request { id, request });
+        self.event(TransactionEvent::Request { id, request, source: Default::default() });
     }
 
     fn on_response(&mut self, id: RequestId, response: TransactionResponse) {
@@ -340,7 +340,7 @@ impl World {
         let id = self.request();
         self.verifying.insert(id, append);
         let request = TransactionRequest::AddPartitions(add(producer, &[i32::try_from(partition).unwrap()]));
-        self.event(TransactionEvent::Request { id, request });
+        self.event(TransactionEvent::Request { id, request, source: Default::default() });
     }
 
     fn append(&mut self, append: Append) {

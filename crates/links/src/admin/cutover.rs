@@ -1,20 +1,25 @@
 //! Starts promotions and failovers, and waits until the controller has finished them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use chronik_base::{Timestamp, TopicId};
+use chronik_base::{Timestamp, TopicId, Uuid};
 use chronik_meta::{Image, Link, LinkCommand, MirrorState, MirrorTransition};
 use chronik_status::{
-    CUTOVER_TIMEOUT_DEFAULT_MS, CUTOVER_TIMEOUT_MAX_MS, CutoverRequest, CutoverResponse, LinkNotice, names,
+    CUTOVER_TIMEOUT_DEFAULT_MS, CUTOVER_TIMEOUT_MAX_MS, CutoverRequest, CutoverResponse, LinkNotice,
+    LinkSyncStatus, names,
 };
 use tokio::time::{Instant, timeout};
 
 use super::lookup::{commit_current, find_link, find_topics, latest_image};
-use crate::blockers::{groups_notice, paused_notice, stop_notice};
+use crate::blockers::{
+    consumers_notice, paused_notice, stop_notice, unknown_groups_notice, unmirrored_notice,
+};
 use crate::calls::ControllerCall;
 use crate::context::{LinkContext, MirrorTopic};
-use crate::controller::{LinkController, active_groups, provisional_ends, transition};
+use crate::controller::{
+    LinkController, groups_blocker, late_writes, provisional_ends, select_new, transition, watched_since,
+};
 use crate::error::{LinkError, LinkErrorKind};
 use crate::report::ControllerReport;
 use crate::status::{add_late_writes, cutover_response};
@@ -23,11 +28,10 @@ use crate::sync::hidden_groups;
 const TIMEOUT_MIN_MS: u64 = 1_000;
 /// The time for sealing or rolling back after a drain's deadline.
 const COMPLETION_MS: u64 = 10_000;
-/// How long the source may take to list its active groups.
-const GROUPS_TIMEOUT: Duration = Duration::from_secs(10);
-
-const RETRY_REMEDY: &str =
-    "retry, or pass --allow-active-groups; if the source is lost, use `chronik link failover`";
+/// How long a check before the drain may wait for the source.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a repeated cutover waits for the source, which may be lost.
+const LATE_WRITES_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) async fn promote(
     controller: &LinkController,
@@ -35,18 +39,22 @@ pub(crate) async fn promote(
     request: CutoverRequest,
 ) -> Result<CutoverResponse, LinkError> {
     let (context, timeout_ms) = (&*controller.context, check_request(&request)?);
+    let (started, allows_active_groups) = (Instant::now(), request.allow_active_groups);
+    let limit = || CHECK_TIMEOUT.min(Duration::from_millis(timeout_ms).saturating_sub(started.elapsed()));
+    check_findings(controller, name, &request, limit()).await?;
     let image = latest_image(context).await;
     let link = find_link(&image, name)?;
     let mut topics = find_topics(&image, link, &request.topics)?;
     let ids: Vec<TopicId> = topics.iter().map(|(topic, _)| topic.id).collect();
     topics.retain(|(_, linked)| linked.state == MirrorState::Mirroring);
-    let mut warning = None;
     if !topics.is_empty() {
         check_running(link, &topics)?;
-        let (started, limit) = (Instant::now(), GROUPS_TIMEOUT.min(Duration::from_millis(timeout_ms)));
-        let checked = timeout(limit, check_groups(context, link, &topics, request.allow_active_groups)).await;
-        let has_timed_out = checked.is_err();
-        warning = checked.unwrap_or(Ok(None))?;
+        let (groups, mirrors) = tokio::join!(
+            timeout(limit(), check_groups(context, link, &topics, allows_active_groups)),
+            timeout(limit(), check_mirrors(context, &image, link, &request.topics)),
+        );
+        let has_timed_out = groups.is_err();
+        groups.unwrap_or(Ok(()))?;
         let left_ms = timeout_ms.saturating_sub(started.elapsed().as_millis() as u64);
         reject((left_ms == 0).then(|| {
             LinkNotice::new(
@@ -55,9 +63,9 @@ pub(crate) async fn promote(
             )
         }))?;
         reject(
-            (has_timed_out && !request.allow_active_groups)
-                .then(|| unknown_groups("listing them timed out", RETRY_REMEDY)),
+            (has_timed_out && !allows_active_groups).then(|| unknown_groups_notice("listing them timed out")),
         )?;
+        reject(mirrors.unwrap_or_else(|_| Some(unknown_topics("listing them timed out"))))?;
         let now_ms = controller.call::<Timestamp>(ControllerCall::WallClock).await;
         let deadline_ms =
             now_ms.map_err(|error| LinkErrorKind::Unavailable.error(error))?.saturating_add_unsigned(left_ms);
@@ -66,16 +74,15 @@ pub(crate) async fn promote(
                 .into_iter()
                 .filter(|(_, linked)| linked.state == MirrorState::Mirroring);
             Ok(change_to(
-                MirrorState::Draining { deadline_ms },
+                MirrorState::Draining { deadline_ms, allows_active_groups },
                 due.map(|mirror| transition(mirror, BTreeMap::new())).collect(),
             ))
         })
         .await?;
     }
     let mut response = wait(context, name, &ids, timeout_ms + COMPLETION_MS).await?;
-    response.notices.extend(warning);
     if topics.len() < ids.len() {
-        report_late_writes(controller, link, &mut response).await;
+        report_late_writes(context, link, &ids, latest_report(controller, link).await, &mut response).await;
     }
     Ok(response)
 }
@@ -99,21 +106,47 @@ pub(crate) async fn failover(
     })
     .await?;
     let mut response = wait(context, name, &ids, timeout_ms).await?;
+    let report = latest_report(controller, link).await;
+    let unmirrored = unmirrored_notice(&image, link, &request.topics, &report.topic_errors);
     if topics.len() < ids.len() {
-        report_late_writes(controller, link, &mut response).await;
+        report_late_writes(context, link, &ids, report, &mut response).await;
     }
     let stops = topics.iter().filter_map(|mirror| first_stop(name, *mirror));
-    response.notices.extend(stops.map(|notice| LinkNotice::new(notice.what, "")));
+    response.notices.extend(stops.chain(unmirrored).map(|notice| LinkNotice::new(notice.what, "")));
     Ok(response)
 }
 
-/// Updates the results of earlier cutovers with what the source has received since.
-async fn report_late_writes(controller: &LinkController, link: &Link, response: &mut CutoverResponse) {
-    match controller.call::<ControllerReport>(ControllerCall::Report { link: link.id.0 }).await {
-        Ok(report) => add_late_writes(&link.name, response, &report),
-        Err(error) => response
+/// Returns what the controller has found; nothing if it is unreachable.
+async fn latest_report(controller: &LinkController, link: &Link) -> ControllerReport {
+    controller.call(ControllerCall::Report { link: link.id.0 }).await.unwrap_or_default()
+}
+
+/// Updates the results of earlier cutovers with what the source has received since, or else with `report`.
+async fn report_late_writes(
+    context: &LinkContext,
+    link: &Link,
+    ids: &[TopicId],
+    mut report: ControllerReport,
+    response: &mut CutoverResponse,
+) {
+    let (image, wall_ms) = (context.metadata.image(), context.node.wall_ms());
+    let (late, failure) = match (paused_notice(link), context.sources.of(link)) {
+        (Some(paused), _) => (BTreeMap::new(), Some(paused.to_string())),
+        (None, Err(error)) => (BTreeMap::new(), Some(error.to_string())),
+        (None, Ok(source)) => timeout(LATE_WRITES_TIMEOUT, late_writes(&image, link, &source, wall_ms))
+            .await
+            .unwrap_or_else(|_| (BTreeMap::new(), Some("the source did not respond".to_owned()))),
+    };
+    report.late_writes.extend(late);
+    add_late_writes(&link.name, response, &report);
+    let mut promoted =
+        ids.iter().filter_map(|id| image.linked_topic(id)).filter(|linked| linked.state.is_promoted());
+    let has_expired = promoted.any(|linked| watched_since(linked, wall_ms).is_none());
+    if let Some(cause) = failure.or_else(|| has_expired.then(|| "it is watched for only 24 hours".to_owned()))
+    {
+        response
             .notices
-            .push(LinkNotice::new(format!("later writes at the source are unknown: {error}"), "")),
+            .push(LinkNotice::new(format!("later writes at the source are unknown: {cause}"), ""));
     }
 }
 
@@ -146,31 +179,78 @@ fn check_running(link: &Link, topics: &[MirrorTopic<'_>]) -> Result<(), LinkErro
     reject(paused_notice(link).or_else(|| topics.iter().find_map(|mirror| first_stop(&link.name, *mirror))))
 }
 
-/// Rejects a promotion that would leave offsets or consumers behind. Returns a warning if the consumers are unknown.
+/// Rejects a promotion for what the periodic syncs have found, unless that was corrected since.
+async fn check_findings(
+    controller: &LinkController,
+    name: &str,
+    request: &CutoverRequest,
+    limit: Duration,
+) -> Result<(), LinkError> {
+    let Some((link, _)) = known_blocker(controller, name, request).await? else { return Ok(()) };
+    let _ = timeout(limit, controller.call::<()>(ControllerCall::SyncAll { link: link.0 })).await;
+    reject(known_blocker(controller, name, request).await?.map(|(_, blocker)| blocker))
+}
+
+/// Returns the link's id, with a requested topic that has no mirror, lacks a group's offset, or still gets commits.
+async fn known_blocker(
+    controller: &LinkController,
+    name: &str,
+    request: &CutoverRequest,
+) -> Result<Option<(Uuid, LinkNotice)>, LinkError> {
+    let (image, patterns) = (latest_image(&controller.context).await, &request.topics);
+    let link = find_link(&image, name)?;
+    let mut topics = match find_topics(&image, link, patterns) {
+        // The name may be that of a topic without a mirror.
+        Err(error) if error.kind == LinkErrorKind::NotFound => Vec::new(),
+        found => found?,
+    };
+    let report = latest_report(controller, link).await;
+    topics.retain(|(_, linked)| linked.state == MirrorState::Mirroring);
+    let blocker = unmirrored_notice(&image, link, patterns, &report.topic_errors)
+        .or_else(|| topics.iter().find_map(|(topic, _)| report.offsets_blocker(link, &topic.name)))
+        .or_else(|| consumers_notice(&report.committing, &topics).filter(|_| !request.allow_active_groups));
+    Ok(blocker.map(|blocker| (link.id, blocker)))
+}
+
+/// Finds the topics that a pattern would omit because the link has not synced since their creation.
+async fn check_mirrors(
+    context: &LinkContext,
+    image: &Image,
+    link: &Link,
+    patterns: &[String],
+) -> Option<LinkNotice> {
+    if !patterns.iter().any(|pattern| pattern.contains('*')) {
+        return None;
+    }
+    let metadata = match async { context.sources.of(link)?.metadata(None).await }.await {
+        Ok(metadata) => metadata,
+        Err(error) => return Some(unknown_topics(&error.to_string())),
+    };
+    let audit_topic = context.settings.fixed.audit_topic.as_deref();
+    let new = select_new(image, link, audit_topic, &metadata, &mut LinkSyncStatus::default());
+    let causes = new.into_iter().map(|name| (name.to_owned(), "the link has not created it yet".to_owned()));
+    unmirrored_notice(image, link, patterns, &causes.collect())
+}
+
+fn unknown_topics(cause: &str) -> LinkNotice {
+    LinkNotice::new(
+        format!("the source's topics are unknown: {cause}"),
+        "retry, or name the topics without *; if the source is lost, use `chronik link failover`",
+    )
+}
+
+/// Rejects a promotion that would leave offsets or consumers behind. The final sync repeats these checks.
 async fn check_groups(
     context: &LinkContext,
     link: &Link,
     topics: &[MirrorTopic<'_>],
     allows_active_groups: bool,
-) -> Result<Option<LinkNotice>, LinkError> {
+) -> Result<(), LinkError> {
     let source = context.sources.of(link)?;
-    // The final sync repeats this check, so its failure can be ignored here.
-    let hidden = hidden_groups(link, &source).await.ok().flatten();
-    let hidden_cause = hidden.is_some().then_some("the link's principal may not describe them all");
-    reject(hidden.filter(|_| link.settings.syncs_offsets))?;
-    if allows_active_groups {
-        return Ok(None);
+    if link.settings.syncs_offsets {
+        reject(hidden_groups(link, &source).await.ok().flatten())?;
     }
-    let selected: BTreeSet<&str> = topics.iter().map(|(topic, _)| &*topic.name).collect();
-    let is_selected = |name: &str| selected.contains(name);
-    let (groups, failure) = active_groups(&source, &is_selected).await;
-    reject(groups_notice(&groups))?;
-    reject(failure.map(|cause| unknown_groups(&cause, RETRY_REMEDY)))?;
-    Ok(hidden_cause.map(|cause| unknown_groups(cause, "")))
-}
-
-fn unknown_groups(cause: &str, remedy: &str) -> LinkNotice {
-    LinkNotice::new(format!("groups may still consume at the source: {cause}"), remedy)
+    if allows_active_groups { Ok(()) } else { reject(groups_blocker(link, &source, topics).await) }
 }
 
 fn change_to(state: MirrorState, topics: Vec<MirrorTransition>) -> Option<LinkCommand> {
@@ -238,7 +318,7 @@ mod tests {
     fn a_rollback_is_an_error_with_its_reason() {
         let mut image = linked_image();
         for (state, rollback) in [
-            (MirrorState::Draining { deadline_ms: 1 }, None),
+            (MirrorState::Draining { deadline_ms: 1, allows_active_groups: false }, None),
             (MirrorState::Mirroring, Some("busy".to_owned())),
         ] {
             assert!(!outcome(&image, "old", &[ORDERS]).unwrap().done);

@@ -27,8 +27,8 @@ pub(crate) async fn status(
         reports.failures.push(format!("syncs, groups and late writes are unknown: {error}"));
         ControllerReport::default()
     });
-    let view =
-        LinkView { link, reports: &reports, controller: &report, wall_ms: controller.context.node.wall_ms() };
+    let wall_ms = controller.context.node.wall_ms();
+    let view = LinkView { link, patterns: &request.topics, reports: &reports, controller: &report, wall_ms };
     Ok(link_status(&image, &view, &topics, request.partitions))
 }
 

@@ -120,10 +120,8 @@ async fn preview(
             false => None,
         }
     };
-    let (others, schemas) = tokio::join!(from_source(dry_run(context, link, source, &topics)), schemas);
-    let kinds = [LinkSyncKind::Offsets, LinkSyncKind::Acls, LinkSyncKind::Quotas];
-    plan.syncs
-        .extend(others.unwrap_or_else(|error| kinds.map(|kind| LinkSyncStatus::failed(kind, &error)).into()));
+    let (others, schemas) = tokio::join!(dry_run(context, link, source, &topics), schemas);
+    plan.syncs.extend(others);
     plan.syncs.extend(
         schemas.map(|schemas| {
             schemas.unwrap_or_else(|error| LinkSyncStatus::failed(LinkSyncKind::Schemas, error))

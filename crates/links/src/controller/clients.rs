@@ -1,23 +1,44 @@
 //! Finds the groups and producers that still use the source.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_base::{Timestamp, TopicPartition};
 use chronik_meta::{Image, Link, LinkedTopic, MirrorState};
-use chronik_status::{ActiveSourceGroup, LateWrites};
+use chronik_status::{ActiveSourceGroup, LateWrites, LinkNotice};
 
 use super::selection::{origin_of, stop_cause};
-use crate::blockers::offsets_between;
+use crate::blockers::{groups_notice, hidden_groups_notice, offsets_between, unknown_groups_notice};
 use crate::context::MirrorTopic;
 use crate::source::{OffsetBound, Source, SourceGroup, SourceMetadata, printable};
+use crate::sync::hidden_groups;
 
 /// How long the source is watched after a promotion.
 const WATCH_MS: i64 = 24 * 60 * 60 * 1_000;
 const CLIENTS_MAX: usize = 5;
 const PRODUCERS_MAX: usize = 20;
 
+/// Returns why promoting these topics could leave consumers behind.
+pub(crate) async fn groups_blocker(
+    link: &Link,
+    source: &Source,
+    topics: &[MirrorTopic<'_>],
+) -> Option<LinkNotice> {
+    let selected: BTreeSet<&str> = topics.iter().map(|(topic, _)| &*topic.name).collect();
+    let is_selected = |name: &str| selected.contains(name);
+    let (groups, failure) = active_groups(source, &is_selected).await;
+    let blocker = groups_notice(&groups).or_else(|| failure.as_deref().map(unknown_groups_notice));
+    // The offset sync has its own check for hidden groups.
+    if blocker.is_some() || link.settings.syncs_offsets {
+        return blocker;
+    }
+    match hidden_groups(link, source).await {
+        Ok(hidden) => hidden.map(|_| hidden_groups_notice()),
+        Err(error) => Some(unknown_groups_notice(&error.to_string())),
+    }
+}
+
 /// Returns the groups whose members consume a selected topic, and why there may be more.
-pub(crate) async fn active_groups(
+pub(super) async fn active_groups(
     source: &Source,
     is_selected: &(dyn Fn(&str) -> bool + Sync),
 ) -> (Vec<ActiveSourceGroup>, Option<String>) {
@@ -31,14 +52,36 @@ pub(crate) async fn active_groups(
         .filter(|(_, group)| !matches!(group.state.as_deref(), Some("Empty" | "Dead")))
         .map(|(id, _)| id.as_str())
         .collect();
-    let (mut groups, mut failure) = (Vec::new(), listed.failures.first().map(ToString::to_string));
+    let (mut described, mut failure) = (BTreeMap::new(), listed.failures.first().map(ToString::to_string));
     for (id, group) in source.describe_groups(&ids).await {
         match group {
-            Ok(group) => groups.extend(active_group(&id, group, is_selected)),
+            Ok(group) => drop(described.insert(id, group)),
             Err(error) => failure = Some(error.to_string()),
         }
     }
-    (groups, failure)
+    let failure = add_committed_topics(source, &mut described).await.or(failure);
+    let groups = described.into_iter().filter_map(|(id, group)| active_group(&id, group, is_selected));
+    (groups.collect(), failure)
+}
+
+/// Takes the topics of groups without subscriptions from their offsets. Returns why some topics stay unknown.
+async fn add_committed_topics(source: &Source, groups: &mut BTreeMap<String, SourceGroup>) -> Option<String> {
+    let ids: Vec<&str> =
+        groups.iter().filter(|(_, group)| group.has_unknown_topics).map(|(id, _)| id.as_str()).collect();
+    let (found, mut failure) = (source.committed_offsets(&ids, false).await, None);
+    for (id, commits) in found {
+        let Some(group) = groups.get_mut(&id) else { continue };
+        match commits {
+            Ok(commits) if commits.is_empty() => {
+                let cause =
+                    if group.state == "Stable" { "has an unreadable subscription" } else { "is rebalancing" };
+                failure = Some(format!("group {} {cause}, so its topics are unknown", printable(&id)));
+            }
+            Ok(commits) => group.topics.extend(commits.keys().map(|key| key.topic.to_string())),
+            Err(error) => failure = Some(error.to_string()),
+        }
+    }
+    failure
 }
 
 fn active_group(
@@ -60,7 +103,7 @@ fn active_group(
 }
 
 /// Returns the time of a topic's promotion, while its source is watched.
-fn watched_since(linked: &LinkedTopic, wall_ms: Timestamp) -> Option<Timestamp> {
+pub(crate) fn watched_since(linked: &LinkedTopic, wall_ms: Timestamp) -> Option<Timestamp> {
     match linked.state {
         MirrorState::Promoted { at_ms, .. } if wall_ms.saturating_sub(at_ms) < WATCH_MS => Some(at_ms),
         _ => None,
@@ -68,7 +111,7 @@ fn watched_since(linked: &LinkedTopic, wall_ms: Timestamp) -> Option<Timestamp> 
 }
 
 /// Returns what only the source has of the recently promoted topics, by name, and why there may be more.
-pub(super) async fn late_writes(
+pub(crate) async fn late_writes(
     image: &Image,
     link: &Link,
     source: &Source,

@@ -94,7 +94,7 @@ pub(super) fn compare(
     let mut ends = DrainedEnds::new();
     for mirror @ (topic, linked) in topics.iter().copied() {
         let (name, count) = (&topic.name, topic.partitions.len());
-        let found = origin_of(metadata, mirror).map_err(|error| format!("topic {name}: {error}"))?;
+        let found = origin_of(metadata, mirror).map_err(|error| about_topic(name, &error))?;
         if found.partitions.len() != count {
             return Err(format!(
                 "topic {name} has {} partitions at the source, but {count} here",
@@ -113,6 +113,12 @@ pub(super) fn compare(
         }
     }
     Ok(ends)
+}
+
+/// Names the topic, unless the source's error does.
+fn about_topic(name: &str, error: &str) -> String {
+    let prefix = format!("topic {name}: ");
+    format!("{prefix}{}", error.strip_prefix(&prefix).unwrap_or(error))
 }
 
 fn check_drained(report: &MirrorReport, source_end: i64) -> Result<(), PartitionBlocker<'static>> {
@@ -222,6 +228,14 @@ mod tests {
         assert!(
             reason(stopped_image(MirrorStopCause::Truncated), SOURCE_ORDERS, 2)
                 .contains("truncated at offset 3")
+        );
+    }
+
+    #[test]
+    fn a_reason_names_its_topic_once() {
+        assert_eq!(
+            ["denied", "topic pay: denied"].map(|error| about_topic("pay", error)),
+            ["topic pay: denied"; 2]
         );
     }
 }

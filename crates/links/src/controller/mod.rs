@@ -23,7 +23,7 @@ mod syncer;
 mod tombstones;
 mod topics;
 
-pub(crate) use clients::active_groups;
+pub(crate) use clients::{groups_blocker, late_writes, watched_since};
 pub(crate) use planner::{MirrorPlans, PlanMode, summarize};
 pub(crate) use seal::{provisional_ends, transition};
 pub(crate) use selection::{select_new, would_mirror};

@@ -10,13 +10,14 @@ use chronik_meta::{Image, Link, LinkCommand, MirrorState, MirrorTransition};
 use chronik_status::{CUTOVER_TIMEOUT_MAX_MS, LinkSyncStatus};
 use tokio::time::{Instant, sleep};
 
+use super::clients::groups_blocker;
 use super::drain::{DrainStep, MirrorDrain, compare};
 use super::planner::{PlanMode, summarize};
 use super::seal::{final_ends, provisional_ends, transition};
 use super::selection::origin_of;
 use super::syncer::LinkSyncer;
 use super::topics::{commit_plans, plan_topics};
-use crate::blockers::paused_notice;
+use crate::blockers::{consumers_notice, paused_notice};
 use crate::context::{LinkContext, MirrorTopic};
 use crate::report::MirrorReports;
 use crate::source::{OffsetBound, Source, SourceMetadata};
@@ -34,8 +35,13 @@ fn topics_in(image: &Image, link: Uuid, state: MirrorState) -> Vec<MirrorTopic<'
 }
 
 /// Seals the topics that drain until `deadline_ms`, or rolls them back.
-pub(super) async fn drain_topics(syncer: Arc<LinkSyncer>, deadline_ms: Timestamp) {
-    let (context, link, state) = (&syncer.context, syncer.link, MirrorState::Draining { deadline_ms });
+pub(super) async fn drain_topics(
+    syncer: Arc<LinkSyncer>,
+    deadline_ms: Timestamp,
+    allows_active_groups: bool,
+) {
+    let (context, link) = (&syncer.context, syncer.link);
+    let state = MirrorState::Draining { deadline_ms, allows_active_groups };
     let left_ms = u64::try_from(deadline_ms.saturating_sub(context.node.wall_ms())).unwrap_or(0);
     let mut drain = MirrorDrain::default();
     tokio::select! {
@@ -103,10 +109,21 @@ async fn advance(
             // Local retention starts with the promotion, so it must be the source's latest.
             sync_topics(context, link, &source, &metadata, &names).await?;
             syncer.sync_final_resources().await?;
+            // The offsets come after this check, so they include the last commits of a group that has just left.
+            let checks_groups = matches!(state, MirrorState::Draining { allows_active_groups: false, .. });
+            if checks_groups && let Some(notice) = groups_blocker(link, &source, &topics).await {
+                return Err(notice.to_string());
+            }
             if link.settings.syncs_offsets
                 && let Some(error) = syncer.sync_final_offsets(link, &source, &topics, &reports).await
             {
                 return Err(format!("failed to sync the committed offsets: {error}"));
+            }
+            if checks_groups
+                && link.settings.syncs_offsets
+                && let Some(notice) = consumers_notice(&syncer.committing_groups(), &topics)
+            {
+                return Err(notice.to_string());
             }
             drain.on_synced();
         }

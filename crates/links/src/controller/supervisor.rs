@@ -31,14 +31,16 @@ const SYNC_TIMEOUT: Duration = Duration::from_secs(60);
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum ControllerTask {
     Sync,
-    Drain { deadline_ms: Timestamp },
+    Drain { deadline_ms: Timestamp, allows_active_groups: bool },
     Seal { is_failover: bool },
 }
 
 /// Returns the tasks that the metadata calls for, each with its link.
 fn due_tasks(image: &Image) -> BTreeSet<(Uuid, ControllerTask)> {
     let cutovers = image.linked_topics().filter_map(|(_, linked)| match linked.state {
-        MirrorState::Draining { deadline_ms } => Some((linked.link, ControllerTask::Drain { deadline_ms })),
+        MirrorState::Draining { deadline_ms, allows_active_groups } => {
+            Some((linked.link, ControllerTask::Drain { deadline_ms, allows_active_groups }))
+        }
         MirrorState::Sealing { is_failover } => Some((linked.link, ControllerTask::Seal { is_failover })),
         MirrorState::Mirroring | MirrorState::Promoted { .. } => None,
     });
@@ -95,7 +97,9 @@ impl LinkController {
                 let Some(syncer) = self.syncer(link) else { continue };
                 running.entry((link, task)).or_insert_with(|| match task {
                     ControllerTask::Sync => tasks.spawn(syncer.run()),
-                    ControllerTask::Drain { deadline_ms } => tasks.spawn(drain_topics(syncer, deadline_ms)),
+                    ControllerTask::Drain { deadline_ms, allows_active_groups } => {
+                        tasks.spawn(drain_topics(syncer, deadline_ms, allows_active_groups))
+                    }
                     ControllerTask::Seal { is_failover } => tasks.spawn(finish_sealing(syncer, is_failover)),
                 });
             }
@@ -146,6 +150,9 @@ impl LinkController {
     pub(crate) async fn respond(&self, call: ControllerCall) -> Result<Bytes, String> {
         match call {
             ControllerCall::Report { link } => {
+                if let Some(syncer) = self.syncer(Uuid(link)) {
+                    syncer.refresh_groups().await;
+                }
                 json(&self.report(Uuid(link)).ok_or_else(|| self.not_leader()))
             }
             ControllerCall::SyncTopics { link } => {

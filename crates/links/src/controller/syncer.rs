@@ -8,18 +8,21 @@ use std::time::Duration;
 use chronik_base::sync::Mutex;
 use chronik_base::{Timestamp, TopicId, TopicPartition, Uuid};
 use chronik_meta::{Link, LinkCommand, MirrorState};
-use chronik_status::{LinkSyncKind, LinkSyncStatus};
+use chronik_status::{ActiveSourceGroup, LinkSyncKind, LinkSyncStatus};
 use futures_util::future::join_all;
-use tokio::sync::Mutex as AsyncMutex;
+use tokio::sync::{Mutex as AsyncMutex, Notify};
+use tokio::time::{Instant, sleep};
 
 use super::clients::{active_groups, late_writes};
 use super::topics::{REFRESHED_MAX, TopicFollower};
 use crate::broker_api::{SchemaSync, SchemaSyncMode};
 use crate::context::{LinkContext, MirrorTopic};
-use crate::report::{ControllerFaults, ControllerReport, MirrorReports};
+use crate::report::{ControllerFaults, ControllerReport, GROUP_SYNCS, MirrorReports};
 use crate::reporter::MirrorReporter;
 use crate::source::Source;
-use crate::sync::{LinkSyncCause, LinkSyncRetry, OffsetSync, sync_acls, sync_quotas};
+use crate::sync::{
+    GroupProgress, LinkSyncCause, LinkSyncRetry, OffsetSync, hidden_groups, sync_acls, sync_quotas,
+};
 
 /// Topics come first, because offsets need them.
 pub(super) const ALL_SYNCS: [LinkSyncKind; 6] = [
@@ -33,6 +36,10 @@ pub(super) const ALL_SYNCS: [LinkSyncKind; 6] = [
 /// The bounds of the time between two records that a mirror has caught up.
 const CAUGHT_UP_STEP_MIN_MS: i64 = 1_000;
 const CAUGHT_UP_STEP_MAX_MS: i64 = 300_000;
+/// The age from which a status repeats the syncs that find the source's groups, and how long it waits for them.
+const REFRESH_AGE_MS: u64 = 10_000;
+const REFRESH_WAIT: Duration = Duration::from_secs(1);
+const REFRESH_POLL: Duration = Duration::from_millis(20);
 
 /// The node's [`SchemaSync`], once its registry has started.
 #[derive(Clone, Default)]
@@ -66,6 +73,9 @@ pub(super) struct LinkSyncer {
     schemas: SchemaSlot,
     /// Held while a sync of that kind runs.
     running: BTreeMap<LinkSyncKind, AsyncMutex<()>>,
+    /// Ends the pauses of the [`GROUP_SYNCS`].
+    refresh: Notify,
+    progress: Mutex<GroupProgress>,
     topics: AsyncMutex<TopicFollower>,
     offsets: AsyncMutex<OffsetSync>,
     /// The latest result of each kind, and the monotonic time of its last success.
@@ -83,6 +93,8 @@ impl LinkSyncer {
             link,
             schemas: schemas.clone(),
             running: ALL_SYNCS.map(|kind| (kind, AsyncMutex::new(()))).into(),
+            refresh: Notify::new(),
+            progress: Mutex::default(),
             topics: AsyncMutex::default(),
             offsets: AsyncMutex::default(),
             results: Mutex::default(),
@@ -98,12 +110,42 @@ impl LinkSyncer {
     pub(super) fn report(&self) -> ControllerReport {
         let (mut report, now_ms) = (self.findings.lock().clone(), self.context.node.now_ms());
         let Some(link) = self.current() else { return report };
+        if link.settings.syncs_offsets {
+            report.committing = self.committing_groups();
+        }
         let results = self.results.lock();
         for (_, (status, success_ms)) in results.iter().filter(|(kind, _)| is_enabled(&link, **kind)) {
             let success_age_ms = success_ms.map(|at_ms| now_ms.saturating_sub(at_ms));
             report.syncs.push(LinkSyncStatus { success_age_ms, ..status.clone() });
         }
         report
+    }
+
+    /// Returns the groups that the offset sync has recently seen committing at the source.
+    pub(super) fn committing_groups(&self) -> Vec<ActiveSourceGroup> {
+        self.progress.lock().clone().into_active(self.context.node.now_ms())
+    }
+
+    /// Looks for the source's groups again if the sync interval is too long for a status, and waits briefly.
+    pub(super) async fn refresh_groups(&self) {
+        let Some(link) = self.current() else { return };
+        if link.settings.paused || link.settings.sync_interval_ms <= REFRESH_AGE_MS {
+            return;
+        }
+        let is_stale = || {
+            let (results, now_ms) = (self.results.lock(), self.context.node.now_ms());
+            let kinds = GROUP_SYNCS.into_iter().filter(|kind| is_enabled(&link, *kind));
+            kinds
+                .filter_map(|kind| results.get(&kind)?.1)
+                .any(|at_ms| now_ms.saturating_sub(at_ms) > REFRESH_AGE_MS)
+        };
+        if is_stale() {
+            self.refresh.notify_waiters();
+        }
+        let started = Instant::now();
+        while is_stale() && started.elapsed() < REFRESH_WAIT {
+            sleep(REFRESH_POLL).await;
+        }
     }
 
     /// Runs until the link is deleted.
@@ -115,7 +157,11 @@ impl LinkSyncer {
     async fn repeat(&self, kind: LinkSyncKind) {
         while let Some(link) = self.current() {
             self.sync(kind, LinkSyncCause::Periodic).await;
-            self.pause(&link).await;
+            tokio::select! {
+                biased;
+                () = self.pause(&link) => {}
+                () = self.refresh.notified(), if GROUP_SYNCS.contains(&kind) => {}
+            }
         }
     }
 
@@ -198,7 +244,9 @@ impl LinkSyncer {
                 break (offset_bounds(&topics, &reports), reports.failures);
             }
         };
-        let status = offsets.run(&self.context, link, source, &bounds, cause).await;
+        let (status, missing) = offsets.run(&self.context, link, source, &bounds, cause).await;
+        self.findings.lock().missing_offsets = missing;
+        *self.progress.lock() = offsets.progress.clone();
         LinkSyncStatus { error: status.error.or(failures.into_iter().next()), ..status }
     }
 
@@ -228,7 +276,9 @@ impl LinkSyncer {
     ) -> Option<String> {
         let mut offsets = self.offsets.lock().await;
         let bounds = offset_bounds(topics, reports);
-        offsets.run(&self.context, link, source, &bounds, LinkSyncCause::Final).await.error
+        let (status, missing) = offsets.run(&self.context, link, source, &bounds, LinkSyncCause::Final).await;
+        *self.progress.lock() = offsets.progress.clone();
+        status.error.or_else(|| missing.values().next().map(ToString::to_string))
     }
 
     async fn find_clients(&self, link: &Link, source: &Source) -> LinkSyncStatus {
@@ -239,9 +289,11 @@ impl LinkSyncer {
             linked.is_some_and(|linked| linked.link == link.id) || link.settings.topics.matches(name)
         };
         let (groups, groups_error) = active_groups(source, &is_selected).await;
+        let hidden = hidden_groups(link, source).await;
         let (late, late_error) = late_writes(&image, link, source, self.context.node.wall_ms()).await;
         let (count, mut findings) = (groups.len() as u64, self.findings.lock());
         findings.groups = groups;
+        findings.hides_groups = matches!(hidden, Ok(Some(_)));
         findings.late_writes.retain(|name, _| {
             image
                 .topic(name)
@@ -261,7 +313,7 @@ impl LinkSyncer {
         }
         LinkSyncStatus {
             count,
-            error: groups_error.or(late_error),
+            error: groups_error.or_else(|| hidden.err().map(|error| error.to_string())).or(late_error),
             ..LinkSyncStatus::new(LinkSyncKind::Clients)
         }
     }

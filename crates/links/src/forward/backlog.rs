@@ -126,7 +126,12 @@ impl ForwardBacklog {
                     self.confirmations.push(BatchConfirmation {
                         id,
                         partition: partition.clone(),
-                        expected: ExpectedBatch { header, committed_before: batch.committed_before },
+                        expected: ExpectedBatch {
+                            header,
+                            records: batch.records.clone(),
+                            log_append_time: ack.log_append_time,
+                            committed_before: batch.committed_before,
+                        },
                         deadline_ms: batch.deadline_ms,
                     });
                 }

@@ -5,25 +5,29 @@
 
 use std::sync::Arc;
 
-use chronik_base::mutant;
+use bytes::Bytes;
+use chronik_base::{Timestamp, mutant};
 use chronik_log::{ReadError, ReadRequest};
 use chronik_partitions::Partition;
-use chronik_records::{BatchHeader, TimestampType};
+use chronik_records::{Batch, BatchHeader, DEFAULT_MAX_DECOMPRESSED_BYTES, Record, TimestampType};
 
 use crate::context::LinkContext;
 
 /// A batch that the source has acknowledged.
-#[derive(Clone, Copy)]
 pub(super) struct ExpectedBatch {
     /// The producer's header, with the source's base offset.
     pub(super) header: BatchHeader,
+    /// The whole batch, as the producer sent it.
+    pub(super) records: Bytes,
+    /// From the source's response, or -1.
+    pub(super) log_append_time: Timestamp,
     /// The high watermark when the batch arrived.
     pub(super) committed_before: i64,
 }
 
 impl ExpectedBatch {
     /// Returns whether the batch is committed here, once that is decided.
-    pub(super) async fn is_committed(self, context: &LinkContext, partition: &Arc<Partition>) -> bool {
+    pub(super) async fn await_commit(self, context: &LinkContext, partition: &Arc<Partition>) -> bool {
         if mutant::is_planted("ForwardAcksEarly") {
             return true;
         }
@@ -45,21 +49,22 @@ impl ExpectedBatch {
             verifies: false,
         };
         match context.replicas.reader().read_batches(partition, request).await {
-            Ok((bytes, _)) => self.matches(BatchHeader::parse(&bytes).ok()),
+            Ok((bytes, _)) => self.matches(Batch::parse(&bytes).ok()),
             Err(ReadError::OutOfRange(_)) => self.matches(None),
             Err(_) => false,
         }
     }
 
-    /// Compares with the first batch from the expected offset on. The source may have recompressed or compacted the
-    /// batch, or set its timestamps, so the CRCs can differ.
-    pub(super) fn matches(&self, stored: Option<BatchHeader>) -> bool {
+    /// Compares with the first batch from the expected offset on.
+    pub(super) fn matches(&self, found: Option<Batch<'_>>) -> bool {
         let sent = &self.header;
         let is_new = sent.base_offset >= self.committed_before;
-        let stored =
-            stored.filter(|stored| stored.base_offset <= sent.last_offset() && stored.record_count > 0);
+        let found = found.filter(|found| {
+            found.header().base_offset <= sent.last_offset() && found.header().record_count > 0
+        });
         // Compaction or retention has removed these offsets.
-        let Some(stored) = stored else { return is_new };
+        let Some(found) = found else { return is_new };
+        let stored = found.header();
         if (stored.base_offset, stored.last_offset_delta, stored.producer_id)
             != (sent.base_offset, sent.last_offset_delta, sent.producer_id)
         {
@@ -69,11 +74,37 @@ impl ExpectedBatch {
             return (stored.producer_epoch, stored.base_sequence)
                 == (sent.producer_epoch, sent.base_sequence);
         }
-        let has_new_times = stored.attributes.timestamp_type() == TimestampType::LogAppendTime
-            || stored.record_count < sent.record_count;
-        is_new
-            && (has_new_times
-                || stored.base_timestamp == sent.base_timestamp
-                || stored.max_timestamp == sent.max_timestamp)
+        let has_append_time = self.log_append_time < 0
+            || (is_restamped(stored) && stored.max_timestamp == self.log_append_time);
+        is_new && has_append_time && Batch::parse(&self.records).is_ok_and(|sent| is_copy(&sent, &found))
     }
+}
+
+fn is_restamped(header: &BatchHeader) -> bool {
+    header.attributes.timestamp_type() == TimestampType::LogAppendTime
+}
+
+/// Returns whether `stored` has only records of `sent`, in their order. The source may have recompressed, renumbered or
+/// compacted them, or set their timestamps, so the CRCs can differ.
+fn is_copy(sent: &Batch<'_>, stored: &Batch<'_>) -> bool {
+    let has_new_times = is_restamped(stored.header());
+    if sent.record_bytes() == stored.record_bytes() {
+        return has_new_times || sent.header().base_timestamp == stored.header().base_timestamp;
+    }
+    // Kafka re-encodes the keys of headers, which changes those that are not UTF-8.
+    let is_same = |one: &Record<'_>, other: &Record<'_>| {
+        (one.key, one.value) == (other.key, other.value)
+            && (has_new_times || one.timestamp == other.timestamp)
+            && one.headers.map(|header| header.value).eq(other.headers.map(|header| header.value))
+    };
+    chronik_tasks::block_in_place(|| {
+        let limit = DEFAULT_MAX_DECOMPRESSED_BYTES;
+        // A topic may allow larger batches, and their producers must not retry forever.
+        let (Ok(sent), Ok(stored)) = (sent.records(limit), stored.records(limit)) else { return true };
+        let mut originals = sent.as_sent().map_while(Result::ok);
+        stored
+            .as_sent()
+            .map_while(Result::ok)
+            .all(|record| originals.any(|original| is_same(&original, &record)))
+    })
 }

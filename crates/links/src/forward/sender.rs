@@ -218,7 +218,7 @@ impl ForwardSender {
         let (context, limit) =
             (self.context.clone(), Duration::from_millis(deadline_ms.saturating_sub(now_ms)));
         self.running.push(Box::pin(async move {
-            let result = tokio::time::timeout(limit, expected.is_committed(&context, &partition)).await;
+            let result = tokio::time::timeout(limit, expected.await_commit(&context, &partition)).await;
             ForwardEvent::Confirmed { key: partition.key(), id, is_committed: result.unwrap_or(false) }
         }));
     }

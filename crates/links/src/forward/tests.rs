@@ -8,7 +8,9 @@ use chronik_base::ErrorCode;
 use chronik_log::PartitionKey;
 use chronik_meta::{Image, LinkCommand, LinkSettings, MirrorState, MirrorStopCause, MirrorTransition};
 use chronik_protocol::messages::produce::{PartitionProduceResponse, ProduceResponse, TopicProduceResponse};
-use chronik_records::{Attributes, BatchHeader, TimestampType};
+use chronik_records::{
+    Attributes, Batch, BatchBuilder, BatchHeader, BatchOptions, Compression, TimestampType,
+};
 
 use super::confirm::ExpectedBatch;
 use super::direct_writes::DirectWrites;
@@ -240,10 +242,8 @@ fn another_batch_at_the_acknowledged_offset_confirms_nothing() {
     let plain = BatchHeader { base_offset: 50, ..header(-1, -1) };
     let idempotent = BatchHeader { base_offset: 50, ..header(1, 0) };
     let later = BatchHeader { base_timestamp: 8, max_timestamp: 9, ..plain };
-    let attributes = Attributes(0).with_timestamp_type(TimestampType::LogAppendTime);
     for (case, sent, committed_before, stored, is_match) in [
-        ("recompressed", plain, 50, Some(BatchHeader { crc: 1, ..plain }), true),
-        ("restamped", plain, 50, Some(BatchHeader { attributes, ..later }), true),
+        ("unchanged", plain, 50, Some(plain), true),
         ("compacted", plain, 50, Some(BatchHeader { base_offset: 60, ..later }), true),
         ("retried", idempotent, 90, Some(idempotent), true),
         ("other records", plain, 50, Some(later), false),
@@ -253,7 +253,52 @@ fn another_batch_at_the_acknowledged_offset_confirms_nothing() {
         ("truncated source", plain, 90, Some(plain), false),
         ("re-created source", idempotent, 90, None, false),
     ] {
-        assert_eq!(ExpectedBatch { header: sent, committed_before }.matches(stored), is_match, "{case}");
+        let records = Bytes::copy_from_slice(&sent.encode());
+        let expected = ExpectedBatch { header: sent, records, log_append_time: -1, committed_before };
+        let stored = stored.map(|stored| stored.encode());
+        assert_eq!(
+            expected.matches(stored.as_ref().map(|bytes| Batch::parse(bytes).unwrap())),
+            is_match,
+            "{case}"
+        );
+    }
+}
+
+/// A batch without a producer id for the offsets 0 to 2, with a record for each byte of `values`.
+fn plain_batch(values: &str, time: i64, compression: Compression, timestamp_type: TimestampType) -> Vec<u8> {
+    let options = BatchOptions { encoding: compression.into(), timestamp_type, ..Default::default() };
+    let mut builder = BatchBuilder::new(options);
+    for value in values.bytes() {
+        builder.append(time, None, Some(&[value]), &[]).unwrap();
+    }
+    let mut bytes = builder.finish().unwrap().to_vec();
+    let header = BatchHeader { last_offset_delta: 2, ..BatchHeader::parse(&bytes).unwrap() }.encode();
+    bytes[..header.len()].copy_from_slice(&header);
+    bytes
+}
+
+#[test]
+fn a_batch_without_a_sequence_is_confirmed_by_its_records() {
+    use Compression::{Gzip, None as Plain};
+    use TimestampType::{CreateTime, LogAppendTime};
+    let records = Bytes::from(plain_batch("abc", 5, Plain, CreateTime));
+    let header = BatchHeader::parse(&records).unwrap();
+    for (case, log_append_time, stored, is_match) in [
+        ("unchanged", -1, plain_batch("abc", 5, Plain, CreateTime), true),
+        ("recompressed", -1, plain_batch("abc", 5, Gzip, CreateTime), true),
+        ("compacted", -1, plain_batch("ac", 5, Plain, CreateTime), true),
+        ("restamped", 9, plain_batch("abc", 9, Plain, LogAppendTime), true),
+        ("restamped silently", -1, plain_batch("abc", 9, Plain, LogAppendTime), true),
+        ("all at once", 9, plain_batch("c", 9, Gzip, LogAppendTime), true),
+        ("same millisecond", -1, plain_batch("abd", 5, Plain, CreateTime), false),
+        ("same append time", 9, plain_batch("abd", 9, Plain, LogAppendTime), false),
+        ("other append time", 9, plain_batch("abc", 8, Plain, LogAppendTime), false),
+        ("other time", -1, plain_batch("abc", 6, Gzip, CreateTime), false),
+        ("other order", -1, plain_batch("ca", 5, Gzip, CreateTime), false),
+    ] {
+        let expected =
+            ExpectedBatch { header, records: records.clone(), log_append_time, committed_before: 0 };
+        assert_eq!(expected.matches(Batch::parse(&stored).ok()), is_match, "{case}");
     }
 }
 
@@ -333,8 +378,11 @@ fn nothing_is_sent_that_would_not_be_mirrored_soon() {
 #[test]
 fn a_promotion_delays_requests_first_and_then_rejects_them() {
     let (batch, report) = (header(PRODUCER, 0), caught_up(0));
-    let draining =
-        in_state(&forwarding(linked_image(), false), MirrorState::Draining { deadline_ms: 0 }, 1_000);
+    let draining = in_state(
+        &forwarding(linked_image(), false),
+        MirrorState::Draining { deadline_ms: 0, allows_active_groups: false },
+        1_000,
+    );
     assert_eq!([2_000, 7_000].map(|now_ms| draining.promotion_wait_ms(&ORDERS, now_ms)), [Some(4_000), None]);
     assert!(draining.admit(KEY, &batch, 1_001).is_ok());
     assert_eq!(draining.admit(KEY, &batch, 1_100).unwrap_err(), promoting());

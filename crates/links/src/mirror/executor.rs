@@ -36,9 +36,9 @@ struct ValidationResponses {
 }
 
 impl ValidationResponses {
-    /// Returns the topics whose mirrors have some of the source's records, but not all.
+    /// Returns the topics whose mirrors end before the source does.
     fn lagging_topics<'a>(&self, queries: &'a [ValidationQuery]) -> Vec<&'a str> {
-        let is_lagging = |query: &&ValidationQuery| matches!(self.ends.get(&query.name), Some(Ok(end)) if (1..*end).contains(&query.validation.position.log_end));
+        let is_lagging = |query: &&ValidationQuery| matches!(self.ends.get(&query.name), Some(Ok(end)) if query.validation.position.log_end < *end);
         let topics: BTreeSet<&str> =
             queries.iter().filter(is_lagging).map(|query| &*query.name.topic).collect();
         topics.into_iter().collect()
@@ -48,7 +48,8 @@ impl ValidationResponses {
         let configs = self.configs.get(topic).map(Result::as_ref).transpose().map_err(Clone::clone)?;
         let value = |name: &str| Some(configs?.get(name)?.value.as_str());
         let is_compacted = value("cleanup.policy").is_some_and(|policy| policy.contains("compact"));
-        Ok(value("delete.retention.ms").filter(|_| is_compacted).and_then(|ms| ms.parse().ok()))
+        let retention_ms = value("delete.retention.ms").and_then(|ms| ms.parse().ok());
+        Ok(is_compacted.then_some(retention_ms.unwrap_or(i64::MAX)))
     }
 }
 
@@ -95,10 +96,23 @@ impl MirrorExecutor {
         let version_max = if fetch.lane.has_topic_ids { i16::MAX } else { BY_NAME_VERSION_MAX };
         let version = connection.version::<FetchRequest>(version_max)?;
         let request = fetch.request();
-        let response =
-            connection.call(version, Duration::from_millis(fetch.wait_ms), move |_| request).await?;
+        let wait = Duration::from_millis(fetch.wait_ms);
+        let (response, reservation) = connection.call_reserving(version, wait, move |_| request).await?;
+        let mut checked = fetch.client.session.read(version, &response, fetch.includes_idle)?;
+        drop(response);
+        let topics = checked.unidentified_topics();
+        if !topics.is_empty() {
+            // This broker has served the records, so it knows of a deletion before them. Another may not.
+            let source = self.source.clone()?;
+            let metadata = Box::pin(source.metadata_from(&mut connection, &topics)).await?;
+            checked.check_topic_ids(&metadata);
+        }
+        if reservation.is_some() {
+            // Many lanes may have started before the append queue filled up.
+            self.context.replicas.mirror_writer().ready().await;
+        }
         fetch.client.connection = Some(connection);
-        Ok(fetch.client.session.read(version, &response, fetch.includes_idle)?)
+        Ok(MirrorResponse { reservation, ..checked })
     }
 
     async fn ends(

@@ -70,7 +70,10 @@ struct GenerationState {
     delete_retention_ms: Option<i64>,
     /// Boxed, because it lasts only until the first response.
     comparison: Option<Box<BatchComparison>>,
-    has_appended: bool,
+    /// Whether the mirror has appended, or has been at the source's end.
+    has_progressed: bool,
+    /// Whether there was a long pause between two fetches by name since then.
+    was_unwatched: bool,
     fetched_ms: u64,
     behind_since_ms: Option<u64>,
     /// A fetch offset and a source end, with the number of exhausted responses for them.
@@ -375,10 +378,12 @@ impl PartitionMirror {
     ) -> Result<Option<MirrorWrite>, MirrorSetback> {
         let MirrorFetch { start, end, refetched, batches } = fetched;
         // A generation always gets to append once, so that a slow throttle still makes progress.
-        let was_unwatched = circumstances.is_by_name
-            && self.current.has_appended
+        self.current.was_unwatched |= circumstances.is_by_name
+            && self.current.has_progressed
             && circumstances.sent_ms > self.current.fetched_ms + UNWATCHED_MS_MAX;
-        if was_unwatched || start > target.offset || position.log_end != target.log_end {
+        // An idle partition is validated only once it changes, because the comparison counts against the throttle.
+        let is_in_doubt = self.current.was_unwatched && end != position.log_end;
+        if is_in_doubt || start > target.offset || position.log_end != target.log_end {
             return Err(MirrorSetback::Revalidate);
         }
         self.current.fetched_ms = circumstances.received_ms;
@@ -428,7 +433,11 @@ impl PartitionMirror {
             return Ok(SourceBatches::gap(log_end, end, -1)?);
         }
         // Kafka also sends nothing while its remote storage is slow, but does not tier compacted topics.
-        if self.assignment.delete_retention_ms.is_none() {
+        // Only a config that was read for this gap counts: the topic may have been compacted earlier.
+        if self.current.has_progressed {
+            return Err(MirrorSetback::Revalidate);
+        }
+        if self.current.delete_retention_ms.is_none() {
             return Err(MirrorSetback::Problem(format!(
                 "the source sends no records from offset {}, although it ends at {end}; check its disks and its \
                  remote storage",
@@ -486,7 +495,7 @@ impl PartitionMirror {
             return Ok(());
         }
         (self.failures, self.corrupt_fetches) = (0, 0);
-        self.current.has_appended |= !write.batches.is_empty();
+        self.current.has_progressed = true;
         let timestamp =
             write.batches.headers().map(|header| header.max_timestamp).filter(|time| *time >= 0).last();
         let mut progress = self.progress.lock();

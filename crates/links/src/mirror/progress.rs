@@ -29,6 +29,7 @@ struct EndSample {
 /// Times are on the monotonic clock.
 #[derive(Default)]
 pub(super) struct MirrorProgress {
+    first: Option<EndSample>,
     latest: Option<EndSample>,
     /// Ends that were not committed here yet, in ascending order.
     pending: Vec<EndSample>,
@@ -54,6 +55,7 @@ impl MirrorProgress {
             self.grown_ms = Some(at_ms);
         }
         let sample = EndSample { end, at_ms };
+        self.first.get_or_insert(sample);
         (self.latest, self.lower_since_ms) = (Some(sample), None);
         self.caught_up_ms = self.caught_up_ms(position);
         self.pending.retain(|earlier| earlier.end > position.high_watermark && earlier.end < end);
@@ -97,6 +99,7 @@ impl MirrorProgress {
             caught_up_age_ms: self.caught_up_ms(position).map(age),
             last_timestamp: self.last_timestamp,
             direct_write_age_ms: self.grown_ms.map(age),
+            watched_ms: self.first.map(|first| if first.end == 0 { u64::MAX } else { age(first.at_ms) }),
             transactions: self.aborted.clone(),
             sealed_end: position.sealed_end,
             problem: self.problem.clone(),

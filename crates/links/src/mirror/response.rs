@@ -10,6 +10,9 @@ use chronik_records::{BatchHeader, Batches};
 
 use crate::source::{SourceError, SourceErrorKind, SourceResult};
 
+/// The most offsets that a source's log may span. A segment covers 2^31, so sparse batches could create a file each.
+const OFFSET_SPAN_MAX: i64 = 1 << 44;
+
 /// What a link fetches for a partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MirrorTarget {
@@ -74,7 +77,18 @@ impl MirrorFetch {
             }
             other => other,
         };
+        let first = batches.as_ref().ok().and_then(|batches| batches.headers().next());
+        let lowest = first.map_or(start, |first| first.base_offset.min(start));
+        if end - lowest > OFFSET_SPAN_MAX {
+            return Err(invalid_response(&format!(
+                "spans the offsets {lowest} to {end}, which exceeds the limit of {OFFSET_SPAN_MAX} offsets"
+            )));
+        }
         Ok(Self { start, end, refetched, batches })
+    }
+
+    pub(super) fn has_batches(&self) -> bool {
+        self.batches.as_ref().is_ok_and(|batches| !batches.is_empty())
     }
 }
 

@@ -24,7 +24,7 @@ const UNUSED_LANE_MS: u64 = 30_000;
 const POLL_MS: u64 = 500;
 /// The poll during a backfill, because a partition can change lanes only between two fetches.
 const BACKFILL_POLL_MS: u64 = 100;
-/// Bounds the memory of a link's large responses.
+/// Leaves most of the source's memory budget to the tail.
 const BACKFILLS_MAX: usize = 4;
 const COMMIT_PARTITIONS_MAX: usize = 1_000;
 
@@ -252,9 +252,12 @@ impl MirrorScheduler {
                 self.on_metadata(tickets, &metadata, logs, now_ms);
             }
             MirrorEvent::Metadata { tickets, result: Err(setback) } => {
+                // A partition that is being fetched has a working connection, but it may lead to another cluster too.
+                let is_stop = matches!(setback, MirrorSetback::Stop(_));
                 for ticket in tickets {
-                    // A partition that is being fetched has a working connection.
-                    self.step(ticket, now_ms, |mirror| mirror.lane().ok_or_else(|| setback.clone()));
+                    self.step(ticket, now_ms, |mirror| {
+                        mirror.lane().filter(|_| !is_stop).ok_or_else(|| setback.clone())
+                    });
                 }
             }
             MirrorEvent::Validated { sent_ms, results } => {
@@ -279,16 +282,26 @@ impl MirrorScheduler {
                     self.step::<()>(ticket, now_ms, |mirror| Err(mirror.on_commit(error)));
                 }
             }
+            // A proxy may have switched to another broker, whose topics have the same names.
+            MirrorEvent::Fetched { fetch, result: Ok(response), .. }
+                if response.has_lost_session && response.is_by_name =>
+            {
+                self.on_failed_fetch(fetch, &MirrorSetback::Revalidate, now_ms);
+            }
             MirrorEvent::Fetched { fetch, sent_ms, result: Ok(response) } => {
                 self.on_response(fetch, response, sent_ms, logs, now_ms);
             }
             MirrorEvent::Fetched { fetch, result: Err(setback), .. } => {
-                for ticket in fetch.client.session.generations() {
-                    self.step::<()>(ticket, now_ms, |_| Err(setback.clone()));
-                }
-                self.lanes.entry(fetch.lane).or_default().finish(fetch, None, now_ms);
+                self.on_failed_fetch(fetch, &setback, now_ms)
             }
         }
+    }
+
+    fn on_failed_fetch(&mut self, fetch: LaneFetch, setback: &MirrorSetback, now_ms: u64) {
+        for ticket in fetch.client.session.generations() {
+            self.step::<()>(ticket, now_ms, |_| Err(setback.clone()));
+        }
+        self.lanes.entry(fetch.lane).or_default().finish(fetch, None, now_ms);
     }
 
     fn on_metadata(
@@ -348,5 +361,7 @@ impl MirrorScheduler {
                 }
             });
         }
+        // The append queue accounts for the records from here on.
+        drop(response.reservation);
     }
 }

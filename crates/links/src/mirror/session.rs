@@ -10,9 +10,10 @@ use chronik_protocol::Str;
 use chronik_protocol::messages::fetch::{
     FetchPartition, FetchRequest, FetchResponse, FetchTopic, FetchableTopicResponse, ForgottenTopic,
 };
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::response::{MirrorFetch, MirrorTarget, invalid_response, records_of};
-use crate::source::{SourceError, SourceResult};
+use crate::source::{SourceError, SourceErrorKind, SourceMetadata, SourceResult};
 
 /// The last version of Fetch that has topic names.
 pub(super) const BY_NAME_VERSION_MAX: i16 = 12;
@@ -57,6 +58,9 @@ pub struct MirrorResponse {
     pub(super) bytes: usize,
     pub(super) throttle_ms: u64,
     pub(super) is_by_name: bool,
+    pub(super) has_lost_session: bool,
+    /// The share of the source's memory budget, until the records are appended.
+    pub(super) reservation: Option<OwnedSemaphorePermit>,
 }
 
 impl MirrorSession {
@@ -177,15 +181,19 @@ impl MirrorSession {
     ) -> SourceResult<MirrorResponse> {
         let all = response.responses.iter().flat_map(|topic| &topic.partitions);
         let mut checked = MirrorResponse {
-            partitions: BTreeMap::new(),
             bytes: all.map(|data| records_of(data).len()).sum(),
             throttle_ms: u64::try_from(response.throttle_time_ms).unwrap_or(0).min(THROTTLE_MS_MAX),
             is_by_name: version <= BY_NAME_VERSION_MAX,
+            ..MirrorResponse::default()
         };
         if let Err(error) = SourceError::check(response.error_code, None, "fetch") {
             let is_lost = self.epoch != 0 && error.code().is_some_and(|code| SESSION_ERRORS.contains(&code));
             self.reset();
-            return if is_lost { Ok(checked) } else { Err(error) };
+            return if is_lost {
+                Ok(MirrorResponse { has_lost_session: true, ..checked })
+            } else {
+                Err(error)
+            };
         }
         self.id = response.session_id;
         self.epoch = if self.id == 0 { 0 } else { self.epoch.checked_add(1).unwrap_or(1) };
@@ -217,8 +225,7 @@ impl MirrorSession {
             let Some(entry) = self.entries.get_mut(&key) else { continue };
             let fetched = MirrorFetch::read(&entry.target, data, checked.bytes);
             entry.bounds = fetched.as_ref().ok().map(|fetched| (fetched.start, fetched.end));
-            if fetched.as_ref().is_ok_and(|one| one.batches.as_ref().is_ok_and(|batches| !batches.is_empty()))
-            {
+            if fetched.as_ref().is_ok_and(MirrorFetch::has_batches) {
                 entry.served = self.responses;
             }
             checked.partitions.insert(key, (entry.target.clone(), fetched));
@@ -239,6 +246,34 @@ impl MirrorResponse {
                     bounds.map(|bounds| MirrorFetch::without_records(&entry.target, bounds)),
                 )
             });
+        }
+    }
+
+    /// Returns the topics that have an id, but whose batches were fetched by name, as from Kafka 2.8 to 3.0.
+    pub(super) fn unidentified_topics(&self) -> Vec<&str> {
+        let results = self.partitions.values().filter(|(target, fetched)| {
+            self.is_by_name
+                && !target.source_id.is_zero()
+                && fetched.as_ref().is_ok_and(MirrorFetch::has_batches)
+        });
+        let mut topics = Vec::from_iter(results.map(|(target, _)| &*target.topic));
+        topics.dedup();
+        topics
+    }
+
+    /// Discards the results of the topics that `metadata`, which was read after them, lacks or lists with another id.
+    pub(super) fn check_topic_ids(&mut self, metadata: &SourceMetadata) {
+        for (target, fetched) in self.partitions.values_mut() {
+            match metadata.topics.get(&*target.topic) {
+                Some(Err(error)) => *fetched = Err(error.clone()),
+                Some(Ok(topic)) if !topic.id.is_zero() && topic.id != target.source_id => {
+                    let kind = SourceErrorKind::Rejected(ErrorCode::InconsistentTopicId.code());
+                    let message = "its leader at the source has another topic of this name; if the topic was \
+                                   re-created, the partition stops";
+                    *fetched = Err(SourceError::new(kind, message));
+                }
+                _ => {}
+            }
         }
     }
 

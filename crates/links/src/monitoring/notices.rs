@@ -65,13 +65,13 @@ fn stuck_sealing(health: &LinkHealth<'_>, faults: &ControllerFaults, now_ms: u64
 
 fn late_writes(link: &str, report: &ControllerReport) -> Option<LinkNotice> {
     let topics: Vec<String> = report.late_writes.keys().cloned().collect();
-    let records = count(report.late_records(), "record", "records");
+    let records = count(report.late_records(), "offset", "offsets");
     (!topics.is_empty()).then(|| {
         LinkNotice::new(
             format!("the source has {records} beyond the cutover of {}", names(&topics, 0)),
             format!(
-                "move the remaining producers to this cluster, and copy the records from the offsets in \
-                 `chronik link status {link}`"
+                "unless they are only transaction markers, move the remaining producers to this cluster, and \
+                 copy the records from the offsets in `chronik link status {link}`"
             ),
         )
     })

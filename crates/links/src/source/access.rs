@@ -3,6 +3,7 @@
 use chronik_access::{
     EntityKind, Limit, Operation, Pattern, Permission, QuotaEntity, QuotaKey, Quotas, ResourceKind,
 };
+use chronik_base::ErrorCode;
 use chronik_client::AclBinding;
 use chronik_protocol::messages::describe_acls::{AclDescription, DescribeAclsRequest, DescribeAclsResource};
 use chronik_protocol::messages::describe_client_quotas::{DescribeClientQuotasRequest, QuotaEntry};
@@ -54,7 +55,7 @@ impl Source {
             permission_type: ANY,
         };
         let (_, response) = self.send_to_any(request).await?;
-        SourceError::check(response.error_code, response.error_message.as_deref(), "ACLs")?;
+        check_listing(response.error_code, response.error_message.as_deref(), "ACLs", "Describe")?;
         read_acls(&response.resources)
     }
 
@@ -64,7 +65,7 @@ impl Source {
     /// Fails if the request does, as it does before Kafka 2.6.
     pub async fn quotas(&self) -> SourceResult<SourceListing<(QuotaEntity, Quotas)>> {
         let (_, response) = self.send_to_any(DescribeClientQuotasRequest::default()).await?;
-        SourceError::check(response.error_code, response.error_message.as_deref(), "quotas")?;
+        check_listing(response.error_code, response.error_message.as_deref(), "quotas", "DescribeConfigs")?;
         Ok(read_quotas(&response.entries.unwrap_or_default()))
     }
 
@@ -73,10 +74,27 @@ impl Source {
     /// # Errors
     /// Fails if the request does, as it does before Kafka 2.7.
     pub async fn scram_users(&self) -> SourceResult<Vec<String>> {
-        let (_, response) = self.send_to_any(DescribeUserScramCredentialsRequest { users: None }).await?;
-        SourceError::check(response.error_code, response.error_message.as_deref(), "SCRAM users")?;
+        let (_, response) = self.send_to_any(all_users()).await?;
+        check_listing(response.error_code, response.error_message.as_deref(), "SCRAM users", "Describe")?;
         Ok(response.results.iter().map(|result| result.user.to_string()).collect())
     }
+}
+
+/// An empty list means all users, as a null list does. Kafka never responds if it denies a null list.
+fn all_users() -> DescribeUserScramCredentialsRequest {
+    DescribeUserScramCredentialsRequest { users: Some(Vec::new()) }
+}
+
+/// Checks a listing that needs `operation` on the cluster. Kafka's message for a denial only dumps the request.
+fn check_listing(code: i16, message: Option<&str>, what: &str, operation: &str) -> SourceResult<()> {
+    if code != ErrorCode::ClusterAuthorizationFailed.code() {
+        return SourceError::check(code, message, what);
+    }
+    let message = format!(
+        "the source returned CLUSTER_AUTHORIZATION_FAILED for its {what}; at the source, allow the link's \
+         principal {operation} on the cluster"
+    );
+    Err(SourceError::new(SourceErrorKind::Rejected(code), message))
 }
 
 fn read_acls(resources: &[DescribeAclsResource]) -> SourceResult<SourceListing<AclBinding>> {
@@ -200,6 +218,22 @@ mod tests {
         assert_eq!(
             listing.unsupported,
             ["the quota consumer_byte_rate=NaN of user a", "the quota other=1 of user a"]
+        );
+    }
+
+    #[test]
+    fn the_list_of_users_is_not_null() {
+        assert_eq!(all_users().users.map(|users| users.len()), Some(0));
+    }
+
+    #[test]
+    fn a_denial_names_one_permission() {
+        let code = ErrorCode::ClusterAuthorizationFailed.code();
+        let error = check_listing(code, Some("Request(processor=5)"), "ACLs", "Describe").unwrap_err();
+        assert_eq!(
+            error.to_string(),
+            "the source returned CLUSTER_AUTHORIZATION_FAILED for its ACLs; at the source, allow the link's \
+             principal Describe on the cluster"
         );
     }
 }

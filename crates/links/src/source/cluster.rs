@@ -12,6 +12,7 @@ use chronik_base::NodeId;
 use chronik_base::sync::Mutex;
 use chronik_client::SourceRegistry;
 use chronik_protocol::Request;
+use chronik_protocol::messages::metadata::MetadataRequest;
 use tokio::time::Instant;
 
 use super::connection::{SourceConnection, SourceDialer};
@@ -106,6 +107,18 @@ impl Source {
             Err(_) => brokers.idle.clear(),
         }
         metadata
+    }
+
+    /// Returns the metadata of the named topics, as the broker of `connection` knows it.
+    pub(crate) async fn metadata_from(
+        &self,
+        connection: &mut SourceConnection,
+        topics: &[&str],
+    ) -> SourceResult<SourceMetadata> {
+        let version = connection.version::<MetadataRequest>(i16::MAX)?;
+        let response = connection.call(version, Duration::ZERO, |_| metadata_request(Some(topics))).await?;
+        let cluster_id = self.0.dialer.check_cluster("the source's address", &response)?;
+        SourceMetadata::read(cluster_id, Some(topics), version, response)
     }
 
     /// Opens a dedicated connection to a broker, at its address in the latest metadata.

@@ -10,6 +10,7 @@ use chronik_client::{BrokerConnectError, BrokerConnection, ClientError, ClientOp
 use chronik_protocol::messages::metadata::{MetadataRequest, MetadataResponse};
 use chronik_protocol::{ApiKey, Request};
 use futures_util::future::BoxFuture;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
 use super::error::{SourceError, SourceErrorKind, SourceResult, printable};
@@ -28,14 +29,31 @@ const CHECK_CREDENTIALS: &str = "correct the link's properties (--source-config)
 /// Maps a bootstrap address to a cluster in this process.
 pub(super) type SourceResolver = Arc<dyn Fn(&str) -> Option<Arc<dyn KafkaApi>> + Send + Sync>;
 
-/// Returns the limits on the size of a response, and on the memory of its decoded structs, in bytes.
-fn response_limits(api: ApiKey) -> (usize, usize) {
-    match api {
-        // The first batch is returned whatever its size, and Kafka accepts requests of up to 100 MiB by default.
-        ApiKey::Fetch => (128 << 20, 64 << 20),
-        // Enough for about a million partitions.
-        ApiKey::Metadata => (64 << 20, 128 << 20),
-        _ => (32 << 20, 64 << 20),
+/// The bytes of large responses that all connections to a source may hold together. The source chooses their number.
+#[derive(Clone)]
+struct SourceResponseBudgets {
+    fetches: Arc<Semaphore>,
+    /// Separate, because a lane requests metadata while it holds a fetch response.
+    others: Arc<Semaphore>,
+}
+
+impl SourceResponseBudgets {
+    /// Each has room for two of its largest responses.
+    fn new() -> Self {
+        Self { fetches: Arc::new(Semaphore::new(256 << 20)), others: Arc::new(Semaphore::new(128 << 20)) }
+    }
+
+    /// Limits the size of the next response, the memory of its decoded structs, and the total of all connections.
+    fn limit(&self, connection: &mut BrokerConnection, api: ApiKey) {
+        let (bytes_max, memory_max, budget) = match api {
+            // The first batch is returned whatever its size, and Kafka accepts requests of up to 100 MiB by default.
+            ApiKey::Fetch => (128 << 20, 64 << 20, &self.fetches),
+            // Enough for about a million partitions.
+            ApiKey::Metadata => (64 << 20, 128 << 20, &self.others),
+            _ => (32 << 20, 64 << 20, &self.others),
+        };
+        connection.limit_responses(bytes_max, memory_max);
+        connection.reserve_responses(budget.clone());
     }
 }
 
@@ -45,6 +63,7 @@ pub struct SourceConnection {
     opened_at: Instant,
     /// Whether the last call failed or was cancelled.
     is_broken: bool,
+    budgets: SourceResponseBudgets,
     received_bytes: Arc<AtomicU64>,
 }
 
@@ -77,6 +96,16 @@ impl SourceConnection {
         wait: Duration,
         make: impl FnOnce(i16) -> R,
     ) -> SourceResult<R::Response> {
+        Ok(self.call_reserving(version_max, wait, make).await?.0)
+    }
+
+    /// Like [`SourceConnection::call`]. A large response counts against the source's budget until its permit is dropped.
+    pub(crate) async fn call_reserving<R: Request>(
+        &mut self,
+        version_max: i16,
+        wait: Duration,
+        make: impl FnOnce(i16) -> R,
+    ) -> SourceResult<(R::Response, Option<OwnedSemaphorePermit>)> {
         let version = self.version::<R>(version_max)?;
         if self.is_broken {
             return Err(SourceError::new(
@@ -84,13 +113,14 @@ impl SourceConnection {
                 "the connection to the source was lost",
             ));
         }
-        let (bytes_max, memory_max) = response_limits(R::KEY);
-        self.inner.limit_responses(bytes_max, memory_max);
+        self.budgets.limit(&mut self.inner, R::KEY);
         self.is_broken = true;
-        let response = self.inner.call(version, wait, make).await.map_err(call_failed)?;
+        let response = self.inner.call(version, wait, make).await;
+        let reservation = self.inner.take_reservation();
+        let response = response.map_err(call_failed)?;
         self.is_broken = false;
         self.received_bytes.fetch_add(self.inner.last_response_bytes() as u64, Ordering::Relaxed);
-        Ok(response)
+        Ok((response, reservation))
     }
 }
 
@@ -106,6 +136,7 @@ pub(super) struct SourceDialer {
     pub(super) bootstrap: Vec<String>,
     resolver: Option<SourceResolver>,
     cluster_id: OnceLock<String>,
+    budgets: SourceResponseBudgets,
     /// The total of all connections.
     pub(super) received_bytes: Arc<AtomicU64>,
 }
@@ -118,7 +149,14 @@ impl SourceDialer {
         cluster_id: Option<&str>,
     ) -> Self {
         let cluster_id = cluster_id.map(|id| OnceLock::from(id.to_owned())).unwrap_or_default();
-        Self { options, bootstrap, resolver, cluster_id, received_bytes: Arc::default() }
+        Self {
+            options,
+            bootstrap,
+            resolver,
+            cluster_id,
+            budgets: SourceResponseBudgets::new(),
+            received_bytes: Arc::default(),
+        }
     }
 
     /// Connects to a broker, or with `None` to a bootstrap server, and checks its version and cluster id.
@@ -141,14 +179,15 @@ impl SourceDialer {
             );
             return Err(SourceError::new(SourceErrorKind::Unsupported, message));
         }
-        let (bytes_max, memory_max) = response_limits(ApiKey::Metadata);
-        inner.limit_responses(bytes_max, memory_max);
+        self.budgets.limit(&mut inner, ApiKey::Metadata);
         let response = inner.call(i16::MAX, Duration::ZERO, |_| metadata_request(Some(&[]))).await;
+        drop(inner.take_reservation());
         self.check_cluster(address, &response.map_err(|error| connect_failed(address, error.into()))?)?;
         Ok(SourceConnection {
             inner,
             opened_at: Instant::now(),
             is_broken: false,
+            budgets: self.budgets.clone(),
             received_bytes: self.received_bytes.clone(),
         })
     }

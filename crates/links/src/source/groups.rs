@@ -33,8 +33,10 @@ pub struct SourceGroup {
     pub state: String,
     /// The members.
     pub members: Vec<SourceMember>,
-    /// The topics that the members consume. A classic group reports none while it rebalances.
+    /// The topics that the members consume.
     pub topics: BTreeSet<String>,
+    /// Whether a member's subscription is missing or unreadable. A classic group has none while it rebalances.
+    pub has_unknown_topics: bool,
 }
 
 /// A member of a group at the source. Its text is [`printable`].
@@ -134,6 +136,7 @@ impl BatchQuery for ClassicGroupsQuery {
                     group.add_member(&member.client_id, &member.client_host);
                     if found.protocol_type == "consumer" {
                         let topics = subscribed(Reader::new(member.member_metadata.clone()));
+                        group.has_unknown_topics |= topics.is_none();
                         group.add_topics(topics.iter().flatten());
                     }
                 }
@@ -172,7 +175,10 @@ impl BatchQuery for ConsumerGroupsQuery {
                 for member in &found.members {
                     group.add_member(&member.client_id, &member.client_host);
                     group.add_topics(&member.subscribed_topic_names);
-                    group.add_topics(member.assignment.topic_partitions.iter().map(|one| &one.topic_name));
+                    // A member with a regular expression has only a target until others release its partitions.
+                    for assignment in [&member.assignment, &member.target_assignment] {
+                        group.add_topics(assignment.topic_partitions.iter().map(|one| &one.topic_name));
+                    }
                 }
                 Ok(group)
             });

@@ -11,7 +11,10 @@ use chronik_protocol::messages::{
     list_offsets, metadata, offset_fetch, offset_for_leader_epoch,
 };
 use chronik_protocol::{ApiKey, Decode, Encode, Reader, RequestHeader, ResponseHeader, Str, Writer};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpListener;
 
+use super::metadata::metadata_request;
 use super::{OffsetBound, Source, SourceConfigOrigin, SourceConnector, SourceEpochEnd, SourceErrorKind};
 
 /// API keys with their highest versions.
@@ -351,4 +354,72 @@ fn invalid_settings_are_not_quoted() {
             "{error}"
         );
     }
+}
+
+#[tokio::test]
+async fn a_broker_describes_its_topics_on_a_given_connection() {
+    let (fake, source) = start(KAFKA_4, None);
+    let mut connection = source.connect(1).await.unwrap();
+    let known = source.metadata_from(&mut connection, &["t", "deleted"]).await.unwrap();
+    assert_eq!(
+        (known.topics["t"].as_ref().unwrap().id, known.topics["deleted"].is_err()),
+        (Uuid([1; 16]), true)
+    );
+    fake.0.lock().cluster_id = "new";
+    let error = source.metadata_from(&mut connection, &["t"]).await.unwrap_err();
+    assert_eq!(error.kind(), SourceErrorKind::DifferentCluster);
+}
+
+/// Serves `fake` over TCP, and returns its address.
+async fn listen(fake: Arc<FakeSource>) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    tokio::spawn(async move {
+        while let Ok((mut stream, _)) = listener.accept().await {
+            let fake = fake.clone();
+            tokio::spawn(async move {
+                while let Ok(length) = stream.read_u32().await {
+                    let mut request = vec![0; length as usize];
+                    stream.read_exact(&mut request).await.unwrap();
+                    let response = fake.0.lock().respond(request.into());
+                    stream.write_u32(response.len() as u32).await.unwrap();
+                    stream.write_all(&response).await.unwrap();
+                }
+            });
+        }
+    });
+    address
+}
+
+#[tokio::test]
+async fn the_large_responses_of_all_connections_share_a_budget() {
+    let (fake, _) = start(KAFKA_4, None);
+    let source = SourceConnector::default().source("test", &listen(fake.clone()).await, [], None).unwrap();
+    let (mut first, mut second) = (source.acquire(None).await.unwrap(), source.acquire(None).await.unwrap());
+    let request = |_| metadata_request(None);
+    fake.0.lock().partitions = (0..10_000).collect();
+    let before = source.received_bytes();
+    let held = first.call_reserving(i16::MAX, Duration::ZERO, request).await.unwrap().1.unwrap();
+    let (budget, size) = (held.semaphore().clone(), held.num_permits());
+    // The length of a frame includes its header.
+    assert_eq!(
+        (size as u64, budget.available_permits()),
+        (source.received_bytes() - before + 5, (128 << 20) - size)
+    );
+
+    // One byte is free, until a large response waits for more.
+    let rest = budget.clone().try_acquire_many_owned(budget.available_permits() as u32 - 1).unwrap();
+    let large = tokio::spawn(async move { (second.call(i16::MAX, Duration::ZERO, request).await, second) });
+    while budget.available_permits() > 0 && !large.is_finished() {
+        tokio::task::yield_now().await;
+    }
+    fake.0.lock().partitions = vec![0];
+    let small = first.call(i16::MAX, Duration::ZERO, request).await.unwrap();
+    assert_eq!((small.topics[0].partitions.len(), large.is_finished()), (1, false));
+    drop((held, rest));
+    let (response, _idle) = large.await.unwrap();
+    assert_eq!(
+        (response.unwrap().topics[0].partitions.len(), budget.available_permits()),
+        (10_000, 128 << 20)
+    );
 }

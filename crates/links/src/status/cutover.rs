@@ -46,9 +46,9 @@ pub(crate) fn add_late_writes(link: &str, response: &mut CutoverResponse, report
             format!(
                 "topic {}: {} only at the source",
                 topic.topic,
-                count(late.records, "record is", "records are")
+                count(late.records, "offset is", "offsets are")
             ),
-            format!("`chronik link status {link}` shows their offsets, and the remedy"),
+            format!("`chronik link status {link}` shows the partitions, and the remedy"),
         ));
     }
 }

@@ -3,16 +3,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_meta::{Image, Link};
-use chronik_status::{ActiveSourceGroup, LinkDescription, LinkNotice, LinkStatus, LinkSyncKind};
+use chronik_status::{
+    ActiveSourceGroup, LinkDescription, LinkNotice, LinkStatus, LinkSyncKind, LinkSyncStatus, names,
+};
 
 use super::lag::total_lag;
 use super::topic::LinkView;
-use crate::blockers::{groups_notice, paused_notice};
+use crate::blockers::{groups_notice, hidden_groups_notice, paused_notice, unmirrored_notice};
 use crate::context::MirrorTopic;
+use crate::controller::watched_since;
+use crate::report::GROUP_SYNCS;
 
 const GROUPS_MAX: usize = 1_000;
 /// How long a sync may be overdue before its result no longer counts.
 const OVERDUE_MS: u64 = 60_000;
+/// How old the syncs that find the source's groups may be, whatever the sync interval is.
+const GROUPS_AGE_MAX_MS: u64 = 15_000;
 
 pub(crate) fn describe(image: &Image, link: &Link) -> LinkDescription {
     let settings = &link.settings;
@@ -71,23 +77,63 @@ pub(crate) fn link_status(
         topics.push(status);
     }
     let mirrors = selected.iter().filter(|(_, linked)| linked.state.follows_source()).count();
+    let unmirrored = unmirrored_notice(image, view.link, view.patterns, &view.controller.topic_errors);
+    let mut incomplete = view.reports.failures.clone();
+    if view.link.settings.paused
+        && selected.iter().any(|(_, linked)| watched_since(linked, view.wall_ms).is_some())
+    {
+        incomplete.push("later writes at the source are unknown, because the link is paused".to_owned());
+    }
     LinkStatus {
         link: describe(image, view.link),
         lag: total_lag(topics.iter().filter_map(|topic| topic.lag)),
         safe_to_promote: mirrors > 0
+            && unmirrored.is_none()
             && topics.iter().filter(|topic| topic.safe_to_promote).count() == mirrors,
-        blockers: if mirrors > 0 { blockers } else { Vec::new() },
+        blockers: blockers.into_iter().filter(|_| mirrors > 0).chain(unmirrored).collect(),
         topics,
         source_groups: groups.iter().take(GROUPS_MAX).cloned().collect(),
         source_groups_omitted: groups.len().saturating_sub(GROUPS_MAX) as u64,
-        syncs: view.controller.syncs.clone(),
-        incomplete: view.reports.failures.clone(),
+        syncs: syncs(view, selected),
+        incomplete,
     }
+}
+
+/// Returns the latest syncs. Those that have ended name the mirrors that were created since.
+fn syncs(view: &LinkView<'_>, selected: &[MirrorTopic<'_>]) -> Vec<LinkSyncStatus> {
+    let mut syncs = view.controller.syncs.clone();
+    let later =
+        selected.iter().filter(|(_, linked)| view.link.stays_promoted && linked.state.follows_source());
+    let later: Vec<String> = later.map(|(topic, _)| topic.name.to_string()).collect();
+    for sync in syncs.iter_mut().filter(|_| !later.is_empty()) {
+        let subject = match sync.kind {
+            LinkSyncKind::Acls => "ACLs",
+            LinkSyncKind::Quotas => "quotas",
+            LinkSyncKind::Schemas => "schemas",
+            LinkSyncKind::Topics | LinkSyncKind::Offsets | LinkSyncKind::Clients => continue,
+        };
+        let alter = format!("chronik link alter {} --sync-{}", view.link.name, sync.kind.name());
+        sync.note(LinkNotice::new(
+            format!(
+                "{subject} do not follow for {}, because the link's earlier topics were all promoted",
+                names(&later, 0)
+            ),
+            format!("to restart the link's syncs, run `{alter}=false`, and then `{alter}`"),
+        ));
+    }
+    syncs
 }
 
 fn groups_of(view: &LinkView<'_>, selected: &[MirrorTopic<'_>]) -> Vec<ActiveSourceGroup> {
     let names: BTreeSet<&str> = selected.iter().map(|(topic, _)| &*topic.name).collect();
-    let mut groups = view.controller.groups.clone();
+    let mut by_id: BTreeMap<&str, ActiveSourceGroup> = BTreeMap::new();
+    for group in view.controller.groups.iter().chain(&view.controller.committing) {
+        let topics = &mut by_id.entry(group.group.as_str()).or_insert_with(|| group.clone()).topics;
+        topics.extend(group.topics.iter().cloned());
+        topics.sort_unstable();
+        topics.dedup();
+    }
+    let mut groups = Vec::from_iter(by_id.into_values());
     groups.retain_mut(|group| {
         group.topics.retain(|topic| names.contains(topic.as_str()));
         !group.topics.is_empty()
@@ -106,12 +152,24 @@ fn link_blockers(view: &LinkView<'_>) -> Vec<LinkNotice> {
         (settings.syncs_acls, LinkSyncKind::Acls, "ACLs are not synced"),
         (settings.syncs_schemas, LinkSyncKind::Schemas, "schemas are not synced"),
     ];
-    let mut blockers = Vec::new();
+    let (mut blockers, sync_now) = (Vec::new(), format!("run `chronik link sync {}`", view.link.name));
+    // A failed sync blocks only the topics that it concerns.
+    if view.controller.sync(LinkSyncKind::Topics).is_none() {
+        blockers.push(LinkNotice::new("the source's topics are unknown", &sync_now));
+    }
+    // Otherwise the offset sync fails.
+    if view.controller.hides_groups && !settings.syncs_offsets {
+        blockers.push(hidden_groups_notice());
+    }
     for (_, kind, what) in needed.into_iter().filter(|(is_needed, ..)| *is_needed) {
+        let age_max_ms = match GROUP_SYNCS.contains(&kind) {
+            true => GROUPS_AGE_MAX_MS,
+            false => settings.sync_interval_ms + OVERDUE_MS,
+        };
         match view.controller.sync(kind).map(|sync| (&sync.error, sync.success_age_ms)) {
             Some((Some(error), _)) => blockers.push(LinkNotice::new(format!("{what}: {error}"), "")),
-            Some((None, Some(age_ms))) if age_ms <= settings.sync_interval_ms + OVERDUE_MS => {}
-            _ => blockers.push(LinkNotice::new(what, format!("run `chronik link sync {}`", view.link.name))),
+            Some((None, Some(age_ms))) if age_ms <= age_max_ms => {}
+            _ => blockers.push(LinkNotice::new(what, &sync_now)),
         }
     }
     blockers

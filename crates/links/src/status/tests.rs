@@ -12,7 +12,7 @@ use crate::testing::{caught_up, linked_image, orders, reports, stopped_image};
 fn synced() -> ControllerReport {
     let sync = |kind| LinkSyncStatus { success_age_ms: Some(0), ..LinkSyncStatus::new(kind) };
     ControllerReport {
-        syncs: vec![sync(LinkSyncKind::Offsets), sync(LinkSyncKind::Clients)],
+        syncs: vec![sync(LinkSyncKind::Offsets), sync(LinkSyncKind::Clients), sync(LinkSyncKind::Topics)],
         ..Default::default()
     }
 }
@@ -20,7 +20,13 @@ fn synced() -> ControllerReport {
 /// The status of "orders", whose first partition has caught up.
 fn status(image: &Image, second: Option<MirrorReport>, controller: &ControllerReport) -> LinkStatus {
     let reports = reports(std::iter::once(caught_up(5)).chain(second));
-    let view = LinkView { link: image.link("old").unwrap(), reports: &reports, controller, wall_ms: 0 };
+    let view = LinkView {
+        link: image.link("old").unwrap(),
+        patterns: &[],
+        reports: &reports,
+        controller,
+        wall_ms: 0,
+    };
     link_status(image, &view, &[orders(image)], true)
 }
 
@@ -79,7 +85,16 @@ fn active_or_unknown_groups_are_not_safe() {
     };
     assert!(is_safe(consuming("other")));
     assert!(!is_safe(consuming("orders")));
+    assert!(!is_safe(ControllerReport { committing: consuming("orders").groups, ..synced() }));
+    for (age_ms, expected) in [(15_000, true), (15_001, false)] {
+        let mut aged = synced();
+        aged.syncs[1].success_age_ms = Some(age_ms);
+        assert_eq!(is_safe(aged), expected);
+    }
     assert!(!is_safe(ControllerReport::default()));
+    let mut without_topics = synced();
+    without_topics.syncs.pop();
+    assert!(!is_safe(without_topics));
     let mut failing = synced();
     failing.syncs[0].error = Some("denied".into());
     assert!(!is_safe(failing));

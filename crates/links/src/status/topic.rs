@@ -31,6 +31,8 @@ pub(super) fn topic_state(state: MirrorState) -> MirrorTopicState {
 /// What is known about a link.
 pub(crate) struct LinkView<'a> {
     pub(crate) link: &'a Link,
+    /// The requested topics; empty for all.
+    pub(crate) patterns: &'a [String],
     pub(crate) reports: &'a MirrorReports,
     pub(crate) controller: &'a ControllerReport,
     pub(crate) wall_ms: Timestamp,
@@ -50,6 +52,7 @@ impl LinkView<'_> {
             blockers
                 .push(LinkNotice::new(format!("topic {} cannot follow the source: {error}", topic.name), ""));
         }
+        blockers.extend(self.controller.offsets_blocker(self.link, &topic.name).filter(|_| is_mirror));
         let write_age_ms = |status: &MirrorPartitionStatus| {
             self.reports.get(topic.id, status.partition)?.direct_write_age_ms
         };

@@ -8,6 +8,7 @@ use chronik_meta::{Link, LinkCommand, MetaError};
 use chronik_status::{LinkNotice, LinkSyncKind, LinkSyncStatus};
 
 use super::acl_plan::{AclSyncPlan, describe_acl, plan_acls};
+use super::limits::{limit_acls, limit_quotas};
 use super::quota_plan::{QuotaSyncChange, describe_entity, plan_quotas};
 use crate::context::LinkContext;
 use crate::source::{Source, SourceErrorKind, SourceListing, SourceResult};
@@ -53,7 +54,10 @@ pub(super) async fn compare_acls(
     if !bindings.is_empty() {
         note_enforcement(context, &mut status);
     }
-    (plan_acls(&context.metadata.image(), link, bindings, &mut status), status)
+    let image = context.metadata.image();
+    let mut plan = plan_acls(&image, link, bindings, &mut status);
+    limit_acls(image.security(), &context.settings.now().config, &mut plan, &mut status);
+    (plan, status)
 }
 
 pub(super) async fn compare_quotas(
@@ -65,7 +69,9 @@ pub(super) async fn compare_quotas(
     let Some(quotas) = entries(source.quotas().await, "quotas", &mut status) else {
         return (Vec::new(), status);
     };
-    (plan_quotas(&context.metadata.image(), link, quotas, &mut status), status)
+    let image = context.metadata.image();
+    let plan = plan_quotas(&image, link, quotas, &mut status);
+    (limit_quotas(image.security(), &context.settings.now().config, plan, &mut status), status)
 }
 
 /// Returns the source's entries; `None` if they are unknown, so that nothing may be removed.

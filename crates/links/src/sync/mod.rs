@@ -3,9 +3,11 @@
 
 mod access;
 mod acl_plan;
+mod limits;
 mod offset_plan;
 mod offsets;
 mod preview;
+mod progress;
 mod quota_plan;
 mod retry;
 mod visibility;
@@ -13,5 +15,6 @@ mod visibility;
 pub(crate) use access::{sync_acls, sync_quotas};
 pub(crate) use offsets::OffsetSync;
 pub(crate) use preview::dry_run;
+pub(crate) use progress::{COMMIT_QUIET_MS, GroupProgress};
 pub(crate) use retry::{LinkSyncCause, LinkSyncRetry};
 pub(crate) use visibility::hidden_groups;

@@ -167,7 +167,7 @@ pub(super) fn following_notice(id: &str, commits: &[PlannedCommit], skipped: usi
 /// Describes a group that clients of this cluster have used, unless it has simply moved.
 pub(super) fn local_notice(
     id: &str,
-    outcome: GroupSyncOutcome,
+    outcome: &GroupSyncOutcome,
     is_active_at_source: bool,
 ) -> Option<LinkNotice> {
     let id = printable(id);
@@ -179,6 +179,8 @@ pub(super) fn local_notice(
     }
     let (cause, action) = match (is_active_at_source, outcome.skipped) {
         (true, _) => ("it is active", "to make it follow again, delete it here with `chronik group delete`"),
+        // The blocker for a missing offset says what happens instead.
+        (false, _) if !outcome.first_missing.is_empty() => return None,
         (false, 1..) => {
             ("it got further", "it repeats records, unless you move it with `chronik group reset-offsets`")
         }
@@ -188,6 +190,25 @@ pub(super) fn local_notice(
         format!("group {id} has been used here and is not synced, although {cause} at the source"),
         action,
     ))
+}
+
+/// Describes an offset that a group has only at the source. Here, it would start where `auto.offset.reset` says.
+pub(super) fn missing_notice(id: &str, commit: &PlannedCommit, is_local: bool) -> LinkNotice {
+    let PlannedCommit { topic, partition, source_offset, .. } = commit;
+    let (cause, deletion) = match is_local {
+        true => ("it has been used", "delete it here with `chronik group delete` if it was only tested, "),
+        false => ("its offsets were deleted or have expired", ""),
+    };
+    LinkNotice::new(
+        format!(
+            "group {} does not get its offset {source_offset} in {topic}-{partition}, because {cause} in this cluster",
+            printable(id)
+        ),
+        format!(
+            "{deletion}set its offsets with `chronik group reset-offsets` while it is stopped, or add it to the \
+             link's --exclude-groups"
+        ),
+    )
 }
 
 /// Returns the remedy for a coordinator's error; `None` if retrying is enough.
@@ -269,9 +290,13 @@ mod tests {
         let mut status = LinkSyncStatus::default();
         let selected = select_groups(linked_image().link("old").unwrap(), list, &mut status);
         assert_eq!((selected, status.notices.len()), (BTreeSet::from(["consumer".to_owned()]), 1));
-        let moved = GroupSyncOutcome { is_local: true, has_members: true, skipped: 0 };
-        assert_eq!(local_notice("g", moved, false), None);
-        assert!(local_notice("g", moved, true).unwrap().what.contains("both clusters"));
+        let moved = GroupSyncOutcome { is_local: true, has_members: true, ..Default::default() };
+        assert_eq!(local_notice("g", &moved, false), None);
+        assert!(local_notice("g", &moved, true).unwrap().what.contains("both clusters"));
+        let behind = GroupSyncOutcome { skipped: 1, ..moved };
+        assert!(local_notice("g", &behind, false).unwrap().action.contains("repeats records"));
+        let lacking = GroupSyncOutcome { first_missing: [("orders".to_owned(), 0)].into(), ..behind };
+        assert_eq!(local_notice("g", &lacking, false), None);
     }
 
     #[test]

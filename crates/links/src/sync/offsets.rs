@@ -10,8 +10,9 @@ use chronik_status::{LinkNotice, LinkSyncKind, LinkSyncStatus};
 use tokio::time::{Instant, sleep};
 
 use super::offset_plan::{
-    OffsetBounds, OffsetPlanner, following_notice, local_notice, remedy, select_groups,
+    OffsetBounds, OffsetPlanner, following_notice, local_notice, missing_notice, remedy, select_groups,
 };
+use super::progress::GroupProgress;
 use super::retry::{LinkSyncCause, LinkSyncRetry, RETRY_PAUSE};
 use super::visibility::hidden_groups;
 use crate::context::LinkContext;
@@ -26,6 +27,8 @@ const RETRY_TIME: Duration = Duration::from_secs(2);
 pub(crate) struct OffsetSync {
     /// The source's last offsets, by group. They only show whether a group makes progress there.
     last: BTreeMap<String, BTreeMap<TopicPartition, i64>>,
+    /// The recent commits of the groups that have not been used in this cluster.
+    pub(crate) progress: GroupProgress,
 }
 
 /// One run of an [`OffsetSync`].
@@ -37,10 +40,13 @@ struct OffsetRound<'a> {
     status: LinkSyncStatus,
     /// The groups that clients of this cluster have used, each with whether it has just committed at the source.
     local: BTreeMap<String, (GroupSyncOutcome, bool)>,
+    /// The first group that lacks one of its offsets, by topic name.
+    missing: BTreeMap<String, LinkNotice>,
 }
 
 impl OffsetSync {
     /// Syncs the partitions in `bounds`. A final sync fails while a transaction at the source may change an offset.
+    /// Also returns a blocker for each topic in which a group does not get an offset.
     pub(crate) async fn run(
         &mut self,
         context: &LinkContext,
@@ -48,9 +54,10 @@ impl OffsetSync {
         source: &Source,
         bounds: &OffsetBounds,
         cause: LinkSyncCause,
-    ) -> LinkSyncStatus {
+    ) -> (LinkSyncStatus, BTreeMap<String, LinkNotice>) {
         let status = LinkSyncStatus::new(LinkSyncKind::Offsets);
-        let mut round = OffsetRound { context, link, source, cause, status, local: BTreeMap::new() };
+        let (local, missing) = (BTreeMap::new(), BTreeMap::new());
+        let mut round = OffsetRound { context, link, source, cause, status, local, missing };
         // A mirror that was created after the link's promotion still needs its offsets.
         let image = context.metadata.image();
         let is_promoted = image.is_link_promoted(link.id)
@@ -58,21 +65,27 @@ impl OffsetSync {
         if !is_promoted && let Err(error) = round.run(self, bounds).await {
             round.status.error = Some(error.to_string());
         }
-        round.status
+        let is_following = |id: &str| self.last.contains_key(id) && !round.local.contains_key(id);
+        self.progress.retain(context.node.now_ms(), is_following);
+        (round.status, round.missing)
     }
 
     /// Returns whether a group has a new offset since the last call. Offsets that have expired are no progress.
-    fn has_committed(&mut self, id: &str, commits: &ByPartition<SourceCommit>) -> bool {
+    fn has_committed(&mut self, id: &str, commits: &ByPartition<SourceCommit>, now_ms: u64) -> bool {
         let is_known = self.last.contains_key(id);
         let last = self.last.entry(id.to_owned()).or_default();
         last.retain(|key, _| commits.contains_key(key));
         let mut has_changed = false;
         for (key, commit) in commits {
-            if let Ok(commit) = commit {
-                has_changed |= last.insert(key.clone(), commit.offset) != Some(commit.offset);
+            if let Ok(commit) = commit
+                && last.insert(key.clone(), commit.offset) != Some(commit.offset)
+                && is_known
+            {
+                has_changed = true;
+                self.progress.record(id, &key.topic, now_ms);
             }
         }
-        is_known && has_changed
+        has_changed
     }
 }
 
@@ -132,9 +145,10 @@ impl OffsetRound<'_> {
         planner: &OffsetPlanner,
         groups: ByName<ByPartition<SourceCommit>>,
     ) -> BTreeMap<String, PlannedGroup> {
-        let mut planned = BTreeMap::new();
+        let (mut planned, now_ms) = (BTreeMap::new(), self.context.node.now_ms());
         for (id, commits) in groups {
-            let has_committed = commits.as_ref().is_ok_and(|commits| sync.has_committed(&id, commits));
+            let has_committed =
+                commits.as_ref().is_ok_and(|commits| sync.has_committed(&id, commits, now_ms));
             match commits.and_then(|commits| planner.commits(&id, commits, &mut self.status)) {
                 Ok(commits) => {
                     planned.insert(id, PlannedGroup { commits, has_committed });
@@ -172,6 +186,12 @@ impl OffsetRound<'_> {
     }
 
     fn record(&mut self, id: String, group: &PlannedGroup, outcome: GroupSyncOutcome) {
+        for commit in &group.commits {
+            if outcome.first_missing.get(&commit.topic) == Some(&commit.partition) {
+                let notice = || missing_notice(&id, commit, outcome.is_local);
+                self.missing.entry(commit.topic.clone()).or_insert_with(notice);
+            }
+        }
         if outcome.is_local {
             self.local.insert(id, (outcome, group.has_committed));
             return;
@@ -194,9 +214,9 @@ impl OffsetRound<'_> {
     async fn report_local(&mut self) {
         let ids: Vec<&str> = self.local.keys().map(String::as_str).collect();
         let described = self.source.describe_groups(&ids).await;
-        for (id, &(outcome, has_committed)) in &self.local {
+        for (id, (outcome, has_committed)) in &self.local {
             let has_members = matches!(described.get(id), Some(Ok(group)) if !group.members.is_empty());
-            if let Some(notice) = local_notice(id, outcome, has_members || has_committed) {
+            if let Some(notice) = local_notice(id, outcome, has_members || *has_committed) {
                 self.status.note(notice);
             }
         }
@@ -216,7 +236,8 @@ mod tests {
             let commits = (0..).zip(offsets).map(|(index, offset)| {
                 (TopicPartition::new("t", index), Ok(SourceCommit { offset, metadata: String::new() }))
             });
-            assert_eq!(sync.has_committed("g", &commits.collect()), expected);
+            assert_eq!(sync.has_committed("g", &commits.collect(), 0), expected);
+            assert_eq!(sync.progress.clone().into_active(0).len(), usize::from(expected));
         }
     }
 }

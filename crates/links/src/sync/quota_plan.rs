@@ -4,13 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use chronik_access::{EntityKind, Limit, QuotaEntity, QuotaKey, Quotas};
-use chronik_meta::{Image, Link};
+use chronik_meta::{Image, Link, SECURITY_NAME_BYTES_MAX};
 use chronik_status::{LinkNotice, LinkSyncStatus};
 
 use crate::source::printable;
-
-/// The limit on each name of an entity.
-const NAME_BYTES_MAX: usize = 2048;
 
 /// An entity and its changed limits; `None` removes one.
 pub(super) type QuotaSyncChange = (QuotaEntity, Vec<(QuotaKey, Option<Limit>)>);
@@ -65,7 +62,7 @@ fn is_valid(entity: &QuotaEntity, key: QuotaKey, limit: Limit) -> bool {
     };
     fits_entity
         && f64::from(limit) > 0.0
-        && entity.values().flatten().all(|name| (1..=NAME_BYTES_MAX).contains(&name.len()))
+        && entity.values().flatten().all(|name| (1..=SECURITY_NAME_BYTES_MAX).contains(&name.len()))
 }
 
 pub(super) fn describe_entity(entity: &QuotaEntity) -> String {

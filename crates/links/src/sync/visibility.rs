@@ -32,7 +32,7 @@ pub(crate) async fn hidden_groups(link: &Link, source: &Source) -> SourceResult<
         LinkNotice::new(
             format!("the source may hide groups that match {}, whose offsets would be lost", names(&patterns, 0)),
             "at the source, allow the link's principal Describe on these groups; or limit the link's --groups to \
-             those that it may describe, or set --sync-offsets=false",
+             those that it may describe, or set --sync-offsets=false and promote with --allow-active-groups",
         )
     }))
 }

@@ -377,10 +377,11 @@ impl LogDirs {
         }
     }
 
-    /// Sets the node's limit on producer ids, of which each directory gets an equal part.
-    pub fn set_max_producer_ids(&self, limit: u64) {
+    /// Sets the node's limit on producer ids, of which each directory gets an equal part. See
+    /// [`LogManager::set_max_producer_ids`].
+    pub fn set_max_producer_ids(&self, limit: u64, percent: usize) {
         let each = limit.div_ceil(self.managers.len() as u64);
-        self.managers.iter().for_each(|manager| manager.set_max_producer_ids(each));
+        self.managers.iter().for_each(|manager| manager.set_max_producer_ids(each, percent));
     }
 
     /// Sets the cleaner's options. Each directory gets an equal part of its memory and rate.

@@ -8,7 +8,7 @@ use chronik_base::{ErrorCode, invariant};
 use chronik_records::{Batch, BatchHeader, TimestampType};
 
 use super::transactions::marker_in;
-use super::{LogState, PartitionLog};
+use super::{LogState, PartitionLog, PrincipalLookup};
 use crate::entry::MAX_PAYLOAD;
 use crate::error::{AppendError, OffsetOutOfRange};
 use crate::fault::StorageFault;
@@ -52,16 +52,21 @@ impl PartitionLog {
         leader_epoch: i32,
         now_ms: i64,
     ) -> Result<LogAppendInfo, AppendError> {
-        self.append_checked(batch, leader_epoch, now_ms, None)
+        self.append_produced(batch, leader_epoch, now_ms, None, &|| None)
     }
 
-    /// Validates a client's batch against its producer's state, and appends it.
-    pub(super) fn append_checked(
+    /// Like [`PartitionLog::append_transactional`], for any batch of a client. A producer id that is new to the partition
+    /// counts for `principal`.
+    ///
+    /// # Errors
+    /// Nothing was appended. See [`AppendError`].
+    pub fn append_produced(
         self: &Arc<Self>,
         batch: Bytes,
         leader_epoch: i32,
         now_ms: i64,
         guard: Option<VerificationGuard>,
+        principal: PrincipalLookup<'_>,
     ) -> Result<LogAppendInfo, AppendError> {
         let header = BatchHeader::parse(&batch)?;
         let mut state = self.lock();
@@ -89,13 +94,14 @@ impl PartitionLog {
         if header.attributes.is_transactional() || state.producers.transactions.is_any_open() {
             state.producers.check_transaction(&header, guard)?;
         }
-        self.check_producer_limit(&state, &header)?;
+        self.check_producer_limit(&state, &header, principal)?;
         // Followers skip this check: they accept the leader's batches regardless of the current limit.
         let (size, limit) = (batch.len() as u64, state.options.segment_bytes);
         if size > limit {
             return Err(AppendError::LargerThanSegment { size, limit });
         }
         let header = header.with_position(state.end, leader_epoch);
+        let producers_before = state.counted_producers;
         let pushed = match self.shared.monitor.rejects_producers.load(Ordering::Relaxed) {
             true => Err(StorageFault::TimedOut.into()),
             false => self.push(&mut state, &header, &batch, now_ms, false),
@@ -103,6 +109,9 @@ impl PartitionLog {
         if let Err(error) = pushed {
             state.producers.refuse(&header, error.error_code(), now_ms);
             return Err(error);
+        }
+        if state.counted_producers > producers_before {
+            self.assign_producer(&mut state, header.producer_id, principal);
         }
         Ok(LogAppendInfo {
             base_offset: header.base_offset,

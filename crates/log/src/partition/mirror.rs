@@ -43,7 +43,7 @@ impl PartitionLog {
             return Err(AppendError::TooManyEpochs { limit: MIRRORED_EPOCHS_MAX });
         }
         // Only this cluster's coordinators are exempt for having no sequence.
-        self.check_producer_limit(&state, &BatchHeader { base_sequence: 0, ..*header })?;
+        self.check_producer_limit(&state, &BatchHeader { base_sequence: 0, ..*header }, &|| None)?;
         self.push(&mut state, header, batch, now_ms, false)
     }
 
@@ -62,7 +62,7 @@ impl PartitionLog {
             now_ms,
             expire_ms,
         )? {
-            SequenceVerdict::Append => self.check_producer_limit(&state, header).map(|()| None),
+            SequenceVerdict::Append => self.check_producer_limit(&state, header, &|| None).map(|()| None),
             SequenceVerdict::Duplicate { base_offset, .. } => Ok(Some(base_offset)),
         }
     }

@@ -50,6 +50,7 @@ pub use cached::{LoadedRead, ReadOutcome, ReadRequest};
 pub(crate) use compact::{CleanableRange, CleanerProgress};
 pub use damage::DamagedRange;
 pub(crate) use damage::RANGES_MAX;
+pub use producer_ids::PrincipalLookup;
 pub use read::ReadPlan;
 pub use repair::Patch;
 pub(crate) use segments::StoredSegment;

@@ -8,6 +8,7 @@ use chronik_base::Clock;
 use chronik_base::sync::Mutex;
 
 use super::PartitionLog;
+use super::producer_ids::ProducerIdLimits;
 use crate::counters::LogCounters;
 use crate::disk::Disk;
 use crate::error::LogError;
@@ -59,8 +60,7 @@ pub(crate) struct LogShared {
     pub(crate) policy: FlushPolicy,
     pub(crate) queue: JournalQueue<PartitionLog>,
     pub(crate) counters: LogCounters,
-    /// See [`LogManager::set_max_producer_ids`](crate::LogManager::set_max_producer_ids).
-    pub(crate) max_producer_ids: AtomicU64,
+    pub(crate) producer_id_limits: ProducerIdLimits,
     pub(crate) requests: BackgroundRequests,
     pub(super) files: FileCache,
     /// The size of the [copies](PartitionLog::save_copy_from) of truncated records.
@@ -85,7 +85,7 @@ impl LogShared {
             policy: FlushPolicy::new(&options),
             queue,
             counters: LogCounters::default(),
-            max_producer_ids: AtomicU64::new(u64::MAX),
+            producer_id_limits: ProducerIdLimits::default(),
             requests: BackgroundRequests::default(),
             files: FileCache::new(options.max_open_files),
             copy_bytes: AtomicU64::new(0),

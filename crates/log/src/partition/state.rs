@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::damage::KnownDamage;
 use super::epochs::LeaderEpochCache;
 use super::manifest::ManifestState;
+use super::producer_ids::ProducerIdOwners;
 use super::verify::CheckedPart;
 use crate::entry::{JournalPosition, PartitionDefinition};
 use crate::error::LogError;
@@ -129,6 +130,7 @@ pub(crate) struct LogState {
     pub(crate) producers: PartitionProducers,
     /// This partition's share of the node's count of producer ids.
     pub(crate) counted_producers: u64,
+    pub(crate) producer_owners: ProducerIdOwners,
     /// When this node became leader, in wall clock milliseconds, and at which offset. Only set if there may have been a
     /// previous leader.
     pub(crate) led_since: Option<(i64, i64)>,
@@ -208,6 +210,7 @@ impl LogState {
             active: ActiveSegment { segment: start, position: 0, created_ms: 0 },
             producers: PartitionProducers::default(),
             counted_producers: 0,
+            producer_owners: ProducerIdOwners::new(),
             led_since: None,
             epochs: LeaderEpochCache::default(),
             mark: QueueMark::default(),

@@ -65,7 +65,7 @@ impl PartitionLog {
         now_ms: i64,
         guard: Option<VerificationGuard>,
     ) -> Result<LogAppendInfo, AppendError> {
-        self.append_checked(batch, leader_epoch, now_ms, guard)
+        self.append_produced(batch, leader_epoch, now_ms, guard, &|| None)
     }
 
     /// Ends a producer's transaction with a marker. The marker is written even if the log has no records of the

@@ -26,7 +26,7 @@ fn produce(log: &Arc<PartitionLog>, producer_id: i64, sequence: i32) -> Result<i
 #[test]
 fn at_the_limit_only_new_producers_are_rejected() {
     let (manager, [first, second]) = open(&SimulatedDisk::new(1));
-    manager.set_max_producer_ids(3);
+    manager.set_max_producer_ids(3, 100);
     for (log, producer_id) in [(&first, 1), (&first, 2), (&second, 1)] {
         produce(log, producer_id, 0).unwrap();
     }
@@ -44,7 +44,7 @@ fn at_the_limit_only_new_producers_are_rejected() {
     second.append_follower(replicated.into()).unwrap();
     assert_eq!(manager.stats().producer_ids, 5);
 
-    manager.set_max_producer_ids(6);
+    manager.set_max_producer_ids(6, 100);
     assert_eq!(produce(&first, 3, 0), Ok(5));
 }
 
@@ -72,4 +72,34 @@ fn the_count_follows_restarts_expiry_and_deletion() {
     assert_eq!(manager.stats().producer_ids, first.producers().len() as u64);
     first.reset_to(500).unwrap();
     assert_eq!(manager.stats().producer_ids, 0);
+}
+
+/// Sends first batches of the producers `ids` until one is rejected. Returns how many were appended.
+fn add_producers(log: &Arc<PartitionLog>, principal: Option<&str>, ids: std::ops::Range<i64>) -> usize {
+    let append = |id: &i64| {
+        let lookup = || principal.map(Arc::from);
+        log.append_produced(idempotent(*id, 0, 0, 1), 0, RealClock.wall_ms(), None, &lookup).is_ok()
+    };
+    ids.take_while(append).count()
+}
+
+#[test]
+fn a_principal_leaves_producer_ids_for_others_until_its_own_expire_or_are_deleted() {
+    let (manager, [first, second]) = open(&SimulatedDisk::new(1));
+    manager.set_max_producer_ids(200, 50);
+    assert_eq!(add_producers(&first, Some("alice"), 0..60), 60);
+    assert_eq!(add_producers(&second, Some("alice"), 0..200), 40);
+    assert_eq!(add_producers(&second, Some("bob"), 200..400), 50);
+    assert_eq!(add_producers(&second, None, 400..600), 50);
+    assert_eq!(manager.stats().producer_id_rejections, 3);
+    let unused = || panic!("a known producer needs no principal");
+    first.append_produced(idempotent(0, 0, 1, 1), 0, RealClock.wall_ms(), None, &unused).unwrap();
+
+    manager.delete_partition(&second.key());
+    assert_eq!(add_producers(&first, Some("alice"), 600..800), 40);
+    manager.maintain(RealClock.wall_ms() + 2 * DAY);
+    // The last few idle producers stay.
+    let kept = first.producers().len();
+    assert!(kept <= 32);
+    assert_eq!(add_producers(&first, Some("alice"), 800..1_000), 100 - kept);
 }

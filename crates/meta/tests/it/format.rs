@@ -278,8 +278,25 @@ fn commands_on_remote_logs() -> Vec<Command> {
     ]
 }
 
+/// The command for user groups, which came with data format 6.
+fn commands_on_user_groups() -> Vec<Command> {
+    let users = |names: &[&str]| names.iter().map(|name| Principal::user(*name)).collect();
+    let alter = |group: &str, added, removed| Command::AlterUserGroup {
+        group: group.to_owned(),
+        added: users(added),
+        removed: users(removed),
+    };
+    vec![
+        register_at(6),
+        alter("staff", &["alice", "bob"], &[]),
+        alter("gone", &["alice"], &[]),
+        alter("staff", &["carol"], &["bob", "dave"]),
+        alter("gone", &[], &["alice"]),
+    ]
+}
+
 /// The fixtures that today's version writes, with their commands.
-fn todays() -> [(&'static str, Vec<Command>); 7] {
+fn todays() -> [(&'static str, Vec<Command>); 8] {
     [
         ("v2", commands()),
         ("v3", commands_on_security()),
@@ -288,6 +305,7 @@ fn todays() -> [(&'static str, Vec<Command>); 7] {
         ("v6", commands_on_resources()),
         ("v8", commands_on_imports()),
         ("v9", crate::links::history()),
+        ("v10", commands_on_user_groups()),
     ]
 }
 
@@ -335,6 +353,26 @@ fn read(version: &str, count: usize) -> Arc<Image> {
     assert_eq!(log.image(), snapshot.image());
     assert_eq!((replayed.replayed, loaded.snapshot_offset), (count, count as u64));
     log.image().clone()
+}
+
+#[test]
+fn the_fixtures_of_version_10_are_read() {
+    let image = read("v10", commands_on_user_groups().len());
+    let groups = image.security().user_groups();
+    let members = [Principal::user("alice"), Principal::user("carol")].into();
+    assert_eq!(groups.iter().collect::<Vec<_>>(), [("staff", &members)]);
+
+    let exported = Image::decode(&image.exported(&image).encode()).unwrap();
+    let mut restored = Image::default();
+    for command in exported.user_groups_as_commands() {
+        restored.apply(&command);
+    }
+    assert_eq!((restored.security().user_groups(), restored.level()), (groups, 6));
+
+    let mut older = Image::default();
+    older.apply(&register_at(5));
+    let error = older.check(&commands_on_user_groups()[1]).unwrap_err();
+    assert_eq!(error, chronik_meta::MetaError::OlderBrokers { brokers: vec![1] });
 }
 
 #[test]

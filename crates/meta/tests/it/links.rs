@@ -18,7 +18,7 @@ use crate::common::cluster::{Cluster, TOPIC};
 const LINK: Uuid = Uuid([0x11; 16]);
 const OTHER: Uuid = Uuid([0x71; 16]);
 const SECRET: &str = "hunter2";
-const DRAINING: MirrorState = MirrorState::Draining { deadline_ms: 9000 };
+const DRAINING: MirrorState = MirrorState::Draining { deadline_ms: 9000, allows_active_groups: true };
 const SEALING: MirrorState = MirrorState::Sealing { is_failover: false };
 const FAILING_OVER: MirrorState = MirrorState::Sealing { is_failover: true };
 const PROMOTED: MirrorState = MirrorState::Promoted { at_ms: 8000, is_failover: false };
@@ -313,6 +313,11 @@ fn a_link_stays_promoted_until_its_patterns_change_or_a_sync_is_switched_on() {
             (LinkSettings { topics: NamePatterns::all(), ..settings() }, false),
             (LinkSettings { syncs_quotas: true, ..settings() }, false),
         ] {
+            let mut altered_first = Cluster::linked(&[FAILING_OVER, FAILED_OVER]);
+            altered_first.accept(alter(altered.clone()));
+            altered_first.accept(event.clone());
+            assert_eq!(altered_first.image.is_link_promoted(LINK), expected);
+
             let mut cluster = Cluster::linked(&[FAILING_OVER, FAILED_OVER]);
             cluster.accept(event.clone());
             assert!(Image::decode(&cluster.image.encode()).unwrap().is_link_promoted(LINK));
@@ -320,6 +325,17 @@ fn a_link_stays_promoted_until_its_patterns_change_or_a_sync_is_switched_on() {
             assert_eq!(cluster.image.is_link_promoted(LINK), expected);
         }
     }
+}
+
+#[test]
+fn deleting_the_last_mirror_finishes_a_link_with_promoted_topics() {
+    let mut cluster = Cluster::linked(&[FAILING_OVER]);
+    cluster.accept(mirror("u", OTHER, None));
+    cluster.accept(cluster.enter(FAILED_OVER));
+    assert!(!cluster.image.is_link_promoted(LINK));
+    cluster.accept(Command::DeleteTopic { id: OTHER });
+    cluster.accept(mirror("v", Uuid([0x72; 16]), None));
+    assert!(cluster.image.is_link_promoted(LINK));
 }
 
 #[test]

@@ -11,7 +11,7 @@ use chronik_access::Principal;
 use chronik_apply::TargetCluster;
 use chronik_base::BoxFuture;
 use chronik_broker::{AdmittedClient, Broker};
-use chronik_client::{Client, ClientOptions, RegistryApi, SchemaRegistry};
+use chronik_client::{AccessApi, Client, ClientOptions, InProcessRoutes, SchemaRegistry};
 use chronik_http::axum::body::{Body, to_bytes};
 use chronik_http::axum::http::{Method, Request, StatusCode, header};
 use chronik_http::{HttpOptions, HttpPeer, Requester, ResponseMemory, Router, Writes};
@@ -27,7 +27,7 @@ use crate::status::NodeStatusSource;
 const PRINCIPAL: &str = "Node:apply.file";
 
 #[derive(Debug)]
-struct LocalRegistry {
+struct OwnRoutes {
     routes: Router,
     requester: Requester,
     caller: HttpPeer,
@@ -46,24 +46,31 @@ pub(super) fn own_cluster(
         listener: None,
         is_open: false,
         has_default_mechanisms: false,
-        sessions: Arc::new(HttpSessions::new(Duration::ZERO)),
+        listener_name: Arc::default(),
+        sso: None,
+        sessions: Arc::new(HttpSessions::new(broker.node_id(), Duration::ZERO)),
         response_memory: ResponseMemory::new(broker.startup_config().http_response_memory_bytes),
     });
     let requester = guard.own_requester(AdmittedClient {
         principal,
+        groups: Default::default(),
         peer: peer.ip(),
         path: "apply.file",
         is_checked: false,
     });
     let options = HttpOptions { recorder: Some(guard), writes: Writes::On, ..HttpOptions::default() };
-    let routes = chronik_http::router(status, options, chronik_schema_registry::routes(registry));
+    let mut routes = chronik_schema_registry::routes(registry);
+    routes.push(crate::access_routes::routes(broker));
+    let routes = chronik_http::router(status, options, routes);
+    let routes = Arc::new(OwnRoutes { routes, requester: requester.clone(), caller });
     TargetCluster {
-        client: Client::within(Arc::new(requester.clone()), ClientOptions::default()),
-        registry: SchemaRegistry::within(Arc::new(LocalRegistry { routes, requester, caller })),
+        client: Client::within(Arc::new(requester), ClientOptions::default()),
+        registry: SchemaRegistry::within(routes.clone()),
+        access: AccessApi::within(routes),
     }
 }
 
-impl RegistryApi for LocalRegistry {
+impl InProcessRoutes for OwnRoutes {
     fn send(&self, method: Method, path: &str, body: Bytes) -> BoxFuture<io::Result<(StatusCode, Bytes)>> {
         let request = Request::builder()
             .method(method)

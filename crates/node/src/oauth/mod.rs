@@ -15,6 +15,7 @@ use tokio::task::JoinHandle;
 use tokio_rustls::rustls::ClientConfig;
 
 use crate::clock::SystemClock;
+use crate::sso::SsoService;
 use crate::start_error::StartError;
 use download::download;
 
@@ -38,6 +39,8 @@ enum JwksEndpoint {
         url: HttpUrl,
         trust: Option<TrustStore>,
     },
+    /// The one in the discovery document of single sign-on.
+    Discovered(Arc<SsoService>),
 }
 
 /// Validates tokens, and maintains the keys for that.
@@ -49,25 +52,54 @@ pub(crate) struct BearerKeys {
 }
 
 impl BearerKeys {
-    /// Builds the validator from the settings. Returns `None` if no listener has OAUTHBEARER enabled.
+    /// Builds the validators from the settings: none if no listener has OAUTHBEARER enabled. The first is the broker's,
+    /// and passes the tokens of `chronik login` on to the second.
     pub(crate) fn from_settings(
         settings: &Settings,
         config: &NodeConfig,
+        sso: Option<&Arc<SsoService>>,
         clock: SystemClock,
-    ) -> Result<Option<Self>, StartError> {
+    ) -> Result<Vec<Self>, StartError> {
         let mut listeners = settings.listeners().iter().map(|listener| settings.config_of(listener));
         let takes_tokens =
             |own: NodeConfig| own.sasl_enabled_mechanisms.iter().any(|name| name == "OAUTHBEARER");
-        if !listeners.any(takes_tokens) {
-            return Ok(None);
-        }
-        let Some(url) = config.sasl_oauthbearer_jwks_endpoint_url.as_deref().map(without_credentials) else {
-            return Err(StartError::Config(
+        let of_sso = sso.map(|sso| Self {
+            bearers: Arc::new(Bearers::new(sso.bearer_rules())),
+            endpoint: JwksEndpoint::Discovered(sso.clone()),
+            url: config.sso_issuer_url.clone().unwrap_or_default(),
+            clock,
+        });
+        let sso_bearers = of_sso.as_ref().map(|keys| keys.bearers.clone());
+        let of_login = of_sso.filter(|_| sso.is_some_and(|sso| sso.offers_cli_login()));
+        let problem = match (
+            listeners.any(takes_tokens),
+            &config.sasl_oauthbearer_jwks_endpoint_url,
+            of_login,
+        ) {
+            (false, _, None) => return Ok(Vec::new()),
+            (true, None, Some(of_login)) => return Ok(vec![of_login]),
+            (true, Some(url), of_login) => {
+                let own = Self::of_endpoint(without_credentials(url), config, sso_bearers, clock)?;
+                return Ok([own].into_iter().chain(of_login).collect());
+            }
+            (false, _, Some(_)) => {
+                "sso.cli.client.id is set, but no listener accepts the tokens of `chronik login`: add OAUTHBEARER to \
+                 sasl.enabled.mechanisms"
+            }
+            (true, None, None) => {
                 "sasl.enabled.mechanisms includes OAUTHBEARER, but no JWKS endpoint is configured: set \
                  sasl.oauthbearer.jwks.endpoint.url"
-                    .to_owned(),
-            ));
+            }
         };
+        Err(StartError::Config(problem.to_owned()))
+    }
+
+    fn of_endpoint(
+        url: String,
+        config: &NodeConfig,
+        sso: Option<Arc<Bearers>>,
+        clock: SystemClock,
+    ) -> Result<Self, StartError> {
         let unusable = |problem: &str| {
             StartError::Config(format!("sasl.oauthbearer.jwks.endpoint.url = {url}: {problem}"))
         };
@@ -89,7 +121,7 @@ impl BearerKeys {
                     .map(|password| password.expose().into()),
             });
         let endpoint = JwksEndpoint::of(&url, trust).map_err(|problem| unusable(&problem))?;
-        let bearers = Arc::new(Bearers::new(BearerRules {
+        let bearers = Bearers::new(BearerRules {
             issuer: config.sasl_oauthbearer_expected_issuer.clone(),
             audiences: config.sasl_oauthbearer_expected_audience.clone(),
             any_audience: config.sasl_oauthbearer_allow_unverified_audience,
@@ -98,8 +130,10 @@ impl BearerKeys {
             principal_claim: config.sasl_oauthbearer_sub_claim_name.clone(),
             scope_claim: config.sasl_oauthbearer_scope_claim_name.clone(),
             keys_max_age_ms: config.sasl_oauthbearer_jwks_endpoint_refresh_ms,
-        }));
-        Ok(Some(Self { bearers, endpoint, url, clock }))
+            groups_claim: config.sasl_oauthbearer_groups_claim_name.clone().filter(|claim| !claim.is_empty()),
+            is_sso: false,
+        });
+        Ok(Self { bearers: Arc::new(bearers.with_sso(sso)), endpoint, url, clock })
     }
 
     /// Refreshes the keys when they are due, until the task is aborted.
@@ -162,6 +196,13 @@ impl JwksEndpoint {
 
     async fn fetch(&self) -> Result<String, String> {
         let bytes = match self.clone() {
+            Self::Discovered(sso) => {
+                return sso
+                    .current_provider()
+                    .await
+                    .map(|provider| provider.keys())
+                    .map_err(|error| error.to_string());
+            }
             Self::File(path) => blocking(move || read(&path)).await?,
             Self::Http { url, trust } => {
                 // The trust store is read for each request, so that the CA can be rotated without a restart.
@@ -176,7 +217,7 @@ impl JwksEndpoint {
     }
 }
 
-async fn blocking<T: Send + 'static>(
+pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, String> + Send + 'static,
 ) -> Result<T, String> {
     chronik_tasks::spawn_blocking(work).await.map_err(|error| error.to_string())?
@@ -227,6 +268,7 @@ mod tests {
         let of = |url: &str| match JwksEndpoint::of(url, None) {
             Ok(JwksEndpoint::File(path)) => path,
             Ok(JwksEndpoint::Http { url, .. }) => format!("{} {}", url.address, url.path),
+            Ok(JwksEndpoint::Discovered(_)) => unreachable!(),
             Err(problem) => problem,
         };
         assert_eq!(of("file:///etc/keys.json"), "/etc/keys.json");
@@ -302,9 +344,10 @@ mod tests {
             let keys = BearerKeys::from_settings(
                 &settings,
                 &NodeConfig::from_settings(&settings),
+                None,
                 SystemClock::new(),
             );
-            keys.map(|keys| keys.unwrap().endpoint).map_err(|error| error.to_string())
+            keys.map(|mut keys| keys.remove(0).endpoint).map_err(|error| error.to_string())
         };
         let endpoint = from(&url, &trusted).unwrap();
         let problem = endpoint.fetch().await.unwrap_err();
@@ -333,7 +376,7 @@ mod tests {
         ]);
         let settings = settings.unwrap();
         let config = NodeConfig::from_settings(&settings);
-        let keys = BearerKeys::from_settings(&settings, &config, SystemClock::new()).unwrap().unwrap();
+        let keys = BearerKeys::from_settings(&settings, &config, None, SystemClock::new()).unwrap().remove(0);
         assert_eq!(keys.url, format!("http://{address}/a@b"));
         let problem = keys.endpoint.fetch().await.unwrap_err();
         assert!(problem.starts_with(&address), "{problem}");

@@ -57,7 +57,7 @@ impl OpenLog {
             DirOptions { disk, clock, log: options, listener: events.clone(), owner, new_id: &random::uuid },
         )?;
         log.set_cleaner(&cleaner_options(config));
-        log.set_max_producer_ids(config.max_producer_ids_per_node);
+        log.set_max_producer_ids(config.max_producer_ids_per_node, config.max_usage_percent_per_principal);
         log.set_scrubber(&scrubber_options(config));
         Ok((Self { log, events, recovery: recovery.clone() }, recovery))
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_base::{ErrorCode, NodeId, Timestamp};
-use chronik_log::{AppendError, LogAppendInfo, PartitionLog, VerificationGuard};
+use chronik_log::{AppendError, LogAppendInfo, PartitionLog, PrincipalLookup, VerificationGuard};
 use chronik_replica::{Ack, AckOutcome, AckTimeout, LeaderError, StreamId, WaitingOn};
 
 use super::follower_feed::AttachedFeed;
@@ -239,6 +239,24 @@ impl Partition {
     ) -> Result<LogAppendInfo, PartitionAppendError> {
         self.append_with(batch, acks, epoch, waiter, time, |log, batch, epoch| {
             let mut appended = log.append_transactional(batch, epoch, time.wall_ms, guard)?;
+            appended.log_start_offset = self.log_start_with(appended.log_start_offset);
+            Ok((appended, appended.last_offset + 1, appended.duplicate))
+        })
+    }
+
+    /// Like [`Partition::append_transactional`], for any batch of a client. A producer id that is new to the partition
+    /// counts for `principal`.
+    pub fn append_produced(
+        &self,
+        batch: Bytes,
+        guard: Option<VerificationGuard>,
+        principal: PrincipalLookup<'_>,
+        acks: Acks,
+        waiter: ProduceWaiter,
+        time: AppendTime,
+    ) -> Result<LogAppendInfo, PartitionAppendError> {
+        self.append_with(batch, acks, None, waiter, time, |log, batch, epoch| {
+            let mut appended = log.append_produced(batch, epoch, time.wall_ms, guard, principal)?;
             appended.log_start_offset = self.log_start_with(appended.log_start_offset);
             Ok((appended, appended.last_offset + 1, appended.duplicate))
         })

@@ -444,6 +444,8 @@ pub struct ShareStateCall {
     pub pages: Vec<SharePage>,
     /// Whether to open the state only if the group has one for the topic.
     pub must_exist: bool,
+    /// The authenticated principal whose fetch opens the state, if any.
+    pub principal: Str,
 }
 
 impl Decode for ShareStateCall {
@@ -458,6 +460,7 @@ impl Decode for ShareStateCall {
             state: ShareStateValue::decode(r, version)?,
             pages: Vec::new(),
             must_exist: false,
+            principal: Str::EMPTY,
         };
         r.tagged(flexible, "ShareStateCall", |r, tag| {
             match tag {
@@ -466,6 +469,7 @@ impl Decode for ShareStateCall {
                         r.array(flexible, 5, "ShareStateCall.pages", |r| SharePage::decode(r, version))?
                 }
                 1 => out.must_exist = r.bool("ShareStateCall.must_exist")?,
+                2 => out.principal = r.string(flexible, "ShareStateCall.principal")?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -488,7 +492,8 @@ impl Encode for ShareStateCall {
         self.state.encode(w, version);
         let has_pages = !self.pages.is_empty();
         let has_must_exist = self.must_exist;
-        w.uvarint(u32::from(has_pages) + u32::from(has_must_exist));
+        let has_principal = !self.principal.is_empty();
+        w.uvarint(u32::from(has_pages) + u32::from(has_must_exist) + u32::from(has_principal));
         if has_pages {
             w.tagged(0, |w| {
                 w.length(flexible, Some(self.pages.len()));
@@ -500,6 +505,11 @@ impl Encode for ShareStateCall {
         if has_must_exist {
             w.tagged(1, |w| {
                 w.bool(self.must_exist);
+            });
+        }
+        if has_principal {
+            w.tagged(2, |w| {
+                w.string(flexible, &self.principal);
             });
         }
     }

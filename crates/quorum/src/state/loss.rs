@@ -65,6 +65,10 @@ pub(crate) fn differences(discarded: &Image, current: &Image) -> Vec<String> {
             !old.credentials().eq(new.credentials()),
             "users or passwords differ: review them with `chronik user list`",
         ),
+        (
+            old.user_groups() != new.user_groups(),
+            "the user groups differ: review them with `chronik user group list`",
+        ),
         (old.quotas() != new.quotas(), "the quotas differ"),
         (links(discarded) != links(current), "the links differ: review them with `chronik link list`"),
         (

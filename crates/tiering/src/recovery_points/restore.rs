@@ -93,6 +93,7 @@ action: "restore into nodes with the source's log.retention settings".to_owned()
             recovery_point: self.context.describe(&point, point.time_ms),
             users: security.credentials().map(|(user, ..)| user).collect::<BTreeSet<_>>().len() as u64,
             acls: security.acls().len() as u64,
+            memberships: security.user_groups().len() as u64,
             quotas: security.quotas().len() as u64,
             topics_with_fewer_replicas: topics
                 .iter()
@@ -171,7 +172,8 @@ action: "restore into nodes with the source's log.retention settings".to_owned()
     ) -> Result<(), String> {
         let _one_at_a_time = self.state.latest.lock().await;
         self.check_unused()?;
-        // No topic may be imported if this fails.
+        // No topic may be imported if either fails: without its members, a group's denial has no effect.
+        self.commit_all(&point.image.user_groups_as_commands()).await?;
         self.commit_all(&skip_producer_ids(&point.image)).await?;
         // ACLs precede the topics that they protect, and a client could create the internal topics.
         let mut commands = point.image.settings_as_commands();

@@ -85,6 +85,7 @@ spec:
           args: [raft-cluster]
           env:
             - {name: CHRONIK_CONFIG, value: /etc/chronik/config/chronik.toml}
+            - {name: KRB5RCACHEDIR, value: /var/cache/krb5}
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -111,6 +112,7 @@ spec:
             - {name: data, mountPath: /var/lib/chronik}
             - {name: config, mountPath: /etc/chronik/config, readOnly: true}
             - {name: secrets, mountPath: /etc/chronik/secrets, readOnly: true}
+            - {name: replay-cache, mountPath: /var/cache/krb5}
             {{- if .Values.tls.enabled }}
             - {name: tls, mountPath: /etc/chronik/tls, readOnly: true}
             {{- end }}
@@ -127,6 +129,7 @@ spec:
       volumes:
         - {name: pods, configMap: {name: {{ $name }}}}
         - {name: config, emptyDir: {}}
+        - {name: replay-cache, emptyDir: {}}
         - name: secrets
           secret:
             secretName: {{ include "chronik.secret" . | quote }}

@@ -203,7 +203,10 @@ async fn cut_over(source: &ModelSource) -> Vec<i64> {
     let request = |links: Arc<Links>| {
         // The short timeout rolls a promotion back.
         let timeout_ms = Some(pick(&[1_000, 20_000, 20_000]));
-        let request = message!(CutoverRequest { topics: vec!["*".to_owned()], timeout_ms });
+        // Otherwise the last commit delays the promotion, and most faults miss it.
+        let allow_active_groups = last_commit % 4 != 0;
+        let request =
+            message!(CutoverRequest { topics: vec!["*".to_owned()], timeout_ms, allow_active_groups });
         async move {
             if is_failover { links.failover(LINK, request).await } else { links.promote(LINK, request).await }
         }

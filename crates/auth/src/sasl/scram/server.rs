@@ -125,6 +125,7 @@ impl ScramServer {
         }
         let own = hashes::sign(self.mechanism, &self.credential.server_key, signed.as_bytes());
         Ok(VerifiedIdentity {
+            groups: Default::default(),
             reply: ServerFinal::text(own.as_ref()).into_bytes(),
             principal,
             expires_ms: self.token_expires_ms,

@@ -126,9 +126,22 @@ fn a_promotion_rolls_back_while_a_transaction_is_open() {
     assert_eq!(json::<CutoverResponse>(target, "link promote old --topics orders").topics, promoted.topics);
 
     source.produce("orders", "forgotten\n");
-    let report = "1 record is only at the source: orders-0 from offset 5";
+    let report = "1 offset is only at the source: orders-0 from offset 5";
     wait_until(report, || target.ok("link status old").contains(report));
     assert_eq!(orders_by_offset(target), "0:a,1:b,2:c,3:pending,");
+}
+
+#[test]
+fn late_writes_name_their_producers() {
+    let clusters = Clusters::new();
+    let [moved, forgotten] = [(); 2].map(|()| new_producer_id(&clusters.source));
+    send(&clusters.source, moved, 0, "in time").unwrap();
+    let clusters = clusters.linked();
+    clusters.target.ok("link promote old --topics orders");
+    send(&clusters.source, forgotten, 0, "late").unwrap();
+    let status = clusters.target.ok("link sync old") + &clusters.target.ok("link status old");
+    assert_contains(&status, &format!("orders-0 from offset 4 (producer ids: {forgotten})"));
+    assert_eq!(clusters.orders().late_writes.unwrap().producer_ids, [forgotten]);
 }
 
 #[test]

@@ -47,7 +47,7 @@ fn problems_of_a_link_are_visible_and_leave_the_cluster_healthy() {
     assert!(!get("/console/topics/orders").contains("Mirror topic"));
     clusters.source.produce("orders", "d\ne\n");
     wait_for("late_records", 2);
-    expect_notice("link old: the source has 2 records beyond the cutover of orders");
+    expect_notice("link old: the source has 2 offsets beyond the cutover of orders");
 
     clusters.source.nodes.clear();
     wait_for("source_reachable", 0);

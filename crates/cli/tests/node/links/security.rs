@@ -23,7 +23,7 @@ pub(super) fn admin(cluster: &Secured, words: &str) -> String {
 }
 
 /// Writes a file, and returns its path.
-fn file(cluster: &Secured, name: &str, text: &str) -> String {
+pub(super) fn file(cluster: &Secured, name: &str, text: &str) -> String {
     fs::write(cluster.file(name), text).unwrap();
     cluster.file(name).display().to_string()
 }
@@ -177,6 +177,35 @@ fn acls_quotas_and_schemas_follow_but_passwords_do_not() {
     register("orders-value", "\"long\"");
     wait_synced();
     assert_contains(&admin(&target, "acl list"), "User:local");
+}
+
+#[test]
+fn acls_follow_for_a_later_mirror_only_after_an_alter() {
+    const ENDED: &str = "ACLs do not follow for payments-2";
+    let (source, target) = (Secured::start(&[]), Secured::start(&[]));
+    let add = |topic: &str| {
+        admin(&source, &format!("topic create {topic} -p 1"));
+        admin(&source, &format!("acl allow User:alice read --topic {topic}"));
+    };
+    let has_acl = |topic: &str| {
+        admin(&target, "link sync old");
+        admin(&target, "acl list --principal User:alice").contains(topic)
+    };
+    add("orders");
+    let config = source_config(&source, "admin", ADMIN);
+    admin(&target, &format!("link create old --topics orders --sync-acls {config}"));
+    admin(&target, "link promote old --topics orders");
+    add("payments-1");
+    admin(&target, "link alter old --topics orders,payments-*");
+    assert!(has_acl("payments-1"));
+
+    admin(&target, "link promote old --topics payments-1");
+    add("payments-2");
+    assert!(!has_acl("payments-2"));
+    assert_contains(&admin(&target, "link status old"), ENDED);
+    admin(&target, "link alter old --sync-acls=false");
+    admin(&target, "link alter old --sync-acls");
+    assert!(has_acl("payments-2") && !admin(&target, "link status old").contains(ENDED));
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Mirroring that continues: offsets, epochs, log starts, lag and scheduling.
 
 use super::harness::{MirrorHarness, STEP_MS, batch};
+use crate::blockers::check_quiet;
 use crate::source::{SourceError, SourceErrorKind};
 use crate::testing::SOURCE_ORDERS;
 
@@ -86,7 +87,7 @@ fn only_compaction_explains_missing_last_offsets() {
         link.source[0].end = 30;
         assert_eq!(link.run(1_000), (20, None));
         assert!(link.report().problem.unwrap().contains("no records from offset 20"));
-        link.local[0].assignment.delete_retention_ms = Some(60_000);
+        link.source[0].delete_retention_ms = Some(60_000);
         assert_eq!(link.run(2_000), (30, None));
         link.change_leader();
         link.source[0].write(1);
@@ -205,4 +206,53 @@ fn a_throttled_partition_is_not_caught_up_before_its_comparison() {
     assert!(report.caught_up_age_ms > Some(20_000) && report.problem.unwrap().contains("--throttle"));
     link.bytes_per_second = None;
     assert_eq!((link.run(500), link.report().problem), ((20, None), None));
+}
+
+#[test]
+fn only_the_current_config_explains_missing_last_offsets() {
+    for (at_source, end) in [(None, 20), (Some(60_000), 30)] {
+        let mut link = MirrorHarness::mirrored(SOURCE_ORDERS);
+        link.local[0].assignment.delete_retention_ms = Some(60_000);
+        (link.source[0].end, link.source[0].delete_retention_ms) = (30, at_source);
+        for _ in 0..100 {
+            link.run(STEP_MS);
+            assert!(at_source.is_none() || link.report().problem.is_none());
+        }
+        assert_eq!((link.run(1_000), link.report().problem.is_some()), ((end, None), at_source.is_none()));
+    }
+}
+
+#[test]
+fn a_config_from_before_a_backfill_explains_no_missing_offsets() {
+    let mut link = MirrorHarness::new(SOURCE_ORDERS);
+    link.local[0].assignment.delete_retention_ms = Some(60_000);
+    link.source[0].write(100);
+    (link.source[0].end, link.source[0].delete_retention_ms) = (600, Some(60_000));
+    assert!((1..500).contains(&link.run(200).0));
+    link.source[0].delete_retention_ms = None;
+    assert_eq!(link.run(2_000), (500, None));
+}
+
+#[test]
+fn a_new_leader_must_watch_the_source_before_it_is_quiet() {
+    let mut link = MirrorHarness::mirrored(SOURCE_ORDERS);
+    for _ in 0..2 {
+        link.run(1_000);
+        let notice = check_quiet(&link.report(), 2_000).unwrap_err().notice("old", "orders", 0);
+        assert_eq!(notice.what, "orders-0 has been watched for writes at the source for only 1 s of 2 s");
+        link.run(1_000);
+        assert_eq!(check_quiet(&link.report(), 2_000), Ok(()));
+        link.change_leader();
+        link.run(500);
+    }
+}
+
+#[test]
+fn a_partition_that_was_never_written_is_quiet_at_once() {
+    let mut link = MirrorHarness::new(SOURCE_ORDERS);
+    link.run(100);
+    assert_eq!((link.report().source_end, check_quiet(&link.report(), 10_000)), (Some(0), Ok(())));
+    link.source[0].write(1);
+    link.run(100);
+    assert!(check_quiet(&link.report(), 10_000).is_err());
 }

@@ -50,6 +50,8 @@ pub(super) struct FakeSourceLog {
     /// Where each epoch before the current one ends.
     pub(super) epoch_ends: Vec<i64>,
     pub(super) value: u8,
+    /// Set while the topic is compacted.
+    pub(super) delete_retention_ms: Option<i64>,
 }
 
 impl FakeSourceLog {
@@ -150,6 +152,12 @@ pub(super) struct MirrorHarness {
     /// Zero for Kafka 2.1, which does not fence fetches either.
     pub(super) source_id: TopicId,
     pub(super) outage: Option<SourceError>,
+    /// Fails only metadata requests.
+    pub(super) metadata_outage: Option<SourceError>,
+    /// As Kafka 2.8 to 3.0 do, although they have topic ids.
+    pub(super) fetches_by_name: bool,
+    /// Whether a response opens a fetch session, which the next request finds evicted.
+    pub(super) opens_sessions: bool,
     pub(super) denies_epochs: bool,
     pub(super) stalls_backfill: bool,
     pub(super) local: Vec<FakeMirrorLog>,
@@ -176,6 +184,9 @@ impl MirrorHarness {
             source: vec![FakeSourceLog::default(); 2],
             source_id,
             outage: None,
+            metadata_outage: None,
+            fetches_by_name: false,
+            opens_sessions: false,
             denies_epochs: false,
             stalls_backfill: false,
             local: vec![FakeMirrorLog { assignment, ..Default::default() }; 2],
@@ -253,7 +264,11 @@ impl MirrorHarness {
     fn execute(&mut self, job: MirrorJob) -> MirrorEvent {
         match job {
             MirrorJob::Metadata { tickets, .. } => {
-                MirrorEvent::Metadata { tickets, result: self.respond(Arc::new(self.metadata())) }
+                let result = match self.metadata_outage.clone() {
+                    Some(error) => Err(error.into()),
+                    None => self.respond(Arc::new(self.metadata())),
+                };
+                MirrorEvent::Metadata { tickets, result }
             }
             MirrorJob::Validate { queries, .. } => {
                 let found = Vec::from_iter(queries.iter().map(|query| self.respond(self.findings(query))));
@@ -302,7 +317,7 @@ impl MirrorHarness {
             local.last_epoch().filter(|_| !self.denies_epochs).map(|epoch| source.epoch_end(epoch));
         let last_batch = local.headers.last().filter(|_| query.validation.needs_last_batch()).copied();
         ValidationFindings {
-            delete_retention_ms: None,
+            delete_retention_ms: source.delete_retention_ms.filter(|_| local.end() < source.end),
             start: source.start,
             end: source.end - source.uncommitted,
             epoch_end,
@@ -311,10 +326,14 @@ impl MirrorHarness {
     }
 
     fn fetch(&self, mut fetch: LaneFetch) -> MirrorEvent {
-        let mut response = FetchResponse::default();
-        for topic in fetch.request().topics {
+        let mut response = FetchResponse { session_id: self.opens_sessions.into(), ..Default::default() };
+        let request = fetch.request();
+        if request.session_epoch != 0 {
+            response.error_code = ErrorCode::FetchSessionIdNotFound.code();
+        }
+        for topic in request.topics {
             let partitions = Vec::from_iter(topic.partitions.iter().map(|wanted| {
-                let data = match topic.topic_id == self.source_id {
+                let data = match self.fetches_by_name || topic.topic_id == self.source_id {
                     true => self.source[wanted.partition as usize].read(wanted),
                     false => Err(ErrorCode::UnknownTopicId),
                 };
@@ -328,9 +347,12 @@ impl MirrorHarness {
                 partitions,
             });
         }
-        let version = if fetch.lane.has_topic_ids { 17 } else { 10 };
-        let result =
-            self.respond(fetch.client.session.read(version, &response, fetch.includes_idle).unwrap());
+        let version = if fetch.lane.has_topic_ids && !self.fetches_by_name { 17 } else { 10 };
+        let mut checked = fetch.client.session.read(version, &response, fetch.includes_idle).unwrap();
+        if !checked.unidentified_topics().is_empty() {
+            checked.check_topic_ids(&self.metadata());
+        }
+        let result = self.respond(checked);
         MirrorEvent::Fetched { fetch, sent_ms: self.now_ms, result }
     }
 }

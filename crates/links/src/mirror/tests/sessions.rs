@@ -98,3 +98,22 @@ fn a_new_copy_of_a_topic_is_not_forgotten_with_the_old_one() {
     assert_eq!(request(&mut session), (0, vec![0], vec![]));
     assert!(session.read(17, &response(0..1), false).unwrap().partitions[&copy].1.is_ok());
 }
+
+#[test]
+fn the_offsets_of_a_partition_have_a_bounded_span() {
+    const SPAN: i64 = 1 << 44;
+    for (start, base, end, is_valid) in [
+        (SPAN, SPAN, 2 * SPAN, true),
+        (SPAN, SPAN, 2 * SPAN + 1, false),
+        // An empty mirror takes batches below the log start offset too.
+        (2 * SPAN, 0, 2 * SPAN + 5, false),
+    ] {
+        let (mut session, mut response) = (established(1), response(0..1));
+        session.set(key(0), MirrorTarget { log_end: 0, ..target(start) });
+        let data = &mut response.responses[0].partitions[0];
+        (data.log_start_offset, data.high_watermark) = (start, end);
+        data.records = Some(vec![Chunk::Bytes(batch(base, 0, 0).into())]);
+        let (_, fetched) = session.read(17, &response, false).unwrap().partitions.remove(&key(0)).unwrap();
+        assert_eq!(fetched.is_ok(), is_valid, "{fetched:?}");
+    }
+}

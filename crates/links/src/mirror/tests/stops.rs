@@ -162,3 +162,58 @@ fn a_different_cluster_stops_the_partition() {
     link.outage = Some(SourceError::new(SourceErrorKind::DifferentCluster, "another cluster"));
     assert_eq!(link.run(500), (20, Some((DifferentCluster, None))));
 }
+
+#[test]
+fn a_different_cluster_in_the_metadata_stops_a_partition_that_fetches() {
+    for (kind, stop) in [
+        (SourceErrorKind::Unreachable, None),
+        (SourceErrorKind::DifferentCluster, Some((DifferentCluster, None))),
+    ] {
+        let mut link = MirrorHarness::mirrored(SOURCE_ORDERS);
+        link.metadata_outage = Some(SourceError::new(kind, "no metadata"));
+        assert_eq!((link.run(6_000), link.report().problem), ((20, stop), None));
+    }
+}
+
+/// Replaces the source's partition 0 with one that has as many batches of other records.
+fn recreate(link: &mut MirrorHarness, batches: usize) {
+    link.source[0] = FakeSourceLog { value: 1, ..Default::default() };
+    link.source[0].write(batches);
+}
+
+#[test]
+fn a_topic_that_is_recreated_while_the_throttle_delays_an_idle_partition_is_not_appended() {
+    for batches in [4, 6] {
+        let mut link = MirrorHarness::mirrored(Uuid::ZERO);
+        link.pause(100);
+        link.run(500);
+        link.bytes_per_second = Some(20);
+        link.source[1].write(2);
+        link.run(100);
+        recreate(&mut link, batches);
+        link.run(15_000);
+        link.source[0].write(1);
+        assert_eq!(link.run(60_000), (20, Some((Recreated, None))), "{batches}");
+    }
+}
+
+#[test]
+fn a_lost_session_by_name_is_validated_again() {
+    let mut link = MirrorHarness::mirrored(Uuid::ZERO);
+    link.opens_sessions = true;
+    link.run(STEP_MS);
+    link.opens_sessions = false;
+    recreate(&mut link, 6);
+    assert_eq!(link.run(500), (20, Some((Recreated, None))));
+}
+
+#[test]
+fn records_that_are_fetched_by_name_need_the_topic_id() {
+    let mut link = MirrorHarness::mirrored(SOURCE_ORDERS);
+    link.fetches_by_name = true;
+    link.source[0].write(1);
+    assert_eq!(link.run(100), (25, None));
+    link.source_id = Uuid([9; 16]);
+    recreate(&mut link, 7);
+    assert_eq!(link.run(10_000), (25, Some((Recreated, None))));
+}

@@ -14,8 +14,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::oneshot;
 
-use super::{Consumers, Instance, InstancePath, InstanceState, InstancesByName, find, of};
-use crate::client::{client_of, escaped};
+use super::{Consumers, Instance, InstancePath, InstanceState, InstancesByName, LatestRights, find, of};
+use crate::client::{client_within, escaped};
 use crate::v2::format::EmbeddedFormat;
 use crate::v2::{MEDIA_TYPE, Typed, V2State, error};
 
@@ -115,9 +115,11 @@ async fn create(
     let name = name.unwrap_or_else(|| format!("rest-consumer-{}", chronik_client::random_id()));
     let slot = requester.rights.consumer_slot().map_err(|limit| too_many(&requester, limit))?;
     let (exists, ended) = oneshot::channel();
-    let consumer = Consumer::new(client_of(&requester), &group, from_start);
+    let rights = Arc::new(LatestRights(Mutex::new(requester.rights.clone())));
+    let consumer = Consumer::new(client_within(rights.clone()), &group, from_start);
     let instance = Arc::new(Instance {
         principal: requester.principal.clone(),
+        rights,
         format,
         commits,
         used: Mutex::new(Instant::now()),

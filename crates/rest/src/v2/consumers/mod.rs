@@ -7,14 +7,16 @@ mod subscriptions;
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use chronik_access::Principal;
 use chronik_base::sync::Mutex;
+use chronik_base::{BoxFuture, KafkaApi, NodeId};
 use chronik_client::{ClientError, Consumer, TopicPartition};
 use chronik_http::axum::http::Method;
 use chronik_http::schemars::JsonSchema;
-use chronik_http::{ApiError, Operation, Path, Requester, Routes, Slot};
+use chronik_http::{ApiError, Operation, Path, Requester, Rights, Routes, Slot};
 use serde::Deserialize;
 use tokio::sync::oneshot;
 
@@ -30,6 +32,7 @@ type InstancesByName = HashMap<(String, String), Arc<Instance>>;
 pub(super) struct Instance {
     /// The only principal that may use the instance.
     principal: Arc<Principal>,
+    rights: Arc<LatestRights>,
     format: EmbeddedFormat,
     commits: bool,
     used: Mutex<Instant>,
@@ -37,6 +40,21 @@ pub(super) struct Instance {
     _slot: Slot,
     /// Dropping it ends the task that watches for idleness.
     _exists: oneshot::Sender<()>,
+}
+
+/// The permissions of an instance's latest request, whose token may name other groups than the first.
+struct LatestRights(Mutex<Arc<dyn Rights>>);
+
+impl KafkaApi for LatestRights {
+    fn send_request(
+        &self,
+        node: Option<NodeId>,
+        request: Bytes,
+        limit: Duration,
+    ) -> BoxFuture<Result<Bytes, String>> {
+        let rights = self.0.lock().clone();
+        rights.send_request(node, request, limit)
+    }
 }
 
 struct InstanceState {
@@ -88,6 +106,7 @@ fn find(
     let found = consumers.lock().get(&key).filter(|one| one.principal == requester.principal).cloned();
     let found = found.ok_or_else(|| error(404, 40_403, "Consumer instance not found."))?;
     *found.used.lock() = Instant::now();
+    *found.rights.0.lock() = requester.rights.clone();
     Ok(found)
 }
 

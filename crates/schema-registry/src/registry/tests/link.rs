@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::BoxFuture;
-use chronik_client::{RegistryApi, SchemaRegistry};
+use chronik_client::{InProcessRoutes, SchemaRegistry};
 use chronik_http::axum::http::{Method, StatusCode};
 use serde_json::{Value, json};
 
@@ -22,7 +22,7 @@ struct MockRegistry {
     configs: Value,
 }
 
-impl RegistryApi for MockRegistry {
+impl InProcessRoutes for MockRegistry {
     fn send(&self, _: Method, path: &str, _: Bytes) -> BoxFuture<io::Result<(StatusCode, Bytes)>> {
         let (status, body) = if let Some((query, rest)) = path.split_once("&offset=") {
             let offset = rest.split('&').next().unwrap().parse().unwrap();

@@ -1,0 +1,162 @@
+//! The tokens of `chronik login`, which a profile stores as `sso.*` properties, and their renewal.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use anyhow::{Context, anyhow};
+use chronik_base::BoxFuture;
+use chronik_client::{ClientProperties, Secret, TokenSource};
+use chronik_sso::{LoginTokens, Provider, ProviderTransport, SsoError};
+
+use super::store::ProfileStore;
+
+const ISSUER: &str = "sso.issuer.url";
+const CLIENT_ID: &str = "sso.client.id";
+const CA_FILE: &str = "sso.ca.location";
+const ID_TOKEN: &str = "sso.id.token";
+const REFRESH_TOKEN: &str = "sso.refresh.token";
+const RENEW_AT: &str = "sso.renew.at.ms";
+const EXPIRES_AT: &str = "sso.expires.at.ms";
+
+/// A profile's login. Without tokens, the user has logged out.
+#[derive(Default)]
+pub struct StoredLogin {
+    pub issuer: String,
+    pub client_id: String,
+    pub ca_file: Option<String>,
+    pub refresh_token: Option<Secret>,
+    id_token: Option<Secret>,
+    renew_at_ms: u64,
+    expires_at_ms: u64,
+}
+
+fn now_ms() -> u64 {
+    millis(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
+}
+
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+impl StoredLogin {
+    /// Creates a login without tokens.
+    pub fn new(issuer: &str, client_id: &str, ca_file: Option<String>) -> Self {
+        Self { issuer: issuer.to_owned(), client_id: client_id.to_owned(), ca_file, ..Self::default() }
+    }
+
+    /// Returns the login of a profile, if it has one.
+    pub fn of(properties: &ClientProperties) -> Option<Self> {
+        let time = |name| properties.get(name).and_then(|text| text.parse().ok()).unwrap_or(0);
+        Some(Self {
+            issuer: properties.get(ISSUER)?.to_owned(),
+            client_id: properties.get(CLIENT_ID)?.to_owned(),
+            ca_file: properties.get(CA_FILE).map(str::to_owned),
+            id_token: properties.get(ID_TOKEN).map(Secret::from),
+            refresh_token: properties.get(REFRESH_TOKEN).map(Secret::from),
+            renew_at_ms: time(RENEW_AT),
+            expires_at_ms: time(EXPIRES_AT),
+        })
+    }
+
+    /// Sets new tokens. They are renewed before the connections whose sessions end with them are replaced.
+    pub fn set_tokens(&mut self, tokens: LoginTokens) {
+        let (now, lifetime) = (now_ms(), millis(tokens.lifetime));
+        (self.id_token, self.refresh_token) = (Some(tokens.id_token), tokens.refresh_token);
+        (self.renew_at_ms, self.expires_at_ms) =
+            (now.saturating_add(lifetime / 2), now.saturating_add(lifetime));
+    }
+
+    /// Writes a profile with this login and the other `properties`.
+    pub fn save(
+        &self,
+        store: &ProfileStore,
+        profile: &str,
+        properties: &ClientProperties,
+    ) -> anyhow::Result<()> {
+        let others = properties.pairs().filter(|(name, _)| !name.starts_with("sso."));
+        let mut values: BTreeMap<_, _> =
+            others.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+        let text = |secret: &Option<Secret>| secret.as_ref().map(|secret| secret.expose().to_owned());
+        let time = |ms: u64| self.id_token.as_ref().map(|_| ms.to_string());
+        for (name, value) in [
+            (ISSUER, Some(self.issuer.clone())),
+            (CLIENT_ID, Some(self.client_id.clone())),
+            (CA_FILE, self.ca_file.clone()),
+            (ID_TOKEN, text(&self.id_token)),
+            (REFRESH_TOKEN, text(&self.refresh_token)),
+            (RENEW_AT, time(self.renew_at_ms)),
+            (EXPIRES_AT, time(self.expires_at_ms)),
+        ] {
+            values.extend(value.map(|value| (name.to_owned(), value)));
+        }
+        store.write(profile, &values)
+    }
+
+    /// Discovers the provider.
+    pub async fn provider(&self) -> Result<Provider, SsoError> {
+        let (ca_file, now) =
+            (self.ca_file.as_deref().map(Path::new), i64::try_from(now_ms()).unwrap_or(i64::MAX));
+        let transport =
+            ProviderTransport::new(&self.issuer, ca_file, "--provider-ca of `chronik login`", now);
+        Provider::discover(&self.issuer, transport.map_err(SsoError::Unavailable)?).await
+    }
+
+    fn token_until(&self, deadline_ms: u64) -> Option<Secret> {
+        self.id_token.clone().filter(|_| now_ms() < deadline_ms)
+    }
+}
+
+/// Supplies the current ID token of a profile. It reads the file each time, because other processes renew it too.
+#[derive(Debug)]
+pub struct ProfileTokens(pub String);
+
+impl ProfileTokens {
+    async fn current(&self) -> anyhow::Result<Secret> {
+        let (store, profile) = (ProfileStore::locate()?, &self.0);
+        let remedy = format!("run `chronik login --profile {profile}`");
+        let read = || {
+            let properties = store.read(profile)?;
+            let login = StoredLogin::of(&properties).filter(|login| login.id_token.is_some());
+            anyhow::Ok((login.with_context(|| format!("you are logged out: {remedy}"))?, properties))
+        };
+        let (login, _) = read()?;
+        if let Some(token) = login.token_until(login.renew_at_ms) {
+            return Ok(token);
+        }
+        // A provider may end the login if a refresh token is used twice.
+        let _lock = store.lock().await?;
+        let (mut login, properties) = read()?;
+        if let Some(token) = login.token_until(login.renew_at_ms) {
+            return Ok(token);
+        }
+        let renewal = async {
+            let refresh_token = login.refresh_token.as_ref().context("the provider gave no refresh token")?;
+            anyhow::Ok(login.provider().await?.renew(&login.client_id, refresh_token).await?)
+        };
+        match renewal.await {
+            Ok(tokens) => {
+                let token = tokens.id_token.clone();
+                login.set_tokens(tokens);
+                login.save(&store, profile, &properties).map(|()| token)
+            }
+            Err(error) => login.token_until(login.expires_at_ms).ok_or_else(|| {
+                let is_temporary = matches!(error.downcast_ref(), Some(SsoError::Unavailable(_)));
+                let remedy = if is_temporary { "retry when the provider is available" } else { &remedy };
+                anyhow!("the login has expired, and cannot be renewed ({error}): {remedy}")
+            }),
+        }
+    }
+}
+
+impl TokenSource for ProfileTokens {
+    fn token(self: Arc<Self>) -> BoxFuture<Result<Secret, String>> {
+        Box::pin(async move {
+            // In a task of its own, a request's timeout cannot drop a rotated refresh token before it is stored.
+            let current =
+                tokio::spawn(async move { self.current().await.map_err(|error| format!("{error:#}")) });
+            current.await.map_err(|error| error.to_string())?
+        })
+    }
+}

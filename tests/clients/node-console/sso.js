@@ -1,0 +1,290 @@
+// @ts-check
+// Single sign-on with a real provider, on three nodes behind a round-robin load balancer.
+
+const assert = require('node:assert/strict')
+const { execFile } = require('node:child_process')
+const { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } = require('node:fs')
+const http = require('node:http')
+const os = require('node:os')
+const path = require('node:path')
+const { setTimeout: sleep } = require('node:timers/promises')
+const { CLIENT_SECRET, newKey, startProvider } = require('./provider.js')
+const { checkPage, freePort, open, test, threeNodes } = require('./support.js')
+
+/** @typedef {import('playwright-core').Page} Page */
+/** @typedef {import('node:test').TestContext} TestContext */
+
+const PASSWORD = 'the local password'
+
+/**
+ * Runs the CLI without blocking this process, which serves the provider.
+ * @param {string[]} args
+ * @param {{ home?: string, input?: string, onUrl?: (url: string) => void }} [options]
+ * @returns {Promise<{ isOk: boolean, out: string, err: string }>}
+ */
+function run(args, { home, input = '', onUrl } = {}) {
+  return new Promise((resolve) => {
+    const env = { ...process.env, XDG_CONFIG_HOME: home }
+    const child = execFile(String(process.env.BROKER), args, { env }, (error, out, err) => resolve({ isOk: !error, out, err }))
+    child.stderr?.on('data', (text) => { for (const [, url] of String(text).matchAll(/open (\S+)/g)) onUrl?.(String(url)) })
+    child.stdin?.end(input)
+  })
+}
+
+/** Retries until a node has the metadata that another has committed. @param {() => Promise<boolean>} holds */
+async function eventually(holds) {
+  for (const began = Date.now(); !await holds(); await sleep(100)) assert.ok(Date.now() - began < 60_000, `timed out: ${holds}`)
+}
+
+async function start() {
+  const home = mkdtempSync(path.join(os.tmpdir(), 'chronik-sso-'))
+  process.on('exit', () => rmSync(home, { recursive: true, force: true }))
+  const [password, secret, config] = [path.join(home, 'password'), path.join(home, 'secret'), path.join(home, 'chronik.toml')]
+  const port = await freePort()
+  const origin = `http://127.0.0.1:${port}`
+  const provider = await startProvider(origin)
+  writeFileSync(password, PASSWORD)
+  writeFileSync(secret, 'the cluster secret of the single sign-on tests')
+  writeFileSync(config, Object.entries({
+    security: 'required',
+    'admin.password.file': password,
+    'cluster.secret.file': secret,
+    'audit.topic': 'audit',
+    'sasl.enabled.mechanisms': 'SCRAM-SHA-512,OAUTHBEARER',
+    'sso.issuer.url': provider.issuer,
+    'sso.client.id': 'console',
+    'sso.client.secret': CLIENT_SECRET,
+    'sso.cli.client.id': 'cli',
+    'sso.console.url': origin
+  }).map(([name, value]) => `"${name}" = ${JSON.stringify(value)}\n`).join(''))
+  const credentials = ['--user', 'admin', '--user-password-file', password]
+  const { broker, nodes } = await threeNodes(['--config', config], credentials)
+  let turn = 0
+  const balancer = http.createServer((request, response) => {
+    const { method, headers, url } = request
+    const forwarded = http.request(`http://${nodes[turn++ % 3]}${url}`, { method, headers, agent: false }, (upstream) => {
+      upstream.pipe(response.writeHead(Number(upstream.statusCode), upstream.headers))
+    })
+    request.pipe(forwarded.on('error', () => response.destroy()))
+    response.on('close', () => forwarded.destroy())
+  })
+  balancer.on('connection', (socket) => socket.unref()).listen(port, '127.0.0.1').unref()
+  const admin = async (/** @type {string[]} */ ...args) => {
+    const { isOk, out, err } = await run([...args, '-b', broker, ...credentials])
+    assert.ok(isOk, err)
+    return out
+  }
+  provider.groups = { alice: ['shop'], carol: ['shop', 'interns'] }
+  for (const topic of ['shop-orders', 'shop-salaries', 'secrets']) await admin('topic', 'create', topic, '--partitions', '3')
+  await admin('acl', 'allow', 'Group:shop', 'all', '--topic', 'shop-*')
+  await admin('acl', 'deny', 'Group:interns', 'all', '--topic', 'shop-salaries')
+  /** Returns what each node responds to a browser's session, or to its stolen cookie. @param {string} cookie */
+  const identities = (cookie) => Promise.all(nodes.map((node) => new Promise((resolve) => {
+    http.get(`http://${node}/v1/identity`, { headers: { cookie, host: `127.0.0.1:${port}` }, agent: false }, async (response) => {
+      resolve(JSON.parse((await response.toArray()).join('')).principal ?? response.statusCode)
+    })
+  })))
+  return { admin, broker, home, identities, origin, provider }
+}
+
+/** @type {ReturnType<typeof start> | undefined} */
+let shared
+
+/** @param {TestContext} context */
+async function setUp(context) {
+  shared ??= start()
+  const cluster = await shared
+  context.after(() => Object.assign(cluster.provider, { tamper: undefined, isDown: false, idTokenSeconds: 3_600 }))
+  return { ...cluster, page: await open(context, cluster.origin, {}, cluster.provider.issuer) }
+}
+
+/** @param {Page} page @param {string} name */
+async function authenticate(page, name) {
+  await page.getByLabel('Name').fill(name)
+  await page.getByRole('button', { name: 'Authenticate' }).click()
+}
+
+/** @param {Page} page @param {string} name @param {string} [address] */
+async function signIn(page, name, address = '/console/topics') {
+  await page.goto(address)
+  await page.getByRole('link', { name: 'Sign in with single sign-on' }).click()
+  await authenticate(page, name)
+}
+
+/**
+ * Runs `chronik login`, and approves it in the browser.
+ * @param {Page} page @param {string} name @param {string[]} flags @param {string} home
+ */
+async function logIn(page, name, flags, home) {
+  /** @type {(url: string) => void} */
+  let onUrl = () => {}
+  const url = new Promise((resolve) => { onUrl = resolve })
+  const login = run(['login', ...flags], { home, onUrl })
+  const first = await Promise.race([url, login])
+  await page.goto(first.err === undefined ? first : assert.fail(first.err))
+  await page.getByRole('button', { name: 'Confirm' }).click()
+  await authenticate(page, name)
+  return login
+}
+
+/** @param {Page} page */
+const cookiesOf = async (page) => (await page.context().cookies()).map(({ name, value }) => `${name}=${value}`).join('; ')
+
+/** @param {Page} page */
+const signedInAs = (page) => page.locator('.user span').innerText()
+
+test('single sign-on works on every node, and logout ends it everywhere', async (context) => {
+  const { page, origin, identities } = await setUp(context)
+  await page.goto('/console/topics?q=shop')
+  await checkPage(page)
+  await signIn(page, 'alice', '/console/topics?q=shop')
+  assert.equal(await signedInAs(page), 'sso/alice')
+  assert.equal(page.url(), `${origin}/console/topics?q=shop`)
+  const cookie = await cookiesOf(page)
+  assert.doesNotMatch(cookie, /chronik-sso/)
+  assert.deepEqual(await identities(cookie), Array(3).fill('User:sso/alice'))
+
+  await page.getByRole('button', { name: 'Sign out' }).click()
+  await page.getByRole('button', { name: 'End session' }).click()
+  await page.waitForURL(`${origin}/console/sign-in`)
+  assert.deepEqual(await identities(cookie), [401, 401, 401])
+  await signIn(page, 'carol')
+  assert.equal(await signedInAs(page), 'sso/carol', 'the provider asked again')
+})
+
+test('the groups of single sign-on hold for forwarded requests, and the audit log names the person', async (context) => {
+  const { page, admin } = await setUp(context)
+  await signIn(page, 'carol')
+  await page.getByRole('link', { name: 'shop-orders', exact: true }).waitFor()
+  assert.doesNotMatch(await page.locator('main').innerText(), /shop-salaries|secrets/)
+  // Each node leads one partition, and receives one request for each.
+  const produce = (/** @type {string} */ topic, /** @type {number} */ partition) => page.evaluate(async (url) => {
+    const headers = { 'content-type': 'application/vnd.kafka.json.v2+json' }
+    const response = await fetch(url, { method: 'POST', headers, body: '{"records":[{"value":1}]}' })
+    return response.ok && (await response.json()).offsets[0].offset >= 0
+  }, `/topics/${topic}/partitions/${partition}`)
+  for (const [topic, isAllowed] of /** @type {const} */ ([['shop-orders', true], ['shop-salaries', false]])) {
+    for (let at = 0; at < 9; at++) assert.equal(await produce(topic, Math.floor(at / 3)), isAllowed, `${topic} ${at}`)
+  }
+  await eventually(async () => (await admin('consume', 'audit')).split('\n').some((line) => /User:sso\/carol/.test(line) && /shop-salaries/.test(line)))
+})
+
+test('the admin of single sign-on is not the local admin', async (context) => {
+  const { page } = await setUp(context)
+  await signIn(page, 'admin')
+  assert.equal(await signedInAs(page), 'sso/admin')
+  assert.equal((await page.goto('/console/nodes'))?.status(), 403)
+})
+
+test('single sign-on rejects a token that is not for this login', async (context) => {
+  const { page, provider, identities } = await setUp(context)
+  /** @type {[RegExp, (token: import('./provider.js').IdToken) => unknown][]} */
+  const faults = [
+    [/nonce mismatch/, ({ claims }) => { claims.nonce = 'other' }],
+    [/missing nonce/, ({ claims }) => { claims.nonce = undefined }],
+    [/Invalid issuer/, ({ claims }) => { claims.iss = 'http://localhost:1' }],
+    [/Invalid audiences/, ({ claims }) => { claims.aud = 'cli' }],
+    [/Expired/, ({ claims }) => { claims.exp = 1 }],
+    [/No signature|unsigned/i, ({ header }) => { header.alg = 'none' }],
+    [/Disallowed signature algorithm/, ({ header }) => { header.alg = 'HS256' }],
+    [/Disallowed signature algorithm/, ({ header }) => { header.alg = 'RS512' }],
+    [/bad signature/i, (token) => { token.key = newKey().key }],
+    [/omitted the token's groups/, ({ claims }) => Object.assign(claims, { groups: undefined, _claim_names: { groups: 'src1' } })]
+  ]
+  provider.tamper = ({ claims }) => { claims.exp = 1 }
+  await signIn(page, 'alice')
+  await page.getByRole('alert').waitFor()
+  await checkPage(page)
+  for (const [cause, tamper] of faults) {
+    provider.tamper = tamper
+    await page.goto('/console/sso')
+    assert.match(await page.getByRole('alert').innerText(), cause)
+    assert.deepEqual(await identities(await cookiesOf(page)), [401, 401, 401], String(cause))
+  }
+  provider.tamper = () => {}
+  await page.goto('/console/sso')
+  assert.equal(await signedInAs(page), 'sso/alice', 'signing again is not the fault')
+})
+
+test('single sign-on rejects a wrong state, a used code and a foreign redirect target', async (context) => {
+  const { page, origin } = await setUp(context)
+  await page.goto('/console/sso/callback?code=a&state=b')
+  assert.match(await page.getByRole('alert').innerText(), /no login in progress/)
+  await page.goto('/console/sso')
+  await page.goto('/console/sso/callback?state=b&error=Call+this+number')
+  assert.match(await page.getByRole('alert').innerText(), /wrong state/)
+
+  await page.goto(`/console/sso?next=${encodeURIComponent('//127.0.0.1:1/console')}`)
+  const pending = await page.context().cookies(origin)
+  const callback = page.waitForRequest(/\/console\/sso\/callback/)
+  await authenticate(page, 'alice')
+  await page.waitForURL(`${origin}/console`)
+  await page.context().addCookies(pending)
+  await page.goto((await callback).url())
+  assert.match(await page.getByRole('alert').innerText(), /invalid_grant/)
+})
+
+test('single sign-on follows a rotation of the key', async (context) => {
+  const { page, provider } = await setUp(context)
+  await signIn(page, 'alice')
+  await signedInAs(page)
+  provider.rotateKey()
+  for (let node = 0; node < 3; node++) {
+    await page.context().clearCookies({ name: /^chronik/ })
+    await page.goto('/console/sso')
+    assert.equal(await signedInAs(page), 'sso/alice')
+  }
+})
+
+test('chronik login uses the device flow of single sign-on, renews its token, and logs out', async (context) => {
+  const { page, provider, broker, home, admin } = await setUp(context)
+  provider.idTokenSeconds = 20
+  provider.groups.dave = ['shop']
+  await admin('user', 'group', 'add', 'auditors', 'sso/dave')
+  const { out, err } = await logIn(page, 'dave', ['-b', broker], home)
+  assert.equal(out, 'logged in as User:sso/dave (profile default)\n  groups in the token: shop\n  local groups: auditors\n', err)
+  const file = path.join(home, 'chronik/profiles/default.properties')
+  assert.equal(statSync(file).mode & 0o777, 0o600)
+  assert.doesNotMatch((await run(['profile', 'describe', 'default'], { home })).out, /eyJ/)
+  const produce = (/** @type {string} */ topic) => run(['produce', topic], { home, input: 'x\n' })
+  assert.deepEqual([(await produce('shop-salaries')).isOk, (await produce('secrets')).isOk], [true, false])
+
+  // Simultaneous commands renew once, and get the new groups.
+  provider.idTokenSeconds = 3_600
+  provider.groups.dave = ['shop', 'interns']
+  provider.grants = []
+  const expire = (/** @type {string} */ text) => writeFileSync(file, text.replace(/(\.at\.ms=)\d+/g, '$10'))
+  expire(readFileSync(file, 'utf8'))
+  const results = await Promise.all(['shop-orders', 'shop-salaries', 'shop-orders'].map(produce))
+  assert.deepEqual([results.map(({ isOk }) => isOk), provider.grants], [[true, false, true], ['refresh_token']])
+
+  const before = readFileSync(file, 'utf8')
+  assert.deepEqual(JSON.parse((await run(['logout', '--json'], { home })).out), { profile: 'default', done: 'logged out', revoked: true })
+  assert.match((await produce('shop-orders')).err, /logged out: run `chronik login --profile default`/)
+  expire(before)
+  assert.match((await produce('shop-orders')).err, /invalid_grant.*run `chronik login/)
+})
+
+test('chronik login explains an ID token of single sign-on that the nodes cannot use', async (context) => {
+  const { page, provider, broker, home } = await setUp(context)
+  const many = Array.from({ length: 1_600 }, () => crypto.randomUUID())
+  for (const [claims, cause] of /** @type {const} */ ([[{ hasgroups: true }, /omitted the token's groups/], [{ groups: many }, /too long for an HTTP header/]])) {
+    provider.tamper = (token) => Object.assign(token.claims, claims)
+    await page.context().clearCookies()
+    assert.match((await logIn(page, 'erin', ['-b', broker, '--profile', 'other'], home)).err, cause)
+  }
+})
+
+test('without the provider of single sign-on, the local admin signs in behind the load balancer', async (context) => {
+  const { page, provider, identities } = await setUp(context)
+  await page.goto('/console/sso')
+  const state = (await page.context().cookies()).find(({ name }) => name === 'chronik-sso')?.value.split('.')[0]
+  provider.isDown = true
+  await page.goto(`/console/sso/callback?code=a&state=${state}`)
+  assert.match(await page.getByRole('alert').innerText(), /cannot use the identity provider/)
+  await page.getByLabel('User').fill('admin')
+  await page.getByLabel('Password').fill(PASSWORD)
+  await page.getByRole('button', { name: 'Sign in' }).click()
+  assert.equal(await signedInAs(page), 'admin')
+  assert.deepEqual(await identities(await cookiesOf(page)), Array(3).fill('User:admin'))
+})
