@@ -180,13 +180,7 @@ impl ConnectArgs {
         // One timeout covers both a request and its retries.
         let from_file = millis("default.api.timeout.ms")?.max(millis("request.timeout.ms")?);
         let timeout = self.timeout.or(from_file).unwrap_or(DEFAULT_TIMEOUT);
-        let mut security = flags.settings_with(properties)?;
-        if let Some(name) = profile.filter(|_| StoredLogin::of(properties).is_some()) {
-            security
-                .login
-                .get_or_insert_with(|| Login::with_tokens(Arc::new(ProfileTokens(name.to_owned()))));
-        }
-        let settings = ClientSettings {
+        let mut settings = ClientSettings {
             servers: match chronik_base::parse_servers(servers) {
                 Err(error) if self.bootstrap_server.is_none() => anyhow::bail!("{origin}: {error}"),
                 servers => servers?,
@@ -197,13 +191,19 @@ impl ConnectArgs {
             timeout,
             connect_timeout: timeout
                 .min(millis("socket.connection.setup.timeout.ms")?.unwrap_or(CONNECT_TIMEOUT)),
-            security,
+            security: flags.settings_with(properties)?,
             registry_login: properties.registry_login().map_err(|reason| flags.invalid(reason).to_string()),
             registry_url: text("schema.registry.url"),
             acks: text("acks"),
             compression: text("compression.type"),
             isolation_level: text("isolation.level"),
         };
+        if let Some(name) = profile.filter(|_| StoredLogin::of(properties).is_some()) {
+            settings
+                .security
+                .login
+                .get_or_insert_with(|| Login::with_tokens(Arc::new(ProfileTokens(name.to_owned()))));
+        }
         let (named, malformed): (Vec<&str>, Vec<&str>) =
             properties.unused().partition(|name| properties.is_printable_name(name));
         if !malformed.is_empty() {
