@@ -18,7 +18,8 @@ use crate::error::AppendError;
 pub type PrincipalLookup<'a> = &'a dyn Fn() -> Option<Arc<str>>;
 
 /// The producer ids of one partition, by the principal that they count for.
-pub(crate) type ProducerIdOwners = BTreeMap<Arc<str>, Vec<i64>>;
+#[derive(Default)]
+pub(crate) struct ProducerIdOwners(BTreeMap<Arc<str>, Vec<i64>>);
 
 /// See [`LogManager::set_max_producer_ids`](crate::LogManager::set_max_producer_ids).
 pub(crate) struct ProducerIdLimits {
@@ -119,7 +120,7 @@ impl PartitionLog {
     ) {
         if let Some(principal) = principal() {
             let principal = self.shared.producer_id_limits.by_principal.replace(&principal, [0], [1]);
-            state.producer_owners.entry(principal).or_default().push(producer_id);
+            state.producer_owners.get_or_insert_default().0.entry(principal).or_default().push(producer_id);
         }
     }
 
@@ -142,8 +143,8 @@ impl PartitionLog {
     /// Stops counting the producer ids that this partition has lost for their principals.
     #[cold]
     fn release_producers(&self, state: &mut LogState) {
-        let LogState { producer_owners, producers, deleted, .. } = state;
-        producer_owners.retain(|principal, ids| {
+        let LogState { producer_owners: Some(owners), producers, deleted, .. } = state else { return };
+        owners.0.retain(|principal, ids| {
             let before = ids.len();
             ids.retain(|id| !*deleted && producers.contains(*id));
             ids.shrink_to_fit();

@@ -130,7 +130,8 @@ pub(crate) struct LogState {
     pub(crate) producers: PartitionProducers,
     /// This partition's share of the node's count of producer ids.
     pub(crate) counted_producers: u64,
-    pub(crate) producer_owners: ProducerIdOwners,
+    /// Boxed, because an idle partition has none.
+    pub(crate) producer_owners: Option<Box<ProducerIdOwners>>,
     /// When this node became leader, in wall clock milliseconds, and at which offset. Only set if there may have been a
     /// previous leader.
     pub(crate) led_since: Option<(i64, i64)>,
@@ -210,7 +211,7 @@ impl LogState {
             active: ActiveSegment { segment: start, position: 0, created_ms: 0 },
             producers: PartitionProducers::default(),
             counted_producers: 0,
-            producer_owners: ProducerIdOwners::new(),
+            producer_owners: None,
             led_since: None,
             epochs: LeaderEpochCache::default(),
             mark: QueueMark::default(),
