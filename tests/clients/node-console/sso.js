@@ -178,6 +178,8 @@ test('the admin of single sign-on is not the local admin', async (context) => {
 
 test('single sign-on rejects a token that is not for this login', async (context) => {
   const { page, provider, identities } = await setUp(context)
+  // Generating it blocks this process, which must not happen while a node waits for the provider.
+  const foreignKey = newKey().key
   /** @type {[RegExp, (token: import('./provider.js').IdToken) => unknown][]} */
   const faults = [
     [/nonce mismatch/, ({ claims }) => { claims.nonce = 'other' }],
@@ -188,7 +190,7 @@ test('single sign-on rejects a token that is not for this login', async (context
     [/No signature|unsigned/i, ({ header }) => { header.alg = 'none' }],
     [/Disallowed signature algorithm/, ({ header }) => { header.alg = 'HS256' }],
     [/Disallowed signature algorithm/, ({ header }) => { header.alg = 'RS512' }],
-    [/bad signature/i, (token) => { token.key = newKey().key }],
+    [/bad signature/i, (token) => { token.key = foreignKey }],
     [/omitted the token's groups/, ({ claims }) => Object.assign(claims, { groups: undefined, _claim_names: { groups: 'src1' } })]
   ]
   provider.tamper = ({ claims }) => { claims.exp = 1 }
