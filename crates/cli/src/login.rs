@@ -23,6 +23,9 @@ const EXAMPLES: &str = "Examples:
 /// The profile that a first login creates.
 const DEFAULT_PROFILE: &str = "default";
 
+/// A node accepts 64 KiB of headers, and more only if they happen to arrive in one read.
+const TOKEN_BYTES_MAX: usize = 63 << 10;
+
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// How long a node may take to fetch a new key of the provider, and the pause between two attempts.
@@ -176,6 +179,12 @@ fn check_claims(settings: &LoginSettings, token: &Secret) -> anyhow::Result<()> 
         is_sso: true,
         ..BearerRules::default()
     };
+    let bytes = token.expose().len();
+    ensure!(
+        bytes <= TOKEN_BYTES_MAX,
+        "the ID token has {bytes} bytes, which is too long for an HTTP header (the limit is {TOKEN_BYTES_MAX}): have \
+         the provider send only the groups that ACLs name"
+    );
     let claims = unverified_claims(token.expose()).unwrap_or_default();
     rules.identify(&claims).context("the ID token does not fit the nodes' sso.* settings")?;
     Ok(())
@@ -193,11 +202,6 @@ async fn identity(security: &Security, node: &str, token: &Secret) -> anyhow::Re
             Err(HttpError::Refused { status: 401, .. }) => {
                 bail!("{node} rejected the provider's token; the node's log has the cause")
             }
-            Err(HttpError::Refused { status: 431, .. }) => bail!(
-                "the ID token has {} bytes, which is too long for an HTTP header: have the provider send only the \
-                 groups that ACLs name",
-                token.expose().len()
-            ),
             outcome => return Ok(outcome?),
         }
     }
