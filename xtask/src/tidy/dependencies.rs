@@ -371,6 +371,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         ],
     ),
     ("chronik-charts", &[]),
+    ("chronik-shared-features", &[]),
     ("chronik-node-launcher", &[]),
     (
         "chronik-bench",
