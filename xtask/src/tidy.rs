@@ -62,7 +62,7 @@ pub fn run() -> Result<()> {
         },
         Finding {
             rule: "modules form no import cycle",
-            violations: cycles::check(|name| files.modules_of(name)),
+            violations: cycles::check(&files.product_crates(), |name| files.modules_of(name)),
         },
         Finding { rule: "pure crates do no I/O and read no clock", violations: files.impure() },
         Finding {

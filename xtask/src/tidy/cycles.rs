@@ -8,8 +8,8 @@
 use super::modules::{Source, cycle, is_name};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The crates that are checked.
-const CRATES: &[&str] = &["context", "links", "partitions", "quorum", "tiering"];
+/// The crates that still have cycles.
+const EXEMPT: &[&str] = &["log"];
 
 /// Ends the resolution of imports that refer to each other.
 const IMPORT_DEPTH_MAX: usize = 8;
@@ -17,15 +17,13 @@ const IMPORT_DEPTH_MAX: usize = 8;
 /// The segments of a path. The crate root has none.
 type Segments<'a> = Vec<&'a str>;
 
-/// Returns one cycle for each level that has any. `sources` returns the files of a crate.
-pub fn check(sources: impl Fn(&str) -> Vec<Source>) -> Vec<String> {
-    CRATES.iter().flat_map(|name| violations(name, &sources(name))).collect()
+/// Returns one cycle for each level of `crates` that has any. `sources` returns the files of a crate.
+pub fn check(crates: &[&str], sources: impl Fn(&str) -> Vec<Source>) -> Vec<String> {
+    let checked = crates.iter().filter(|name| !EXEMPT.contains(name));
+    checked.flat_map(|name| violations(name, &sources(name))).collect()
 }
 
 fn violations(name: &str, sources: &[Source]) -> Vec<String> {
-    if sources.is_empty() {
-        return vec![format!("{name}: no such crate; remove it from xtask/src/tidy/cycles.rs")];
-    }
     let tree =
         ModuleTree(sources.iter().map(|file| (module_path(&file.path), Module::parse(file))).collect());
     // For each level, the edges between its members, each with an example.
@@ -53,7 +51,8 @@ fn violations(name: &str, sources: &[Source]) -> Vec<String> {
 }
 
 fn module_path(file: &str) -> Segments<'_> {
-    file.trim_end_matches(".rs").split('/').filter(|name| *name != "mod" && file != "lib.rs").collect()
+    let is_root = matches!(file, "lib.rs" | "main.rs");
+    file.trim_end_matches(".rs").split('/').filter(|name| *name != "mod" && !is_root).collect()
 }
 
 struct ModuleTree<'a>(BTreeMap<Segments<'a>, Module<'a>>);
@@ -269,7 +268,16 @@ mod tests {
     }
 
     #[test]
-    fn a_listed_crate_must_exist() {
-        assert_eq!(cycles(&[]).len(), 1);
+    fn every_crate_is_checked_unless_it_is_exempt() {
+        let source = |path: &str, text: &str| Source { path: path.to_owned(), text: text.to_owned() };
+        let sources = |_: &str| {
+            vec![
+                source("main.rs", ""),
+                source("a.rs", "use crate::b::B;"),
+                source("b.rs", "use crate::a::A;"),
+            ]
+        };
+        let found = check(&["log", "new"], sources);
+        assert!(matches!(&found[..], [cycle] if cycle.starts_with("new: a -> b -> a")), "{found:?}");
     }
 }

@@ -170,6 +170,13 @@ impl Sources {
             .collect()
     }
 
+    /// Returns the names of the directories in crates/.
+    pub fn product_crates(&self) -> Vec<&str> {
+        let mut names: Vec<&str> = self.product().filter_map(|file| file.path.split('/').nth(1)).collect();
+        names.dedup();
+        names
+    }
+
     /// Returns the product code of a crate, for the module dependency rules.
     pub fn modules_of(&self, name: &str) -> Vec<Source> {
         let directory = format!("crates/{name}/src/");
