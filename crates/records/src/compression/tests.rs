@@ -124,6 +124,16 @@ fn a_zstd_window_beyond_the_maximum_is_refused() {
 }
 
 #[test]
+fn a_zstd_frame_of_version_0_7_is_rejected_in_every_build() {
+    // The magic number, a header with the smallest window, one raw block of one byte, and the end mark.
+    let legacy = [0x27, 0xb5, 0x2f, 0xfd, 0, 0, 0x40, 0, 1, b'x', 0xc0, 0, 0];
+    let current = zstd::bulk::compress(b"y", 1).unwrap();
+    for packed in [legacy.to_vec(), [&current[..], &legacy].concat()] {
+        assert!(matches!(decompress(Compression::Zstd, &packed, 100), Err(CompressionError::Corrupt { .. })));
+    }
+}
+
+#[test]
 fn names_are_kafkas() {
     for codec in Compression::ALL {
         assert_eq!(codec.name().parse(), Ok(codec));

@@ -54,6 +54,11 @@ impl Read for ZstdDecoder<'_> {
             if at_end && self.frame_done {
                 return Ok(0);
             }
+            if (self.frame_done || self.input.pos() == 0)
+                && is_legacy_frame(self.input.src.get(self.input.pos()..).unwrap_or_default())
+            {
+                return Err(io::Error::new(ErrorKind::InvalidData, "frame of a zstd version before 0.8"));
+            }
             let mut output = OutBuffer::around(&mut *buf);
             let hint = context
                 .decompress_stream(&mut output, &mut self.input)
@@ -68,6 +73,11 @@ impl Read for ZstdDecoder<'_> {
             }
         }
     }
+}
+
+/// Builds that share the library with librdkafka have decoders for these frames, which ignore the window limit.
+fn is_legacy_frame(frame: &[u8]) -> bool {
+    matches!(frame, [0x1e..=0x27, 0xb5, 0x2f, 0xfd, ..] | [0xfd, 0x2f, 0xb5, 0x1e, ..])
 }
 
 impl Drop for ZstdDecoder<'_> {
