@@ -4,7 +4,7 @@
 name: chronik-cluster
 
 x-node: &node
-  image: chronik:0.2.0
+  image: chronik:0.3.0
   # The image is loaded from a file. An image of this name in a registry is not Chronik's.
   pull_policy: never
   read_only: true

@@ -5,7 +5,7 @@ name: chronik
 
 services:
   chronik:
-    image: chronik:0.2.0
+    image: chronik:0.3.0
     # The image is loaded from a file. An image of this name in a registry is not Chronik's.
     pull_policy: never
     # Clients do not authenticate, so the port is published on loopback only.

@@ -1,6 +1,6 @@
 # Builds the image from source. From the repository's root:
-#   docker build --file deploy/image/Dockerfile --tag chronik:0.2.0 .
-#   docker build --file deploy/image/Dockerfile --target compat --tag chronik:0.2.0-compat .
+#   docker build --file deploy/image/Dockerfile --tag chronik:0.3.0 .
+#   docker build --file deploy/image/Dockerfile --target compat --tag chronik:0.3.0-compat .
 # `cargo xtask dist` builds it without an engine; tests/install/image checks that the two agree.
 
 ARG BUILDER=rust:1.95.0-bookworm

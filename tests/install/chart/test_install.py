@@ -112,7 +112,7 @@ def test_install_and_upgrade(release: Release, name: str) -> None:
     (f"persistence.labels.tier={'a' * 64}", "tier"),
     ("extraEnvFrom[0].name=b", "set either secretRef.name or"),
     ("extraEnvFrom[0].secretRef=b", "set either secretRef.name or"),
-    ("image.repository=chronik:0.2.0", "move it to image.tag"),
+    ("image.repository=chronik:0.3.0", "move it to image.tag"),
 ])
 def test_bad_values_are_rejected(values: str, reason: str) -> None:
     result = template("--set", values)

@@ -17,7 +17,7 @@ from typing import Any
 
 import yaml
 
-IMAGE = "chronik:0.2.0"
+IMAGE = "chronik:0.3.0"
 SUBNET = "10.77.0"
 DEADLINE_SECONDS = 120
 

@@ -5,7 +5,7 @@ x-common: &common
   KAFKA_NUM_PARTITIONS: 4
 services:
   first:
-    image: chronik:0.2.0
+    image: chronik:0.3.0
     environment:
       <<: *common
       KAFKA_NODE_ID: 1
@@ -13,7 +13,7 @@ services:
       KAFKA_LISTENERS: PLAINTEXT://:9092,CONTROLLER://:9093
       KAFKA_ADVERTISED_LISTENERS: PLAINTEXT://first:9092
   second:
-    image: chronik:0.2.0
+    image: chronik:0.3.0
     environment:
       <<: *common
       KAFKA_NODE_ID: 2

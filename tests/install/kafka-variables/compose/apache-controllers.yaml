@@ -14,18 +14,18 @@ x-broker: &broker
   KAFKA_LISTENERS: HOST://:9092,PLAINTEXT://:19092
   KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,HOST:PLAINTEXT
 services:
-  controller-1: { image: "chronik:0.2.0", environment: { <<: *controller, KAFKA_NODE_ID: 1 } }
-  controller-2: { image: "chronik:0.2.0", environment: { <<: *controller, KAFKA_NODE_ID: 2 } }
-  controller-3: { image: "chronik:0.2.0", environment: { <<: *controller, KAFKA_NODE_ID: 3 } }
+  controller-1: { image: "chronik:0.3.0", environment: { <<: *controller, KAFKA_NODE_ID: 1 } }
+  controller-2: { image: "chronik:0.3.0", environment: { <<: *controller, KAFKA_NODE_ID: 2 } }
+  controller-3: { image: "chronik:0.3.0", environment: { <<: *controller, KAFKA_NODE_ID: 3 } }
   broker-1:
-    image: chronik:0.2.0
+    image: chronik:0.3.0
     ports: ["29092:9092"]
     environment:
       <<: *broker
       KAFKA_NODE_ID: 4
       KAFKA_ADVERTISED_LISTENERS: PLAINTEXT://broker-1:19092,HOST://localhost:29092
   broker-2:
-    image: chronik:0.2.0
+    image: chronik:0.3.0
     ports: ["39092:9092"]
     environment:
       <<: *broker

@@ -1,7 +1,7 @@
 # In the style of Apache's images: one node, with listeners for the host and for other containers.
 services:
   broker:
-    image: chronik:0.2.0
+    image: chronik:0.3.0
     ports: ["9092:9092"]
     environment:
       CLUSTER_ID: dGVzdC1jbHVzdGVyLWlkMQ

@@ -15,14 +15,14 @@ x-common: &common
   KAFKA_INTER_BROKER_PASSWORD: node-secret
 services:
   kafka-0:
-    image: chronik:0.2.0
+    image: chronik:0.3.0
     volumes: ["./secrets:/run/secrets:ro"]
     environment: { <<: *common, KAFKA_CFG_NODE_ID: 0, KAFKA_CFG_ADVERTISED_LISTENERS: "CLIENT://kafka-0:9092" }
   kafka-1:
-    image: chronik:0.2.0
+    image: chronik:0.3.0
     volumes: ["./secrets:/run/secrets:ro"]
     environment: { <<: *common, KAFKA_CFG_NODE_ID: 1, KAFKA_CFG_ADVERTISED_LISTENERS: "CLIENT://kafka-1:9092" }
   kafka-2:
-    image: chronik:0.2.0
+    image: chronik:0.3.0
     volumes: ["./secrets:/run/secrets:ro"]
     environment: { <<: *common, KAFKA_CFG_NODE_ID: 2, KAFKA_CFG_ADVERTISED_LISTENERS: "CLIENT://kafka-2:9092" }

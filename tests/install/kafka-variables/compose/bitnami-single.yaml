@@ -1,7 +1,7 @@
 # In the style of Bitnami's image: one node, whose external listener requires client certificates by default.
 services:
   kafka:
-    image: chronik:0.2.0
+    image: chronik:0.3.0
     ports: ["9094:9094"]
     volumes:
       - kafka_data:/bitnami

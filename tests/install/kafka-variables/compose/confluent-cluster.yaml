@@ -14,7 +14,7 @@ x-common: &common
   CONFLUENT_METRICS_ENABLE: "false"
 services:
   kafka1:
-    image: chronik:0.2.0
+    image: chronik:0.3.0
     ports: ["9092:9092"]
     environment:
       <<: *common
@@ -22,7 +22,7 @@ services:
       KAFKA_LISTENERS: PLAINTEXT://kafka1:29091,CONTROLLER://kafka1:19091,PLAINTEXT_HOST://0.0.0.0:9092
       KAFKA_ADVERTISED_LISTENERS: PLAINTEXT://kafka1:29091,PLAINTEXT_HOST://localhost:9092
   kafka2:
-    image: chronik:0.2.0
+    image: chronik:0.3.0
     ports: ["9094:9094"]
     environment:
       <<: *common
@@ -30,7 +30,7 @@ services:
       KAFKA_LISTENERS: PLAINTEXT://kafka2:29092,CONTROLLER://kafka2:19092,PLAINTEXT_HOST://0.0.0.0:9094
       KAFKA_ADVERTISED_LISTENERS: PLAINTEXT://kafka2:29092,PLAINTEXT_HOST://localhost:9094
   kafka3:
-    image: chronik:0.2.0
+    image: chronik:0.3.0
     ports: ["9096:9096"]
     environment:
       <<: *common

@@ -1,7 +1,7 @@
 # In the style of Confluent's images: a key store with its password in a file, and users in JAAS configurations.
 services:
   kafka:
-    image: chronik:0.2.0
+    image: chronik:0.3.0
     ports: ["9093:9093"]
     volumes: ["./secrets:/etc/kafka/secrets:ro"]
     environment:

@@ -8,14 +8,14 @@ services:
   zookeeper:
     image: zookeeper
   kafka1:
-    image: chronik:0.2.0
+    image: chronik:0.3.0
     ports: ["9092:9092"]
     environment:
       <<: *common
       KAFKA_BROKER_ID: 1
       KAFKA_ADVERTISED_LISTENERS: INTERNAL://kafka1:19092,EXTERNAL://localhost:9092
   kafka2:
-    image: chronik:0.2.0
+    image: chronik:0.3.0
     ports: ["9093:9093"]
     environment:
       <<: *common

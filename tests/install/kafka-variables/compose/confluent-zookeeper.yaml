@@ -3,7 +3,7 @@ services:
   zookeeper:
     image: zookeeper
   kafka:
-    image: chronik:0.2.0
+    image: chronik:0.3.0
     depends_on: [zookeeper]
     ports: ["9092:9092"]
     volumes: ["kafka-data:/var/lib/kafka/data"]
