@@ -12,7 +12,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 suite=$(basename "$here")
 repo=$(cd "$here/../../.." && pwd)
 mkdir -p "${CHRONIK_CLIENTS_DIR:=$repo/target/clients}"
-CHRONIK_CLIENTS_DIR=$(cd "$CHRONIK_CLIENTS_DIR" && pwd)
+CHRONIK_CLIENTS_DIR=$(cd "$CHRONIK_CLIENTS_DIR" && pwd -P)
 work=$CHRONIK_CLIENTS_DIR/$suite
 mkdir -p "$work"
 export BROKER_LOG=$work/broker.log
@@ -114,7 +114,18 @@ kerberized() {
   export KERBEROS_BOOTSTRAP
 }
 
-# once FILE... -- COMMAND...   runs COMMAND unless it already succeeded with the same FILEs.
+# install_or_skip COMMAND...   runs a command that installs packages. If it fails, the suite is skipped with its first error.
+install_or_skip() {
+  local log=$work/install.log cause
+  "$@" >"$log" 2>&1 && return
+  cat "$log"
+  # Maven compiles our tests as it installs.
+  ! grep -q 'COMPILATION ERROR' "$log" || die "the tests do not compile"
+  cause=$(grep -m1 -E 'ERR|[Ee]rror.* .* .* ' "$log" || tail -n 1 "$log")
+  skip_suite "its packages could not be installed (${cause:0:200}); see $log"
+}
+
+# once FILE... -- COMMAND...   installs packages with COMMAND unless it already succeeded with the same FILEs.
 once() {
   local files=() stamp=$work/installed
   while [ "$1" != -- ]; do
@@ -124,7 +135,7 @@ once() {
   shift
   if [ -f "$stamp" ] && cat "${files[@]}" | cmp -s - "$stamp"; then return; fi
   rm -f "$stamp"
-  "$@" || die "installing the client packages failed: $*"
+  install_or_skip "$@"
   cat "${files[@]}" >"$stamp"
 }
 
@@ -188,6 +199,7 @@ enter_go_module() {
   export GOMODCACHE=$CHRONIK_CLIENTS_DIR/go/modules GOCACHE=$CHRONIK_CLIENTS_DIR/go/build
   export GOFLAGS="-buildvcs=false -modcacherw -mod=readonly"
   cd "$repo/tests/clients"
+  install_or_skip go mod download
 }
 
 # go_tests   compiles and runs the suite's package of that module.
@@ -222,8 +234,7 @@ node_tests() {
 install_node_packages() {
   echo "$suite: installing npm packages into $work/node_modules"
   cp "$here/package.json" "$here/package-lock.json" "$work/"
-  (cd "$work" && env "$@" npm ci --no-audit --no-fund --loglevel=error >"$work/npm.log" 2>&1) ||
-    { tail -n 30 "$work/npm.log"; return 1; }
+  (cd "$work" && env "$@" npm ci --no-audit --no-fund --loglevel=error)
 }
 
 # java_tests SETTING…   runs the Maven project in tests/clients/java with these settings.

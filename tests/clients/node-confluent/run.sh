@@ -6,4 +6,7 @@ source "$(dirname "$0")/../common.sh"
 # which is most of the time that compiling takes.
 need_node
 need c++:g++ make python3
+# node-gyp downloads Node's headers unless it is told where they are installed.
+prefix=$(node -p 'path.resolve(process.execPath, "../..")')
+if [ -z "${npm_config_nodedir:-}" ] && [ -f "$prefix/include/node/node.h" ]; then export npm_config_nodedir=$prefix; fi
 node_tests CKJS_LINKING=dynamic CFLAGS="-O0 -g0" CXXFLAGS="-O0 -g0"
