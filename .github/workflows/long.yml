@@ -15,12 +15,14 @@ jobs:
   # Each run has a new seed. It is printed first, and again with the command that repeats a failed step.
   long:
     runs-on: ubuntu-24.04
-    timeout-minutes: 360
+    name: ${{ matrix.part }}
+    timeout-minutes: 150
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [rust, storage, simulations, faults, hot-paths, kafka, migrations, http, install, packages]
     env:
       SEED: ${{ inputs.seed }}
-      # Both save disk space.
-      CARGO_INCREMENTAL: 0
-      CARGO_PROFILE_DEV_DEBUG: none
     steps:
       - uses: actions/checkout@v5
         with:
@@ -31,4 +33,4 @@ jobs:
       - name: Allow the namespaces that the tests create
         run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       # Some installation tests need root.
-      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" cargo xtask test --long --no-skips ${SEED:+--seed "$SEED"}
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" cargo xtask test --long ${{ matrix.part }} --no-skips ${SEED:+--seed "$SEED"}

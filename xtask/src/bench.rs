@@ -25,6 +25,9 @@ use std::path::{Path, PathBuf};
 /// The results behind the published report, relative to the repository.
 const PUBLISHED_RESULTS: &str = "benchmarks/results/report.jsonl";
 const PUBLISHED_REPORT: &str = "docs/benchmarks";
+/// The rows of `--short`: one for each path through a node.
+const SHORT_ROWS: [&str; 8] =
+    ["one-acks-1", "one-acks-all", "three-acks-all", "tail", "consume", "keyed-100", "bulk-16k", "bulk-256k"];
 const ROUNDS: u32 = 3;
 const KAFKA_WARMUP_SECONDS: u32 = 15;
 
@@ -36,6 +39,9 @@ pub struct Args {
     /// Runs only the rows whose names start with NAME.
     #[arg(long = "row", value_delimiter = ',', value_name = "NAME")]
     rows: Vec<String>,
+    /// Runs eight rows without Kafka, which take five minutes with --against.
+    #[arg(long, conflicts_with_all = ["rows", "publish", "report_only"])]
+    short: bool,
     /// Skips `kafka`, only `kafka-fsync`, or the rows whose names start with NAME.
     #[arg(long, value_delimiter = ',', value_name = "NAME")]
     without: Vec<String>,
@@ -87,6 +93,12 @@ pub struct Args {
     /// The chronik-bench binary (default: built from this workspace).
     #[arg(long, value_name = "PATH")]
     generator: Option<PathBuf>,
+    /// The profile of the binaries that are built (default: release for a published report, otherwise measure).
+    #[arg(long, value_parser = [shell::MEASURE, "release"])]
+    profile: Option<String>,
+    /// Accepts a debug build of a broker or of the generator. Its figures say nothing about the product.
+    #[arg(long, conflicts_with = "publish")]
+    allow_debug: bool,
 }
 
 impl Args {
@@ -116,6 +128,7 @@ impl Args {
         rows.retain(|row| {
             let is_in = |names: &[String]| names.iter().any(|name| row.name.starts_with(name));
             let is_default = self.rows.is_empty() && !(row.is_long() && self.against.is_some());
+            let is_default = is_default && (!self.short || SHORT_ROWS.contains(&row.name));
             (is_default || is_in(&self.rows)) && !is_in(&self.without)
         });
         ensure!(!rows.is_empty(), "--without {}: no row remains; skip fewer", self.without.join(","));
@@ -123,7 +136,7 @@ impl Args {
     }
 
     fn subjects(&self) -> Vec<Subject> {
-        let skips = |name: &str| self.without.iter().any(|skipped| skipped == name);
+        let skips = |name: &str| self.short || self.without.iter().any(|skipped| skipped == name);
         let is_selected = |subject: &Subject| match subject {
             Subject::Chronik | Subject::Disk => true,
             Subject::Other => self.against.is_some(),
@@ -137,7 +150,12 @@ impl Args {
     fn publishes(&self) -> bool {
         let is_complete = self.rows.is_empty() && self.without.is_empty() && self.against.is_none();
         let timing = [self.rounds, self.seconds, self.warmup, self.kafka_warmup];
-        self.publish || (is_complete && !self.quick && timing.iter().all(Option::is_none))
+        let is_trial = self.quick || self.short || self.allow_debug;
+        self.publish || (is_complete && !is_trial && timing.iter().all(Option::is_none))
+    }
+
+    fn profile(&self) -> &str {
+        self.profile.as_deref().unwrap_or(if self.publishes() { "release" } else { shell::MEASURE })
     }
 
     fn tools(&self) -> Result<Tools> {
@@ -145,17 +163,24 @@ impl Args {
             let Some(path) = path else { return Ok(None) };
             ensure!(path.is_file(), "{option} {}: no such file; pass the path of a binary", path.display());
             // A bare file name would be looked up in `PATH`.
-            Ok(Some(std::path::absolute(path)?))
+            let path = std::path::absolute(path)?;
+            ensure!(
+                self.allow_debug || results::profile_of(&path).as_deref() != Some("debug"),
+                "{option} {}: this is a debug build, which is many times slower than the product; use one of \
+                 `cargo build --profile measure`, or pass --allow-debug",
+                path.display()
+            );
+            Ok(Some(path))
         };
         let other = given("--against", &self.against)?;
         let generator = given("--generator", &self.generator)?;
         let chronik = match given("--binary", &self.binary)? {
             Some(path) => path,
-            None => shell::build_broker()?.join("chronik"),
+            None => shell::build_broker(self.profile())?.join("chronik"),
         };
         let generator = match generator {
             Some(path) => path,
-            None => shell::build_release(&["chronik-bench"])?.join("chronik-bench"),
+            None => shell::build_tool(self.profile(), "chronik-bench")?.join("chronik-bench"),
         };
         Ok(Tools { chronik, other, generator })
     }
@@ -186,7 +211,9 @@ pub fn run(args: &Args) -> Result<()> {
     }
     match args.json {
         true => shell::line(serde_json::to_string(&results)?),
-        false => shell::line(tables::for_terminal(&results)),
+        false => {
+            shell::line(format_args!("{}\n\n{}", results.conditions.builds(), tables::for_terminal(&results)))
+        }
     }
     if args.publishes() {
         results.write(&root.join(PUBLISHED_RESULTS))?;
@@ -258,11 +285,53 @@ mod tests {
     }
 
     #[test]
+    fn a_short_run_has_its_rows_and_no_kafka() {
+        let args = parse("--short --against old");
+        assert_eq!(Vec::from_iter(args.selected_rows().unwrap().iter().map(|row| row.name)), SHORT_ROWS);
+        assert_eq!(args.subjects(), [Subject::Chronik, Subject::Other, Subject::Disk]);
+    }
+
+    #[test]
+    fn only_a_published_report_waits_for_a_release_build() {
+        assert_eq!(parse("--against old").profile(), "measure");
+        assert_eq!(parse("").profile(), "release");
+        assert_eq!(parse("--short --profile release").profile(), "release");
+    }
+
+    #[test]
+    fn a_debug_build_needs_a_flag() {
+        let directory = tempfile::tempdir().unwrap();
+        let program = |profile: &str| {
+            let path = directory.path().join(profile).display().to_string();
+            // A file that this process has had open for writing may be busy when it is executed.
+            let write = format!("printf '#!/bin/sh\\necho profile: {profile}' >{path}; chmod +x {path}");
+            shell::run(std::process::Command::new("sh").args(["-c", &write])).unwrap();
+            path
+        };
+        let (debug, release) = (program("debug"), program("release"));
+        let options = ["--binary", "--generator", "--against"];
+        for refused in options {
+            let all = options
+                .map(|option| format!("{option} {}", if option == refused { &debug } else { &release }));
+            let error = parse(&all.join(" ")).tools().map(drop).unwrap_err().to_string();
+            assert!(error.starts_with(refused) && error.contains("--allow-debug"), "{error}");
+            assert!(parse(&format!("{} --allow-debug", all.join(" "))).tools().is_ok());
+        }
+    }
+
+    #[test]
     fn experiments_are_not_published() {
         assert!(parse("--binary new --fresh").publishes() && parse("--seconds 9 --publish").publishes());
-        for options in
-            ["--quick", "--row one", "--without kafka", "--against old", "--seconds 1", "--rounds 1"]
-        {
+        for options in [
+            "--quick",
+            "--short",
+            "--allow-debug",
+            "--row one",
+            "--without kafka",
+            "--against old",
+            "--seconds 1",
+            "--rounds 1",
+        ] {
             assert!(!parse(options).publishes(), "{options}");
         }
     }

@@ -62,7 +62,7 @@ pub struct Args {
 pub fn run(args: &Args) -> Result<()> {
     let is_without = |name: &str| args.without.iter().any(|without| without == name);
     let java = if is_without("java") { None } else { Some(java_class_path()?) };
-    let binaries = build_harness()?;
+    let binaries = build_harness(shell::MEASURE)?;
     let svg = args.svg.clone().map_or_else(|| Ok(shell::target_dir()?.join("chaos.svg")), anyhow::Ok)?;
     let mut command = harness(&binaries, "chaos");
     command.args(["--minutes", &args.minutes.to_string(), "--nodes", &args.nodes.to_string()]);

@@ -1,16 +1,17 @@
 //! Runs the suites in tests/clients and tests/install. Each is a directory with a `run.sh` whose last line is
 //! "N passed, N failed". It prints "SKIPPED test - reason" for each test that this machine cannot run.
 
+use crate::outcome::{Outcome, Skip};
+use crate::progress::Activity;
 use crate::shell;
-use crate::test_run::{Outcome, Skip};
 use crate::toolchains::language;
 use anyhow::{Context, Result, bail};
 use parking_lot::Mutex;
 use std::ffi::OsString;
-use std::fs;
+use std::fs::{self, File};
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Instant;
 
 /// Number of languages tested in parallel. Installation waits on the network, and clients wait on timeouts.
 const PARALLEL_LANGUAGES: usize = 2;
@@ -67,32 +68,25 @@ fn names(requested: &[String], suite: &str) -> bool {
 }
 
 /// Runs the suites against a broker binary. Suites of one language share installed packages, so they run sequentially.
-pub fn run_all(suites: &[ClientSuite], broker: &Path) -> Result<Vec<Outcome>> {
+pub fn run_all(suites: &[ClientSuite], broker: &Path) -> Vec<Outcome> {
     let mut languages: Vec<&[ClientSuite]> =
         suites.chunk_by(|a, b| language(&a.name) == language(&b.name)).collect();
     // Languages are popped from the end, so the one with the most suites starts first and does not finish last.
     languages.sort_by_key(|suites| suites.len());
     let languages = Mutex::new(languages);
     let next = || languages.lock().pop();
-    let lane = || -> Result<Vec<Outcome>> {
-        let mut outcomes = Vec::new();
-        while let Some(suites) = next() {
-            for suite in suites {
-                outcomes.push(suite.run(broker)?);
-            }
-        }
-        Ok(outcomes)
+    let lane = || -> Vec<Outcome> {
+        std::iter::from_fn(next)
+            .flatten()
+            .map(|suite| Outcome::of(&suite.name, || suite.run(broker)))
+            .collect()
     };
-    let mut outcomes = Vec::new();
-    std::thread::scope(|scope| {
+    let mut outcomes: Vec<Outcome> = std::thread::scope(|scope| {
         let lanes: Vec<_> = (0..PARALLEL_LANGUAGES).map(|_| scope.spawn(lane)).collect();
-        for lane in lanes {
-            outcomes.extend(lane.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?);
-        }
-        anyhow::Ok(())
-    })?;
+        lanes.into_iter().flat_map(shell::joined).collect()
+    });
     outcomes.sort_by(|a, b| a.name.cmp(&b.name));
-    Ok(outcomes)
+    outcomes
 }
 
 impl ClientSuite {
@@ -101,46 +95,53 @@ impl ClientSuite {
         Self { name: name.to_owned(), is_skipped: false, variables: Vec::new(), script }
     }
 
-    /// Runs the suite against a broker binary. A skipped suite counts as one skipped test.
-    fn run(&self, broker: &Path) -> Result<Outcome> {
+    /// Runs the suite against a broker binary. Its output goes to `target/clients/NAME.log`, and is printed only if
+    /// it fails. A skipped suite counts as one skipped test.
+    pub fn run(&self, broker: &Path) -> Result<Outcome> {
         if self.is_skipped {
             return Ok(Outcome::all_skipped(&self.name, "excluded; run without --without"));
         }
-        shell::step(&format!("client suite {}", self.name));
+        let _activity = Activity::start(&self.name);
         let installs = shell::target_dir()?.join("clients");
         fs::create_dir_all(&installs).with_context(|| format!("creating {}", installs.display()))?;
-        let started = Instant::now();
+        let log_path = installs.join(format!("{}.log", self.name));
+        let mut log = File::create(&log_path).with_context(|| format!("creating {}", log_path.display()))?;
         let (mut counts, mut printed) = (None, Vec::new());
         let mut command = Command::new(&self.script);
         shell::remove_package_variables(&mut command);
         command.env("CHRONIK_BIN", broker).env("CHRONIK_CLIENTS_DIR", &installs);
         command.env("XTASK", shell::target_dir()?.join("debug/xtask")).envs(self.variables.iter().cloned());
         let status = shell::lines(&mut command, |line| {
-            shell::line(format_args!("  {}: {line}", self.name));
+            // The lines are also kept in memory.
+            let _ = writeln!(log, "{line}");
             counts = closing_line(line).or(counts);
             printed.push(line.to_owned());
         })?;
         let (passed, failed) = counts.unwrap_or((0, 0));
         let skips: Vec<Skip> = printed.iter().filter_map(|line| Skip::parse(line.trim_start())).collect();
-        let mut outcome = Outcome {
-            name: self.name.clone(),
-            passed,
-            failed,
-            skipped: skips.len() as u64,
-            skips,
-            took: started.elapsed(),
-            ..Outcome::default()
-        };
+        let mut outcome =
+            Outcome { passed, failed, skipped: skips.len() as u64, skips, ..Outcome::default() };
         if counts.is_none() || (!status.success() && failed == 0) {
             outcome.failed += 1;
             outcome.note =
                 format!("{} exited with {status} and reported no failure count", self.script.display());
         }
         if outcome.failed > 0 {
+            printed.retain(|line| !is_passing_test(line));
+            printed.push(format!("the whole output of {} is in {}", self.name, log_path.display()));
+            shell::line(printed.join("\n"));
             outcome.keep_failure(&printed);
         }
         Ok(outcome)
     }
+}
+
+/// Returns whether a line only says that a test has started or passed, in the words of one of the test runners.
+fn is_passing_test(line: &str) -> bool {
+    let line = line.trim_start();
+    ["ok ", "--- PASS: ", "=== "].iter().any(|start| line.starts_with(start))
+        || line.contains(" PASSED ")
+        || (line.starts_with("test ") && line.ends_with(" ok"))
 }
 
 /// Parses a line such as `12 passed, 0 failed`.
@@ -160,6 +161,22 @@ mod tests {
         assert_eq!(closing_line("12 passed, 3 failed"), Some((12, 3)));
         assert_eq!(closing_line("12 passed, 3 failed, 1 skipped"), Some((12, 3)));
         assert_eq!(closing_line("test x passed"), None);
+    }
+
+    #[test]
+    fn a_failed_suite_omits_only_its_passing_tests() {
+        for line in ["test_a.py::test_b PASSED [ 50%]", "  --- PASS: TestA (0.1s)", "ok a", "test a ... ok"] {
+            assert!(is_passing_test(line), "{line}");
+        }
+        for line in [
+            "test_a.py::test_b FAILED [ 50%]",
+            "--- FAIL: TestA",
+            "FAIL a",
+            "test a ... FAILED",
+            "==== FAILURES",
+        ] {
+            assert!(!is_passing_test(line), "{line}");
+        }
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use crate::apache_kafka::{KafkaCluster, KafkaDistribution};
 use crate::shell;
+use crate::test_build::TestBuild;
 use anyhow::{Context, Result};
 use std::fs;
 use std::path::PathBuf;
@@ -62,22 +63,13 @@ impl Comparison {
     ) -> Result<ComparisonSetup> {
         let target = shell::target_dir()?;
         let distribution = KafkaDistribution::fetch(self.kafka.as_deref())?;
-        shell::step(&format!("building chronik and {program}"));
-        shell::run(shell::cargo()?.args([
-            "build",
-            "--quiet",
-            "-p",
-            "chronik-cli",
-            "-p",
-            "chronik-kafka-comparison",
-        ]))?;
+        let binaries = TestBuild::run()?.directory;
         let directory = target.join(program);
         if directory.exists() {
             fs::remove_dir_all(&directory).with_context(|| format!("removing {}", directory.display()))?;
         }
         fs::create_dir_all(&directory).with_context(|| format!("creating {}", directory.display()))?;
         shell::step("starting Apache Kafka and Chronik");
-        let binaries = target.join("debug");
         let kafka = KafkaCluster::new(distribution, 1, &directory)?
             .with_client_metrics(&directory.join("plugins"))?
             .with_settings(GROUP_SETTINGS.map(|(name, value)| format!("{name}={value}")))

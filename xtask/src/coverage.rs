@@ -1,6 +1,6 @@
 //! `cargo xtask coverage`: reports the line coverage of the workspace's tests, by crate. No threshold is enforced.
 
-use crate::{shell, test_run, toolchains};
+use crate::{cargo_test, shell, test_run, toolchains};
 use anyhow::{Context, Result, bail};
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -43,7 +43,7 @@ pub fn run(args: &Args) -> Result<()> {
     tests.args(args.package.iter().flat_map(|package| ["--package", package]));
     tests.args(["--", "--skip", test_run::CLIENT_SUITE]);
     let name = "unit, property and end to end, instrumented";
-    let outcome = test_run::follow(name, &mut test_run::with_fast_cases(tests))?;
+    let outcome = cargo_test::follow(name, tests.env("PROPTEST_CASES", test_run::FAST_PROPERTY_CASES))?;
 
     shell::step("reading the coverage profiles");
     let json = folder.join("lines.json");

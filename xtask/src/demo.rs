@@ -1,11 +1,13 @@
-//! The demo and the crash test. Both build release binaries and run `chronik-chaos-harness`.
+//! The demo and the crash test. Both build optimised binaries and run `chronik-chaos-harness`.
 
+use crate::outcome::Outcome;
+use crate::progress::Activity;
 use crate::shell;
-use crate::test_run::Outcome;
 use anyhow::{Context, Result, bail};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Instant;
+
+pub const CRASH_SUITE: &str = "kill -9";
 
 /// The npm package whose data sets the demo streams.
 const DATA_PACKAGE: &str = "vega-datasets";
@@ -42,7 +44,7 @@ pub struct CrashArgs {
 pub fn demo(args: &DemoArgs) -> Result<()> {
     // Report missing tools before the slow build.
     let data = data_sets()?;
-    let binaries = build_harness()?;
+    let binaries = build_harness("release")?;
     let mut command = harness(&binaries, "demo");
     command.arg("--data").arg(data);
     if args.keep {
@@ -56,7 +58,7 @@ pub fn demo(args: &DemoArgs) -> Result<()> {
 
 /// `cargo xtask crash`
 pub fn crash(args: &CrashArgs) -> Result<()> {
-    let binaries = build_harness()?;
+    let binaries = build_harness(shell::MEASURE)?;
     let mut command = harness(&binaries, if args.search { "index" } else { "crash" });
     command.arg("--rounds").arg(args.rounds.to_string());
     if let Some(seed) = args.seed {
@@ -71,25 +73,29 @@ pub fn crash(args: &CrashArgs) -> Result<()> {
 /// Runs a few rounds of the log and index crash tests on debug binaries, as a suite of `cargo xtask test`.
 pub fn crash_suite(binaries: &Path) -> Result<Outcome> {
     const ROUNDS: [(&str, u64); 2] = [("crash", 10), ("index", 5)];
-    let started = Instant::now();
-    let mut outcome = Outcome { name: "kill -9".to_owned(), ..Outcome::default() };
+    let _activity = Activity::start(CRASH_SUITE);
+    let mut outcome = Outcome::default();
     for (subcommand, rounds) in ROUNDS {
-        shell::step(&format!("kill -9, {rounds} rounds of {subcommand}"));
-        let mut command = harness(binaries, subcommand);
-        command.arg("--rounds").arg(rounds.to_string());
-        match shell::lines(&mut command, |line| shell::line(format_args!("  {line}")))?.success() {
-            true => outcome.passed += rounds,
-            false => outcome.failed += 1,
-        }
+        outcome.merge(run_rounds(&mut harness(binaries, subcommand), rounds)?);
     }
-    outcome.took = started.elapsed();
     Ok(outcome)
 }
 
-/// Builds the release broker and `chronik-chaos-harness`, and returns their directory.
-pub fn build_harness() -> Result<PathBuf> {
-    shell::build_broker()?;
-    shell::build_release(&["chronik-chaos-harness"])
+/// Runs a crash test of [`harness`]. Each round is one test.
+pub fn run_rounds(command: &mut Command, rounds: u64) -> Result<Outcome> {
+    let (mut outcome, mut printed) = (Outcome::default(), Vec::new());
+    command.arg("--rounds").arg(rounds.to_string());
+    match shell::lines(command, |line| printed.push(line.to_owned()))?.success() {
+        true => outcome.passed = rounds,
+        false => outcome.fail(&printed),
+    }
+    Ok(outcome)
+}
+
+/// Builds the broker and `chronik-chaos-harness`, and returns their directory.
+pub fn build_harness(profile: &str) -> Result<PathBuf> {
+    shell::build_broker(profile)?;
+    shell::build_tool(profile, "chronik-chaos-harness")
 }
 
 /// Returns a `chronik-chaos-harness` command that runs the `chronik` binary in the same directory.

@@ -1,11 +1,14 @@
 //! Runs tests with the portable fallbacks of chronik-platform forced, and checks that the tests used each of them.
 
-use crate::test_run::{self, Outcome};
+use crate::outcome::Outcome;
+use crate::rust_tests::RustTests;
+use crate::test_build::TestBuild;
 use crate::{demo, shell};
 use anyhow::{Context, Result, ensure};
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::time::Instant;
+use std::path::PathBuf;
+
+pub const SUITE: &str = "portable fallbacks";
 
 /// Forces the fallbacks in a debug build. Each process records the fallbacks that it uses in this directory.
 const VARIABLE: &str = "PORTABLE_FALLBACKS";
@@ -35,32 +38,24 @@ const QUICK_TESTS: &[&str] = &[
 /// The fallbacks that a node uses only after a failed fsync, so that only a unit test reaches them.
 const UNIT_TESTED: &[&str] = &["evict_from_cache"];
 
-/// Runs a subset of the tests, and three rounds of the crash test, with the debug binaries in `binaries`.
-pub fn quick_suite(binaries: &Path) -> Result<Outcome> {
-    suite(binaries, QUICK_TESTS, 3)
+/// Runs a subset of the tests, and three rounds of the crash test.
+pub fn quick_suite(build: &TestBuild, jobs: Option<usize>) -> Result<Outcome> {
+    suite(build, RustTests { only: QUICK_TESTS, jobs, ..RustTests::default() }, 3)
 }
 
 /// Runs all Rust tests, and twenty rounds of the crash test.
-pub fn full_suite() -> Result<Outcome> {
-    suite(&shell::build_for_tests()?, &[], 20)
+pub fn full_suite(build: &TestBuild) -> Result<Outcome> {
+    suite(build, RustTests::default(), 20)
 }
 
-fn suite(binaries: &Path, filters: &[&str], crash_rounds: u64) -> Result<Outcome> {
-    let started = Instant::now();
+fn suite(build: &TestBuild, tests: RustTests<'_>, crash_rounds: u64) -> Result<Outcome> {
     let uses = empty_directory()?;
-    let mut tests = shell::cargo()?;
-    tests.args(["test", "--workspace", "--no-fail-fast", "--tests", "--"]).args(filters);
-    let mut outcome = test_run::follow("portable fallbacks", tests.env(VARIABLE, &uses))?;
-
-    let mut crash = demo::harness(binaries, "crash");
-    crash.arg("--rounds").arg(crash_rounds.to_string()).env(VARIABLE, &uses);
-    let mut printed = Vec::new();
-    if shell::lines(&mut crash, |line| printed.push(line.to_owned()))?.success() {
-        outcome.passed += crash_rounds;
-    } else {
-        outcome.failed += 1;
-        outcome.keep_failure(&printed);
-    }
+    let variables = vec![(VARIABLE, uses.clone().into())];
+    let mut outcome = RustTests { name: SUITE, variables, ..tests }.run(build)?;
+    outcome.merge(demo::run_rounds(
+        demo::harness(&build.directory, "crash").env(VARIABLE, &uses),
+        crash_rounds,
+    )?);
 
     // Other systems have only the fallbacks, and record nothing.
     if cfg!(target_os = "linux") {
@@ -68,13 +63,11 @@ fn suite(binaries: &Path, filters: &[&str], crash_rounds: u64) -> Result<Outcome
         let recorded =
             fs::read_dir(&uses)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
         for function in unused(&source, &recorded.collect::<Result<Vec<_>>>()?)? {
-            outcome.failed += 1;
-            outcome.failures.push(format!(
+            outcome.fail(&[format!(
                 "no node used the fallback of {function}; add a test that does to xtask/src/fallbacks.rs"
-            ));
+            )]);
         }
     }
-    outcome.took = started.elapsed();
     Ok(outcome)
 }
 

@@ -6,14 +6,12 @@ mod atomics;
 pub mod system_calls;
 
 use crate::shell;
-use crate::test_run::Outcome;
 use anyhow::{Context, Result, bail};
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::str::FromStr;
-use std::time::Instant;
 
 /// The limits file, with one line per path.
 const LIMITS: &str = "tools/instruction-counts/limits.txt";
@@ -23,7 +21,6 @@ const HEADROOM: f64 = 1.10;
 const COUNTED: &str = "*chronik_instruction_counts::counted*";
 /// Overhead limits: a path, its baseline, and the maximum overhead in percent.
 const OVERHEAD_LIMITS: &[(&str, &str, f64)] = &[("request-with-acls", "request", 1.5)];
-const SUITE: &str = "instruction counts";
 const MISSING: &str = "needs valgrind; run `sudo apt-get install valgrind`";
 
 #[derive(clap::Args)]
@@ -100,28 +97,6 @@ pub fn run(args: &Args) -> Result<()> {
     Ok(())
 }
 
-/// Runs the check as a suite of `cargo xtask test`. Each path is one test, skipped if valgrind is missing.
-pub fn suite(binaries: &Path) -> Result<Outcome> {
-    shell::step("instruction counts of the hot paths");
-    if !shell::is_installed("valgrind") {
-        return Ok(Outcome::all_skipped(SUITE, MISSING));
-    }
-    let started = Instant::now();
-    let mut outcome = Outcome { name: SUITE.to_owned(), ..Outcome::default() };
-    let counts = count(Some(&binaries.join("chronik-instruction-counts")))?;
-    for count in &counts {
-        shell::line(count.line());
-        outcome.passed += u64::from(count.is_within());
-        outcome.failed += u64::from(!count.is_within());
-    }
-    if let Some(excess_overhead) = excess_overhead(&counts) {
-        shell::line(format_args!("  {excess_overhead}"));
-        outcome.failed += 1;
-    }
-    outcome.took = started.elapsed();
-    Ok(outcome)
-}
-
 /// Describes the first path that exceeds its overhead limit, if any.
 fn excess_overhead(counts: &[Count]) -> Option<String> {
     let of = |path: &str| Some(counts.iter().find(|count| count.path == path)?.instructions as f64);
@@ -137,7 +112,9 @@ fn excess_overhead(counts: &[Count]) -> Option<String> {
 fn binary(given: Option<&Path>) -> Result<PathBuf> {
     match given {
         Some(binary) => Ok(binary.to_owned()),
-        None => Ok(shell::build_release(&["chronik-instruction-counts"])?.join("chronik-instruction-counts")),
+        None => {
+            Ok(shell::build_tool("release", "chronik-instruction-counts")?.join("chronik-instruction-counts"))
+        }
     }
 }
 

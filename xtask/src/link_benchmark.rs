@@ -13,7 +13,7 @@ const MIRROR_MAKER_VERSION: &str = "4.3.1";
 pub fn run(distribution: KafkaDistribution, binary: Option<&Path>, percent: u8) -> Result<()> {
     let broker = match binary {
         Some(binary) => std::path::absolute(binary)?,
-        None => shell::build_broker()?.join("chronik"),
+        None => shell::build_broker("release")?.join("chronik"),
     };
     let jars = mirror_maker_jars()?;
     let version = distribution.version()?;

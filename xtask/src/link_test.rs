@@ -1,13 +1,14 @@
 //! `cargo xtask link-test`: starts Apache Kafka, and runs the migrations of tests/clients/links from it.
 
 use crate::apache_kafka::{KAFKA_VERSION, KafkaCluster, KafkaDistribution};
-use crate::client_suites::{self, ClientSuite};
-use crate::test_run::Outcome;
+use crate::client_suites::ClientSuite;
+use crate::outcome::Outcome;
+use crate::progress::Activity;
+use crate::test_build::TestBuild;
 use crate::{link_benchmark, maven, shell, toolchains};
 use anyhow::{Context, Result, ensure};
 use chronik_node_launcher::free_ports;
 use std::path::{Path, PathBuf};
-use std::time::Instant;
 
 const NAME: &str = "links";
 const VERSIONS: [&str; 4] = ["2.1.1", "2.8.2", "3.9.1", KAFKA_VERSION];
@@ -54,19 +55,22 @@ pub fn run(args: &Args) -> Result<()> {
     }
     let broker = match &args.binary {
         Some(binary) => std::path::absolute(binary)?,
-        None => shell::build_for_tests()?.join("chronik"),
+        None => TestBuild::run()?.broker()?,
     };
-    let outcome = migrate(args, &broker)?;
+    let outcome = outcome(args, &broker);
     ensure!(outcome.failed + outcome.skipped == 0, "the link test did not pass; its output is above");
     Ok(())
 }
 
-/// Runs the test for `cargo xtask test`, unless one of its clients is excluded or lacks its toolchain.
+/// Runs the test for `cargo xtask test`, unless one of its clients is excluded or cannot be installed.
 pub fn suite(suites: &[ClientSuite], broker: &Path) -> Outcome {
     if suites.iter().any(|suite| suite.is_skipped && CLIENT_SUITES.contains(&suite.name.as_str())) {
         return Outcome::all_skipped(NAME, "one of its clients is excluded; run without --without");
     }
-    match CLIENT_SUITES.into_iter().find_map(toolchains::missing_for_suite) {
+    let download = || {
+        KafkaDistribution::fetch(None).err().map(|error| format!("Apache Kafka is unavailable: {error:#}"))
+    };
+    match CLIENT_SUITES.into_iter().find_map(toolchains::missing_for_suite).or_else(download) {
         Some(missing) => Outcome::all_skipped(NAME, &missing),
         None => outcome(&Args::default(), broker),
     }
@@ -82,15 +86,10 @@ pub fn long_suite(broker: &Path) -> Outcome {
     total
 }
 
-/// Times a run, and reports a setup error as a failed test.
 fn outcome(args: &Args, broker: &Path) -> Outcome {
-    let started = Instant::now();
-    let outcome = migrate(args, broker).unwrap_or_else(|error| Outcome {
-        failed: 1,
-        failures: vec![format!("{error:#}")],
-        ..Outcome::default()
-    });
-    Outcome { name: NAME.to_owned(), took: started.elapsed(), ..outcome }
+    let name =
+        args.kafka_version.as_ref().map_or(NAME.to_owned(), |version| format!("{NAME} from {version}"));
+    Outcome::of(&name, || migrate(args, broker))
 }
 
 fn migrate(args: &Args, broker: &Path) -> Result<Outcome> {
@@ -106,11 +105,12 @@ fn migrate(args: &Args, broker: &Path) -> Result<Outcome> {
     let jars = if args.long || version != KAFKA_VERSION { client_jars()? } else { distribution.libs() };
     let directory = shell::target_dir()?.join("link-test").join(&version);
     shell::remove_directory(&directory)?;
-    shell::step(&format!("starting Apache Kafka {version}; all logs are in {}", directory.display()));
+    let starting = Activity::start("starting Apache Kafka");
     let mut kafka = KafkaCluster::new(distribution, 2, &directory)?
         .with_settings(KAFKA_SETTINGS.map(str::to_owned))
         .for_short_run();
     kafka.start()?;
+    drop(starting);
     let pid = kafka.nodes().last().and_then(|node| node.pid()).context("Kafka node 2 is not running")?;
 
     let mut suite = ClientSuite::of_script(NAME, shell::root()?.join("tests/clients/links/test.sh"));
@@ -120,10 +120,12 @@ fn migrate(args: &Args, broker: &Path) -> Result<Outcome> {
         ("SOURCE_NODE_2_PID", pid.to_string().into()),
         ("FIRST_PORT", free_ports(3)?.to_string().into()),
         ("CLIENT_JARS", jars.into()),
-        ("RUN_DIRECTORY", directory.into()),
+        ("RUN_DIRECTORY", directory.clone().into()),
         ("LONG", if args.long { "1" } else { "" }.into()),
     ];
-    client_suites::run_all(&[suite], broker)?.pop().context("the suite did not run")
+    let mut outcome = suite.run(broker)?;
+    outcome.failures.extend((outcome.failed > 0).then(|| format!("all logs are in {}", directory.display())));
+    Ok(outcome)
 }
 
 /// Downloads the latest Java clients and Kafka Streams.

@@ -1,19 +1,24 @@
 //! `cargo xtask test --long`: the checks that take too long for CI.
 //!
-//! Each step is one row of the test summary, and a failed step does not stop the later ones. The inputs of the
+//! They are grouped into parts, by the code that they check. Each step of a part is one row of the test summary, and a
+//! failed step does not stop the later ones. The inputs of the
 //! conformance suites are downloaded once, into the target directory.
 //!
 //! The randomised steps share one seed, which is new in each run unless `--seed` gives it.
 
-use crate::test_run::{self, Outcome};
+use crate::outcome::Outcome;
+use crate::progress::Activity;
+use crate::rust_tests::RustTests;
+use crate::test_build::TestBuild;
 use crate::{
-    assignor_compare, client_suites, fallbacks, kafka_settings, kerberos_compare, link_test, maven, shell,
+    assignor_compare, cargo_test, client_suites, fallbacks, kafka_settings, kerberos_compare, link_test,
+    maven, shell, test_run,
 };
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use clap::ValueEnum;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Instant, SystemTime};
+use std::time::SystemTime;
 
 /// 1.12.0 and 1.12.1 write floats to JSON with the digits of a double, which fails the comparison.
 const AVRO_VERSION: &str = "1.12.2";
@@ -28,28 +33,57 @@ const LOG_SEEDS: u64 = 300;
 const TIERED_SEEDS: u64 = 100;
 
 /// The tests with `#[ignore]` that [`Step::Ignored`] omits.
-const IGNORED_ELSEWHERE: [&str; 6] = [
+const IGNORED_ELSEWHERE: [&str; 8] = [
+    // These need seeds.
+    "crates/log/",
     // These need the inputs that their own steps prepare.
     "kafka_is_downloaded_started_restarted_and_stopped",
     "settings_match_kafka_or_document_the_difference",
     "assignments_are_as_balanced_as_kafkas_with_no_more_moves",
+    "rules_have_the_results_of_kafka",
     "apache_avro_gives_the_same_results",
     "the_official_tests_pass",
     // These are not checks: they overwrite the stored fixtures.
     "write_the_fixture",
 ];
 
-/// The steps, in the order in which they run.
+/// The parts, in the order in which they run. Each should take less than an hour on two cores.
+const PARTS: [(&str, &[Step]); 10] = [
+    ("rust", &[Step::Docs, Step::Properties, Step::Fallbacks, Step::MacosCheck]),
+    ("storage", &[Step::LogModels, Step::TieredSimulation, Step::Azurite, Step::Ignored]),
+    ("simulations", &[Step::Mutants, Step::Simulation, Step::GroupSimulation, Step::QuorumSimulation]),
+    ("faults", &[Step::Crash, Step::Chaos, Step::TieredChaos]),
+    ("hot-paths", &[Step::Guard]),
+    (
+        "kafka",
+        &[
+            Step::KafkaLauncher,
+            Step::AclCompare,
+            Step::ResponseCompare,
+            Step::KafkaSettings,
+            Step::AssignorCompare,
+            Step::KerberosCompare,
+        ],
+    ),
+    ("migrations", &[Step::Links]),
+    ("http", &[Step::Clients, Step::Avro, Step::JsonSchema]),
+    ("install", &[Step::Release]),
+    ("packages", &[Step::Dist]),
+];
+
+/// One row of the summary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Step {
+enum Step {
     /// The release build of chronik-cli, without the dependency features that only a tool enables.
     Release,
-    /// `cargo xtask docs`: rustdoc, with warnings as errors.
+    /// `cargo xtask docs`: rustdoc, with warnings as errors; and the examples in doc comments.
     Docs,
     /// All Rust tests, with new cases for the property tests.
     Properties,
     /// The log's crash, compaction, transaction, truncation and startup models, with new seeds.
     LogModels,
+    /// `cargo xtask simulate --mutants`: the cluster simulation must catch each known bug.
+    Mutants,
     /// `cargo xtask simulate`, with 20 minutes of new seeds.
     Simulation,
     /// `cargo xtask simulate --groups`, with new seeds.
@@ -98,8 +132,18 @@ pub enum Step {
     JsonSchema,
 }
 
-/// Runs the selected steps, or all steps if none is selected.
-pub fn run(selected: &[Step], seed: Option<u32>) -> Vec<Outcome> {
+/// Returns the parts, each with its steps and their descriptions.
+pub fn list() -> String {
+    let step = |step: &Step| {
+        let help = step.to_possible_value().and_then(|value| value.get_help().map(ToString::to_string));
+        format!("\n  {:18} {}", step.name(), help.unwrap_or_default())
+    };
+    PARTS.map(|(part, steps)| part.to_owned() + &steps.iter().map(step).collect::<String>()).join("\n")
+}
+
+/// Runs the named parts and steps, or all if there is no name.
+pub fn run(names: &[String], seed: Option<u32>) -> Result<Vec<Outcome>> {
+    let steps = steps(names)?;
     // Runs that start hours apart share no seed of any range.
     let now = || SystemTime::UNIX_EPOCH.elapsed().map_or(1, |time| time.as_secs());
     let seed = seed.map_or_else(now, u64::from);
@@ -112,27 +156,30 @@ pub fn run(selected: &[Step], seed: Option<u32>) -> Vec<Outcome> {
         }
         outcome
     };
-    steps(selected).map(run_step).collect()
+    Ok(steps.into_iter().map(run_step).collect())
 }
 
-fn steps(selected: &[Step]) -> impl Iterator<Item = Step> {
-    Step::value_variants().iter().copied().filter(|step| selected.is_empty() || selected.contains(step))
+fn steps(names: &[String]) -> Result<Vec<Step>> {
+    let all = || PARTS.iter().flat_map(|(part, steps)| steps.iter().map(move |step| (*part, *step)));
+    let selects = |name: &String, (part, step): (&str, Step)| name == part || *name == step.name();
+    if let Some(unknown) = names.iter().find(|name| !all().any(|step| selects(name, step))) {
+        let parts = PARTS.map(|(part, _)| part).join(", ");
+        bail!(
+            "--long {unknown}: no such part or step; the parts are {parts}, and `--long list` shows their steps"
+        );
+    }
+    let selected = all().filter(|step| names.is_empty() || names.iter().any(|name| selects(name, *step)));
+    Ok(selected.map(|(_, step)| step).collect())
 }
 
-/// Times a step, including its downloads and builds, and reports an error as a failed test.
+/// Runs a step, including its downloads and builds.
 fn outcome(name: &str, step: impl FnOnce(&str) -> Result<Outcome>) -> Outcome {
-    let started = Instant::now();
-    let outcome = step(name).and_then(|outcome| {
+    Outcome::of(name, || {
+        let outcome = step(name)?;
         // `cargo test` succeeds if a filter matches nothing.
         ensure!(outcome.passed + outcome.failed + outcome.skipped > 0, "no test ran; was the test renamed?");
         Ok(outcome)
-    });
-    let outcome = outcome.unwrap_or_else(|error| {
-        let error = format!("{error:#}");
-        shell::note(format_args!("{name}: {error}"));
-        Outcome { failed: 1, failures: vec![error], ..Outcome::default() }
-    });
-    Outcome { name: name.to_owned(), took: started.elapsed(), ..outcome }
+    })
 }
 
 impl Step {
@@ -144,83 +191,88 @@ impl Step {
         let seed_text = seed.to_string();
         let seed_text = seed_text.as_str();
         let xtask = |arguments: &[&str]| run_command(name, shell::cargo()?.arg("xtask").args(arguments));
-        let schema_tests = |filter| ignored_tests(&["--package", "chronik-schemas", "--test", "it", filter]);
+        let ignored = |only, variables| {
+            RustTests { name, only, variables, ignored: true, ..RustTests::default() }.run(&TestBuild::run()?)
+        };
+        let property_seed = ("PROPTEST_RNG_SEED", seed_text.into());
         match self {
-            Self::Release => run_command(name, &mut shell::release_build(&["chronik-cli"], &[])?),
-            Self::Docs => xtask(&["docs"]),
-            Self::Properties => {
-                let mut tests = shell::cargo()?;
-                tests.args(["test", "--workspace", "--no-fail-fast", "--tests"]);
-                test_run::follow(name, tests.env("PROPTEST_RNG_SEED", seed_text))
+            Self::Release => run_command(
+                name,
+                shell::cargo()?.args(["build", "--quiet", "--release", "--package", "chronik-cli"]),
+            ),
+            Self::Docs => {
+                let mut outcome = xtask(&["docs"])?;
+                let examples = ["test", "--workspace", "--no-fail-fast", "--doc"];
+                outcome
+                    .merge(cargo_test::follow("examples in doc comments", shell::cargo()?.args(examples))?);
+                Ok(outcome)
             }
+            Self::Properties => RustTests { name, variables: vec![property_seed], ..RustTests::default() }
+                .run(&TestBuild::run()?),
             Self::LogModels => {
-                let mut tests = ignored_tests(&["--package", "chronik-log", "--tests"])?;
-                tests.env("SEEDS", format!("{seed}..{}", seed + LOG_SEEDS));
-                test_run::follow(name, tests.env("PROPTEST_RNG_SEED", seed_text))
+                let seeds = ("SEEDS", format!("{seed}..{}", seed + LOG_SEEDS).into());
+                ignored(&["crates/log/"], vec![seeds, property_seed])
             }
+            Self::Mutants => xtask(&["simulate", "--mutants"]),
             Self::Simulation => xtask(&["simulate", "--minutes", "20", "--from", seed_text]),
             Self::GroupSimulation => xtask(&["simulate", "--groups", "--from", seed_text]),
             Self::QuorumSimulation => xtask(&["simulate", "--quorum", "--from", seed_text]),
             Self::TieredSimulation => tiered_simulation(name, seed),
             Self::Ignored => {
-                let mut tests = ignored_tests(&["--workspace", "--exclude", "chronik-log", "--tests"])?;
-                tests.args(IGNORED_ELSEWHERE.into_iter().flat_map(|test| ["--skip", test]));
-                test_run::follow(name, &mut tests)
+                RustTests { name, without: &IGNORED_ELSEWHERE, ignored: true, ..RustTests::default() }
+                    .run(&TestBuild::run()?)
             }
             Self::Clients => {
                 let suites =
                     client_suites::find(&[], Some(&test_run::LONG_CLIENT_SUITES.map(str::to_owned)))?;
-                run_suites(&suites, &shell::build_for_tests()?.join("chronik"))
+                Ok(run_suites(&suites, &TestBuild::run()?.broker()?))
             }
             Self::Dist => install_artifacts(),
             Self::Crash => xtask(&["crash", "--rounds", "100", "--seed", seed_text]),
-            Self::Fallbacks => fallbacks::full_suite(),
+            Self::Fallbacks => fallbacks::full_suite(&TestBuild::run()?),
             Self::MacosCheck => check_for_macos(name),
             Self::Chaos => xtask(&["chaos", "--seed", seed_text]),
             Self::TieredChaos => xtask(&["chaos", "--tiered", "--seed", seed_text]),
             Self::Azurite => {
                 let mut script =
                     Command::new(shell::root()?.join("tests/clients/python-confluent/azurite.sh"));
-                run_command(name, script.env("CHRONIK_BIN", shell::build_for_tests()?.join("chronik")))
+                run_command(name, script.env("CHRONIK_BIN", TestBuild::run()?.broker()?))
             }
-            Self::Links => Ok(link_test::long_suite(&shell::build_for_tests()?.join("chronik"))),
+            Self::Links => Ok(link_test::long_suite(&TestBuild::run()?.broker()?)),
             Self::AclCompare => xtask(&["acl-compare", "--seed", seed_text]),
             Self::ResponseCompare => xtask(&["response-compare", "--seed", seed_text]),
             Self::Guard => xtask(&["guard"]),
-            Self::KafkaLauncher => {
-                test_run::follow(name, &mut ignored_tests(&["--package", "xtask", "apache_kafka::"])?)
-            }
-            Self::AssignorCompare => test_run::follow(name, &mut assignor_compare::test_command()?),
-            Self::KerberosCompare => test_run::follow(name, &mut kerberos_compare::test_command()?),
-            Self::KafkaSettings => test_run::follow(name, &mut kafka_settings::test_command(None)?),
+            Self::KafkaLauncher => ignored(&["xtask::apache_kafka::"], Vec::new()),
+            Self::AssignorCompare => cargo_test::follow(name, &mut assignor_compare::test_command()?),
+            Self::KerberosCompare => cargo_test::follow(name, &mut kerberos_compare::test_command()?),
+            Self::KafkaSettings => cargo_test::follow(name, &mut kafka_settings::test_command(None)?),
             Self::Avro => {
-                let mut tests = schema_tests("avro::")?;
-                test_run::follow(name, tests.env("AVRO_JARS", avro_jars()?).env("AVRO_SEED", seed_text))
+                let variables = vec![("AVRO_JARS", avro_jars()?.into()), ("AVRO_SEED", seed_text.into())];
+                ignored(&["crates/schemas/tests/it::avro::"], variables)
             }
-            Self::JsonSchema => {
-                test_run::follow(name, schema_tests("json::")?.env("JSON_SCHEMA_SUITE", json_schema_suite()?))
-            }
+            Self::JsonSchema => ignored(
+                &["crates/schemas/tests/it::json::"],
+                vec![("JSON_SCHEMA_SUITE", json_schema_suite()?.into())],
+            ),
         }
     }
 }
 
 /// Runs the tiered storage simulation with one seed after another, until one fails.
 fn tiered_simulation(name: &str, first_seed: u64) -> Result<Outcome> {
+    let mut build = TestBuild::run()?;
+    build.tests.retain(|binary| binary.name == "crates/remote");
     let mut total = Outcome::default();
     for seed in first_seed..first_seed + TIERED_SEEDS {
-        let mut tests = shell::cargo()?;
-        tests.args([
-            "test",
-            "--package",
-            "chronik-remote",
-            "--lib",
-            "--",
-            "histories::",
-            "--skip",
-            "mutants",
-        ]);
-        tests.env("CHRONIK_REMOTE_SEED", seed.to_string());
-        total.merge(test_run::follow(&format!("{name}, seed {seed}"), &mut tests)?);
+        let variables = vec![("CHRONIK_REMOTE_SEED", seed.to_string().into())];
+        let tests = RustTests {
+            name,
+            only: &["histories::"],
+            without: &["mutants"],
+            variables,
+            ..RustTests::default()
+        };
+        total.merge(tests.run(&build)?);
         if total.failed > 0 {
             break;
         }
@@ -236,15 +288,15 @@ fn install_artifacts() -> Result<Outcome> {
     for suite in &mut suites {
         suite.variables = vec![("DIST", target.join("packages").into()), ("LONG", "1".into())];
     }
-    run_suites(&suites, &target.join(shell::host()?).join("dist/chronik"))
+    Ok(run_suites(&suites, &target.join(shell::host()?).join("dist/chronik")))
 }
 
-fn run_suites(suites: &[client_suites::ClientSuite], broker: &Path) -> Result<Outcome> {
+fn run_suites(suites: &[client_suites::ClientSuite], broker: &Path) -> Outcome {
     let mut total = Outcome::default();
-    for outcome in client_suites::run_all(suites, broker)? {
+    for outcome in client_suites::run_all(suites, broker) {
         total.merge(outcome);
     }
-    Ok(total)
+    total
 }
 
 /// Checks the crate that has system-specific code. It has no C code, so the check needs no SDK.
@@ -258,6 +310,7 @@ fn check_for_macos(name: &str) -> Result<Outcome> {
 /// Runs a command that counts as one test.
 fn run_command(name: &str, command: &mut Command) -> Result<Outcome> {
     shell::step(name);
+    let _activity = Activity::start(name);
     let mut printed = Vec::new();
     let status = shell::lines(command, |line| {
         shell::line(format_args!("  {line}"));
@@ -269,12 +322,6 @@ fn run_command(name: &str, command: &mut Command) -> Result<Outcome> {
     let mut outcome = Outcome { failed: 1, note: status.to_string(), ..Outcome::default() };
     outcome.keep_failure(&printed);
     Ok(outcome)
-}
-
-fn ignored_tests(selection: &[&str]) -> Result<Command> {
-    let mut command = shell::cargo()?;
-    command.args(["test", "--no-fail-fast"]).args(selection).args(["--", "--ignored"]);
-    Ok(command)
 }
 
 /// Returns the directory of Apache Avro's jars, and downloads them if necessary.
@@ -320,11 +367,35 @@ fn json_schema_suite() -> Result<PathBuf> {
 mod tests {
     use super::*;
 
+    fn selected(names: &[&str]) -> Result<Vec<String>> {
+        let names = Vec::from_iter(names.iter().map(|name| name.to_string()));
+        Ok(steps(&names)?.into_iter().map(Step::name).collect())
+    }
+
     #[test]
     fn selected_steps_run_once_and_in_order() {
-        let names: Vec<_> = steps(&[Step::Avro, Step::AclCompare, Step::Avro]).map(Step::name).collect();
-        assert_eq!(names, ["acl-compare", "avro"]);
-        assert_eq!(steps(&[]).count(), Step::value_variants().len());
+        assert_eq!(selected(&["avro", "acl-compare", "avro"]).unwrap(), ["acl-compare", "avro"]);
+        assert_eq!(selected(&["chaos", "faults"]).unwrap(), ["crash", "chaos", "tiered-chaos"]);
+        assert!(selected(&["fault"]).unwrap_err().to_string().contains("the parts are rust, storage"));
+    }
+
+    #[test]
+    fn each_step_is_in_one_part_and_no_part_has_its_name() {
+        let all = selected(&[]).unwrap();
+        for step in Step::value_variants().iter().map(|step| step.name()) {
+            assert_eq!(all.iter().filter(|name| **name == step).count(), 1, "{step}");
+            assert!(PARTS.iter().all(|(part, _)| *part != step), "{step}");
+        }
+    }
+
+    #[test]
+    fn the_contributing_guide_and_the_nightly_run_name_every_part() {
+        let read = |path| std::fs::read_to_string(shell::root().unwrap().join(path)).unwrap();
+        let (guide, workflow) = (read("CONTRIBUTING.md"), read(".github/workflows/long.yml"));
+        assert!(workflow.contains(&format!("part: [{}]", PARTS.map(|(part, _)| part).join(", "))));
+        for (part, _) in PARTS {
+            assert!(guide.contains(&format!("| `{part}` |")), "{part}");
+        }
     }
 
     #[test]

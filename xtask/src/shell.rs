@@ -1,13 +1,15 @@
 //! Helpers for subprocesses, progress output and workspace paths.
 
-use anyhow::{Context, Result, bail};
+use crate::progress::Activity;
+use anyhow::{Context, Result, bail, ensure};
 use std::ffi::OsStr;
 use std::fmt::Display;
 use std::fs;
 use std::io::{BufRead, BufReader, IsTerminal, Write};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::ScopedJoinHandle;
 
 /// Returns the repository root.
 pub fn root() -> Result<PathBuf> {
@@ -133,41 +135,34 @@ pub fn lines(command: &mut Command, mut on_line: impl FnMut(&str)) -> Result<Exi
     Ok(child.wait()?)
 }
 
-/// Builds workspace binaries with the release profile, and returns their directory.
-pub fn build_release(packages: &[&str]) -> Result<PathBuf> {
-    build_release_with(packages, &[])
+/// The profile for benchmarks and long tests: release optimisation, built incrementally.
+pub const MEASURE: &str = "measure";
+
+/// Builds `chronik` with an optimised profile, and returns its directory.
+pub fn build_broker(profile: &str) -> Result<PathBuf> {
+    // The default members, as with `cargo run`. Another selection would give dependencies other features.
+    build(profile, "--bin", "chronik")
 }
 
-/// Builds `chronik` as the README's `cargo run --release` does, and returns its directory. Any other selection of
-/// packages changes the features of dependencies, which would compile most of the broker again.
-pub fn build_broker() -> Result<PathBuf> {
-    step("building chronik (release)");
-    run(&mut release_build(&[], &["--bin", "chronik"])?)?;
-    Ok(target_dir()?.join("release"))
+/// Builds the binary of a package in `tools/` with an optimised profile, and returns its directory.
+pub fn build_tool(profile: &str, package: &str) -> Result<PathBuf> {
+    build(profile, "--package", package)
 }
 
-/// Like [`build_release`], with additional cargo options.
-pub fn build_release_with(packages: &[&str], options: &[&str]) -> Result<PathBuf> {
-    step(&format!("building {} (release)", packages.join(", ")));
-    run(&mut release_build(packages, options)?)?;
-    Ok(target_dir()?.join("release"))
+fn build(profile: &str, option: &str, name: &str) -> Result<PathBuf> {
+    let what = format!("building {name} with the profile {profile}");
+    step(&what);
+    let _activity = Activity::start(&what);
+    let status =
+        lines(cargo()?.args(["build", "--quiet", "--profile", profile, option, name]), |line| note(line))?;
+    ensure!(status.success(), "{what} failed; the errors are above");
+    Ok(target_dir()?.join(profile))
 }
 
-/// Returns the command that builds `packages` with the release profile.
-pub fn release_build(packages: &[&str], options: &[&str]) -> Result<Command> {
-    let mut command = cargo()?;
-    command.args(["build", "--quiet", "--release"]);
-    for package in packages {
-        command.args(["--package", package]);
-    }
-    command.args(options);
-    Ok(command)
-}
-
-/// Wraps a command to run at the lowest CPU priority. The command fails to start if `nice` is missing.
-pub fn niced(command: &Command) -> Command {
+/// Wraps a command to run at a lower CPU priority, from 1 to 19. The command fails to start if `nice` is missing.
+pub fn niced(command: &Command, niceness: u8) -> Command {
     let mut niced = Command::new("nice");
-    niced.args(["-n", "19"]).arg(command.get_program()).args(command.get_args());
+    niced.args(["-n", &niceness.to_string()]).arg(command.get_program()).args(command.get_args());
     for (name, value) in command.get_envs() {
         match value {
             Some(value) => niced.env(name, value),
@@ -180,38 +175,9 @@ pub fn niced(command: &Command) -> Command {
     niced
 }
 
-/// A background build. To wait for its result, run the same build in the foreground.
-pub struct BackgroundBuild(Option<Child>);
-
-impl BackgroundBuild {
-    /// Starts a build with one job, at the lowest CPU priority.
-    pub fn start(build: &Command) -> Self {
-        let mut command = niced(build);
-        // Compile errors are reported by the foreground build that needs the result.
-        command.args(["--jobs", "1"]).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-        Self(command.spawn().ok())
-    }
-}
-
-impl Drop for BackgroundBuild {
-    fn drop(&mut self) {
-        if let Some(build) = &mut self.0 {
-            let _ = build.kill();
-            let _ = build.wait();
-        }
-    }
-}
-
-/// Builds the tests of the workspace and their binaries without optimisation, and returns the binaries' directory.
-///
-/// Cargo unifies dependency features across the packages that it builds together, so building one binary alone would
-/// recompile most dependencies.
-pub fn build_for_tests() -> Result<PathBuf> {
-    step("building the workspace and its tests");
-    // A first build takes many minutes, so a terminal shows cargo's progress.
-    let quiet = (!on_a_terminal()).then_some("--quiet");
-    run(cargo()?.args(["test", "--workspace", "--tests", "--no-run"]).args(quiet))?;
-    Ok(target_dir()?.join("debug"))
+/// Waits for a thread, and passes its panic on.
+pub fn joined<T>(thread: ScopedJoinHandle<'_, T>) -> T {
+    thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
 /// Returns whether a program is on `PATH`.

@@ -1,11 +1,11 @@
 //! Runs the deterministic cluster simulations: many seeds, one seed, or the mutants that they must detect.
 
+use crate::outcome::Outcome;
+use crate::progress::{self, Activity};
 use crate::shell;
-use crate::test_run::Outcome;
-use anyhow::Result;
-use std::path::PathBuf;
+use anyhow::{Result, ensure};
+use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Instant;
 
 const CLUSTER_SIMULATOR: &str = "chronik-cluster-simulator";
 const GROUP_SIMULATOR: &str = "chronik-group-simulator";
@@ -61,9 +61,12 @@ pub struct Args {
     mutant: Option<String>,
 }
 
-/// Runs all simulations for `cargo xtask test`, with fixed seeds and at the lowest CPU priority.
-pub fn suite() -> Result<Vec<Outcome>> {
-    let built = build()?;
+/// Runs the simulations for `cargo xtask test`, with fixed seeds. `built` is the result of their build.
+pub fn suite(built: Result<PathBuf>) -> Vec<Outcome> {
+    let built = match built {
+        Ok(built) => built,
+        Err(error) => return vec![Outcome::of("simulations", || Err(error))],
+    };
     let seeds = |from: u64, count: u64| {
         vec!["--from".to_owned(), from.to_string(), "--seeds".to_owned(), count.to_string()]
     };
@@ -72,7 +75,6 @@ pub fn suite() -> Result<Vec<Outcome>> {
     let mut outcomes = Vec::new();
     for (name, simulator, args, is_tiny) in [
         ("cluster simulation", CLUSTER_SIMULATOR, seeds(1, CLUSTER_SEEDS), false),
-        ("cluster mutants", CLUSTER_SIMULATOR, with("--mutants", CLUSTER_MUTANT_SEEDS), false),
         ("thread wake-ups", CLUSTER_SIMULATOR, with("--wakeups", WAKEUP_SEEDS), false),
         ("group simulation", GROUP_SIMULATOR, seeds(1, GROUP_SEEDS), false),
         ("group mutants", GROUP_SIMULATOR, with("--mutants", MUTANT_SEEDS), false),
@@ -84,40 +86,49 @@ pub fn suite() -> Result<Vec<Outcome>> {
             outcomes.push(Outcome::all_skipped(name, "the cluster simulation needs Linux"));
             continue;
         }
-        shell::step(name);
-        let started = Instant::now();
-        let (mut mutants_caught, mut seeds, mut command) = (0, 0, Command::new(built.join(simulator)));
-        command.args(args);
-        let mut command = shell::niced(&command);
-        command.envs(is_tiny.then_some(("TINY_CAPACITIES", "1")));
-        let status = shell::lines(&mut command, |line| {
-            mutants_caught += u64::from(line.starts_with("ok "));
-            seeds += passed_seeds(line);
-            shell::line(format_args!("  {line}"));
-        })?;
-        outcomes.push(Outcome {
-            name: name.to_owned(),
-            // Each mutant is a test, and so is a whole run of seeds.
-            passed: mutants_caught + u64::from(seeds > 0 && status.success()),
-            seeds,
-            note: if seeds > 0 { format!("{seeds} seeds") } else { String::new() },
-            failed: u64::from(!status.success()),
-            took: started.elapsed(),
-            ..Outcome::default()
-        });
+        outcomes.push(Outcome::of(name, || simulation(name, &built.join(simulator), &args, is_tiny)));
     }
-    Ok(outcomes)
+    outcomes
 }
 
-/// Builds the simulators, and returns their directory.
-fn build() -> Result<PathBuf> {
-    shell::step("building the simulators");
-    shell::run(&mut build_command()?)?;
+fn simulation(name: &str, simulator: &Path, args: &[String], is_tiny: bool) -> Result<Outcome> {
+    let _activity = Activity::start(name);
+    // Client suites may still be running, and have real timeouts.
+    let mut command = shell::niced(Command::new(simulator).args(args), 10);
+    command.envs(is_tiny.then_some(("TINY_CAPACITIES", "1")));
+    let mut printed = Vec::new();
+    let status = shell::lines(&mut command, |line| printed.push(line.to_owned()))?;
+    let seeds = printed.iter().map(|line| passed_seeds(line)).sum();
+    let mutants_caught = printed.iter().filter(|line| line.starts_with("ok ")).count() as u64;
+    let mut outcome = Outcome {
+        // Each mutant is a test, and so is a whole run of seeds.
+        passed: mutants_caught + u64::from(seeds > 0 && status.success()),
+        seeds,
+        note: if seeds > 0 { format!("{seeds} seeds") } else { String::new() },
+        ..Outcome::default()
+    };
+    if !status.success() {
+        outcome.fail(&printed);
+    }
+    Ok(outcome)
+}
+
+/// Builds the simulators with the CPU time that nothing else needs, and returns their directory.
+pub fn build_in_background() -> Result<PathBuf> {
+    let built = build(&mut shell::niced(&build_command()?, 19))?;
+    shell::note(format_args!("{} ok   build of the simulators", progress::clock()));
+    Ok(built)
+}
+
+fn build(command: &mut Command) -> Result<PathBuf> {
+    let _activity = Activity::start("building the simulators");
+    let status = shell::lines(command, |line| shell::note(line))?;
+    ensure!(status.success(), "the simulators do not build; the errors are above");
     Ok(shell::target_dir()?.join("simulators/simulation"))
 }
 
 /// The flags seed tokio and openraft and enable the mutants, so the build has its own target directory.
-pub fn build_command() -> Result<Command> {
+fn build_command() -> Result<Command> {
     let target = shell::target_dir()?.join("simulators");
     let mut cargo = shell::cargo()?;
     cargo
@@ -151,7 +162,9 @@ pub fn run(args: &Args) -> Result<()> {
         Args { mutants: true, .. } => (CLUSTER_SIMULATOR, CLUSTER_MUTANT_SEEDS),
         _ => (CLUSTER_SIMULATOR, CLUSTER_SEEDS),
     };
-    let (mut command, from) = (Command::new(build()?.join(simulator)), args.from.to_string());
+    shell::step("building the simulators");
+    let (mut command, from) =
+        (Command::new(build(&mut build_command()?)?.join(simulator)), args.from.to_string());
     match (args.seed, args.minutes) {
         (Some(seed), _) => command.args(["--seed", &seed.to_string()]),
         (_, Some(minutes)) => command.args(["--from", &from, "--minutes", &minutes.to_string()]),

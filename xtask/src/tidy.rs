@@ -2,6 +2,7 @@
 
 mod cycles;
 mod dependencies;
+mod features;
 mod licence;
 mod links;
 mod modules;
@@ -44,6 +45,7 @@ pub fn run() -> Result<()> {
             rule: "no feature pulls in a banned crate",
             violations: dependencies::banned(&with_all_features),
         },
+        Finding { rule: "the tests reuse the build of `cargo run`", violations: features::check()? },
         Finding {
             rule: "the product uses the locks of chronik_base::sync",
             violations: files.yielding_locks(),

@@ -5,15 +5,12 @@
 //! Only code inside [`counted`] is counted. valgrind finds the function by this name.
 
 mod ack;
-#[cfg(feature = "requests")]
 mod fetch;
 mod follow;
 mod frames;
 mod log;
 mod produce;
-#[cfg(feature = "requests")]
 mod request;
-#[cfg(feature = "requests")]
 mod world;
 
 use anyhow::{Result, bail};
@@ -29,11 +26,8 @@ type SetUp = fn() -> Result<Path>;
 /// The paths by name.
 const PATHS: &[(&str, SetUp)] = &[
     ("produce", produce::set_up),
-    #[cfg(feature = "requests")]
     ("request", request::set_up),
-    #[cfg(feature = "requests")]
     ("request-with-acls", request::set_up_with_acls),
-    #[cfg(feature = "requests")]
     ("fetch", fetch::set_up),
     ("follower-append", follow::set_up),
     ("acknowledgement", ack::set_up),

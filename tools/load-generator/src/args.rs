@@ -12,10 +12,18 @@ use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
 
+/// `cargo xtask bench` reads the profile, and rejects a debug build.
+const LONG_VERSION: &str = if cfg!(debug_assertions) {
+    concat!(env!("CARGO_PKG_VERSION"), "\nprofile: debug")
+} else {
+    concat!(env!("CARGO_PKG_VERSION"), "\nprofile: release")
+};
+
 #[derive(Parser)]
 #[command(
     name = "chronik-bench",
     version,
+    long_version = LONG_VERSION,
     about = "Load generator for Kafka-compatible brokers",
     after_help = "Examples:\n  \
         chronik-bench produce\n  \

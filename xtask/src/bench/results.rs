@@ -60,7 +60,7 @@ pub struct Conditions {
     /// The day of the first run, in UTC.
     pub date: String,
     pub machine: String,
-    /// The version and checksum of each binary.
+    /// The version, profile and checksum of each binary.
     pub chronik: String,
     pub other: Option<String>,
     pub generator: String,
@@ -81,6 +81,12 @@ impl Conditions {
         })
     }
 
+    /// Returns one line for each binary.
+    pub fn builds(&self) -> String {
+        let other = self.other.as_ref().map(|other| format!("\nother build: {other}")).unwrap_or_default();
+        format!("Chronik:     {}{other}\ngenerator:   {}", self.chronik, self.generator)
+    }
+
     /// Returns a name that differs for other binaries, options or machines, so that their runs are never mixed.
     pub fn file_name(&self) -> String {
         let mut hasher = DefaultHasher::new();
@@ -93,7 +99,18 @@ impl Conditions {
 fn describe_binary(path: &Path) -> Result<String> {
     let version = shell::output(Command::new(path).arg("--version"))?;
     let checksum = shell::output(Command::new("sha256sum").arg(path))?;
-    Ok(format!("{}, SHA-256 {checksum:.12}", version.lines().next().unwrap_or_default()))
+    let profile =
+        profile_of(path).map_or("profile not reported".to_owned(), |name| format!("{name} profile"));
+    Ok(format!("{}, {profile}, SHA-256 {checksum:.12}", version.lines().next().unwrap_or_default()))
+}
+
+/// Returns the build profile of `chronik` or `chronik-bench`. Versions before 0.3.0 do not report it.
+pub fn profile_of(binary: &Path) -> Option<String> {
+    ["version", "--version"].into_iter().find_map(|argument| {
+        let printed = Command::new(binary).arg(argument).output().ok()?.stdout;
+        let profile = |line: &str| Some(line.strip_prefix("profile:")?.trim().to_owned());
+        String::from_utf8_lossy(&printed).lines().find_map(profile)
+    })
 }
 
 fn describe_machine() -> Result<String> {

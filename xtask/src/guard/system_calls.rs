@@ -7,8 +7,10 @@ mod client;
 mod trace;
 
 use super::read_limits;
+use crate::outcome::Outcome;
+use crate::progress::Activity;
 use crate::shell;
-use crate::test_run::Outcome;
+use crate::test_build::TestBuild;
 use anyhow::{Context, Result, ensure};
 use chronik_node_launcher::{Node, chronik, free_address, without_settings};
 use client::{Connection, RecordBatch, TOPIC, produce_request};
@@ -16,7 +18,6 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Instant;
 use trace::{Counter, SystemCall};
 
 /// The limits file, with one line per scenario and counter.
@@ -25,7 +26,7 @@ const LIMITS: &str = "tools/instruction-counts/system-calls.txt";
 const HEADROOM: f64 = 1.25;
 /// A stalled thread can split or hand over work, which adds calls. A regression adds them in every attempt.
 const ATTEMPTS: usize = 3;
-const SUITE: &str = "system call counts";
+pub const SUITE: &str = "system call counts";
 
 /// With `-D`, the process that is started becomes the node, and strace ends with it. `-Y` and `-y` name each call's
 /// thread and file.
@@ -41,7 +42,7 @@ const BURSTS: usize = 100;
 /// What a Fetch scenario produces, and with how many requests at a time.
 const FILL_BYTES: usize = 24 << 20;
 const FILL_IN_FLIGHT: usize = 16;
-/// Round trips of a Fetch scenario, each for 1 MiB.
+/// The MiB that a Fetch scenario reads. Its counts are per MiB, so short responses make them worse.
 const FETCHES: usize = 16;
 
 #[derive(Clone, Copy)]
@@ -94,7 +95,7 @@ pub fn run(broker: Option<&Path>, set: bool) -> Result<()> {
     check_strace()?;
     let broker = match broker {
         Some(given) => given.to_owned(),
-        None => shell::build_for_tests()?.join("chronik"),
+        None => TestBuild::run()?.broker()?,
     };
     ensure!(broker.is_file(), "broker binary {} does not exist (--system-calls)", broker.display());
     // A bare file name would be looked up in `PATH`.
@@ -109,7 +110,7 @@ pub fn run(broker: Option<&Path>, set: bool) -> Result<()> {
 
 /// Runs the check on a `chronik` binary, as a suite of `cargo xtask test`. Each scenario is one test.
 pub fn suite(broker: &Path) -> Result<Outcome> {
-    shell::step(SUITE);
+    let _activity = Activity::start(SUITE);
     match check_strace() {
         Ok(()) => check(broker, false),
         Err(error) => Ok(Outcome::all_skipped(SUITE, &error.to_string())),
@@ -129,7 +130,6 @@ fn check_strace() -> Result<()> {
 }
 
 fn check(broker: &Path, prints_counts: bool) -> Result<Outcome> {
-    let started = Instant::now();
     let limits: BTreeMap<String, f64> = read_limits(LIMITS)?;
     let mut outcome = Outcome { name: SUITE.to_owned(), ..Outcome::default() };
     for (name, scenario) in SCENARIOS {
@@ -163,7 +163,6 @@ fn check(broker: &Path, prints_counts: bool) -> Result<Outcome> {
             home()?.display()
         ));
     }
-    outcome.took = started.elapsed();
     Ok(outcome)
 }
 
@@ -245,7 +244,9 @@ impl Scenario {
                 }
                 // The first write took offset 0.
                 let read = |connection: &mut Connection| -> Result<()> {
-                    (0..FETCHES).try_fold(1, |offset, _| connection.fetch(offset, &batch)).map(drop)
+                    read_all(1, FETCHES * batch.records_per_fetch(), |offset| {
+                        connection.fetch(offset, &batch)
+                    })
                 };
                 if matches!(self, Self::FetchStored { .. }) {
                     drop(connection);
@@ -258,6 +259,20 @@ impl Scenario {
             }
         }
     }
+}
+
+/// Fetches until `records` from `offset` on are read. `fetch` returns the next offset.
+///
+/// A response can be short, as in Kafka at the end of a segment: one read never spans a segment and the in-memory
+/// tail, and where they meet depends on how far spilling has come.
+fn read_all(mut offset: i64, records: usize, mut fetch: impl FnMut(i64) -> Result<i64>) -> Result<()> {
+    let end = offset + records as i64;
+    while offset < end {
+        let next = fetch(offset)?;
+        ensure!(next > offset, "a fetch at offset {offset} returned no batch");
+        offset = next;
+    }
+    Ok(())
 }
 
 /// A node under strace, with the topic [`TOPIC`].
@@ -305,6 +320,18 @@ impl TracedNode {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_short_response_costs_another_fetch() {
+        let mut offsets = Vec::new();
+        let fetch = |offset| {
+            offsets.push(offset);
+            Ok(offset + if offset == 65 { 22 } else { 64 })
+        };
+        read_all(1, 3 * 64, fetch).unwrap();
+        assert_eq!(offsets, [1, 65, 87, 151]);
+        assert!(read_all(1, 64, Ok).is_err());
+    }
 
     #[test]
     fn every_counter_of_every_scenario_has_a_limit() {
