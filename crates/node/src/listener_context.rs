@@ -10,7 +10,7 @@ use chronik_schema_registry::Registry;
 use chronik_search::Search;
 
 use crate::clock::SystemClock;
-use crate::listener::SharedListenerState;
+use crate::listener_state::SharedListenerState;
 use crate::listeners::OpenListener;
 use crate::sessions::HttpSessions;
 use crate::sso::ConsoleSso;

@@ -18,14 +18,8 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::listener_context::ListenerContext;
-use crate::serve::{Origin, canonical};
-use crate::{listener, sniff};
-
-/// The setting that enables the protocol.
-const SETTING: &str = "proxy.protocol.trusted.addresses";
-
-/// The first bytes of a header of version 1 and of version 2.
-const SIGNATURES: [&[u8]; 2] = [b"PROX", b"\r\n\r\n"];
+use crate::serve::{Origin, admit, canonical};
+use crate::sniff::{self, PROXY_SETTING};
 
 /// Enough bytes to recognise a health probe.
 const PROBE_BYTES: usize = b"HEAD /health/".len();
@@ -48,18 +42,6 @@ const PEEK_INTERVAL: Duration = Duration::from_millis(20);
 /// Whether `peer` is a trusted proxy.
 pub(crate) fn is_trusted(trusted: &[IpRange], peer: SocketAddr) -> bool {
     trusted.iter().any(|range| range.contains(peer.ip()))
-}
-
-fn is_header(bytes: &[u8]) -> bool {
-    SIGNATURES.iter().any(|signature| bytes.starts_with(signature))
-}
-
-/// The rejection of a connection that begins with a header where none is expected.
-pub(crate) fn unexpected_header(bytes: &[u8]) -> Option<CloseReason> {
-    is_header(bytes).then(|| CloseReason {
-        kind: "PROXY protocol header from an untrusted address",
-        detail: format!("if this is your load balancer, add its address to {SETTING}"),
-    })
 }
 
 /// The connections of one socket whose header is being read. Dropping it closes them.
@@ -94,7 +76,7 @@ impl PendingHeaders {
             let mut stream = stream;
             match read_origin(&mut stream, proxy).await {
                 Ok(Some(origin)) => {
-                    listener::admit(stream, origin, &listener_context);
+                    admit(stream, origin, &listener_context);
                 }
                 Ok(None) => {}
                 Err(reason) => warn(&listener_context, proxy, &reason),
@@ -134,7 +116,7 @@ pub(crate) async fn read_origin(
         Err(CloseReason {
             kind: "no complete PROXY protocol header in time",
             detail: format!(
-                "addresses in {SETTING} must send it within {} s of connecting",
+                "addresses in {PROXY_SETTING} must send it within {} s of connecting",
                 HEADER_TIMEOUT.as_secs()
             ),
         })
@@ -149,7 +131,7 @@ async fn read(stream: &mut TcpStream, proxy: Origin) -> Result<Option<Origin>, C
         let Ok(count @ 1..) = stream.peek(&mut buffer).await else { return Ok(None) };
         let first = buffer.get(..count).unwrap_or_default();
         match first_bytes(first, 0) {
-            _ if is_header(first) => break,
+            _ if sniff::is_proxy_header(first) => break,
             _ if sniff::is_health_probe(first) => return Ok(Some(Origin { is_probe_only: true, ..unnamed })),
             FirstBytes::Peer => return Ok(Some(unnamed)),
             // Peeking returns at once while the socket has any bytes.
@@ -159,7 +141,7 @@ async fn read(stream: &mut TcpStream, proxy: Origin) -> Result<Option<Origin>, C
                 return Err(CloseReason {
                     kind: "the PROXY protocol header is missing",
                     detail: format!(
-                        "enable the PROXY protocol in the load balancer, or remove the address from {SETTING}"
+                        "enable the PROXY protocol in the load balancer, or remove the address from {PROXY_SETTING}"
                     ),
                 });
             }

@@ -16,6 +16,7 @@ use crate::control::{Control, Phase};
 use crate::http;
 use crate::http_memory::HttpMemory;
 use crate::listener_context::ListenerContext;
+use crate::owner::ConnectionOwner;
 use crate::probe;
 use crate::registry::RegisteredConnection;
 use crate::service::BrokerService;
@@ -47,8 +48,31 @@ impl Origin {
     }
 }
 
+/// Registers a connection and starts its task. Returns whether it has a slot.
+pub(crate) fn admit(stream: TcpStream, origin: Origin, listener_context: &Arc<ListenerContext>) -> bool {
+    let (shared, peer) = (&listener_context.shared, origin.peer);
+    let control = Arc::new(Control::new(peer, shared.clock.clone()));
+    let anonymous = ConnectionContext::new(peer, peer).by(listener_context.listener.clone());
+    let is_open = !listener_context.tls_required && shared.broker.serves(&anonymous);
+    let (registered, limit) =
+        shared.registry.admit(&control, is_open.then(|| ConnectionOwner::Address(peer.ip())));
+    if let Some(limit) = limit {
+        shared
+            .warn("no connection slot", || format!("connection limit reached: no slot for {peer}: {limit}"));
+    }
+    let task = tokio::spawn(chronik_tasks::panics::contained_task(serve(
+        stream,
+        control.clone(),
+        registered,
+        listener_context.clone(),
+        origin,
+    )));
+    control.set_task(task.abort_handle());
+    limit.is_none()
+}
+
 /// Serves a connection until it closes.
-pub(crate) async fn serve(
+async fn serve(
     stream: TcpStream,
     control: Arc<Control>,
     registered: RegisteredConnection,

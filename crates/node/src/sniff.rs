@@ -6,7 +6,13 @@ use chronik_broker::CloseReason;
 use chronik_protocol::{FirstBytes, first_bytes};
 use tokio::net::TcpStream;
 
-use crate::{probe, proxy_protocol};
+use crate::probe;
+
+/// The setting that enables the PROXY protocol.
+pub(crate) const PROXY_SETTING: &str = "proxy.protocol.trusted.addresses";
+
+/// The first bytes of a PROXY protocol header of version 1 and of version 2.
+const PROXY_SIGNATURES: [&[u8]; 2] = [b"PROX", b"\r\n\r\n"];
 
 /// The protocol that a connection's first bytes belong to.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,7 +33,7 @@ pub(crate) enum DetectedProtocol {
 
 /// Detects the protocol of a connection that accepts requests of up to `request_bytes_max` bytes.
 pub(crate) fn detect_protocol(bytes: &[u8], request_bytes_max: usize) -> DetectedProtocol {
-    if let Some(reason) = proxy_protocol::unexpected_header(bytes) {
+    if let Some(reason) = unexpected_proxy_header(bytes) {
         return DetectedProtocol::Refused(reason);
     }
     let limit = u32::try_from(request_bytes_max).unwrap_or(u32::MAX);
@@ -46,6 +52,19 @@ pub(crate) fn detect_protocol(bytes: &[u8], request_bytes_max: usize) -> Detecte
             ),
         }),
     }
+}
+
+/// Whether a connection begins with a PROXY protocol header.
+pub(crate) fn is_proxy_header(bytes: &[u8]) -> bool {
+    PROXY_SIGNATURES.iter().any(|signature| bytes.starts_with(signature))
+}
+
+/// The rejection of a connection that begins with a PROXY protocol header where none is expected.
+fn unexpected_proxy_header(bytes: &[u8]) -> Option<CloseReason> {
+    is_proxy_header(bytes).then(|| CloseReason {
+        kind: "PROXY protocol header from an untrusted address",
+        detail: format!("if this is your load balancer, add its address to {PROXY_SETTING}"),
+    })
 }
 
 /// The rejection of a plaintext client on a listener that requires TLS.

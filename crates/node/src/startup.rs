@@ -23,7 +23,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::listener_context::{Certificates, ListenerContext};
 use crate::listeners::OpenListener;
-use crate::serve::Origin;
+use crate::serve::{Origin, admit};
 use crate::socket::PlainSocket;
 use crate::tls::Tls;
 use crate::{http, listener, probe, proxy_protocol, sniff};
@@ -137,7 +137,7 @@ impl StartupListener {
         if (has_started || !sniff::is_health_probe(&first))
             && let Ok(Some(listener_context)) = timeout(hold_time, self.started()).await
         {
-            listener::admit(stream, origin, &listener_context);
+            admit(stream, origin, &listener_context);
             return;
         }
         let is_own_probe =
