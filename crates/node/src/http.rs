@@ -33,6 +33,7 @@ use crate::control::{Control, Phase};
 use crate::http_guard::HttpGuard;
 use crate::http_memory::{ChargedBody, ChargedConnection, HttpMemory};
 use crate::listener_context::HttpServices;
+use crate::listener_security::is_open;
 use crate::owner::ConnectionOwner;
 use crate::registry::RegisteredConnection;
 use crate::socket::Socket;
@@ -46,12 +47,6 @@ const BUFFER_BYTES_MAX: usize = 64 << 10;
 
 /// The content type of streaming responses, which never end on their own.
 const EVENT_STREAM: &str = "text/event-stream";
-
-/// Returns whether a listener ignores credentials.
-pub(crate) fn is_open(config: &NodeConfig, listener: &ListenerSettings) -> bool {
-    let uses_sasl = listener.protocol.is_some_and(Protocol::uses_sasl);
-    config.security == SecurityMode::Open && config.authorizer_class_name.is_none() && !uses_sasl
-}
 
 /// Builds the route options for the listener `own` of `settings`. `config` has that listener's overrides applied, and
 /// `listener` is the broker's view of it.
@@ -83,6 +78,7 @@ pub(crate) fn options(
         is_open,
         has_default_mechanisms,
         sessions: services.sessions.clone(),
+        scram: services.scram.clone(),
         sso,
         response_memory: services.response_memory.clone(),
     });

@@ -1,6 +1,7 @@
 //! Authentication and authorization of HTTP requests. The broker decides, as it does for Kafka clients, and writes the
 //! audit log.
 
+mod credential;
 mod scram;
 
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use chronik_auth::{Mechanism, Secret};
 use chronik_base::{BoxFuture, ErrorCode, KafkaApi, NodeId};
 use chronik_broker::{
     AdmittedClient, Broker, ClientListener, HttpChange, HttpCredentials, HttpRejection, HttpRequester,
-    OnBehalf, Passwords,
+    OnBehalf,
 };
 use chronik_client::ScramParameters;
 use chronik_console::LOGIN_PATH;
@@ -26,6 +27,7 @@ use chronik_http::{
 
 use crate::sessions::{HttpSessions, SessionUser, SessionWatch};
 use crate::sso::ConsoleSso;
+use credential::{Authenticated, VerifiedCredential};
 pub(crate) use scram::PendingExchanges;
 
 /// Delegates authentication and authorization to the broker.
@@ -40,6 +42,8 @@ pub(crate) struct HttpGuard {
     pub(crate) has_default_mechanisms: bool,
     /// Authenticated browser sessions.
     pub(crate) sessions: Arc<HttpSessions>,
+    /// Clients that are in the middle of authenticating with SCRAM, over all listeners.
+    pub(crate) scram: Arc<PendingExchanges>,
     pub(crate) sso: Option<Arc<ConsoleSso>>,
     pub(crate) response_memory: Arc<ResponseMemory>,
 }
@@ -77,6 +81,7 @@ impl Guard for HttpGuard {
         let (broker, listener, is_open) = (self.broker.clone(), self.listener.clone(), self.is_open);
         let (sessions, is_default) = (self.sessions.clone(), self.has_default_mechanisms);
         let (listener_name, has_sso) = (self.listener_name.clone(), self.sso.is_some());
+        let scram = self.scram.clone();
         let memory = self.response_memory.lease();
         Box::pin(async move {
             let Some(caller) = caller else { return Err(unknown("the request has no client connection")) };
@@ -101,7 +106,7 @@ impl Guard for HttpGuard {
             if let Some(header) = authorization.filter(|_| !is_open) {
                 if let Some((mechanism, parameters)) = scram_message(&header) {
                     enabled.check(mechanism)?;
-                    let step = sessions.scram.step(&broker, listener.as_deref(), peer, mechanism, parameters);
+                    let step = scram.step(&broker, listener.as_deref(), peer, mechanism, parameters);
                     authenticated = Some(step.await?);
                 } else if let Some(token) = negotiate_token(&header) {
                     enabled.check(Mechanism::Gssapi)?;
@@ -296,14 +301,6 @@ impl<'a> EnabledMechanisms<'a> {
     }
 }
 
-/// The result of a completed SCRAM exchange, or of a Kerberos ticket.
-struct Authenticated {
-    principal: Arc<Principal>,
-    credential: VerifiedCredential,
-    /// The value of `Authentication-Info`, or empty.
-    info: String,
-}
-
 /// A principal's permissions, as decided by the broker.
 struct GrantedRights {
     on_behalf: OnBehalf,
@@ -313,18 +310,6 @@ struct GrantedRights {
     broker: Arc<Broker>,
     listener: Option<Arc<ClientListener>>,
     sessions: Arc<HttpSessions>,
-}
-
-/// The credential with which a client authenticated.
-enum VerifiedCredential {
-    /// A user's password, which matched one of these.
-    Password(String, Passwords),
-    Token(Secret),
-    Session(SessionWatch),
-    /// A delegation token or a Kerberos ticket that expires at this time, in milliseconds since the Unix epoch.
-    Until(i64),
-    /// The connection's certificate, or no credential. Never expires.
-    Permanent,
 }
 
 impl KafkaApi for GrantedRights {

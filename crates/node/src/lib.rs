@@ -20,6 +20,7 @@ mod link_routes;
 mod link_schemas;
 mod listener;
 mod listener_context;
+mod listener_security;
 mod listener_state;
 mod listeners;
 mod log_limit;

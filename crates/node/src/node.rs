@@ -113,7 +113,7 @@ impl Node {
         let descriptors = enough_descriptors(&config)?;
         let shown = Certificates::from_settings(&settings, *clock)?;
         let sso = SsoService::from_settings(&settings, &config)?;
-        crate::listener_context::check_kerberos(&settings)?;
+        crate::listener_security::check_kerberos(&settings)?;
         let bearer_keys = BearerKeys::from_settings(&settings, &config, sso.as_ref(), *clock)?;
         let (declared, listeners, temp_dir) = match kept {
             Some(kept) => (kept.declared, kept.listeners, kept.temp_dir),
@@ -288,6 +288,7 @@ impl Node {
             history: history.clone(),
             sso: sso.map(|sso| Arc::new(ConsoleSso::new(sso, broker.clone(), sessions.clone()))),
             sessions,
+            scram: Arc::default(),
             response_memory: chronik_http::ResponseMemory::new(config.http_response_memory_bytes),
         };
         let listener_contexts = listener_contexts(&listeners, &settings, &shown, &shared, &services);

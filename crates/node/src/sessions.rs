@@ -16,8 +16,6 @@ use chronik_broker::{BESIDE_BROKER, Broker};
 use chronik_http::Slots;
 use serde::{Deserialize, Serialize};
 
-use crate::http_guard::PendingExchanges;
-
 /// The first byte of a [`BESIDE_BROKER`] call about a session. A [`SessionCall`] follows as JSON.
 pub(crate) const SESSION_CALL: u8 = 0xFE;
 
@@ -36,8 +34,6 @@ pub(crate) struct HttpSessions {
     /// The idle timeout of a session (`http.session.timeout.ms`).
     timeout: Duration,
     by_id: Mutex<HashMap<String, HttpSession>>,
-    /// Clients that are in the middle of authenticating with SCRAM.
-    pub(crate) scram: PendingExchanges,
     /// HTTP requests in progress, over all listeners.
     pub(crate) requests: Arc<Slots>,
     /// REST consumer instances, over all listeners.
@@ -84,14 +80,7 @@ struct SessionResponse {
 
 impl HttpSessions {
     pub(crate) fn new(node: NodeId, timeout: Duration) -> Self {
-        Self {
-            node,
-            timeout,
-            by_id: Mutex::default(),
-            scram: PendingExchanges::default(),
-            requests: Arc::default(),
-            consumers: Arc::default(),
-        }
+        Self { node, timeout, by_id: Mutex::default(), requests: Arc::default(), consumers: Arc::default() }
     }
 
     /// Creates a session, and returns its secret id.

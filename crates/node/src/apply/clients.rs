@@ -49,6 +49,7 @@ pub(super) fn own_cluster(
         listener_name: Arc::default(),
         sso: None,
         sessions: Arc::new(HttpSessions::new(broker.node_id(), Duration::ZERO)),
+        scram: Arc::default(),
         response_memory: ResponseMemory::new(broker.startup_config().http_response_memory_bytes),
     });
     let requester = guard.own_requester(AdmittedClient {

@@ -12,7 +12,7 @@ use chronik_client::ScramParameters;
 use chronik_http::ApiError;
 use chronik_http::axum::http::StatusCode;
 
-use super::{Authenticated, VerifiedCredential};
+use super::credential::{Authenticated, VerifiedCredential};
 
 /// The maximum number of exchanges that await their second request. A new one evicts the oldest.
 const PENDING_MAX: usize = 2_048;

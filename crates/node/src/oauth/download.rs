@@ -9,7 +9,7 @@ use reqwest::header::ACCEPT;
 use reqwest::redirect::{Action, Attempt, Policy};
 use tokio_rustls::rustls::ClientConfig;
 
-use super::TRUST_STORE_SETTING;
+pub(super) const TRUST_STORE_SETTING: &str = "sasl.oauthbearer.jwks.endpoint.truststore.location";
 
 /// The maximum number of redirects to follow.
 const MAX_REDIRECTS: usize = 5;

@@ -17,7 +17,7 @@ use tokio_rustls::rustls::ClientConfig;
 use crate::clock::SystemClock;
 use crate::sso::SsoService;
 use crate::start_error::StartError;
-use download::download;
+use download::{TRUST_STORE_SETTING, download};
 
 /// How often to check whether a key refresh is due: 1 s.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
@@ -27,8 +27,6 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The largest JWKS that is read: 4 MiB.
 const MAX_JWKS_BYTES: usize = 4 << 20;
-
-const TRUST_STORE_SETTING: &str = "sasl.oauthbearer.jwks.endpoint.truststore.location";
 
 /// The JWKS endpoint.
 #[derive(Clone)]
@@ -217,7 +215,7 @@ impl JwksEndpoint {
     }
 }
 
-pub(crate) async fn blocking<T: Send + 'static>(
+async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, String> + Send + 'static,
 ) -> Result<T, String> {
     chronik_tasks::spawn_blocking(work).await.map_err(|error| error.to_string())?

@@ -15,6 +15,7 @@ use chronik_sso::{ConsoleClient, LoginSettings, Provider, ProviderTransport, Sso
 use tokio::sync::Mutex as AsyncMutex;
 
 use crate::clock::SystemClock;
+use crate::listener_security::is_open;
 use crate::start_error::StartError;
 pub(crate) use console::ConsoleSso;
 pub(crate) use routes::routes;
@@ -59,7 +60,7 @@ impl SsoService {
     ) -> Result<Option<Arc<Self>>, StartError> {
         let sso = Self::new(config).map_err(StartError::Config)?;
         let mut listeners = settings.listeners().iter();
-        if sso.is_some() && listeners.all(|listener| crate::http::is_open(config, listener)) {
+        if sso.is_some() && listeners.all(|listener| is_open(config, listener)) {
             let problem =
                 "sso.issuer.url is set, but no listener authenticates its clients: set security = required";
             return Err(StartError::Config(problem.to_owned()));
@@ -183,10 +184,11 @@ impl SsoService {
     /// Reads the CA file each time, so that it can be rotated without a restart.
     async fn discover(&self) -> Result<Provider, SsoError> {
         let (issuer, ca_file) = (self.issuer.clone(), self.ca_file.clone());
-        let transport = crate::oauth::blocking(move || {
+        let transport = chronik_tasks::spawn_blocking(move || {
             ProviderTransport::new(&issuer, ca_file.as_deref(), "sso.ca.file", SystemClock::new().wall_ms())
         });
-        Provider::discover(&self.issuer, transport.await.map_err(SsoError::Unavailable)?).await
+        let transport = transport.await.unwrap_or_else(|error| Err(error.to_string()));
+        Provider::discover(&self.issuer, transport.map_err(SsoError::Unavailable)?).await
     }
 }
 
