@@ -10,7 +10,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use chronik_config::{LogFormat, Mode, NodeConfig, Settings};
-use chronik_node::{Node, RunningNode, StartError, StopReason, StopSignals};
+use chronik_node::{RunningNode, StartError, StopReason, StopSignals};
+use chronik_services::NodeStarter;
 use chronik_tasks::ThreadGroup;
 use clap::ArgMatches;
 use serde::Serialize;
@@ -209,14 +210,15 @@ async fn serve(settings: Settings, config: &NodeConfig) -> Result<ExitCode, Star
     let mut signals = StopSignals::install(config.until_stdin_closes)
         .map_err(|error| StartError::System(format!("failed to install signal handlers: {error}")))?;
     let mut notifier = ServiceNotifier::from_environment();
+    let starter = NodeStarter::default();
     let mut kept = None;
     let (node, reason) = loop {
         let is_first = kept.is_none();
-        let (settings, before) = (settings.clone(), kept.take());
+        let (starter, settings, before) = (starter.clone(), settings.clone(), kept.take());
         let (reports_joining, joining) = watch::channel(None);
         // Recovery blocks its thread. Under a CPU limit there may be only one worker, which has to serve the probes.
         let (thread, runtime) = (ThreadGroup::new("chronik-startup", 1), Handle::current());
-        let start = move || runtime.block_on(Node::start_with(settings, before, reports_joining));
+        let start = move || runtime.block_on(starter.start(settings, before, reports_joining));
         let mut starting = std::pin::pin!(thread.run(start));
         let phase = || joining.borrow().clone().map_or(NodePhase::Loading, NodePhase::NotReady);
         let failed = |error| StartError::System(format!("startup failed: {error}"));

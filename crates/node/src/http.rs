@@ -11,14 +11,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::sync::Mutex;
-use chronik_broker::{Broker, ClientListener, CloseReason};
-use chronik_config::{
-    HttpWrites, ListenerConfig as ListenerSettings, NodeConfig, Protocol, SecurityMode, SettingSource,
-    Settings,
-};
-use chronik_http::{
-    ApiError, Hosts, HttpOptions, HttpPeer, OnAuthenticated, Origins, Router, StreamingConnection, Writes,
-};
+use chronik_broker::CloseReason;
+use chronik_http::{ApiError, HttpPeer, OnAuthenticated, Router, StreamingConnection};
 use chronik_peer::ReadAhead;
 use hyper::body::{Body, Incoming};
 use hyper::header::{self, HeaderValue};
@@ -30,10 +24,7 @@ use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::control::{Control, Phase};
-use crate::http_guard::HttpGuard;
 use crate::http_memory::{ChargedBody, ChargedConnection, HttpMemory};
-use crate::listener_context::HttpServices;
-use crate::listener_security::is_open;
 use crate::owner::ConnectionOwner;
 use crate::registry::RegisteredConnection;
 use crate::socket::Socket;
@@ -47,58 +38,6 @@ const BUFFER_BYTES_MAX: usize = 64 << 10;
 
 /// The content type of streaming responses, which never end on their own.
 const EVENT_STREAM: &str = "text/event-stream";
-
-/// Builds the route options for the listener `own` of `settings`. `config` has that listener's overrides applied, and
-/// `listener` is the broker's view of it.
-pub(crate) fn options(
-    config: &NodeConfig,
-    settings: &Settings,
-    own: &ListenerSettings,
-    broker: Arc<Broker>,
-    listener: Option<Arc<ClientListener>>,
-    services: &HttpServices,
-) -> HttpOptions {
-    let listeners = settings.listeners();
-    let host_of = |address: &str| address.rsplit_once(':').map(|(host, _)| host.to_owned());
-    let named = config.http_hosts.iter().cloned().chain(chronik_platform::host_name());
-    let advertised = listeners.iter().filter_map(|listener| listener.advertise.as_ref());
-    let listens = listeners.iter().map(|listener| &listener.listen).chain(advertised);
-    let listens = listens.filter_map(|address| host_of(address));
-    let peers = config.peers.iter().map(|peer| peer.address.host.clone());
-    let uses_sasl = own.protocol.is_some_and(Protocol::uses_sasl);
-    let is_open = is_open(config, own);
-    let sso = services.sso.clone().filter(|_| !is_open);
-    let (sso_host, sso_origin) = sso.as_ref().map(|sso| sso.service.host_and_origin()).unzip();
-    let has_default_mechanisms = *settings.source("sasl.enabled.mechanisms") == SettingSource::Default
-        && config.sasl_enabled_mechanisms == NodeConfig::default().sasl_enabled_mechanisms;
-    let guard = Arc::new(HttpGuard {
-        broker,
-        listener,
-        listener_name: own.title().into(),
-        is_open,
-        has_default_mechanisms,
-        sessions: services.sessions.clone(),
-        scram: services.scram.clone(),
-        sso,
-        response_memory: services.response_memory.clone(),
-    });
-    HttpOptions {
-        guard: Some(guard.clone()),
-        recorder: Some(guard),
-        writes: match config.http_writes {
-            // ACLs authorize writes.
-            HttpWrites::Local if config.security == SecurityMode::Required || uses_sasl => Writes::On,
-            HttpWrites::Local => Writes::Local,
-            HttpWrites::On => Writes::On,
-            HttpWrites::Off => Writes::Off,
-        },
-        hosts: Hosts::new(named.chain(listens).chain(peers).chain(sso_host)),
-        origins: Origins::new(config.http_cors_origins.iter().cloned().chain(sso_origin)),
-        time_limit: Duration::from_millis(config.http_request_timeout_ms),
-        idle_limit: Duration::from_millis(config.connections_max_idle_ms),
-        body_bytes_max: config.http_request_max_bytes,
-    }
-}
 
 /// The node's state for an HTTP connection.
 pub(crate) struct HttpConnection {

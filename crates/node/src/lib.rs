@@ -3,24 +3,18 @@
 //! [`Node::start`] starts a node. [`Connection`] is the hot path: from a socket's bytes to
 //! [`chronik_broker::Broker::handle`] and back, in one task per connection. [`RequestMemory`] limits the memory for
 //! requests across all connections. The connection registry limits the number of connections, and closes idle ones.
+//! The HTTP routes and the services behind them are supplied through [`ConfigureServices`].
 
-mod access_routes;
 mod addresses;
-mod apply;
 mod clock;
 mod cluster_secret;
 mod connection;
-mod console;
 mod control;
 mod http;
-mod http_guard;
 mod http_memory;
 mod join;
-mod link_routes;
-mod link_schemas;
 mod listener;
 mod listener_context;
-mod listener_security;
 mod listener_state;
 mod listeners;
 mod log_limit;
@@ -30,23 +24,18 @@ mod metrics;
 mod missing_peers;
 mod node;
 mod node_certificates;
-mod oauth;
+mod node_services;
 mod offline;
 mod otlp;
 mod owner;
 mod probe;
 mod proxy_protocol;
 mod registry;
-mod remote_storage;
-mod schema_registry;
-mod search;
 mod secrets;
 mod serve;
 mod service;
-mod sessions;
 mod sniff;
 mod socket;
-mod sso;
 mod start_error;
 mod startup;
 mod status;
@@ -60,9 +49,10 @@ pub use connection::{Connection, ConnectionEnd, ConnectionLimits, REQUEST_OVERHE
 pub use control::{CoarseClock, Control, Phase};
 pub use log_limit::LogLimit;
 pub use memory::RequestMemory;
-pub use metrics::{metric_sections, metrics_document};
+pub use metrics::node_metric_sections;
 pub use missing_peers::check_derived_mode;
 pub use node::{Node, RestartState, RunningNode};
+pub use node_services::{ConfigureServices, ConfiguredServices, MakeRoutes, PendingApply, RunningServices};
 pub use offline::StoppedNode;
 pub use owner::ConnectionOwner;
 pub use probe::HealthProbe;

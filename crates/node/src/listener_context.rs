@@ -5,19 +5,13 @@ use std::sync::{Arc, LazyLock};
 
 use chronik_broker::ClientListener;
 use chronik_config::{IpRange, NodeConfig, Protocol, Settings};
-use chronik_console::MetricsHistory;
-use chronik_schema_registry::Registry;
-use chronik_search::Search;
 
 use crate::clock::SystemClock;
-use crate::http_guard::PendingExchanges;
 use crate::listener_state::SharedListenerState;
 use crate::listeners::OpenListener;
-use crate::sessions::HttpSessions;
-use crate::sso::ConsoleSso;
+use crate::node_services::{MakeRoutes, RunningServices};
 use crate::start_error::StartError;
 use crate::tls::Tls;
-use crate::{console, http};
 
 /// The state shared by the connections of one listener.
 pub(crate) struct ListenerContext {
@@ -36,8 +30,6 @@ pub(crate) struct ListenerContext {
     /// The addresses whose connections begin with a PROXY protocol header.
     pub(crate) trusted_proxies: Vec<IpRange>,
 }
-
-type MakeRoutes = Box<dyn FnOnce() -> chronik_http::Router + Send + Sync>;
 
 /// The certificates of the node and of its listeners.
 pub(crate) struct Certificates {
@@ -84,25 +76,13 @@ impl Certificates {
     }
 }
 
-/// What the HTTP routes of all listeners share.
-#[derive(Clone)]
-pub(crate) struct HttpServices {
-    pub(crate) search: Arc<Search>,
-    pub(crate) registry: Arc<Registry>,
-    pub(crate) history: Arc<MetricsHistory>,
-    pub(crate) sessions: Arc<HttpSessions>,
-    pub(crate) scram: Arc<PendingExchanges>,
-    pub(crate) sso: Option<Arc<ConsoleSso>>,
-    pub(crate) response_memory: Arc<chronik_http::ResponseMemory>,
-}
-
 /// Builds the contexts of all listeners, in order.
 pub(crate) fn listener_contexts(
     open: &[OpenListener],
     settings: &Settings,
     certificates: &Certificates,
     shared: &Arc<SharedListenerState>,
-    services: &HttpServices,
+    services: &Arc<dyn RunningServices>,
 ) -> Vec<Arc<ListenerContext>> {
     let of_nodes =
         settings.listener_of_nodes().map(chronik_config::ListenerConfig::title).unwrap_or_default();
@@ -112,30 +92,13 @@ pub(crate) fn listener_contexts(
             .name
             .is_some()
             .then(|| Arc::new(ClientListener::new(own, &config, open.advertised.clone(), at == 0)));
-        let options =
-            http::options(&config, settings, own, shared.broker.clone(), listener.clone(), services);
+        let routes = services.clone().routes(settings, own, &config, listener.clone(), shared.status.clone());
         let refused = || {
             format!(
                 "nodes must connect to the listener {of_nodes} (inter.broker.listener.name), not to {}",
                 own.title()
             )
         };
-        let (node, HttpServices { search, history, registry, sso, .. }) = (shared.clone(), services.clone());
-        let routes: MakeRoutes = Box::new(move || {
-            let mut routes = vec![
-                crate::remote_storage::routes(&node.broker),
-                crate::link_routes::routes(&node.broker),
-                crate::access_routes::routes(&node.broker),
-                crate::sso::routes(&node.broker, sso.as_ref().map(|sso| &*sso.service)),
-                chronik_search::http::routes(search.clone()),
-                console::routes(&node.broker, &history, &registry, &search),
-            ];
-            let broker = node.broker.clone();
-            let producer_id_min = move || broker.quorum().image().colliding_producer_ids().end;
-            routes.extend(chronik_rest::routes(registry.clone(), producer_id_min));
-            routes.extend(chronik_schema_registry::routes(registry));
-            chronik_http::router(node.status.clone(), options, routes)
-        });
         Arc::new(ListenerContext {
             routes: LazyLock::new(routes),
             shared: shared.clone(),

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use chronik_search::Search;
 use tokio::sync::Semaphore;
 
 use crate::connection::ConnectionLimits;
 use crate::control::CoarseClock;
 use crate::log_limit::LogLimit;
 use crate::memory::RequestMemory;
+use crate::node_services::RunningServices;
 use crate::registry::{ConnectionCounts, ConnectionRegistry, ConnectionTimeouts};
 use crate::status::NodeStatusSource;
 use crate::tls::Tls;
@@ -33,7 +33,7 @@ impl SharedListenerState {
     pub(crate) fn new(
         broker: Arc<chronik_broker::Broker>,
         peers: chronik_peer::Peers,
-        search: Arc<Search>,
+        services: Arc<dyn RunningServices>,
         certificates: Vec<Arc<Tls>>,
         config: &chronik_config::NodeConfig,
     ) -> Self {
@@ -53,7 +53,7 @@ impl SharedListenerState {
             broker: broker.clone(),
             registry: registry.clone(),
             memory: memory.clone(),
-            search,
+            services,
             certificates,
         });
         Self {

@@ -16,31 +16,24 @@ use chronik_log::{DataDir, FoundDirs, RecoverySummary};
 use chronik_meta::{Endpoint, NodeIdentity};
 use chronik_peer::{Hello, PeerSettings, Peers, PeersOptions, Rejection};
 use chronik_quorum::{QuorumMode, RegistrationOptions, Restart};
-use chronik_schema_registry::Registry;
-use chronik_search::Search;
 use tempfile::TempDir;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
 use crate::addresses;
-use crate::apply::{StartupApply, StartupSpec};
 use crate::clock::SystemClock;
 use crate::cluster_secret;
 use crate::join;
 use crate::listener;
-use crate::listener_context::{Certificates, HttpServices, listener_contexts};
+use crate::listener_context::{Certificates, listener_contexts};
 use crate::listener_state::SharedListenerState;
 use crate::listeners::{self, OpenListener};
 use crate::membership::{IdentityFile, NodeMembership, endpoints, random_uuid};
 use crate::metrics;
 use crate::node_certificates;
-use crate::oauth::BearerKeys;
+use crate::node_services::{ConfigureServices, PendingApply, RunningServices};
 use crate::otlp::Export;
-use crate::schema_registry;
-use crate::search;
 use crate::secrets;
-use crate::sessions::HttpSessions;
-use crate::sso::{ConsoleSso, SsoService};
 use crate::start_error::{SPARE_DESCRIPTORS, StartError};
 use crate::startup::StartupServer;
 use crate::tls::Tls;
@@ -56,7 +49,7 @@ pub struct RunningNode {
     address: SocketAddr,
     listeners: Vec<OpenListener>,
     broker: Arc<Broker>,
-    search: Arc<Search>,
+    services: Arc<dyn RunningServices>,
     shared: Arc<SharedListenerState>,
     accept: Vec<JoinHandle<()>>,
     /// Tasks that are aborted at shutdown.
@@ -66,7 +59,6 @@ pub struct RunningNode {
     export: Option<Export>,
     /// The temporary data directory, which is deleted at shutdown.
     temp_dir: Option<TempDir>,
-    declared: Option<Arc<StartupSpec>>,
 }
 
 /// The state that survives an in-process restart: the node's ports, so that no other process can take them, and data
@@ -74,7 +66,6 @@ pub struct RunningNode {
 pub struct RestartState {
     listeners: Vec<OpenListener>,
     temp_dir: Option<TempDir>,
-    declared: Option<Arc<StartupSpec>>,
 }
 
 /// Starts nodes.
@@ -84,23 +75,16 @@ impl Node {
     /// Starts a node with these settings. When this returns, the node is serving. Must be called within a tokio
     /// runtime.
     ///
-    /// A node that has to join a cluster waits here until it has joined.
+    /// The node restarts if `kept` is from [`RunningNode::stop_to_restart`]. A node that has to join a cluster waits
+    /// here until it has joined; meanwhile, `joining` has a sentence that says so.
     ///
     /// # Errors
     /// Each error has a one-line message with a remedy, and an exit code.
-    pub async fn start(settings: Settings) -> Result<RunningNode, StartError> {
-        Self::start_with(settings, None, watch::Sender::new(None)).await
-    }
-
-    /// Like [`Node::start`], but restarts a node if `kept` is from [`RunningNode::stop_to_restart`]. While the node
-    /// waits to join a cluster, `joining` has a sentence that says so.
-    ///
-    /// # Errors
-    /// As [`Node::start`].
-    pub async fn start_with(
+    pub async fn start(
         settings: Settings,
         kept: Option<RestartState>,
         joining: watch::Sender<Option<String>>,
+        configure_services: ConfigureServices,
     ) -> Result<RunningNode, StartError> {
         let started_at = Instant::now();
         metrics::started_at();
@@ -112,12 +96,10 @@ impl Node {
         let administrator = secrets::administrator(&config, &secret)?;
         let descriptors = enough_descriptors(&config)?;
         let shown = Certificates::from_settings(&settings, *clock)?;
-        let sso = SsoService::from_settings(&settings, &config)?;
-        crate::listener_security::check_kerberos(&settings)?;
-        let bearer_keys = BearerKeys::from_settings(&settings, &config, sso.as_ref(), *clock)?;
-        let (declared, listeners, temp_dir) = match kept {
-            Some(kept) => (kept.declared, kept.listeners, kept.temp_dir),
-            None => (StartupSpec::load(&config)?, listeners::open_all(&settings)?, None),
+        let configured = configure_services(&settings, &config, *clock)?;
+        let (listeners, temp_dir) = match kept {
+            Some(kept) => (kept.listeners, kept.temp_dir),
+            None => (listeners::open_all(&settings)?, None),
         };
         let (Some(main), Some(of_nodes)) = (listeners.first(), listeners::of_nodes(&listeners)) else {
             return Err(StartError::Config("no listener is configured: set listen or listeners".to_owned()));
@@ -250,7 +232,7 @@ impl Node {
             peers: peers.clone(),
             peer_handler: peer_handler.clone(),
             administrator,
-            bearers: bearer_keys.first().map(|keys| keys.bearers.clone()),
+            bearers: configured.bearers(),
             first_peers: node_membership.peers.clone(),
         })
         .await?;
@@ -268,37 +250,21 @@ impl Node {
             );
         }
 
-        let schemas = schema_registry::registry(&broker);
-        let search = search::start(&broker, &schemas, &config, &path)
-            .map_err(|error| StartError::System(format!("failed to start search: {error}")))?;
+        let services = configured.start(&broker, &peer_handler, &config, &path)?;
         let shared = Arc::new(SharedListenerState::new(
             broker.clone(),
             peers.clone(),
-            search.clone(),
+            services.clone(),
             shown.all.clone(),
             &config,
         ));
-        let history = Arc::new(chronik_console::MetricsHistory::default());
-        let session_timeout = Duration::from_millis(config.http_session_timeout_ms);
-        let sessions = Arc::new(HttpSessions::new(broker.node_id(), session_timeout));
-        crate::console::handle_peer_calls(&peer_handler, &broker, &history, &search, &sessions);
-        let services = HttpServices {
-            search: search.clone(),
-            registry: schemas.clone(),
-            history: history.clone(),
-            sso: sso.map(|sso| Arc::new(ConsoleSso::new(sso, broker.clone(), sessions.clone()))),
-            sessions,
-            scram: Arc::default(),
-            response_memory: chronik_http::ResponseMemory::new(config.http_response_memory_bytes),
-        };
         let listener_contexts = listener_contexts(&listeners, &settings, &shown, &shared, &services);
         let export = Export::start(&config, &broker, &shared.status)?;
         let mut tasks = vec![listener::spawn_sweep(shared.clone())];
         tasks.push(tokio::spawn(async move { match changes_of_secret.await {} }));
-        tasks.push(crate::console::spawn_history(broker.clone(), history.clone()));
-        tasks.push(crate::console::spawn_lags(broker.clone(), history));
+        tasks.extend(services.spawn_sampling());
         tasks.extend(shown.all.into_iter().map(Tls::spawn_refresh));
-        tasks.extend(bearer_keys.into_iter().map(BearerKeys::spawn));
+        tasks.extend(configured.spawn_key_refresh());
         for follower in followers {
             tasks.push(tokio::spawn(join::keep_follower(
                 broker.clone(),
@@ -313,7 +279,7 @@ impl Node {
             address,
             listeners,
             broker,
-            search,
+            services,
             shared,
             accept: Vec::new(),
             tasks,
@@ -321,9 +287,8 @@ impl Node {
             restart,
             export,
             temp_dir,
-            declared,
         };
-        if let Err(error) = node.apply_declared(schemas, &node_membership.mode, &startup).await {
+        if let Err(error) = node.apply_declared(&node_membership.mode, &startup).await {
             node.stop().await;
             return Err(error);
         }
@@ -403,33 +368,24 @@ impl RunningNode {
         self.end().await;
     }
 
-    /// Shuts down like [`RunningNode::stop`], for an immediate [`Node::start_with`]. New connections wait until then.
+    /// Shuts down like [`RunningNode::stop`], for an immediate [`Node::start`]. New connections wait until then.
     pub async fn stop_to_restart(mut self) -> RestartState {
-        let kept = RestartState {
-            listeners: self.listeners.clone(),
-            temp_dir: self.temp_dir.take(),
-            declared: self.declared.take(),
-        };
+        let kept = RestartState { listeners: self.listeners.clone(), temp_dir: self.temp_dir.take() };
         self.broker.leave().await;
         self.end().await;
         kept
     }
 
     /// Applies the resources that the settings declare: at once if the node is on its own, otherwise in the background.
-    async fn apply_declared(
-        &mut self,
-        schemas: Arc<Registry>,
-        mode: &QuorumMode,
-        startup: &StartupServer,
-    ) -> Result<(), StartError> {
-        let apply =
-            self.declared.clone().and_then(|spec| StartupApply::new(spec, &self.shared.status, schemas));
-        let Some(apply) = apply else { return Ok(()) };
-        if *mode == QuorumMode::Single && apply.needs_no_listener().await {
-            startup.set_reason("the node is applying the declared resources (apply.file)".to_owned());
-            return apply.before_serving().await;
+    async fn apply_declared(&mut self, mode: &QuorumMode, startup: &StartupServer) -> Result<(), StartError> {
+        match self.services.pending_apply(self.shared.status.clone(), *mode == QuorumMode::Single).await {
+            Some(PendingApply::BeforeServing(apply)) => {
+                startup.set_reason("the node is applying the declared resources (apply.file)".to_owned());
+                apply.await?;
+            }
+            Some(PendingApply::InBackground(apply)) => self.tasks.push(tokio::spawn(apply)),
+            None => {}
         }
-        self.tasks.push(tokio::spawn(apply.in_background()));
         Ok(())
     }
 
@@ -450,11 +406,8 @@ impl RunningNode {
             // The exporter logs its own result.
             let _ = chronik_tasks::spawn_blocking(move || export.stop()).await;
         }
-        // Search reads the log, so it stops first.
-        let search = self.search;
-        if let Err(error) = chronik_tasks::spawn_blocking(move || search.stop()).await {
-            tracing::error!(%error, "failed to stop search");
-        }
+        // The services read the log, so they stop first.
+        self.services.stop().await;
         self.broker.shutdown().await;
     }
 }

@@ -31,6 +31,7 @@ impl Export {
         if destinations.is_empty() {
             return Ok(None);
         }
+        let sections = status.services.metric_sections();
         // An export that outlasts the shutdown must not keep the node's files open.
         let (status, weak_broker) = (Arc::downgrade(status), Arc::downgrade(broker));
         let has_traces = endpoints.traces.is_some();
@@ -43,7 +44,7 @@ impl Export {
             }),
             version: env!("CARGO_PKG_VERSION"),
             metrics_interval: std::time::Duration::from_millis(config.otlp_metrics_interval_ms),
-            sections: crate::metric_sections(),
+            sections,
             page: Box::new(move || {
                 status.upgrade().map(|status| chronik_http::NodeStatus::metrics(&*status)).unwrap_or_default()
             }),

@@ -6,13 +6,13 @@ use chronik_base::{BoxFuture, NodeId};
 use chronik_broker::Broker;
 use chronik_http::NodeStatus;
 use chronik_metrics::MetricsPage;
-use chronik_search::Search;
 use chronik_status::{
     BalanceReport, ClusterStatus, LagReport, PromoteRequest, PromoteResponse, Refusal, StopCheck,
 };
 
 use crate::memory::RequestMemory;
 use crate::metrics::NodeMetrics;
+use crate::node_services::RunningServices;
 use crate::registry::ConnectionRegistry;
 use crate::tls::Tls;
 
@@ -21,7 +21,7 @@ pub(crate) struct NodeStatusSource {
     pub(crate) broker: Arc<Broker>,
     pub(crate) registry: Arc<ConnectionRegistry>,
     pub(crate) memory: Arc<RequestMemory>,
-    pub(crate) search: Arc<Search>,
+    pub(crate) services: Arc<dyn RunningServices>,
     pub(crate) certificates: Vec<Arc<Tls>>,
 }
 
@@ -53,7 +53,7 @@ impl NodeStatus for NodeStatusSource {
         };
         node.write(&mut page);
         self.broker.write_metrics(&mut page);
-        self.search.render_metrics(&mut page);
+        self.services.write_metrics(&mut page);
         page.finish()
     }
 

@@ -58,6 +58,7 @@ const NO_PANIC: &[&str] = &[
     "links",
     "broker",
     "node",
+    "services",
     "store",
     "remote",
 ];

@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use chronik_config::{Mode, Settings, Sources};
-use chronik_node::Node;
 use chronik_protocol::messages::create_topics::{
     CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest,
 };
@@ -17,6 +16,7 @@ use chronik_protocol::messages::offset_commit::{
 use chronik_protocol::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use chronik_protocol::{Decode, Reader, Request, Str, request_frame};
 use chronik_records::{BatchBuilder, BatchOptions};
+use chronik_services::start_node;
 
 fn send<R: Request>(address: SocketAddr, version: i16, request: &R) -> R::Response {
     let mut stream = TcpStream::connect(address).unwrap();
@@ -127,7 +127,7 @@ async fn the_lag_of_a_group_is_known_wherever_its_partitions_are() {
         ];
         let flags = flags.map(|(name, value)| (name.to_owned(), value)).to_vec();
         let sources = Sources { mode: Some(Mode::RaftCluster), flags, ..Sources::default() };
-        tokio::spawn(Node::start(Settings::load(&sources).unwrap()))
+        tokio::spawn(start_node(Settings::load(&sources).unwrap()))
     };
     let starting = [start(0), start(1)];
     let mut nodes = Vec::new();

@@ -1,8 +1,7 @@
 //! Checks how the listeners authenticate their clients.
 
 use chronik_config::{ListenerConfig, NodeConfig, Protocol, SecurityMode, Settings};
-
-use crate::start_error::StartError;
+use chronik_node::StartError;
 
 /// Returns whether a listener ignores credentials.
 pub(crate) fn is_open(config: &NodeConfig, listener: &ListenerConfig) -> bool {

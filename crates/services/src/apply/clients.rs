@@ -14,14 +14,13 @@ use chronik_broker::{AdmittedClient, Broker};
 use chronik_client::{AccessApi, Client, ClientOptions, InProcessRoutes, SchemaRegistry};
 use chronik_http::axum::body::{Body, to_bytes};
 use chronik_http::axum::http::{Method, Request, StatusCode, header};
-use chronik_http::{HttpOptions, HttpPeer, Requester, ResponseMemory, Router, Writes};
+use chronik_http::{HttpOptions, HttpPeer, NodeStatus, Requester, ResponseMemory, Router, Writes};
 use chronik_schema_registry::Registry;
 use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
 
 use crate::http_guard::HttpGuard;
 use crate::sessions::HttpSessions;
-use crate::status::NodeStatusSource;
 
 /// The principal in the audit log. No client can have it, because clients are of the type `User`.
 const PRINCIPAL: &str = "Node:apply.file";
@@ -35,7 +34,7 @@ struct OwnRoutes {
 
 pub(super) fn own_cluster(
     broker: &Arc<Broker>,
-    status: Arc<NodeStatusSource>,
+    status: Arc<dyn NodeStatus>,
     registry: Arc<Registry>,
 ) -> TargetCluster {
     let principal = Arc::new(PRINCIPAL.parse().unwrap_or_else(|_| Principal::anonymous()));

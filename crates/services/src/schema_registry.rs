@@ -5,11 +5,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_base::{BoxFuture, Clock};
 use chronik_broker::{Bookmark, Broker, SharedRead, SharedTopic, SharedTopicError};
+use chronik_node::SystemClock;
 use chronik_schema_registry::{
     Log, RegisteredSchemas, Registry, SchemaLogError, SchemaLogPosition, SchemaLogRead, TOPIC,
 };
 
-use crate::clock::SystemClock;
 use crate::link_schemas::{LinkSchemas, syncing_link};
 
 /// The schemas topic, as used by the registry.

@@ -7,13 +7,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_base::{BoxFuture, Chunk, Uuid};
 use chronik_config::Settings;
-use chronik_node::Node;
 use chronik_peer::{
     AddressCallError, ClusterSecret, DialError, Hello, PeerHandler, PeerInfo, PeerSettings, Peers,
     PeersOptions,
 };
 use chronik_protocol::messages::create_topics::{CreatableTopic, CreateTopicsRequest, CreateTopicsResponse};
 use chronik_protocol::{Decode, Reader, Str, request_frame};
+use chronik_services::start_node;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -112,8 +112,7 @@ async fn an_anonymous_node_is_accepted_only_where_an_anonymous_client_may_do_eve
     let mut open = 0;
     for mut values in combinations {
         values.retain(|(_, value)| !value.is_empty());
-        let node =
-            Node::start(Settings::from_pairs(&[&common[..], &values].concat()).unwrap()).await.unwrap();
+        let node = start_node(Settings::from_pairs(&[&common[..], &values].concat()).unwrap()).await.unwrap();
         // `security = required` demands inter-broker authentication even of a `PLAINTEXT` listener.
         let is_open =
             serves_anonymous_client(node.address()).await && !values.contains(&("security", "required"));

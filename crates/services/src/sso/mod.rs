@@ -11,12 +11,11 @@ use chronik_auth::{BearerRules, Secret};
 use chronik_base::Clock;
 use chronik_config::{NodeConfig, Settings};
 use chronik_console::{LOGIN_PATH, SSO_CALLBACK_PATH};
+use chronik_node::{StartError, SystemClock};
 use chronik_sso::{ConsoleClient, LoginSettings, Provider, ProviderTransport, SsoError, Url, secure_url};
 use tokio::sync::Mutex as AsyncMutex;
 
-use crate::clock::SystemClock;
 use crate::listener_security::is_open;
-use crate::start_error::StartError;
 pub(crate) use console::ConsoleSso;
 pub(crate) use routes::routes;
 

@@ -15,11 +15,10 @@ use chronik_apply::{
 };
 use chronik_broker::Broker;
 use chronik_config::NodeConfig;
+use chronik_http::NodeStatus;
+use chronik_node::{PendingApply, StartError};
 use chronik_schema_registry::Registry;
 use tokio::time::{sleep, timeout};
-
-use crate::start_error::StartError;
-use crate::status::NodeStatusSource;
 
 /// The first retry backoff. It doubles with each attempt.
 const BACKOFF: Duration = Duration::from_millis(100);
@@ -97,26 +96,35 @@ impl StartupApply {
     /// Returns `None` if this process has already applied `spec`.
     pub(crate) fn new(
         spec: Arc<StartupSpec>,
-        status: &Arc<NodeStatusSource>,
+        broker: Arc<Broker>,
+        status: Arc<dyn NodeStatus>,
         registry: Arc<Registry>,
     ) -> Option<Self> {
         if spec.is_applied.load(Ordering::Relaxed) {
             return None;
         }
-        let broker = status.broker.clone();
-        Some(Self { spec, cluster: clients::own_cluster(&broker, status.clone(), registry), broker })
+        Some(Self { spec, cluster: clients::own_cluster(&broker, status, registry), broker })
+    }
+
+    /// Returns the work: to be done at once if the node is on its own, otherwise in the background.
+    pub(crate) async fn schedule(self, is_single: bool) -> PendingApply {
+        if is_single && self.needs_no_listener().await {
+            PendingApply::BeforeServing(Box::pin(self.before_serving()))
+        } else {
+            PendingApply::InBackground(Box::pin(self.in_background()))
+        }
     }
 
     /// Returns whether a standalone node can finish before it serves. It cannot if it needs its followers, or if its disk
     /// is full, in which case the operator has to connect and delete data.
-    pub(crate) async fn needs_no_listener(&self) -> bool {
+    async fn needs_no_listener(&self) -> bool {
         self.broker.startup_config().replication_followers.is_empty()
             && self.broker.quorum().image().brokers().count() <= 1
             && self.broker.quorum().wait_ready(NODES_TIMEOUT).await.is_ok()
             && self.broker.not_ready().is_none()
     }
 
-    pub(crate) async fn before_serving(self) -> Result<(), StartError> {
+    async fn before_serving(self) -> Result<(), StartError> {
         let mut backoff = BACKOFF;
         while let Err(error) = self.attempt().await {
             if error.is_persistent(backoff) {
@@ -132,7 +140,7 @@ impl StartupApply {
     }
 
     /// Retries until it succeeds: even a rejection may only mean that more nodes have to join.
-    pub(crate) async fn in_background(self) {
+    async fn in_background(self) {
         while self.broker.not_ready().is_some() {
             sleep(BACKOFF).await;
         }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use chronik_config::Settings;
 use chronik_metrics::{Family, MetricType};
-use chronik_node::{Node, metric_sections, metrics_document};
+use chronik_services::{metric_sections, metrics_document, start_node};
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
@@ -47,7 +47,7 @@ fn metrics_page_is_current() {
     let stored = std::fs::read_to_string(&path).unwrap_or_default();
     assert!(
         stored == made,
-        "docs/reference/metrics.md is out of date: run `UPDATE_DOCS=1 cargo test -p chronik-node --test it metrics`"
+        "docs/reference/metrics.md is out of date: run `UPDATE_DOCS=1 cargo test -p chronik-services --test it metrics`"
     );
 }
 
@@ -92,7 +92,7 @@ fn the_docs_name_existing_metrics() {
     let guides = std::fs::read_dir(root().join("docs/guides")).unwrap().map(|entry| entry.unwrap().path());
     let reference =
         ["disks", "security", "tiered-storage"].map(|name| root().join(format!("docs/reference/{name}.md")));
-    for path in guides.chain(reference).chain([root().join("crates/node/src/jmx_equivalents.md")]) {
+    for path in guides.chain(reference).chain([root().join("crates/services/src/jmx_equivalents.md")]) {
         let page = path.display();
         let text = std::fs::read_to_string(&path).unwrap();
         let words = text.split(|c: char| !(c.is_ascii_alphanumeric() || c == '_'));
@@ -159,7 +159,7 @@ fn get(address: SocketAddr, accept: &str) -> (String, String) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_shows_what_is_documented_and_nothing_else() {
     let settings = Settings::from_pairs(&[("listen", "127.0.0.1:0"), ("ephemeral", "true")]).unwrap();
-    let node = Node::start(settings).await.unwrap();
+    let node = start_node(settings).await.unwrap();
     let address = node.address();
     let referenced = tokio::task::spawn_blocking(move || {
         let began = Instant::now();

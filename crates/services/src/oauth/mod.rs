@@ -11,12 +11,11 @@ use chronik_auth::{BearerRules, Bearers, ClientTls, TlsSettings, TlsSource, Trus
 use chronik_base::{Clock, text};
 use chronik_client::HttpUrl;
 use chronik_config::{NodeConfig, Settings};
+use chronik_node::{StartError, SystemClock};
 use tokio::task::JoinHandle;
 use tokio_rustls::rustls::ClientConfig;
 
-use crate::clock::SystemClock;
 use crate::sso::SsoService;
-use crate::start_error::StartError;
 use download::{TRUST_STORE_SETTING, download};
 
 /// How often to check whether a key refresh is due: 1 s.

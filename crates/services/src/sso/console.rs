@@ -8,11 +8,11 @@ use chronik_base::{BoxFuture, Clock, LogLimiter};
 use chronik_broker::Broker;
 use chronik_http::axum::http::StatusCode;
 use chronik_http::{ApiError, SingleSignOn};
+use chronik_node::SystemClock;
 use chronik_sso::{PendingLogin, SsoError};
 use tokio::sync::Semaphore;
 
 use super::SsoService;
-use crate::clock::SystemClock;
 use crate::sessions::{HttpSessions, SessionUser};
 
 /// The most codes that a node redeems at once. Anyone can make it send one to the provider.
