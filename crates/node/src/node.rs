@@ -1,11 +1,14 @@
 //! Node startup and shutdown.
+//!
+//! The public functions return boxed futures, because the body of an `async fn` is compiled in each crate that awaits it.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use chronik_base::Uuid;
+use chronik_base::{BoxFuture, Uuid};
 use chronik_broker::{Broker, BrokerOptions, BrokerPeerHandler, QuorumMembership};
 use chronik_config::{
     FeaturesUpgrade, Flush, NodeConfig, Protocol, SecurityMode, SettingSource, Settings, TopicConfig,
@@ -80,7 +83,16 @@ impl Node {
     ///
     /// # Errors
     /// Each error has a one-line message with a remedy, and an exit code.
-    pub async fn start(
+    pub fn start(
+        settings: Settings,
+        kept: Option<RestartState>,
+        joining: watch::Sender<Option<String>>,
+        configure_services: ConfigureServices,
+    ) -> BoxFuture<Result<RunningNode, StartError>> {
+        Box::pin(Self::run_startup(settings, kept, joining, configure_services))
+    }
+
+    async fn run_startup(
         settings: Settings,
         kept: Option<RestartState>,
         joining: watch::Sender<Option<String>>,
@@ -342,38 +354,45 @@ impl RunningNode {
     ///
     /// # Errors
     /// The membership could not be persisted, or another process has this node's id and this one must exit.
-    pub async fn restart_requested(&mut self) -> Result<(), StartError> {
-        let how = tokio::select! {
-            how = self.restart.recv() => how,
-            error = id_in_use(&self.broker, self.address) => return Err(error),
-        };
-        match how {
-            Some(how) => {
-                tracing::info!(reason = in_words(&how), "restarting the node");
-                let (identity, cluster_id) =
-                    (self.identity.clone(), self.broker.quorum().image().cluster_id());
-                let written = chronik_tasks::spawn_blocking(move || identity.become_other(&how, cluster_id));
-                written.await.map_err(|error| StartError::System(error.to_string()))?
+    pub fn restart_requested(&mut self) -> Pin<Box<dyn Future<Output = Result<(), StartError>> + Send + '_>> {
+        Box::pin(async move {
+            let how = tokio::select! {
+                how = self.restart.recv() => how,
+                error = id_in_use(&self.broker, self.address) => return Err(error),
+            };
+            match how {
+                Some(how) => {
+                    tracing::info!(reason = in_words(&how), "restarting the node");
+                    let (identity, cluster_id) =
+                        (self.identity.clone(), self.broker.quorum().image().cluster_id());
+                    let written =
+                        chronik_tasks::spawn_blocking(move || identity.become_other(&how, cluster_id));
+                    written.await.map_err(|error| StartError::System(error.to_string()))?
+                }
+                None => std::future::pending().await,
             }
-            None => std::future::pending().await,
-        }
+        })
     }
 
     /// Shuts the node down. First transfers its partition leadership to other nodes, if any. Then stops accepting
     /// connections and requests, completes in-flight requests (for at most five seconds), and fsyncs and checkpoints
     /// the log.
-    pub async fn stop(mut self) {
-        self.broker.leave().await;
-        self.listeners.clear();
-        self.end().await;
+    pub fn stop(mut self) -> BoxFuture<()> {
+        Box::pin(async move {
+            self.broker.leave().await;
+            self.listeners.clear();
+            self.end().await;
+        })
     }
 
     /// Shuts down like [`RunningNode::stop`], for an immediate [`Node::start`]. New connections wait until then.
-    pub async fn stop_to_restart(mut self) -> RestartState {
-        let kept = RestartState { listeners: self.listeners.clone(), temp_dir: self.temp_dir.take() };
-        self.broker.leave().await;
-        self.end().await;
-        kept
+    pub fn stop_to_restart(mut self) -> BoxFuture<RestartState> {
+        Box::pin(async move {
+            let kept = RestartState { listeners: self.listeners.clone(), temp_dir: self.temp_dir.take() };
+            self.broker.leave().await;
+            self.end().await;
+            kept
+        })
     }
 
     /// Applies the resources that the settings declare: at once if the node is on its own, otherwise in the background.

@@ -45,7 +45,7 @@ impl NodeStarter {
     ) -> BoxFuture<Result<RunningNode, StartError>> {
         let configure =
             move |settings: &Settings, config: &NodeConfig, clock| self.configure(settings, config, clock);
-        Box::pin(Node::start(settings, kept, joining, Box::new(configure)))
+        Node::start(settings, kept, joining, Box::new(configure))
     }
 
     fn configure(
