@@ -220,6 +220,7 @@ impl Broker {
             quotas: Arc::new(QuotaManager::new(node.clone(), &settings.fixed)),
             client_metrics: ClientMetrics::new(node.clone(), &settings.fixed),
             schemas: Arc::default(),
+            served_versions: api::served_versions(),
             requests: Arc::new(Requests::new(node.clone(), served, settings.fixed.slow_request_ms)),
             fetches: Arc::new(Fetches::new(
                 node.clone(),

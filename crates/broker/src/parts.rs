@@ -6,6 +6,7 @@ use chronik_context::{Metadata, Node, NodeSettings};
 use chronik_links::Links;
 use chronik_partitions::Replicas;
 use chronik_peer::Peers;
+use chronik_protocol::messages::api_versions::ApiVersion;
 use chronik_tiering::RemoteStorage;
 
 use crate::access::Access;
@@ -31,6 +32,8 @@ pub(crate) struct Parts {
     pub(crate) node: Arc<Node>,
     /// The current settings.
     pub(crate) settings: Arc<NodeSettings>,
+    /// The supported APIs, as ApiVersions lists them.
+    pub(crate) served_versions: Vec<ApiVersion>,
     /// Connections to other nodes.
     pub(crate) peers: Peers,
     /// Authentication and authorization.

@@ -193,7 +193,7 @@ serve! {
     DescribeGroups 0..=6, p15_describe_groups(groups), each, unrecorded;
     ListGroups 0..=5, p16_list_groups(groups), each, unrecorded;
     SaslHandshake 0..=1, p17_sasl_handshake(access), anyone, unrecorded;
-    ApiVersions 0..=5, p18_api_versions(node, cluster, settings), anyone, unrecorded;
+    ApiVersions 0..=5, p18_api_versions(node, cluster, settings, served_versions), anyone, unrecorded;
     CreateTopics 2..=7, p19_create_topics(administration, replicas, quotas), each, recorded;
     DeleteTopics 1..=6, p20_delete_topics(administration, quotas, remote_storage), each, recorded;
     DeleteRecords 0..=2, p21_delete_records(replicas, remote_storage), each, recorded;

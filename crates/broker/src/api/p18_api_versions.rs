@@ -14,7 +14,7 @@ use chronik_base::ErrorCode;
 use chronik_context::{Node, NodeSettings};
 use chronik_meta::{FEATURES, FeatureLevel};
 use chronik_protocol::messages::api_versions::{
-    ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
+    ApiVersion, ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
 };
 use chronik_protocol::{ApiKey, Str};
 
@@ -29,6 +29,7 @@ pub(crate) fn handle(
     node: &Arc<Node>,
     cluster: &Arc<Cluster>,
     settings: &Arc<NodeSettings>,
+    served_versions: &[ApiVersion],
 ) -> Outcome {
     let image = cluster.image();
     let names_node = request.node_id != -1;
@@ -53,7 +54,7 @@ pub(crate) fn handle(
     }
     let supported = FEATURES.iter().filter(|feature| call.version >= 4 || *feature.levels.start() > 0);
     let finalized = FEATURES.iter().map(|feature| (feature.name, wire(image.feature(feature.name))));
-    let mut api_keys = super::served_versions();
+    let mut api_keys = served_versions.to_vec();
     if !settings.fixed.telemetry_enabled {
         let hidden = [ApiKey::GetTelemetrySubscriptions, ApiKey::PushTelemetry].map(|key| key as i16);
         api_keys.retain(|api| !hidden.contains(&api.api_key));

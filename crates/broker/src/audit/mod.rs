@@ -5,6 +5,7 @@
 //! (`audit_topic`). Requests wait for neither.
 
 mod change;
+mod origin;
 mod outbox;
 mod record;
 mod routine;
@@ -19,6 +20,7 @@ use chronik_context::{Node, metric_families as families};
 use chronik_metrics::MetricsPage;
 
 pub(crate) use change::AuditEntry;
+pub(crate) use origin::AuditOrigin;
 pub(crate) use outbox::{EncodedAuditRecord, Outbox};
 use record::AuditRecord;
 use routine::Routine;
@@ -51,31 +53,6 @@ pub struct HttpChange {
     pub error: ErrorCode,
     /// A short description without secrets.
     pub what: String,
-}
-
-/// The origin of an audited request.
-#[derive(Clone, Debug)]
-pub(crate) struct AuditOrigin {
-    /// For example `User:alice`.
-    principal: String,
-    /// The address, in the form that ACLs use.
-    host: String,
-    /// The id of the Kafka connection. Only its repeated requests are deduplicated: an HTTP request has none.
-    connection: Option<u64>,
-    /// The API name or route path.
-    api: &'static str,
-}
-
-impl AuditOrigin {
-    pub(crate) fn new(
-        principal: &Principal,
-        peer: IpAddr,
-        connection: Option<u64>,
-        api: &'static str,
-    ) -> Self {
-        let principal = change::shortened(principal.to_string());
-        Self { principal, host: peer.to_canonical().to_string(), connection, api }
-    }
 }
 
 impl Audit {

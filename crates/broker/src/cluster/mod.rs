@@ -2,6 +2,7 @@
 
 mod deleted;
 mod gone;
+mod hints;
 mod view;
 
 use std::collections::BTreeSet;
@@ -19,7 +20,8 @@ use chronik_protocol::Str;
 use crate::access::{ClientListener, ConnectionContext, endpoint_by, is_reached_by};
 use deleted::RecentDeletions;
 use gone::ExitedNodes;
-pub(crate) use view::{Address, LeaderHints, is_alive, is_shown, offline_replicas};
+pub(crate) use hints::LeaderHints;
+pub(crate) use view::{Address, is_alive, is_shown, offline_replicas};
 
 /// This node's view of the cluster.
 pub(crate) struct Cluster {

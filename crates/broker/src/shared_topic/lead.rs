@@ -8,7 +8,10 @@ use chronik_base::ErrorCode;
 use chronik_partitions::{Acks, Partition, PartitionAppendError, ProduceCompletion, ProduceWait, Replicas};
 use chronik_records::validate_produce;
 
-use super::{Bookmark, SharedRead, SharedTopicError, TIMEOUT, wire};
+use super::{Bookmark, SharedRead, SharedTopicError, wire};
+
+/// The timeout for one call to the leader.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long a read waits for all acknowledged records to become readable.
 const FLUSH_WAIT: Duration = Duration::from_secs(2);

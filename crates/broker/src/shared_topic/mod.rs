@@ -4,14 +4,15 @@
 //! leader checks that under its append lock, so two nodes never act on the same state.
 
 mod lead;
+mod results;
 mod wire;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_access::{Operation, ResourceKind};
+use chronik_base::random;
 use chronik_base::{CallError, ErrorCode, NodeId, TopicId, Transport};
 use chronik_context::node_calls::{APPEND_SHARED, READ_SHARED};
 use chronik_context::{Metadata, Node, NodeSettings};
@@ -21,12 +22,10 @@ use chronik_peer::Peers;
 
 use crate::administration::automatic;
 use crate::audit::{Audit, AuditEntry};
-use chronik_base::random;
 
+use lead::TIMEOUT;
 pub(crate) use lead::{append_for_node, read_for_node};
-
-/// The timeout for one call to the leader.
-const TIMEOUT: Duration = Duration::from_secs(10);
+pub use results::{Bookmark, SharedRead, SharedTopicError};
 
 /// A single-partition topic with conditional appends from every node.
 #[derive(Clone)]
@@ -38,52 +37,6 @@ pub struct SharedTopic {
     pub(crate) replicas: Arc<Replicas>,
     pub(crate) peers: Peers,
     pub(crate) audit: Arc<Audit>,
-}
-
-/// A reader's position. The default is the beginning.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Bookmark {
-    /// The topic id, which changes if the topic is deleted and recreated.
-    pub topic: TopicId,
-    /// The leader epoch of the last read.
-    pub epoch: i32,
-    /// The offset after the last record.
-    pub offset: i64,
-}
-
-/// The result of a read.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum SharedRead {
-    /// The topic does not exist.
-    Missing,
-    /// Records that were read are no longer in the log. The reader must discard its state and start over.
-    Changed,
-    /// Committed records.
-    Batches {
-        /// Whole record batches. The first may begin before the bookmark.
-        bytes: Bytes,
-        /// The position for the next read.
-        next: Bookmark,
-        /// Whether that is the end of the log.
-        at_end: bool,
-    },
-}
-
-/// A failure to read or write the topic.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum SharedTopicError {
-    /// Another append came first, so this one was not applied.
-    #[error("a concurrent write was appended first")]
-    Overtaken,
-    /// The records are rejected permanently.
-    #[error("{0}")]
-    Refused(String),
-    /// The topic is temporarily unavailable. Nothing was written.
-    #[error("{0}")]
-    Unavailable(String),
-    /// The outcome of the write is unknown.
-    #[error("the write may or may not have succeeded: {0}")]
-    Undecided(String),
 }
 
 impl SharedTopic {

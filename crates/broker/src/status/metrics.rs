@@ -17,24 +17,29 @@ use chronik_status::FollowerLag;
 use super::StatusReporter;
 use super::cluster::followers;
 
-/// Writes the metrics.
-pub(crate) fn write(status: &StatusReporter, page: &mut MetricsPage) {
-    let image = status.metadata.image();
-    write_partitions(status.node.id, &image, page);
-    let most = status.settings.now().config.metrics_partitions_max;
-    let mut topics = status.replicas.topics().all();
-    topics.sort_by(|a, b| a.name.cmp(&b.name));
-    let led: Vec<&Arc<Partition>> = topics
-        .iter()
-        .flat_map(|topic| topic.partitions())
-        .filter(|partition| partition.is_leader())
-        .collect();
-    let hosted = topics.iter().flat_map(|topic| topic.partitions());
-    page.value(&families::LOG_DAMAGED, hosted.filter(|partition| partition.local_log().is_damaged()).count());
-    write_series(&led, &image, most, page);
-    write_followers(status, &led, most, page);
-    write_peers(status, page);
-    write_quorum(status, page);
+impl StatusReporter {
+    /// Writes the cluster metrics.
+    pub(crate) fn write_metrics(&self, page: &mut MetricsPage) {
+        let image = self.metadata.image();
+        write_partitions(self.node.id, &image, page);
+        let most = self.settings.now().config.metrics_partitions_max;
+        let mut topics = self.replicas.topics().all();
+        topics.sort_by(|a, b| a.name.cmp(&b.name));
+        let led: Vec<&Arc<Partition>> = topics
+            .iter()
+            .flat_map(|topic| topic.partitions())
+            .filter(|partition| partition.is_leader())
+            .collect();
+        let hosted = topics.iter().flat_map(|topic| topic.partitions());
+        page.value(
+            &families::LOG_DAMAGED,
+            hosted.filter(|partition| partition.local_log().is_damaged()).count(),
+        );
+        write_series(&led, &image, most, page);
+        write_followers(self, &led, most, page);
+        write_peers(self, page);
+        write_quorum(self, page);
+    }
 }
 
 fn write_partitions(node: NodeId, image: &Image, page: &mut MetricsPage) {

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use chronik_base::sync::Mutex;
 use chronik_context::{Metadata, Node, NodeSettings};
 use chronik_log::{LogDir, StorageState};
-use chronik_metrics::MetricsPage;
 use chronik_partitions::Replicas;
 use chronik_peer::Peers;
 use chronik_status::{ConflictingLog, DAMAGED_MAX, DamagedLog, LogDirStatus, StorageStatus};
@@ -155,11 +154,6 @@ impl StatusReporter {
         if problems.get(address).is_none_or(|(known, _)| *known != problem) {
             problems.insert(address.to_owned(), (problem, self.node.now_ms()));
         }
-    }
-
-    /// Writes the cluster metrics.
-    pub(crate) fn write_metrics(&self, page: &mut MetricsPage) {
-        metrics::write(self, page);
     }
 }
 
