@@ -21,7 +21,7 @@ pub const APPEND_SHARED: u8 = 55;
 /// Checks with a leader whether the caller may truncate its logs; `partitions/src/wire.rs` has the format.
 pub const CHECK_TRUNCATIONS: u8 = 56;
 /// Requests a group's lag history of the last hour from its coordinator. The request is the group id, and
-/// `broker/src/groups/lag_history.rs` has the response format.
+/// `broker/src/groups/lag_samples.rs` has the response format.
 pub const GET_LAG_HISTORY: u8 = 57;
 /// Reads batches of a replica, to repair the caller's; `partitions/src/wire.rs` has the request.
 pub const READ_FOR_REPAIR: u8 = 58;

@@ -1,7 +1,5 @@
 //! The parts that differ between coordinator types: the state machine and the internal topic.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use chronik_base::ErrorCode;
 use chronik_config::NodeConfig;
@@ -9,8 +7,6 @@ use chronik_context::NodeSettings;
 use chronik_coordinator::transactions::ProducerIdAndEpoch;
 use chronik_coordinator::{Now, RequestId, RequestSource, TransactionalWrite, WriteToken};
 use chronik_protocol::DecodeError;
-
-use super::{Coordinators, Shard};
 
 /// The creation parameters of a coordinator's internal topic.
 pub(crate) struct InternalTopic {
@@ -101,12 +97,4 @@ pub(crate) trait CoordinatorKind: Send + Sync + Sized + 'static {
     fn encode(record: &Self::Record) -> (Bytes, Option<Bytes>);
     /// Decodes a record. Returns `None` for an unknown key type.
     fn decode(key: Bytes, value: Option<Bytes>) -> Result<Option<Self::Record>, DecodeError>;
-
-    /// Executes an action specific to this coordinator type. Called with the shard's state locked, so resulting events
-    /// must be deferred.
-    fn carry_out(coordinators: &Arc<Coordinators<Self>>, shard: &Arc<Shard<Self>>, other: Self::Other);
-    /// Called after a shard has loaded.
-    fn on_loaded(_coordinators: &Arc<Coordinators<Self>>, _shard: &Arc<Shard<Self>>) {}
-    /// Called after a topic was deleted.
-    fn on_topic_deleted(_coordinators: &Arc<Coordinators<Self>>, _topic: &str) {}
 }

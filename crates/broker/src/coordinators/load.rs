@@ -10,7 +10,7 @@ use chronik_log::{ReadError, ReadRequest};
 use chronik_partitions::PartitionReader;
 use chronik_records::{BatchScanError, Batches, EndTransaction, RecordsError};
 
-use super::{CoordinatorKind, Coordinators, RecordOrigin, Shard};
+use super::{CoordinatorHooks, CoordinatorKind, Coordinators, RecordOrigin, Shard};
 
 /// The size of one read.
 const READ_BYTES: Capacity = Capacity::new(1 << 20, 100);
@@ -34,7 +34,7 @@ enum ShardLoadError {
 }
 
 /// Starts loading a shard. An empty partition is loaded by the time this returns.
-pub(super) fn start<K: CoordinatorKind>(shard: &Arc<Shard<K>>, coordinators: &Arc<Coordinators<K>>) {
+pub(super) fn start<K: CoordinatorHooks>(shard: &Arc<Shard<K>>, coordinators: &Arc<Coordinators<K>>) {
     let log = shard.partition.local_log();
     if log.log_start_offset() == log.log_end_offset() && shard.partition.latest().is_ok() {
         return shard.finish_loading(coordinators);
@@ -43,7 +43,7 @@ pub(super) fn start<K: CoordinatorKind>(shard: &Arc<Shard<K>>, coordinators: &Ar
     coordinators.runtime.spawn(load(shard.clone(), weak));
 }
 
-async fn load<K: CoordinatorKind>(shard: Arc<Shard<K>>, coordinators: Weak<Coordinators<K>>) {
+async fn load<K: CoordinatorHooks>(shard: Arc<Shard<K>>, coordinators: Weak<Coordinators<K>>) {
     // Records that the previous leader had not committed may still be truncated. The committed prefix is known once the
     // high watermark reaches the log end offset from when this node became leader.
     while let Some(strong) = coordinators.upgrade()

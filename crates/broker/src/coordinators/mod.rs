@@ -7,14 +7,17 @@
 //!   records.
 //! - One task runs the timers of all shards.
 //!
-//! The parts that differ between coordinator types are in [`CoordinatorKind`].
+//! The parts that differ between coordinator types are in [`CoordinatorKind`] and [`CoordinatorHooks`].
 
+mod actions;
 mod kind;
+mod lifecycle;
 mod load;
 mod shard;
 mod submit;
 mod timers;
 
+pub(crate) use actions::CoordinatorHooks;
 pub(crate) use kind::{CoordinatorKind, InternalTopic, RecordOrigin, ShardAction};
 pub(crate) use shard::Shard;
 pub(crate) use submit::CoordinatorResponses;
@@ -27,7 +30,7 @@ use chronik_base::sync::RwLock;
 use chronik_base::{ErrorCode, TopicId};
 use chronik_context::{Metadata, Node, NodeSettings};
 use chronik_meta::Command;
-use chronik_partitions::{Replicas, TopicWatcher};
+use chronik_partitions::Replicas;
 use chronik_protocol::Str;
 
 use crate::administration::automatic;
@@ -88,14 +91,6 @@ impl<K: CoordinatorKind> Coordinators<K> {
             creating: tokio::sync::Mutex::default(),
             timers: ShardTimers::default(),
         })
-    }
-
-    /// Starts loading the persisted state in the background, and starts the timers.
-    pub(crate) fn start(self: &Arc<Self>) {
-        let watcher: Arc<dyn TopicWatcher> = self.clone();
-        self.replicas.add_watcher(Arc::downgrade(&watcher));
-        self.refresh();
-        self.runtime.spawn(timers::run(Arc::downgrade(self)));
     }
 
     /// Completes all waiting requests, so that connections can be closed. Requests with a write in flight complete when
@@ -172,49 +167,6 @@ impl<K: CoordinatorKind> Coordinators<K> {
         Err(ErrorCode::CoordinatorNotAvailable)
     }
 
-    /// Reconciles the shards with partition leadership. A coordinator starts when this node becomes leader and stops
-    /// when it resigns. It reloads in each new epoch, because records behind its in-memory state may have been
-    /// truncated.
-    fn refresh(self: &Arc<Self>) {
-        let topic = self.replicas.topics().by_name(K::TOPIC);
-        let mut begun = Vec::new();
-        let mut ended = Vec::new();
-        {
-            let mut known = self.shards.write();
-            let old = std::mem::take(&mut *known);
-            let same_topic = topic.as_ref().is_some_and(|topic| topic.id == old.topic);
-            let count = topic.as_ref().map_or(0, |topic| topic.partition_count());
-            let mut shards: Vec<Option<Arc<Shard<K>>>> = vec![None; count];
-            for partition in topic.iter().flat_map(|topic| topic.partitions()) {
-                let Some(slot) =
-                    usize::try_from(partition.index).ok().and_then(|index| shards.get_mut(index))
-                else {
-                    continue;
-                };
-                let Some(epoch) = partition.led_epoch() else { continue };
-                let before = usize::try_from(partition.index)
-                    .ok()
-                    .and_then(|index| old.by_partition.get(index)?.clone())
-                    .filter(|shard| same_topic && shard.epoch == epoch);
-                *slot = Some(before.unwrap_or_else(|| {
-                    let shard = Shard::new(partition.clone(), epoch, self.kind.machine());
-                    begun.push(shard.clone());
-                    shard
-                }));
-            }
-            for shard in old.by_partition.iter().flatten() {
-                if !shards.iter().flatten().any(|kept| Arc::ptr_eq(kept, shard)) {
-                    ended.push(shard.clone());
-                }
-            }
-            *known =
-                Shards { topic: topic.map_or(TopicId::ZERO, |topic| topic.id), by_partition: shards.into() };
-        }
-        ended.iter().for_each(|shard| shard.close());
-        begun.iter().for_each(|shard| load::start(shard, self));
-        self.timers.wake();
-    }
-
     /// Returns this node's coordinators.
     pub(crate) fn shards(&self) -> Vec<Arc<Shard<K>>> {
         self.shards.read().by_partition.iter().flatten().cloned().collect()
@@ -265,16 +217,6 @@ impl<K: CoordinatorKind> Coordinators<K> {
     async fn shard(&self, name: &str) -> Result<Arc<Shard<K>>, ErrorCode> {
         self.create_topic().await?;
         self.shard_of(name)
-    }
-}
-
-impl<K: CoordinatorKind> TopicWatcher for Coordinators<K> {
-    fn internal_topic_changed(self: Arc<Self>) {
-        self.refresh();
-    }
-
-    fn topic_deleted(self: Arc<Self>, topic: &str) {
-        K::on_topic_deleted(&self, topic);
     }
 }
 

@@ -6,7 +6,7 @@ use chronik_base::{BoxFuture, ErrorCode};
 use chronik_coordinator::RequestSource;
 use tokio::sync::oneshot;
 
-use super::{CoordinatorKind, Coordinators};
+use super::{CoordinatorHooks, CoordinatorKind, Coordinators};
 
 /// The coordinators' responses, in request order.
 pub(crate) enum CoordinatorResponses<K: CoordinatorKind> {
@@ -32,7 +32,7 @@ impl<R> CoordinatorReply<R> {
     }
 }
 
-impl<K: CoordinatorKind> Coordinators<K> {
+impl<K: CoordinatorHooks> Coordinators<K> {
     /// Submits requests to the coordinators of these keys. If all are on this node, they process requests in call
     /// order, which preserves the request order of a connection.
     pub(crate) fn submit(

@@ -6,8 +6,6 @@ use chronik_coordinator::{DepartureReason, MemberDeparture};
 use chronik_metrics::MetricsPage;
 use prometheus_client::metrics::counter::Counter;
 
-use super::Groups;
-
 /// Burst limit for log lines. A node shutdown removes many members, and clients can join and leave indefinitely.
 const LINES: u64 = 100;
 
@@ -25,11 +23,11 @@ impl Default for Departures {
 
 impl Departures {
     /// Logs and counts one departure.
-    pub(super) fn record(&self, groups: &Groups, gone: &MemberDeparture) {
+    pub(super) fn record(&self, gone: &MemberDeparture, now_ms: u64) {
         if let Some(count) = self.counts.get(gone.why.kind()) {
             count.inc();
         }
-        if let Some(suppressed) = self.lines.allow(groups.node.now_ms()) {
+        if let Some(suppressed) = self.lines.allow(now_ms) {
             // Clients control the ids. Quote them to prevent log injection.
             tracing::info!(suppressed, group = ?gone.group, generation = gone.generation, member = ?gone.member, client = ?gone.client_id, host = %gone.client_host, reason = gone.why.to_string(), "removed member from group");
         }

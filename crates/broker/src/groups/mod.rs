@@ -2,8 +2,10 @@
 
 mod codec;
 mod departures;
+mod hooks;
 mod lag;
 mod lag_history;
+mod lag_samples;
 mod limits;
 mod link_offsets;
 mod modern;
@@ -29,9 +31,9 @@ use chronik_coordinator::{
 use chronik_peer::Peers;
 use chronik_protocol::DecodeError;
 
-use crate::coordinators::{CoordinatorKind, Coordinators, InternalTopic, RecordOrigin, Shard, ShardAction};
+use crate::coordinators::{CoordinatorKind, Coordinators, InternalTopic, RecordOrigin, ShardAction};
 use departures::Departures;
-use lag_history::LagHistory;
+use lag_samples::LagHistory;
 use limits::CoordinatorLimits;
 
 /// The group coordinators on this node.
@@ -186,51 +188,6 @@ impl CoordinatorKind for ConsumerGroups {
 
     fn decode(key: Bytes, value: Option<Bytes>) -> Result<Option<GroupRecord>, DecodeError> {
         codec::decode(key, value)
-    }
-
-    fn carry_out(groups: &Arc<Groups>, shard: &Arc<Shard<Self>>, other: Action) {
-        match other {
-            Action::Assign(job) => {
-                let (weak, shard, turn) =
-                    (Arc::downgrade(groups), Arc::downgrade(shard), groups.kind.assignor.clone());
-                groups.runtime.spawn(async move {
-                    let _turn = turn.lock().await;
-                    let computed = chronik_tasks::spawn_blocking(move || job.run()).await;
-                    if let (Ok(computed), Some(groups), Some(shard)) =
-                        (computed, weak.upgrade(), shard.upgrade())
-                    {
-                        shard.handle_event(&groups, Event::Assigned(Box::new(computed)));
-                    }
-                });
-            }
-            Action::MemberLeft(gone) => groups.kind.departures.record(groups, &gone),
-            Action::LimitExceeded(exceeded) => groups.kind.limits.report(&exceeded, groups.node.now_ms()),
-            // The shard executes these: see `todo`.
-            Action::Reply { .. } | Action::Persist { .. } | Action::PersistInTransaction { .. } => {}
-        }
-    }
-
-    /// Removes the offsets of topics that were deleted, whether or not they were created again, and clamps the synced
-    /// offsets of promoted ones.
-    fn on_loaded(groups: &Arc<Groups>, shard: &Arc<Shard<Self>>) {
-        let topics: Vec<Arc<str>> = shard.inspect(|coordinator| coordinator.topics().cloned().collect());
-        for topic in topics {
-            if let Some(event) = link_offsets::promotion(&groups.view().image, &topic) {
-                shard.handle_event(groups, event);
-            }
-            let event = match groups.replicas.topics().by_name(&topic) {
-                Some(current) => Event::TopicIdentified { topic, topic_id: current.id },
-                None => Event::TopicDeleted { topic },
-            };
-            shard.handle_event(groups, event);
-        }
-    }
-
-    /// Removes the offsets of a deleted topic.
-    fn on_topic_deleted(groups: &Arc<Groups>, topic: &str) {
-        for shard in groups.shards() {
-            shard.handle_event(groups, Event::TopicDeleted { topic: topic.into() });
-        }
     }
 }
 

@@ -12,6 +12,7 @@ use chronik_context::node_calls::SHARE_STATE;
 use chronik_context::topic_names::OFFSETS_TOPIC;
 use chronik_coordinator::share_partition::{DeliveryRules, RedeliveryBackoff, SharePartition};
 use chronik_coordinator::{ModernOperation, ModernResponse, RequestSource};
+use chronik_log::{PartitionKey, PrincipalLookup};
 use chronik_protocol::messages::share_group_records::{
     ShareStateCall, ShareStateResult, ShareStateValue, ShareTotals,
 };
@@ -35,8 +36,10 @@ const RETRY_FIRST: Duration = Duration::from_millis(10);
 const RETRY_MOST: Duration = Duration::from_millis(500);
 /// The `share.version` from which groups have dead-letter topics.
 const DEAD_LETTERS_FROM: u16 = 2;
+/// The maximum number of loaded share-partitions on a node.
+const PARTITIONS_MAX: usize = 200_000;
 
-pub(super) async fn run(
+async fn run(
     shares: Arc<ShareGroups>,
     led: Arc<LedSharePartition>,
     must_exist: bool,
@@ -195,6 +198,31 @@ async fn initial_offset(
 }
 
 impl ShareGroups {
+    /// Returns a share-partition that this node leads, and starts loading it if necessary. With `must_exist`, that
+    /// fails if the group has no state for the topic. Otherwise, new state counts for `principal`.
+    pub(super) fn load(
+        self: &Arc<Self>,
+        group: &Arc<str>,
+        key: PartitionKey,
+        must_exist: bool,
+        principal: PrincipalLookup<'_>,
+    ) -> Result<Arc<LedSharePartition>, ErrorCode> {
+        let topic = self.groups.replicas.topics().by_id(key.topic_id).ok_or(ErrorCode::UnknownTopicId)?;
+        let partition = topic.led(key.partition)?;
+        let epoch = partition.led_epoch().ok_or(ErrorCode::NotLeaderOrFollower)?;
+        let mut partitions = self.partitions.lock();
+        let key = (group.clone(), key);
+        match partitions.get(&key) {
+            Some(led) if led.leader_epoch == epoch && led.closed().is_none() => return Ok(led.clone()),
+            None if partitions.len() >= PARTITIONS_MAX => return Err(ErrorCode::PolicyViolation),
+            _ => {}
+        }
+        let led = LedSharePartition::new(self.groups.node.clone(), group.clone(), partition.clone(), epoch);
+        partitions.insert(key, led.clone());
+        self.groups.runtime.spawn(run(self.clone(), led.clone(), must_exist, principal()));
+        Ok(led)
+    }
+
     /// Applies the group's current configs, if they may have changed.
     pub(super) fn refresh_config(&self, led: &LedSharePartition, loaded: &mut LoadedShareState) {
         let view = self.groups.view();

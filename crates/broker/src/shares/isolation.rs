@@ -4,7 +4,6 @@
 //! The leader pauses the member on every node, and delivers the record once the member holds no other. Of two leaders
 //! that do so at once, the one with the higher id gives way.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -16,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use super::pauses::MemberPause;
 use super::{ShareGroups, ShareSession};
 
 /// A pause ends after this long, even if the member still holds the record.
@@ -26,16 +26,6 @@ const DRAIN_WAIT: Duration = Duration::from_secs(1);
 const DRAIN_ATTEMPTS: u32 = 3;
 /// How often a pause, or a paused member, is checked.
 pub(super) const PAUSE_POLL: Duration = Duration::from_millis(20);
-
-/// The pauses by group, member and the node that requested them.
-pub(super) type MemberPauses = BTreeMap<(Arc<str>, Arc<str>, NodeId), MemberPause>;
-
-pub(super) struct MemberPause {
-    id: u64,
-    until_ms: u64,
-    /// False on the requesting node, until it has delivered the record.
-    is_in_force: bool,
-}
 
 /// Starts or ends a pause. The response is the number of records that the member holds on the node.
 #[derive(Serialize, Deserialize)]

@@ -3,6 +3,7 @@
 //! A share-partition is loaded from its group coordinator on first use, and has a task until it is idle (`driver.rs`).
 //! The delivery rules are in [`chronik_coordinator::share_partition`].
 
+mod acknowledge;
 mod acquire;
 mod dead_letters;
 mod driver;
@@ -11,30 +12,31 @@ mod fetch;
 mod isolation;
 mod metrics;
 mod partition;
+mod pauses;
 mod report;
+mod session_table;
 mod sessions;
 
+pub(crate) use acknowledge::PendingAcknowledgement;
 pub(crate) use fetch::{ShareFetch, ShareFetchLimits};
-pub(crate) use partition::{LedSharePartition, PendingAcknowledgement};
-pub(crate) use sessions::{FINAL_EPOCH, INITIAL_EPOCH, ShareSession};
+pub(crate) use partition::LedSharePartition;
+pub(crate) use session_table::ShareSession;
+pub(crate) use sessions::{FINAL_EPOCH, INITIAL_EPOCH};
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use chronik_base::LogLimiter;
 use chronik_base::sync::Mutex;
-use chronik_base::{ErrorCode, LogLimiter};
-use chronik_log::{PartitionKey, PrincipalLookup};
+use chronik_log::PartitionKey;
 use chronik_peer::Peers;
 use prometheus_client::metrics::counter::Counter;
 
 use crate::administration::Administration;
 use crate::audit::Audit;
 use crate::groups::Groups;
-use isolation::MemberPauses;
-use sessions::ShareSessions;
-
-/// The maximum number of loaded share-partitions on a node.
-const PARTITIONS_MAX: usize = 200_000;
+use pauses::MemberPauses;
+use session_table::ShareSessions;
 
 /// A group and a partition.
 type SharePartitionKey = (Arc<str>, PartitionKey);
@@ -85,30 +87,5 @@ impl ShareGroups {
     /// Returns a share-partition, if it is loaded or loading.
     fn loaded(&self, group: &Arc<str>, key: PartitionKey) -> Option<Arc<LedSharePartition>> {
         self.partitions.lock().get(&(group.clone(), key)).cloned()
-    }
-
-    /// Returns a share-partition that this node leads, and starts loading it if necessary. With `must_exist`, that
-    /// fails if the group has no state for the topic. Otherwise, new state counts for `principal`.
-    fn load(
-        self: &Arc<Self>,
-        group: &Arc<str>,
-        key: PartitionKey,
-        must_exist: bool,
-        principal: PrincipalLookup<'_>,
-    ) -> Result<Arc<LedSharePartition>, ErrorCode> {
-        let topic = self.groups.replicas.topics().by_id(key.topic_id).ok_or(ErrorCode::UnknownTopicId)?;
-        let partition = topic.led(key.partition)?;
-        let epoch = partition.led_epoch().ok_or(ErrorCode::NotLeaderOrFollower)?;
-        let mut partitions = self.partitions.lock();
-        let key = (group.clone(), key);
-        match partitions.get(&key) {
-            Some(led) if led.leader_epoch == epoch && led.closed().is_none() => return Ok(led.clone()),
-            None if partitions.len() >= PARTITIONS_MAX => return Err(ErrorCode::PolicyViolation),
-            _ => {}
-        }
-        let led = LedSharePartition::new(self.groups.node.clone(), group.clone(), partition.clone(), epoch);
-        partitions.insert(key, led.clone());
-        self.groups.runtime.spawn(driver::run(self.clone(), led.clone(), must_exist, principal()));
-        Ok(led)
     }
 }

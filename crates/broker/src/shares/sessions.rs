@@ -1,16 +1,16 @@
 //! Share sessions: the partitions that a member fetches from this node. A session ends with its connection, which
 //! releases the member's records.
 
-use std::collections::{BTreeSet, HashMap};
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Arc, Weak};
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_base::ErrorCode;
 use chronik_coordinator::GroupError;
 use chronik_log::PartitionKey;
 
-use super::{LedSharePartition, ShareGroups};
+use super::session_table::SessionState;
+use super::{LedSharePartition, ShareGroups, ShareSession};
 use crate::access::ConnectionContext;
 
 /// The session epoch that opens a session.
@@ -21,68 +21,6 @@ pub(crate) const FINAL_EPOCH: i32 = -1;
 const PARTITIONS_MAX: usize = 1_000_000;
 /// How often the sessions are checked for closed connections.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(200);
-
-/// A member of a share group, as one of its requests identifies it.
-#[derive(Clone, Debug)]
-pub(crate) struct ShareSession {
-    pub(crate) group: Arc<str>,
-    pub(crate) member: Arc<str>,
-    status: Arc<SessionStatus>,
-}
-
-#[derive(Debug, Default)]
-struct SessionStatus {
-    is_closed: AtomicBool,
-    drain_attempts: AtomicU32,
-}
-
-impl ShareSession {
-    pub(crate) fn new(group: &str, member: &str) -> Self {
-        Self { group: group.into(), member: member.into(), status: Arc::default() }
-    }
-
-    /// Returns true once the session has ended, so that a waiting fetch acquires nothing more.
-    pub(super) fn is_closed(&self) -> bool {
-        self.status.is_closed.load(Ordering::Acquire)
-    }
-
-    /// Counts the last deliveries in a row that have waited in vain for the member's other records.
-    pub(super) fn drain_attempts(&self) -> &AtomicU32 {
-        &self.status.drain_attempts
-    }
-
-    fn key(&self) -> (Arc<str>, Arc<str>) {
-        (self.group.clone(), self.member.clone())
-    }
-}
-
-struct SessionState {
-    session: ShareSession,
-    next_epoch: i32,
-    partitions: BTreeSet<PartitionKey>,
-    connection: Weak<ConnectionContext>,
-}
-
-/// The open sessions.
-#[derive(Default)]
-pub(super) struct ShareSessions {
-    by_member: HashMap<(Arc<str>, Arc<str>), SessionState>,
-    partition_count: usize,
-    has_sweeper: bool,
-}
-
-impl ShareSessions {
-    pub(super) fn len(&self) -> usize {
-        self.by_member.len()
-    }
-
-    fn remove(&mut self, key: &(Arc<str>, Arc<str>)) -> Option<SessionState> {
-        let state = self.by_member.remove(key)?;
-        self.partition_count -= state.partitions.len();
-        state.session.status.is_closed.store(true, Ordering::Release);
-        Some(state)
-    }
-}
 
 impl ShareGroups {
     /// Opens a session, which replaces the member's previous one.

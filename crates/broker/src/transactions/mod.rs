@@ -4,7 +4,9 @@
 //! coordinator ends the transaction by writing a marker to every partition (`markers.rs`). Each may be on any node.
 
 mod codec;
+mod hooks;
 mod markers;
+mod pending;
 mod verification;
 
 use std::sync::Arc;
@@ -24,12 +26,12 @@ use chronik_peer::Peers;
 use chronik_protocol::DecodeError;
 use prometheus_client::metrics::counter::Counter;
 
-use crate::coordinators::{CoordinatorKind, Coordinators, InternalTopic, RecordOrigin, Shard, ShardAction};
+use crate::coordinators::{CoordinatorKind, Coordinators, InternalTopic, RecordOrigin, ShardAction};
 use crate::groups::Groups;
 use crate::producers::ProducerIdAllocator;
 pub(crate) use markers::write_markers;
-use verification::PendingVerifications;
-pub(crate) use verification::{AppendResultSlot, TransactionalAppend};
+use pending::PendingVerifications;
+pub(crate) use pending::{AppendResultSlot, TransactionalAppend};
 
 /// The feature that every node must support before transactions are enabled.
 const FEATURE: &str = "transaction.version";
@@ -215,33 +217,6 @@ impl CoordinatorKind for TransactionalIds {
 
     fn decode(key: Bytes, value: Option<Bytes>) -> Result<Option<TransactionRecord>, DecodeError> {
         codec::decode(key, value)
-    }
-
-    fn carry_out(transactions: &Arc<Transactions>, shard: &Arc<Shard<Self>>, other: TransactionAction) {
-        match other {
-            TransactionAction::WriteMarkers { ending, marker, partitions } => {
-                let ending = markers::TransactionCompletion { shard: shard.clone(), id: ending, marker };
-                transactions.runtime.spawn(ending.write(Arc::downgrade(transactions), partitions));
-            }
-            TransactionAction::NeedProducerId => {
-                let (transactions, shard) = (transactions.clone(), shard.clone());
-                transactions.runtime.clone().spawn(async move {
-                    let id = transactions.kind.producers.next_id().await;
-                    shard.handle_event(&transactions, TransactionEvent::ProducerId(id.map_err(for_clients)));
-                });
-            }
-            TransactionAction::TimedOut { transactional_id, started_ms, timeout_ms } => {
-                transactions.kind.timed_out.inc();
-                let age_ms = transactions.node.wall_ms().saturating_sub(started_ms);
-                // Clients control the ids. Quote them to prevent log injection.
-                tracing::info!(transactional_id = ?transactional_id, age_ms, timeout_ms, "aborting transaction that exceeded its timeout");
-            }
-            TransactionAction::LimitExceeded(exceeded) => {
-                transactions.kind.groups.kind.limits.report(&exceeded, transactions.node.now_ms());
-            }
-            // The shard executes these: see `todo`.
-            TransactionAction::Reply { .. } | TransactionAction::Persist { .. } => {}
-        }
     }
 }
 

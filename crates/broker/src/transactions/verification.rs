@@ -1,20 +1,16 @@
 //! Transaction verification (KIP-890): a partition's leader checks with the coordinator before it appends a
 //! transaction's first batch. The producer's later batches wait too, to stay in order.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::sync::Mutex;
 use chronik_base::{ErrorCode, TopicPartition, Transport, mutant};
 use chronik_context::node_calls::JOIN_TRANSACTION;
 use chronik_coordinator::RequestSource;
-use chronik_coordinator::transactions::{
-    AddPartitionsRequest, ProducerIdAndEpoch, TransactionRequest, TransactionResponse,
-};
+use chronik_coordinator::transactions::{AddPartitionsRequest, TransactionRequest, TransactionResponse};
 use chronik_log::{LogAppendInfo, PrincipalLookup, VerificationGuard};
-use chronik_partitions::{Acks, AppendTime, Partition, PartitionAppendError, ProduceWaiter};
+use chronik_partitions::PartitionAppendError;
 use chronik_protocol::messages::add_partitions_to_txn::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, AddPartitionsToTxnTopic,
     AddPartitionsToTxnTransaction,
@@ -23,6 +19,7 @@ use chronik_protocol::{decode_payload, encode_payload};
 use tokio::time::Instant;
 
 use super::Transactions;
+use super::pending::{AppendResultSlot, TransactionalAppend, TxnVerificationKey};
 use crate::util::text::{arc, text};
 
 /// The AddPartitionsToTxn version used between nodes.
@@ -30,38 +27,6 @@ const VERSION: i16 = 5;
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The backoffs, in milliseconds, for retrying a coordinator that is moving to another node.
 const MOVING_MS: [u64; 7] = [5, 10, 20, 40, 80, 160, 320];
-
-/// The result of an append, for the producer's response.
-pub(crate) type AppendResultSlot = Arc<Mutex<Option<Result<LogAppendInfo, PartitionAppendError>>>>;
-
-/// A transactional batch that is about to be appended.
-pub(crate) struct TransactionalAppend {
-    pub(crate) transactional_id: Arc<str>,
-    /// Whether this batch adds the partition to the transaction. Otherwise it must have been added already.
-    pub(crate) joins: bool,
-    pub(crate) producer: ProducerIdAndEpoch,
-    pub(crate) partition: Arc<Partition>,
-    pub(crate) batch: Bytes,
-    /// The record count.
-    pub(crate) count: usize,
-    pub(crate) acks: Acks,
-    pub(crate) waiter: ProduceWaiter,
-    pub(crate) time: AppendTime,
-    pub(crate) opened: AppendResultSlot,
-    /// Set for a batch that waits for verification, since only such a batch can add a producer id.
-    pub(crate) principal: Option<Arc<str>>,
-}
-
-/// The batches that wait for a coordinator, in order, by verification. A late result does not apply to batches that
-/// arrived after a marker, since those belong to another transaction.
-#[derive(Default)]
-pub(super) struct PendingVerifications {
-    waiting: Mutex<HashMap<TxnVerificationKey, Vec<TransactionalAppend>>>,
-}
-
-/// Identifies one request to a coordinator. A batch that names another transactional id is verified separately,
-/// so that neither batch gets the other's result.
-type TxnVerificationKey = (VerificationGuard, Arc<str>);
 
 impl TransactionalAppend {
     /// Appends the batch. An error is reported through `opened` and the waiter.
