@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_access::{Operation, ResourceKind};
+use chronik_base::random;
 use chronik_base::{CallError, ErrorCode, LogLimiter, NodeId, Transport};
+use chronik_context::assignment::automatic;
 use chronik_context::node_calls::APPEND_AUDIT;
 use chronik_context::{Metadata, Node, NodeSettings};
 use chronik_meta::Command;
@@ -19,9 +21,7 @@ use chronik_protocol::{Str, decode_payload, encode_payload};
 use chronik_records::{BatchBuilder, BatchOptions, validate_produce};
 use tokio::task::JoinHandle;
 
-use crate::administration::automatic;
 use crate::audit::{Audit, AuditEntry, EncodedAuditRecord};
-use chronik_base::random;
 
 /// The timeout of one write.
 const WRITE_TIMEOUT_MS: i32 = 10_000;

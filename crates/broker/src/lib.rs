@@ -29,7 +29,6 @@ mod parts;
 mod peer_handler;
 mod producers;
 mod quotas;
-mod refusal;
 mod requests;
 mod schemas;
 mod shared_topic;

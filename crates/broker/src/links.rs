@@ -5,10 +5,10 @@ use std::sync::Weak;
 
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::BoxFuture;
+use chronik_context::assignment::{automatic_uncordoned, check_room};
 use chronik_links::{GroupSyncBatch, GroupSyncResults, LinkBroker};
 use chronik_meta::{Assignments, Image};
 
-use crate::administration::{automatic_uncordoned, check_room};
 use crate::audit::AuditEntry;
 use crate::parts::Parts;
 

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use chronik_context::assignment::{automatic, check_room};
 use chronik_coordinator::transactions::{TransactionCoordinator, TransactionEvent};
 use chronik_log::PartitionKey;
 use chronik_meta::{Assignments, Image};
 use chronik_tiering::{PausableCoordinator, TieringBroker};
 
-use crate::administration::{automatic, check_room};
 use crate::coordinators::Shard;
 use crate::transactions::{TransactionalIds, Transactions};
 

@@ -1,10 +1,12 @@
-//! What the broker, its partitions and tiered storage share: the node's identity, settings and metadata, and the names
-//! of internal topics, calls and metrics.
+//! What the broker, its partitions and tiered storage share: the node's identity, settings and metadata, the rules for
+//! new partitions, and the names of internal topics, calls and metrics.
 
+pub mod assignment;
 mod metadata;
 pub mod metric_families;
 mod node;
 pub mod node_calls;
+pub mod refusal;
 mod settings;
 #[doc(hidden)]
 pub mod testing;

@@ -87,6 +87,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "chronik-meta",
             "chronik-metrics",
             "chronik-peer",
+            "chronik-protocol",
             "chronik-quorum",
             "chronik-records",
             "chronik-remote",

@@ -1,22 +1,21 @@
 //! Config resources, and the translation of config changes into metadata commands.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
-
 use std::path::Path;
+use std::sync::Arc;
 
 use chronik_base::{ErrorCode, NodeId, TopicId};
 use chronik_config::{
     AlterScope, ConfigChange, ConfigError, DELAYS_DATA_FORMAT, changed, is_delay_setting, kept,
     validate_dynamic, validate_group, validate_topic, validate_topic_change,
 };
+use chronik_context::refusal::RequestError;
 use chronik_context::topic_names::{TRANSACTIONS_TOPIC, is_tiered};
 use chronik_meta::{Command, ConfigResourceKind, Configs, Image, MetaError, topic_name_problem};
 use chronik_quorum::is_in_maintenance;
 
 use super::Administration;
 use crate::client_metrics::Subscription;
-use crate::refusal::RequestError;
 
 pub(crate) const TOPIC: i8 = 2;
 pub(crate) const BROKER: i8 = 4;

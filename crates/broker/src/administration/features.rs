@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 
 use chronik_base::ErrorCode;
+use chronik_context::refusal::RequestError;
 use chronik_meta::{Command, Feature, FeatureLevel, Image, METADATA_LEVEL};
-
-use crate::refusal::RequestError;
 
 /// The permitted direction of a feature level update.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,7 +1,6 @@
 //! Administrative changes to the metadata. Requests are validated and planned here, and committed by the metadata
 //! quorum.
 
-mod assignment;
 mod config_resource;
 mod features;
 mod promote;
@@ -12,7 +11,10 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use chronik_access::{Operation, ResourceKind};
+use chronik_base::random;
 use chronik_base::{NodeId, Timestamp};
+use chronik_context::assignment::{automatic_uncordoned, check_room};
+use chronik_context::refusal::RequestError;
 use chronik_context::topic_names::is_reserved;
 use chronik_context::{Metadata, Node, NodeSettings, SettingsSnapshot};
 use chronik_links::Links;
@@ -21,12 +23,7 @@ use chronik_peer::Peers;
 use chronik_protocol::Str;
 
 use crate::audit::AuditEntry;
-use crate::refusal::RequestError;
-use chronik_base::random;
 
-pub(crate) use assignment::{
-    automatic, automatic_uncordoned, check_cordons, check_manual, check_named, check_room,
-};
 pub(crate) use config_resource::{
     BROKER, CLIENT_METRICS, ConfigTarget, GROUP, TOPIC, check_remote_storage, limit_new_resources,
 };

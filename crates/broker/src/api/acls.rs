@@ -6,9 +6,8 @@ use chronik_access::{
     Acl, AclFilter, Operation, Pattern, PatternFilter, Permission, Principal, ResourceKind,
 };
 use chronik_base::ErrorCode;
+use chronik_context::refusal::RequestError;
 use chronik_protocol::Str;
-
-use crate::refusal::RequestError;
 
 /// Kafka's message, which tools match on.
 pub(super) const NO_AUTHORIZER: &str = "No Authorizer is configured.";

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use chronik_access::{CLUSTER_NAME, Operation, ResourceKind};
 use chronik_base::{ErrorCode, TopicId};
 use chronik_config::{HIDDEN, ValueType, group_setting, subscription_setting, topic_setting};
+use chronik_context::refusal::{RequestError, outcome_of};
 use chronik_meta::{Command, Image, MetaError};
 use chronik_protocol::{Encode, Str};
 
@@ -16,7 +17,6 @@ use crate::administration::{
 use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::refusal::{RequestError, outcome_of};
 
 /// A resource in a request, with its config changes.
 pub(super) trait ConfigAlteration: Send + Sync + 'static {

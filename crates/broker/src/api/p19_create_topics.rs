@@ -16,9 +16,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_access::{CLUSTER_NAME, Operation, ResourceKind};
+use chronik_base::random;
 use chronik_base::{ErrorCode, NodeId, Timestamp, TopicId, Uuid};
 use chronik_config::{describe_topic, kept, validate_topic};
 use chronik_context::SettingsSnapshot;
+use chronik_context::assignment::{automatic_uncordoned, check_cordons, check_manual, check_room};
+use chronik_context::refusal::RequestError;
 use chronik_context::topic_names::{is_internal, is_reserved};
 use chronik_meta::{Assignments, Command, Configs, Image, topic_name_problem};
 use chronik_partitions::Replicas;
@@ -32,15 +35,11 @@ use super::alter_settings::format_setting;
 use super::recorded::{AuditExtractor, unless_checked_only};
 use crate::access::{OwnedRequestContext, RequestContext};
 use crate::administration::Administration;
-use crate::administration::{
-    automatic_uncordoned, check_cordons, check_manual, check_remote_storage, check_room,
-};
+use crate::administration::check_remote_storage;
 use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
 use crate::quotas::QuotaManager;
-use crate::refusal::RequestError;
-use chronik_base::random;
 
 /// The most topics in one request. The response lists every setting of each, which takes 10 KB of memory. Kafka
 /// rejects a request with more partitions than this.

@@ -18,6 +18,7 @@ use std::sync::Arc;
 
 use chronik_access::{CLUSTER_NAME, Operation, ResourceKind};
 use chronik_base::{ErrorCode, TopicId, Uuid};
+use chronik_context::refusal::{RequestError, outcome_of};
 use chronik_context::topic_names::is_internal;
 use chronik_meta::{Command, Image, Topic};
 use chronik_protocol::messages::delete_topics::{
@@ -33,7 +34,6 @@ use crate::call::Call;
 use crate::old_errors::code_in;
 use crate::outcome::Outcome;
 use crate::quotas::QuotaManager;
-use crate::refusal::{RequestError, outcome_of};
 
 /// Returns the audit entries.
 pub(crate) fn changes(_request: &DeleteTopicsRequest) -> Option<AuditExtractor<DeleteTopicsResponse>> {

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_base::ErrorCode;
+use chronik_context::refusal::RequestError;
 use chronik_protocol::Str;
 use chronik_protocol::messages::describe_acls::{
     AclDescription, DescribeAclsRequest, DescribeAclsResource, DescribeAclsResponse,
@@ -15,7 +16,6 @@ use super::acls::WireFilter;
 use crate::administration::Administration;
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::refusal::RequestError;
 
 /// Builds the response for an unauthorized client.
 pub(crate) fn refused(_request: &DescribeAclsRequest, error: ErrorCode) -> DescribeAclsResponse {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use chronik_access::Operation;
 use chronik_base::ErrorCode;
+use chronik_context::refusal::{RequestError, outcome_of};
 use chronik_meta::Command;
 use chronik_protocol::messages::create_acls::{
     AclCreation, AclCreationResult, CreateAclsRequest, CreateAclsResponse,
@@ -20,7 +21,6 @@ use crate::administration::Administration;
 use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::refusal::{RequestError, outcome_of};
 
 /// Builds the response for an unauthorized client.
 pub(crate) fn refused(request: &CreateAclsRequest, error: ErrorCode) -> CreateAclsResponse {

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use chronik_access::{Acl, AclFilter, Operation, PatternFilter};
 use chronik_base::ErrorCode;
+use chronik_context::refusal::RequestError;
 use chronik_meta::Command;
 use chronik_protocol::Str;
 use chronik_protocol::messages::delete_acls::{
@@ -22,7 +23,6 @@ use crate::administration::{Administration, NO_TIMEOUT};
 use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::refusal::RequestError;
 
 /// The most comparisons of a filter with an ACL in one request. A filter with an exact name is compared only
 /// with the ACLs of that name.

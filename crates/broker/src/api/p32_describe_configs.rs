@@ -19,6 +19,7 @@ use chronik_config::{
     DescribedSetting, describe_cluster_defaults, describe_group, describe_node, describe_subscription,
     describe_topic,
 };
+use chronik_context::refusal::{RequestError, outcome_of};
 use chronik_meta::Image;
 use chronik_protocol::messages::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult, DescribeConfigsResult,
@@ -33,7 +34,6 @@ use crate::administration::Administration;
 use crate::administration::{BROKER, ConfigTarget};
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::refusal::{RequestError, outcome_of};
 
 pub(crate) fn handle(
     call: &Call<'_>,

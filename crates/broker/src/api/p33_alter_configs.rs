@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_config::ConfigChange;
+use chronik_context::refusal::RequestError;
 use chronik_meta::{Command, Image};
 use chronik_protocol::Str;
 use chronik_protocol::messages::alter_configs::{
@@ -22,7 +23,6 @@ use super::recorded::{AuditExtractor, unless_checked_only};
 use crate::administration::{Administration, ConfigTarget};
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::refusal::RequestError;
 
 /// Returns the audit entries.
 pub(crate) fn changes(request: &AlterConfigsRequest) -> Option<AuditExtractor<AlterConfigsResponse>> {

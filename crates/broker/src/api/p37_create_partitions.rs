@@ -16,6 +16,8 @@ use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::ErrorCode;
+use chronik_context::assignment::{automatic_uncordoned, check_cordons, check_manual, check_room};
+use chronik_context::refusal::{RequestError, outcome_of};
 use chronik_context::topic_names::is_internal;
 use chronik_meta::{Command, Image};
 use chronik_protocol::Str;
@@ -25,12 +27,10 @@ use chronik_protocol::messages::create_partitions::{
 
 use super::recorded::{AuditExtractor, unless_checked_only};
 use crate::administration::Administration;
-use crate::administration::{automatic_uncordoned, check_cordons, check_manual, check_room};
 use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
 use crate::quotas::QuotaManager;
-use crate::refusal::{RequestError, outcome_of};
 
 /// Returns the audit entries.
 pub(crate) fn changes(request: &CreatePartitionsRequest) -> Option<AuditExtractor<CreatePartitionsResponse>> {

@@ -14,6 +14,8 @@ use std::sync::Arc;
 
 use chronik_access::Operation;
 use chronik_base::ErrorCode;
+use chronik_context::assignment::check_named;
+use chronik_context::refusal::{RequestError, outcome_of};
 use chronik_meta::{Command, Image};
 use chronik_protocol::Str;
 use chronik_protocol::messages::elect_leaders::{
@@ -22,11 +24,10 @@ use chronik_protocol::messages::elect_leaders::{
 use chronik_quorum::is_in_maintenance;
 
 use super::recorded::{AuditExtractor, CLUSTER, by_error};
-use crate::administration::{Administration, check_named};
+use crate::administration::Administration;
 use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::refusal::{RequestError, outcome_of};
 
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;

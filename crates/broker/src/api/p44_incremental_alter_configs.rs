@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use chronik_base::ErrorCode;
 use chronik_config::{AlterOp, alter as altered_setting};
+use chronik_context::refusal::RequestError;
 use chronik_meta::{Command, Image};
 use chronik_protocol::messages::incremental_alter_configs::{
     AlterConfigsResource, AlterConfigsResourceResponse, AlterableConfig, IncrementalAlterConfigsRequest,
@@ -26,7 +27,6 @@ use super::recorded::{AuditExtractor, unless_checked_only};
 use crate::administration::{Administration, ConfigTarget};
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::refusal::RequestError;
 
 /// Returns the audit entries.
 pub(crate) fn changes(

@@ -12,6 +12,8 @@ use std::sync::Arc;
 
 use chronik_access::Operation;
 use chronik_base::ErrorCode;
+use chronik_context::assignment::{check_cordons, check_manual, check_named};
+use chronik_context::refusal::{RequestError, outcome_of};
 use chronik_meta::{Command, Image, Partition};
 use chronik_protocol::messages::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ReassignablePartition,
@@ -20,11 +22,9 @@ use chronik_protocol::messages::alter_partition_reassignments::{
 
 use super::recorded::{AuditExtractor, CLUSTER, by_error};
 use crate::administration::Administration;
-use crate::administration::{check_cordons, check_manual, check_named};
 use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::refusal::{RequestError, outcome_of};
 
 /// Builds the response for an unauthorized client.
 pub(crate) fn refused(

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use chronik_access::{EntityKind, QuotaEntity, Quotas};
 use chronik_base::ErrorCode;
 use chronik_context::Metadata;
+use chronik_context::refusal::RequestError;
 use chronik_protocol::Str;
 use chronik_protocol::messages::describe_client_quotas::{
     self as wire, DescribeClientQuotasRequest, DescribeClientQuotasResponse, QuotaComponent, QuotaEntry,
@@ -16,7 +17,6 @@ use chronik_protocol::messages::describe_client_quotas::{
 
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::refusal::RequestError;
 
 /// Builds the response for an unauthorized client.
 pub(crate) fn refused(

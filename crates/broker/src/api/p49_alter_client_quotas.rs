@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use chronik_access::{EntityKind, Limit, Operation, QuotaEntity, QuotaKey};
 use chronik_base::ErrorCode;
+use chronik_context::refusal::{RequestError, outcome_of};
 use chronik_meta::Command;
 use chronik_protocol::Str;
 use chronik_protocol::messages::alter_client_quotas::{
@@ -23,7 +24,6 @@ use crate::administration::Administration;
 use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::refusal::{RequestError, outcome_of};
 
 /// Kafka's limits for integer quotas.
 const LONG_MAX: f64 = i64::MAX as f64;

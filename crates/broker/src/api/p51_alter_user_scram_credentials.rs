@@ -12,6 +12,7 @@ use chronik_access::{Operation, ScramMechanism};
 use chronik_auth::{PasswordProblem, credential_of_salted};
 use chronik_base::ErrorCode;
 use chronik_context::Metadata;
+use chronik_context::refusal::{RequestError, outcome_of};
 use chronik_meta::{Command, Image};
 use chronik_protocol::Str;
 use chronik_protocol::messages::alter_user_scram_credentials::{
@@ -24,7 +25,6 @@ use crate::administration::Administration;
 use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::refusal::{RequestError, outcome_of};
 
 /// Builds the response for an unauthorized client.
 pub(crate) fn refused(

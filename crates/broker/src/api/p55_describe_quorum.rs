@@ -15,7 +15,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::{ErrorCode, NodeId, Transport, Uuid};
+use chronik_context::assignment::check_named;
 use chronik_context::node_calls::DESCRIBE_QUORUM;
+use chronik_context::refusal::RequestError;
 use chronik_context::{INTERNAL_LISTENER, Metadata, Node};
 use chronik_meta::{Endpoint, Image};
 use chronik_peer::Peers;
@@ -26,10 +28,8 @@ use chronik_protocol::messages::describe_quorum::{
 use chronik_protocol::{Str, decode_payload, encode_payload};
 use chronik_quorum::QuorumStatus;
 
-use crate::administration::check_named;
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::refusal::RequestError;
 
 /// The name of Kafka's metadata topic.
 const METADATA_TOPIC: &str = "__cluster_metadata";

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use chronik_access::Operation;
 use chronik_base::ErrorCode;
+use chronik_context::refusal::{RequestError, outcome_of};
 use chronik_protocol::Str;
 use chronik_protocol::messages::update_features::{
     FeatureUpdate, UpdateFeaturesRequest, UpdateFeaturesResponse, UpdatedFeature,
@@ -16,7 +17,6 @@ use crate::administration::{Administration, Direction, FeatureLevelUpdate, plan_
 use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::refusal::{RequestError, outcome_of};
 
 /// Builds the response for an unauthorized client.
 pub(crate) fn refused(_request: &UpdateFeaturesRequest, error: ErrorCode) -> UpdateFeaturesResponse {

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::ErrorCode;
+use chronik_context::refusal::RequestError;
 use chronik_meta::topic_name_problem;
 use chronik_partitions::Replicas;
 use chronik_protocol::messages::describe_producers::{
@@ -20,7 +21,6 @@ use super::repeats::Repeats;
 use crate::access::RequestContext;
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::refusal::RequestError;
 
 pub(crate) fn handle(
     call: &Call<'_>,

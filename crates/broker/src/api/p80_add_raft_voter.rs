@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use chronik_access::Operation;
 use chronik_base::ErrorCode;
+use chronik_context::refusal::{RequestError, outcome_of};
 use chronik_context::{INTERNAL_LISTENER, Metadata};
 use chronik_protocol::messages::add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse, Listener};
 
@@ -21,7 +22,6 @@ use super::voters;
 use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::refusal::{RequestError, outcome_of};
 
 /// Builds the response for an unauthorized client.
 pub(crate) fn refused(_request: &AddRaftVoterRequest, error: ErrorCode) -> AddRaftVoterResponse {

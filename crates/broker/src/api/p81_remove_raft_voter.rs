@@ -9,6 +9,7 @@ use std::sync::Arc;
 use chronik_access::Operation;
 use chronik_base::ErrorCode;
 use chronik_context::Metadata;
+use chronik_context::refusal::{RequestError, outcome_of};
 use chronik_protocol::messages::remove_raft_voter::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
 
 use super::recorded::AuditExtractor;
@@ -16,7 +17,6 @@ use super::voters;
 use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::refusal::{RequestError, outcome_of};
 
 /// Builds the response for an unauthorized client.
 pub(crate) fn refused(_request: &RemoveRaftVoterRequest, error: ErrorCode) -> RemoveRaftVoterResponse {

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use chronik_access::Operation;
 use chronik_base::{ErrorCode, NodeId};
 use chronik_context::Metadata;
+use chronik_context::refusal::{RequestError, outcome_of};
 use chronik_meta::{Command, MetaError};
 use chronik_protocol::messages::unregister_controller::{
     UnregisterControllerRequest, UnregisterControllerResponse,
@@ -23,7 +24,6 @@ use crate::administration::{Administration, NO_TIMEOUT};
 use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::refusal::{RequestError, outcome_of};
 
 /// Builds the response for an unauthorized client.
 pub(crate) fn refused(

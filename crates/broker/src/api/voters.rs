@@ -2,9 +2,8 @@
 
 use chronik_base::{ErrorCode, NodeId, Uuid};
 use chronik_context::Metadata;
+use chronik_context::refusal::RequestError;
 use chronik_quorum::VoterReplicationStatus;
-
-use crate::refusal::RequestError;
 
 /// Returns the voters known to this node.
 pub(crate) fn all(metadata: &Metadata) -> Vec<VoterReplicationStatus> {

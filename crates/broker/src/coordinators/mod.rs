@@ -26,16 +26,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
+use chronik_base::random;
 use chronik_base::sync::RwLock;
 use chronik_base::{ErrorCode, TopicId};
+use chronik_context::assignment::automatic;
 use chronik_context::{Metadata, Node, NodeSettings};
 use chronik_meta::Command;
 use chronik_partitions::Replicas;
 use chronik_protocol::Str;
 
-use crate::administration::automatic;
 use crate::audit::{Audit, AuditEntry};
-use chronik_base::random;
 use timers::ShardTimers;
 
 /// How long after startup a node of a new cluster waits for the other voters before creating the topic without them.

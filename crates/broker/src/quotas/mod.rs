@@ -20,6 +20,7 @@ use chronik_access::{Principal, QuotaKey};
 use chronik_base::ErrorCode;
 use chronik_base::sync::Mutex;
 use chronik_config::NodeConfig;
+use chronik_context::refusal::RequestError;
 use chronik_context::{Node, metric_families as families};
 use chronik_meta::Image;
 use chronik_metrics::MetricsPage;
@@ -29,7 +30,6 @@ use tokio::time::Instant;
 
 use crate::call::{Call, Responder};
 use crate::outcome::{Outcome, Response};
-use crate::refusal::RequestError;
 use limiter::{Limiter, Windows};
 use limits::QuotaClient;
 

@@ -14,13 +14,13 @@ use bytes::Bytes;
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::random;
 use chronik_base::{CallError, ErrorCode, NodeId, TopicId, Transport};
+use chronik_context::assignment::automatic;
 use chronik_context::node_calls::{APPEND_SHARED, READ_SHARED};
 use chronik_context::{Metadata, Node, NodeSettings};
 use chronik_meta::Command;
 use chronik_partitions::Replicas;
 use chronik_peer::Peers;
 
-use crate::administration::automatic;
 use crate::audit::{Audit, AuditEntry};
 
 use lead::TIMEOUT;

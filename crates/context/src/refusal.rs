@@ -6,23 +6,26 @@ use chronik_protocol::Str;
 
 /// An error code with a human-readable message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct RequestError {
-    pub(crate) code: ErrorCode,
-    pub(crate) message: String,
+pub struct RequestError {
+    /// The error code for the client.
+    pub code: ErrorCode,
+    /// The cause, for the client.
+    pub message: String,
 }
 
 impl RequestError {
-    pub(crate) fn new(code: ErrorCode, message: impl Into<String>) -> Self {
+    /// Creates a rejection.
+    pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self { code, message: message.into() }
     }
 
     /// Returns the message in wire form.
-    pub(crate) fn text(&self) -> Option<Str> {
+    pub fn text(&self) -> Option<Str> {
         Some(Str::from(self.message.as_str()))
     }
 
     /// Creates the error for an unknown topic.
-    pub(crate) fn unknown_topic() -> Self {
+    pub fn unknown_topic() -> Self {
         Self::new(ErrorCode::UnknownTopicOrPartition, "This server does not host this topic-partition.")
     }
 }
@@ -34,7 +37,7 @@ impl From<MetaError> for RequestError {
 }
 
 /// Returns an outcome's error code and message in wire form.
-pub(crate) fn outcome_of<T>(result: &Result<T, RequestError>) -> (i16, Option<Str>) {
+pub fn outcome_of<T>(result: &Result<T, RequestError>) -> (i16, Option<Str>) {
     match result {
         Ok(_) => (ErrorCode::None.code(), None),
         Err(refusal) => (refusal.code.code(), refusal.text()),

@@ -1,11 +1,11 @@
 //! Replica assignment for new partitions, manual or automatic.
 
+use chronik_base::random;
 use chronik_base::{ErrorCode, NodeId};
 use chronik_meta::{Assignments, Image, TooFewBrokers, place};
 use chronik_quorum::is_cordoned;
 
 use crate::refusal::RequestError;
-use chronik_base::random;
 
 /// The maximum number of partitions that one request may create. The node's own limit is usually lower. This one
 /// prevents planning two billion partitions in memory.
@@ -16,7 +16,7 @@ const NAMED_BESIDE: usize = 10_000;
 
 /// Assigns the partitions of an internal topic. Groups and transactions depend on those topics, so cordoned brokers are
 /// used if there are too few others.
-pub(crate) fn automatic(
+pub fn automatic(
     image: &Image,
     first: usize,
     count: usize,
@@ -28,7 +28,7 @@ pub(crate) fn automatic(
 
 /// Assigns `count` partitions starting at index `first`, with `replicas` replicas each, to brokers that are not
 /// cordoned.
-pub(crate) fn automatic_uncordoned(
+pub fn automatic_uncordoned(
     image: &Image,
     first: usize,
     count: usize,
@@ -84,7 +84,7 @@ fn assign_excluding(
 
 /// Validates a manual assignment. Each list must name registered brokers without duplicates, and have length `replicas`
 /// (by default, that of the first list). The messages are Kafka's.
-pub(crate) fn check_manual(
+pub fn check_manual(
     image: &Image,
     assignments: &[Vec<NodeId>],
     replicas: Option<usize>,
@@ -118,7 +118,7 @@ pub(crate) fn check_manual(
 }
 
 /// Rejects new replicas on cordoned brokers (KIP-1066).
-pub(crate) fn check_cordons<'a>(
+pub fn check_cordons<'a>(
     image: &Image,
     mut new_replicas: impl Iterator<Item = &'a NodeId>,
 ) -> Result<(), RequestError> {
@@ -137,12 +137,7 @@ pub(crate) fn check_cordons<'a>(
 }
 
 /// Checks that `more` partitions fit within `max.partitions.per.node`.
-pub(crate) fn check_room(
-    image: &Image,
-    promised: usize,
-    more: usize,
-    limit: usize,
-) -> Result<(), RequestError> {
+pub fn check_room(image: &Image, promised: usize, more: usize, limit: usize) -> Result<(), RequestError> {
     let total = image.partition_count().saturating_add(promised).saturating_add(more);
     if total <= limit {
         return Ok(());
@@ -158,7 +153,7 @@ pub(crate) fn check_room(
 
 /// Rejects a request that names far more partitions than exist. Each takes four bytes in the request, but hundreds
 /// during processing and in the response.
-pub(crate) fn check_named(image: &Image, named: usize) -> Result<(), RequestError> {
+pub fn check_named(image: &Image, named: usize) -> Result<(), RequestError> {
     let there = image.partition_count();
     if named <= there.saturating_add(NAMED_BESIDE) {
         return Ok(());
