@@ -19,9 +19,8 @@ use chronik_peer::Peers;
 use chronik_protocol::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use chronik_protocol::{Str, decode_payload, encode_payload};
 use chronik_records::{BatchBuilder, BatchOptions, validate_produce};
+use chronik_security::audit::{Audit, AuditEntry, EncodedAuditRecord};
 use tokio::task::JoinHandle;
-
-use crate::audit::{Audit, AuditEntry, EncodedAuditRecord};
 
 /// The timeout of one write.
 const WRITE_TIMEOUT_MS: i32 = 10_000;

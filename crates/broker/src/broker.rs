@@ -20,6 +20,13 @@ use chronik_metrics::MetricsPage;
 use chronik_partitions::{OpenLog, Replicas, Traffic};
 use chronik_peer::Peers;
 use chronik_quorum::{Quorum, QuorumError, QuorumTiming, RaftTiming};
+use chronik_security::access::{
+    Access, Administrator, AdmittedClient, ClientListener, ConnectionContext, CredentialSources,
+    HttpRejection, HttpRequester, Passwords,
+};
+use chronik_security::audit::{Audit, AuditEntry, HttpChange};
+use chronik_security::quotas::QuotaManager;
+use chronik_security::tokens::Tokens;
 use chronik_status::{
     AclExplainRequest, AclExplanation, BalanceReport, ClusterStatus, LagReport, PromoteRequest,
     PromoteResponse, Refusal, StopCheck, TopicSummary,
@@ -27,12 +34,7 @@ use chronik_status::{
 use chronik_store::ObjectStore;
 use chronik_tiering::{RemoteStorage, TieredStore, TieringContext};
 
-use crate::access::{
-    Access, Administrator, AdmittedClient, ClientListener, ConnectionContext, CredentialSources,
-    HttpRejection, HttpRequester, Passwords,
-};
 use crate::administration::{Administration, UserGroupAdmin};
-use crate::audit::{Audit, AuditEntry, HttpChange};
 use crate::audit_topic::{AuditTopic, AuditWriter};
 use crate::balancer::{Balancer, BalancerParts};
 use crate::client_metrics::ClientMetrics;
@@ -45,13 +47,11 @@ use crate::outcome::Outcome;
 use crate::parts::Parts;
 use crate::peer_handler::BrokerPeerHandler;
 use crate::producers::ProducerIdAllocator;
-use crate::quotas::QuotaManager;
 use crate::requests::{Requests, TraceSink};
 use crate::shared_topic::SharedTopic;
 use crate::shares::ShareGroups;
 use crate::status::StatusReporter;
 use crate::tiering::TieringAdapter;
-use crate::tokens::Tokens;
 use crate::transactions::{TransactionalIds, Transactions};
 use crate::{api, dispatch};
 

@@ -5,9 +5,9 @@ use std::future::Future;
 
 use chronik_coordinator::RequestSource;
 use chronik_protocol::{ApiKey, Encode, Str, response_frame};
+use chronik_security::access::RequestContext;
 use tokio::time::Instant;
 
-use crate::access::RequestContext;
 use crate::outcome::{Outcome, Response};
 
 /// A request whose header has been decoded.

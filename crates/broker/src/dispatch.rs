@@ -7,12 +7,13 @@ use bytes::Bytes;
 use chronik_base::ErrorCode;
 use chronik_protocol::messages::api_versions::ApiVersionsResponse;
 use chronik_protocol::{ApiKey, Reader, RequestHeader};
+use chronik_security::access::CloseReason;
+use chronik_security::access::ConnectionContext;
 use tokio::time::Instant;
 
-use crate::access::ConnectionContext;
 use crate::api;
 use crate::call::{Call, Responder};
-use crate::outcome::{CloseReason, Outcome};
+use crate::outcome::Outcome;
 use crate::parts::Parts;
 use crate::requests::waits_by_design;
 
@@ -75,7 +76,7 @@ pub(crate) fn dispatch(parts: &Parts, connection: &Arc<ConnectionContext>, frame
     match (served.handler)(parts, &mut call, &mut reader) {
         Ok(outcome) => {
             let outcome = timed(parts, &call, outcome);
-            if call.is_limited { parts.quotas.throttle(&call, request_bytes, outcome) } else { outcome }
+            if call.is_limited { call.throttle(&parts.quotas, request_bytes, outcome) } else { outcome }
         }
         Err(error) => {
             close("malformed request", format!("{} version {}: {error}", key.name(), header.api_version))

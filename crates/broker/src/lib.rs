@@ -7,10 +7,8 @@
 //! `parts.rs` lists the components that handlers use. Each has its own module, its own state, and one type as its
 //! interface.
 
-mod access;
 mod administration;
 mod api;
-mod audit;
 mod audit_topic;
 mod balancer;
 mod broker;
@@ -28,24 +26,18 @@ mod outcome;
 mod parts;
 mod peer_handler;
 mod producers;
-mod quotas;
 mod requests;
 mod schemas;
 mod shared_topic;
 mod shares;
 mod status;
+mod throttling;
 mod tiering;
-mod tokens;
 mod transactions;
 mod util;
 
-pub use access::{
-    Administrator, AdmittedClient, ClientListener, ClientSoftware, ConnectionContext, HttpCredentials,
-    HttpRejection, HttpRequester, Passwords, kerberos_service, mock_credentials,
-};
 pub use administration::{UserGroupAdmin, UserGroupError};
 pub use api::served_apis;
-pub use audit::HttpChange;
 pub use broker::{Broker, BrokerError, BrokerOptions};
 pub use chronik_base::random::uuid as random_uuid;
 pub use chronik_context::metric_families::METRIC_SECTIONS;
@@ -56,9 +48,14 @@ pub use chronik_links::{LINK_METRICS, LinkError, LinkErrorKind, Links, SchemaSyn
 pub use chronik_partitions::{
     CommittedBounds, CommittedError, Replicas, STAGES, Traffic, check_log_exists, forget_last_run,
 };
+pub use chronik_security::access::{
+    Administrator, AdmittedClient, ClientListener, ClientSoftware, CloseReason, ConnectionContext,
+    HttpCredentials, HttpRejection, HttpRequester, Passwords, kerberos_service, mock_credentials,
+};
+pub use chronik_security::audit::HttpChange;
 pub use chronik_tiering::{RemoteStorage, mark_recovered};
 pub use on_behalf::OnBehalf;
-pub use outcome::{CloseReason, Outcome, Response};
+pub use outcome::{Outcome, Response};
 pub use peer_handler::{BrokerPeerHandler, ExternalCallHandler};
 pub use requests::{ProduceTrace, TraceSink};
 pub use shared_topic::{Bookmark, SharedRead, SharedTopic, SharedTopicError};

@@ -8,8 +8,8 @@ use chronik_base::BoxFuture;
 use chronik_context::assignment::{automatic_uncordoned, check_room};
 use chronik_links::{GroupSyncBatch, GroupSyncResults, LinkBroker};
 use chronik_meta::{Assignments, Image};
+use chronik_security::audit::AuditEntry;
 
-use crate::audit::AuditEntry;
 use crate::parts::Parts;
 
 /// The broker, as cluster links see it.

@@ -15,9 +15,9 @@ use chronik_context::node_calls::{FORWARD_REQUEST, FORWARD_WITH_GROUPS};
 use chronik_meta::USER_GROUP_LEVEL;
 use chronik_partitions::join_chunks;
 use chronik_protocol::ApiKey;
+use chronik_security::access::{AdmittedClient, ConnectionContext};
+use chronik_security::audit::AuditOrigin;
 
-use crate::access::{AdmittedClient, ConnectionContext};
-use crate::audit::AuditOrigin;
 use crate::dispatch::dispatch;
 use crate::outcome::{Outcome, Response};
 use crate::parts::Parts;

@@ -1,10 +1,10 @@
 //! The outcome of one request frame: the boundary between the broker and the owner of the socket.
 
-use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
 
 use chronik_base::Chunk;
+use chronik_security::access::CloseReason;
 
 /// The result of [`crate::Broker::handle`] for one frame.
 pub enum Outcome {
@@ -42,20 +42,5 @@ impl Response {
     /// Returns whether there is nothing to send.
     pub fn is_empty(&self) -> bool {
         self.chunks.iter().all(Chunk::is_empty)
-    }
-}
-
-/// The reason for closing a connection, for its log line.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct CloseReason {
-    /// A short constant text by which log lines are counted and rate-limited.
-    pub kind: &'static str,
-    /// The details, with the observed values.
-    pub detail: String,
-}
-
-impl fmt::Display for CloseReason {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.kind, self.detail)
     }
 }

@@ -7,23 +7,23 @@ use chronik_links::Links;
 use chronik_partitions::Replicas;
 use chronik_peer::Peers;
 use chronik_protocol::messages::api_versions::ApiVersion;
+use chronik_security::access::Access;
+use chronik_security::audit::Audit;
+use chronik_security::quotas::QuotaManager;
+use chronik_security::tokens::Tokens;
 use chronik_tiering::RemoteStorage;
 
-use crate::access::Access;
 use crate::administration::Administration;
-use crate::audit::Audit;
 use crate::balancer::Balancer;
 use crate::client_metrics::ClientMetrics;
 use crate::cluster::Cluster;
 use crate::fetches::Fetches;
 use crate::groups::Groups;
 use crate::producers::ProducerIdAllocator;
-use crate::quotas::QuotaManager;
 use crate::requests::Requests;
 use crate::schemas::SchemaChecks;
 use crate::shares::ShareGroups;
 use crate::status::StatusReporter;
-use crate::tokens::Tokens;
 use crate::transactions::Transactions;
 
 /// The components of the broker.

@@ -14,10 +14,10 @@ use chronik_context::{Node, metric_families as families};
 use chronik_metrics::{BusyCounter, Histogram, MetricsPage};
 use chronik_partitions::{STAGES, Stages};
 use chronik_protocol::ApiKey;
+use chronik_security::access::ConnectionContext;
 use prometheus_client::metrics::counter::Counter;
 use tokio::time::Instant;
 
-use crate::access::ConnectionContext;
 use crate::call::Responder;
 
 /// Receives traces of produce requests.

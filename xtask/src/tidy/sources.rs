@@ -34,6 +34,7 @@ const SIMULATED: &[&str] = &[
     "partitions",
     "tiering",
     "links",
+    "security",
     "broker",
 ];
 /// These bypass its scheduler. `chronik_base::thread` and `chronik_base::sync` have replacements.
@@ -56,6 +57,7 @@ const NO_PANIC: &[&str] = &[
     "partitions",
     "tiering",
     "links",
+    "security",
     "broker",
     "node",
     "services",

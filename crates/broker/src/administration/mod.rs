@@ -21,8 +21,7 @@ use chronik_links::Links;
 use chronik_meta::{Command, Image, MetaError, Results, SecurityBudget, SecurityLimits};
 use chronik_peer::Peers;
 use chronik_protocol::Str;
-
-use crate::audit::AuditEntry;
+use chronik_security::audit::AuditEntry;
 
 pub(crate) use config_resource::{
     BROKER, CLIENT_METRICS, ConfigTarget, GROUP, TOPIC, check_remote_storage, limit_new_resources,

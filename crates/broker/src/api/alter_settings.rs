@@ -9,12 +9,12 @@ use chronik_config::{HIDDEN, ValueType, group_setting, subscription_setting, top
 use chronik_context::refusal::{RequestError, outcome_of};
 use chronik_meta::{Command, Image, MetaError};
 use chronik_protocol::{Encode, Str};
+use chronik_security::access::RequestContext;
+use chronik_security::audit::AuditEntry;
 
-use crate::access::RequestContext;
 use crate::administration::{
     Administration, CLIENT_METRICS, ConfigTarget, GROUP, NO_TIMEOUT, TOPIC, limit_new_resources,
 };
-use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
 

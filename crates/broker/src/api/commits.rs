@@ -6,8 +6,8 @@ use chronik_base::{ErrorCode, TopicId};
 use chronik_coordinator::{OffsetCommitPartition, OffsetCommitTopic, TopicErrors};
 use chronik_partitions::Replicas;
 use chronik_protocol::Str;
+use chronik_security::access::RequestContext;
 
-use crate::access::RequestContext;
 use crate::util::text::arc;
 
 /// A topic of the request.

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use chronik_base::ErrorCode;
 use chronik_coordinator::{GroupRequest, GroupResponse};
 use chronik_protocol::{Encode, Str};
+use chronik_security::access::ConnectionContext;
 
-use crate::access::ConnectionContext;
 use crate::call::Call;
 use crate::coordinators::{CoordinatorKind, CoordinatorResponses};
 use crate::groups::Groups;

@@ -7,10 +7,10 @@ use chronik_access::{Operation, ResourceKind};
 use chronik_base::ErrorCode;
 use chronik_coordinator::{GroupError, GroupType, HeartbeatSender, ModernOperation};
 use chronik_protocol::{Encode, Str};
+use chronik_security::access::RequestContext;
 
 use super::group_requests::{client_host, forward};
 use super::repeats::RepeatedGroups;
-use crate::access::RequestContext;
 use crate::call::Call;
 use crate::groups::{Groups, ModernResult, modern_request, modern_result};
 use crate::outcome::Outcome;

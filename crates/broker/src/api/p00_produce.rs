@@ -45,15 +45,16 @@ use chronik_protocol::messages::produce::{
 };
 use chronik_protocol::{ApiKey, Str};
 use chronik_records::{BatchHeader, Compression, RECORD_ISSUES_MAX, RecordError, validate_produce};
+use chronik_security::access::CloseReason;
+use chronik_security::access::{ConnectionContext, RequestContext};
 use tokio::time::Instant;
 
 use super::transaction_requests::{may_write, producer};
-use crate::access::{ConnectionContext, RequestContext};
 use crate::call::{Call, Responder};
 use crate::cluster::Cluster;
 use crate::cluster::{Address, LeaderHints};
 use crate::old_errors::code_in;
-use crate::outcome::{CloseReason, Outcome, Response};
+use crate::outcome::{Outcome, Response};
 use crate::requests::Requests;
 use crate::schemas::{SchemaChecks, SchemaReferences, SchemaRejections, SchemaValidation};
 use crate::transactions::{AppendResultSlot, TransactionalAppend, Transactions};

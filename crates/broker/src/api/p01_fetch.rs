@@ -25,12 +25,12 @@ use chronik_base::{ErrorCode, Uuid};
 use chronik_context::Node;
 use chronik_partitions::{FetchWait, WatermarkAdvanced};
 use chronik_protocol::messages::fetch::{FetchRequest, FetchResponse};
+use chronik_security::quotas::QuotaManager;
 
 use crate::call::{Call, Responder};
 use crate::fetches::{FINAL_EPOCH, FetchParams, FetchSession, INITIAL_EPOCH, PartitionRef, TopicRef};
 use crate::fetches::{Fetch, FetchClient, FetchLimits, FetchPhase, Fetches};
 use crate::outcome::{Outcome, Response};
-use crate::quotas::QuotaManager;
 
 /// How long a fetch without records waits for the disk after the client's maximum wait. Clients time out after 30 s.
 const LOAD_WAIT: Duration = Duration::from_secs(10);
@@ -45,7 +45,7 @@ pub(crate) fn handle(
 ) -> Outcome {
     let max_bytes = usize::try_from(request.max_bytes.min(fetches.settings.fixed.fetch_max_bytes))
         .unwrap_or(0)
-        .min(quotas.fetch_bytes_max(call));
+        .min(call.fetch_bytes_max(quotas));
     let limits = FetchLimits {
         min_bytes: usize::try_from(request.min_bytes).unwrap_or(0).min(max_bytes),
         max_bytes,

@@ -31,10 +31,10 @@ use chronik_protocol::messages::list_offsets::{
     ListOffsetsTopicResponse,
 };
 use chronik_protocol::{ApiKey, Str, decode_payload, encode_payload};
+use chronik_security::access::RequestContext;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
-use crate::access::RequestContext;
 use crate::call::Call;
 use crate::old_errors::code_in;
 use crate::outcome::Outcome;

@@ -40,15 +40,15 @@ use chronik_protocol::messages::metadata::{
     MetadataRequest, MetadataRequestTopic, MetadataResponse, MetadataResponseBroker,
     MetadataResponsePartition, MetadataResponseTopic,
 };
+use chronik_security::access::{ClientListener, OwnedRequestContext, RequestContext};
+use chronik_security::quotas::QuotaManager;
 
-use crate::access::{ClientListener, OwnedRequestContext, RequestContext};
 use crate::administration::Administration;
 use crate::call::{Call, MaybeLastResponse};
 use crate::cluster::Cluster;
 use crate::cluster::{Address, is_alive, is_shown, offline_replicas};
 use crate::groups::Groups;
 use crate::outcome::Outcome;
-use crate::quotas::QuotaManager;
 use crate::transactions::Transactions;
 
 /// The first version whose clients know `LISTENER_NOT_FOUND`.
@@ -82,7 +82,7 @@ pub(crate) fn handle(
         // Clients keep requesting a topic that cannot be created. That must not consume their quota.
         let is_made = |name: &Str| !is_reserved(name) && image.check_name(name).is_ok();
         let is_free = |name: &Str| is_internal(name) || !is_made(name);
-        creation.allowed.retain(|name| is_free(name) || quotas.change_partitions(call, count).is_ok());
+        creation.allowed.retain(|name| is_free(name) || call.change_partitions(quotas, count).is_ok());
     }
     let query = MetadataQuery {
         requester: call.requester.later(),

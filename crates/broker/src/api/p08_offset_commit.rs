@@ -20,11 +20,11 @@ use chronik_protocol::messages::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestTopic, OffsetCommitResponse, OffsetCommitResponsePartition,
     OffsetCommitResponseTopic,
 };
+use chronik_security::audit::AuditEntry;
 
 use super::commits::{self, PendingTopicResult, RequestedTopic};
 use super::group_requests::forward;
 use super::recorded::{AuditExtractor, by_error};
-use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::groups::Groups;
 use crate::outcome::Outcome;

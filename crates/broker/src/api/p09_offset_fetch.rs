@@ -27,10 +27,10 @@ use chronik_protocol::messages::offset_fetch::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
     OffsetFetchResponseTopic, OffsetFetchResponseTopics,
 };
+use chronik_security::access::RequestContext;
 
 use super::group_requests::forward;
 use super::repeats::Repeats;
-use crate::access::RequestContext;
 use crate::call::Call;
 use crate::groups::Groups;
 use crate::outcome::{Outcome, Response};

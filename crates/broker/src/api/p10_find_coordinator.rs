@@ -22,8 +22,8 @@ use chronik_protocol::Str;
 use chronik_protocol::messages::find_coordinator::{
     Coordinator, FindCoordinatorRequest, FindCoordinatorResponse,
 };
+use chronik_security::access::RequestContext;
 
-use crate::access::RequestContext;
 use crate::call::{Call, MaybeLastResponse};
 use crate::cluster::{Address, Cluster};
 use crate::groups::Groups;

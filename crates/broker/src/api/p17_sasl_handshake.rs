@@ -10,8 +10,8 @@ use std::sync::Arc;
 use chronik_base::ErrorCode;
 use chronik_protocol::Str;
 use chronik_protocol::messages::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
+use chronik_security::access::Access;
 
-use crate::access::Access;
 use crate::call::Call;
 use crate::outcome::Outcome;
 

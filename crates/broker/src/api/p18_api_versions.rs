@@ -17,8 +17,8 @@ use chronik_protocol::messages::api_versions::{
     ApiVersion, ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
 };
 use chronik_protocol::{ApiKey, Str};
+use chronik_security::access::ClientSoftware;
 
-use crate::access::ClientSoftware;
 use crate::call::Call;
 use crate::cluster::Cluster;
 use crate::outcome::Outcome;

@@ -30,16 +30,16 @@ use chronik_protocol::messages::create_topics::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfigs, CreatableTopicResult,
     CreateTopicsRequest, CreateTopicsResponse,
 };
+use chronik_security::access::{OwnedRequestContext, RequestContext};
+use chronik_security::audit::AuditEntry;
+use chronik_security::quotas::QuotaManager;
 
 use super::alter_settings::format_setting;
 use super::recorded::{AuditExtractor, unless_checked_only};
-use crate::access::{OwnedRequestContext, RequestContext};
 use crate::administration::Administration;
 use crate::administration::check_remote_storage;
-use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::quotas::QuotaManager;
 
 /// The most topics in one request. The response lists every setting of each, which takes 10 KB of memory. Kafka
 /// rejects a request with more partitions than this.
@@ -156,7 +156,7 @@ fn plan_all(
                 Err(RequestError::new(ErrorCode::TopicAuthorizationFailed, message))
             }
             Some(1) => plan(&image, &dynamic, topic, promised).and_then(|plan| {
-                quotas.change_partitions(call, plan.assignments.len())?;
+                call.change_partitions(quotas, plan.assignments.len())?;
                 Ok(plan)
             }),
             Some(_) => {

@@ -25,15 +25,15 @@ use chronik_protocol::messages::delete_topics::{
     DeletableTopicResult, DeleteTopicState, DeleteTopicsRequest, DeleteTopicsResponse,
 };
 use chronik_protocol::{ApiKey, Str};
+use chronik_security::audit::AuditEntry;
+use chronik_security::quotas::QuotaManager;
 use chronik_tiering::RemoteStorage;
 
 use super::recorded::AuditExtractor;
 use crate::administration::Administration;
-use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::old_errors::code_in;
 use crate::outcome::Outcome;
-use crate::quotas::QuotaManager;
 
 /// Returns the audit entries.
 pub(crate) fn changes(_request: &DeleteTopicsRequest) -> Option<AuditExtractor<DeleteTopicsResponse>> {
@@ -158,7 +158,7 @@ fn find_all(
                 let message = "The provided topic name maps to an ID that was already supplied.";
                 Err(RequestError::new(ErrorCode::InvalidRequest, message))
             }
-            Ok(topic) => quotas.change_partitions(call, topic.partitions.len()).map(|()| topic.id),
+            Ok(topic) => call.change_partitions(quotas, topic.partitions.len()).map(|()| topic.id),
         };
         let topic = topic.ok();
         Some(TopicDeletion {

@@ -18,8 +18,8 @@ use chronik_protocol::messages::offset_for_leader_epoch::{
     EpochEndOffset, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse, OffsetForLeaderPartition,
     OffsetForLeaderTopicResult,
 };
+use chronik_security::access::RequestContext;
 
-use crate::access::RequestContext;
 use crate::call::Call;
 use crate::cluster::Cluster;
 use crate::outcome::Outcome;

@@ -14,11 +14,11 @@ use chronik_meta::Command;
 use chronik_protocol::messages::create_acls::{
     AclCreation, AclCreationResult, CreateAclsRequest, CreateAclsResponse,
 };
+use chronik_security::audit::AuditEntry;
 
 use super::acls::{NO_AUTHORIZER, WireAcl};
 use super::recorded::AuditExtractor;
 use crate::administration::Administration;
-use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
 

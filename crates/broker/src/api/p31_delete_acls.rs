@@ -16,11 +16,11 @@ use chronik_protocol::Str;
 use chronik_protocol::messages::delete_acls::{
     DeleteAclsFilter, DeleteAclsFilterResult, DeleteAclsMatchingAcl, DeleteAclsRequest, DeleteAclsResponse,
 };
+use chronik_security::audit::AuditEntry;
 
 use super::acls::{NO_AUTHORIZER, WireAcl, WireFilter};
 use super::recorded::AuditExtractor;
 use crate::administration::{Administration, NO_TIMEOUT};
-use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
 

@@ -26,10 +26,10 @@ use chronik_protocol::messages::describe_configs::{
     DescribeConfigsSynonym,
 };
 use chronik_protocol::{ApiKey, Encode, Str, Writer};
+use chronik_security::access::RequestContext;
 
 use super::alter_settings::may_configure;
 use super::repeats::Repeats;
-use crate::access::RequestContext;
 use crate::administration::Administration;
 use crate::administration::{BROKER, ConfigTarget};
 use crate::call::Call;

@@ -13,10 +13,11 @@ use bytes::{BufMut, Bytes, BytesMut};
 use chronik_base::{Chunk, ErrorCode};
 use chronik_protocol::Str;
 use chronik_protocol::messages::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
+use chronik_security::access::CloseReason;
+use chronik_security::access::{Access, ConnectionContext};
 
-use crate::access::{Access, ConnectionContext};
 use crate::call::Call;
-use crate::outcome::{CloseReason, Outcome, Response};
+use crate::outcome::{Outcome, Response};
 use crate::parts::Parts;
 
 pub(crate) fn handle(call: &Call<'_>, request: SaslAuthenticateRequest, access: &Arc<Access>) -> Outcome {

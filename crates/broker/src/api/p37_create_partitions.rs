@@ -24,13 +24,13 @@ use chronik_protocol::Str;
 use chronik_protocol::messages::create_partitions::{
     CreatePartitionsRequest, CreatePartitionsResponse, CreatePartitionsTopic, CreatePartitionsTopicResult,
 };
+use chronik_security::audit::AuditEntry;
+use chronik_security::quotas::QuotaManager;
 
 use super::recorded::{AuditExtractor, unless_checked_only};
 use crate::administration::Administration;
-use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::quotas::QuotaManager;
 
 /// Returns the audit entries.
 pub(crate) fn changes(request: &CreatePartitionsRequest) -> Option<AuditExtractor<CreatePartitionsResponse>> {
@@ -90,7 +90,7 @@ fn plan_all(
                 Err(RequestError::new(ErrorCode::TopicAuthorizationFailed, message))
             }
             Some(1) => plan(image, topic, promised, limit).and_then(|(plan, additional)| {
-                quotas.change_partitions(call, additional)?;
+                call.change_partitions(quotas, additional)?;
                 Ok(plan)
             }),
             Some(_) => {

@@ -13,12 +13,12 @@ use chronik_protocol::Str;
 use chronik_protocol::messages::create_delegation_token::{
     CreateDelegationTokenRequest, CreateDelegationTokenResponse,
 };
+use chronik_security::audit::AuditEntry;
+use chronik_security::tokens::{TokenRequest, Tokens};
 
 use super::recorded::AuditExtractor;
-use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::tokens::{TokenRequest, Tokens};
 
 /// Returns the audit entry: the token's owner and id.
 pub(crate) fn changes(

@@ -8,12 +8,12 @@ use chronik_base::{ErrorCode, Timestamp};
 use chronik_protocol::messages::expire_delegation_token::{
     ExpireDelegationTokenRequest, ExpireDelegationTokenResponse,
 };
+use chronik_security::audit::AuditEntry;
+use chronik_security::tokens::Tokens;
 
 use super::recorded::AuditExtractor;
-use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::tokens::Tokens;
 
 /// Returns the audit entry. It omits the token, which the request identifies by its secret.
 pub(crate) fn changes(

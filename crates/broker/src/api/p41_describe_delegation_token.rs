@@ -16,10 +16,10 @@ use chronik_protocol::messages::describe_delegation_token::{
     DescribeDelegationTokenRequest, DescribeDelegationTokenResponse, DescribedDelegationToken,
     DescribedRenewer,
 };
+use chronik_security::tokens::Tokens;
 
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::tokens::Tokens;
 
 pub(crate) fn handle(
     call: &Call<'_>,

@@ -13,10 +13,10 @@ use chronik_protocol::Str;
 use chronik_protocol::messages::delete_groups::{
     DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse,
 };
+use chronik_security::audit::AuditEntry;
 
 use super::group_requests::{forward, group_error_message};
 use super::recorded::AuditExtractor;
-use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::groups::Groups;
 use crate::outcome::Outcome;

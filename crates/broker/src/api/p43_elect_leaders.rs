@@ -22,10 +22,10 @@ use chronik_protocol::messages::elect_leaders::{
     ElectLeadersRequest, ElectLeadersResponse, PartitionResult, ReplicaElectionResult, TopicPartitions,
 };
 use chronik_quorum::is_in_maintenance;
+use chronik_security::audit::AuditEntry;
 
 use super::recorded::{AuditExtractor, CLUSTER, by_error};
 use crate::administration::Administration;
-use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
 

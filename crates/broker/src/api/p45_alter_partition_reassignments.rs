@@ -19,10 +19,10 @@ use chronik_protocol::messages::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ReassignablePartition,
     ReassignablePartitionResponse, ReassignableTopicResponse,
 };
+use chronik_security::audit::AuditEntry;
 
 use super::recorded::{AuditExtractor, CLUSTER, by_error};
 use crate::administration::Administration;
-use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
 

@@ -18,10 +18,10 @@ use chronik_protocol::messages::alter_client_quotas::{
     self as wire, AlterClientQuotasRequest, AlterClientQuotasResponse, QuotaChange, QuotaChanges,
     QuotasChanged,
 };
+use chronik_security::audit::AuditEntry;
 
 use super::recorded::{AuditExtractor, unless_checked_only};
 use crate::administration::Administration;
-use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
 

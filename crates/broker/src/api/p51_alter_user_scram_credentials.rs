@@ -19,10 +19,10 @@ use chronik_protocol::messages::alter_user_scram_credentials::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, ScramAlteration,
     ScramCredentialDeletion, ScramCredentialUpsertion,
 };
+use chronik_security::audit::AuditEntry;
 
 use super::recorded::AuditExtractor;
 use crate::administration::Administration;
-use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
 

@@ -11,10 +11,10 @@ use chronik_protocol::Str;
 use chronik_protocol::messages::update_features::{
     FeatureUpdate, UpdateFeaturesRequest, UpdateFeaturesResponse, UpdatedFeature,
 };
+use chronik_security::audit::AuditEntry;
 
 use super::recorded::{AuditExtractor, unless_checked_only};
 use crate::administration::{Administration, Direction, FeatureLevelUpdate, plan_features};
-use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
 

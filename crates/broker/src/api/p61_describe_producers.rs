@@ -16,9 +16,9 @@ use chronik_partitions::Replicas;
 use chronik_protocol::messages::describe_producers::{
     DescribeProducersRequest, DescribeProducersResponse, PartitionResponse, ProducerState, TopicResponse,
 };
+use chronik_security::access::RequestContext;
 
 use super::repeats::Repeats;
-use crate::access::RequestContext;
 use crate::call::Call;
 use crate::outcome::Outcome;
 

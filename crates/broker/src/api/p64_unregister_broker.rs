@@ -12,10 +12,10 @@ use chronik_base::ErrorCode;
 use chronik_context::refusal::{RequestError, outcome_of};
 use chronik_meta::{Command, MetaError};
 use chronik_protocol::messages::unregister_broker::{UnregisterBrokerRequest, UnregisterBrokerResponse};
+use chronik_security::audit::AuditEntry;
 
 use super::recorded::AuditExtractor;
 use crate::administration::{Administration, NO_TIMEOUT};
-use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
 

@@ -15,10 +15,10 @@ use chronik_protocol::messages::describe_transactions::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, DescribedTransaction,
     DescribedTransactionTopic,
 };
+use chronik_security::access::RequestContext;
 
 use super::group_requests::respond;
 use super::repeats::Repeats;
-use crate::access::RequestContext;
 use crate::call::Call;
 use crate::outcome::Outcome;
 use crate::transactions::Transactions;

@@ -19,8 +19,8 @@ use chronik_protocol::messages::describe_topic_partitions::{
     Cursor, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse,
     DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
 };
+use chronik_security::access::RequestContext;
 
-use crate::access::RequestContext;
 use crate::call::Call;
 use crate::cluster::Cluster;
 use crate::cluster::{is_shown, offline_replicas};

@@ -10,9 +10,9 @@ use chronik_coordinator::{GroupError, GroupType, ModernOperation, ModernResponse
 use chronik_protocol::messages::share_group_describe::{
     DescribedGroup, ShareGroupDescribeRequest, ShareGroupDescribeResponse,
 };
+use chronik_security::access::RequestContext;
 
 use super::modern_groups::{describe, failure, may_see, wire_error};
-use crate::access::RequestContext;
 use crate::call::Call;
 use crate::groups::{Groups, ModernResult};
 use crate::outcome::Outcome;

@@ -23,6 +23,7 @@ use chronik_protocol::messages::share_fetch::{
     AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchRequest, ShareFetchResponse,
     ShareFetchableTopicResponse,
 };
+use chronik_security::quotas::QuotaManager;
 
 use super::modern_groups::wire_error;
 use super::share_requests::{
@@ -32,7 +33,6 @@ use super::share_requests::{
 use crate::call::Call;
 use crate::cluster::{Address, Cluster};
 use crate::outcome::Outcome;
-use crate::quotas::QuotaManager;
 use crate::shares::{FINAL_EPOCH, INITIAL_EPOCH, ShareFetch, ShareFetchLimits, ShareGroups, ShareSession};
 
 /// The `share_acquire_mode` in which `max_records` is a strict limit.
@@ -102,7 +102,7 @@ pub(crate) fn handle(
                 .filter(|_| request.min_bytes > 0 && !has_errors && !partitions.is_empty())
                 .unwrap_or(0),
         ),
-        max_bytes: usize::try_from(max_bytes).unwrap_or(0).min(quotas.fetch_bytes_max(call)),
+        max_bytes: usize::try_from(max_bytes).unwrap_or(0).min(call.fetch_bytes_max(quotas)),
         max_records: request.max_records.into(),
         records_before: request.records_before.max(0).into(),
         is_strict: request.share_acquire_mode == RECORD_LIMIT,

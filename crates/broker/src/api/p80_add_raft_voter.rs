@@ -16,10 +16,10 @@ use chronik_base::ErrorCode;
 use chronik_context::refusal::{RequestError, outcome_of};
 use chronik_context::{INTERNAL_LISTENER, Metadata};
 use chronik_protocol::messages::add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse, Listener};
+use chronik_security::audit::AuditEntry;
 
 use super::recorded::AuditExtractor;
 use super::voters;
-use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
 

@@ -11,10 +11,10 @@ use chronik_base::ErrorCode;
 use chronik_context::Metadata;
 use chronik_context::refusal::{RequestError, outcome_of};
 use chronik_protocol::messages::remove_raft_voter::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
+use chronik_security::audit::AuditEntry;
 
 use super::recorded::AuditExtractor;
 use super::voters;
-use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
 

@@ -22,18 +22,18 @@ use chronik_protocol::messages::streams_group_heartbeat::{
     StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, TopicInfo,
 };
 use chronik_protocol::{ApiKey, Str};
+use chronik_security::access::{OwnedRequestContext, RequestContext};
+use chronik_security::audit::Audit;
+use chronik_security::quotas::QuotaManager;
 use tokio::time::Instant;
 
 use super::modern_groups::{admit, failure, may_subscribe, sender, wire_error};
 use super::{p19_create_topics, recorded};
-use crate::access::{OwnedRequestContext, RequestContext};
 use crate::administration::Administration;
-use crate::audit::Audit;
 use crate::call::{Call, Responder};
 use crate::coordinators::CoordinatorResponses;
 use crate::groups::{Groups, ModernResult, modern_request, modern_result};
 use crate::outcome::Outcome;
-use crate::quotas::QuotaManager;
 use crate::util::text::arc;
 
 const STALE_TOPOLOGY: i8 = 0;

@@ -10,9 +10,9 @@ use chronik_coordinator::{GroupError, GroupType, ModernOperation, ModernResponse
 use chronik_protocol::messages::streams_group_describe::{
     DescribedGroup, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
 };
+use chronik_security::access::RequestContext;
 
 use super::modern_groups::{describe, failure, may_see, wire_error};
-use crate::access::RequestContext;
 use crate::call::Call;
 use crate::groups::{Groups, ModernResult};
 use crate::outcome::Outcome;

@@ -22,10 +22,10 @@ use chronik_protocol::messages::describe_share_group_offsets::{
     DescribeShareGroupOffsetsResponsePartition as PartitionOffset,
     DescribeShareGroupOffsetsResponseTopic as TopicOffsets,
 };
+use chronik_security::access::RequestContext;
 
 use super::modern_groups::{admit, failure, wire_error};
 use super::repeats::Repeats;
-use crate::access::RequestContext;
 use crate::call::Call;
 use crate::groups::Groups;
 use crate::outcome::Outcome;

@@ -17,11 +17,11 @@ use chronik_meta::{Command, MetaError};
 use chronik_protocol::messages::unregister_controller::{
     UnregisterControllerRequest, UnregisterControllerResponse,
 };
+use chronik_security::audit::AuditEntry;
 
 use super::recorded::AuditExtractor;
 use super::voters;
 use crate::administration::{Administration, NO_TIMEOUT};
-use crate::audit::AuditEntry;
 use crate::call::Call;
 use crate::outcome::Outcome;
 

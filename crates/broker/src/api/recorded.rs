@@ -9,8 +9,8 @@ use bytes::BytesMut;
 use chronik_access::{CLUSTER_NAME, Operation, ResourceKind};
 use chronik_base::{Chunk, ErrorCode};
 use chronik_protocol::{ApiKey, Decode, Reader, ResponseHeader};
+use chronik_security::audit::{Audit, AuditEntry};
 
-use crate::audit::{Audit, AuditEntry};
 use crate::call::Call;
 use crate::outcome::{Outcome, Response};
 

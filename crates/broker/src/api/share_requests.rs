@@ -9,10 +9,10 @@ use chronik_coordinator::share_partition::{AcknowledgeType, RangeAcknowledgement
 use chronik_coordinator::{GroupError, GroupType};
 use chronik_log::PartitionKey;
 use chronik_protocol::Str;
+use chronik_security::access::ConnectionContext;
 use tokio::time::Instant;
 
 use super::modern_groups::admit;
-use crate::access::ConnectionContext;
 use crate::call::Call;
 use crate::cluster::{Address, Cluster, LeaderHints};
 use crate::shares::{PendingAcknowledgement, ShareGroups, ShareSession};

@@ -6,9 +6,9 @@ use chronik_access::{Operation, ResourceKind};
 use chronik_base::ErrorCode;
 use chronik_coordinator::transactions::{ProducerIdAndEpoch, TransactionRequest, TransactionResponse};
 use chronik_protocol::Encode;
+use chronik_security::access::RequestContext;
 
 use super::group_requests::respond;
-use crate::access::RequestContext;
 use crate::call::Call;
 use crate::outcome::Outcome;
 use crate::transactions::Transactions;

@@ -24,11 +24,11 @@ use chronik_meta::Image;
 use chronik_metrics::MetricsPage;
 use chronik_partitions::Replicas;
 use chronik_peer::Peers;
+use chronik_security::audit::Audit;
 use chronik_status::{BalanceKind, BalanceReport};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
-use crate::audit::Audit;
 use moves::{OwnMove, OwnMoves};
 use usage::{Meters, NodeUsage};
 

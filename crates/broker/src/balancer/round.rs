@@ -13,6 +13,7 @@ use chronik_context::SettingsSnapshot;
 use chronik_context::node_calls::BALANCE;
 use chronik_meta::{Command, Image, MetaError};
 use chronik_placement::balance::{self, BalancePlan, NodeState, PlannedMove};
+use chronik_security::audit::AuditEntry;
 use chronik_status::{BalanceKind, BalanceMove, BalanceNode, BalanceReport};
 use chronik_tasks::spawn_blocking;
 use tokio::task::JoinSet;
@@ -21,7 +22,6 @@ use super::moves::OwnMove;
 use super::snapshot::{Observed, policy, snapshot};
 use super::usage::WINDOW_INTERVALS;
 use super::{Balancer, BalancerParts, BalancerRequest, BalancerResponse};
-use crate::audit::AuditEntry;
 
 /// How long a node may take to respond.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);

@@ -8,9 +8,9 @@ use chronik_base::{ErrorCode, Uuid};
 use chronik_config::SubscriptionConfig;
 use chronik_context::refusal::RequestError;
 use chronik_meta::Configs;
+use chronik_security::access::ClientSoftware;
 use regex::bytes::{Regex, RegexBuilder};
 
-use crate::access::ClientSoftware;
 use crate::util::text::pattern_bytes_max;
 
 /// The push interval without a subscription, and the longest with one, as in Kafka. Clients look for new subscriptions

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use chronik_base::NodeId;
 use chronik_meta::{Image, Topic};
+use chronik_security::access::ConnectionContext;
 
 use super::{Address, Cluster, is_alive};
-use crate::access::ConnectionContext;
 
 /// The current leaders and their addresses, for a response to a misdirected request (KIP-951).
 #[derive(Default)]

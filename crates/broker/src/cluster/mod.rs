@@ -16,10 +16,11 @@ use chronik_log::PartitionKey;
 use chronik_meta::{Broker as RegisteredBroker, Endpoint, Image, TopicChange};
 use chronik_peer::{NodeRegistration, Peers};
 use chronik_protocol::Str;
+use chronik_security::access::{ClientListener, ConnectionContext, endpoint_by, is_reached_by};
 
-use crate::access::{ClientListener, ConnectionContext, endpoint_by, is_reached_by};
 use deleted::RecentDeletions;
 use gone::ExitedNodes;
+
 pub(crate) use hints::LeaderHints;
 pub(crate) use view::{Address, is_alive, is_shown, offline_replicas};
 

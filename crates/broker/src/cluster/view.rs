@@ -2,8 +2,7 @@
 
 use chronik_base::{NodeId, TopicId};
 use chronik_meta::{Image, Partition};
-
-use crate::access::{ClientListener, is_reached_by};
+use chronik_security::access::{ClientListener, is_reached_by};
 
 /// Returns whether a broker is registered and not fenced.
 pub(crate) fn is_alive(image: &Image, id: NodeId) -> bool {

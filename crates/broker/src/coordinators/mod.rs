@@ -34,8 +34,8 @@ use chronik_context::{Metadata, Node, NodeSettings};
 use chronik_meta::Command;
 use chronik_partitions::Replicas;
 use chronik_protocol::Str;
+use chronik_security::audit::{Audit, AuditEntry};
 
-use crate::audit::{Audit, AuditEntry};
 use timers::ShardTimers;
 
 /// How long after startup a node of a new cluster waits for the other voters before creating the topic without them.

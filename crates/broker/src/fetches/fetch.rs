@@ -17,12 +17,12 @@ use chronik_protocol::messages::fetch::{
 };
 use chronik_protocol::{ApiKey, Str};
 use chronik_replica::{FollowerLagReport, MemberState};
+use chronik_security::access::{ClientListener, OwnedRequestContext};
 
 use super::Fetches;
 use super::session::{
     FetchParams, FetchSession, PartitionRef, SentPartitionState, SessionPartition, TopicRef,
 };
-use crate::access::{ClientListener, OwnedRequestContext};
 use crate::cluster::{Address, LeaderHints, is_shown};
 use crate::old_errors::code_in;
 

@@ -20,8 +20,7 @@ use chronik_context::{Metadata, Node, NodeSettings};
 use chronik_meta::Command;
 use chronik_partitions::Replicas;
 use chronik_peer::Peers;
-
-use crate::audit::{Audit, AuditEntry};
+use chronik_security::audit::{Audit, AuditEntry};
 
 use lead::TIMEOUT;
 pub(crate) use lead::{append_for_node, read_for_node};

@@ -7,12 +7,12 @@ use chronik_base::{Chunk, ErrorCode, NodeId, mutant};
 use chronik_coordinator::share_partition::{DeliveryRange, RecordAcquisition};
 use chronik_log::PartitionKey;
 use chronik_partitions::{FetchWait, WatermarkAdvanced};
+use chronik_security::access::ConnectionContext;
 use tokio::time::Instant;
 
 use super::acquire::{AcquiredBatches, acquire};
 use super::isolation::PAUSE_POLL;
 use super::{LedSharePartition, ShareGroups, ShareSession};
-use crate::access::ConnectionContext;
 
 /// How long a fetch waits at least for a partition's state or records to load.
 const LOAD_WAIT: Duration = Duration::from_secs(2);

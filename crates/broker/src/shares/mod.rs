@@ -30,10 +30,10 @@ use chronik_base::LogLimiter;
 use chronik_base::sync::Mutex;
 use chronik_log::PartitionKey;
 use chronik_peer::Peers;
+use chronik_security::audit::Audit;
 use prometheus_client::metrics::counter::Counter;
 
 use crate::administration::Administration;
-use crate::audit::Audit;
 use crate::groups::Groups;
 use pauses::MemberPauses;
 use session_table::ShareSessions;

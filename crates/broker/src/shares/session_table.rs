@@ -5,8 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Weak};
 
 use chronik_log::PartitionKey;
-
-use crate::access::ConnectionContext;
+use chronik_security::access::ConnectionContext;
 
 /// A member of a share group, as one of its requests identifies it.
 #[derive(Clone, Debug)]

@@ -8,10 +8,10 @@ use std::time::Duration;
 use chronik_base::ErrorCode;
 use chronik_coordinator::GroupError;
 use chronik_log::PartitionKey;
+use chronik_security::access::ConnectionContext;
 
 use super::session_table::SessionState;
 use super::{LedSharePartition, ShareGroups, ShareSession};
-use crate::access::ConnectionContext;
 
 /// The session epoch that opens a session.
 pub(crate) const INITIAL_EPOCH: i32 = 0;

@@ -5,6 +5,7 @@
 
 mod allowed;
 mod authenticator;
+mod close_reason;
 mod configured_users;
 mod connection;
 mod explain;
@@ -24,15 +25,16 @@ use chronik_metrics::MetricsPage;
 use chronik_protocol::ApiKey;
 
 use crate::audit::{Audit, AuditEntry, AuditOrigin};
-use crate::outcome::CloseReason;
 
-pub use authenticator::{Administrator, Passwords, mock_credentials};
-pub(crate) use authenticator::{Authenticator, CredentialSources};
-pub use connection::{ClientSoftware, ConnectionContext};
+pub use authenticator::{
+    Administrator, Authenticator, CredentialSources, Passwords, SaslChallenge, mock_credentials,
+};
+pub use close_reason::CloseReason;
+pub use connection::{ClientSoftware, ConnectionContext, Exchange};
 pub use http::{AdmittedClient, HttpCredentials, HttpRejection, HttpRequester};
 pub use kerberos::kerberos_service;
 pub use listener::ClientListener;
-pub(crate) use listener::{endpoint_by, is_reached_by};
+pub use listener::{endpoint_by, is_reached_by};
 
 /// Burst limit for log lines about unauthenticated clients.
 const UNKNOWN_LINES: u64 = 20;
@@ -43,7 +45,7 @@ const ACLS_NOT_LOADED: &str =
 const NOT_REQUESTED: i32 = i32::MIN;
 
 /// Authorizes principals against the ACLs in the metadata.
-pub(crate) struct Access {
+pub struct Access {
     node: Arc<Node>,
     metadata: Arc<Metadata>,
     security: SecurityMode,
@@ -59,7 +61,7 @@ pub(crate) struct Access {
 
 /// The principal of a request, with methods to authorize it.
 #[derive(Clone, Copy)]
-pub(crate) struct RequestContext<'a> {
+pub struct RequestContext<'a> {
     access: &'a Arc<Access>,
     connection: &'a Arc<ConnectionContext>,
     key: ApiKey,
@@ -68,7 +70,7 @@ pub(crate) struct RequestContext<'a> {
 }
 
 /// A [`RequestContext`] that outlives the call.
-pub(crate) struct OwnedRequestContext {
+pub struct OwnedRequestContext {
     access: Arc<Access>,
     connection: Arc<ConnectionContext>,
     key: ApiKey,
@@ -76,7 +78,8 @@ pub(crate) struct OwnedRequestContext {
 }
 
 impl Access {
-    pub(crate) fn new(
+    /// Sets up authentication and authorization from the settings as of startup.
+    pub fn new(
         node: Arc<Node>,
         settings: &Arc<NodeSettings>,
         metadata: Arc<Metadata>,
@@ -109,17 +112,19 @@ impl Access {
     }
 
     /// Returns whether any client is subject to ACLs.
-    pub(crate) fn enforces_acls(&self) -> bool {
+    #[inline]
+    pub fn enforces_acls(&self) -> bool {
         self.is_for_all || self.has_users
     }
 
     /// Returns the authenticator.
-    pub(crate) fn authenticator(&self) -> &Authenticator {
+    pub fn authenticator(&self) -> &Authenticator {
         &self.authenticator
     }
 
     /// Admits a request on `connection`, or returns the reason for closing the connection.
-    pub(crate) fn admit<'a>(
+    #[inline]
+    pub fn admit<'a>(
         self: &'a Arc<Self>,
         connection: &'a Arc<ConnectionContext>,
         key: ApiKey,
@@ -164,19 +169,22 @@ impl Access {
     }
 
     /// Returns whether a client is served without authenticating first.
-    pub(crate) fn serves(&self, connection: &ConnectionContext) -> bool {
+    #[inline]
+    pub fn serves(&self, connection: &ConnectionContext) -> bool {
         connection.preauthorization().is_some()
             || !self.requires_authentication(connection.listener())
             || connection.is_known()
     }
 
     /// Returns whether clients of `listener` must authenticate.
+    #[inline]
     fn requires_authentication(&self, listener: Option<&ClientListener>) -> bool {
         let own = listener.and_then(|listener| listener.uses_sasl);
         own.unwrap_or(self.security == SecurityMode::Required)
     }
 
     /// Returns whether ACLs apply to a client of `listener`.
+    #[inline]
     fn checks(&self, listener: Option<&ClientListener>, is_known: bool) -> bool {
         self.is_for_all
             || is_known && (self.security == SecurityMode::Mixed || self.requires_authentication(listener))
@@ -192,14 +200,15 @@ impl Access {
     }
 
     /// Writes the authentication metrics.
-    pub(crate) fn write_metrics(&self, page: &mut MetricsPage) {
+    pub fn write_metrics(&self, page: &mut MetricsPage) {
         self.authenticator.write_metrics(page);
     }
 }
 
 impl OwnedRequestContext {
     /// Borrows the context in the form that handlers use.
-    pub(crate) fn now(&self) -> RequestContext<'_> {
+    #[inline]
+    pub fn now(&self) -> RequestContext<'_> {
         RequestContext {
             access: &self.access,
             connection: &self.connection,
@@ -211,7 +220,8 @@ impl OwnedRequestContext {
 
 impl<'a> RequestContext<'a> {
     /// Converts to an owned context.
-    pub(crate) fn later(self) -> OwnedRequestContext {
+    #[inline]
+    pub fn later(self) -> OwnedRequestContext {
         OwnedRequestContext {
             access: self.access.clone(),
             connection: self.connection.clone(),
@@ -221,12 +231,12 @@ impl<'a> RequestContext<'a> {
     }
 
     /// Marks the request as one whose audit records are derived from its response.
-    pub(crate) fn audited_from_response(self) -> Self {
+    pub fn audited_from_response(self) -> Self {
         Self { is_audited_from_response: true, ..self }
     }
 
     /// Returns the requester, for the audit log.
-    pub(crate) fn by(self) -> AuditOrigin {
+    pub fn by(self) -> AuditOrigin {
         AuditOrigin::new(
             &self.connection.principal(),
             self.connection.peer.ip(),
@@ -236,36 +246,39 @@ impl<'a> RequestContext<'a> {
     }
 
     /// Audits changes that the request made as a side effect.
-    pub(crate) fn record(self, changes: Vec<AuditEntry>) {
+    pub fn record(self, changes: Vec<AuditEntry>) {
         if !changes.is_empty() {
             self.access.audit.record(&self.by(), changes);
         }
     }
 
     /// Returns the request's connection.
-    pub(crate) fn connection(self) -> &'a Arc<ConnectionContext> {
+    #[inline]
+    pub fn connection(self) -> &'a Arc<ConnectionContext> {
         self.connection
     }
 
     /// Returns whether the client may use the delegation token APIs: it must have authenticated, and not with a token.
-    pub(crate) fn may_use_tokens(self) -> bool {
+    pub fn may_use_tokens(self) -> bool {
         self.connection.is_known() && !self.connection.is_by_token()
     }
 
     /// Returns whether ACLs are enabled in this cluster.
-    pub(crate) fn has_acls(self) -> bool {
+    pub fn has_acls(self) -> bool {
         self.access.enforces_acls()
     }
 
     /// Returns whether ACLs apply to this client.
-    pub(crate) fn is_checked(self) -> bool {
+    #[inline]
+    pub fn is_checked(self) -> bool {
         let connection = self.connection;
         let by_itself = || self.access.checks(connection.listener(), connection.is_known());
         connection.preauthorization().unwrap_or_else(by_itself)
     }
 
     /// Authorizes `operation` on a resource that the client named. A denial is audited.
-    pub(crate) fn may(self, operation: Operation, kind: ResourceKind, name: &str) -> bool {
+    #[inline]
+    pub fn may(self, operation: Operation, kind: ResourceKind, name: &str) -> bool {
         let is_allowed = self.sees(operation, kind, name);
         if !is_allowed && !self.is_audited_from_response {
             self.access.audit.deny(&self.by(), operation, kind, name);
@@ -275,10 +288,12 @@ impl<'a> RequestContext<'a> {
 
     /// Authorizes `operation` on a resource that the client did not name, such as an entry of a listing. A denial is
     /// not audited.
-    pub(crate) fn sees(self, operation: Operation, kind: ResourceKind, name: &str) -> bool {
-        if !self.is_checked() {
-            return true;
-        }
+    #[inline]
+    pub fn sees(self, operation: Operation, kind: ResourceKind, name: &str) -> bool {
+        !self.is_checked() || self.is_allowed_by_acls(operation, kind, name)
+    }
+
+    fn is_allowed_by_acls(self, operation: Operation, kind: ResourceKind, name: &str) -> bool {
         let image = self.access.metadata.image();
         let security = image.security();
         // Holding the lock keeps a re-authentication from clearing the cache before this decision enters it.
@@ -302,12 +317,13 @@ impl<'a> RequestContext<'a> {
     }
 
     /// Authorizes `operation` on the cluster.
-    pub(crate) fn may_with_cluster(self, operation: Operation) -> bool {
+    #[inline]
+    pub fn may_with_cluster(self, operation: Operation) -> bool {
         self.may(operation, ResourceKind::Cluster, CLUSTER_NAME)
     }
 
     /// Returns whether `operation` is allowed on at least one resource of a type.
-    pub(crate) fn may_with_any(self, operation: Operation, kind: ResourceKind) -> bool {
+    pub fn may_with_any(self, operation: Operation, kind: ResourceKind) -> bool {
         if !self.is_checked() {
             return true;
         }
@@ -318,7 +334,7 @@ impl<'a> RequestContext<'a> {
 
     /// Returns the authorized operations on a resource as a bit set of Kafka's codes (KIP-430), if the client requested
     /// them.
-    pub(crate) fn operations(self, kind: ResourceKind, name: &str, requested: bool) -> i32 {
+    pub fn operations(self, kind: ResourceKind, name: &str, requested: bool) -> i32 {
         if !requested {
             return NOT_REQUESTED;
         }
@@ -327,7 +343,7 @@ impl<'a> RequestContext<'a> {
     }
 
     /// Returns the authorized operations on the cluster. The set is empty for a client that may not describe it.
-    pub(crate) fn cluster_operations(self, requested: bool) -> i32 {
+    pub fn cluster_operations(self, requested: bool) -> i32 {
         match requested && !self.sees(Operation::Describe, ResourceKind::Cluster, CLUSTER_NAME) {
             true => 0,
             false => self.operations(ResourceKind::Cluster, CLUSTER_NAME, requested),
@@ -335,12 +351,12 @@ impl<'a> RequestContext<'a> {
     }
 
     /// Returns whether `principal` is the built-in administrator, whose name is reserved.
-    pub(crate) fn is_reserved(self, principal: &Principal) -> bool {
+    pub fn is_reserved(self, principal: &Principal) -> bool {
         self.access.authenticator.is_reserved(principal)
     }
 
     /// Returns whether this node reads the password of `user` from `admin.password.file`.
-    pub(crate) fn has_password_file(self, user: &str) -> bool {
+    pub fn has_password_file(self, user: &str) -> bool {
         self.access.authenticator.administrator().is_some_and(|administrator| administrator.name() == user)
     }
 }

@@ -10,9 +10,11 @@ use chronik_access::{EntityKind, QuotaEntity, QuotaKey, Quotas};
 /// The identity that quotas are resolved for. An empty client id counts as none. For connection quotas, the user is an
 /// IP address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct QuotaClient<'a> {
-    pub(super) user: &'a str,
-    pub(super) client_id: &'a str,
+pub struct QuotaClient<'a> {
+    /// The principal's name.
+    pub user: &'a str,
+    /// The id in the request's header.
+    pub client_id: &'a str,
 }
 
 /// One component of a quota entity.

@@ -62,9 +62,10 @@ pub(crate) struct SaslSession {
 
 /// A SASL exchange in progress.
 #[derive(Debug)]
-pub(crate) struct Exchange {
+pub struct Exchange {
     pub(crate) server: SaslServer,
-    pub(crate) mechanism: Mechanism,
+    /// The mechanism that the client chose in its handshake.
+    pub mechanism: Mechanism,
     /// Whether SASL messages arrive without Kafka request framing.
     pub(crate) is_bare: bool,
 }
@@ -82,7 +83,8 @@ static NEXT_ID: AtomicU64 = AtomicU64::new(1);
 
 impl ConnectionContext {
     /// Returns whether fetched records pass through memory: to be encrypted, or for an HTTP service.
-    pub(crate) fn copies_records(&self) -> bool {
+    #[inline]
+    pub fn copies_records(&self) -> bool {
         self.is_over_tls || self.preauthorized.is_some()
     }
 
@@ -116,7 +118,8 @@ impl ConnectionContext {
     }
 
     /// Returns the named listener that accepted the connection, if any.
-    pub(crate) fn listener(&self) -> Option<&ClientListener> {
+    #[inline]
+    pub fn listener(&self) -> Option<&ClientListener> {
         self.listener.as_deref()
     }
 
@@ -139,28 +142,30 @@ impl ConnectionContext {
 
     /// Sets the groups in the token of a client that another layer admitted.
     #[must_use]
-    pub(crate) fn claiming(self, groups: GroupNames) -> Self {
+    pub fn claiming(self, groups: GroupNames) -> Self {
         Self { groups: Mutex::new(groups), ..self }
     }
 
     /// Returns the groups in the client's token.
-    pub(crate) fn claimed_groups(&self) -> GroupNames {
+    pub fn claimed_groups(&self) -> GroupNames {
         self.groups.lock().clone()
     }
 
     /// Marks the context as admitted by another layer, for requests that arrive without a Kafka connection.
     /// `is_checked` says whether ACLs apply.
     #[must_use]
-    pub(crate) fn preauthorized(self, is_checked: bool) -> Self {
+    pub fn preauthorized(self, is_checked: bool) -> Self {
         Self { preauthorized: Some(is_checked), ..self }
     }
 
     /// Returns the value passed to [`ConnectionContext::preauthorized`].
-    pub(crate) fn preauthorization(&self) -> Option<bool> {
+    #[inline]
+    pub fn preauthorization(&self) -> Option<bool> {
         self.preauthorized
     }
 
     /// Returns the SASL principal, else the certificate's principal, else the anonymous one.
+    #[inline]
     pub fn principal(&self) -> Arc<Principal> {
         static ANONYMOUS: OnceLock<Arc<Principal>> = OnceLock::new();
         let anonymous = || ANONYMOUS.get_or_init(|| Arc::new(Principal::anonymous()));
@@ -175,22 +180,25 @@ impl ConnectionContext {
 
     /// Returns whether the client certificate determines the principal. As in Kafka, a `SASL_SSL` listener also
     /// requires SASL, and there a certificate only permits the connection.
+    #[inline]
     pub fn is_named_by_certificate(&self) -> bool {
         self.listener().and_then(|listener| listener.uses_sasl) != Some(true)
     }
 
+    #[inline]
     fn by_certificate(&self) -> Option<&Arc<Principal>> {
         self.certified.as_ref().filter(|_| self.is_named_by_certificate())
     }
 
     /// Returns the principal that `max.usage.percent.per.principal` applies to; `None` for an unauthenticated client.
-    pub(crate) fn limited_principal(&self) -> Option<Arc<str>> {
+    pub fn limited_principal(&self) -> Option<Arc<str>> {
         let principal = self.is_known().then(|| self.principal())?;
         (*principal != Principal::anonymous()).then(|| principal.to_string().into())
     }
 
     /// Returns whether the client is authenticated.
-    pub(crate) fn is_known(&self) -> bool {
+    #[inline]
+    pub fn is_known(&self) -> bool {
         self.by_certificate().is_some() || self.sasl_session.get().is_some()
     }
 
@@ -200,6 +208,7 @@ impl ConnectionContext {
     }
 
     /// Returns the SASL session, if any.
+    #[inline]
     pub(crate) fn sasl_session(&self) -> Option<&SaslSession> {
         self.sasl_session.get()
     }
@@ -233,13 +242,14 @@ impl ConnectionContext {
     }
 
     /// Takes the SASL exchange in progress, if any.
-    pub(crate) fn take_exchange(&self) -> Option<Exchange> {
+    pub fn take_exchange(&self) -> Option<Exchange> {
         self.is_bare.store(false, Ordering::Release);
         self.exchange.lock().take().map(|exchange| *exchange)
     }
 
     /// Returns whether the next frame is a SASL message without Kafka request framing.
-    pub(crate) fn expects_bare_message(&self) -> bool {
+    #[inline]
+    pub fn expects_bare_message(&self) -> bool {
         self.is_bare.load(Ordering::Acquire)
     }
 
@@ -248,32 +258,36 @@ impl ConnectionContext {
         let _ = self.closed.set(());
     }
 
-    pub(crate) fn is_closed(&self) -> bool {
+    /// Returns whether the client has closed its end.
+    #[inline]
+    pub fn is_closed(&self) -> bool {
         self.closed.initialized()
     }
 
-    pub(crate) async fn closed(&self) {
+    /// Completes when the client has closed its end.
+    pub async fn closed(&self) {
         self.closed.wait().await;
     }
 
     /// Records that a request was rejected because this node may have lost leadership of the partition.
-    pub(crate) fn note_refused(&self) {
+    pub fn note_refused(&self) {
         self.was_refused.store(true, Ordering::Relaxed);
     }
 
     /// Returns whether a request was rejected for possibly stale leadership.
-    pub(crate) fn was_refused(&self) -> bool {
+    #[inline]
+    pub fn was_refused(&self) -> bool {
         self.was_refused.load(Ordering::Relaxed)
     }
 
     /// Stores the result of `make` for the lifetime of the connection, on the first call only. Responses that use it
     /// need not clone shared handles, whose reference counts all connections would contend on.
-    pub(crate) fn keep<T: Any + Send + Sync>(&self, make: impl FnOnce() -> T) {
+    pub fn keep<T: Any + Send + Sync>(&self, make: impl FnOnce() -> T) {
         self.kept.get_or_init(|| Box::new(make()));
     }
 
     /// Returns the stored value.
-    pub(crate) fn kept<T: Any>(&self) -> Option<&T> {
+    pub fn kept<T: Any>(&self) -> Option<&T> {
         self.kept.get()?.downcast_ref()
     }
 
@@ -283,7 +297,7 @@ impl ConnectionContext {
     }
 
     /// Records the client software. The first report wins.
-    pub(crate) fn set_software(&self, software: ClientSoftware) {
+    pub fn set_software(&self, software: ClientSoftware) {
         let _ = self.software.set(software);
     }
 }

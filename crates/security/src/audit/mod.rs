@@ -1,8 +1,8 @@
 //! The audit log: each change or denied request, with its principal, origin and outcome.
 //!
 //! Every mutation passes its [`AuditEntry`]s to [`Audit::record`]: Kafka requests through their row in the API table,
-//! and HTTP requests through the middleware. Each becomes a log line and, with `audit.topic`, a record in that topic
-//! (`audit_topic`). Requests wait for neither.
+//! and HTTP requests through the middleware. Each becomes a log line and, with `audit.topic`, a record that the broker
+//! writes to that topic. Requests wait for neither.
 
 mod change;
 mod origin;
@@ -19,13 +19,13 @@ use chronik_base::{ErrorCode, LogLimiter};
 use chronik_context::{Node, metric_families as families};
 use chronik_metrics::MetricsPage;
 
-pub(crate) use change::AuditEntry;
-pub(crate) use origin::AuditOrigin;
-pub(crate) use outbox::{EncodedAuditRecord, Outbox};
+pub use change::AuditEntry;
+pub use origin::AuditOrigin;
+pub use outbox::{EncodedAuditRecord, Outbox};
 use record::AuditRecord;
 use routine::Routine;
 
-/// The log target of audit lines.
+/// The log target of audit lines. Users' filters name it, so it does not follow the module's path.
 const TARGET: &str = "chronik_broker::audit";
 /// Burst limit for log lines about rejected requests. The topic also gets the suppressed ones.
 const REFUSED_LINES: u64 = 100;
@@ -33,7 +33,7 @@ const REFUSED_LINES: u64 = 100;
 const UNAUTHENTICATED_LINES: u64 = 20;
 
 /// The audit log.
-pub(crate) struct Audit {
+pub struct Audit {
     node: Arc<Node>,
     refused: LogLimiter,
     unauthenticated: LogLimiter,
@@ -57,7 +57,7 @@ pub struct HttpChange {
 
 impl Audit {
     /// Creates the audit log. If `has_topic` is set, a task must drain the [`Outbox`].
-    pub(crate) fn new(node: Arc<Node>, has_topic: bool) -> Arc<Self> {
+    pub fn new(node: Arc<Node>, has_topic: bool) -> Arc<Self> {
         Arc::new(Self {
             node,
             refused: LogLimiter::with_burst(REFUSED_LINES),
@@ -68,13 +68,13 @@ impl Audit {
     }
 
     /// Returns this node as the origin, for changes that it makes itself.
-    pub(crate) fn by_node(&self) -> AuditOrigin {
+    pub fn by_node(&self) -> AuditOrigin {
         let host = self.node.address.ip().to_canonical().to_string();
         AuditOrigin { principal: format!("Node:{}", self.node.id), host, connection: None, api: "node" }
     }
 
     /// Records the applied and rejected changes of one request.
-    pub(crate) fn record(&self, by: &AuditOrigin, changes: impl IntoIterator<Item = AuditEntry>) {
+    pub fn record(&self, by: &AuditOrigin, changes: impl IntoIterator<Item = AuditEntry>) {
         for change in changes {
             let now_ms = self.node.now_ms();
             let should_record = !change.is_routine || self.routine.lock().should_record(by, &change, now_ms);
@@ -95,7 +95,7 @@ impl Audit {
     }
 
     /// Records that `operation` on a resource was denied.
-    pub(crate) fn deny(&self, by: &AuditOrigin, operation: Operation, kind: ResourceKind, name: &str) {
+    pub fn deny(&self, by: &AuditOrigin, operation: Operation, kind: ResourceKind, name: &str) {
         let error = match kind {
             ResourceKind::Topic => ErrorCode::TopicAuthorizationFailed,
             ResourceKind::Group => ErrorCode::GroupAuthorizationFailed,
@@ -106,7 +106,7 @@ impl Audit {
     }
 
     /// Records a change requested over HTTP.
-    pub(crate) fn record_http(&self, change: HttpChange) {
+    pub fn record_http(&self, change: HttpChange) {
         let HttpChange { path, peer, principal, error, what } = change;
         let Some(principal) = principal else {
             // Any client that reaches the port can send these, so they must not fill the audit topic.
@@ -121,12 +121,12 @@ impl Audit {
     }
 
     /// Returns the queue of records for the audit topic, if there is one.
-    pub(crate) fn outbox(&self) -> Option<&Outbox> {
+    pub fn outbox(&self) -> Option<&Outbox> {
         self.outbox.as_ref()
     }
 
     /// Writes the counts of written and dropped audit records.
-    pub(crate) fn write_metrics(&self, page: &mut MetricsPage) {
+    pub fn write_metrics(&self, page: &mut MetricsPage) {
         let (written, dropped) = self.outbox.as_ref().map_or((0, 0), Outbox::counts);
         let outcomes = [("written", written), ("dropped", dropped)];
         page.lines(&families::AUDIT_RECORDS, outcomes.map(|(outcome, count)| ([outcome], count as f64)));

@@ -8,7 +8,7 @@ use super::change::shortened;
 
 /// The origin of an audited request.
 #[derive(Clone, Debug)]
-pub(crate) struct AuditOrigin {
+pub struct AuditOrigin {
     /// For example `User:alice`.
     pub(super) principal: String,
     /// The address, in the form that ACLs use.
@@ -20,12 +20,8 @@ pub(crate) struct AuditOrigin {
 }
 
 impl AuditOrigin {
-    pub(crate) fn new(
-        principal: &Principal,
-        peer: IpAddr,
-        connection: Option<u64>,
-        api: &'static str,
-    ) -> Self {
+    /// Describes a request to `api`. `connection` is the id of its Kafka connection, if it has one.
+    pub fn new(principal: &Principal, peer: IpAddr, connection: Option<u64>, api: &'static str) -> Self {
         let principal = shortened(principal.to_string());
         Self { principal, host: peer.to_canonical().to_string(), connection, api }
     }

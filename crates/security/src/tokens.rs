@@ -30,7 +30,7 @@ const NAME_OVERHEAD: usize = 64;
 const KEPT: usize = 1_000;
 
 /// Manages delegation tokens.
-pub(crate) struct Tokens {
+pub struct Tokens {
     node: Arc<Node>,
     metadata: Arc<Metadata>,
     peers: Peers,
@@ -51,16 +51,20 @@ type CachedTokenCredential = (Vec<u8>, ScramCredential);
 type TokenWithHmac = (Arc<DelegationToken>, Vec<u8>);
 
 /// A request for a new token.
-pub(crate) struct TokenRequest {
-    pub(crate) owner: Principal,
-    pub(crate) requester: Principal,
-    pub(crate) renewers: Vec<Principal>,
+pub struct TokenRequest {
+    /// The user that the token's holders act as.
+    pub owner: Principal,
+    /// The user that requests the token.
+    pub requester: Principal,
+    /// The other users that may renew or expire it.
+    pub renewers: Vec<Principal>,
     /// 0 or less selects the maximum.
-    pub(crate) max_lifetime_ms: i64,
+    pub max_lifetime_ms: i64,
 }
 
 impl Tokens {
-    pub(crate) fn new(node: Arc<Node>, config: &NodeConfig, metadata: Arc<Metadata>, peers: Peers) -> Self {
+    /// Creates the manager, with the key and the lifetimes in `config`.
+    pub fn new(node: Arc<Node>, config: &NodeConfig, metadata: Arc<Metadata>, peers: Peers) -> Self {
         let own_secret = config.delegation_token_secret_key.as_ref();
         Self {
             node,
@@ -86,10 +90,7 @@ impl Tokens {
     }
 
     /// Creates a token, and returns it with its HMAC.
-    pub(crate) async fn create(
-        &self,
-        requested: TokenRequest,
-    ) -> Result<(DelegationToken, Vec<u8>), ErrorCode> {
+    pub async fn create(&self, requested: TokenRequest) -> Result<(DelegationToken, Vec<u8>), ErrorCode> {
         let key = self.enabled_key()?;
         let (image, now_ms) = (self.metadata.image(), self.node.wall_ms());
         let own =
@@ -123,7 +124,7 @@ impl Tokens {
     }
 
     /// Renews a token and returns its new expiry.
-    pub(crate) async fn renew(
+    pub async fn renew(
         &self,
         requester: &Principal,
         hmac: &[u8],
@@ -140,7 +141,7 @@ impl Tokens {
     }
 
     /// Expires a token after a period, or immediately if that is negative. Returns the expiry.
-    pub(crate) async fn expire(
+    pub async fn expire(
         &self,
         requester: &Principal,
         hmac: &[u8],
@@ -161,10 +162,7 @@ impl Tokens {
     }
 
     /// Returns the tokens for which `is_shown` is true, each with its HMAC.
-    pub(crate) fn list(
-        &self,
-        is_shown: impl Fn(&DelegationToken) -> bool,
-    ) -> Result<Vec<TokenWithHmac>, ErrorCode> {
+    pub fn list(&self, is_shown: impl Fn(&DelegationToken) -> bool) -> Result<Vec<TokenWithHmac>, ErrorCode> {
         let key = self.enabled_key()?;
         let (image, now_ms) = (self.metadata.image(), self.node.wall_ms());
         let shown = image.tokens().filter(|token| is_alive(token, now_ms) && is_shown(token));

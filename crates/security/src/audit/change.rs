@@ -5,7 +5,7 @@ use chronik_base::ErrorCode;
 
 /// A requested change and its outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct AuditEntry {
+pub struct AuditEntry {
     /// The ACL operation that the change requires.
     pub(crate) operation: Operation,
     /// The resource type.
@@ -21,10 +21,10 @@ pub(crate) struct AuditEntry {
 
 impl AuditEntry {
     /// The maximum length of client-supplied text, in characters. Valid names are shorter.
-    pub(crate) const TEXT_MAX: usize = 1_000;
+    pub const TEXT_MAX: usize = 1_000;
 
     /// Creates a change. `what` must not contain a secret, or an error message, which may echo one.
-    pub(crate) fn new(
+    pub fn new(
         operation: Operation,
         kind: ResourceKind,
         resource: &str,
@@ -37,17 +37,17 @@ impl AuditEntry {
     }
 
     /// Creates a change that has no resource other than the cluster.
-    pub(crate) fn of_cluster(operation: Operation, error_code: i16, what: impl Into<String>) -> Self {
+    pub fn of_cluster(operation: Operation, error_code: i16, what: impl Into<String>) -> Self {
         Self::new(operation, ResourceKind::Cluster, CLUSTER_NAME, error_code, what)
     }
 
     /// Marks the change as one that clients may repeat indefinitely.
-    pub(crate) fn routine(self) -> Self {
+    pub fn routine(self) -> Self {
         Self { is_routine: true, ..self }
     }
 
     /// Returns whether ACLs denied the change.
-    pub(crate) fn is_denied(&self) -> bool {
+    pub fn is_denied(&self) -> bool {
         matches!(
             self.error,
             ErrorCode::TopicAuthorizationFailed

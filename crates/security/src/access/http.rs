@@ -62,22 +62,22 @@ pub enum HttpRejection {
 
 impl Access {
     /// Returns a user's credentials on a listener, so that long-lived sessions can detect a password change.
-    pub(crate) fn passwords_of(&self, listener: Option<&ClientListener>, user: &str) -> Passwords {
+    pub fn passwords_of(&self, listener: Option<&ClientListener>, user: &str) -> Passwords {
         self.authenticator.passwords_of(listener, user)
     }
 
     /// Returns whether a bearer token is still valid.
-    pub(crate) fn is_valid(&self, token: &Secret) -> bool {
+    pub fn is_valid(&self, token: &Secret) -> bool {
         self.authenticator.is_valid(token)
     }
 
     /// Waits until a node that has just started has loaded the user.
-    pub(crate) async fn wait_for_user(&self, user: &str) {
+    pub async fn wait_for_user(&self, user: &str) {
         self.authenticator.wait_for_user(user).await;
     }
 
     /// Authenticates and authorizes an HTTP request.
-    pub(crate) async fn admit_http(
+    pub async fn admit_http(
         &self,
         requester: HttpRequester,
         required: RequiredPermission,

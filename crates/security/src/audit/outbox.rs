@@ -21,23 +21,25 @@ const BATCH_BYTES: usize = 256 << 10;
 
 /// A serialized audit record.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct EncodedAuditRecord {
-    pub(crate) time: Timestamp,
-    pub(crate) json: Bytes,
+pub struct EncodedAuditRecord {
+    /// When the change was audited, in milliseconds since the Unix epoch.
+    pub time: Timestamp,
+    /// The record's value in the audit topic.
+    pub json: Bytes,
     /// When the record was enqueued, on the monotonic clock.
     since_ms: u64,
 }
 
 impl EncodedAuditRecord {
     /// Returns how long the record has been queued.
-    pub(crate) fn waited_ms(&self, now_ms: u64) -> u64 {
+    pub fn waited_ms(&self, now_ms: u64) -> u64 {
         now_ms.saturating_sub(self.since_ms)
     }
 }
 
 /// The queue of records for the audit topic.
 #[derive(Debug, Default)]
-pub(crate) struct Outbox {
+pub struct Outbox {
     queue: Mutex<OutboxQueue>,
     changed: Notify,
     is_closed: AtomicBool,
@@ -105,7 +107,7 @@ impl Outbox {
 
     /// Waits for records to write. They stay queued until [`Outbox::on_written`]. Returns `None` once the outbox is
     /// closed and empty.
-    pub(crate) async fn next(&self, now_ms: impl Fn() -> u64) -> Option<Vec<EncodedAuditRecord>> {
+    pub async fn next(&self, now_ms: impl Fn() -> u64) -> Option<Vec<EncodedAuditRecord>> {
         loop {
             let (next, expired) = {
                 let mut queue = self.queue.lock();
@@ -124,19 +126,19 @@ impl Outbox {
     }
 
     /// Removes the first `count` records, which are now in the topic.
-    pub(crate) fn on_written(&self, count: usize) {
+    pub fn on_written(&self, count: usize) {
         self.queue.lock().remove(count);
         self.written.fetch_add(count as u64, Ordering::Relaxed);
     }
 
     /// Closes the outbox to new records.
-    pub(crate) fn close(&self) {
+    pub fn close(&self) {
         self.is_closed.store(true, Ordering::Release);
         self.changed.notify_one();
     }
 
     /// Drops the remaining records at shutdown.
-    pub(crate) fn give_up(&self, now_ms: u64) {
+    pub fn give_up(&self, now_ms: u64) {
         let left = std::mem::take(&mut *self.queue.lock()).waiting.len();
         self.drop_records(left, now_ms, "the node shut down before they could be written");
     }

@@ -92,7 +92,7 @@ impl Administrator {
 }
 
 /// Authenticates clients.
-pub(crate) struct Authenticator {
+pub struct Authenticator {
     node: Arc<Node>,
     metadata: Arc<Metadata>,
     started: Instant,
@@ -119,19 +119,23 @@ pub(crate) struct Authenticator {
 }
 
 /// The server's next SASL message.
-pub(crate) struct SaslChallenge {
-    pub(crate) bytes: Vec<u8>,
+pub struct SaslChallenge {
+    /// The SASL message for the client.
+    pub bytes: Vec<u8>,
     /// The session lifetime in milliseconds, or 0 for unlimited.
-    pub(crate) session_ms: i64,
+    pub session_ms: i64,
 }
 
 /// Credential sources other than the passwords in the metadata.
-pub(crate) struct CredentialSources {
-    pub(crate) administrator: Option<Administrator>,
-    pub(crate) bearers: Option<Arc<Bearers>>,
-    pub(crate) tokens: Arc<Tokens>,
+pub struct CredentialSources {
+    /// The user of `admin.password.file`.
+    pub administrator: Option<Administrator>,
+    /// The OAUTHBEARER token validator, if that mechanism is enabled.
+    pub bearers: Option<Arc<Bearers>>,
+    /// The delegation tokens, which SCRAM also accepts.
+    pub tokens: Arc<Tokens>,
     /// Holds the cluster secret, from which all nodes derive the same mock credentials.
-    pub(crate) peers: Peers,
+    pub peers: Peers,
 }
 
 /// A user's stored credentials, one per SCRAM mechanism that has a password.
@@ -234,7 +238,7 @@ impl Authenticator {
     }
 
     /// Returns the SASL mechanisms offered to a client.
-    pub(crate) fn mechanisms<'a>(&'a self, connection: &'a ConnectionContext) -> &'a [Mechanism] {
+    pub fn mechanisms<'a>(&'a self, connection: &'a ConnectionContext) -> &'a [Mechanism] {
         let listener = connection.listener();
         match listener.and_then(|listener| listener.uses_sasl).unwrap_or(self.is_offered) {
             true => self.enabled(listener),
@@ -243,7 +247,7 @@ impl Authenticator {
     }
 
     /// Returns a listener's `sasl.enabled.mechanisms`.
-    pub(crate) fn enabled<'a>(&'a self, listener: Option<&'a ClientListener>) -> &'a [Mechanism] {
+    pub fn enabled<'a>(&'a self, listener: Option<&'a ClientListener>) -> &'a [Mechanism] {
         listener.map_or(&self.mechanisms, |listener| &listener.mechanisms)
     }
 
@@ -253,7 +257,7 @@ impl Authenticator {
 
     /// Starts an exchange with the mechanism that the client chose. If `bare` is set (SaslHandshake version 0), the
     /// following SASL messages have no Kafka request framing.
-    pub(crate) fn begin(
+    pub fn begin(
         &self,
         connection: &ConnectionContext,
         mechanism: &str,
@@ -279,7 +283,7 @@ impl Authenticator {
 
     /// Processes the client's next message. An error is sent to the client, and the connection is then closed. Errors
     /// are delayed to slow down password guessing.
-    pub(crate) async fn step(
+    pub async fn step(
         &self,
         connection: &ConnectionContext,
         exchange: Exchange,
@@ -353,7 +357,7 @@ impl Authenticator {
     }
 
     /// [`Authenticator::step`] for SCRAM over HTTP, where the caller holds the exchange.
-    pub(crate) async fn scram_step(
+    pub async fn scram_step(
         &self,
         peer: IpAddr,
         listener: Option<&ClientListener>,
@@ -404,7 +408,7 @@ impl Authenticator {
     }
 
     /// Returns false while a user that this node does not know may exist.
-    pub(crate) fn has_loaded_users(&self) -> bool {
+    pub fn has_loaded_users(&self) -> bool {
         self.metadata.is_loaded()
     }
 
@@ -454,7 +458,7 @@ impl Authenticator {
 
     /// Authenticates an HTTP request by Kerberos ticket. Returns the principal and the ticket's expiry. The error is
     /// sent to the client.
-    pub(crate) async fn check_ticket(
+    pub async fn check_ticket(
         &self,
         peer: IpAddr,
         listener: Option<&ClientListener>,
@@ -539,7 +543,7 @@ impl Authenticator {
     }
 
     /// Counts an authentication that an identity provider verified.
-    pub(crate) fn count(&self, is_accepted: bool) {
+    pub fn count(&self, is_accepted: bool) {
         if is_accepted { &self.accepted } else { &self.refused }.inc();
     }
 

@@ -18,7 +18,7 @@ pub struct ClientListener {
     endpoint: String,
     is_main: bool,
     /// The advertised host and port, if different from the address that the client connected to.
-    pub(crate) advertised: Option<(String, u16)>,
+    pub advertised: Option<(String, u16)>,
     /// Whether clients must authenticate, if the listener overrides the node's setting.
     pub(super) uses_sasl: Option<bool>,
     pub(super) mechanisms: Vec<Mechanism>,
@@ -63,7 +63,7 @@ fn main_endpoint(broker: &RegisteredBroker) -> Option<&Endpoint> {
 }
 
 /// Returns a broker's endpoint for clients of `listener`.
-pub(crate) fn endpoint_by<'a>(
+pub fn endpoint_by<'a>(
     listener: Option<&ClientListener>,
     broker: &'a RegisteredBroker,
 ) -> Option<&'a Endpoint> {
@@ -75,7 +75,7 @@ pub(crate) fn endpoint_by<'a>(
 
 /// Returns whether clients of `listener` can reach a broker. Brokers without that listener are hidden from them.
 /// A dedicated controller is shown only to the clients of its own named listeners.
-pub(crate) fn is_reached_by(listener: Option<&ClientListener>, broker: &RegisteredBroker) -> bool {
+pub fn is_reached_by(listener: Option<&ClientListener>, broker: &RegisteredBroker) -> bool {
     match listener {
         Some(listener) if broker.is_controller_only() => broker.endpoint(&listener.endpoint).is_some(),
         Some(listener) => listener.endpoint_of(broker).is_some(),

@@ -76,7 +76,7 @@ impl<'a> ExplainedAction<'a> {
 
 impl Access {
     /// Explains the operation of `request` for `principal` at `host`, whose token claims `claimed`.
-    pub(crate) fn explain(
+    pub fn explain(
         &self,
         principal: &Principal,
         host: IpAddr,
