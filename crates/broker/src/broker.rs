@@ -11,6 +11,10 @@ use chronik_auth::{Bearers, Mechanism, SaslServer, SaslStep, Secret};
 use chronik_base::{Clock, NodeId, SchemaLookup};
 use chronik_config::{FeaturesUpgrade, NodeConfig, Settings};
 use chronik_context::{Metadata, MetadataOptions, Node, NodeSettings, QuorumMembership};
+use chronik_coordination::groups::{ConsumerGroups, Groups};
+use chronik_coordination::producers::ProducerIdAllocator;
+use chronik_coordination::shares::ShareGroups;
+use chronik_coordination::transactions::{TransactionalIds, Transactions};
 use chronik_links::source::SourceConnector;
 use chronik_links::{LinkContext, Links};
 use chronik_log::disk::Disk;
@@ -39,20 +43,17 @@ use crate::audit_topic::{AuditTopic, AuditWriter};
 use crate::balancer::{Balancer, BalancerParts};
 use crate::client_metrics::ClientMetrics;
 use crate::cluster::{Cluster, ClusterOptions};
+use crate::dead_letters::DeadLetterAdapter;
 use crate::fetches::Fetches;
-use crate::groups::{ConsumerGroups, Groups};
 use crate::links::LinkAdapter;
 use crate::on_behalf::OnBehalf;
 use crate::outcome::Outcome;
 use crate::parts::Parts;
 use crate::peer_handler::BrokerPeerHandler;
-use crate::producers::ProducerIdAllocator;
 use crate::requests::{Requests, TraceSink};
 use crate::shared_topic::SharedTopic;
-use crate::shares::ShareGroups;
 use crate::status::StatusReporter;
 use crate::tiering::TieringAdapter;
-use crate::transactions::{TransactionalIds, Transactions};
 use crate::{api, dispatch};
 
 /// A node's broker, shared by all of its connections.
@@ -204,6 +205,13 @@ impl Broker {
             broker: Box::new(TieringAdapter(transactions.clone())),
         };
         let remote_storage = RemoteStorage::new(tiering, store);
+        let dead_letters = DeadLetterAdapter {
+            node: node.clone(),
+            replicas: replicas.clone(),
+            peers: peers.clone(),
+            administration: administration.clone(),
+            audit: audit.clone(),
+        };
         let link_connector = options.link_connector;
         let parts = Arc::new_cyclic(|parts| Parts {
             links: Links::new(LinkContext {
@@ -215,7 +223,7 @@ impl Broker {
                 sources: link_connector.into(),
                 broker: Box::new(LinkAdapter(parts.clone())),
             }),
-            shares: ShareGroups::new(groups.clone(), administration.clone(), audit.clone(), peers.clone()),
+            shares: ShareGroups::new(groups.clone(), Box::new(dead_letters), peers.clone()),
             access: Access::new(node.clone(), &settings, metadata.clone(), audit.clone(), proofs),
             quotas: Arc::new(QuotaManager::new(node.clone(), &settings.fixed)),
             client_metrics: ClientMetrics::new(node.clone(), &settings.fixed),

@@ -4,8 +4,8 @@
 //! with its key. Handlers fix the request order before they return, or block the connection until they can. Any further
 //! waiting is a future.
 //!
-//! `parts.rs` lists the components that handlers use. Each has its own module, its own state, and one type as its
-//! interface.
+//! `parts.rs` lists the components that handlers use. Each has its own module, here or in a crate below such as
+//! `chronik_security` or `chronik_coordination`, its own state, and one type as its interface.
 
 mod administration;
 mod api;
@@ -15,26 +15,21 @@ mod broker;
 mod call;
 mod client_metrics;
 mod cluster;
-mod coordinators;
+mod dead_letters;
 mod dispatch;
 mod fetches;
-mod groups;
 mod links;
 mod old_errors;
 mod on_behalf;
 mod outcome;
 mod parts;
 mod peer_handler;
-mod producers;
 mod requests;
 mod schemas;
 mod shared_topic;
-mod shares;
 mod status;
 mod throttling;
 mod tiering;
-mod transactions;
-mod util;
 
 pub use administration::{UserGroupAdmin, UserGroupError};
 pub use api::served_apis;

@@ -3,6 +3,10 @@
 use std::sync::Arc;
 
 use chronik_context::{Metadata, Node, NodeSettings};
+use chronik_coordination::groups::Groups;
+use chronik_coordination::producers::ProducerIdAllocator;
+use chronik_coordination::shares::ShareGroups;
+use chronik_coordination::transactions::Transactions;
 use chronik_links::Links;
 use chronik_partitions::Replicas;
 use chronik_peer::Peers;
@@ -18,13 +22,9 @@ use crate::balancer::Balancer;
 use crate::client_metrics::ClientMetrics;
 use crate::cluster::Cluster;
 use crate::fetches::Fetches;
-use crate::groups::Groups;
-use crate::producers::ProducerIdAllocator;
 use crate::requests::Requests;
 use crate::schemas::SchemaChecks;
-use crate::shares::ShareGroups;
 use crate::status::StatusReporter;
-use crate::transactions::Transactions;
 
 /// The components of the broker.
 pub(crate) struct Parts {

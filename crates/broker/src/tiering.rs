@@ -3,13 +3,12 @@
 use std::sync::Arc;
 
 use chronik_context::assignment::{automatic, check_room};
+use chronik_coordination::coordinators::Shard;
+use chronik_coordination::transactions::{TransactionalIds, Transactions};
 use chronik_coordinator::transactions::{TransactionCoordinator, TransactionEvent};
 use chronik_log::PartitionKey;
 use chronik_meta::{Assignments, Image};
 use chronik_tiering::{PausableCoordinator, TieringBroker};
-
-use crate::coordinators::Shard;
-use crate::transactions::{TransactionalIds, Transactions};
 
 /// The broker, as tiered storage sees it.
 pub(crate) struct TieringAdapter(pub(crate) Arc<Transactions>);

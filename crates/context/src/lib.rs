@@ -2,6 +2,7 @@
 //! new partitions, and the names of internal topics, calls and metrics.
 
 pub mod assignment;
+mod future;
 mod metadata;
 pub mod metric_families;
 mod node;
@@ -10,8 +11,10 @@ pub mod refusal;
 mod settings;
 #[doc(hidden)]
 pub mod testing;
+pub mod text;
 pub mod topic_names;
 
+pub use future::BorrowingFuture;
 pub use metadata::{
     Follow, INTERNAL_LISTENER, KAFKA_LISTENER, Metadata, MetadataOptions, NAMED_LISTENER, QuorumMembership,
     endpoint_name,

@@ -21,7 +21,7 @@ pub const APPEND_SHARED: u8 = 55;
 /// Checks with a leader whether the caller may truncate its logs; `partitions/src/wire.rs` has the format.
 pub const CHECK_TRUNCATIONS: u8 = 56;
 /// Requests a group's lag history of the last hour from its coordinator. The request is the group id, and
-/// `broker/src/groups/lag_samples.rs` has the response format.
+/// `coordination/src/groups/lag_samples.rs` has the response format.
 pub const GET_LAG_HISTORY: u8 = 57;
 /// Reads batches of a replica, to repair the caller's; `partitions/src/wire.rs` has the request.
 pub const READ_FOR_REPAIR: u8 = 58;
@@ -39,14 +39,14 @@ pub const BALANCE: u8 = 62;
 pub const REMOTE_STORAGE: u8 = 63;
 /// Calls for services outside the broker, such as search.
 pub const BESIDE_BROKER: u8 = 64;
-/// Pauses a member of a share group during a last delivery; `broker/src/shares/isolation.rs` has the JSON.
+/// Pauses a member of a share group during a last delivery; `coordination/src/shares/isolation.rs` has the JSON.
 pub const PAUSE_SHARE_MEMBER: u8 = 65;
 /// Requests the counts of share-partitions from their leader. Each payload is a version followed by a
 /// DescribeShareGroupOffsets response with `queues`.
 pub const REPORT_QUEUES: u8 = 66;
 /// Reports on a cluster link, or syncs it; `links/src/calls.rs` has the JSON.
 pub const CLUSTER_LINKS: u8 = 67;
-/// Syncs committed offsets from a link's source; `broker/src/groups/link_offsets.rs` has the JSON.
+/// Syncs committed offsets from a link's source; `coordination/src/groups/link_offsets.rs` has the JSON.
 pub const SYNC_OFFSETS: u8 = 68;
 /// [`FORWARD_REQUEST`] for a client whose token names groups.
 pub const FORWARD_WITH_GROUPS: u8 = 69;

@@ -9,7 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 type DependencyTable = &'static [(&'static str, &'static [&'static str])];
 
 /// The crates whose module dependencies are checked.
-const CRATES: &[(&str, DependencyTable)] = &[("broker", BROKER), ("log", LOG)];
+const CRATES: &[(&str, DependencyTable)] =
+    &[("broker", BROKER), ("coordination", COORDINATION), ("log", LOG), ("security", SECURITY)];
 
 /// The log's modules, lowest layer first. Each depends only on modules listed before it.
 const LOG: DependencyTable = &[
@@ -178,113 +179,91 @@ const LOG: DependencyTable = &[
 
 /// The broker's components, each with its own interface, and the layers between them and the requests.
 const BROKER: DependencyTable = &[
-    ("access", &["audit", "outcome", "tokens"]),
-    ("administration", &["audit", "client_metrics", "refusal"]),
+    ("administration", &["client_metrics"]),
     (
         "api",
         &[
-            "access",
             "administration",
-            "audit",
             "call",
             "client_metrics",
             "cluster",
-            "coordinators",
             "fetches",
-            "groups",
             "old_errors",
             "outcome",
             "parts",
-            "producers",
-            "quotas",
-            "refusal",
             "requests",
             "schemas",
-            "shares",
-            "tokens",
-            "transactions",
-            "util",
         ],
     ),
-    ("audit", &[]),
-    ("audit_topic", &["administration", "audit"]),
-    ("balancer", &["audit"]),
+    ("audit_topic", &[]),
+    ("balancer", &[]),
     (
         "broker",
         &[
-            "access",
             "administration",
             "api",
-            "audit",
             "audit_topic",
             "balancer",
             "client_metrics",
             "cluster",
+            "dead_letters",
             "dispatch",
             "fetches",
-            "groups",
             "links",
             "on_behalf",
             "outcome",
             "parts",
             "peer_handler",
-            "producers",
-            "quotas",
             "requests",
             "shared_topic",
-            "shares",
             "status",
             "tiering",
-            "tokens",
-            "transactions",
         ],
     ),
-    ("call", &["access", "outcome"]),
-    ("client_metrics", &["access", "call", "refusal", "util"]),
-    ("cluster", &["access"]),
-    ("coordinators", &["administration", "audit"]),
-    ("dispatch", &["access", "api", "call", "outcome", "parts", "requests"]),
-    ("fetches", &["access", "cluster", "old_errors"]),
-    ("groups", &["coordinators", "util"]),
-    ("links", &["administration", "audit", "parts"]),
+    ("call", &["outcome"]),
+    ("client_metrics", &["call"]),
+    ("cluster", &[]),
+    ("dead_letters", &["administration", "audit_topic"]),
+    ("dispatch", &["api", "call", "outcome", "parts", "requests"]),
+    ("fetches", &["cluster", "old_errors"]),
+    ("links", &["parts"]),
     ("old_errors", &[]),
-    ("on_behalf", &["access", "audit", "dispatch", "outcome", "parts"]),
+    ("on_behalf", &["dispatch", "outcome", "parts"]),
     ("outcome", &[]),
     (
         "parts",
         &[
-            "access",
             "administration",
-            "audit",
             "balancer",
             "client_metrics",
             "cluster",
             "fetches",
-            "groups",
-            "producers",
-            "quotas",
             "requests",
             "schemas",
-            "shares",
             "status",
-            "tokens",
-            "transactions",
         ],
     ),
     ("peer_handler", &["api", "audit_topic", "on_behalf", "parts", "shared_topic"]),
-    ("producers", &[]),
-    ("quotas", &["call", "outcome", "refusal"]),
-    ("refusal", &[]),
-    ("requests", &["access", "call"]),
+    ("requests", &["call"]),
     ("schemas", &[]),
-    ("shared_topic", &["administration", "audit"]),
-    ("shares", &["access", "administration", "audit", "audit_topic", "groups"]),
+    ("shared_topic", &[]),
     ("status", &[]),
-    ("tiering", &["administration", "coordinators", "transactions"]),
-    ("tokens", &[]),
-    ("transactions", &["coordinators", "groups", "producers", "util"]),
-    ("util", &[]),
+    ("throttling", &["call", "outcome"]),
+    ("tiering", &[]),
 ];
+
+/// The kinds of coordinators, above their shared runtime.
+const COORDINATION: DependencyTable = &[
+    ("coordinators", &[]),
+    ("groups", &["coordinators"]),
+    ("producers", &[]),
+    ("shares", &["groups"]),
+    ("transactions", &["coordinators", "groups", "producers"]),
+];
+
+/// Only access control uses other components.
+const SECURITY: DependencyTable =
+    &[("access", &["audit", "tokens"]), ("audit", &[]), ("quotas", &[]), ("tokens", &[])];
 
 /// A product file of a crate, without its test items.
 pub struct Source {

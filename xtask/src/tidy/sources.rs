@@ -35,6 +35,7 @@ const SIMULATED: &[&str] = &[
     "tiering",
     "links",
     "security",
+    "coordination",
     "broker",
 ];
 /// These bypass its scheduler. `chronik_base::thread` and `chronik_base::sync` have replacements.
@@ -58,6 +59,7 @@ const NO_PANIC: &[&str] = &[
     "tiering",
     "links",
     "security",
+    "coordination",
     "broker",
     "node",
     "services",

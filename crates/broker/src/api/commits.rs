@@ -3,12 +3,11 @@
 
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::{ErrorCode, TopicId};
+use chronik_context::text::arc;
 use chronik_coordinator::{OffsetCommitPartition, OffsetCommitTopic, TopicErrors};
 use chronik_partitions::Replicas;
 use chronik_protocol::Str;
 use chronik_security::access::RequestContext;
-
-use crate::util::text::arc;
 
 /// A topic of the request.
 pub(super) struct RequestedTopic {

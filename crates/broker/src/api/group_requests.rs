@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use chronik_base::ErrorCode;
+use chronik_context::text::arc;
+use chronik_coordination::coordinators::{CoordinatorKind, CoordinatorResponses};
+use chronik_coordination::groups::Groups;
 use chronik_coordinator::{GroupRequest, GroupResponse};
 use chronik_protocol::{Encode, Str};
 use chronik_security::access::ConnectionContext;
 
 use crate::call::Call;
-use crate::coordinators::{CoordinatorKind, CoordinatorResponses};
-use crate::groups::Groups;
 use crate::outcome::{self, Outcome};
-use crate::util::text::arc;
 
 /// Sends requests to the group coordinators. `into` builds the response from their replies, which are in request order.
 pub(super) fn forward<B: Encode + Send + 'static>(

@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::ErrorCode;
+use chronik_context::text::arc;
+use chronik_coordination::groups::{Groups, ModernResult, modern_request, modern_result};
 use chronik_coordinator::{GroupError, GroupType, HeartbeatSender, ModernOperation};
 use chronik_protocol::{Encode, Str};
 use chronik_security::access::RequestContext;
@@ -12,9 +14,7 @@ use chronik_security::access::RequestContext;
 use super::group_requests::{client_host, forward};
 use super::repeats::RepeatedGroups;
 use crate::call::Call;
-use crate::groups::{Groups, ModernResult, modern_request, modern_result};
 use crate::outcome::Outcome;
-use crate::util::text::arc;
 
 /// The maximum length of a share group's id, in bytes. The state of each of its partitions is stored with it.
 const SHARE_GROUP_ID_BYTES_MAX: usize = 1_024;

@@ -33,6 +33,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::{BoxFuture, ErrorCode};
+use chronik_context::text::arc;
+use chronik_coordination::transactions::{AppendResultSlot, TransactionalAppend, Transactions};
 use chronik_links::{ForwardAck, ForwardError, ForwardedWrite, Links};
 use chronik_log::LogAppendInfo;
 use chronik_partitions::{
@@ -57,8 +59,6 @@ use crate::old_errors::code_in;
 use crate::outcome::{Outcome, Response};
 use crate::requests::Requests;
 use crate::schemas::{SchemaChecks, SchemaReferences, SchemaRejections, SchemaValidation};
-use crate::transactions::{AppendResultSlot, TransactionalAppend, Transactions};
-use crate::util::text::arc;
 
 /// The first version that identifies topics by id.
 const BY_ID_FROM: i16 = 13;

@@ -34,6 +34,8 @@ use std::time::Duration;
 use chronik_access::{CLUSTER_NAME, Operation, ResourceKind};
 use chronik_base::{ErrorCode, NodeId, TopicId, Uuid};
 use chronik_context::topic_names::{OFFSETS_TOPIC, is_internal, is_reserved};
+use chronik_coordination::groups::Groups;
+use chronik_coordination::transactions::Transactions;
 use chronik_meta::{Image, Partition, Topic};
 use chronik_protocol::Str;
 use chronik_protocol::messages::metadata::{
@@ -47,9 +49,7 @@ use crate::administration::Administration;
 use crate::call::{Call, MaybeLastResponse};
 use crate::cluster::Cluster;
 use crate::cluster::{Address, is_alive, is_shown, offline_replicas};
-use crate::groups::Groups;
 use crate::outcome::Outcome;
-use crate::transactions::Transactions;
 
 /// The first version whose clients know `LISTENER_NOT_FOUND`.
 const LISTENER_NOT_FOUND_FROM: i16 = 6;

@@ -14,6 +14,8 @@ use std::sync::Arc;
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::ErrorCode;
 use chronik_context::Metadata;
+use chronik_context::text::arc;
+use chronik_coordination::groups::Groups;
 use chronik_coordinator as coordinator;
 use chronik_partitions::Replicas;
 use chronik_protocol::messages::offset_commit::{
@@ -26,9 +28,7 @@ use super::commits::{self, PendingTopicResult, RequestedTopic};
 use super::group_requests::forward;
 use super::recorded::{AuditExtractor, by_error};
 use crate::call::Call;
-use crate::groups::Groups;
 use crate::outcome::Outcome;
-use crate::util::text::arc;
 
 const BY_ID_FROM: i16 = 10;
 

@@ -19,6 +19,8 @@ use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::{ErrorCode, TopicId};
+use chronik_context::text::{arc, text};
+use chronik_coordination::groups::Groups;
 use chronik_coordinator as coordinator;
 use chronik_partitions::Replicas;
 use chronik_protocol::Str;
@@ -32,9 +34,7 @@ use chronik_security::access::RequestContext;
 use super::group_requests::forward;
 use super::repeats::Repeats;
 use crate::call::Call;
-use crate::groups::Groups;
 use crate::outcome::{Outcome, Response};
-use crate::util::text::{arc, text};
 
 const GROUPS_FROM: i16 = 8;
 const BY_ID_FROM: i16 = 10;

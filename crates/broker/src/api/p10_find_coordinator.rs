@@ -18,6 +18,8 @@ use std::sync::Arc;
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::ErrorCode;
 use chronik_context::topic_names::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use chronik_coordination::groups::Groups;
+use chronik_coordination::transactions::Transactions;
 use chronik_protocol::Str;
 use chronik_protocol::messages::find_coordinator::{
     Coordinator, FindCoordinatorRequest, FindCoordinatorResponse,
@@ -26,9 +28,7 @@ use chronik_security::access::RequestContext;
 
 use crate::call::{Call, MaybeLastResponse};
 use crate::cluster::{Address, Cluster};
-use crate::groups::Groups;
 use crate::outcome::Outcome;
-use crate::transactions::Transactions;
 
 /// The key type of a group id.
 const GROUP: i8 = 0;

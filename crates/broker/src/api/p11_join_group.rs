@@ -12,15 +12,15 @@ use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::ErrorCode;
+use chronik_base::random;
+use chronik_context::text::{arc, text};
+use chronik_coordination::groups::Groups;
 use chronik_coordinator as coordinator;
 use chronik_protocol::messages::join_group::{JoinGroupRequest, JoinGroupResponse, JoinGroupResponseMember};
 
 use super::group_requests::{client_host, forward};
 use crate::call::Call;
-use crate::groups::Groups;
 use crate::outcome::Outcome;
-use crate::util::text::{arc, text};
-use chronik_base::random;
 
 pub(crate) fn handle(call: &Call<'_>, request: JoinGroupRequest, groups: &Arc<Groups>) -> Outcome {
     if !call.requester.may(Operation::Read, ResourceKind::Group, &request.group_id) {

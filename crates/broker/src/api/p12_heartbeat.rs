@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::ErrorCode;
+use chronik_context::text::arc;
+use chronik_coordination::groups::Groups;
 use chronik_coordinator as coordinator;
 use chronik_protocol::messages::heartbeat::{HeartbeatRequest, HeartbeatResponse};
 
 use super::group_requests::forward;
 use crate::call::Call;
-use crate::groups::Groups;
 use crate::outcome::Outcome;
-use crate::util::text::arc;
 
 pub(crate) fn handle(call: &Call<'_>, request: HeartbeatRequest, groups: &Arc<Groups>) -> Outcome {
     if !call.requester.may(Operation::Read, ResourceKind::Group, &request.group_id) {

@@ -7,6 +7,8 @@ use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::ErrorCode;
+use chronik_context::text::{arc, text};
+use chronik_coordination::groups::Groups;
 use chronik_coordinator as coordinator;
 use chronik_protocol::messages::leave_group::{
     LeaveGroupRequest, LeaveGroupResponse, MemberIdentity, MemberResponse,
@@ -14,9 +16,7 @@ use chronik_protocol::messages::leave_group::{
 
 use super::group_requests::{forward, shortened};
 use crate::call::Call;
-use crate::groups::Groups;
 use crate::outcome::Outcome;
-use crate::util::text::{arc, text};
 
 const MEMBERS_FROM: i16 = 3;
 

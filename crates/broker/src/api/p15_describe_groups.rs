@@ -8,6 +8,8 @@ use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::ErrorCode;
+use chronik_context::text::{arc, text};
+use chronik_coordination::groups::Groups;
 use chronik_coordinator as coordinator;
 use chronik_protocol::Str;
 use chronik_protocol::messages::describe_groups::{
@@ -17,9 +19,7 @@ use chronik_protocol::messages::describe_groups::{
 use super::group_requests::{forward, group_error_message};
 use super::repeats::{RepeatedGroups, Repeats};
 use crate::call::Call;
-use crate::groups::Groups;
 use crate::outcome::Outcome;
-use crate::util::text::{arc, text};
 
 pub(crate) fn handle(call: &Call<'_>, request: DescribeGroupsRequest, groups: &Arc<Groups>) -> Outcome {
     let (requested, requester) = (request.include_authorized_operations, call.requester.later());

@@ -8,15 +8,15 @@ use std::sync::Arc;
 
 use chronik_access::{CLUSTER_NAME, Operation, ResourceKind};
 use chronik_base::ErrorCode;
+use chronik_context::text::{arc, text};
+use chronik_coordination::groups::Groups;
 use chronik_coordinator as coordinator;
 use chronik_protocol::Str;
 use chronik_protocol::messages::list_groups::{ListGroupsRequest, ListGroupsResponse, ListedGroup};
 
 use super::group_requests;
 use crate::call::Call;
-use crate::groups::Groups;
 use crate::outcome::Outcome;
-use crate::util::text::{arc, text};
 
 /// Returns a short filter that matches the same `known` names, because every coordinator gets a copy.
 fn reduced(filter: &[Str], known: &[&str]) -> Vec<Arc<str>> {

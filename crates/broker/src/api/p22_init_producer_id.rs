@@ -13,6 +13,9 @@ use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::ErrorCode;
+use chronik_context::text::arc;
+use chronik_coordination::producers::ProducerIdAllocator;
+use chronik_coordination::transactions::{Transactions, for_clients};
 use chronik_coordinator::transactions::{InitRequest, TransactionRequest, TransactionResponse};
 use chronik_protocol::ApiKey;
 use chronik_protocol::messages::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
@@ -21,9 +24,6 @@ use super::transaction_requests::{forward, may_write, producer};
 use crate::call::Call;
 use crate::old_errors::code_in;
 use crate::outcome::Outcome;
-use crate::producers::ProducerIdAllocator;
-use crate::transactions::{Transactions, for_clients};
-use crate::util::text::arc;
 
 pub(crate) fn handle(
     call: &Call<'_>,

@@ -11,7 +11,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::{BoxFuture, ErrorCode, TopicPartition};
+use chronik_context::text::{arc, text};
 use chronik_context::topic_names::is_internal;
+use chronik_coordination::coordinators::CoordinatorResponses;
+use chronik_coordination::transactions::Transactions;
 use chronik_coordinator::RequestSource;
 use chronik_coordinator::transactions::{AddPartitionsRequest, TransactionRequest, TransactionResponse};
 use chronik_partitions::Replicas;
@@ -25,11 +28,8 @@ use chronik_protocol::{ApiKey, Str, decode_payload, encode_payload};
 use super::group_requests::respond;
 use super::transaction_requests::{forward, may_write, producer};
 use crate::call::Call;
-use crate::coordinators::CoordinatorResponses;
 use crate::old_errors::code_in;
 use crate::outcome::Outcome;
-use crate::transactions::Transactions;
-use crate::util::text::{arc, text};
 
 /// The first version that is for brokers only.
 const FOR_BROKERS_FROM: i16 = 4;

@@ -5,7 +5,10 @@ use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::{ErrorCode, TopicPartition};
+use chronik_context::text::arc;
 use chronik_context::topic_names::OFFSETS_TOPIC;
+use chronik_coordination::groups::Groups;
+use chronik_coordination::transactions::Transactions;
 use chronik_coordinator::RequestSource;
 use chronik_coordinator::transactions::{AddPartitionsRequest, TransactionRequest};
 use chronik_protocol::ApiKey;
@@ -13,11 +16,8 @@ use chronik_protocol::messages::add_offsets_to_txn::{AddOffsetsToTxnRequest, Add
 
 use super::transaction_requests::{may_write, producer};
 use crate::call::Call;
-use crate::groups::Groups;
 use crate::old_errors::code_in;
 use crate::outcome::Outcome;
-use crate::transactions::Transactions;
-use crate::util::text::arc;
 
 pub(crate) fn handle(
     call: &Call<'_>,

@@ -7,6 +7,8 @@
 use std::sync::Arc;
 
 use chronik_base::ErrorCode;
+use chronik_context::text::arc;
+use chronik_coordination::transactions::Transactions;
 use chronik_coordinator::transactions::{EndRequest, TransactionRequest, TransactionResponse};
 use chronik_protocol::ApiKey;
 use chronik_protocol::messages::end_txn::{EndTxnRequest, EndTxnResponse};
@@ -15,8 +17,6 @@ use super::transaction_requests::{forward, may_write, producer};
 use crate::call::Call;
 use crate::old_errors::code_in;
 use crate::outcome::Outcome;
-use crate::transactions::Transactions;
-use crate::util::text::arc;
 
 /// The first version that bumps the producer epoch with each transaction.
 const BUMPS_FROM: i16 = 5;

@@ -11,6 +11,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::{BoxFuture, ErrorCode, TopicPartition};
+use chronik_context::text::arc;
+use chronik_coordination::groups::Groups;
+use chronik_coordination::transactions::write_markers;
 use chronik_partitions::{Replicas, TransactionMarker, WriteSource};
 use chronik_protocol::messages::write_txn_markers::{
     WritableTxnMarker, WritableTxnMarkerPartitionResult, WritableTxnMarkerResult,
@@ -20,10 +23,7 @@ use chronik_protocol::{decode_payload, encode_payload};
 
 use super::recorded::{AuditExtractor, by_error};
 use crate::call::Call;
-use crate::groups::Groups;
 use crate::outcome::Outcome;
-use crate::transactions::write_markers;
-use crate::util::text::arc;
 
 /// Returns the audit entries.
 pub(crate) fn changes(request: &WriteTxnMarkersRequest) -> Option<AuditExtractor<WriteTxnMarkersResponse>> {

@@ -11,7 +11,10 @@ use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::{ErrorCode, TopicPartition};
+use chronik_context::text::arc;
 use chronik_context::topic_names::OFFSETS_TOPIC;
+use chronik_coordination::groups::Groups;
+use chronik_coordination::transactions::Transactions;
 use chronik_coordinator as coordinator;
 use chronik_coordinator::transactions::AddPartitionsRequest;
 use chronik_partitions::Replicas;
@@ -24,11 +27,8 @@ use chronik_protocol::messages::txn_offset_commit::{
 use super::commits::{self, PendingTopicResult, RequestedTopic};
 use super::transaction_requests::{may_write, producer};
 use crate::call::Call;
-use crate::groups::Groups;
 use crate::old_errors::code_in;
 use crate::outcome::Outcome;
-use crate::transactions::Transactions;
-use crate::util::text::arc;
 
 const BY_ID_FROM: i16 = 6;
 /// The first version in which the commit adds the offsets partition to the transaction.

@@ -8,6 +8,8 @@ use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::ErrorCode;
+use chronik_context::text::{arc, text};
+use chronik_coordination::groups::Groups;
 use chronik_coordinator as coordinator;
 use chronik_protocol::Str;
 use chronik_protocol::messages::delete_groups::{
@@ -18,9 +20,7 @@ use chronik_security::audit::AuditEntry;
 use super::group_requests::{forward, group_error_message};
 use super::recorded::AuditExtractor;
 use crate::call::Call;
-use crate::groups::Groups;
 use crate::outcome::Outcome;
-use crate::util::text::{arc, text};
 
 /// Returns the audit entries.
 pub(crate) fn changes(_request: &DeleteGroupsRequest) -> Option<AuditExtractor<DeleteGroupsResponse>> {

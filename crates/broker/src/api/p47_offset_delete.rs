@@ -8,6 +8,8 @@ use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::ErrorCode;
+use chronik_context::text::arc;
+use chronik_coordination::groups::Groups;
 use chronik_coordinator as coordinator;
 use chronik_partitions::Replicas;
 use chronik_protocol::Str;
@@ -19,9 +21,7 @@ use chronik_protocol::messages::offset_delete::{
 use super::group_requests::forward;
 use super::recorded::{AuditExtractor, by_error};
 use crate::call::Call;
-use crate::groups::Groups;
 use crate::outcome::Outcome;
-use crate::util::text::arc;
 
 /// Returns the audit entries.
 pub(crate) fn changes(request: &OffsetDeleteRequest) -> Option<AuditExtractor<OffsetDeleteResponse>> {

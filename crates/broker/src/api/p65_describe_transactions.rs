@@ -9,6 +9,8 @@ use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::ErrorCode;
+use chronik_context::text::{arc, text};
+use chronik_coordination::transactions::Transactions;
 use chronik_coordinator::transactions::{TransactionRequest, TransactionResponse};
 use chronik_protocol::Str;
 use chronik_protocol::messages::describe_transactions::{
@@ -21,8 +23,6 @@ use super::group_requests::respond;
 use super::repeats::Repeats;
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::transactions::Transactions;
-use crate::util::text::{arc, text};
 
 pub(crate) fn handle(
     call: &Call<'_>,

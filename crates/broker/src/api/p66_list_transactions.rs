@@ -8,6 +8,8 @@ use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::ErrorCode;
+use chronik_context::text::{pattern_bytes_max, text};
+use chronik_coordination::transactions::Transactions;
 use chronik_coordinator::transactions::{
     ListFilter, TransactionRequest, TransactionResponse, TransactionState,
 };
@@ -20,9 +22,6 @@ use regex::Regex;
 use super::group_requests::respond;
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::transactions::Transactions;
-use crate::util::text::pattern_bytes_max;
-use crate::util::text::text;
 
 /// Kafka transaction states that never occur here.
 const NEVER_SEEN: [&str; 2] = ["Dead", "PrepareEpochFence"];

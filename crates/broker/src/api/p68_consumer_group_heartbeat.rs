@@ -13,6 +13,10 @@ use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::ErrorCode;
+use chronik_base::random;
+use chronik_context::text::arc;
+use chronik_coordination::coordinators::CoordinatorResponses;
+use chronik_coordination::groups::{Groups, ModernResult, modern_request, modern_result};
 use chronik_coordinator::{GroupType, ModernOperation, ModernResponse};
 use chronik_protocol::Str;
 use chronik_protocol::messages::consumer_group_heartbeat::{
@@ -21,11 +25,7 @@ use chronik_protocol::messages::consumer_group_heartbeat::{
 
 use super::modern_groups::{admit, failure, may_subscribe, sender, wire_error};
 use crate::call::Call;
-use crate::coordinators::CoordinatorResponses;
-use crate::groups::{Groups, ModernResult, modern_request, modern_result};
 use crate::outcome::Outcome;
-use crate::util::text::arc;
-use chronik_base::random;
 
 pub(crate) fn handle(
     call: &Call<'_>,

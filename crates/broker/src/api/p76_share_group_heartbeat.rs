@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use chronik_access::Operation;
+use chronik_coordination::groups::{Groups, ModernResult};
 use chronik_coordinator::{GroupType, ModernOperation, ModernResponse};
 use chronik_protocol::messages::share_group_heartbeat::{
     ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
@@ -14,7 +15,6 @@ use chronik_protocol::messages::share_group_heartbeat::{
 use super::modern_groups::{admit, failure, forward_one, may_subscribe, sender, wire_error};
 use super::share_requests::check_member_id;
 use crate::call::Call;
-use crate::groups::{Groups, ModernResult};
 use crate::outcome::Outcome;
 
 pub(crate) fn handle(call: &Call<'_>, request: ShareGroupHeartbeatRequest, groups: &Arc<Groups>) -> Outcome {

@@ -16,6 +16,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_base::ErrorCode;
+use chronik_coordination::shares::{
+    FINAL_EPOCH, INITIAL_EPOCH, ShareFetch, ShareFetchLimits, ShareGroups, ShareSession,
+};
 use chronik_coordinator::GroupError;
 use chronik_log::PartitionKey;
 use chronik_protocol::Str;
@@ -33,7 +36,6 @@ use super::share_requests::{
 use crate::call::Call;
 use crate::cluster::{Address, Cluster};
 use crate::outcome::Outcome;
-use crate::shares::{FINAL_EPOCH, INITIAL_EPOCH, ShareFetch, ShareFetchLimits, ShareGroups, ShareSession};
 
 /// The `share_acquire_mode` in which `max_records` is a strict limit.
 const RECORD_LIMIT: i8 = 1;

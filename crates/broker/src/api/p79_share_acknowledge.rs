@@ -9,6 +9,7 @@
 use std::sync::Arc;
 
 use chronik_base::ErrorCode;
+use chronik_coordination::shares::{FINAL_EPOCH, INITIAL_EPOCH, ShareGroups, ShareSession};
 use chronik_coordinator::GroupError;
 use chronik_log::PartitionKey;
 use chronik_protocol::Str;
@@ -24,7 +25,6 @@ use super::share_requests::{
 use crate::call::Call;
 use crate::cluster::{Address, Cluster};
 use crate::outcome::Outcome;
-use crate::shares::{FINAL_EPOCH, INITIAL_EPOCH, ShareGroups, ShareSession};
 
 pub(crate) fn handle(
     call: &Call<'_>,

@@ -12,7 +12,10 @@ use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::ErrorCode;
+use chronik_context::text::arc;
 use chronik_context::topic_names::{is_internal, is_reserved};
+use chronik_coordination::coordinators::CoordinatorResponses;
+use chronik_coordination::groups::{Groups, ModernResult, modern_request, modern_result};
 use chronik_coordinator::{GroupError, GroupType, ModernOperation, ModernResponse};
 use chronik_meta::topic_name_problem;
 use chronik_protocol::messages::create_topics::{
@@ -31,10 +34,7 @@ use super::modern_groups::{admit, failure, may_subscribe, sender, wire_error};
 use super::{p19_create_topics, recorded};
 use crate::administration::Administration;
 use crate::call::{Call, Responder};
-use crate::coordinators::CoordinatorResponses;
-use crate::groups::{Groups, ModernResult, modern_request, modern_result};
 use crate::outcome::Outcome;
-use crate::util::text::arc;
 
 const STALE_TOPOLOGY: i8 = 0;
 const MISSING_SOURCE_TOPICS: i8 = 1;

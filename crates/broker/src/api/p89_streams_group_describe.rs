@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use chronik_access::ResourceKind;
+use chronik_coordination::groups::{Groups, ModernResult};
 use chronik_coordinator::{GroupError, GroupType, ModernOperation, ModernResponse};
 use chronik_protocol::messages::streams_group_describe::{
     DescribedGroup, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
@@ -14,7 +15,6 @@ use chronik_security::access::RequestContext;
 
 use super::modern_groups::{describe, failure, may_see, wire_error};
 use crate::call::Call;
-use crate::groups::{Groups, ModernResult};
 use crate::outcome::Outcome;
 
 pub(crate) fn handle(call: &Call<'_>, request: StreamsGroupDescribeRequest, groups: &Arc<Groups>) -> Outcome {

@@ -12,6 +12,9 @@ use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::ErrorCode;
+use chronik_context::text::arc;
+use chronik_coordination::groups::Groups;
+use chronik_coordination::shares::ShareGroups;
 use chronik_coordinator::{
     GroupError, GroupType, ModernOperation, ModernResponse, RequestSource, ShareProgress,
 };
@@ -27,10 +30,7 @@ use chronik_security::access::RequestContext;
 use super::modern_groups::{admit, failure, wire_error};
 use super::repeats::Repeats;
 use crate::call::Call;
-use crate::groups::Groups;
 use crate::outcome::Outcome;
-use crate::shares::ShareGroups;
-use crate::util::text::arc;
 
 /// A group's progress by topic name and partition.
 type GroupProgress = BTreeMap<(Arc<str>, i32), ShareProgress>;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::ErrorCode;
+use chronik_coordination::groups::Groups;
 use chronik_coordinator::{GroupError, GroupType, ModernOperation};
 use chronik_protocol::messages::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, AlterShareGroupOffsetsResponsePartition,
@@ -16,7 +17,6 @@ use chronik_protocol::messages::alter_share_group_offsets::{
 use super::modern_groups::{admit, forward_one, wire_error};
 use super::recorded::{AuditExtractor, by_error};
 use crate::call::Call;
-use crate::groups::Groups;
 use crate::outcome::Outcome;
 
 /// Returns the audit entries.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::ErrorCode;
+use chronik_coordination::groups::Groups;
 use chronik_coordinator::{GroupError, GroupType, ModernOperation, ModernResponse};
 use chronik_protocol::messages::delete_share_group_offsets::{
     DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse, DeleteShareGroupOffsetsResponseTopic,
@@ -15,7 +16,6 @@ use chronik_protocol::messages::delete_share_group_offsets::{
 use super::modern_groups::{admit, failure, forward_one, wire_error};
 use super::recorded::{AuditExtractor, by_error};
 use crate::call::Call;
-use crate::groups::Groups;
 use crate::outcome::Outcome;
 
 /// Returns the audit entries.

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use chronik_access::Operation;
+use chronik_coordination::groups::{Groups, ModernResult};
 use chronik_coordinator::{GroupType, ModernOperation};
 use chronik_protocol::messages::streams_group_topology_description_update::{
     StreamsGroupTopologyDescriptionUpdateRequest, StreamsGroupTopologyDescriptionUpdateResponse,
@@ -13,7 +14,6 @@ use chronik_protocol::messages::streams_group_topology_description_update::{
 
 use super::modern_groups::{admit, forward_one, wire_error};
 use crate::call::Call;
-use crate::groups::{Groups, ModernResult};
 use crate::outcome::Outcome;
 
 pub(crate) fn handle(

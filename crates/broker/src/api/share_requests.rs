@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::{ErrorCode, NodeId, TopicId};
+use chronik_coordination::shares::{PendingAcknowledgement, ShareGroups, ShareSession};
 use chronik_coordinator::share_partition::{AcknowledgeType, RangeAcknowledgement};
 use chronik_coordinator::{GroupError, GroupType};
 use chronik_log::PartitionKey;
@@ -15,7 +16,6 @@ use tokio::time::Instant;
 use super::modern_groups::admit;
 use crate::call::Call;
 use crate::cluster::{Address, Cluster, LeaderHints};
-use crate::shares::{PendingAcknowledgement, ShareGroups, ShareSession};
 
 /// The maximum length of a member id, which is that of a UUID.
 const MEMBER_ID_MAX: usize = 36;

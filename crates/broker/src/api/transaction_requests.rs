@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::ErrorCode;
+use chronik_context::text::arc;
+use chronik_coordination::transactions::Transactions;
 use chronik_coordinator::transactions::{ProducerIdAndEpoch, TransactionRequest, TransactionResponse};
 use chronik_protocol::Encode;
 use chronik_security::access::RequestContext;
@@ -11,8 +13,6 @@ use chronik_security::access::RequestContext;
 use super::group_requests::respond;
 use crate::call::Call;
 use crate::outcome::Outcome;
-use crate::transactions::Transactions;
-use crate::util::text::arc;
 
 /// Sends a request to the coordinator of a transactional id, which must be on this node.
 pub(super) fn forward<B: Encode + Send + 'static>(

@@ -7,11 +7,10 @@ use std::net::SocketAddr;
 use chronik_base::{ErrorCode, Uuid};
 use chronik_config::SubscriptionConfig;
 use chronik_context::refusal::RequestError;
+use chronik_context::text::pattern_bytes_max;
 use chronik_meta::Configs;
 use chronik_security::access::ClientSoftware;
 use regex::bytes::{Regex, RegexBuilder};
-
-use crate::util::text::pattern_bytes_max;
 
 /// The push interval without a subscription, and the longest with one, as in Kafka. Clients look for new subscriptions
 /// this often.

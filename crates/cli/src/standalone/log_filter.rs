@@ -6,6 +6,19 @@ use tracing::level_filters::LevelFilter;
 const MOVED: &[(&str, &[&str])] = &[
     ("context::metadata", &["broker::metadata"]),
     ("context::settings", &["broker::settings"]),
+    ("coordination::coordinators", &["broker::coordinators"]),
+    ("coordination::coordinators::actions", &["broker::coordinators::shard"]),
+    ("coordination::coordinators::load", &["broker::coordinators::load"]),
+    ("coordination::groups::departures", &["broker::groups::departures"]),
+    ("coordination::groups::lag", &["broker::groups::lag"]),
+    ("coordination::groups::limits", &["broker::groups::limits"]),
+    ("coordination::groups::link_offsets", &["broker::groups::link_offsets"]),
+    ("coordination::producers", &["broker::producers"]),
+    ("coordination::shares::dead_letters", &["broker::shares::dead_letters"]),
+    ("coordination::shares::driver", &["broker::shares::driver"]),
+    ("coordination::transactions::hooks", &["broker::transactions"]),
+    ("coordination::transactions::markers", &["broker::transactions::markers"]),
+    ("coordination::transactions::verification", &["broker::transactions::verification"]),
     ("partitions", &["broker::replicas"]),
     ("partitions::elections", &["broker::replicas::yielding"]),
     ("partitions::follower::handler", &["broker::replicas::follow", "broker::replicas::messages"]),
@@ -113,6 +126,8 @@ mod tests {
             ("chronik_broker::replicas::feed=debug,chronik_partitions=info", feed, false),
             ("chronik_broker=off,chronik_partitions::leader=debug", feed, true),
             ("info,chronik_broker::remote_storage=debug", "chronik_tiering::uploads", false),
+            ("info,chronik_broker=debug", "chronik_security::access::authenticator", true),
+            ("info,chronik_broker::shares=debug", "chronik_coordination::shares::driver", true),
             ("chronik_quorum=info,chronik_quorum::divergence=debug", "chronik_quorum::repair", true),
         ] {
             let filter: Targets = directives(setting).parse().unwrap();

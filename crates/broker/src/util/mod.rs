@@ -1,3 +1,0 @@
-//! Small utilities for all components.
-
-pub(crate) mod text;
