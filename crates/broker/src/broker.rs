@@ -8,9 +8,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_access::{GroupNames, Operation, Principal, RequiredPermission};
 use chronik_auth::{Bearers, Mechanism, SaslServer, SaslStep, Secret};
-use chronik_base::{Clock, NodeId, SchemaLookup};
+use chronik_base::{BoxFuture, Clock, NodeId, SchemaLookup};
 use chronik_config::{FeaturesUpgrade, NodeConfig, Settings};
-use chronik_context::{Metadata, MetadataOptions, Node, NodeSettings, QuorumMembership};
+use chronik_context::{BorrowingFuture, Metadata, MetadataOptions, Node, NodeSettings, QuorumMembership};
 use chronik_coordination::groups::{ConsumerGroups, Groups};
 use chronik_coordination::producers::ProducerIdAllocator;
 use chronik_coordination::shares::ShareGroups;
@@ -119,177 +119,193 @@ impl Broker {
     ///
     /// # Errors
     /// The disk cannot be read or written, or holds data in a format that this version does not support.
-    pub async fn start(options: BrokerOptions) -> Result<(Arc<Self>, RecoverySummary), BrokerError> {
-        let BrokerOptions {
-            log_dirs, clock, membership, peers, peer_handler, administrator, bearers, ..
-        } = options;
-        let settings = Arc::new(NodeSettings::new(options.settings));
-
-        let registration = &membership.registration;
-        let (id, incarnation, data_path) =
-            (registration.node_id, registration.incarnation, log_dirs.first_path().to_owned());
-        let host = chronik_quorum::Host::on(options.disk.clone());
-        let node = Arc::new(Node::new(id, incarnation, options.address, data_path, host, clock.clone()));
-        let store = TieredStore::open(&settings, &node, options.object_store)
-            .await
-            .map_err(BrokerError::RemoteStorage)?;
-        let owner = DirOwner { node: id, cluster: membership.cluster_id.unwrap_or_default() };
-        let (log, recovery) = OpenLog::open(log_dirs, options.disk, owner, &settings.fixed, clock.clone())
-            .map_err(|error| match error {
-                chronik_log::DirError::Log(error) => BrokerError::Log(error),
-                error => BrokerError::Dirs(error),
-            })?;
-        let is_standalone = membership.replicate_everything;
-        let cluster_options = ClusterOptions {
-            advertised: options.advertised,
-            first_peers: options.first_peers,
-            is_bound: membership.is_bound,
-        };
-        let metadata = Arc::new(
-            Metadata::open(metadata_options(
-                &settings.fixed,
-                &node,
-                log.first_host(),
-                membership,
-                &peers,
+    pub fn start(options: BrokerOptions) -> BoxFuture<Result<(Arc<Self>, RecoverySummary), BrokerError>> {
+        Box::pin(async move {
+            let BrokerOptions {
+                log_dirs,
                 clock,
-            ))
-            .await?,
-        );
-        let replicas = Replicas::new(
-            log,
-            store.as_ref().map(TieredStore::reader),
-            node.clone(),
-            settings.clone(),
-            metadata.clone(),
-            peers.clone(),
-        );
-        let cluster = Cluster::new(node.clone(), metadata.clone(), peers.clone(), cluster_options);
-        let served = api::TABLE.iter().map(|row| row.key);
-        let audit = Audit::new(node.clone(), settings.fixed.audit_topic.is_some());
-        if administrator.is_some() {
-            let what =
-                format!("user {} is a super user while admin.password.file is set", Administrator::NAME);
-            audit.record(&audit.by_node(), [AuditEntry::of_cluster(Operation::Alter, 0, what)]);
-        }
-        let tokens = Arc::new(Tokens::new(node.clone(), &settings.fixed, metadata.clone(), peers.clone()));
-        let proofs =
-            CredentialSources { administrator, bearers, tokens: tokens.clone(), peers: peers.clone() };
-        let producers = Arc::new(ProducerIdAllocator::new(metadata.clone()));
-        let groups = Groups::new(
-            ConsumerGroups::new(&settings, peers.clone()),
-            node.clone(),
-            audit.clone(),
-            settings.clone(),
-            metadata.clone(),
-            replicas.clone(),
-        );
-        let transactional_ids =
-            TransactionalIds::new(&settings.fixed, peers.clone(), producers.clone(), groups.clone());
-        let transactions = Transactions::new(
-            transactional_ids,
-            node.clone(),
-            audit.clone(),
-            settings.clone(),
-            metadata.clone(),
-            replicas.clone(),
-        );
-        let administration =
-            Arc::new(Administration::new(node.clone(), settings.clone(), metadata.clone(), peers.clone()));
-        let tiering = TieringContext {
-            node: node.clone(),
-            settings: settings.clone(),
-            metadata: metadata.clone(),
-            replicas: replicas.clone(),
-            peers: peers.clone(),
-            broker: Box::new(TieringAdapter(transactions.clone())),
-        };
-        let remote_storage = RemoteStorage::new(tiering, store);
-        let dead_letters = DeadLetterAdapter {
-            node: node.clone(),
-            replicas: replicas.clone(),
-            peers: peers.clone(),
-            administration: administration.clone(),
-            audit: audit.clone(),
-        };
-        let link_connector = options.link_connector;
-        let parts = Arc::new_cyclic(|parts| Parts {
-            links: Links::new(LinkContext {
-                node: node.clone(),
-                settings: settings.clone(),
-                metadata: metadata.clone(),
-                replicas: replicas.clone(),
-                peers: peers.clone(),
-                sources: link_connector.into(),
-                broker: Box::new(LinkAdapter(parts.clone())),
-            }),
-            shares: ShareGroups::new(groups.clone(), Box::new(dead_letters), peers.clone()),
-            access: Access::new(node.clone(), &settings, metadata.clone(), audit.clone(), proofs),
-            quotas: Arc::new(QuotaManager::new(node.clone(), &settings.fixed)),
-            client_metrics: ClientMetrics::new(node.clone(), &settings.fixed),
-            schemas: Arc::default(),
-            served_versions: api::served_versions(),
-            requests: Arc::new(Requests::new(node.clone(), served, settings.fixed.slow_request_ms)),
-            fetches: Arc::new(Fetches::new(
-                node.clone(),
-                settings.clone(),
-                cluster.clone(),
-                replicas.clone(),
-            )),
-            remote_storage: remote_storage.clone(),
-            transactions,
-            balancer: Balancer::new(BalancerParts {
-                node: node.clone(),
-                settings: settings.clone(),
-                metadata: metadata.clone(),
-                replicas: replicas.clone(),
-                peers: peers.clone(),
-                audit: audit.clone(),
-                is_standalone,
-            }),
-            groups,
-            producers,
-            audit,
-            administration,
-            status: StatusReporter::new(
+                membership,
+                peers,
+                peer_handler,
+                administrator,
+                bearers,
+                ..
+            } = options;
+            let settings = Arc::new(NodeSettings::new(options.settings));
+
+            let registration = &membership.registration;
+            let (id, incarnation, data_path) =
+                (registration.node_id, registration.incarnation, log_dirs.first_path().to_owned());
+            let host = chronik_quorum::Host::on(options.disk.clone());
+            let node = Arc::new(Node::new(id, incarnation, options.address, data_path, host, clock.clone()));
+            let store = TieredStore::open(&settings, &node, options.object_store)
+                .await
+                .map_err(BrokerError::RemoteStorage)?;
+            let owner = DirOwner { node: id, cluster: membership.cluster_id.unwrap_or_default() };
+            let (log, recovery) =
+                OpenLog::open(log_dirs, options.disk, owner, &settings.fixed, clock.clone()).map_err(
+                    |error| match error {
+                        chronik_log::DirError::Log(error) => BrokerError::Log(error),
+                        error => BrokerError::Dirs(error),
+                    },
+                )?;
+            let is_standalone = membership.replicate_everything;
+            let cluster_options = ClusterOptions {
+                advertised: options.advertised,
+                first_peers: options.first_peers,
+                is_bound: membership.is_bound,
+            };
+            let metadata = Arc::new(
+                Metadata::open(metadata_options(
+                    &settings.fixed,
+                    &node,
+                    log.first_host(),
+                    membership,
+                    &peers,
+                    clock,
+                ))
+                .await?,
+            );
+            let replicas = Replicas::new(
+                log,
+                store.as_ref().map(TieredStore::reader),
                 node.clone(),
                 settings.clone(),
                 metadata.clone(),
-                replicas.clone(),
-                remote_storage,
                 peers.clone(),
-            ),
-            tokens,
-            node,
-            settings,
-            peers,
-            metadata,
-            cluster,
-            replicas,
-        });
-        parts.administration.set_links(parts.links.clone());
-        peer_handler.set(&parts);
-        parts.replicas.start();
-        parts.remote_storage.start();
-        let followers = parts.clone();
-        // This blocks: it opens logs and may create some.
-        let followed = chronik_tasks::spawn_blocking(move || followers.follow_metadata());
-        followed.await.map_err(|error| BrokerError::Topics(error.to_string()))?;
-        parts.groups.start();
-        parts.transactions.start();
-        parts.replicas.finish_startup();
-        tokio::spawn(parts.balancer.clone().run());
-        tokio::spawn(parts.remote_storage.clone().run());
-        parts.links.start();
-        let audit_writer = AuditWriter::start(AuditTopic {
-            node: parts.node.clone(),
-            settings: parts.settings.clone(),
-            metadata: parts.metadata.clone(),
-            replicas: parts.replicas.clone(),
-            peers: parts.peers.clone(),
-            audit: parts.audit.clone(),
-        });
-        Ok((Arc::new(Self { parts, audit_writer }), recovery))
+            );
+            let cluster = Cluster::new(node.clone(), metadata.clone(), peers.clone(), cluster_options);
+            let served = api::TABLE.iter().map(|row| row.key);
+            let audit = Audit::new(node.clone(), settings.fixed.audit_topic.is_some());
+            if administrator.is_some() {
+                let what =
+                    format!("user {} is a super user while admin.password.file is set", Administrator::NAME);
+                audit.record(&audit.by_node(), [AuditEntry::of_cluster(Operation::Alter, 0, what)]);
+            }
+            let tokens =
+                Arc::new(Tokens::new(node.clone(), &settings.fixed, metadata.clone(), peers.clone()));
+            let proofs =
+                CredentialSources { administrator, bearers, tokens: tokens.clone(), peers: peers.clone() };
+            let producers = Arc::new(ProducerIdAllocator::new(metadata.clone()));
+            let groups = Groups::new(
+                ConsumerGroups::new(&settings, peers.clone()),
+                node.clone(),
+                audit.clone(),
+                settings.clone(),
+                metadata.clone(),
+                replicas.clone(),
+            );
+            let transactional_ids =
+                TransactionalIds::new(&settings.fixed, peers.clone(), producers.clone(), groups.clone());
+            let transactions = Transactions::new(
+                transactional_ids,
+                node.clone(),
+                audit.clone(),
+                settings.clone(),
+                metadata.clone(),
+                replicas.clone(),
+            );
+            let administration = Arc::new(Administration::new(
+                node.clone(),
+                settings.clone(),
+                metadata.clone(),
+                peers.clone(),
+            ));
+            let tiering = TieringContext {
+                node: node.clone(),
+                settings: settings.clone(),
+                metadata: metadata.clone(),
+                replicas: replicas.clone(),
+                peers: peers.clone(),
+                broker: Box::new(TieringAdapter(transactions.clone())),
+            };
+            let remote_storage = RemoteStorage::new(tiering, store);
+            let dead_letters = DeadLetterAdapter {
+                node: node.clone(),
+                replicas: replicas.clone(),
+                peers: peers.clone(),
+                administration: administration.clone(),
+                audit: audit.clone(),
+            };
+            let link_connector = options.link_connector;
+            let parts = Arc::new_cyclic(|parts| Parts {
+                links: Links::new(LinkContext {
+                    node: node.clone(),
+                    settings: settings.clone(),
+                    metadata: metadata.clone(),
+                    replicas: replicas.clone(),
+                    peers: peers.clone(),
+                    sources: link_connector.into(),
+                    broker: Box::new(LinkAdapter(parts.clone())),
+                }),
+                shares: ShareGroups::new(groups.clone(), Box::new(dead_letters), peers.clone()),
+                access: Access::new(node.clone(), &settings, metadata.clone(), audit.clone(), proofs),
+                quotas: Arc::new(QuotaManager::new(node.clone(), &settings.fixed)),
+                client_metrics: ClientMetrics::new(node.clone(), &settings.fixed),
+                schemas: Arc::default(),
+                served_versions: api::served_versions(),
+                requests: Arc::new(Requests::new(node.clone(), served, settings.fixed.slow_request_ms)),
+                fetches: Arc::new(Fetches::new(
+                    node.clone(),
+                    settings.clone(),
+                    cluster.clone(),
+                    replicas.clone(),
+                )),
+                remote_storage: remote_storage.clone(),
+                transactions,
+                balancer: Balancer::new(BalancerParts {
+                    node: node.clone(),
+                    settings: settings.clone(),
+                    metadata: metadata.clone(),
+                    replicas: replicas.clone(),
+                    peers: peers.clone(),
+                    audit: audit.clone(),
+                    is_standalone,
+                }),
+                groups,
+                producers,
+                audit,
+                administration,
+                status: StatusReporter::new(
+                    node.clone(),
+                    settings.clone(),
+                    metadata.clone(),
+                    replicas.clone(),
+                    remote_storage,
+                    peers.clone(),
+                ),
+                tokens,
+                node,
+                settings,
+                peers,
+                metadata,
+                cluster,
+                replicas,
+            });
+            parts.administration.set_links(parts.links.clone());
+            peer_handler.set(&parts);
+            parts.replicas.start();
+            parts.remote_storage.start();
+            let followers = parts.clone();
+            // This blocks: it opens logs and may create some.
+            let followed = chronik_tasks::spawn_blocking(move || followers.follow_metadata());
+            followed.await.map_err(|error| BrokerError::Topics(error.to_string()))?;
+            parts.groups.start();
+            parts.transactions.start();
+            parts.replicas.finish_startup();
+            tokio::spawn(parts.balancer.clone().run());
+            tokio::spawn(parts.remote_storage.clone().run());
+            parts.links.start();
+            let audit_writer = AuditWriter::start(AuditTopic {
+                node: parts.node.clone(),
+                settings: parts.settings.clone(),
+                metadata: parts.metadata.clone(),
+                replicas: parts.replicas.clone(),
+                peers: parts.peers.clone(),
+                audit: parts.audit.clone(),
+            });
+            Ok((Arc::new(Self { parts, audit_writer }), recovery))
+        })
     }
 
     /// Handles one frame, without its length prefix. Everything that determines request order happens before this
@@ -391,15 +407,17 @@ impl Broker {
     ///
     /// # Errors
     /// The operation or the resource is invalid.
-    pub async fn explain_access(
-        &self,
-        user: &Principal,
+    pub fn explain_access<'a>(
+        &'a self,
+        user: &'a Principal,
         host: IpAddr,
-        claimed: &GroupNames,
-        request: &AclExplainRequest,
-    ) -> Result<AclExplanation, String> {
-        self.parts.administration.catch_up().await;
-        self.parts.access.explain(user, host, claimed, request)
+        claimed: &'a GroupNames,
+        request: &'a AclExplainRequest,
+    ) -> BorrowingFuture<'a, Result<AclExplanation, String>> {
+        Box::pin(async move {
+            self.parts.administration.catch_up().await;
+            self.parts.access.explain(user, host, claimed, request)
+        })
     }
 
     /// Returns a handle that authorizes and executes requests on behalf of an admitted client.
@@ -520,13 +538,13 @@ impl Broker {
     }
 
     /// Returns why this node's replicas or metadata are not in sync, or `None` if they are.
-    pub async fn not_in_sync(&self) -> Option<String> {
-        self.parts.status.not_in_sync().await
+    pub fn not_in_sync(&self) -> BorrowingFuture<'_, Option<String>> {
+        Box::pin(self.parts.status.not_in_sync())
     }
 
     /// Checks whether a node, by default this one, is safe to stop.
-    pub async fn check_stop(&self, node: Option<NodeId>) -> StopCheck {
-        self.parts.status.check_stop(node).await
+    pub fn check_stop(&self, node: Option<NodeId>) -> BorrowingFuture<'_, StopCheck> {
+        Box::pin(self.parts.status.check_stop(node))
     }
 
     /// Returns this node's view of the cluster.
@@ -582,8 +600,8 @@ impl Broker {
     ///
     /// # Errors
     /// The cause and the remedy.
-    pub async fn promote(&self, request: PromoteRequest) -> Result<PromoteResponse, Refusal> {
-        self.parts.administration.promote(request).await
+    pub fn promote(&self, request: PromoteRequest) -> BorrowingFuture<'_, Result<PromoteResponse, Refusal>> {
+        Box::pin(self.parts.administration.promote(request))
     }
 
     /// Starts tracing one in `every` produce requests. Only the first call has an effect.
@@ -597,10 +615,12 @@ impl Broker {
     }
 
     /// Transfers leadership to other nodes, if there are any, before shutdown.
-    pub async fn leave(&self) {
-        if self.parts.settings.fixed.controlled_shutdown_enable {
-            self.parts.metadata.quorum().begin_shutdown().await;
-        }
+    pub fn leave(&self) -> BorrowingFuture<'_, ()> {
+        Box::pin(async move {
+            if self.parts.settings.fixed.controlled_shutdown_enable {
+                self.parts.metadata.quorum().begin_shutdown().await;
+            }
+        })
     }
 
     /// Wakes waiting fetches, so that all in-flight requests can complete. New requests are still handled.
@@ -611,19 +631,21 @@ impl Broker {
     }
 
     /// Syncs and checkpoints the log. No request may be handled afterwards.
-    pub async fn shutdown(&self) {
-        self.begin_shutdown();
-        self.audit_writer.stop(&self.parts.audit, &self.parts.node).await;
-        self.parts.metadata.stop().await;
-        self.parts.peers.close();
-        let replicas = self.parts.replicas.clone();
-        match chronik_tasks::spawn_blocking(move || replicas.close()).await {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => {
-                tracing::error!(%error, "failed to close the log cleanly; the next start will recover it")
+    pub fn shutdown(&self) -> BorrowingFuture<'_, ()> {
+        Box::pin(async move {
+            self.begin_shutdown();
+            self.audit_writer.stop(&self.parts.audit, &self.parts.node).await;
+            self.parts.metadata.stop().await;
+            self.parts.peers.close();
+            let replicas = self.parts.replicas.clone();
+            match chronik_tasks::spawn_blocking(move || replicas.close()).await {
+                Ok(Ok(())) => {}
+                Ok(Err(error)) => {
+                    tracing::error!(%error, "failed to close the log cleanly; the next start will recover it")
+                }
+                Err(error) => tracing::error!(%error, "failed to close the log cleanly"),
             }
-            Err(error) => tracing::error!(%error, "failed to close the log cleanly"),
-        }
+        })
     }
 }
 

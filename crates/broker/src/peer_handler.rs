@@ -65,12 +65,12 @@ impl PeerHandler for BrokerPeerHandler {
             READ_FOR_REPAIR | GET_PRODUCERS | GET_LOG_POSITIONS | CHECK_TRUNCATIONS => {
                 Box::pin(parts.replicas.clone().handle_peer_call(from.node(), kind, payload))
             }
-            SHARE_STATE => Box::pin(parts.shares.clone().handle_peer_call(payload)),
+            SHARE_STATE => parts.shares.clone().handle_peer_call(payload),
             PAUSE_SHARE_MEMBER => at_once(parts.shares.handle_pause_call(from.node(), &payload)),
-            REPORT_QUEUES => Box::pin(parts.shares.clone().handle_report_call(payload)),
+            REPORT_QUEUES => parts.shares.clone().handle_report_call(payload),
             BALANCE => Box::pin(parts.balancer.clone().respond_to_node(payload)),
-            REMOTE_STORAGE => Box::pin(parts.remote_storage.clone().handle_peer_call(payload)),
-            CLUSTER_LINKS => Box::pin(parts.links.clone().handle_peer_call(payload)),
+            REMOTE_STORAGE => parts.remote_storage.clone().handle_peer_call(payload),
+            CLUSTER_LINKS => parts.links.clone().handle_peer_call(payload),
             SYNC_OFFSETS => parts.groups.handle_link_call(from.node(), &payload),
             BESIDE_BROKER => match self.beside.get() {
                 Some(responses) => responses(payload),

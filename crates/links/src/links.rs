@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_base::LogLimiter;
+use chronik_base::{BoxFuture, LogLimiter};
+use chronik_context::BorrowingFuture;
 use chronik_meta::Image;
 use chronik_metrics::MetricsPage;
 use chronik_status::{
@@ -86,19 +87,21 @@ impl Links {
 
     /// Returns the missing topics that must not be auto-created, because a link selects them, and its source has them
     /// or does not respond. It waits for the sources for up to 3 s.
-    pub async fn about_to_mirror(&self, names: &[&str]) -> BTreeSet<String> {
-        about_to_mirror(&self.context, &self.auto_creation_log, names).await
+    pub fn about_to_mirror<'a>(&'a self, names: &'a [&'a str]) -> BorrowingFuture<'a, BTreeSet<String>> {
+        Box::pin(about_to_mirror(&self.context, &self.auto_creation_log, names))
     }
 
     /// Responds to a call from another node.
     ///
     /// # Errors
     /// The call is malformed.
-    pub async fn handle_peer_call(self: Arc<Self>, payload: Bytes) -> Result<Bytes, String> {
-        match serde_json::from_slice(&payload).map_err(|error| error.to_string())? {
-            LinkCall::Report { offset, topics } => json(&self.reporter.respond(offset, topics).await),
-            LinkCall::Controller(call) => self.controller.respond(call).await,
-        }
+    pub fn handle_peer_call(self: Arc<Self>, payload: Bytes) -> BoxFuture<Result<Bytes, String>> {
+        Box::pin(async move {
+            match serde_json::from_slice(&payload).map_err(|error| error.to_string())? {
+                LinkCall::Report { offset, topics } => json(&self.reporter.respond(offset, topics).await),
+                LinkCall::Controller(call) => self.controller.respond(call).await,
+            }
+        })
     }
 
     /// Writes this node's metrics of all links.
@@ -123,40 +126,52 @@ impl Links {
     ///
     /// # Errors
     /// A setting is invalid, the name is taken, or the source is unreachable or is this cluster.
-    pub async fn create(&self, request: LinkCreateRequest) -> Result<LinkPlan, LinkError> {
-        Box::pin(lifecycle::create(&self.controller, request)).await
+    pub fn create(&self, request: LinkCreateRequest) -> BorrowingFuture<'_, Result<LinkPlan, LinkError>> {
+        Box::pin(lifecycle::create(&self.controller, request))
     }
 
     /// Changes a link's settings. New addresses and credentials are tried first, unless the link is paused.
     ///
     /// # Errors
     /// The link is unknown, a setting is invalid, or the source cannot be used with the new settings.
-    pub async fn alter(&self, name: &str, changes: LinkChanges) -> Result<LinkDescription, LinkError> {
-        Box::pin(lifecycle::alter(&self.context, name, changes)).await
+    pub fn alter<'a>(
+        &'a self,
+        name: &'a str,
+        changes: LinkChanges,
+    ) -> BorrowingFuture<'a, Result<LinkDescription, LinkError>> {
+        Box::pin(lifecycle::alter(&self.context, name, changes))
     }
 
     /// Returns a link's status from all nodes, without contacting the source.
     ///
     /// # Errors
     /// The link or a topic is unknown.
-    pub async fn status(&self, name: &str, request: LinkStatusRequest) -> Result<LinkStatus, LinkError> {
-        Box::pin(inspect::status(&self.controller, name, request)).await
+    pub fn status<'a>(
+        &'a self,
+        name: &'a str,
+        request: LinkStatusRequest,
+    ) -> BorrowingFuture<'a, Result<LinkStatus, LinkError>> {
+        Box::pin(inspect::status(&self.controller, name, request))
     }
 
     /// Runs all of a link's syncs now. The status has their errors.
     ///
     /// # Errors
     /// The link is unknown or paused, or the syncs take more than a minute.
-    pub async fn sync(&self, name: &str) -> Result<LinkStatus, LinkError> {
-        Box::pin(inspect::sync(&self.controller, name)).await
+    pub fn sync<'a>(&'a self, name: &'a str) -> BorrowingFuture<'a, Result<LinkStatus, LinkError>> {
+        Box::pin(inspect::sync(&self.controller, name))
     }
 
     /// Replaces mirror topics with empty ones, which the link fills again. Local config overrides stay.
     ///
     /// # Errors
     /// A topic is not being mirrored, or the source does not have it.
-    pub async fn recopy(&self, name: &str, request: LinkRecopyRequest) -> Result<LinkPlan, LinkError> {
-        Box::pin(lifecycle::recopy(&self.context, name, request)).await
+    pub fn recopy<'a>(
+        &'a self,
+        name: &'a str,
+        request: LinkRecopyRequest,
+    ) -> BorrowingFuture<'a, Result<LinkPlan, LinkError>> {
+        Box::pin(lifecycle::recopy(&self.context, name, request))
     }
 
     /// Makes mirror topics writable once they have all of the source's records and offsets. It continues if the future
@@ -164,23 +179,31 @@ impl Links {
     ///
     /// # Errors
     /// The promotion was rejected or rolled back, with the reason.
-    pub async fn promote(&self, name: &str, request: CutoverRequest) -> Result<CutoverResponse, LinkError> {
-        Box::pin(cutover::promote(&self.controller, name, request)).await
+    pub fn promote<'a>(
+        &'a self,
+        name: &'a str,
+        request: CutoverRequest,
+    ) -> BorrowingFuture<'a, Result<CutoverResponse, LinkError>> {
+        Box::pin(cutover::promote(&self.controller, name, request))
     }
 
     /// Makes mirror topics writable without the source, and aborts their open transactions.
     ///
     /// # Errors
     /// The link or a topic is unknown, or the metadata cannot be changed.
-    pub async fn failover(&self, name: &str, request: CutoverRequest) -> Result<CutoverResponse, LinkError> {
-        Box::pin(cutover::failover(&self.controller, name, request)).await
+    pub fn failover<'a>(
+        &'a self,
+        name: &'a str,
+        request: CutoverRequest,
+    ) -> BorrowingFuture<'a, Result<CutoverResponse, LinkError>> {
+        Box::pin(cutover::failover(&self.controller, name, request))
     }
 
     /// Deletes a link. Its promoted topics remain.
     ///
     /// # Errors
     /// The link is unknown, or still has mirror topics.
-    pub async fn delete(&self, name: &str) -> Result<(), LinkError> {
-        lifecycle::delete(&self.context, name).await
+    pub fn delete<'a>(&'a self, name: &'a str) -> BorrowingFuture<'a, Result<(), LinkError>> {
+        Box::pin(lifecycle::delete(&self.context, name))
     }
 }

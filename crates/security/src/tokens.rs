@@ -9,14 +9,13 @@ use std::sync::Arc;
 
 use chronik_access::{Principal, ScramCredential, ScramMechanism};
 use chronik_auth::{DelegationToken as TokenLogin, MockCredentials, TokenKey, credential_of_token};
+use chronik_base::random;
 use chronik_base::sync::Mutex;
 use chronik_base::{ErrorCode, Timestamp, Uuid};
 use chronik_config::NodeConfig;
-use chronik_context::{Metadata, Node};
+use chronik_context::{BorrowingFuture, Metadata, Node};
 use chronik_meta::{Command, DelegationToken, Image};
 use chronik_peer::Peers;
-
-use chronik_base::random;
 
 /// The maximum number of tokens per requester. Any authenticated user may create tokens, and all nodes store them.
 const TOKENS_MAX: usize = 10_000;
@@ -90,75 +89,85 @@ impl Tokens {
     }
 
     /// Creates a token, and returns it with its HMAC.
-    pub async fn create(&self, requested: TokenRequest) -> Result<(DelegationToken, Vec<u8>), ErrorCode> {
-        let key = self.enabled_key()?;
-        let (image, now_ms) = (self.metadata.image(), self.node.wall_ms());
-        let own =
-            image.tokens().filter(|token| token.requester == requested.requester && is_alive(token, now_ms));
-        let (mut count, mut bytes) = (0, names_bytes(&requested.owner, &requested.renewers));
-        for token in own {
-            count += 1;
-            bytes += names_bytes(&token.owner, &token.renewers);
-        }
-        if count >= TOKENS_MAX || requested.renewers.len() > RENEWERS_MAX || bytes > NAMES_BYTES_MAX {
-            tracing::info!(principal = ?requested.requester.to_string(), max_tokens = TOKENS_MAX, max_renewers = RENEWERS_MAX, max_name_bytes = NAMES_BYTES_MAX, "rejected a delegation token that exceeds the limit on tokens per user, renewers per token or total bytes of names");
-            return Err(ErrorCode::PolicyViolation);
-        }
-        let max_ms = now_ms.saturating_add(shorter(self.max_lifetime_ms, requested.max_lifetime_ms));
-        let token = DelegationToken {
-            id: random::uuid(),
-            owner: requested.owner,
-            requester: requested.requester,
-            renewers: requested.renewers,
-            issued_ms: now_ms,
-            expires_ms: max_ms.min(now_ms.saturating_add(self.renewal_ms)),
-            max_ms,
-        };
-        let over: Vec<Uuid> =
-            image.tokens().filter(|token| !is_alive(token, now_ms)).map(|token| token.id).collect();
-        let mut commands = vec![Command::PutToken { token: token.clone() }];
-        commands.extend((!over.is_empty()).then_some(Command::DeleteTokens { ids: over }));
-        self.commit(commands).await?;
-        let hmac = key.hmac(&token.id.to_string());
-        Ok((token, hmac))
+    pub fn create(
+        &self,
+        requested: TokenRequest,
+    ) -> BorrowingFuture<'_, Result<(DelegationToken, Vec<u8>), ErrorCode>> {
+        Box::pin(async move {
+            let key = self.enabled_key()?;
+            let (image, now_ms) = (self.metadata.image(), self.node.wall_ms());
+            let own = image
+                .tokens()
+                .filter(|token| token.requester == requested.requester && is_alive(token, now_ms));
+            let (mut count, mut bytes) = (0, names_bytes(&requested.owner, &requested.renewers));
+            for token in own {
+                count += 1;
+                bytes += names_bytes(&token.owner, &token.renewers);
+            }
+            if count >= TOKENS_MAX || requested.renewers.len() > RENEWERS_MAX || bytes > NAMES_BYTES_MAX {
+                tracing::info!(principal = ?requested.requester.to_string(), max_tokens = TOKENS_MAX, max_renewers = RENEWERS_MAX, max_name_bytes = NAMES_BYTES_MAX, "rejected a delegation token that exceeds the limit on tokens per user, renewers per token or total bytes of names");
+                return Err(ErrorCode::PolicyViolation);
+            }
+            let max_ms = now_ms.saturating_add(shorter(self.max_lifetime_ms, requested.max_lifetime_ms));
+            let token = DelegationToken {
+                id: random::uuid(),
+                owner: requested.owner,
+                requester: requested.requester,
+                renewers: requested.renewers,
+                issued_ms: now_ms,
+                expires_ms: max_ms.min(now_ms.saturating_add(self.renewal_ms)),
+                max_ms,
+            };
+            let over: Vec<Uuid> =
+                image.tokens().filter(|token| !is_alive(token, now_ms)).map(|token| token.id).collect();
+            let mut commands = vec![Command::PutToken { token: token.clone() }];
+            commands.extend((!over.is_empty()).then_some(Command::DeleteTokens { ids: over }));
+            self.commit(commands).await?;
+            let hmac = key.hmac(&token.id.to_string());
+            Ok((token, hmac))
+        })
     }
 
     /// Renews a token and returns its new expiry.
-    pub async fn renew(
-        &self,
-        requester: &Principal,
-        hmac: &[u8],
+    pub fn renew<'a>(
+        &'a self,
+        requester: &'a Principal,
+        hmac: &'a [u8],
         period_ms: i64,
-    ) -> Result<Timestamp, ErrorCode> {
-        let (token, now_ms) = (self.find(hmac).await?, self.node.wall_ms());
-        if !is_alive(&token, now_ms) {
-            return Err(ErrorCode::DelegationTokenExpired);
-        }
-        check_renewer(&token, requester)?;
-        let expires_ms = token.max_ms.min(now_ms.saturating_add(shorter(self.renewal_ms, period_ms)));
-        self.commit(vec![Command::RenewToken { id: token.id, expires_ms }]).await?;
-        Ok(expires_ms)
+    ) -> BorrowingFuture<'a, Result<Timestamp, ErrorCode>> {
+        Box::pin(async move {
+            let (token, now_ms) = (self.find(hmac).await?, self.node.wall_ms());
+            if !is_alive(&token, now_ms) {
+                return Err(ErrorCode::DelegationTokenExpired);
+            }
+            check_renewer(&token, requester)?;
+            let expires_ms = token.max_ms.min(now_ms.saturating_add(shorter(self.renewal_ms, period_ms)));
+            self.commit(vec![Command::RenewToken { id: token.id, expires_ms }]).await?;
+            Ok(expires_ms)
+        })
     }
 
     /// Expires a token after a period, or immediately if that is negative. Returns the expiry.
-    pub async fn expire(
-        &self,
-        requester: &Principal,
-        hmac: &[u8],
+    pub fn expire<'a>(
+        &'a self,
+        requester: &'a Principal,
+        hmac: &'a [u8],
         period_ms: i64,
-    ) -> Result<Timestamp, ErrorCode> {
-        let (token, now_ms) = (self.find(hmac).await?, self.node.wall_ms());
-        check_renewer(&token, requester)?;
-        if period_ms < 0 {
-            self.commit(vec![Command::DeleteTokens { ids: vec![token.id] }]).await?;
-            return Ok(now_ms);
-        }
-        if !is_alive(&token, now_ms) {
-            return Err(ErrorCode::DelegationTokenExpired);
-        }
-        let expires_ms = token.max_ms.min(now_ms.saturating_add(period_ms));
-        self.commit(vec![Command::RenewToken { id: token.id, expires_ms }]).await?;
-        Ok(expires_ms)
+    ) -> BorrowingFuture<'a, Result<Timestamp, ErrorCode>> {
+        Box::pin(async move {
+            let (token, now_ms) = (self.find(hmac).await?, self.node.wall_ms());
+            check_renewer(&token, requester)?;
+            if period_ms < 0 {
+                self.commit(vec![Command::DeleteTokens { ids: vec![token.id] }]).await?;
+                return Ok(now_ms);
+            }
+            if !is_alive(&token, now_ms) {
+                return Err(ErrorCode::DelegationTokenExpired);
+            }
+            let expires_ms = token.max_ms.min(now_ms.saturating_add(period_ms));
+            self.commit(vec![Command::RenewToken { id: token.id, expires_ms }]).await?;
+            Ok(expires_ms)
+        })
     }
 
     /// Returns the tokens for which `is_shown` is true, each with its HMAC.

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::{ErrorCode, TopicId};
+use chronik_base::{BoxFuture, ErrorCode, TopicId};
+use chronik_context::BorrowingFuture;
 use chronik_context::topic_names::is_tiered;
 use chronik_metrics::MetricsPage;
 use chronik_partitions::Partition;
@@ -89,14 +90,16 @@ impl RemoteStorage {
     ///
     /// # Errors
     /// The call is malformed.
-    pub async fn handle_peer_call(self: Arc<Self>, payload: Bytes) -> Result<Bytes, String> {
-        match serde_json::from_slice(&payload).map_err(|error| error.to_string())? {
-            RemoteStorageCall::Sync => json(&self.publisher.sync_here().await),
-            RemoteStorageCall::Preserve { topics } => json(&self.maintenance.preserve(&topics).await),
-            RemoteStorageCall::Purge => json(&self.purge_here().await),
-            RemoteStorageCall::RestoreTopic(request) => json(&self.restore_topic_here(request).await),
-            call => self.participant.respond(call).await,
-        }
+    pub fn handle_peer_call(self: Arc<Self>, payload: Bytes) -> BoxFuture<Result<Bytes, String>> {
+        Box::pin(async move {
+            match serde_json::from_slice(&payload).map_err(|error| error.to_string())? {
+                RemoteStorageCall::Sync => json(&self.publisher.sync_here().await),
+                RemoteStorageCall::Preserve { topics } => json(&self.maintenance.preserve(&topics).await),
+                RemoteStorageCall::Purge => json(&self.purge_here().await),
+                RemoteStorageCall::RestoreTopic(request) => json(&self.restore_topic_here(request).await),
+                call => self.participant.respond(call).await,
+            }
+        })
     }
 
     /// Returns why tiered storage is failing on this node, if it is.
@@ -118,32 +121,32 @@ impl RemoteStorage {
     ///
     /// # Errors
     /// The cause.
-    pub async fn sync(&self) -> Result<RecoveryPointStatus, String> {
-        self.publisher.sync().await
+    pub fn sync(&self) -> BorrowingFuture<'_, Result<RecoveryPointStatus, String>> {
+        Box::pin(self.publisher.sync())
     }
 
     /// Returns the figures of all nodes, by topic or for the partitions of one topic.
     ///
     /// # Errors
     /// The topic does not exist, or is not tiered.
-    pub async fn status(&self, topic: Option<String>) -> Result<RemoteStatus, String> {
-        self.reporter.status(topic).await
+    pub fn status(&self, topic: Option<String>) -> BorrowingFuture<'_, Result<RemoteStatus, String>> {
+        Box::pin(self.reporter.status(topic))
     }
 
     /// Checks remote segments for a few seconds.
     ///
     /// # Errors
     /// The topic is unknown, or a request to the store failed.
-    pub async fn verify(&self, request: VerifyRequest) -> Result<VerifyResponse, String> {
-        self.reporter.verify(request).await
+    pub fn verify(&self, request: VerifyRequest) -> BorrowingFuture<'_, Result<VerifyResponse, String>> {
+        Box::pin(self.reporter.verify(request))
     }
 
     /// Restores this cluster, which must be empty, or reports what that would do.
     ///
     /// # Errors
     /// The cause and the remedy.
-    pub async fn restore(&self, request: RestoreRequest) -> Result<RestoreResponse, String> {
-        self.restorer.restore(request).await
+    pub fn restore(&self, request: RestoreRequest) -> BorrowingFuture<'_, Result<RestoreResponse, String>> {
+        Box::pin(self.restorer.restore(request))
     }
 
     /// Starts restoring one of this cluster's topics as a new one, and returns the result or the progress. Repeating the
@@ -151,12 +154,17 @@ impl RemoteStorage {
     ///
     /// # Errors
     /// The cause and the remedy.
-    pub async fn restore_topic(&self, request: TopicRestoreRequest) -> Result<TopicRestoreResponse, String> {
-        self.context.upgraded_nodes()?;
-        on_leader(&self.context, RemoteStorageCall::RestoreTopic(request.clone()), || {
-            self.restore_topic_here(request.clone())
+    pub fn restore_topic(
+        &self,
+        request: TopicRestoreRequest,
+    ) -> BorrowingFuture<'_, Result<TopicRestoreResponse, String>> {
+        Box::pin(async move {
+            self.context.upgraded_nodes()?;
+            on_leader(&self.context, RemoteStorageCall::RestoreTopic(request.clone()), || {
+                self.restore_topic_here(request.clone())
+            })
+            .await
         })
-        .await
     }
 
     async fn restore_topic_here(&self, request: TopicRestoreRequest) -> Result<TopicRestoreResponse, String> {
@@ -167,9 +175,11 @@ impl RemoteStorage {
     ///
     /// # Errors
     /// The cause. Some objects may be deleted.
-    pub async fn purge(&self) -> Result<PurgeResponse, String> {
-        self.context.upgraded_nodes()?;
-        on_leader(&self.context, RemoteStorageCall::Purge, || self.purge_here()).await
+    pub fn purge(&self) -> BorrowingFuture<'_, Result<PurgeResponse, String>> {
+        Box::pin(async move {
+            self.context.upgraded_nodes()?;
+            on_leader(&self.context, RemoteStorageCall::Purge, || self.purge_here()).await
+        })
     }
 
     async fn purge_here(&self) -> Result<PurgeResponse, String> {
@@ -184,43 +194,47 @@ impl RemoteStorage {
     ///
     /// # Errors
     /// The cause.
-    pub async fn detach(&self) -> Result<DetachResponse, String> {
-        self.maintenance.detach().await
+    pub fn detach(&self) -> BorrowingFuture<'_, Result<DetachResponse, String>> {
+        Box::pin(self.maintenance.detach())
     }
 
     /// Lets a cluster that runs on copies of its data directories take the original's place in the store.
     ///
     /// # Errors
     /// Why a node still must not write.
-    pub async fn claim(&self) -> Result<(), String> {
-        self.maintenance.claim().await
+    pub fn claim(&self) -> BorrowingFuture<'_, Result<(), String>> {
+        Box::pin(self.maintenance.claim())
     }
 
     /// Uploads the last records of topics that are about to be deleted, so that they can be restored whole. It takes at
     /// most half of the request's `timeout_ms`, and a failure is only logged.
-    pub async fn preserve(&self, topics: Vec<TopicId>, timeout_ms: i32) {
-        let image = self.context.metadata.image();
-        let tiered = topics
-            .iter()
-            .filter(|id| image.topic_by_id(id).is_some_and(|topic| is_tiered(&topic.name, &topic.configs)));
-        let topics = Vec::from_iter(tiered.map(|id| id.0));
-        if topics.is_empty()
-            || self.context.settings.now().config.remote_deletion_delay_ms == Some(0)
-            || self.state.uploader().is_err()
-        {
-            return;
-        }
-        let wait = u64::try_from(timeout_ms / 2)
-            .ok()
-            .filter(|_| timeout_ms > 0)
-            .map_or(PRESERVE_WAIT, Duration::from_millis)
-            .min(PRESERVE_WAIT);
-        let call = on_leader(&self.context, RemoteStorageCall::Preserve { topics: topics.clone() }, || {
-            self.maintenance.preserve(&topics)
-        });
-        if let Err(error) = tokio::time::timeout(wait, call).await.unwrap_or(Err("timed out".to_owned())) {
-            tracing::warn!(%error, "failed to upload the last records of a deleted topic; a restore will lack them");
-        }
+    pub fn preserve(&self, topics: Vec<TopicId>, timeout_ms: i32) -> BorrowingFuture<'_, ()> {
+        Box::pin(async move {
+            let image = self.context.metadata.image();
+            let tiered = topics.iter().filter(|id| {
+                image.topic_by_id(id).is_some_and(|topic| is_tiered(&topic.name, &topic.configs))
+            });
+            let topics = Vec::from_iter(tiered.map(|id| id.0));
+            if topics.is_empty()
+                || self.context.settings.now().config.remote_deletion_delay_ms == Some(0)
+                || self.state.uploader().is_err()
+            {
+                return;
+            }
+            let wait = u64::try_from(timeout_ms / 2)
+                .ok()
+                .filter(|_| timeout_ms > 0)
+                .map_or(PRESERVE_WAIT, Duration::from_millis)
+                .min(PRESERVE_WAIT);
+            let call =
+                on_leader(&self.context, RemoteStorageCall::Preserve { topics: topics.clone() }, || {
+                    self.maintenance.preserve(&topics)
+                });
+            if let Err(error) = tokio::time::timeout(wait, call).await.unwrap_or(Err("timed out".to_owned()))
+            {
+                tracing::warn!(%error, "failed to upload the last records of a deleted topic; a restore will lack them");
+            }
+        })
     }
 
     /// Notes that DeleteRecords has just deleted local records, which a pending recovery point may need.
@@ -232,35 +246,41 @@ impl RemoteStorage {
 
     /// Moves the start of a remote log, for DeleteRecords. Call it after the local deletion, so that a first upload
     /// cannot bring the records back.
-    pub async fn delete_remote_records(&self, partition: &Partition, before: i64) -> Result<(), ErrorCode> {
-        delete_remote_records(&self.context, partition, before).await
+    pub fn delete_remote_records<'a>(
+        &'a self,
+        partition: &'a Partition,
+        before: i64,
+    ) -> BorrowingFuture<'a, Result<(), ErrorCode>> {
+        Box::pin(delete_remote_records(&self.context, partition, before))
     }
 
     /// Writes or follows recovery points while this node is the metadata leader. Ends at shutdown.
-    pub async fn run(self: Arc<Self>) {
-        let Ok(uploader) = self.state.uploader() else { return };
-        let work = async {
-            loop {
-                if self.context.is_leader() {
-                    match &self.context.settings.fixed.remote_storage_follow {
-                        Some(source) => self.read_replica.follow_while_leader(uploader, source).await,
-                        None => tokio::select! {
-                            () = self.publisher.publish_while_leader(uploader) => {}
-                            () = self.maintenance.collector.run(&uploader.store) => {}
-                        },
+    pub fn run(self: Arc<Self>) -> BoxFuture<()> {
+        Box::pin(async move {
+            let Ok(uploader) = self.state.uploader() else { return };
+            let work = async {
+                loop {
+                    if self.context.is_leader() {
+                        match &self.context.settings.fixed.remote_storage_follow {
+                            Some(source) => self.read_replica.follow_while_leader(uploader, source).await,
+                            None => tokio::select! {
+                                () = self.publisher.publish_while_leader(uploader) => {}
+                                () = self.maintenance.collector.run(&uploader.store) => {}
+                            },
+                        }
+                        *self.state.latest.lock().await = None;
+                        *self.state.progress.lock() = RecoveryProgress::default();
+                        *self.state.problem.lock() = None;
+                        *self.state.history.lock() = RestorableHistory::default();
                     }
-                    *self.state.latest.lock().await = None;
-                    *self.state.progress.lock() = RecoveryProgress::default();
-                    *self.state.problem.lock() = None;
-                    *self.state.history.lock() = RestorableHistory::default();
+                    tokio::time::sleep(TICK).await;
                 }
-                tokio::time::sleep(TICK).await;
+            };
+            tokio::select! {
+                () = work => {}
+                () = self.state.scrubber.run(&self.context, &uploader.store) => {}
+                () = self.context.node.closing() => {}
             }
-        };
-        tokio::select! {
-            () = work => {}
-            () = self.state.scrubber.run(&self.context, &uploader.store) => {}
-            () = self.context.node.closing() => {}
-        }
+        })
     }
 }

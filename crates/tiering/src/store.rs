@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use chronik_base::sync::Mutex;
 use chronik_base::{Timestamp, Uuid, mutant, random};
-use chronik_context::{Metadata, Node, NodeSettings};
+use chronik_context::{BorrowingFuture, Metadata, Node, NodeSettings};
 use chronik_meta::Lineage;
 use chronik_remote::{DiskCache, RecoveryPoint, RemoteError, RemoteReader};
 use chronik_store::{ObjectStore, ProbeError, StoreError, StoreOptions};
@@ -48,64 +48,67 @@ impl TieredStore {
     ///
     /// # Errors
     /// The settings are invalid, or the store is unsuitable.
-    pub async fn open(
-        settings: &NodeSettings,
-        node: &Node,
+    pub fn open<'a>(
+        settings: &'a NodeSettings,
+        node: &'a Node,
         objects: Option<Arc<dyn ObjectStore>>,
-    ) -> Result<Option<Self>, String> {
-        let config = &settings.fixed;
-        let Some(url) = config.remote_storage_url.clone() else { return Ok(None) };
-        let is_read_replica = config.remote_storage_follow.is_some();
-        let (recorded_place, place) = DirectoryPlace::read(node);
-        let created_ms = url
-            .strip_prefix("file://")
-            .and_then(|path| node.host.disk().created_ns(path.as_ref()))
-            .and_then(|ns| (ns / 1_000_000).try_into().ok());
-        let options = StoreOptions {
-            url,
-            endpoint: config.remote_storage_endpoint.clone(),
-            region: config.remote_storage_region.clone(),
-            credentials_file: config.remote_storage_credentials_file.clone(),
-            ca_file: config.remote_storage_ca_file.clone(),
-            instance_role: config.remote_storage_instance_role,
-            proxy: config.remote_storage_proxy.clone(),
-            kms_key_id: config.remote_storage_kms_key_id.clone(),
-            virtual_hosted: config.remote_storage_virtual_hosted,
-        };
-        let objects = objects.map_or_else(|| chronik_store::open(&options), Ok)?;
-        let is_copy = |cluster| place.in_cluster(cluster).origin(&recorded_place) == DirectoryOrigin::Copy;
-        let recovered_point = match is_read_replica {
-            true => None,
-            false => adopt_uploads(node, &settings.now().settings, &objects, is_copy).await?,
-        };
-        let (objects, path) =
-            (CountedStore::new(objects, is_read_replica), node.data_path.join("remote-cache"));
-        let disk = DiskCache::open(node.host.clone(), path.clone(), config.remote_cache_disk_bytes).unwrap_or_else(|error| {
-            tracing::warn!(path = %path.display(), %error, "failed to create the remote read cache; using only memory");
-            None
-        });
-        let store = Self {
-            reader: RemoteReader::new(objects.clone(), config.remote_cache_bytes, disk),
-            objects,
-            is_read_replica,
-            is_probed: AtomicBool::new(false),
-            is_writable: AtomicBool::new(false),
-            problem: Mutex::default(),
-            needs_check: Notify::new(),
-            recovered_point,
-            created_ms,
-            recorded_place: Mutex::new(recorded_place),
-            place,
-        };
-        let error = match tokio::time::timeout(PROBE_WAIT, store.probe()).await {
-            Ok(Ok(())) => return Ok(Some(store)),
-            Ok(Err(ProbeError::Unsuitable(why))) => return Err(why),
-            Ok(Err(error)) => error.to_string(),
-            Err(_) => "the object store has not responded yet".to_owned(),
-        };
-        tracing::warn!(%error, "the object store is unavailable; uploads wait for it");
-        *store.problem.lock() = Some(error);
-        Ok(Some(store))
+    ) -> BorrowingFuture<'a, Result<Option<Self>, String>> {
+        Box::pin(async move {
+            let config = &settings.fixed;
+            let Some(url) = config.remote_storage_url.clone() else { return Ok(None) };
+            let is_read_replica = config.remote_storage_follow.is_some();
+            let (recorded_place, place) = DirectoryPlace::read(node);
+            let created_ms = url
+                .strip_prefix("file://")
+                .and_then(|path| node.host.disk().created_ns(path.as_ref()))
+                .and_then(|ns| (ns / 1_000_000).try_into().ok());
+            let options = StoreOptions {
+                url,
+                endpoint: config.remote_storage_endpoint.clone(),
+                region: config.remote_storage_region.clone(),
+                credentials_file: config.remote_storage_credentials_file.clone(),
+                ca_file: config.remote_storage_ca_file.clone(),
+                instance_role: config.remote_storage_instance_role,
+                proxy: config.remote_storage_proxy.clone(),
+                kms_key_id: config.remote_storage_kms_key_id.clone(),
+                virtual_hosted: config.remote_storage_virtual_hosted,
+            };
+            let objects = objects.map_or_else(|| chronik_store::open(&options), Ok)?;
+            let is_copy =
+                |cluster| place.in_cluster(cluster).origin(&recorded_place) == DirectoryOrigin::Copy;
+            let recovered_point = match is_read_replica {
+                true => None,
+                false => adopt_uploads(node, &settings.now().settings, &objects, is_copy).await?,
+            };
+            let (objects, path) =
+                (CountedStore::new(objects, is_read_replica), node.data_path.join("remote-cache"));
+            let disk = DiskCache::open(node.host.clone(), path.clone(), config.remote_cache_disk_bytes).unwrap_or_else(|error| {
+                tracing::warn!(path = %path.display(), %error, "failed to create the remote read cache; using only memory");
+                None
+            });
+            let store = Self {
+                reader: RemoteReader::new(objects.clone(), config.remote_cache_bytes, disk),
+                objects,
+                is_read_replica,
+                is_probed: AtomicBool::new(false),
+                is_writable: AtomicBool::new(false),
+                problem: Mutex::default(),
+                needs_check: Notify::new(),
+                recovered_point,
+                created_ms,
+                recorded_place: Mutex::new(recorded_place),
+                place,
+            };
+            let error = match tokio::time::timeout(PROBE_WAIT, store.probe()).await {
+                Ok(Ok(())) => return Ok(Some(store)),
+                Ok(Err(ProbeError::Unsuitable(why))) => return Err(why),
+                Ok(Err(error)) => error.to_string(),
+                Err(_) => "the object store has not responded yet".to_owned(),
+            };
+            tracing::warn!(%error, "the object store is unavailable; uploads wait for it");
+            *store.problem.lock() = Some(error);
+            Ok(Some(store))
+        })
     }
 
     pub(crate) async fn probe(&self) -> Result<(), ProbeError> {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use chronik_access::{Principal, check_new_group, parse_local_group, parse_member, parse_new_member};
 use chronik_base::ErrorCode;
 use chronik_config::FeaturesUpgrade;
+use chronik_context::BorrowingFuture;
 use chronik_meta::{Command, Image, MetaError};
 use chronik_status::{UserGroup, UserGroupChanges, UserGroupList, UserGroupOutcome};
 
@@ -49,63 +50,78 @@ impl UserGroupAdmin {
     ///
     /// # Errors
     /// The user's name is invalid.
-    pub async fn list(&self, member: Option<&str>) -> Result<UserGroupList, UserGroupError> {
-        let member = member.map(parse_member).transpose().map_err(UserGroupError::Invalid)?;
-        self.0.catch_up().await;
-        let image = self.0.image();
-        let all = image.security().user_groups().iter();
-        let selected = all.filter(|(_, members)| member.as_ref().is_none_or(|one| members.contains(one)));
-        let groups =
-            selected.map(|(name, members)| UserGroup { name: name.to_owned(), members: texts(members) });
-        Ok(UserGroupList { groups: groups.collect() })
+    pub fn list<'a>(
+        &'a self,
+        member: Option<&'a str>,
+    ) -> BorrowingFuture<'a, Result<UserGroupList, UserGroupError>> {
+        Box::pin(async move {
+            let member = member.map(parse_member).transpose().map_err(UserGroupError::Invalid)?;
+            self.0.catch_up().await;
+            let image = self.0.image();
+            let all = image.security().user_groups().iter();
+            let selected = all.filter(|(_, members)| member.as_ref().is_none_or(|one| members.contains(one)));
+            let groups =
+                selected.map(|(name, members)| UserGroup { name: name.to_owned(), members: texts(members) });
+            Ok(UserGroupList { groups: groups.collect() })
+        })
     }
 
     /// Returns one group.
     ///
     /// # Errors
     /// The name is invalid, or the group has no members.
-    pub async fn describe(&self, name: &str) -> Result<UserGroup, UserGroupError> {
-        let name = parse_local_group(name).map_err(UserGroupError::Invalid)?;
-        self.0.catch_up().await;
-        let image = self.0.image();
-        Ok(UserGroup { name: name.to_owned(), members: texts(members_of(&image, name)?) })
+    pub fn describe<'a>(&'a self, name: &'a str) -> BorrowingFuture<'a, Result<UserGroup, UserGroupError>> {
+        Box::pin(async move {
+            let name = parse_local_group(name).map_err(UserGroupError::Invalid)?;
+            self.0.catch_up().await;
+            let image = self.0.image();
+            Ok(UserGroup { name: name.to_owned(), members: texts(members_of(&image, name)?) })
+        })
     }
 
     /// Adds and removes members. Repeating it changes nothing.
     ///
     /// # Errors
     /// See [`UserGroupError`].
-    pub async fn alter(
-        &self,
-        name: &str,
-        changes: &UserGroupChanges,
-    ) -> Result<UserGroupOutcome, UserGroupError> {
-        let name = parse_local_group(name).map_err(UserGroupError::Invalid)?;
-        let (mut added, mut removed) = validated(name, changes).map_err(UserGroupError::Invalid)?;
-        let image = self.latest_image().await?;
-        let groups = image.security().user_groups();
-        let is_member = |user: &Principal| groups.members(name).is_some_and(|members| members.contains(user));
-        added.retain(|user| !is_member(user));
-        removed.retain(is_member);
-        let limit = self.0.settings().config.max_user_group_memberships;
-        let total = (groups.len() + added.len()).saturating_sub(removed.len());
-        if total > limit.max(groups.len()) {
-            return Err(UserGroupError::Conflict(format!(
-                "the user groups would have {total} memberships, which exceeds max.user.group.memberships \
-                 ({limit}): remove members, or raise the setting"
-            )));
-        }
-        self.commit(name, &added, &removed, changes.dry_run).await
+    pub fn alter<'a>(
+        &'a self,
+        name: &'a str,
+        changes: &'a UserGroupChanges,
+    ) -> BorrowingFuture<'a, Result<UserGroupOutcome, UserGroupError>> {
+        Box::pin(async move {
+            let name = parse_local_group(name).map_err(UserGroupError::Invalid)?;
+            let (mut added, mut removed) = validated(name, changes).map_err(UserGroupError::Invalid)?;
+            let image = self.latest_image().await?;
+            let groups = image.security().user_groups();
+            let is_member =
+                |user: &Principal| groups.members(name).is_some_and(|members| members.contains(user));
+            added.retain(|user| !is_member(user));
+            removed.retain(is_member);
+            let limit = self.0.settings().config.max_user_group_memberships;
+            let total = (groups.len() + added.len()).saturating_sub(removed.len());
+            if total > limit.max(groups.len()) {
+                return Err(UserGroupError::Conflict(format!(
+                    "the user groups would have {total} memberships, which exceeds max.user.group.memberships \
+                     ({limit}): remove members, or raise the setting"
+                )));
+            }
+            self.commit(name, &added, &removed, changes.dry_run).await
+        })
     }
 
     /// Removes all members.
     ///
     /// # Errors
     /// See [`UserGroupError`].
-    pub async fn delete(&self, name: &str) -> Result<UserGroupOutcome, UserGroupError> {
-        let name = parse_local_group(name).map_err(UserGroupError::Invalid)?;
-        let image = self.latest_image().await?;
-        self.commit(name, &BTreeSet::new(), members_of(&image, name)?, false).await
+    pub fn delete<'a>(
+        &'a self,
+        name: &'a str,
+    ) -> BorrowingFuture<'a, Result<UserGroupOutcome, UserGroupError>> {
+        Box::pin(async move {
+            let name = parse_local_group(name).map_err(UserGroupError::Invalid)?;
+            let image = self.latest_image().await?;
+            self.commit(name, &BTreeSet::new(), members_of(&image, name)?, false).await
+        })
     }
 
     /// With a stale image, a removal could be skipped as already made.

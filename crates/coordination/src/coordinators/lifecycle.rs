@@ -12,7 +12,7 @@ use super::{CoordinatorHooks, Coordinators, Shard, Shards, load};
 
 impl<K: CoordinatorHooks> Coordinators<K> {
     /// Starts loading the persisted state in the background, and starts the timers.
-    pub fn start(self: &Arc<Self>) {
+    pub(crate) fn start_shards(self: &Arc<Self>) {
         let watcher: Arc<dyn TopicWatcher> = self.clone();
         self.replicas.add_watcher(Arc::downgrade(&watcher));
         self.refresh();

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::{NodeId, Transport};
+use chronik_context::BorrowingFuture;
 use chronik_context::node_calls::GET_LAG_HISTORY;
 use tokio::time::Instant;
 
@@ -50,17 +51,23 @@ impl Groups {
 
     /// Returns a group's lag history from its coordinator, as pairs of age in seconds and lag in records. It is empty
     /// if that node does not respond.
-    pub async fn lags_of(&self, coordinator: NodeId, group: &str) -> Vec<(u32, u64)> {
-        if coordinator == self.node.id {
-            return self.kind.lags.of(Instant::now(), group);
-        }
-        let forwarded = self.kind.peers.call(
-            coordinator,
-            GET_LAG_HISTORY,
-            Bytes::copy_from_slice(group.as_bytes()),
-            WAIT,
-        );
-        forwarded.await.map(decode).unwrap_or_default()
+    pub fn lags_of<'a>(
+        &'a self,
+        coordinator: NodeId,
+        group: &'a str,
+    ) -> BorrowingFuture<'a, Vec<(u32, u64)>> {
+        Box::pin(async move {
+            if coordinator == self.node.id {
+                return self.kind.lags.of(Instant::now(), group);
+            }
+            let forwarded = self.kind.peers.call(
+                coordinator,
+                GET_LAG_HISTORY,
+                Bytes::copy_from_slice(group.as_bytes()),
+                WAIT,
+            );
+            forwarded.await.map(decode).unwrap_or_default()
+        })
     }
 
     /// Handles another node's [`GET_LAG_HISTORY`] call.

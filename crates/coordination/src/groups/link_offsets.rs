@@ -35,16 +35,19 @@ enum OffsetSyncCall {
 
 impl Groups {
     /// Returns the groups of all nodes that have synced or deleted offsets of these topics.
-    pub async fn synced_groups(
+    pub fn synced_groups(
         self: Arc<Self>,
         topics: BTreeSet<String>,
-    ) -> Result<BTreeSet<String>, String> {
-        self.list_for_link(OffsetSyncCall::List(topics)).await
+    ) -> BoxFuture<Result<BTreeSet<String>, String>> {
+        Box::pin(async move { self.list_for_link(OffsetSyncCall::List(topics)).await })
     }
 
     /// Returns the groups of all nodes that have offsets of these topics, and have been used in this cluster.
-    pub async fn local_groups(self: Arc<Self>, topics: BTreeSet<String>) -> Result<BTreeSet<String>, String> {
-        self.list_for_link(OffsetSyncCall::ListLocal(topics)).await
+    pub fn local_groups(
+        self: Arc<Self>,
+        topics: BTreeSet<String>,
+    ) -> BoxFuture<Result<BTreeSet<String>, String>> {
+        Box::pin(async move { self.list_for_link(OffsetSyncCall::ListLocal(topics)).await })
     }
 
     async fn list_for_link(self: Arc<Self>, call: OffsetSyncCall) -> Result<BTreeSet<String>, String> {
@@ -57,27 +60,30 @@ impl Groups {
     }
 
     /// Passes each group to its coordinator.
-    pub async fn sync_offsets(self: Arc<Self>, batch: GroupSyncBatch) -> GroupSyncResults {
-        let mut results = GroupSyncResults::new();
-        if self.create_topic().await.is_err() {
-            return results;
-        }
-        let image = self.metadata.image();
-        let mut by_node: BTreeMap<NodeId, BTreeMap<String, PlannedGroup>> = BTreeMap::new();
-        for (id, group) in batch.groups {
-            let partition = self.partition_of(&id).and_then(|index| image.partition(OFFSETS_TOPIC, index));
-            if let Some(partition) = partition.filter(|partition| partition.leader >= 0) {
-                by_node.entry(partition.leader).or_default().insert(id, group);
+    pub fn sync_offsets(self: Arc<Self>, batch: GroupSyncBatch) -> BoxFuture<GroupSyncResults> {
+        Box::pin(async move {
+            let mut results = GroupSyncResults::new();
+            if self.create_topic().await.is_err() {
+                return results;
             }
-        }
-        for (node, groups) in by_node {
-            let call = OffsetSyncCall::Apply(GroupSyncBatch { topics: batch.topics.clone(), groups });
-            match self.call_for_link::<GroupSyncResults>(node, call).await {
-                Ok(found) => results.extend(found),
-                Err(error) => tracing::debug!(node, %error, "failed to send a link's offsets"),
+            let image = self.metadata.image();
+            let mut by_node: BTreeMap<NodeId, BTreeMap<String, PlannedGroup>> = BTreeMap::new();
+            for (id, group) in batch.groups {
+                let partition =
+                    self.partition_of(&id).and_then(|index| image.partition(OFFSETS_TOPIC, index));
+                if let Some(partition) = partition.filter(|partition| partition.leader >= 0) {
+                    by_node.entry(partition.leader).or_default().insert(id, group);
+                }
             }
-        }
-        results
+            for (node, groups) in by_node {
+                let call = OffsetSyncCall::Apply(GroupSyncBatch { topics: batch.topics.clone(), groups });
+                match self.call_for_link::<GroupSyncResults>(node, call).await {
+                    Ok(found) => results.extend(found),
+                    Err(error) => tracing::debug!(node, %error, "failed to send a link's offsets"),
+                }
+            }
+            results
+        })
     }
 
     async fn call_for_link<T: DeserializeOwned>(

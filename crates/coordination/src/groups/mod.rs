@@ -193,6 +193,12 @@ impl CoordinatorKind for ConsumerGroups {
 }
 
 impl Groups {
+    /// Starts loading the persisted state in the background, and starts the timers.
+    pub fn start(self: &Arc<Self>) {
+        // Called here, the generic tasks are compiled in this crate instead of the broker.
+        self.start_shards();
+    }
+
     /// Handles a transaction marker in a partition that this node leads, committing or discarding the transaction's
     /// pending offsets.
     pub(crate) fn transaction_ended(self: &Arc<Self>, partition: &TopicPartition, ended: Event) {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use chronik_base::ErrorCode;
+use chronik_context::BorrowingFuture;
 use chronik_coordinator::{
     Event, GroupError, GroupRequest, GroupResponse, GroupType, ModernOperation, ModernRequest,
     ModernResponse, RequestSource,
@@ -76,13 +77,15 @@ impl Groups {
     }
 
     /// Executes an operation on a group that this node coordinates.
-    pub async fn execute(
-        self: &Arc<Self>,
+    pub fn execute<'a>(
+        self: &'a Arc<Self>,
         source: RequestSource,
         group_id: Arc<str>,
         operation: ModernOperation,
-    ) -> ModernResult {
-        let (group_id, request) = modern_request(group_id, operation);
-        modern_result(self.submit_one(source, group_id, request).await)
+    ) -> BorrowingFuture<'a, ModernResult> {
+        Box::pin(async move {
+            let (group_id, request) = modern_request(group_id, operation);
+            modern_result(self.submit_one(source, group_id, request).await)
+        })
     }
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::{ErrorCode, Transport};
+use chronik_base::{BoxFuture, ErrorCode, Transport};
 use chronik_config::{DELAYS_DATA_FORMAT, GroupConfig, ShareOffsetReset};
 use chronik_context::node_calls::SHARE_STATE;
 use chronik_context::topic_names::OFFSETS_TOPIC;
@@ -320,8 +320,10 @@ impl ShareGroups {
     }
 
     /// Handles another node's [`SHARE_STATE`] call.
-    pub async fn handle_peer_call(self: Arc<Self>, payload: Bytes) -> Result<Bytes, String> {
-        let (_, call) = decode_payload(payload).map_err(|error| error.to_string())?;
-        Ok(encode_payload(&self.execute(call).await, 0))
+    pub fn handle_peer_call(self: Arc<Self>, payload: Bytes) -> BoxFuture<Result<Bytes, String>> {
+        Box::pin(async move {
+            let (_, call) = decode_payload(payload).map_err(|error| error.to_string())?;
+            Ok(encode_payload(&self.execute(call).await, 0))
+        })
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::{ErrorCode, NodeId, Timestamp, Transport};
+use chronik_base::{BoxFuture, ErrorCode, NodeId, Timestamp, Transport};
 use chronik_config::{ShareOffsetReset, TopicConfig};
 use chronik_context::node_calls::REPORT_QUEUES;
 use chronik_coordinator::ShareProgress;
@@ -74,20 +74,25 @@ fn decode(payload: Bytes) -> Option<QueueReports> {
 
 impl ShareGroups {
     /// Returns the reports of these partitions, sorted. It omits those that will start at their end.
-    pub async fn reports(self: Arc<Self>, partitions: Vec<(Arc<str>, ShareProgress)>) -> QueueReports {
-        let starts_at_end = |group: &str| {
-            self.groups.view().config(group).share_auto_offset_reset == ShareOffsetReset::Latest
-        };
-        let known = partitions
-            .into_iter()
-            .filter(|(group, progress)| progress.start_offset >= 0 || !starts_at_end(group));
-        let stored = Vec::from_iter(known.map(|(group, progress)| {
-            let mut report =
-                blank(&progress.topic.name, progress.partition, progress.start_offset + progress.completed);
-            set_totals(&mut report, &progress.totals);
-            (group.into(), report)
-        }));
-        self.request_reports(stored).await
+    pub fn reports(self: Arc<Self>, partitions: Vec<(Arc<str>, ShareProgress)>) -> BoxFuture<QueueReports> {
+        Box::pin(async move {
+            let starts_at_end = |group: &str| {
+                self.groups.view().config(group).share_auto_offset_reset == ShareOffsetReset::Latest
+            };
+            let known = partitions
+                .into_iter()
+                .filter(|(group, progress)| progress.start_offset >= 0 || !starts_at_end(group));
+            let stored = Vec::from_iter(known.map(|(group, progress)| {
+                let mut report = blank(
+                    &progress.topic.name,
+                    progress.partition,
+                    progress.start_offset + progress.completed,
+                );
+                set_totals(&mut report, &progress.totals);
+                (group.into(), report)
+            }));
+            self.request_reports(stored).await
+        })
     }
 
     /// Makes the leaders of a topic's partitions choose their start offsets now. A worker may not fetch from all of them
@@ -134,8 +139,10 @@ impl ShareGroups {
     }
 
     /// Handles another node's [`REPORT_QUEUES`] call.
-    pub async fn handle_report_call(self: Arc<Self>, payload: Bytes) -> Result<Bytes, String> {
-        Ok(encode(self.complete_all(decode(payload).ok_or("malformed call payload")?).await))
+    pub fn handle_report_call(self: Arc<Self>, payload: Bytes) -> BoxFuture<Result<Bytes, String>> {
+        Box::pin(async move {
+            Ok(encode(self.complete_all(decode(payload).ok_or("malformed call payload")?).await))
+        })
     }
 
     async fn complete_all(self: Arc<Self>, stored: QueueReports) -> QueueReports {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::{ErrorCode, NodeId, TopicPartition, Transport, mutant};
+use chronik_context::BorrowingFuture;
 use chronik_context::node_calls::WRITE_MARKERS;
 use chronik_context::text::{arc, text};
 use chronik_coordinator::Event;
@@ -205,45 +206,47 @@ fn codes_of(reply: Bytes) -> BTreeMap<TopicPartition, ErrorCode> {
 
 /// Writes a marker to partitions that this node leads. Completes once it is durable on every in-sync replica, with an
 /// error code per partition.
-pub async fn write_markers(
-    replicas: &Arc<Replicas>,
-    groups: &Arc<Groups>,
-    marker: &TransactionMarker,
-    partitions: &[TopicPartition],
-) -> Vec<ErrorCode> {
-    let time = replicas.append_time(WRITE_TIMEOUT_MS);
-    let wait = ProduceWait::new(partitions.len());
-    for (slot, partition) in partitions.iter().enumerate() {
-        let waiter = wait.waiter(slot);
-        let topic = replicas.topics().by_name(&partition.topic).ok_or(ErrorCode::UnknownTopicOrPartition);
-        match topic.and_then(|topic| topic.led(partition.partition).cloned()) {
-            _ if mutant::is_planted("PartitionOmitted") && marker.commit && slot == 1 => {
-                waiter.settle_now(ErrorCode::None)
-            }
-            Ok(found) => {
-                // An error is reported through the waiter.
-                if let Ok(Some(_)) = found.append_marker(marker, waiter, time) {
-                    replicas.on_marker(&found);
+pub fn write_markers<'a>(
+    replicas: &'a Arc<Replicas>,
+    groups: &'a Arc<Groups>,
+    marker: &'a TransactionMarker,
+    partitions: &'a [TopicPartition],
+) -> BorrowingFuture<'a, Vec<ErrorCode>> {
+    Box::pin(async move {
+        let time = replicas.append_time(WRITE_TIMEOUT_MS);
+        let wait = ProduceWait::new(partitions.len());
+        for (slot, partition) in partitions.iter().enumerate() {
+            let waiter = wait.waiter(slot);
+            let topic = replicas.topics().by_name(&partition.topic).ok_or(ErrorCode::UnknownTopicOrPartition);
+            match topic.and_then(|topic| topic.led(partition.partition).cloned()) {
+                _ if mutant::is_planted("PartitionOmitted") && marker.commit && slot == 1 => {
+                    waiter.settle_now(ErrorCode::None)
+                }
+                Ok(found) => {
+                    // An error is reported through the waiter.
+                    if let Ok(Some(_)) = found.append_marker(marker, waiter, time) {
+                        replicas.on_marker(&found);
+                    }
+                }
+                Err(error) => {
+                    waiter.settle(error);
                 }
             }
-            Err(error) => {
-                waiter.settle(error);
-            }
         }
-    }
-    replicas.storage().request_flush();
-    replicas.storage().write();
-    if !wait.finish_submitting() {
-        ProduceCompletion(wait.clone()).await;
-    }
-    let codes: Vec<ErrorCode> = (0..partitions.len()).map(|slot| wait.error(slot)).collect();
-    for (partition, _) in partitions.iter().zip(&codes).filter(|(_, code)| code.is_ok()) {
-        let ended = Event::TransactionEnded {
-            producer_id: marker.producer_id,
-            next_epoch: marker.next_epoch(),
-            is_committed: marker.commit || mutant::is_planted("OffsetsOfAborted"),
-        };
-        groups.transaction_ended(partition, ended);
-    }
-    codes
+        replicas.storage().request_flush();
+        replicas.storage().write();
+        if !wait.finish_submitting() {
+            ProduceCompletion(wait.clone()).await;
+        }
+        let codes: Vec<ErrorCode> = (0..partitions.len()).map(|slot| wait.error(slot)).collect();
+        for (partition, _) in partitions.iter().zip(&codes).filter(|(_, code)| code.is_ok()) {
+            let ended = Event::TransactionEnded {
+                producer_id: marker.producer_id,
+                next_epoch: marker.next_epoch(),
+                is_committed: marker.commit || mutant::is_planted("OffsetsOfAborted"),
+            };
+            groups.transaction_ended(partition, ended);
+        }
+        codes
+    })
 }

@@ -76,6 +76,12 @@ impl TransactionalIds {
 }
 
 impl Transactions {
+    /// Starts loading the persisted state in the background, and starts the timers.
+    pub fn start(self: &Arc<Self>) {
+        // Called here, the generic tasks are compiled in this crate instead of the broker.
+        self.start_shards();
+    }
+
     /// Returns whether transactions are enabled, which requires support on every node.
     #[inline]
     pub fn are_served(&self) -> bool {

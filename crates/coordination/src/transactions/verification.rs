@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::{ErrorCode, TopicPartition, Transport, mutant};
+use chronik_context::BorrowingFuture;
 use chronik_context::node_calls::JOIN_TRANSACTION;
 use chronik_context::text::{arc, text};
 use chronik_coordinator::RequestSource;
@@ -152,32 +153,38 @@ impl Transactions {
 
     /// Adds partitions to a transaction or verifies that they were added, with a coordinator on any node. Errors are
     /// mapped to those of a Produce response.
-    pub async fn join(self: &Arc<Self>, request: AddPartitionsRequest, joins: bool) -> Result<(), ErrorCode> {
-        let (began, mut pauses) = (Instant::now(), MOVING_MS.into_iter());
-        let joined = loop {
-            let joined = self.call_coordinator(&request, joins).await;
-            // The producer would also retry after this error, but with a much longer backoff.
-            let is_moving =
-                matches!(joined, Err(ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable))
-                    && self.has_topic()
-                    && !self.node.is_closing()
-                    && !self.is_isolated()
-                    && began.elapsed() < CALL_TIMEOUT;
-            match pauses.next() {
-                Some(pause) if is_moving => tokio::time::sleep(Duration::from_millis(pause)).await,
-                _ => break joined,
-            }
-        };
-        joined.map_err(|error| match error {
-            // Producers retry after these errors, and treat others as fatal.
-            ErrorCode::CoordinatorNotAvailable
-            | ErrorCode::CoordinatorLoadInProgress
-            | ErrorCode::NotCoordinator
-            // The coordinator's node does not know this local partition yet.
-            | ErrorCode::UnknownTopicOrPartition => ErrorCode::NotEnoughReplicas,
-            ErrorCode::ConcurrentTransactions if !joins => ErrorCode::NotEnoughReplicas,
-            ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
-            error => error,
+    pub fn join<'a>(
+        self: &'a Arc<Self>,
+        request: AddPartitionsRequest,
+        joins: bool,
+    ) -> BorrowingFuture<'a, Result<(), ErrorCode>> {
+        Box::pin(async move {
+            let (began, mut pauses) = (Instant::now(), MOVING_MS.into_iter());
+            let joined = loop {
+                let joined = self.call_coordinator(&request, joins).await;
+                // The producer would also retry after this error, but with a much longer backoff.
+                let is_moving =
+                    matches!(joined, Err(ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable))
+                        && self.has_topic()
+                        && !self.node.is_closing()
+                        && !self.is_isolated()
+                        && began.elapsed() < CALL_TIMEOUT;
+                match pauses.next() {
+                    Some(pause) if is_moving => tokio::time::sleep(Duration::from_millis(pause)).await,
+                    _ => break joined,
+                }
+            };
+            joined.map_err(|error| match error {
+                // Producers retry after these errors, and treat others as fatal.
+                ErrorCode::CoordinatorNotAvailable
+                | ErrorCode::CoordinatorLoadInProgress
+                | ErrorCode::NotCoordinator
+                // The coordinator's node does not know this local partition yet.
+                | ErrorCode::UnknownTopicOrPartition => ErrorCode::NotEnoughReplicas,
+                ErrorCode::ConcurrentTransactions if !joins => ErrorCode::NotEnoughReplicas,
+                ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
+                error => error,
+            })
         })
     }
 

@@ -13,7 +13,7 @@ use chronik_auth::{
 };
 use chronik_base::{ErrorCode, LogLimiter};
 use chronik_config::{NodeConfig, SecurityMode};
-use chronik_context::{Metadata, Node, NodeSettings, metric_families as families};
+use chronik_context::{BorrowingFuture, Metadata, Node, NodeSettings, metric_families as families};
 use chronik_meta::Image;
 use chronik_metrics::MetricsPage;
 use chronik_peer::{ClusterSecret, Peers};
@@ -283,47 +283,50 @@ impl Authenticator {
 
     /// Processes the client's next message. An error is sent to the client, and the connection is then closed. Errors
     /// are delayed to slow down password guessing.
-    pub async fn step(
-        &self,
-        connection: &ConnectionContext,
+    pub fn step<'a>(
+        &'a self,
+        connection: &'a ConnectionContext,
         exchange: Exchange,
         message: Bytes,
-    ) -> Result<SaslChallenge, String> {
-        let (mechanism, is_bare) = (exchange.mechanism, exchange.is_bare);
-        self.wait_for_users().await;
-        if mechanism == Mechanism::OauthBearer {
-            self.wait_for_keys().await;
-        }
-        let now_ms = self.node.wall_ms();
-        let (server, step) =
-            self.check(exchange.server, message, now_ms, self.configured.of(connection.listener())).await?;
-        match step {
-            Ok(SaslStep::Challenge(bytes)) => {
-                connection.begin(Exchange { server, mechanism, is_bare });
-                Ok(SaslChallenge { bytes, session_ms: 0 })
+    ) -> BorrowingFuture<'a, Result<SaslChallenge, String>> {
+        Box::pin(async move {
+            let (mechanism, is_bare) = (exchange.mechanism, exchange.is_bare);
+            self.wait_for_users().await;
+            if mechanism == Mechanism::OauthBearer {
+                self.wait_for_keys().await;
             }
-            Ok(SaslStep::Done(done)) => {
-                let checked = match mechanism {
-                    Mechanism::OauthBearer => self.check_subject(&done.principal),
-                    Mechanism::Gssapi => self.check_kerberos_name(&done.principal),
-                    Mechanism::Plain | Mechanism::Scram(_) => Ok(()),
-                };
-                if let Err(reason) = checked {
-                    self.refuse(connection.peer.ip(), mechanism, reason).await;
-                    return Err(format!("Authentication failed: {reason}"));
+            let now_ms = self.node.wall_ms();
+            let (server, step) = self
+                .check(exchange.server, message, now_ms, self.configured.of(connection.listener()))
+                .await?;
+            match step {
+                Ok(SaslStep::Challenge(bytes)) => {
+                    connection.begin(Exchange { server, mechanism, is_bare });
+                    Ok(SaslChallenge { bytes, session_ms: 0 })
                 }
-                self.accepted.inc();
-                let session_ms = done.lifetime_ms(now_ms);
-                tracing::debug!(principal = ?done.principal.to_string(), %mechanism, peer = %connection.peer, "client authenticated");
-                let bytes = done.reply.clone();
-                connection.set_authenticated(mechanism, done);
-                Ok(SaslChallenge { bytes, session_ms })
+                Ok(SaslStep::Done(done)) => {
+                    let checked = match mechanism {
+                        Mechanism::OauthBearer => self.check_subject(&done.principal),
+                        Mechanism::Gssapi => self.check_kerberos_name(&done.principal),
+                        Mechanism::Plain | Mechanism::Scram(_) => Ok(()),
+                    };
+                    if let Err(reason) = checked {
+                        self.refuse(connection.peer.ip(), mechanism, reason).await;
+                        return Err(format!("Authentication failed: {reason}"));
+                    }
+                    self.accepted.inc();
+                    let session_ms = done.lifetime_ms(now_ms);
+                    tracing::debug!(principal = ?done.principal.to_string(), %mechanism, peer = %connection.peer, "client authenticated");
+                    let bytes = done.reply.clone();
+                    connection.set_authenticated(mechanism, done);
+                    Ok(SaslChallenge { bytes, session_ms })
+                }
+                Err(error) => {
+                    self.refuse(connection.peer.ip(), mechanism, &error.to_string()).await;
+                    Err(error.to_client)
+                }
             }
-            Err(error) => {
-                self.refuse(connection.peer.ip(), mechanism, &error.to_string()).await;
-                Err(error.to_client)
-            }
-        }
+        })
     }
 
     /// Verifies one message of an exchange. The outer error is sent to the client.
@@ -357,25 +360,27 @@ impl Authenticator {
     }
 
     /// [`Authenticator::step`] for SCRAM over HTTP, where the caller holds the exchange.
-    pub async fn scram_step(
-        &self,
+    pub fn scram_step<'a>(
+        &'a self,
         peer: IpAddr,
-        listener: Option<&ClientListener>,
+        listener: Option<&'a ClientListener>,
         server: SaslServer,
         message: Bytes,
-    ) -> Result<(SaslServer, SaslStep), String> {
-        let (server, step) =
-            self.check(server, message, self.node.wall_ms(), self.configured.of(listener)).await?;
-        match step {
-            Ok(step) => {
-                self.accepted.inc_by(u64::from(matches!(step, SaslStep::Done(_))));
-                Ok((server, step))
+    ) -> BorrowingFuture<'a, Result<(SaslServer, SaslStep), String>> {
+        Box::pin(async move {
+            let (server, step) =
+                self.check(server, message, self.node.wall_ms(), self.configured.of(listener)).await?;
+            match step {
+                Ok(step) => {
+                    self.accepted.inc_by(u64::from(matches!(step, SaslStep::Done(_))));
+                    Ok((server, step))
+                }
+                Err(error) => {
+                    self.refuse(peer, server.mechanism(), &error.to_string()).await;
+                    Err(error.to_client)
+                }
             }
-            Err(error) => {
-                self.refuse(peer, server.mechanism(), &error.to_string()).await;
-                Err(error.to_client)
-            }
-        }
+        })
     }
 
     /// Authenticates an HTTP request by password. The error is sent to the client.
@@ -458,31 +463,33 @@ impl Authenticator {
 
     /// Authenticates an HTTP request by Kerberos ticket. Returns the principal and the ticket's expiry. The error is
     /// sent to the client.
-    pub async fn check_ticket(
-        &self,
+    pub fn check_ticket<'a>(
+        &'a self,
         peer: IpAddr,
-        listener: Option<&ClientListener>,
+        listener: Option<&'a ClientListener>,
         token: Vec<u8>,
-    ) -> Result<(Principal, i64), String> {
-        self.wait_for_users().await;
-        let service = self.kerberos(listener).ok_or("GSSAPI is not enabled")?;
-        match run_with_permit(&self.ticket_checks, move || service.negotiate(&token))
-            .await
-            .ok_or(UNCHECKED)?
-        {
-            Ok(ticket) => {
-                if let Err(reason) = self.check_kerberos_name(&ticket.principal) {
-                    self.refuse(peer, Mechanism::Gssapi, reason).await;
-                    return Err(reason.to_owned());
+    ) -> BorrowingFuture<'a, Result<(Principal, i64), String>> {
+        Box::pin(async move {
+            self.wait_for_users().await;
+            let service = self.kerberos(listener).ok_or("GSSAPI is not enabled")?;
+            match run_with_permit(&self.ticket_checks, move || service.negotiate(&token))
+                .await
+                .ok_or(UNCHECKED)?
+            {
+                Ok(ticket) => {
+                    if let Err(reason) = self.check_kerberos_name(&ticket.principal) {
+                        self.refuse(peer, Mechanism::Gssapi, reason).await;
+                        return Err(reason.to_owned());
+                    }
+                    self.accepted.inc();
+                    Ok((ticket.principal, self.node.wall_ms().saturating_add(ticket.lifetime_ms)))
                 }
-                self.accepted.inc();
-                Ok((ticket.principal, self.node.wall_ms().saturating_add(ticket.lifetime_ms)))
+                Err(error) => {
+                    self.refuse(peer, Mechanism::Gssapi, &error.to_string()).await;
+                    Err("the Kerberos ticket is not valid; the node's log has the cause".to_owned())
+                }
             }
-            Err(error) => {
-                self.refuse(peer, Mechanism::Gssapi, &error.to_string()).await;
-                Err("the Kerberos ticket is not valid; the node's log has the cause".to_owned())
-            }
-        }
+        })
     }
 
     /// Rejects a Kerberos principal that would get the permissions of a built-in principal.

@@ -8,6 +8,7 @@ use chronik_access::{
 };
 use chronik_auth::Secret;
 use chronik_config::SecurityMode;
+use chronik_context::BorrowingFuture;
 
 use super::{Access, ClientListener, Passwords};
 use crate::audit::AuditOrigin;
@@ -77,110 +78,117 @@ impl Access {
     }
 
     /// Authenticates and authorizes an HTTP request.
-    pub async fn admit_http(
+    pub fn admit_http(
         &self,
         requester: HttpRequester,
         required: RequiredPermission,
-    ) -> Result<AdmittedClient, HttpRejection> {
-        let mut groups = GroupNames::default();
-        let anonymous = || Arc::new(Principal::anonymous());
-        let HttpRequester { path, peer, listener, certified, proof } = requester;
-        let listener = listener.as_deref();
-        let requires_authentication = self.requires_authentication(listener);
-        if self.security == SecurityMode::Open && !self.is_for_all && !requires_authentication {
-            let principal = certified.unwrap_or_else(anonymous);
-            return Ok(AdmittedClient { principal, groups, peer, path, is_checked: false });
-        }
-        let authenticated = match proof {
-            Some(HttpCredentials::Password(user, password)) => {
-                Some(self.authenticator.check_password(peer, listener, user, password).await)
+    ) -> BorrowingFuture<'_, Result<AdmittedClient, HttpRejection>> {
+        Box::pin(async move {
+            let mut groups = GroupNames::default();
+            let anonymous = || Arc::new(Principal::anonymous());
+            let HttpRequester { path, peer, listener, certified, proof } = requester;
+            let listener = listener.as_deref();
+            let requires_authentication = self.requires_authentication(listener);
+            if self.security == SecurityMode::Open && !self.is_for_all && !requires_authentication {
+                let principal = certified.unwrap_or_else(anonymous);
+                return Ok(AdmittedClient { principal, groups, peer, path, is_checked: false });
             }
-            Some(HttpCredentials::Token(token)) => {
-                Some(self.authenticator.check_token(peer, &token).await.map(|bearer| {
-                    groups = bearer.groups;
-                    bearer.principal
-                }))
-            }
-            Some(HttpCredentials::Session(principal, claimed)) => {
-                groups = claimed;
-                Some(Ok(principal))
-            }
-            None => None,
-        };
-        let authenticated = authenticated.transpose().map_err(HttpRejection::Unknown)?;
-        let principal = authenticated.map(Arc::new).or(certified);
-        if principal.is_none() && requires_authentication {
-            let reason = match listener.filter(|listener| listener.uses_sasl.is_some()) {
-                Some(listener) => format!("listener {} requires authentication", listener.name),
-                None => "this node requires authentication (security = required)".to_owned(),
+            let authenticated = match proof {
+                Some(HttpCredentials::Password(user, password)) => {
+                    Some(self.authenticator.check_password(peer, listener, user, password).await)
+                }
+                Some(HttpCredentials::Token(token)) => {
+                    Some(self.authenticator.check_token(peer, &token).await.map(|bearer| {
+                        groups = bearer.groups;
+                        bearer.principal
+                    }))
+                }
+                Some(HttpCredentials::Session(principal, claimed)) => {
+                    groups = claimed;
+                    Some(Ok(principal))
+                }
+                None => None,
             };
-            return Err(HttpRejection::Unknown(reason));
-        }
-        if !self.checks(listener, principal.is_some()) {
-            self.log_unauthenticated(peer, "HTTP");
-            return Ok(AdmittedClient {
-                principal: anonymous(),
-                groups: GroupNames::default(),
+            let authenticated = authenticated.transpose().map_err(HttpRejection::Unknown)?;
+            let principal = authenticated.map(Arc::new).or(certified);
+            if principal.is_none() && requires_authentication {
+                let reason = match listener.filter(|listener| listener.uses_sasl.is_some()) {
+                    Some(listener) => format!("listener {} requires authentication", listener.name),
+                    None => "this node requires authentication (security = required)".to_owned(),
+                };
+                return Err(HttpRejection::Unknown(reason));
+            }
+            if !self.checks(listener, principal.is_some()) {
+                self.log_unauthenticated(peer, "HTTP");
+                return Ok(AdmittedClient {
+                    principal: anonymous(),
+                    groups: GroupNames::default(),
+                    peer,
+                    path,
+                    is_checked: false,
+                });
+            }
+            let principal = principal.unwrap_or_else(anonymous);
+            // The status stays visible, because it explains why a node cannot join.
+            if matches!(required, RequiredPermission::ChangeCluster)
+                && !self.metadata.is_loaded()
+                && !self.rules.super_users.contains(&principal)
+            {
+                self.audit.deny(
+                    &AuditOrigin::new(&principal, peer, None, path),
+                    Operation::Alter,
+                    ResourceKind::Cluster,
+                    CLUSTER_NAME,
+                );
+                return Err(HttpRejection::Forbidden(super::ACLS_NOT_LOADED.to_owned()));
+            }
+            let image = self.metadata.image();
+            let local = image.security().user_groups().of(&principal);
+            let subject = Subject { principal: &principal, host: peer, claimed: &groups, local };
+            let may = |operation, kind, name: &str| {
+                let decision = image.security().acls().decide(&self.rules, &subject, operation, kind, name);
+                if decision.is_allowed() {
+                    return Ok(());
+                }
+                self.audit.deny(&AuditOrigin::new(&principal, peer, None, path), operation, kind, name);
+                // Quote the resource name and the principal: the client controls both.
+                Err(HttpRejection::Forbidden(format!(
+                    "{:?} is not authorized: this requires {operation} on {kind} {name:?}",
+                    principal.to_string()
+                )))
+            };
+            match required {
+                RequiredPermission::Entry => Ok(()),
+                RequiredPermission::SeeCluster => {
+                    may(Operation::Describe, ResourceKind::Cluster, CLUSTER_NAME)
+                }
+                RequiredPermission::ChangeCluster => {
+                    may(Operation::Alter, ResourceKind::Cluster, CLUSTER_NAME)
+                }
+                RequiredPermission::ReadTopics(names) => {
+                    names.iter().try_for_each(|name| may(Operation::Read, ResourceKind::Topic, name))
+                }
+                RequiredPermission::ReadAllTopics => {
+                    let mut topics = image.topics();
+                    let all =
+                        topics.try_for_each(|topic| may(Operation::Read, ResourceKind::Topic, &topic.name));
+                    // The client did not name the denied topic and may not be allowed to know that it exists.
+                    let reason = || {
+                        format!(
+                            "{:?} is not authorized: this requires Read on every topic",
+                            principal.to_string()
+                        )
+                    };
+                    all.map_err(|_| HttpRejection::Forbidden(reason()))
+                }
+            }
+            .map(|()| AdmittedClient {
+                principal: principal.clone(),
+                groups: groups.clone(),
                 peer,
                 path,
-                is_checked: false,
-            });
-        }
-        let principal = principal.unwrap_or_else(anonymous);
-        // The status stays visible, because it explains why a node cannot join.
-        if matches!(required, RequiredPermission::ChangeCluster)
-            && !self.metadata.is_loaded()
-            && !self.rules.super_users.contains(&principal)
-        {
-            self.audit.deny(
-                &AuditOrigin::new(&principal, peer, None, path),
-                Operation::Alter,
-                ResourceKind::Cluster,
-                CLUSTER_NAME,
-            );
-            return Err(HttpRejection::Forbidden(super::ACLS_NOT_LOADED.to_owned()));
-        }
-        let image = self.metadata.image();
-        let local = image.security().user_groups().of(&principal);
-        let subject = Subject { principal: &principal, host: peer, claimed: &groups, local };
-        let may = |operation, kind, name: &str| {
-            let decision = image.security().acls().decide(&self.rules, &subject, operation, kind, name);
-            if decision.is_allowed() {
-                return Ok(());
-            }
-            self.audit.deny(&AuditOrigin::new(&principal, peer, None, path), operation, kind, name);
-            // Quote the resource name and the principal: the client controls both.
-            Err(HttpRejection::Forbidden(format!(
-                "{:?} is not authorized: this requires {operation} on {kind} {name:?}",
-                principal.to_string()
-            )))
-        };
-        match required {
-            RequiredPermission::Entry => Ok(()),
-            RequiredPermission::SeeCluster => may(Operation::Describe, ResourceKind::Cluster, CLUSTER_NAME),
-            RequiredPermission::ChangeCluster => may(Operation::Alter, ResourceKind::Cluster, CLUSTER_NAME),
-            RequiredPermission::ReadTopics(names) => {
-                names.iter().try_for_each(|name| may(Operation::Read, ResourceKind::Topic, name))
-            }
-            RequiredPermission::ReadAllTopics => {
-                let mut topics = image.topics();
-                let all = topics.try_for_each(|topic| may(Operation::Read, ResourceKind::Topic, &topic.name));
-                // The client did not name the denied topic and may not be allowed to know that it exists.
-                let reason = || {
-                    format!(
-                        "{:?} is not authorized: this requires Read on every topic",
-                        principal.to_string()
-                    )
-                };
-                all.map_err(|_| HttpRejection::Forbidden(reason()))
-            }
-        }
-        .map(|()| AdmittedClient {
-            principal: principal.clone(),
-            groups: groups.clone(),
-            peer,
-            path,
-            is_checked: true,
+                is_checked: true,
+            })
         })
     }
 }
