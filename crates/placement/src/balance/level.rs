@@ -4,8 +4,6 @@ use std::collections::HashMap;
 
 use chronik_base::NodeId;
 
-use super::STEPS_MAX;
-
 /// The maximum item weight, relative to the amount that would equalize two nodes. Any factor below 2 lowers the
 /// variance. This one leaves at most a third of the gap on the other side, so noise cannot make the reverse move
 /// worthwhile.
@@ -48,20 +46,21 @@ pub(super) struct Gap {
 }
 
 /// Offers moves to `accept`, the widest gap and the heaviest fitting item first, until the nodes are within the
-/// tolerance or [`STEPS_MAX`] were accepted. An item is offered to each node at most once.
+/// tolerance or `steps_max` were accepted. An item is offered to each node at most once.
 ///
 /// Returns the widest gap if there is one and nothing was accepted.
 pub(super) fn level(
     mut scales: Vec<NodeWeights>,
     tolerance_percent: u64,
     min_gap: u64,
+    steps_max: usize,
     mut accept: impl FnMut(usize, &Gap) -> bool,
 ) -> Option<Gap> {
     let total: f64 = scales.iter().map(|scale| scale.amount as f64).sum();
     let average = total / scales.iter().map(|scale| scale.capacity).sum::<f64>();
     let tolerance = average * tolerance_percent as f64 / 100.0;
     let mut offered: HashMap<(NodeId, NodeId), usize> = HashMap::new();
-    for step in 0..STEPS_MAX {
+    for step in 0..steps_max {
         scales.sort_by(|a, b| a.share().total_cmp(&b.share()).then(a.node.cmp(&b.node)));
         let (mut widest, mut moved) = (None, None);
         'pairs: for from in scales.iter().rev() {

@@ -326,18 +326,19 @@ impl<'a> Planner<'a> {
             |_, partition| partition.bytes,
         );
         let policy = self.policy;
-        let stuck = level::level(scales, policy.tolerance_percent, policy.min_disk_gap, |at, gap| {
-            self.plan.examined += 1;
-            let may_move = !self.changed.contains(&at)
-                && self.has_room(at, gap.to)
-                && self.board.may_move(at, gap.from, gap.to);
-            if may_move {
-                self.replace(at, gap.from, gap.to);
-                let is_due = self.take_slot();
-                self.push(at, BalanceKind::Disk, disk_gap(gap), is_due);
-            }
-            may_move
-        });
+        let stuck =
+            level::level(scales, policy.tolerance_percent, policy.min_disk_gap, STEPS_MAX, |at, gap| {
+                self.plan.examined += 1;
+                let may_move = !self.changed.contains(&at)
+                    && self.has_room(at, gap.to)
+                    && self.board.may_move(at, gap.from, gap.to);
+                if may_move {
+                    self.replace(at, gap.from, gap.to);
+                    let is_due = self.take_slot();
+                    self.push(at, BalanceKind::Disk, disk_gap(gap), is_due);
+                }
+                may_move
+            });
         self.plan.waiting.extend(stuck.map(|gap| {
             format!(
                 "{}, but no replica can move between them now: each is too large, is on both, would lose a rack, would exceed balancer.disk.max.percent, is under-replicated, or was moved recently",
@@ -351,16 +352,17 @@ impl<'a> Planner<'a> {
         let weight = |id, one: &PartitionSnapshot| if one.leader == Some(id) { one.leader_load() } else { 0 };
         let scales = self.scales(NodeState::is_eligible, |node| (load(node.id), 1), weight);
         let (policy, mut planned) = (self.policy, 0);
-        let stuck = level::level(scales, policy.tolerance_percent, policy.min_load_gap, |at, gap| {
-            self.plan.examined += 1;
-            let may_move = self.board.of(at).contains(&gap.to) && !self.changed.contains(&at);
-            if may_move {
-                self.board.prefer(at, gap.to);
-                planned += 1;
-                self.push(at, BalanceKind::Leader, load_gap(gap), planned <= policy.max_moves);
-            }
-            may_move
-        });
+        let stuck =
+            level::level(scales, policy.tolerance_percent, policy.min_load_gap, STEPS_MAX, |at, gap| {
+                self.plan.examined += 1;
+                let may_move = self.board.of(at).contains(&gap.to) && !self.changed.contains(&at);
+                if may_move {
+                    self.board.prefer(at, gap.to);
+                    planned += 1;
+                    self.push(at, BalanceKind::Leader, load_gap(gap), planned <= policy.max_moves);
+                }
+                may_move
+            });
         self.plan.waiting.extend(stuck.map(|gap| {
             format!(
                 "{}, but no leadership can move between them now: each partition is too busy, has no replica on node {}, is under-replicated, or was moved recently",
