@@ -6,7 +6,7 @@ use chronik_access::{Acl, QuotaEntity, Quotas};
 use chronik_client::SchemaDefinition;
 
 use crate::configs::ConfigValues;
-use crate::spec::GroupMembers;
+use crate::spec::{GroupMembers, qualified};
 
 /// The resources of a cluster, as far as they were read.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -87,14 +87,6 @@ impl ExistingSubject {
     pub(crate) fn referenced_subjects(&self, name: &str) -> Vec<String> {
         let references = self.versions.values().flat_map(|schema| &schema.references);
         references.map(|reference| qualified(name, &reference.subject)).collect()
-    }
-}
-
-/// Returns the full name of a subject that `referrer` references: without a context, it is in the referrer's.
-pub(crate) fn qualified(referrer: &str, subject: &str) -> String {
-    match referrer.strip_prefix(":.").and_then(|rest| rest.split_once(':')) {
-        Some((context, _)) if !subject.starts_with(":.") => format!(":.{context}:{subject}"),
-        _ => subject.strip_prefix(":.:").unwrap_or(subject).to_owned(),
     }
 }
 

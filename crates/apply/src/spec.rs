@@ -6,7 +6,6 @@ use chronik_access::{Acl, Principal, QuotaEntity, Quotas};
 use chronik_client::SchemaDefinition;
 
 use crate::configs::ConfigValues;
-use crate::resources::qualified;
 
 /// The name of the default user, client id or IP address in a quota.
 pub(crate) const DEFAULT_ENTITY: &str = "<default>";
@@ -101,4 +100,12 @@ impl SpecSection {
 /// Returns whether the cluster itself creates and configures a topic.
 pub(crate) fn is_system_topic(name: &str) -> bool {
     ["__consumer_offsets", "__transaction_state", "__share_group_state", "_schemas"].contains(&name)
+}
+
+/// Returns the full name of a subject that `referrer` references: without a context, it is in the referrer's.
+pub(crate) fn qualified(referrer: &str, subject: &str) -> String {
+    match referrer.strip_prefix(":.").and_then(|rest| rest.split_once(':')) {
+        Some((context, _)) if !subject.starts_with(":.") => format!(":.{context}:{subject}"),
+        _ => subject.strip_prefix(":.:").unwrap_or(subject).to_owned(),
+    }
 }

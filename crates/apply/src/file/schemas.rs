@@ -10,8 +10,7 @@ use serde_saphyr::Spanned;
 
 use super::checker::{SpecChecker, check_length, read_text};
 use super::document::DeclaredSchema;
-use crate::resources::qualified;
-use crate::spec::SchemaSpec;
+use crate::spec::{SchemaSpec, qualified};
 
 const LEVELS: [&str; 7] =
     ["NONE", "BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIVE", "FULL", "FULL_TRANSITIVE"];

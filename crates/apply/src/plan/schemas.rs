@@ -7,8 +7,8 @@ use chronik_schemas::{ParsedSchema, ReferencedSchema, SchemaType};
 
 use super::planner::ApplyPlanner;
 use crate::change::ResourceChange;
-use crate::resources::{ExistingSubject, dependencies_first, qualified};
-use crate::spec::{SchemaSpec, SpecSection};
+use crate::resources::{ExistingSubject, dependencies_first};
+use crate::spec::{SchemaSpec, SpecSection, qualified};
 
 /// The maximum number of schemas that one schema references, directly or not.
 const REFERENCES_MAX: usize = 1_000;
