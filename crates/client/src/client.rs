@@ -13,38 +13,12 @@ use tokio::sync::Mutex as AsyncMutex;
 use tokio::time::{Instant, sleep};
 
 use crate::connection::{BrokerConnection, OpenError};
-use crate::{ClientError, Security, Unreachable};
+use crate::error::is_retriable;
+use crate::{ClientError, ClientOptions, Unreachable};
 
 /// The key types of FindCoordinator.
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
-
-/// Connection options.
-#[derive(Clone, Debug)]
-pub struct ClientOptions {
-    /// The bootstrap servers, `HOST:PORT[,HOST:PORT...]`.
-    pub bootstrap: String,
-    /// The client id.
-    pub client_id: String,
-    /// The timeout for connecting and for the first response.
-    pub connect_timeout: Duration,
-    /// The timeout for a response, and for retries after retriable errors (leader election, coordinator loading).
-    pub request_timeout: Duration,
-    /// TLS and SASL settings.
-    pub security: Security,
-}
-
-impl Default for ClientOptions {
-    fn default() -> Self {
-        Self {
-            bootstrap: "localhost:9092".into(),
-            client_id: "chronik".into(),
-            connect_timeout: Duration::from_secs(5),
-            request_timeout: Duration::from_secs(30),
-            security: Security::default(),
-        }
-    }
-}
 
 /// The destination of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -138,25 +112,6 @@ impl RetryBackoff {
         self.pause = (self.pause * 2).min(PAUSE_MAX);
         true
     }
-}
-
-/// Returns whether an error is transient and guarantees that the request had no effect.
-pub(crate) fn is_retriable(code: i16) -> bool {
-    matches!(
-        ErrorCode::from_code(code),
-        Some(
-            ErrorCode::UnknownTopicOrPartition
-                | ErrorCode::LeaderNotAvailable
-                | ErrorCode::NotLeaderOrFollower
-                | ErrorCode::NotController
-                | ErrorCode::NotCoordinator
-                | ErrorCode::CoordinatorNotAvailable
-                | ErrorCode::CoordinatorLoadInProgress
-                | ErrorCode::NotEnoughReplicas
-                | ErrorCode::FencedLeaderEpoch
-                | ErrorCode::UnknownLeaderEpoch
-        )
-    )
 }
 
 impl Client {

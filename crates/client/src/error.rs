@@ -8,8 +8,6 @@ use chronik_base::{BadServer, ErrorCode};
 use chronik_protocol::{ApiKey, DecodeError};
 use chronik_records::{BatchScanError, RecordsError};
 
-use crate::client::is_retriable;
-
 /// The addresses that were tried, each with its error.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unreachable(pub Vec<(String, String)>);
@@ -221,6 +219,25 @@ impl fmt::Display for BrokerErrorText<'_> {
             _ => Ok(()),
         }
     }
+}
+
+/// Returns whether an error is transient and guarantees that the request had no effect.
+pub(crate) fn is_retriable(code: i16) -> bool {
+    matches!(
+        ErrorCode::from_code(code),
+        Some(
+            ErrorCode::UnknownTopicOrPartition
+                | ErrorCode::LeaderNotAvailable
+                | ErrorCode::NotLeaderOrFollower
+                | ErrorCode::NotController
+                | ErrorCode::NotCoordinator
+                | ErrorCode::CoordinatorNotAvailable
+                | ErrorCode::CoordinatorLoadInProgress
+                | ErrorCode::NotEnoughReplicas
+                | ErrorCode::FencedLeaderEpoch
+                | ErrorCode::UnknownLeaderEpoch
+        )
+    )
 }
 
 #[cfg(test)]

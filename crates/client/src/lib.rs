@@ -22,6 +22,7 @@ mod member;
 mod oauth;
 mod oauth_properties;
 mod offset_moves;
+mod options;
 mod partitioner;
 mod produce;
 mod quotas;
@@ -40,7 +41,7 @@ pub use access_api::AccessApi;
 pub use chronik_auth::{ClientTls, Mechanism, Secret, TlsIdentity, TlsSource, TrustStore, random_id};
 /// The protocol messages, for callers that build requests.
 pub use chronik_protocol as protocol;
-pub use client::{Client, ClientOptions, PartitionMetadata, To, TopicMetadata};
+pub use client::{Client, PartitionMetadata, To, TopicMetadata};
 pub use client_properties::{ClientProperties, PropertiesError};
 pub use configs::ConfigOwner;
 pub use connection::{BrokerConnectError, BrokerConnection, greet};
@@ -61,6 +62,7 @@ pub use log_dirs::{LogDirDescription, LogDirReplica};
 pub use member::{Consumer, GroupMembership};
 pub use oauth::{OauthSettings, TokenSource};
 pub use offset_moves::{MoveTo, OffsetMove};
+pub use options::ClientOptions;
 pub use partitioner::partition_for_key;
 pub use produce::ProduceAck;
 pub use read::{

@@ -8,7 +8,8 @@ use chronik_protocol::Str;
 use chronik_protocol::messages::init_producer_id::InitProducerIdRequest;
 use chronik_protocol::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 
-use crate::client::{RetryBackoff, is_retriable};
+use crate::client::RetryBackoff;
+use crate::error::is_retriable;
 use crate::{Client, ClientError, To};
 
 /// The last Produce version that identifies topics by name.

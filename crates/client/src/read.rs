@@ -16,7 +16,8 @@ use chronik_records::Record;
 use tokio::task::JoinSet;
 
 pub use self::partitions::{FetchedPartition, PartitionFailure, PartitionFetch};
-use crate::client::{RetryBackoff, is_retriable};
+use crate::client::RetryBackoff;
+use crate::error::is_retriable;
 use crate::{Client, ClientError, To, TopicPartition};
 
 /// Instead of a timestamp: the high watermark, or the last stable offset with `read_committed`.

@@ -14,7 +14,7 @@ use chronik_records::{
 use tokio::task::JoinSet;
 
 use super::{ReadOptions, fetch_topic};
-use crate::client::is_retriable;
+use crate::error::is_retriable;
 use crate::{Client, ClientError, To};
 
 /// How often, and at which interval, offsets are requested again from a leader that has just changed.
