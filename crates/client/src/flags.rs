@@ -1,10 +1,8 @@
 //! The connection security flags, shared by `chronik` and `chronik-bench`.
 
-use std::io;
-
-use chronik_auth::Secret;
 use chronik_base::text::{self, TextError};
 
+use crate::credential_files::{FlagsError, read, read_secret};
 use crate::{ClientProperties, PropertiesError, SecuritySettings};
 
 /// The values of the security flags.
@@ -18,33 +16,6 @@ pub struct SecurityFlags<'a> {
     pub user_password_file: Option<&'a str>,
     /// `--ca`: the CA certificates that nodes are verified against.
     pub ca: Option<&'a str>,
-}
-
-/// Why the flags are unusable.
-#[derive(Debug, thiserror::Error)]
-pub enum FlagsError {
-    /// A file cannot be read, or is not text.
-    #[error("cannot read {path}: {reason}")]
-    Unreadable {
-        /// The file.
-        path: String,
-        /// The I/O or decoding error.
-        reason: io::Error,
-    },
-    /// The password file is empty.
-    #[error("the first line of {path} is empty: write the password there")]
-    NoPassword {
-        /// The file.
-        path: String,
-    },
-    /// The client properties file is invalid.
-    #[error("{path}: {reason}")]
-    Properties {
-        /// The file.
-        path: String,
-        /// The cause.
-        reason: PropertiesError,
-    },
 }
 
 impl SecurityFlags<'_> {
@@ -87,28 +58,10 @@ impl SecurityFlags<'_> {
     }
 }
 
-/// Reads a secret, such as a password, from the first line of a file.
-///
-/// # Errors
-/// Fails if the line is empty or the file cannot be read.
-pub fn read_secret(path: &str) -> Result<Secret, FlagsError> {
-    match read(path, text::text)?.lines().next() {
-        None | Some("") => Err(FlagsError::NoPassword { path: path.to_owned() }),
-        Some(line) => Ok(Secret::from(line)),
-    }
-}
-
 /// Decodes a properties file. One that is not UTF-8 is in ISO 8859-1, the encoding in which Java reads it.
 fn properties_text(bytes: Vec<u8>) -> Result<String, TextError> {
     let text = String::from_utf8(text::plain(bytes)?);
     Ok(text.unwrap_or_else(|error| error.into_bytes().into_iter().map(char::from).collect()))
-}
-
-/// Reads a text file, whichever program wrote it.
-fn read(path: &str, decode: fn(Vec<u8>) -> Result<String, TextError>) -> Result<String, FlagsError> {
-    let text = std::fs::read(path)
-        .and_then(|bytes| decode(bytes).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error)));
-    text.map_err(|reason| FlagsError::Unreadable { path: path.to_owned(), reason })
 }
 
 #[cfg(test)]

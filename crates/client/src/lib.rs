@@ -9,6 +9,7 @@ mod client;
 mod client_properties;
 mod configs;
 mod connection;
+mod credential_files;
 mod error;
 mod flags;
 mod groups;
@@ -17,6 +18,7 @@ mod http_scram;
 mod inline_properties;
 mod json_record;
 mod kerberos;
+mod kerberos_properties;
 mod log_dirs;
 mod member;
 mod oauth;
@@ -25,6 +27,7 @@ mod offset_moves;
 mod options;
 mod partitioner;
 mod produce;
+mod properties_error;
 mod quotas;
 mod read;
 mod redrive;
@@ -42,11 +45,12 @@ pub use chronik_auth::{ClientTls, Mechanism, Secret, TlsIdentity, TlsSource, Tru
 /// The protocol messages, for callers that build requests.
 pub use chronik_protocol as protocol;
 pub use client::{Client, PartitionMetadata, To, TopicMetadata};
-pub use client_properties::{ClientProperties, PropertiesError};
+pub use client_properties::ClientProperties;
 pub use configs::ConfigOwner;
 pub use connection::{BrokerConnectError, BrokerConnection, greet};
+pub use credential_files::{FlagsError, read_secret};
 pub use error::{ClientError, Unreachable};
-pub use flags::{FlagsError, SecurityFlags, read_secret};
+pub use flags::SecurityFlags;
 pub use groups::{
     DroppedRecords, GroupDescription, GroupListing, GroupMember, GroupOffset, GroupPositions, GroupSummary,
     GroupType, QueueCounts, TopologyTopics,
@@ -65,6 +69,7 @@ pub use offset_moves::{MoveTo, OffsetMove};
 pub use options::ClientOptions;
 pub use partitioner::partition_for_key;
 pub use produce::ProduceAck;
+pub use properties_error::PropertiesError;
 pub use read::{
     EARLIEST, FetchedPartition, LATEST, MAX_TIMESTAMP, PartitionFailure, PartitionFetch, ReadOptions,
     TopicReader,

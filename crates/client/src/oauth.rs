@@ -68,17 +68,6 @@ pub trait TokenSource: std::fmt::Debug + Send + Sync {
     fn token(self: Arc<Self>) -> BoxFuture<Result<Secret, String>>;
 }
 
-impl crate::Login {
-    /// Creates credentials for OAUTHBEARER.
-    pub fn with_tokens(source: Arc<dyn TokenSource>) -> Self {
-        let oauth = OauthSettings { origin: TokenOrigin::Source(source), extensions: BTreeMap::new() };
-        Self {
-            oauth: Some(Arc::new(oauth)),
-            ..Self::new(crate::Mechanism::OauthBearer, "", Secret::default())
-        }
-    }
-}
-
 #[derive(Debug)]
 pub(crate) struct TokenEndpoint {
     pub(crate) url: Url,

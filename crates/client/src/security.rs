@@ -1,5 +1,6 @@
 //! The client's TLS and SASL configuration.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -13,7 +14,7 @@ use tokio_rustls::rustls::client::Resumption;
 use tokio_rustls::rustls::pki_types::ServerName;
 
 use crate::KerberosTickets;
-use crate::oauth::{OauthSettings, TokenProvider};
+use crate::oauth::{OauthSettings, TokenOrigin, TokenProvider, TokenSource};
 
 /// A bidirectional byte stream, with or without TLS.
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
@@ -48,6 +49,12 @@ impl Login {
             oauth: None,
             kerberos: None,
         }
+    }
+
+    /// Creates credentials for OAUTHBEARER.
+    pub fn with_tokens(source: Arc<dyn TokenSource>) -> Self {
+        let oauth = OauthSettings { origin: TokenOrigin::Source(source), extensions: BTreeMap::new() };
+        Self { oauth: Some(Arc::new(oauth)), ..Self::new(Mechanism::OauthBearer, "", Secret::default()) }
     }
 
     /// Starts a SASL exchange, and returns its first message.

@@ -6,7 +6,7 @@ use std::fmt;
 use chronik_auth::{ClientTls, KerberosLogin, Keytab, TicketSource};
 
 use super::{JAAS, NO_TICKET_CACHE, OAUTH_MODULE, REGISTRY_PREFIX, REGISTRY_URL, SCRAM_MODULE};
-use crate::kerberos::{KEYTAB, KEYTAB_CONTENT, PRINCIPAL, SERVICE_NAME};
+use crate::kerberos_properties::{KEYTAB, KEYTAB_CONTENT, PRINCIPAL, SERVICE_NAME};
 use crate::oauth::{OauthSettings, TokenEndpoint, TokenOrigin, read_token};
 use crate::oauth_properties::{ENDPOINT_URL, STATIC_TOKEN};
 use crate::{ClientProperties, Login, PropertiesError, Security};
