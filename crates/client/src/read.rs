@@ -2,6 +2,7 @@
 
 mod large_batches;
 mod partitions;
+mod request;
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -16,6 +17,8 @@ use chronik_records::Record;
 use tokio::task::JoinSet;
 
 pub use self::partitions::{FetchedPartition, PartitionFailure, PartitionFetch};
+pub use self::request::ReadOptions;
+use self::request::fetch_topic;
 use crate::client::RetryBackoff;
 use crate::error::is_retriable;
 use crate::{Client, ClientError, To, TopicPartition};
@@ -34,30 +37,6 @@ const BY_NAME: i16 = 12;
 
 /// The first Fetch version that identifies topics by id.
 const BY_ID: i16 = 13;
-
-/// Fetch options.
-#[derive(Clone, Debug)]
-pub struct ReadOptions {
-    /// The maximum record bytes per response.
-    pub max_bytes: i32,
-    /// The maximum record bytes per partition in one response.
-    pub partition_max_bytes: i32,
-    /// How long the broker may wait for records.
-    pub max_wait: Duration,
-    /// Reads only committed records: waits for open transactions, and skips aborted ones (`isolation.level`).
-    pub read_committed: bool,
-}
-
-impl Default for ReadOptions {
-    fn default() -> Self {
-        Self {
-            max_bytes: 32 << 20,
-            partition_max_bytes: 8 << 20,
-            max_wait: Duration::from_millis(500),
-            read_committed: true,
-        }
-    }
-}
 
 impl Client {
     /// Returns the offset of the first record with at least this `timestamp` (milliseconds since the epoch, or
@@ -257,10 +236,6 @@ impl Client {
             options,
         }
     }
-}
-
-fn fetch_topic(topic: &str, partitions: Vec<FetchPartition>) -> FetchTopic {
-    FetchTopic { topic: Str::from(topic), partitions, ..Default::default() }
 }
 
 /// Reads some partitions of one topic, in rounds of one request per leader.

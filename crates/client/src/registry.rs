@@ -109,6 +109,11 @@ impl SchemaRegistry {
         Self { endpoints: servers.into_iter().map(server).collect(), limit, within: None }
     }
 
+    /// Creates an in-process client that acts as the principal of `api`.
+    pub fn within(api: Arc<dyn InProcessRoutes>) -> Self {
+        Self { endpoints: Vec::new(), limit: Duration::ZERO, within: Some(api) }
+    }
+
     /// Creates a client for an external registry. `https` uses the TLS configuration of `settings`, and `login`
     /// authenticates.
     ///

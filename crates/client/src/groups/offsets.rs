@@ -17,9 +17,48 @@ use chronik_protocol::messages::describe_share_group_offsets::{
 use chronik_protocol::messages::offset_delete::{
     OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
+use schemars::JsonSchema;
+use serde::Serialize;
 
-use super::GroupOffset;
 use crate::{Client, ClientError, OffsetMove, To, TopicPartition};
+
+/// A group's offset and lag in one partition.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct GroupOffset {
+    /// The topic.
+    pub topic: String,
+    /// The partition.
+    pub partition: i32,
+    /// The committed offset, if there is one. For a share group it is the start offset: all records before it are
+    /// complete.
+    pub committed: Option<i64>,
+    /// The partition's log start offset; absent if the partition has no leader or no longer exists.
+    pub start: Option<i64>,
+    /// The partition's end offset; absent if the partition has no leader or no longer exists.
+    pub end: Option<i64>,
+    /// The end offset minus the committed offset; absent if either is. A share group's lag excludes the records that
+    /// were completed out of order.
+    pub lag: Option<i64>,
+    /// The lag that the coordinator of a share group reports.
+    #[serde(skip)]
+    pub share_lag: Option<i64>,
+    /// The client id of the member that the partition is assigned to; absent if several members share it.
+    pub client_id: Option<String>,
+}
+
+impl GroupOffset {
+    /// Returns an unassigned partition without a committed offset, whose start and end offsets are unknown.
+    pub fn uncommitted((topic, partition): TopicPartition) -> Self {
+        Self { topic, partition, ..Self::default() }
+    }
+
+    /// Returns the lag or, without a committed offset, its upper bound: all records of the partition. Returns `None` if
+    /// the partition's offsets are unknown.
+    pub fn unread(&self) -> Option<i64> {
+        let by_offsets = || Some(self.end?.saturating_sub(self.committed.or(self.start)?).max(0));
+        self.committed.and(self.share_lag).or_else(by_offsets)
+    }
+}
 
 /// The offsets of a group before a reset.
 #[derive(Clone, Debug)]

@@ -13,7 +13,7 @@ use chronik_records::{
 };
 use tokio::task::JoinSet;
 
-use super::{ReadOptions, fetch_topic};
+use super::request::{ReadOptions, fetch_topic};
 use crate::error::is_retriable;
 use crate::{Client, ClientError, To};
 

@@ -1,16 +1,13 @@
-//! A client for the registry of the node that it runs in.
+//! Requests to the registry of the node that the client runs in.
 
 use std::fmt::Debug;
 use std::io;
-use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::BoxFuture;
 use reqwest::{Method, StatusCode};
 use serde::de::DeserializeOwned;
 
-use super::SchemaRegistry;
 use crate::HttpError;
 use crate::http::{refused, unreadable};
 
@@ -18,13 +15,6 @@ use crate::http::{refused, unreadable};
 pub trait InProcessRoutes: Debug + Send + Sync {
     /// Handles a request with a JSON body, within the route's timeout, and returns the response's status and body.
     fn send(&self, method: Method, path: &str, body: Bytes) -> BoxFuture<io::Result<(StatusCode, Bytes)>>;
-}
-
-impl SchemaRegistry {
-    /// Creates an in-process client that acts as the principal of `api`.
-    pub fn within(api: Arc<dyn InProcessRoutes>) -> Self {
-        Self { endpoints: Vec::new(), limit: Duration::ZERO, within: Some(api) }
-    }
 }
 
 /// Sends a request. Errors call the receiver `address`.
