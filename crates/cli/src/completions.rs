@@ -2,10 +2,9 @@
 
 use std::process::ExitCode;
 
+use chronik_admin::output;
 use clap::Args;
 use clap_complete::Shell;
-
-use crate::output;
 
 /// Shown after the help.
 pub const EXAMPLES: &str = "\

@@ -4,11 +4,12 @@ mod import;
 
 use std::process::ExitCode;
 
+use chronik_admin::output;
 use chronik_config::{SettingSource, Settings};
 use clap::{ArgMatches, Args, Subcommand};
 use serde::Serialize;
 
-use crate::{SettingArgs, output, setting_flags};
+use crate::{SettingArgs, setting_flags};
 
 /// Shown after the help.
 pub const EXAMPLES: &str =

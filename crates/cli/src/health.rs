@@ -6,11 +6,12 @@ use std::process::ExitCode;
 use std::sync::mpsc;
 use std::time::Duration;
 
+use chronik_admin::{output, parse_wait};
 use chronik_node::HealthProbe;
 use clap::{ArgMatches, Args, ValueEnum};
 use serde::Deserialize;
 
-use crate::{SettingArgs, arg_parsers, output, setting_flags};
+use crate::{SettingArgs, setting_flags};
 
 /// Shown after the help.
 pub const EXAMPLES: &str = "\
@@ -32,7 +33,7 @@ pub struct HealthArgs {
     #[arg(long, value_enum, default_value = "ready")]
     check: HealthCheck,
     /// Fail if the node has not responded after this long
-    #[arg(long, value_name = "DURATION", default_value = "4s", value_parser = arg_parsers::wait)]
+    #[arg(long, value_name = "DURATION", default_value = "4s", value_parser = parse_wait)]
     timeout: Duration,
     #[command(flatten)]
     settings: SettingArgs,

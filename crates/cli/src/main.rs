@@ -1,64 +1,21 @@
 //! The `chronik` binary: starts a node, shows its settings, and administers any Kafka cluster.
 
-mod acl;
-mod acl_explain;
-mod apply;
-mod arg_parsers;
-mod cluster;
 mod completions;
 mod config;
-mod config_changes;
-mod config_effects;
-mod config_listing;
-mod connect;
-mod consume;
-mod consume_exec;
-mod consume_share;
-mod elect;
-mod group;
-mod group_describe;
-mod group_lag;
-mod group_redrive;
-mod group_reset;
 mod health;
-mod home;
-mod input;
-mod kafka_tools;
-mod link;
 mod log;
-mod login;
-mod names;
-mod output;
-mod produce;
-mod profile;
-mod quota;
-mod reassignment;
+mod offline_cluster;
 #[cfg(test)]
 mod reference;
 mod resources;
-mod restore_report;
-mod schema;
-mod search;
 mod setting_flags;
 mod standalone;
-mod storage;
 mod systemd;
-mod tls;
-mod topic;
-mod topic_describe;
-mod topic_offsets;
-mod topic_producers;
-mod topic_reassign;
-mod topic_restore;
-mod topic_size;
-mod topic_trim;
-mod transaction;
-mod user;
-mod user_group;
 mod version;
 
 use std::process::ExitCode;
 
+use chronik_admin::AdminCommand;
 use chronik_config::Mode;
 use clap::{Arg, Args, Command, CommandFactory, FromArgMatches, Parser, Subcommand};
 
@@ -93,46 +50,8 @@ enum TopLevelCommand {
     /// Run a node of a replicated cluster
     #[command(after_help = standalone::RAFT_CLUSTER, after_long_help = standalone::RAFT_CLUSTER_LONG)]
     RaftCluster(SettingArgs),
-    /// Create, list, describe, alter, trim and delete topics
-    Topic(topic::TopicArgs),
-    /// Show cluster health, change broker configs, and manage nodes, disks and voters
-    Cluster(cluster::ClusterArgs),
-    /// Show, synchronize and verify tiered storage
-    Storage(storage::StorageArgs),
-    /// Mirror the topics of another cluster at the same offsets, and cut over
-    Link(link::LinkArgs),
-    /// List, describe, configure, reset and delete consumer, share and Streams groups
-    Group(group::GroupArgs),
-    /// List, describe and abort transactions
-    Transaction(transaction::TransactionArgs),
-    /// Create, list and delete SCRAM users
-    User(user::UserArgs),
-    /// Manage access control lists (ACLs)
-    Acl(acl::AclArgs),
-    /// List, set and delete client quotas
-    Quota(quota::QuotaArgs),
-    /// List, register, check and delete schemas
-    Schema(schema::SchemaCommandArgs),
-    /// Store and select the connection settings of clusters
-    Profile(profile::ProfileArgs),
-    /// Authenticate with single sign-on, and store the tokens in a profile
-    Login(login::LoginArgs),
-    /// Delete and revoke the tokens of `chronik login`
-    Logout(login::LogoutArgs),
-    /// Create and update topics, configs, ACLs, quotas and schemas from a file
-    Apply(apply::ApplyArgs),
-    /// Show what `apply` would change, with an exit code for CI
-    Diff(apply::DiffArgs),
-    /// Print topics, configs, ACLs, quotas and schemas as a file for `apply`
-    Export(apply::ExportArgs),
-    /// Generate TLS certificates for development
-    Tls(tls::TlsArgs),
-    /// Send the lines of standard input to a topic
-    Produce(produce::ProduceArgs),
-    /// Print the records of topics
-    Consume(consume::ConsumeArgs),
-    /// Search the records of an indexed topic
-    Search(search::SearchArgs),
+    #[command(flatten)]
+    Admin(Box<AdminCommand>),
     /// Inspect the data directory of a stopped node: dump, verify, digest
     Log(log::LogArgs),
     /// Show every setting's effective value and source
@@ -158,7 +77,7 @@ struct SettingArgs {
 }
 
 fn main() -> ExitCode {
-    if let Some(code) = kafka_tools::run_by_program_name() {
+    if let Some(code) = chronik_admin::run_by_program_name() {
         return code;
     }
     let mut matches = command().get_matches();
@@ -173,26 +92,7 @@ fn main() -> ExitCode {
         TopLevelCommand::RaftCluster(args) => {
             standalone::run(Some(Mode::RaftCluster), &args, &action_matches)
         }
-        TopLevelCommand::Topic(args) => topic::run(&args),
-        TopLevelCommand::Cluster(args) => cluster::run(&args),
-        TopLevelCommand::Storage(args) => storage::run(&args),
-        TopLevelCommand::Link(args) => link::run(&args),
-        TopLevelCommand::Group(args) => group::run(&args),
-        TopLevelCommand::Transaction(args) => transaction::run(&args),
-        TopLevelCommand::User(args) => user::run(&args),
-        TopLevelCommand::Acl(args) => acl::run(&args),
-        TopLevelCommand::Quota(args) => quota::run(&args),
-        TopLevelCommand::Schema(args) => schema::run(&args),
-        TopLevelCommand::Profile(args) => profile::run(&args),
-        TopLevelCommand::Login(args) => login::log_in(&args),
-        TopLevelCommand::Logout(args) => login::log_out(&args),
-        TopLevelCommand::Apply(args) => apply::apply(&args),
-        TopLevelCommand::Diff(args) => apply::diff(&args),
-        TopLevelCommand::Export(args) => apply::export(&args),
-        TopLevelCommand::Tls(args) => tls::run(&args),
-        TopLevelCommand::Produce(args) => produce::run(&args),
-        TopLevelCommand::Consume(args) => consume::run(args),
-        TopLevelCommand::Search(args) => search::run(&args),
+        TopLevelCommand::Admin(command) => command.run(&offline_cluster::COMMANDS),
         TopLevelCommand::Log(args) => log::run(&args),
         TopLevelCommand::Config(args) => config::run(&args, &action_matches),
         TopLevelCommand::Health(args) => health::run(&args, &action_matches),
@@ -249,6 +149,24 @@ mod tests {
         ] {
             let parsed = super::command().try_get_matches_from(format!("chronik {command}").split(' '));
             assert!(parsed.is_err(), "{command}");
+        }
+    }
+
+    #[test]
+    fn names_are_rejected_as_the_metadata_rejects_them() {
+        let (long, longer) = ("x".repeat(101), "x".repeat(250));
+        for name in
+            ["a", "A-Z_0.9", "", ".", "..", "_a", "a b", "ä", &long[1..], &long, &longer[1..], &longer]
+        {
+            let link_problem = chronik_meta::check_link_name(name).err().map(|error| error.to_string());
+            for (words, problem) in [
+                (["chronik", "link", "pause", name], link_problem),
+                (["chronik", "storage", "status", name], chronik_meta::topic_name_problem(name)),
+            ] {
+                let error = super::command().try_get_matches_from(words).err().map(|error| error.to_string());
+                assert_eq!(error.is_some(), problem.is_some(), "{words:?}: {error:?}");
+                assert!(error.unwrap_or_default().contains(&problem.unwrap_or_default()), "{words:?}");
+            }
         }
     }
 

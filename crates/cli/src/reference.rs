@@ -16,7 +16,7 @@ const INTRODUCTION: &str = "\
 #[derive(clap::Parser)]
 struct Common {
     #[command(flatten)]
-    connection: crate::connect::ConnectArgs,
+    connection: chronik_admin::ConnectArgs,
 }
 
 fn render() -> String {

@@ -1,18 +1,13 @@
 //! Generates flags from the settings table, and loads the settings from flags, environment and file.
 
-use std::fs::File;
-use std::io::{self, Read};
-
-use chronik_base::text::{self, TextError};
+use chronik_admin::expand_home;
+use chronik_admin::settings_file::{read_file, read_settings};
 use chronik_config::{
     Chapter, ConfigErrors, Mode, NodeConfig, Setting, Settings, Sources, VARIABLE_PREFIX, ValueType, settings,
 };
 use clap::{Arg, ArgMatches, Command};
 
-use crate::{SettingArgs, home};
-
-/// The maximum size of a configuration file.
-const FILE_BYTES_MAX: u64 = 16 << 20;
+use crate::SettingArgs;
 
 /// Adds a flag for each setting that has an effect. `-h` shows the node's basic settings, `--help` all.
 pub fn add(mut command: Command) -> Command {
@@ -105,7 +100,7 @@ pub fn load(
     matches: &ArgMatches,
 ) -> Result<Settings, SettingsLoadError> {
     let mut settings = Settings::load(&sources(mode, args, matches)?)?;
-    settings.rewrite_paths(home::expand)?;
+    settings.rewrite_paths(expand_home)?;
     Ok(settings)
 }
 
@@ -146,29 +141,6 @@ pub fn read_config(path: &str) -> Result<(String, String), SettingsLoadError> {
     let text =
         read_settings(path).map_err(|source| SettingsLoadError::File { path: path.to_owned(), source })?;
     Ok((path.to_owned(), text))
-}
-
-/// Reads a text file. A properties file may also be in ISO 8859-1, the encoding in which Kafka reads it.
-fn read_settings(path: &str) -> io::Result<String> {
-    let mut bytes = Vec::new();
-    File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > FILE_BYTES_MAX {
-        return Err(io::Error::other(format!("it is larger than {FILE_BYTES_MAX} bytes")));
-    }
-    match text::text(bytes.clone()) {
-        Err(TextError::NotUtf8) if path.ends_with(".properties") => {
-            Ok(bytes.into_iter().map(char::from).collect())
-        }
-        text => text.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error)),
-    }
-}
-
-/// Reads a file that Kafka's configuration refers to.
-pub fn read_file(path: &str) -> io::Result<String> {
-    if !std::fs::metadata(path)?.is_file() {
-        return Err(io::Error::other("not a regular file"));
-    }
-    read_settings(path)
 }
 
 /// Returns the paths at which file systems are mounted, or none on a system that does not list them.

@@ -9,6 +9,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::process::ExitCode;
 use std::time::Duration;
 
+use chronik_admin::output;
 use chronik_config::{LogFormat, Mode, NodeConfig, Settings};
 use chronik_node::{RunningNode, StartError, StopReason, StopSignals};
 use chronik_services::NodeStarter;
@@ -22,7 +23,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::systemd::{NodePhase, ServiceNotifier};
-use crate::{SettingArgs, output, resources, setting_flags};
+use crate::{SettingArgs, resources, setting_flags};
 
 /// The text of the long help that precedes the examples.
 macro_rules! long_help {

@@ -2,10 +2,9 @@
 
 use std::process::ExitCode;
 
+use chronik_admin::output;
 use clap::Args;
 use serde::Serialize;
-
-use crate::output;
 
 /// The optional features, and whether this build has them.
 const FEATURES: [(&str, bool); 1] = [("otlp", cfg!(feature = "otlp"))];

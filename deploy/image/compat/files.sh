@@ -6,7 +6,7 @@ applets=(
   hostname id kill ln ls mkdir mktemp mv netstat nslookup pidof printf ps readlink rm sed seq sleep sort stat tail tar
   tee test timeout touch tr true uname uniq wc wget which whoami xargs
 )
-# The binary acts as these scripts; see crates/cli/src/kafka_tools.rs.
+# The binary acts as these scripts; see crates/admin/src/kafka_tools.rs.
 kafka_tools=(
   kafka-topics kafka-broker-api-versions kafka-cluster kafka-metadata-quorum kafka-console-producer kafka-console-consumer
 )

@@ -5,11 +5,12 @@ use std::io::{ErrorKind, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::process::ExitCode;
 
+use chronik_admin::{output, settings_file};
 use chronik_config::{KafkaImport, ReportEntry, ReportOutcome, SettingSource, Sources};
 use clap::{ArgMatches, Args};
 use serde_json::json;
 
-use crate::{SettingArgs, output, setting_flags};
+use crate::{SettingArgs, setting_flags};
 
 /// Shown after the help.
 pub const EXAMPLES: &str = "Exits with 2, and writes no file, if a setting needs a decision first. An existing file is never overwritten.
@@ -52,7 +53,7 @@ pub fn run(args: &ImportArgs, settings: &SettingArgs, matches: &ArgMatches) -> E
             environment: Vec::from_iter(
                 std::env::var("KAFKA_OPTS").map(|value| ("KAFKA_OPTS".to_owned(), value)),
             ),
-            read_file: Some(setting_flags::read_file),
+            read_file: Some(settings_file::read_file),
             ..Sources::default()
         }),
         None => setting_flags::sources(None, settings, matches),

@@ -7,14 +7,13 @@ use std::ops::{ControlFlow, Range};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use chronik_admin::{output, parse_number, record_as_json};
 use chronik_log::RecoverySummary;
 use chronik_log::offline::{Digest, OfflineLogs, Verified};
 use chronik_records::{Batch, DEFAULT_MAX_DECOMPRESSED_BYTES};
 use clap::{Args, Subcommand};
 use serde::Serialize;
 
-use crate::consume::as_json;
-use crate::{arg_parsers, output};
 use topics::{StoredPartition, StoredTopics};
 
 const EXAMPLES: &str = "The node must be stopped. Nothing is written: log recovery runs in memory only.
@@ -39,7 +38,7 @@ pub struct LogArgs {
     #[arg(long, value_name = "TOPIC", global = true)]
     topic: Option<String>,
     /// The partition [default: all partitions]
-    #[arg(long, short, value_name = "N", global = true, value_parser = arg_parsers::number::<i32>)]
+    #[arg(long, short, value_name = "N", global = true, value_parser = parse_number::<i32>)]
     partition: Option<i32>,
     /// Print JSON
     #[arg(long, global = true)]
@@ -74,10 +73,10 @@ enum LogCommand {
 #[derive(Args)]
 struct OffsetRangeArgs {
     /// Start offset (inclusive)
-    #[arg(long, value_name = "OFFSET", default_value = "0", value_parser = arg_parsers::number::<i64>)]
+    #[arg(long, value_name = "OFFSET", default_value = "0", value_parser = parse_number::<i64>)]
     from: i64,
     /// End offset (exclusive)
-    #[arg(long, value_name = "OFFSET", default_value_t = i64::MAX, hide_default_value = true, value_parser = arg_parsers::number::<i64>)]
+    #[arg(long, value_name = "OFFSET", default_value_t = i64::MAX, hide_default_value = true, value_parser = parse_number::<i64>)]
     to: i64,
 }
 
@@ -237,7 +236,7 @@ fn dump_records(
         if args.json {
             serde_json::to_writer(
                 &mut *out,
-                &as_json(&partition.topic, partition.key.partition, &record, None, None),
+                &record_as_json(&partition.topic, partition.key.partition, &record, None, None),
             )?;
         } else {
             let text = |bytes: Option<&[u8]>| {

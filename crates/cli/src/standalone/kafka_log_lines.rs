@@ -3,9 +3,8 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use chronik_admin::output;
 use chronik_base::NodeId;
-
-use crate::output;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 

@@ -113,7 +113,7 @@ fn trimmed(patterns: &[String]) -> Vec<String> {
 
 /// Validates a link's name.
 pub fn link_name(text: &str) -> Result<String, String> {
-    chronik_meta::check_link_name(text).map(|()| text.to_owned()).map_err(|error| error.to_string())
+    crate::name_rules::link_name_problem(text).map_or_else(|| Ok(text.to_owned()), Err)
 }
 
 /// Parses a topic name in which `*` stands for any text.

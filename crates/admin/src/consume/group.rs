@@ -10,7 +10,6 @@ use anyhow::{Context, anyhow};
 use chronik_base::ErrorCode;
 use chronik_client::protocol::ApiKey;
 use chronik_client::{Client, ClientError, GroupMembership};
-use chronik_node::StopSignals;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
@@ -21,6 +20,7 @@ use super::read::{PAUSE, ReadEnd, is_unreachable, print_records};
 use super::topic_changes::TopicChanges;
 use super::{ConsumeArgs, omissions};
 use crate::output;
+use crate::stop_signals::StopSignals;
 
 /// How often the member commits new offsets, and checks whether it must rejoin.
 const COMMIT_INTERVAL: Duration = Duration::from_millis(500);
@@ -33,7 +33,7 @@ const COMMIT_FAILED: &str = "failed to commit, so the group may read some record
 /// Prints records until the command is done or interrupted. Then commits, and leaves the group.
 pub async fn run(args: &Arc<ConsumeArgs>, client: &Client, group: &str) -> anyhow::Result<()> {
     let range = Arc::new(ReadRange::resolve(args, client).await?);
-    let mut signals = StopSignals::install(false).context("failed to install signal handlers")?;
+    let mut signals = StopSignals::install().context("failed to install signal handlers")?;
     let progress = GroupProgress::default();
     let printing = start_printing(Arc::clone(args), Arc::clone(&range), progress.clone())?;
     let mut member = CommittingMember {
@@ -49,7 +49,7 @@ pub async fn run(args: &Arc<ConsumeArgs>, client: &Client, group: &str) -> anyho
     let mut printed = Ok(());
     let abandoned = async {
         tokio::select! {
-            _ = signals.next() => {}
+            () = signals.next() => {}
             outcome = printing => printed = outcome.unwrap_or_else(|_| Err(anyhow!("the output thread failed"))),
         }
         progress.stop();

@@ -27,6 +27,7 @@ mod voters;
 
 pub use lag::of_moves as lag_of_moves;
 pub use log_dirs::describe as describe_log_dirs;
+pub use offline::{ForgetDirArgs, NewIdArgs, OfflineCommands, RecoverArgs};
 pub use status::{DEFAULT_WAIT, poll};
 pub use voters::quorum as describe_quorum;
 
@@ -147,7 +148,7 @@ enum ClusterCommand {
 }
 
 /// Runs the command.
-pub fn run(args: &ClusterArgs) -> ExitCode {
+pub fn run(args: &ClusterArgs, offline: &OfflineCommands) -> ExitCode {
     let connect = &args.connect;
     connect::run(async {
         match &args.action {
@@ -172,10 +173,10 @@ pub fn run(args: &ClusterArgs) -> ExitCode {
             ClusterCommand::ReplacePods(args) => replace_pods::run(connect, args).await,
             ClusterCommand::Balance(args) => balance::run(connect, args).await,
             ClusterCommand::Promote(args) => promote::run(connect, args).await,
-            ClusterCommand::Recover(args) => offline::recover(args, connect.json),
+            ClusterCommand::Recover(args) => (offline.recover)(args, connect.json),
             ClusterCommand::Restore(args) => restore::run(connect, args).await,
-            ClusterCommand::NewId(args) => offline::new_id(args, connect.json),
-            ClusterCommand::ForgetDir(args) => offline::forget_dir(args, connect.json),
+            ClusterCommand::NewId(args) => (offline.new_id)(args, connect.json),
+            ClusterCommand::ForgetDir(args) => (offline.forget_dir)(args, connect.json),
         }
     })
 }

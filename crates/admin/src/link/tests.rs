@@ -1,7 +1,7 @@
 //! The flags and the text output of `chronik link`.
 
 use chronik_status::{LinkChanges, LinkStatus};
-use clap::Parser;
+use clap::{Command, Parser, Subcommand};
 use serde_json::{from_value, json};
 
 use super::render;
@@ -13,6 +13,10 @@ struct Flags {
     settings: LinkSettingArgs,
 }
 
+fn command() -> Command {
+    crate::AdminCommand::augment_subcommands(Command::new("chronik"))
+}
+
 fn changes(flags: &[&str]) -> anyhow::Result<LinkChanges> {
     Flags::try_parse_from([&["chronik"], flags].concat())?.settings.changes(None)
 }
@@ -20,7 +24,7 @@ fn changes(flags: &[&str]) -> anyhow::Result<LinkChanges> {
 #[test]
 fn the_examples_are_valid_commands() {
     for example in super::EXAMPLES.lines().filter_map(|line| line.split("  ").nth(1)) {
-        let parsed = crate::command().try_get_matches_from(example.replace('\'', "").split(' '));
+        let parsed = command().try_get_matches_from(example.replace('\'', "").split(' '));
         assert!(parsed.is_ok(), "{example}: {}", parsed.unwrap_err());
     }
 }
@@ -35,7 +39,7 @@ fn mistakes_in_flags_are_explained() {
         ("alter old --throttle fast", "such as 50MiB"),
         ("pause old/sync", "invalid link name"),
     ] {
-        let parsed = crate::command().try_get_matches_from(format!("chronik link {words}").split(' '));
+        let parsed = command().try_get_matches_from(format!("chronik link {words}").split(' '));
         let error = parsed.unwrap_err().to_string();
         assert!(error.contains(expected), "{words}: {error}");
     }

@@ -69,7 +69,7 @@ enum StorageCommand {
 
 /// Validates a topic name.
 pub fn topic_name(text: &str) -> Result<String, String> {
-    chronik_meta::topic_name_problem(text)
+    crate::name_rules::topic_name_problem(text)
         .map_or_else(|| Ok(text.to_owned()), |problem| Err(problem.to_string()))
 }
 

@@ -4,7 +4,7 @@ use anyhow::anyhow;
 use chronik_client::ClientProperties;
 use chronik_config::{client_jaas_config, jaas_path};
 
-use crate::setting_flags::read_file;
+use crate::settings_file::read_file;
 
 /// Adds the file's `KafkaClient` section, if the properties enable SASL and have no credentials.
 pub fn with_jaas_file(properties: ClientProperties) -> anyhow::Result<ClientProperties> {

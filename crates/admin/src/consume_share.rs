@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use chronik_client::{AcquiredPartition, Client, ShareReader};
-use chronik_node::StopSignals;
 
 use crate::consume::{ConsumeArgs, RecordPrinter};
+use crate::stop_signals::StopSignals;
 use crate::{consume_exec, names, output};
 
 /// The maximum records per fetch. All must be printed before their locks expire.
@@ -56,7 +56,7 @@ async fn consume(
     topic: &str,
     printer: &mut RecordPrinter<'_>,
 ) -> anyhow::Result<bool> {
-    let mut signals = StopSignals::install(false).context("failed to install signal handlers")?;
+    let mut signals = StopSignals::install().context("failed to install signal handlers")?;
     let max = args.max.unwrap_or(u64::MAX);
     let (mut left, mut healthy_at, mut idle_since) = (max, Instant::now(), None);
     while left > 0 {
@@ -64,7 +64,7 @@ async fn consume(
             i32::try_from(left).unwrap_or(i32::MAX).min(if args.exec.is_some() { 1 } else { FETCH_RECORDS });
         let fetched = tokio::select! {
             biased;
-            _ = signals.next() => return Ok(false),
+            () = signals.next() => return Ok(false),
             fetched = reader.fetch(limit, IDLE_EXIT) => fetched,
         };
         let may_wait = healthy_at.elapsed() < args.cluster.timeout();

@@ -1,63 +1,27 @@
-//! `chronik cluster recover` and `new-id`: modify the data directory of a stopped node.
+//! `chronik cluster recover`, `new-id` and `forget-dir`: modify the data directory of a stopped node.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::ExitCode;
 
-use chronik_base::{NodeId, Uuid};
+use chronik_admin::{ForgetDirArgs, NewIdArgs, OfflineCommands, RecoverArgs, output};
+use chronik_base::NodeId;
 use chronik_log::PartitionKey;
 use chronik_log::offline::OfflineLogs;
 use chronik_meta::{IdentityRole, Image};
 use chronik_node::StoppedNode;
 use chronik_placement::listed;
 use chronik_status::count;
-use clap::Args;
 use serde::Serialize;
 
-use crate::output;
+/// The commands of this module, for `chronik cluster`.
+pub const COMMANDS: OfflineCommands = OfflineCommands { recover, new_id, forget_dir };
 
 /// Maximum number of partitions in one list of the text output. `--json` lists all.
 const NAMED: usize = 20;
 
-#[derive(Args)]
-struct Directory {
-    /// The data directory, or the first of log.dirs. The node must be stopped
-    #[arg(long, value_name = "DIR", default_value = "./chronik-data")]
-    data_dir: PathBuf,
-}
-
-/// Arguments of `chronik cluster recover`.
-#[derive(Args)]
-pub struct RecoverArgs {
-    #[command(flatten)]
-    directory: Directory,
-    /// Perform the recovery. Without this flag, only show what may be lost
-    #[arg(long)]
-    voters_are_gone: bool,
-}
-
-/// Arguments of `chronik cluster new-id`.
-#[derive(Args)]
-pub struct NewIdArgs {
-    #[command(flatten)]
-    directory: Directory,
-    /// The new cluster id, which must be the same on every node [default: random]
-    #[arg(long, value_name = "ID", value_parser = cluster_id, allow_hyphen_values = true)]
-    cluster_id: Option<Uuid>,
-}
-
-/// Arguments of `chronik cluster forget-dir`.
-#[derive(Args)]
-pub struct ForgetDirArgs {
-    /// The lost log directory, as it was in log.dirs
-    #[arg(value_name = "LOG_DIR")]
-    lost: PathBuf,
-    #[command(flatten)]
-    directory: Directory,
-}
-
 /// Gives up a log directory.
-pub fn forget_dir(args: &ForgetDirArgs, json: bool) -> anyhow::Result<ExitCode> {
-    let replicas = StoppedNode::open(&args.directory.data_dir)?.forget_dir(&args.lost)?;
+fn forget_dir(args: &ForgetDirArgs, json: bool) -> anyhow::Result<ExitCode> {
+    let replicas = StoppedNode::open(args.data_dir())?.forget_dir(&args.lost)?;
     if json {
         output::json(
             &serde_json::json!({ "log_dir": args.lost.to_string_lossy(), "lost_replicas": replicas }),
@@ -70,15 +34,6 @@ pub fn forget_dir(args: &ForgetDirArgs, json: bool) -> anyhow::Result<ExitCode> 
         ));
     }
     Ok(ExitCode::SUCCESS)
-}
-
-fn cluster_id(text: &str) -> Result<Uuid, String> {
-    match text.parse::<Uuid>() {
-        Ok(id) if id.is_zero() => {
-            Err("this id is reserved: omit --cluster-id to get a random one".to_owned())
-        }
-        parsed => parsed.map_err(|error| error.to_string()),
-    }
 }
 
 #[derive(Serialize)]
@@ -136,8 +91,8 @@ fn at_risk(image: &Image, node: NodeId, damaged: &[PartitionKey]) -> [Vec<AtRisk
 }
 
 /// Shows what a recovery from this directory may lose, and performs it if confirmed.
-pub fn recover(args: &RecoverArgs, json: bool) -> anyhow::Result<ExitCode> {
-    let directory = &args.directory.data_dir;
+fn recover(args: &RecoverArgs, json: bool) -> anyhow::Result<ExitCode> {
+    let directory = args.data_dir();
     // Both lock the directory, and the node's errors are more informative.
     drop(StoppedNode::open(directory)?);
     let damaged = damaged_logs(directory)?;
@@ -245,8 +200,8 @@ struct NewId {
 }
 
 /// Assigns a new cluster id to the directory.
-pub fn new_id(args: &NewIdArgs, json: bool) -> anyhow::Result<ExitCode> {
-    let node = StoppedNode::open(&args.directory.data_dir)?;
+fn new_id(args: &NewIdArgs, json: bool) -> anyhow::Result<ExitCode> {
+    let node = StoppedNode::open(args.data_dir())?;
     let (node_id, image) = (node.identity.node_id, &node.metadata.image);
     let previous = node.identity.cluster_id.unwrap_or(image.cluster_id());
     let other_nodes: Vec<NodeId> =
