@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use chronik_admin::output;
-use clap::Args;
+use clap::{Args, Command};
 use clap_complete::Shell;
 
 /// Shown after the help.
@@ -20,10 +20,10 @@ pub struct CompletionsArgs {
     shell: Shell,
 }
 
-/// Prints the completions.
-pub fn run(args: &CompletionsArgs) -> ExitCode {
+/// Prints the completions of `command`.
+pub fn run(args: &CompletionsArgs, mut command: Command) -> ExitCode {
     let mut script = Vec::new();
-    clap_complete::generate(args.shell, &mut crate::command(), "chronik", &mut script);
+    clap_complete::generate(args.shell, &mut command, "chronik", &mut script);
     output::print(&String::from_utf8_lossy(&script));
     ExitCode::SUCCESS
 }

@@ -9,7 +9,7 @@ use chronik_config::{SettingSource, Settings};
 use clap::{ArgMatches, Args, Subcommand};
 use serde::Serialize;
 
-use crate::{SettingArgs, setting_flags};
+use crate::setting_flags::{self, SettingArgs};
 
 /// Shown after the help.
 pub const EXAMPLES: &str =

@@ -11,7 +11,7 @@ use chronik_node::HealthProbe;
 use clap::{ArgMatches, Args, ValueEnum};
 use serde::Deserialize;
 
-use crate::{SettingArgs, setting_flags};
+use crate::setting_flags::{self, SettingArgs};
 
 /// Shown after the help.
 pub const EXAMPLES: &str = "\

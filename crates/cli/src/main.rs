@@ -17,7 +17,9 @@ use std::process::ExitCode;
 
 use chronik_admin::AdminCommand;
 use chronik_config::Mode;
-use clap::{Arg, Args, Command, CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{Arg, Command, CommandFactory, FromArgMatches, Parser, Subcommand};
+
+use crate::setting_flags::SettingArgs;
 
 /// A Kafka-compatible streaming broker: one binary, one port.
 #[derive(Parser)]
@@ -67,15 +69,6 @@ enum TopLevelCommand {
     Completions(completions::CompletionsArgs),
 }
 
-/// The configuration file flag. The flags for individual settings are generated from the settings table.
-#[derive(Args)]
-struct SettingArgs {
-    /// Read settings from this TOML file, or from Kafka's server.properties.
-    /// Precedence: flag, environment, file, default.
-    #[arg(long, value_name = "FILE", env = chronik_config::CONFIG_FILE_VARIABLE)]
-    config: Option<String>,
-}
-
 fn main() -> ExitCode {
     if let Some(code) = chronik_admin::run_by_program_name() {
         return code;
@@ -97,7 +90,7 @@ fn main() -> ExitCode {
         TopLevelCommand::Config(args) => config::run(&args, &action_matches),
         TopLevelCommand::Health(args) => health::run(&args, &action_matches),
         TopLevelCommand::Version(args) => version::run(&args),
-        TopLevelCommand::Completions(args) => completions::run(&args),
+        TopLevelCommand::Completions(args) => completions::run(&args, command()),
     }
 }
 

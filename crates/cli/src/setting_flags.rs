@@ -5,9 +5,16 @@ use chronik_admin::settings_file::{read_file, read_settings};
 use chronik_config::{
     Chapter, ConfigErrors, Mode, NodeConfig, Setting, Settings, Sources, VARIABLE_PREFIX, ValueType, settings,
 };
-use clap::{Arg, ArgMatches, Command};
+use clap::{Arg, ArgMatches, Args, Command};
 
-use crate::SettingArgs;
+/// The configuration file flag. The flags for individual settings are generated from the settings table.
+#[derive(Args)]
+pub struct SettingArgs {
+    /// Read settings from this TOML file, or from Kafka's server.properties.
+    /// Precedence: flag, environment, file, default.
+    #[arg(long, value_name = "FILE", env = chronik_config::CONFIG_FILE_VARIABLE)]
+    pub config: Option<String>,
+}
 
 /// Adds a flag for each setting that has an effect. `-h` shows the node's basic settings, `--help` all.
 pub fn add(mut command: Command) -> Command {

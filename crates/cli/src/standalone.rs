@@ -22,8 +22,9 @@ use tracing_subscriber::EnvFilter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
+use crate::resources;
+use crate::setting_flags::{self, SettingArgs};
 use crate::systemd::{NodePhase, ServiceNotifier};
-use crate::{SettingArgs, resources, setting_flags};
 
 /// The text of the long help that precedes the examples.
 macro_rules! long_help {

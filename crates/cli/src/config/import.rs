@@ -10,7 +10,7 @@ use chronik_config::{KafkaImport, ReportEntry, ReportOutcome, SettingSource, Sou
 use clap::{ArgMatches, Args};
 use serde_json::json;
 
-use crate::{SettingArgs, setting_flags};
+use crate::setting_flags::{self, SettingArgs};
 
 /// Shown after the help.
 pub const EXAMPLES: &str = "Exits with 2, and writes no file, if a setting needs a decision first. An existing file is never overwritten.
