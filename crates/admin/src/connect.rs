@@ -1,5 +1,7 @@
 //! Connection flags and helpers shared by the commands that contact a cluster.
 
+mod jaas;
+
 use std::future::Future;
 use std::process::ExitCode;
 use std::sync::{Arc, OnceLock};
@@ -13,8 +15,8 @@ use chronik_client::{
 use chronik_config::{COMMAND_CONFIG_VARIABLE, PROFILE_VARIABLE};
 use clap::Args;
 
-use crate::profile::sso_login::{ProfileTokens, StoredLogin};
-use crate::profile::store::{self, ProfileStore};
+use crate::profile_store::{self, ProfileStore};
+use crate::sso_login::{ProfileTokens, StoredLogin};
 use crate::{arg_parsers, output};
 
 /// The bootstrap servers used if neither a flag nor the client properties specify any.
@@ -37,7 +39,7 @@ pub struct ConnectArgs {
     bootstrap_server: Option<String>,
     /// Use the servers and credentials of this profile [default: CHRONIK_PROFILE, or the one that `chronik profile use`
     /// selected, unless -b or --command-config is given]
-    #[arg(long, value_name = "NAME", value_parser = store::profile_name, global = true)]
+    #[arg(long, value_name = "NAME", value_parser = profile_store::profile_name, global = true)]
     profile: Option<String>,
     /// Client properties file, as for Kafka's tools: brokers, authentication, TLS. Flags override it
     #[arg(long, value_name = "FILE", env = COMMAND_CONFIG_VARIABLE, global = true)]
@@ -108,7 +110,7 @@ impl ConnectArgs {
             let file = SecurityFlags { command_config: self.command_config.as_deref(), ..Default::default() };
             let mut properties = file.properties()?;
             if self.is_kafka_script {
-                properties = crate::kafka_tools::with_jaas_file(properties)?;
+                properties = jaas::with_jaas_file(properties)?;
             }
             return self.combine(&properties, None);
         };
@@ -135,7 +137,7 @@ impl ConnectArgs {
         if has_file_flag || self.profile.is_some() || self.bootstrap_server.is_some() {
             return Ok(self.profile.clone());
         }
-        match (store::from_environment(), file) {
+        match (profile_store::from_environment(), file) {
             (Some(_), Some(_)) => Err(anyhow!(
                 "{PROFILE_VARIABLE} and {COMMAND_CONFIG_VARIABLE} both select a cluster: unset one"
             )),

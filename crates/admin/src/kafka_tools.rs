@@ -3,7 +3,6 @@
 //! The binary acts as a script when it is started under that script's name, through the compatible image's links.
 
 mod console;
-mod jaas;
 mod probes;
 mod topics;
 
@@ -16,7 +15,6 @@ use clap::{Args, Parser, Subcommand};
 
 use crate::connect::{self, ConnectArgs};
 use crate::output;
-pub use jaas::with_jaas_file;
 
 /// The hints that name flags of `chronik`, and their wording for the scripts.
 const HINTS: [(&str, &str); 6] = [

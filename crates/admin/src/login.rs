@@ -11,8 +11,8 @@ use clap::Args;
 use serde_json::json;
 
 use crate::connect::{self, ConnectArgs};
-use crate::profile::sso_login::StoredLogin;
-use crate::profile::store::{self, ProfileStore, profile_name};
+use crate::profile_store::{self, ProfileStore, profile_name};
+use crate::sso_login::StoredLogin;
 use crate::{home, output};
 
 const EXAMPLES: &str = "Examples:
@@ -65,7 +65,7 @@ pub struct LogoutArgs {
 
 impl LogoutArgs {
     fn profile(&self, store: &ProfileStore) -> anyhow::Result<String> {
-        let name = self.profile.clone().or_else(store::from_environment).or(store.current()?);
+        let name = self.profile.clone().or_else(profile_store::from_environment).or(store.current()?);
         let name = name.as_deref().unwrap_or(DEFAULT_PROFILE);
         profile_name(name).map_err(|problem| anyhow!("profile {name:?}: {problem}"))
     }
@@ -113,7 +113,7 @@ pub fn log_in(args: &LoginArgs) -> ExitCode {
             store.set_current(Some(&profile))?;
         }
         print_identity(args.common.json, &profile, &identity);
-        if store::from_environment().or(store.current()?).as_ref() != Some(&profile) {
+        if profile_store::from_environment().or(store.current()?).as_ref() != Some(&profile) {
             output::note(&format!(
                 "pass --profile {profile} to other commands, or run `chronik profile use {profile}`"
             ));

@@ -7,8 +7,8 @@ use chronik_auth::Keytab;
 use chronik_client::{ClientProperties, SecurityFlags, read_secret};
 use clap::Args;
 
-use super::store::{ProfileStore, escaped, profile_name};
 use crate::connect::ConnectArgs;
+use crate::profile_store::{ProfileStore, escaped, profile_name};
 use crate::{home, schema, user};
 
 /// Arguments of `chronik profile create`. No environment variable applies: it could hold another cluster's password.

@@ -1,8 +1,6 @@
 //! `chronik profile`: named connection settings.
 
 mod create;
-pub mod sso_login;
-pub mod store;
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -14,8 +12,8 @@ use serde::Serialize;
 use serde_json::json;
 
 use self::create::CreateProfileArgs;
-use self::store::{ProfileStore, profile_name};
 use crate::output;
+use crate::profile_store::{self, ProfileStore, profile_name};
 
 const EXAMPLES: &str = "Examples:
   chronik profile create prod -b kafka1:9092,kafka2:9092 --ca ca.pem --user alice      prompts for the password
@@ -114,7 +112,7 @@ pub fn run(args: &ProfileArgs) -> ExitCode {
 }
 
 fn list(is_json: bool, store: &ProfileStore) -> anyhow::Result<()> {
-    let current = store::from_environment().or(store.current()?);
+    let current = profile_store::from_environment().or(store.current()?);
     let row = |name: String| {
         let properties = store.read(&name).inspect_err(|error| output::warning(&format!("{error:#}"))).ok();
         let servers = properties.as_ref().and_then(|properties| properties.bootstrap_servers().ok()?);

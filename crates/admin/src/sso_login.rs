@@ -10,7 +10,7 @@ use chronik_base::BoxFuture;
 use chronik_client::{ClientProperties, Secret, TokenSource};
 use chronik_sso::{LoginTokens, Provider, ProviderTransport, SsoError};
 
-use super::store::ProfileStore;
+use crate::profile_store::ProfileStore;
 
 const ISSUER: &str = "sso.issuer.url";
 const CLIENT_ID: &str = "sso.client.id";
