@@ -7,7 +7,7 @@ use chronik_client::{Client, ClientError, GroupDescription, GroupType, TotalLag}
 use serde::Serialize;
 
 use crate::connect::RejectionCounter;
-use crate::group::{hint, named};
+use crate::group_lookup::{hint, named};
 use crate::output;
 use crate::topic_describe::ConfigOverride;
 

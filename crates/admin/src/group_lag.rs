@@ -7,7 +7,7 @@ use chronik_client::{Client, ClientError, TotalLag};
 use serde::Serialize;
 
 use crate::connect::RejectionCounter;
-use crate::group::{ensure_all_coordinated, hint, named};
+use crate::group_lookup::{ensure_all_coordinated, hint, named};
 use crate::output;
 
 #[derive(Serialize)]

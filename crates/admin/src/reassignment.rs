@@ -6,14 +6,13 @@ use std::time::Duration;
 
 use chronik_base::NodeId;
 use chronik_client::{Client, ClientError};
-use chronik_placement::{ClusterLayout, Move, listed, ongoing, summary};
-use chronik_status::count;
+use chronik_placement::{ClusterLayout, Move, Ongoing, listed, ongoing, summary};
+use chronik_status::{FollowerLag, LagReport, PartitionLag, count};
 use clap::Args;
 use serde::Serialize;
 
-use crate::cluster::lag_of_moves;
 use crate::connect::{ConnectArgs, RejectionCounter};
-use crate::{names, output};
+use crate::{cluster_view, names, output};
 
 /// The polling interval for reassignments in progress.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -168,4 +167,28 @@ pub async fn watch(
         shown = Some(progress);
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Returns the bytes that these reassignments still have to copy, or `None` if the nodes do not report it.
+async fn lag_of_moves(connect: &ConnectArgs, ongoing: &Ongoing) -> Option<u64> {
+    let servers = connect.servers().ok()?;
+    let path = format!("/v1/cluster/lag?limit={}", ongoing.len().saturating_mul(2).max(1_000));
+    let security = connect.security().ok()?;
+    let responses =
+        cluster_view::query_cluster::<LagReport>(&security, &servers, &path, connect.http_limit())
+            .await
+            .ok()?;
+    let reports = responses.into_values().filter_map(|(_, response)| response.ok());
+    Some(
+        reports
+            .flat_map(|report| report.partitions)
+            .map(|partition| bytes_to_copy(&partition, ongoing))
+            .sum(),
+    )
+}
+
+fn bytes_to_copy(partition: &PartitionLag, ongoing: &Ongoing) -> u64 {
+    let Some(moving) = ongoing.get(&(partition.topic.clone(), partition.partition)) else { return 0 };
+    let is_new = |follower: &&FollowerLag| !follower.in_sync && moving.adding_replicas.contains(&follower.id);
+    partition.followers.iter().filter(is_new).map(|follower| follower.lag_bytes).sum()
 }

@@ -11,7 +11,7 @@ use chronik_status::{BalanceMove, BalanceReport, bytes, count, duration};
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 
-use super::view;
+use crate::cluster_view;
 use crate::connect::ConnectArgs;
 use crate::output;
 
@@ -89,7 +89,7 @@ async fn with_another_mode(client: &Client, mode: &str) -> anyhow::Result<Vec<No
 
 async fn leaders_report(connect: &ConnectArgs) -> anyhow::Result<BalanceReport> {
     let (security, servers) = (connect.security()?, connect.servers()?);
-    let responses = view::query_cluster::<BalanceReport>(
+    let responses = cluster_view::query_cluster::<BalanceReport>(
         &security,
         &servers,
         "/v1/cluster/balance",

@@ -6,14 +6,13 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use chronik_base::{NodeId, topic_name};
-use chronik_placement::Ongoing;
-use chronik_status::{FollowerLag, LagReport, PartitionLag};
+use chronik_status::{LagReport, PartitionLag};
 use clap::Args;
 use serde::Serialize;
 use tokio::time::Instant;
 
 use super::render::{self, Speeds};
-use super::view::{self, NodeResult, NodeView};
+use crate::cluster_view::{self, NodeResult, NodeView};
 use crate::connect::ConnectArgs;
 use crate::{arg_parsers, names, output};
 
@@ -55,9 +54,13 @@ pub async fn run(connect: &ConnectArgs, args: &LagArgs) -> anyhow::Result<ExitCo
     }
     let mut before: Option<(LagReport, Instant)> = None;
     loop {
-        let responses =
-            view::query_cluster::<LagReport>(&connect.security()?, &servers, &path, connect.http_limit())
-                .await?;
+        let responses = cluster_view::query_cluster::<LagReport>(
+            &connect.security()?,
+            &servers,
+            &path,
+            connect.http_limit(),
+        )
+        .await?;
         let sampled_at = Instant::now();
         let (report, silent) = merge(responses, args.limit);
         match (connect.json, args.watch) {
@@ -93,28 +96,6 @@ fn path(args: &LagArgs) -> String {
         path.push_str(&format!("&topic={topic}"));
     }
     path
-}
-
-/// Returns the bytes that these reassignments still have to copy, or `None` if the nodes do not report it.
-pub async fn of_moves(connect: &ConnectArgs, ongoing: &Ongoing) -> Option<u64> {
-    let servers = connect.servers().ok()?;
-    let path = format!("/v1/cluster/lag?limit={}", ongoing.len().saturating_mul(2).max(1_000));
-    let security = connect.security().ok()?;
-    let responses =
-        view::query_cluster::<LagReport>(&security, &servers, &path, connect.http_limit()).await.ok()?;
-    let reports = responses.into_values().filter_map(|(_, response)| response.ok());
-    Some(
-        reports
-            .flat_map(|report| report.partitions)
-            .map(|partition| bytes_to_copy(&partition, ongoing))
-            .sum(),
-    )
-}
-
-fn bytes_to_copy(partition: &PartitionLag, ongoing: &Ongoing) -> u64 {
-    let Some(moving) = ongoing.get(&(partition.topic.clone(), partition.partition)) else { return 0 };
-    let is_new = |follower: &&FollowerLag| !follower.in_sync && moving.adding_replicas.contains(&follower.id);
-    partition.followers.iter().filter(is_new).map(|follower| follower.lag_bytes).sum()
 }
 
 /// Merges the leaders' reports into at most `limit` partitions, largest lag first.

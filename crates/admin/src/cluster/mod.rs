@@ -22,10 +22,8 @@ mod status;
 #[cfg(test)]
 mod tests;
 mod upgrade;
-mod view;
 mod voters;
 
-pub use lag::of_moves as lag_of_moves;
 pub use log_dirs::describe as describe_log_dirs;
 pub use offline::{ForgetDirArgs, NewIdArgs, OfflineCommands, RecoverArgs};
 pub use status::{DEFAULT_WAIT, poll};

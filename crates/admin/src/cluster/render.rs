@@ -10,7 +10,7 @@ use chronik_status::{
     Problem, Severity, bytes, count, duration, names,
 };
 
-use super::view::{ClusterView, NodeView};
+use crate::cluster_view::{ClusterView, NodeView};
 use crate::output::table_text;
 
 /// Renders the status: problems and their remedies, then the nodes.

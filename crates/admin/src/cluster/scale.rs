@@ -19,8 +19,8 @@ use chronik_placement::{
 use chronik_status::{BrokerStatus, count};
 use clap::Args;
 
-use super::view::{self, ClusterView};
 use super::{drain, voters};
+use crate::cluster_view::{self, ClusterView};
 use crate::connect::ConnectArgs;
 use crate::{arg_parsers, input, output};
 
@@ -199,7 +199,7 @@ impl Scaling<'_> {
 
     async fn view(&self) -> anyhow::Result<ClusterView> {
         let (security, servers) = (self.connect.security()?, self.connect.servers()?);
-        view::gather(&security, &servers, self.connect.http_limit()).await
+        cluster_view::gather(&security, &servers, self.connect.http_limit()).await
     }
 
     /// Fails unless every node that stays is running.

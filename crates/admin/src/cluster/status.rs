@@ -7,7 +7,7 @@ use chronik_client::HttpError;
 use clap::Args;
 
 use super::render;
-use super::view::{self, ClusterView};
+use crate::cluster_view::{self, ClusterView};
 use crate::connect::ConnectArgs;
 use crate::{arg_parsers, output};
 
@@ -33,7 +33,7 @@ pub struct StatusArgs {
 /// Queries every node and prints the status.
 pub async fn run(connect: &ConnectArgs, args: &StatusArgs) -> anyhow::Result<ExitCode> {
     let (security, servers) = (connect.security()?, connect.servers()?);
-    let gather = async || view::gather(&security, &servers, connect.http_limit()).await;
+    let gather = async || cluster_view::gather(&security, &servers, connect.http_limit()).await;
     let started = Instant::now();
     let is_done = |view: &anyhow::Result<ClusterView>| match view {
         Ok(view) => view.is_healthy(),

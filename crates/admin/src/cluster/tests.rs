@@ -10,8 +10,8 @@ use chronik_status::{
     VoterStatus,
 };
 
-use super::view::{self, ClusterView, NodeResult};
 use super::{lag, promote, render};
+use crate::cluster_view::{self, ClusterView, NodeResult};
 
 fn check(name: &str, text: &str) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden").join(format!("{name}.txt"));
@@ -103,7 +103,7 @@ fn refused() -> NodeResult<ClusterStatus> {
 fn merged(responses: Vec<(NodeId, NodeResult<ClusterStatus>)>) -> ClusterView {
     let responses: BTreeMap<_, _> =
         responses.into_iter().map(|(id, response)| (id, (address(id), response))).collect();
-    view::merge(responses)
+    cluster_view::merge(responses)
 }
 
 /// The status of node `id` after node 3 is gone.
@@ -357,7 +357,7 @@ fn report(leader: NodeId, follower: NodeId, records: u64) -> LagReport {
     }
 }
 
-fn reports(records: u64, limit: usize) -> (LagReport, Vec<super::view::NodeView>) {
+fn reports(records: u64, limit: usize) -> (LagReport, Vec<crate::cluster_view::NodeView>) {
     let responses = BTreeMap::from([
         (1, (address(1), Ok(report(1, 2, 0)))),
         (2, (address(2), Ok(report(2, 3, records)))),

@@ -14,7 +14,7 @@ use clap::Subcommand;
 use serde::Serialize;
 
 use super::status::poll;
-use super::view::query_cluster;
+use crate::cluster_view::query_cluster;
 use crate::connect::ConnectArgs;
 use crate::output;
 
