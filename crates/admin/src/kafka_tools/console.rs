@@ -8,7 +8,7 @@ use anyhow::bail;
 use chronik_base::{ErrorCode, topic_name};
 use clap::Args;
 
-use super::{RETRY_INTERVAL, ToolConnection, parse_flags};
+use super::connection::{RETRY_INTERVAL, ToolConnection, parse_flags};
 use crate::connect::ConnectArgs;
 use crate::consume::ConsumeArgs;
 use crate::output;

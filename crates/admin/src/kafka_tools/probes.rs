@@ -9,7 +9,7 @@ use chronik_protocol::messages::api_versions::ApiVersion;
 use chronik_protocol::messages::describe_quorum::ReplicaState;
 use clap::{Args, Subcommand};
 
-use super::{ToolConnection, wait_for_brokers};
+use super::connection::{ToolConnection, wait_for_brokers};
 use crate::output;
 
 #[derive(Subcommand)]

@@ -8,7 +8,7 @@ use chronik_protocol::messages::metadata::{MetadataResponsePartition, MetadataRe
 use clap::{ArgGroup, Args};
 use regex::Regex;
 
-use super::ToolConnection;
+use super::connection::ToolConnection;
 use crate::{arg_parsers, config_changes, output, topic_describe};
 
 #[derive(Args)]
