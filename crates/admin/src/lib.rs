@@ -14,8 +14,6 @@ mod config_effects;
 mod config_listing;
 mod connect;
 mod consume;
-mod consume_exec;
-mod consume_share;
 mod elect;
 mod group;
 mod group_describe;

@@ -13,12 +13,13 @@ use chronik_client::{Client, ClientError, GroupMembership};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
+use super::args::ConsumeArgs;
+use super::omissions;
 use super::print::RecordPrinter;
 use super::progress::GroupProgress;
 use super::range::{PartitionOffsets, ReadRange};
 use super::read::{PAUSE, ReadEnd, is_unreachable, print_records};
 use super::topic_changes::TopicChanges;
-use super::{ConsumeArgs, omissions};
 use crate::output;
 use crate::stop_signals::StopSignals;
 

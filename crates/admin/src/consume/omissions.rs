@@ -3,8 +3,9 @@
 use chronik_client::{TopicPartition, TopicReader};
 use chronik_status::count;
 
-use super::ConsumeArgs;
-use super::range::{RangeBound, ReadRange};
+use super::args::ConsumeArgs;
+use super::bound::RangeBound;
+use super::range::ReadRange;
 use crate::output;
 
 /// Warns about each partition that starts after the offset of `--from`.

@@ -6,7 +6,7 @@ use anyhow::Context;
 use chronik_client::JsonRecord;
 use chronik_records::{Record, RecordPart};
 
-use super::ConsumeArgs;
+use super::args::ConsumeArgs;
 use super::format::{FormatString, OutputFormat, RecordFields};
 use super::losses::LossWarnings;
 use crate::output;

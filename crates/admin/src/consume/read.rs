@@ -6,11 +6,13 @@ use std::time::{Duration, Instant};
 use chronik_base::ErrorCode;
 use chronik_client::{Client, ClientError, TopicReader};
 
+use super::args::ConsumeArgs;
+use super::bound::RangeBound;
+use super::omissions;
 use super::print::RecordPrinter;
 use super::progress::HeldAssignment;
-use super::range::{PartitionOffsets, RangeBound, ReadRange};
+use super::range::{PartitionOffsets, ReadRange};
 use super::topic_changes::TopicChanges;
-use super::{ConsumeArgs, omissions};
 use crate::output;
 
 /// The backoff before retrying an unreachable cluster.

@@ -7,10 +7,11 @@ use chronik_base::ErrorCode;
 use chronik_client::timestamp;
 use chronik_client::{Client, partition_for_key};
 use chronik_records::{BatchBuilder, BatchOptions, Compression};
+use serde::Serialize;
 
+use super::args::{ProduceArgs, RecordTime};
 use super::record::InputRecord;
 use super::timestamps::TimestampCheck;
-use super::{ProduceArgs, ProduceSummary, RecordTime};
 use crate::topic_describe;
 
 /// A batch is sent when its records have this many bytes: 512 KiB, below the default limit of every broker.
@@ -19,6 +20,15 @@ const BATCH_BYTES: usize = 512 << 10;
 /// The maximum encoding overhead of a record and of a header.
 const AROUND_RECORD: usize = 64;
 const AROUND_HEADER: usize = 10;
+
+/// What was sent so far.
+#[derive(Serialize)]
+pub struct ProduceSummary {
+    pub topic: String,
+    pub records: u64,
+    /// The offset after the last record, by partition.
+    pub next_offsets: BTreeMap<i32, i64>,
+}
 
 /// Accumulates records and sends them.
 pub struct RecordAccumulator<'a> {

@@ -1,6 +1,6 @@
 //! Turns lines of input into records, and warns about those that look wrong.
 
-use super::ProduceArgs;
+use super::args::ProduceArgs;
 use super::record::InputRecord;
 use crate::input::InputLine;
 use crate::output;

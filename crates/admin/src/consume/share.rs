@@ -7,9 +7,11 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use chronik_client::{AcquiredPartition, Client, ShareReader};
 
-use crate::consume::{ConsumeArgs, RecordPrinter};
+use super::args::ConsumeArgs;
+use super::exec;
+use super::print::RecordPrinter;
 use crate::stop_signals::StopSignals;
-use crate::{consume_exec, names, output};
+use crate::{names, output};
 
 /// The maximum records per fetch. All must be printed before their locks expire.
 const FETCH_RECORDS: i32 = 500;
@@ -32,7 +34,7 @@ pub async fn run(
     let is_piped = std::fs::metadata("/dev/stdout")
         .is_ok_and(|file| file.file_type().is_fifo() || file.file_type().is_socket());
     match &args.exec {
-        Some(script) => consume_exec::check(script)?,
+        Some(script) => exec::check(script)?,
         None if is_piped => output::warning(
             "records are accepted once they are in the pipe, so those that its reader does not process are lost; --exec \
              COMMAND accepts a record only if the command succeeds",
@@ -74,8 +76,7 @@ async fn consume(
             Ok(acquired) if !acquired.is_empty() => {
                 match &args.exec {
                     Some(script) => {
-                        left -=
-                            u64::from(consume_exec::deliver(script, reader, &acquired, topic, printer).await?)
+                        left -= u64::from(exec::deliver(script, reader, &acquired, topic, printer).await?)
                     }
                     None => deliver(reader, &acquired, topic, printer, &mut left).await?,
                 }

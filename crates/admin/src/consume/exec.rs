@@ -8,7 +8,7 @@ use anyhow::Context;
 use chronik_client::{AcknowledgeType, Acknowledgement, AcquiredPartition, ShareReader};
 use tokio::time::Instant;
 
-use crate::consume::RecordPrinter;
+use super::print::RecordPrinter;
 use crate::output;
 
 /// The exit code that rejects a record: `EX_DATAERR`.
