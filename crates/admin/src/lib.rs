@@ -26,7 +26,6 @@ mod input;
 mod kafka_tools;
 mod link;
 mod login;
-mod name_rules;
 mod names;
 pub mod output;
 mod produce;

@@ -69,7 +69,7 @@ enum StorageCommand {
 
 /// Validates a topic name.
 pub fn topic_name(text: &str) -> Result<String, String> {
-    crate::name_rules::topic_name_problem(text)
+    chronik_base::topic_name_problem(text)
         .map_or_else(|| Ok(text.to_owned()), |problem| Err(problem.to_string()))
 }
 

@@ -34,7 +34,7 @@ pub use ids::{NodeId, TopicId, TopicPartition, Uuid, UuidParseError};
 pub use invariant::invariant;
 pub use lag::consumer_lag;
 pub use log_limit::{KeyedLogLimiter, LogKeyOverflow, LogLimiter};
-pub use names::topic_name;
+pub use names::{link_name_problem, topic_name, topic_name_problem};
 pub use principal_usage::{UsageByPrincipal, principal_limit};
 pub use random::Random;
 pub use schemas::{SchemaGuid, SchemaLookup, SchemaName, SchemaSubjects};

@@ -146,24 +146,6 @@ mod tests {
     }
 
     #[test]
-    fn names_are_rejected_as_the_metadata_rejects_them() {
-        let (long, longer) = ("x".repeat(101), "x".repeat(250));
-        for name in
-            ["a", "A-Z_0.9", "", ".", "..", "_a", "a b", "ä", &long[1..], &long, &longer[1..], &longer]
-        {
-            let link_problem = chronik_meta::check_link_name(name).err().map(|error| error.to_string());
-            for (words, problem) in [
-                (["chronik", "link", "pause", name], link_problem),
-                (["chronik", "storage", "status", name], chronik_meta::topic_name_problem(name)),
-            ] {
-                let error = super::command().try_get_matches_from(words).err().map(|error| error.to_string());
-                assert_eq!(error.is_some(), problem.is_some(), "{words:?}: {error:?}");
-                assert!(error.unwrap_or_default().contains(&problem.unwrap_or_default()), "{words:?}");
-            }
-        }
-    }
-
-    #[test]
     fn negative_numbers_are_values() {
         for command in [
             "produce orders --acks -1",

@@ -72,7 +72,7 @@ pub use links_limits::check_link_name;
 pub use links_topic::{
     LinkedTopic, MirrorEnd, MirrorOrigin, MirrorState, MirrorStop, MirrorStopCause, leader_epoch_above,
 };
-pub use names::{MAX_TOPIC_NAME, topic_name_problem};
+pub use names::topic_name_problem;
 pub use ordered::{Iter, OrderedMap};
 pub use partitions::Partitions;
 pub use placement::{PlacementCandidate, TooFewBrokers, place};

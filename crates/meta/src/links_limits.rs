@@ -14,7 +14,6 @@ pub(crate) const LINKS_MAX: usize = 100;
 pub(crate) const ENTRIES_MAX: usize = 100_000;
 pub(crate) const CLUSTER_ID_BYTES_MAX: usize = 255;
 pub(crate) const ROLLBACK_BYTES_MAX: usize = 4096;
-const NAME_MAX: usize = 100;
 
 pub(crate) fn invalid(problem: impl Into<String>) -> MetaError {
     LinkRejection::Invalid(problem.into()).into()
@@ -33,15 +32,7 @@ pub(crate) fn check_range<T: PartialOrd + Display>(
 
 /// Checks the name of a new link, which appears in URLs, metrics and command lines.
 pub fn check_link_name(name: &str) -> Result<(), MetaError> {
-    check_range("the length of a link's name", name.chars().count(), 1..=NAME_MAX)?;
-    if name.starts_with(|c: char| c.is_ascii_alphanumeric())
-        && name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-'))
-    {
-        return Ok(());
-    }
-    Err(invalid(format!(
-        "invalid link name {name:?}: use ASCII letters, digits, '.', '_' and '-', and begin with a letter or digit"
-    )))
+    chronik_base::link_name_problem(name).map_or(Ok(()), |problem| Err(invalid(problem)))
 }
 
 impl LinkSettings {

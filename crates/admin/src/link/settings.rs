@@ -113,7 +113,7 @@ fn trimmed(patterns: &[String]) -> Vec<String> {
 
 /// Validates a link's name.
 pub fn link_name(text: &str) -> Result<String, String> {
-    crate::name_rules::link_name_problem(text).map_or_else(|| Ok(text.to_owned()), Err)
+    chronik_base::link_name_problem(text).map_or_else(|| Ok(text.to_owned()), Err)
 }
 
 /// Parses a topic name in which `*` stands for any text.
