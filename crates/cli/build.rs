@@ -1,4 +1,4 @@
-//! Finds the commit for `chronik version`: the variable `SOURCE_COMMIT`, or else the checkout's `HEAD`.
+//! Describes the build for `chronik version`. The commit is the variable `SOURCE_COMMIT`, or else the checkout's `HEAD`.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -20,6 +20,19 @@ fn main() {
     };
     println!("cargo::rustc-env=CHRONIK_BUILD_COMMIT={commit}");
     println!("cargo::rustc-env=CHRONIK_BUILD_TARGET={}", std::env::var("TARGET").unwrap_or_default());
+    println!("cargo::rustc-env=CHRONIK_BUILD_PROFILE={}", profile());
+}
+
+/// Returns `debug` for any build that is not fit for measurements, and otherwise the name of cargo's profile.
+fn profile() -> String {
+    let is = |name: &str, value: &str| std::env::var(name).is_ok_and(|given| given == value);
+    if is("PROFILE", "debug") || is("OPT_LEVEL", "0") {
+        return "debug".to_owned();
+    }
+    // Cargo reveals the name only as the directory that contains `build`.
+    let out = PathBuf::from(std::env::var_os("OUT_DIR").unwrap_or_default());
+    let name = out.iter().rev().skip_while(|part| *part != "build").nth(1);
+    name.map_or("release".into(), |name| name.to_string_lossy()).into_owned()
 }
 
 /// Returns the commit that is checked out, and has cargo watch the files that determine it.

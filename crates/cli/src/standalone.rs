@@ -160,6 +160,11 @@ fn start(mode: Option<Mode>, args: &SettingArgs, matches: &ArgMatches) -> Result
     let (settings, memory_limit) = resources::fit(settings);
     let config = NodeConfig::from_settings(&settings);
     log_to_stderr(&config.log_level, config.log_format)?;
+    if crate::version::PROFILE == "debug" {
+        tracing::warn!(
+            "this is a debug build; for production and benchmarks, build with `cargo build --release`"
+        );
+    }
     panic_hook::install();
     let runtime = runtime(config.worker_threads)?;
     resources::log(&settings, &config, memory_limit.as_ref(), runtime.metrics().num_workers());

@@ -9,6 +9,9 @@ use serde::Serialize;
 /// The optional features, and whether this build has them.
 const FEATURES: [(&str, bool); 1] = [("otlp", cfg!(feature = "otlp"))];
 
+/// `debug`, or the name of an optimised profile, such as `release`.
+pub const PROFILE: &str = env!("CHRONIK_BUILD_PROFILE");
+
 /// Arguments of `chronik version`.
 #[derive(Args)]
 pub struct VersionArgs {
@@ -24,6 +27,7 @@ struct BuildInfo {
     data_format: u32,
     features: Vec<&'static str>,
     target: &'static str,
+    profile: &'static str,
 }
 
 /// Prints the build's description.
@@ -34,16 +38,17 @@ pub fn run(args: &VersionArgs) -> ExitCode {
         data_format: chronik_base::DATA_FORMAT_VERSION,
         features: FEATURES.iter().filter(|(_, is_built)| *is_built).map(|(name, _)| *name).collect(),
         target: env!("CHRONIK_BUILD_TARGET"),
+        profile: PROFILE,
     };
     if args.json {
         output::json(&build);
     } else {
-        let BuildInfo { version, commit, data_format, features, target } = build;
+        let BuildInfo { version, commit, data_format, features, target, profile } = build;
         let commit = commit.unwrap_or("unknown");
         let features = if features.is_empty() { "none".to_owned() } else { features.join(", ") };
         output::line(&format!(
             "chronik {version}\ncommit:      {commit}\ndata format: {data_format}\nfeatures:    {features}\n\
-             target:      {target}"
+             target:      {target}\nprofile:     {profile}"
         ));
     }
     ExitCode::SUCCESS

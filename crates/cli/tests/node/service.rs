@@ -210,10 +210,18 @@ fn a_failed_health_check_exits_with_1_and_one_line() {
 }
 
 #[test]
+fn only_a_debug_build_says_so_at_startup() {
+    let is_debug = stdout(&run(&["version"])).contains("\nprofile:     debug");
+    assert_eq!(is_debug, cfg!(debug_assertions));
+    let lines = Node::start(&["--ephemeral"]).log_lines();
+    assert_eq!(lines.iter().any(|line| line.contains("this is a debug build")), is_debug);
+}
+
+#[test]
 fn version_describes_the_build() {
     let json: serde_json::Value = serde_json::from_str(&stdout(&run(&["version", "--json"]))).unwrap();
     let keys: Vec<&String> = json.as_object().unwrap().keys().collect();
-    assert_eq!(keys, ["version", "commit", "data_format", "features", "target"]);
+    assert_eq!(keys, ["version", "commit", "data_format", "features", "target", "profile"]);
     assert_eq!(json["data_format"], chronik_base::DATA_FORMAT_VERSION);
     assert!(json["target"].as_str().unwrap().starts_with(std::env::consts::ARCH));
     let short = stdout(&run(&["--version"]));
