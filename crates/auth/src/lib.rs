@@ -79,6 +79,7 @@ mod password;
 mod random;
 mod sanitize;
 mod sasl;
+mod scram_hashes;
 mod secret;
 mod tls;
 mod token;

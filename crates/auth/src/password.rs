@@ -6,7 +6,7 @@ use chronik_access::{ScramCredential, ScramMechanism};
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
-use crate::sasl::hashes;
+use crate::scram_hashes;
 
 /// Lower iteration counts are rejected, as in Kafka.
 pub const MIN_ITERATIONS: u32 = 4096;
@@ -60,7 +60,7 @@ pub fn salted_password(
         return Err(PasswordProblem::Empty);
     }
     let rounds = checked(iterations, salt)?;
-    Ok(SaltedPassword(hashes::salted_password(mechanism, password, salt, rounds)))
+    Ok(SaltedPassword(scram_hashes::salted_password(mechanism, password, salt, rounds)))
 }
 
 /// A hashed password. It is sufficient to authenticate, so it is never printed, and is zeroed on drop.
@@ -84,21 +84,21 @@ pub fn credential_of_salted(
     if salted_password.len() != mechanism.hash_bytes() {
         return Err(PasswordProblem::Length { mechanism, found: salted_password.len() });
     }
-    let client_key = hashes::client_key(mechanism, salted_password);
+    let client_key = scram_hashes::client_key(mechanism, salted_password);
     Ok(ScramCredential {
         salt: salt.to_vec(),
         iterations,
-        stored_key: hashes::hash(mechanism, client_key.as_ref()),
-        server_key: hashes::server_key(mechanism, salted_password).as_ref().to_vec(),
+        stored_key: scram_hashes::hash(mechanism, client_key.as_ref()),
+        server_key: scram_hashes::server_key(mechanism, salted_password).as_ref().to_vec(),
     })
 }
 
 /// Verifies a password against a credential. Takes milliseconds.
 pub fn is_password_of(password: &str, credential: &ScramCredential, mechanism: ScramMechanism) -> bool {
     let Some(rounds) = NonZeroU32::new(credential.iterations) else { return false };
-    let salted = hashes::salted_password(mechanism, password, &credential.salt, rounds);
-    let client_key = hashes::client_key(mechanism, &salted);
-    hashes::hash(mechanism, client_key.as_ref()).ct_eq(&credential.stored_key).into()
+    let salted = scram_hashes::salted_password(mechanism, password, &credential.salt, rounds);
+    let client_key = scram_hashes::client_key(mechanism, &salted);
+    scram_hashes::hash(mechanism, client_key.as_ref()).ct_eq(&credential.stored_key).into()
 }
 
 fn checked(iterations: u32, salt: &[u8]) -> Result<NonZeroU32, PasswordProblem> {

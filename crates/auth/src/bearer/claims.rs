@@ -1,12 +1,25 @@
 //! Validates the claims of a token whose signature is already verified.
 
+use chronik_access::{GroupNames, Principal};
 use chronik_base::Timestamp;
 use serde_json::{Map, Value};
 
-use super::{Bearer, BearerProblem, BearerRules};
+use super::problem::BearerProblem;
+use super::rules::BearerRules;
 
 /// The claims of a token, by name.
 pub type Claims = Map<String, Value>;
+
+/// The principal and expiry of a valid token.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Bearer {
+    /// The authenticated principal.
+    pub principal: Principal,
+    /// The groups in the token.
+    pub groups: GroupNames,
+    /// The expiry, in milliseconds since the Unix epoch.
+    pub expires_ms: Timestamp,
+}
 
 pub(super) fn check(
     claims: &Claims,

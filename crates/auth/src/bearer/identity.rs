@@ -4,7 +4,8 @@ use chronik_access::{GroupNames, Principal};
 use serde_json::Value;
 
 use super::claims::{Claims, texts};
-use super::{BearerProblem, BearerRules};
+use super::problem::BearerProblem;
+use super::rules::BearerRules;
 
 /// The start of the name of every user of single sign-on. It keeps the provider's names apart from all others.
 pub const SSO_PREFIX: &str = "sso/";

@@ -7,8 +7,8 @@ use ring::signature::{self, RsaParameters, RsaPublicKeyComponents, UnparsedPubli
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
-use super::BearerProblem;
 use super::claims::Claims;
+use super::problem::BearerProblem;
 use crate::ecdsa::{Curve, SignatureFormat};
 use crate::sanitize::shown;
 

@@ -4,91 +4,25 @@ mod claims;
 mod identity;
 mod jws;
 mod keys;
+mod problem;
+mod rules;
 
 use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use chronik_access::{GroupNames, Principal};
 use chronik_base::Timestamp;
 use chronik_base::sync::Mutex;
 
-pub use claims::Claims;
+pub use claims::{Bearer, Claims};
 pub use identity::SSO_PREFIX;
 pub use keys::KeysProblem;
+pub use problem::BearerProblem;
+pub use rules::BearerRules;
 
 use crate::sanitize::shown;
 use jws::Token;
 use keys::KeySet;
-
-/// Requirements on a token's claims. The corresponding Kafka settings have the prefix `sasl.oauthbearer.`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct BearerRules {
-    /// The required issuer (`expected.issuer`).
-    pub issuer: Option<String>,
-    /// The accepted audiences (`expected.audience`). If empty, only tokens without an audience are accepted.
-    pub audiences: Vec<String>,
-    /// Accepts any audience if none is configured (`allow.unverified.audience`).
-    pub any_audience: bool,
-    /// Scopes that are all required.
-    pub scopes: Vec<String>,
-    /// The allowed clock skew (`clock.skew.seconds`).
-    pub clock_skew_ms: i64,
-    /// The claim that names the user (`sub.claim.name`).
-    pub principal_claim: String,
-    /// The claim that names the scopes (`scope.claim.name`).
-    pub scope_claim: String,
-    /// The claim that names the user's groups (`groups.claim.name`). Dots select a nested claim.
-    pub groups_claim: Option<String>,
-    /// Whether these are ID tokens of single sign-on, whose users get the [`SSO_PREFIX`].
-    pub is_sso: bool,
-    /// The key refresh interval (`jwks.endpoint.refresh.ms`).
-    pub keys_max_age_ms: i64,
-}
-
-impl Default for BearerRules {
-    /// Kafka's defaults.
-    fn default() -> Self {
-        Self {
-            issuer: None,
-            audiences: Vec::new(),
-            any_audience: false,
-            scopes: Vec::new(),
-            clock_skew_ms: 30_000,
-            principal_claim: "sub".to_owned(),
-            scope_claim: "scope".to_owned(),
-            groups_claim: None,
-            is_sso: false,
-            keys_max_age_ms: 3_600_000,
-        }
-    }
-}
-
-/// The principal and expiry of a valid token.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Bearer {
-    /// The authenticated principal.
-    pub principal: Principal,
-    /// The groups in the token.
-    pub groups: GroupNames,
-    /// The expiry, in milliseconds since the Unix epoch.
-    pub expires_ms: Timestamp,
-}
-
-/// Why a token was rejected. Intended for the node's log: it may quote claims, but never the token.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{reason}")]
-pub struct BearerProblem {
-    /// The missing scopes.
-    pub(crate) missing_scope: Option<String>,
-    reason: String,
-}
-
-impl BearerProblem {
-    fn new(reason: impl Into<String>) -> Self {
-        Self { missing_scope: None, reason: reason.into() }
-    }
-}
 
 /// Validates tokens against an identity provider's keys. The owner is responsible for fetching the keys.
 #[derive(Debug)]

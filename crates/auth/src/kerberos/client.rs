@@ -11,7 +11,7 @@ use chronik_platform::gssapi::{self, GssContext, GssCredential, GssName, GssUsag
 use zeroize::Zeroizing;
 
 use super::{DEFAULT_SERVICE, KerberosError, PendingContext, SecurityContext};
-use crate::{SaslClient, Secret, random_id};
+use crate::{Secret, random_id};
 
 /// Enough for hundreds of keys.
 const KEYTAB_BYTES_MAX: usize = 64 << 10;
@@ -94,7 +94,7 @@ pub struct KerberosLogin {
 }
 
 /// A context that awaits the service's token.
-struct Initiator {
+pub(crate) struct Initiator {
     context: GssContext,
     credential: GssCredential,
     service: String,
@@ -114,18 +114,16 @@ impl KerberosLogin {
         }
     }
 
-    /// Starts a SASL exchange with the broker on `host`, and returns the first message.
-    pub fn start_sasl(&self, host: &str) -> Result<(SaslClient, Vec<u8>), KerberosError> {
-        let (initiator, token) = self.initiate(host, true)?;
-        Ok((SaslClient::with_kerberos(Box::new(initiator)), token))
-    }
-
     /// Returns an `Authorization` header for one HTTP request to `host` (RFC 4559).
     pub fn http_authorization(&self, host: &str) -> Result<String, KerberosError> {
         Ok(format!("Negotiate {}", BASE64_STANDARD.encode(self.initiate(host, false)?.1)))
     }
 
-    fn initiate(&self, host: &str, is_mutual: bool) -> Result<(Initiator, Vec<u8>), KerberosError> {
+    pub(crate) fn initiate(
+        &self,
+        host: &str,
+        is_mutual: bool,
+    ) -> Result<(Initiator, Vec<u8>), KerberosError> {
         let mut context = GssContext::new()?;
         let (credential, _keytab) = self.credential()?;
         let service = format!("{}@{host}", self.service_name);

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use super::error::SaslClientError;
 use super::gssapi::GssapiClient;
 use super::scram::ScramClient;
 use super::{Binding, MAX_MESSAGE_BYTES, Mechanism, oauthbearer, plain};
+use crate::kerberos::KerberosLogin;
 use crate::{KerberosError, PendingContext, Secret};
 
 /// The client side of one SASL exchange, after its first message.
@@ -18,37 +20,6 @@ enum SaslClientState {
     Bearer,
     Gssapi(GssapiClient),
     Refused(String),
-    Over,
-}
-
-/// Why a client aborts the exchange.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum SaslClientError {
-    /// The user name or password cannot be sent.
-    #[error("{0}")]
-    Unsendable(&'static str),
-    /// The server's message is invalid for this mechanism.
-    #[error("the server's response is malformed: {0}")]
-    Malformed(&'static str),
-    /// The iteration count is low enough to ease password guessing, or so high that hashing takes too long.
-    #[error(
-        "the server requests {0} iterations: fewer than 4096 are unsafe, and more than 2000000 take too \
-         long"
-    )]
-    Iterations(u32),
-    /// The server reported an error.
-    #[error("the server rejected authentication: {0}")]
-    Refused(String),
-    /// The server cannot prove that it has the user's credential.
-    #[error(
-        "invalid server signature: the server does not have this user's credential and may be an impostor"
-    )]
-    WrongServer,
-    /// The server's GSSAPI message is invalid.
-    #[error(transparent)]
-    Kerberos(#[from] KerberosError),
-    /// The exchange was already complete.
-    #[error("the server sent a message after the SASL exchange completed")]
     Over,
 }
 
@@ -150,6 +121,14 @@ impl SaslClient {
             SaslClientState::Refused(reason) => Err(SaslClientError::Refused(reason)),
             SaslClientState::Over => Err(SaslClientError::Over),
         }
+    }
+}
+
+impl KerberosLogin {
+    /// Starts a SASL exchange with the broker on `host`, and returns the first message.
+    pub fn start_sasl(&self, host: &str) -> Result<(SaslClient, Vec<u8>), KerberosError> {
+        let (initiator, token) = self.initiate(host, true)?;
+        Ok((SaslClient::with_kerberos(Box::new(initiator)), token))
     }
 }
 

@@ -1,6 +1,7 @@
 //! Authentication errors.
 
 use super::Mechanism;
+use crate::kerberos::KerberosError;
 
 /// Why authentication failed. The `Display` text is for the node's log, and may name the user.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -45,4 +46,35 @@ impl SaslRejection {
         });
         AuthError { to_client, reason: self.reason }
     }
+}
+
+/// Why a client aborts the exchange.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SaslClientError {
+    /// The user name or password cannot be sent.
+    #[error("{0}")]
+    Unsendable(&'static str),
+    /// The server's message is invalid for this mechanism.
+    #[error("the server's response is malformed: {0}")]
+    Malformed(&'static str),
+    /// The iteration count is low enough to ease password guessing, or so high that hashing takes too long.
+    #[error(
+        "the server requests {0} iterations: fewer than 4096 are unsafe, and more than 2000000 take too \
+         long"
+    )]
+    Iterations(u32),
+    /// The server reported an error.
+    #[error("the server rejected authentication: {0}")]
+    Refused(String),
+    /// The server cannot prove that it has the user's credential.
+    #[error(
+        "invalid server signature: the server does not have this user's credential and may be an impostor"
+    )]
+    WrongServer,
+    /// The server's GSSAPI message is invalid.
+    #[error(transparent)]
+    Kerberos(#[from] KerberosError),
+    /// The exchange was already complete.
+    #[error("the server sent a message after the SASL exchange completed")]
+    Over,
 }

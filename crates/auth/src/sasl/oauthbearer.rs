@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use chronik_base::Timestamp;
 
-use super::error::SaslRejection;
+use super::Credentials;
+use super::error::{SaslClientError, SaslRejection};
+use super::identity::VerifiedIdentity;
 use super::scram::name_of;
-use super::server::VerifiedIdentity;
-use super::{Credentials, SaslClientError};
 use crate::Secret;
 use crate::sanitize::shown;
 

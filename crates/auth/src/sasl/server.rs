@@ -7,6 +7,7 @@ use chronik_base::Timestamp;
 
 use super::error::SaslRejection;
 use super::gssapi::{GssapiServer, GssapiStep};
+use super::identity::VerifiedIdentity;
 use super::oauthbearer::{self, PendingRejection};
 use super::scram::{self, ScramServer};
 use super::{AuthError, Binding, Credentials, MAX_MESSAGE_BYTES, Mechanism, plain};
@@ -62,15 +63,6 @@ impl SaslSuccess {
     pub fn lifetime_ms(&self, now_ms: Timestamp) -> i64 {
         self.expires_ms.map_or(0, |expires| expires.saturating_sub(now_ms).max(0))
     }
-}
-
-/// The authenticated identity, before session rules are applied.
-pub(super) struct VerifiedIdentity {
-    pub(super) reply: Vec<u8>,
-    pub(super) principal: Principal,
-    pub(super) groups: GroupNames,
-    pub(super) expires_ms: Option<Timestamp>,
-    pub(super) by_token: bool,
 }
 
 impl SaslServer {

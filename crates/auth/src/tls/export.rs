@@ -3,7 +3,8 @@
 use ::pem::{EncodeConfig, LineEnding, Pem};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
-use super::store::{Purpose, open};
+use super::contents::Purpose;
+use super::store::open;
 use super::{TlsError, TlsIdentity, TrustStore, identity};
 use crate::Secret;
 

@@ -8,7 +8,8 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 
 use super::certificate::{NEW_KEY, is_for, is_self_signed, is_x509_v1, unsupported_key};
-use super::store::{Purpose, open};
+use super::contents::Purpose;
+use super::store::open;
 use super::{CertificateDates, TlsError, TlsIdentity, algorithms, ec_key};
 
 /// The largest RSA key that ring signs with.

@@ -4,7 +4,7 @@ use jks::{KeyStore, KeyStoreError, KeyStoreOptions};
 use ring::digest;
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 
-use super::store::{Contents, Purpose};
+use super::contents::{Contents, Purpose};
 
 const JKS: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
 const JCEKS: [u8; 4] = [0xce; 4];

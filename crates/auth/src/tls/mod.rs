@@ -3,6 +3,7 @@
 mod algorithms;
 mod certificate;
 mod config;
+mod contents;
 mod der;
 mod dev;
 mod ec_key;

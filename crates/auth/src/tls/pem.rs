@@ -7,9 +7,9 @@ use rustls::pki_types::{
 };
 
 use super::certificate::NEW_KEY;
+use super::contents::{Contents, Purpose};
 use super::der::{OID, SEQUENCE, read};
 use super::pkcs12;
-use super::store::{Contents, Purpose};
 use crate::Secret;
 
 const BEGIN: &[u8] = b"-----BEGIN ";

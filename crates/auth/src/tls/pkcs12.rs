@@ -6,8 +6,8 @@ use pkcs8::ObjectIdentifier;
 use pkcs8::der::ErrorKind;
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 
+use super::contents::{Contents, Purpose};
 use super::der::{CONTEXT_0, INTEGER, OCTET_STRING, OID, SEQUENCE, write};
-use super::store::{Contents, Purpose};
 
 /// Checks for an ASN.1 sequence.
 pub(super) fn is_pkcs12(bytes: &[u8]) -> bool {

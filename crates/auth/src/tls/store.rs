@@ -3,44 +3,8 @@
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
+use super::contents::{Contents, Purpose};
 use super::{TlsError, TlsSource, jks, pem, pkcs12};
-use crate::Secret;
-
-/// The certificates and key in a file.
-#[derive(Debug, Default)]
-pub(super) struct Contents {
-    /// The key's certificate chain, or all certificates if there is no key.
-    pub(super) chain: Vec<CertificateDer<'static>>,
-    pub(super) key: Option<PrivateKeyDer<'static>>,
-    /// The certificates that the file marks as trusted.
-    pub(super) trusted: Vec<CertificateDer<'static>>,
-}
-
-/// The role of a file, and its passwords.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Purpose<'a> {
-    /// A key store: a certificate chain and its key.
-    Identity { store_password: Option<&'a Secret>, key_password: Option<&'a Secret> },
-    /// A trust store: only certificates, so keys in it need no password.
-    Trust { password: Option<&'a Secret> },
-}
-
-impl<'a> Purpose<'a> {
-    pub(super) fn store_password(self) -> Option<&'a Secret> {
-        match self {
-            Self::Identity { store_password, .. } => store_password,
-            Self::Trust { password } => password,
-        }
-    }
-
-    /// Returns the key password, which defaults to the store password.
-    pub(super) fn key_password(self) -> Option<&'a Secret> {
-        match self {
-            Self::Identity { store_password, key_password } => key_password.or(store_password),
-            Self::Trust { .. } => None,
-        }
-    }
-}
 
 /// Returns whether `bytes` are a key in PKCS#8, PKCS#1 or SEC1. rustls would mistake a PKCS#12 store for PKCS#8.
 fn is_der_key(bytes: &[u8]) -> bool {

@@ -7,7 +7,8 @@ use rustls::pki_types::CertificateDer;
 use rustls::{DistinguishedName, RootCertStore};
 
 use super::certificate::is_ca;
-use super::store::{Purpose, open};
+use super::contents::Purpose;
+use super::store::open;
 use super::{CertificateDates, TlsError, TrustStore};
 
 /// Trusted certificates.

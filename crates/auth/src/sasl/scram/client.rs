@@ -10,7 +10,9 @@ use super::messages::{ClientFinal, ClientFirst, ServerFinal, ServerFirst, signed
 use crate::Secret;
 use crate::password::MIN_ITERATIONS;
 use crate::random::random_nonce;
-use crate::sasl::{Binding, SaslClientError, hashes};
+use crate::sasl::Binding;
+use crate::sasl::error::SaslClientError;
+use crate::scram_hashes;
 
 /// Higher counts are treated as a denial of service: this is about one second of CPU time.
 const MAX_ITERATIONS: u32 = 2_000_000;
@@ -66,16 +68,17 @@ impl ScramClient {
                 let iterations = NonZeroU32::new(first.iterations)
                     .filter(|iterations| (MIN_ITERATIONS..=MAX_ITERATIONS).contains(&iterations.get()))
                     .ok_or(SaslClientError::Iterations(first.iterations))?;
-                let salted = hashes::salted_password(mechanism, password.expose(), &first.salt, iterations);
-                let client_key = hashes::client_key(mechanism, &salted);
-                let stored_key = hashes::hash(mechanism, client_key.as_ref());
+                let salted =
+                    scram_hashes::salted_password(mechanism, password.expose(), &first.salt, iterations);
+                let client_key = scram_hashes::client_key(mechanism, &salted);
+                let stored_key = scram_hashes::hash(mechanism, client_key.as_ref());
                 let header = [binding.header().as_bytes(), binding.data()].concat();
                 let without_proof = ClientFinal::without_proof(&header, first.nonce);
                 let signed = signed(&bare, response, &without_proof);
-                let signature = hashes::sign(mechanism, &stored_key, signed.as_bytes());
-                let proof = hashes::xor(client_key.as_ref(), signature.as_ref());
-                let server_key = hashes::server_key(mechanism, &salted);
-                let expected = hashes::sign(mechanism, server_key.as_ref(), signed.as_bytes());
+                let signature = scram_hashes::sign(mechanism, &stored_key, signed.as_bytes());
+                let proof = scram_hashes::xor(client_key.as_ref(), signature.as_ref());
+                let server_key = scram_hashes::server_key(mechanism, &salted);
+                let expected = scram_hashes::sign(mechanism, server_key.as_ref(), signed.as_bytes());
                 let message = ClientFinal::text(&without_proof, &proof).into_bytes();
                 Ok(Some((Self::Proof { expected: expected.as_ref().to_vec() }, message)))
             }

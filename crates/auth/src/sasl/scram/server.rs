@@ -9,8 +9,9 @@ use crate::password::MIN_ITERATIONS;
 use crate::random::random_nonce;
 use crate::sanitize::shown;
 use crate::sasl::error::SaslRejection;
-use crate::sasl::server::VerifiedIdentity;
-use crate::sasl::{Binding, Credentials, hashes};
+use crate::sasl::identity::VerifiedIdentity;
+use crate::sasl::{Binding, Credentials};
+use crate::scram_hashes;
 
 /// A SCRAM exchange in which the client has sent its user name, but not yet its proof.
 #[derive(Debug)]
@@ -108,9 +109,9 @@ impl ScramServer {
             ));
         }
         let signed = signed(&self.client_first, &self.server_first, last.without_proof);
-        let signature = hashes::sign(self.mechanism, &self.credential.stored_key, signed.as_bytes());
-        let client_key = hashes::xor(signature.as_ref(), &last.proof);
-        let fits = hashes::hash(self.mechanism, &client_key).ct_eq(&self.credential.stored_key);
+        let signature = scram_hashes::sign(self.mechanism, &self.credential.stored_key, signed.as_bytes());
+        let client_key = scram_hashes::xor(signature.as_ref(), &last.proof);
+        let fits = scram_hashes::hash(self.mechanism, &client_key).ct_eq(&self.credential.stored_key);
         let Some(principal) = self.principal else {
             return Err(SaslRejection::silent(no_such_user(&self.user)));
         };
@@ -123,7 +124,7 @@ impl ScramServer {
                 shown(&self.user)
             )));
         }
-        let own = hashes::sign(self.mechanism, &self.credential.server_key, signed.as_bytes());
+        let own = scram_hashes::sign(self.mechanism, &self.credential.server_key, signed.as_bytes());
         Ok(VerifiedIdentity {
             groups: Default::default(),
             reply: ServerFinal::text(own.as_ref()).into_bytes(),
