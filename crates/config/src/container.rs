@@ -1,7 +1,7 @@
 //! The defaults of a node that runs in a container (`container`).
 
-use crate::migration::KafkaEntry;
-use crate::settings::{Layer, SettingSource, Settings};
+use crate::settings::Settings;
+use crate::sources::{Layer, SettingSource};
 use crate::value::Value;
 
 /// The data directory of Chronik's image.
@@ -18,14 +18,6 @@ const VOLUMES: [(&str, &str); 8] = [
     ("/tmp/kafka-logs", "/tmp/kafka-logs"),
     (DATA_DIR, DATA_DIR),
 ];
-
-/// Returns whether the node runs in a container. `properties` are the lines of a properties file.
-pub(crate) fn is_container(settings: &Settings, properties: &[KafkaEntry]) -> bool {
-    match settings.source("container") {
-        SettingSource::Default => properties.iter().find_map(KafkaEntry::container_switch).unwrap_or(false),
-        _ => settings.get("container") == Some(&Value::Bool(true)),
-    }
-}
 
 /// Returns whether the node runs in the compatible image.
 pub(crate) fn is_compat(settings: &Settings) -> bool {

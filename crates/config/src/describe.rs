@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 
 use crate::client_metrics::{SUBSCRIPTION_SETTINGS, SubscriptionSetting};
 use crate::group::{GroupDefault, GroupSetting, group_settings};
-use crate::listeners::ListenerConfig;
+use crate::listener_config::ListenerConfig;
 use crate::node;
 use crate::setting::{Setting, UpdateMode, ValueType};
-use crate::settings::{SettingSource, Settings};
+use crate::settings::Settings;
+use crate::sources::SettingSource;
 use crate::topic::{TopicSetting, topic_settings};
 use crate::value::Value;
 

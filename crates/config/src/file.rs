@@ -5,18 +5,8 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use crate::error::ConfigError;
+use crate::file_entry::FileEntry;
 use crate::properties;
-
-/// One key of the file.
-#[derive(Debug, PartialEq)]
-pub(crate) struct FileEntry {
-    /// The setting's name, with dots.
-    pub(crate) name: String,
-    /// The value as text, or a description of what was found instead.
-    pub(crate) text: Result<String, &'static str>,
-    /// The line number of the value, starting at 1.
-    pub(crate) line: usize,
-}
 
 /// Reads the file's keys and values, without checking that they are settings. The flag is true for a properties file.
 pub(crate) fn read(path: &str, text: &str) -> Result<(Vec<FileEntry>, bool), Vec<ConfigError>> {

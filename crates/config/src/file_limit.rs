@@ -1,6 +1,7 @@
 //! Raises the default of `max.open.files` to suit the process's limit on file descriptors.
 
-use crate::settings::{Layer, SettingSource, Settings};
+use crate::settings::Settings;
+use crate::sources::{Layer, SettingSource};
 use crate::value::Value;
 
 /// Enough for the last segment and index of 8,192 partitions.

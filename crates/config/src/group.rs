@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use crate::error::ConfigError;
 use crate::setting::{Unit, ValueType};
 use crate::settings::Settings;
+use crate::suggest::{nearest, suggestion};
 use crate::value::{self, FromValue, Style, Value};
 
 /// One config of a group.
@@ -365,6 +366,13 @@ pub fn validate_group(overrides: &BTreeMap<String, String>, settings: &Settings)
         }
     }
     Ok(())
+}
+
+impl ConfigError {
+    pub(crate) fn unknown_group_setting(name: &str) -> Self {
+        let near = nearest(name, group_settings().iter().map(|setting| setting.name));
+        Self(format!("Unknown group config name: {name}{}", suggestion(near.map(str::to_owned))))
+    }
 }
 
 #[cfg(test)]

@@ -23,29 +23,41 @@ mod container_topic;
 mod describe;
 mod error;
 mod file;
+mod file_entry;
 mod file_limit;
 mod group;
 mod ip_range;
 mod kafka;
+mod kafka_import;
 mod kafka_names;
+mod listener_config;
 mod listener_settings;
 mod listener_text;
 mod listeners;
+mod load;
 mod markdown;
 mod memory_limit;
 mod migration;
 mod mode;
+mod mode_rules;
 mod node;
 mod node_macro;
 mod properties;
 mod remote;
+mod remote_urls;
+mod report_entry;
 mod search_schema;
 mod security;
 mod setting;
+mod setting_text;
 mod settings;
+mod sources;
 mod suggest;
 mod topic;
+mod topic_validation;
+mod topic_values;
 mod typed_value;
+mod unknown_names;
 mod users;
 mod value;
 
@@ -63,22 +75,27 @@ pub use group::{
     is_delay_setting, validate_group,
 };
 pub use ip_range::IpRange;
+pub use kafka_import::KafkaImport;
 pub use kafka_names::departs_from_kafka;
-pub use listeners::{ListenerConfig, Protocol};
+pub use listener_config::{ListenerConfig, Protocol};
 pub use markdown::render_markdown;
-pub use migration::{KafkaImport, ReportEntry, ReportOutcome, client_jaas_config, jaas_path};
+pub use migration::{client_jaas_config, jaas_path};
 pub use mode::Mode;
 pub use node::{NodeConfig, setting, settings};
 pub use remote::validate_topic_change;
+pub use report_entry::{ReportEntry, ReportOutcome};
 pub use search_schema::{FieldType, SearchSchema};
 pub use security::{Authorizer, ClusterEncryption, Principals, SecurityMode};
 pub use setting::{
     COMMAND_CONFIG_VARIABLE, CONFIG_FILE_VARIABLE, Chapter, PROFILE_VARIABLE, Setting, Unit, UpdateMode,
     VARIABLE_PREFIX, ValueType,
 };
-pub use settings::{IgnoredVariable, Layer, ReadFile, SettingSource, Settings, Sources, validate_dynamic};
+pub use setting_text::validate_dynamic;
+pub use settings::Settings;
+pub use sources::{IgnoredVariable, Layer, ReadFile, SettingSource, Sources};
 pub use suggest::nearest;
-pub use topic::{NodeDefault, TopicConfig, TopicSetting, topic_setting, topic_settings, validate_topic};
+pub use topic::{NodeDefault, TopicConfig, TopicSetting, topic_setting, topic_settings};
+pub use topic_validation::validate_topic;
 pub use typed_value::{TypedValue, readable_value, typed_value};
 pub use users::ConfiguredUsers;
 pub use value::{

@@ -1,13 +1,11 @@
 //! Per-listener settings: `listener.name.NAME.SETTING`, as in Kafka.
 
 use crate::kafka_names;
-use crate::listeners::ListenerConfig;
+use crate::listener_config::{ListenerConfig, ListenerOverride, PREFIX, key_of};
 use crate::node::{NodeConfig, setting};
 use crate::setting::{Setting, VARIABLE_PREFIX};
-use crate::settings::{Layer, Settings};
-
-/// The prefix of per-listener setting names.
-const PREFIX: &str = "listener.name.";
+use crate::settings::Settings;
+use crate::sources::Layer;
 
 /// The settings that can be overridden per listener.
 pub(crate) const SETTINGS: [&str; 23] = [
@@ -48,32 +46,6 @@ const ALTERNATIVES: [&[&str]; 2] = [
     ],
     &["ssl.truststore.location", "ssl.truststore.certificates"],
 ];
-
-/// A per-listener override.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) struct ListenerOverride {
-    /// The listener, by its [`key_of`].
-    pub(crate) listener: String,
-    pub(crate) setting: &'static Setting,
-    pub(crate) layer: Layer,
-}
-
-impl ListenerOverride {
-    /// Returns the full setting name.
-    pub(crate) fn title(&self) -> String {
-        title(&self.listener, self.setting.name)
-    }
-}
-
-/// Returns the full name of a setting of the listener with this [`key_of`].
-pub(crate) fn title(listener: &str, setting: &str) -> String {
-    format!("{PREFIX}{}.{setting}", listener.to_lowercase())
-}
-
-/// Returns a listener's name in the form used in environment variables.
-pub(crate) fn key_of(listener: &str) -> String {
-    listener.chars().map(|c| if c.is_alphanumeric() { c.to_ascii_uppercase() } else { '_' }).collect()
-}
 
 /// Resolves a name in the file to a listener and a setting. Returns `None` if it is not a per-listener name.
 ///

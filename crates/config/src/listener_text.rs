@@ -1,7 +1,7 @@
 //! Parses and normalizes listener lists.
 
 use crate::address::{read_advertised, read_host_port};
-use crate::listeners::Protocol;
+use crate::listener_config::Protocol;
 
 /// Splits `NAME://ADDRESS`. The name is optional, and is returned in uppercase.
 pub(crate) fn split_name(text: &str) -> (Option<String>, &str) {

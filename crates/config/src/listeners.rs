@@ -2,80 +2,11 @@
 //! address and advertised address, and may have its own security protocol.
 
 use crate::error::ConfigError;
+use crate::listener_config::{ListenerConfig, PLAINTEXT, Protocol};
 use crate::listener_text::split_name;
-use crate::settings::{Layer, SettingSource, Settings};
+use crate::settings::{Settings, list};
+use crate::sources::{Layer, SettingSource};
 use crate::value::Value;
-
-/// Kafka's default listener name.
-const PLAINTEXT: &str = "PLAINTEXT";
-
-/// A listener's security protocol, as in Kafka.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Protocol {
-    /// Neither TLS nor SASL.
-    Plaintext,
-    /// TLS.
-    Ssl,
-    /// SASL authentication.
-    SaslPlaintext,
-    /// TLS and SASL authentication.
-    SaslSsl,
-}
-
-impl Protocol {
-    const ALL: [(&'static str, Self); 4] = [
-        (PLAINTEXT, Self::Plaintext),
-        ("SSL", Self::Ssl),
-        ("SASL_PLAINTEXT", Self::SaslPlaintext),
-        ("SASL_SSL", Self::SaslSsl),
-    ];
-
-    pub(crate) fn parse(name: &str) -> Option<Self> {
-        Self::ALL.iter().find(|(known, _)| name.eq_ignore_ascii_case(known)).map(|(_, protocol)| *protocol)
-    }
-
-    /// Returns Kafka's name for the protocol.
-    pub fn name(self) -> &'static str {
-        Self::ALL.iter().find(|(_, protocol)| *protocol == self).map_or(PLAINTEXT, |(name, _)| name)
-    }
-
-    /// Whether clients must use TLS. Otherwise they must not.
-    pub fn is_over_tls(self) -> bool {
-        matches!(self, Self::Ssl | Self::SaslSsl)
-    }
-
-    /// Whether clients must authenticate with SASL.
-    pub fn uses_sasl(self) -> bool {
-        matches!(self, Self::SaslPlaintext | Self::SaslSsl)
-    }
-}
-
-/// One of the node's listeners.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ListenerConfig {
-    /// The uppercase name. The listener of `listen` has none.
-    pub name: Option<String>,
-    /// The bind address, as HOST:PORT.
-    pub listen: String,
-    /// The advertised address, as HOST:PORT. Defaults to the address that the client connected to.
-    pub advertise: Option<String>,
-    /// The security protocol. If unset, `security` and `tls.required` apply.
-    pub protocol: Option<Protocol>,
-    /// Whether this is the inter-broker listener.
-    pub is_for_nodes: bool,
-}
-
-impl ListenerConfig {
-    /// Returns the name to use in messages.
-    pub fn title(&self) -> &str {
-        self.name.as_deref().unwrap_or("listen")
-    }
-
-    /// Returns the port; 0 means any free port.
-    pub fn port(&self) -> Option<u16> {
-        self.listen.rsplit_once(':').and_then(|(_, port)| port.parse().ok())
-    }
-}
 
 impl Settings {
     /// Returns the node's listeners. The first is the main one, which nodes without listener support advertise to
@@ -120,14 +51,6 @@ pub(crate) fn settle(settings: &mut Settings) -> Vec<ConfigError> {
     }
     settings.listeners = listeners;
     Vec::new()
-}
-
-/// Returns the value of a list setting.
-pub(crate) fn list<'a>(settings: &'a Settings, name: &str) -> &'a [String] {
-    match settings.get(name) {
-        Some(Value::List(parts)) => parts,
-        _ => &[],
-    }
 }
 
 /// Returns whether a listener is a Kafka controller listener.
@@ -347,7 +270,7 @@ fn own_settings_fit(settings: &Settings, listeners: &[ListenerConfig]) -> Result
         listeners
             .iter()
             .filter_map(|listener| listener.name.as_deref())
-            .any(|name| crate::listener_settings::key_of(name) == key)
+            .any(|name| crate::listener_config::key_of(name) == key)
     };
     match settings.of_listeners.iter().find(|own| !is_known(&own.listener)) {
         Some(own) => Err(format!(

@@ -4,7 +4,8 @@
 //! the same node accepted with more memory.
 
 use crate::node::NodeConfig;
-use crate::settings::{Layer, SettingSource, Settings};
+use crate::settings::Settings;
+use crate::sources::{Layer, SettingSource};
 use crate::value::Value;
 
 const MIB: i64 = 1 << 20;

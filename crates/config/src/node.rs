@@ -12,11 +12,10 @@ use crate::kafka::{WITHOUT_EFFECT, WithoutEffect};
 use crate::node_macro::node_settings;
 use crate::security::{Authorizer, ClusterEncryption, Principals, SecurityMode};
 use crate::setting::{Chapter, Setting, Unit, UpdateMode, ValueType};
-use crate::settings::Settings;
 use crate::topic;
 use crate::users::ConfiguredUsers;
 use crate::value::{
-    BalancerMode, FeaturesUpgrade, Flush, FromValue, HttpWrites, LogFormat, Password, ReplicaSelector,
+    BalancerMode, FeaturesUpgrade, Flush, FromValue, HttpWrites, LogFormat, Password, ReplicaSelector, Value,
 };
 
 node_settings! {
@@ -738,21 +737,16 @@ pub fn setting(name: &str) -> Option<&'static Setting> {
     settings().get(index_of(name)?)
 }
 
-impl Default for NodeConfig {
-    /// Every setting at its default.
-    fn default() -> Self {
-        Self::from_settings(&Settings::defaults())
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Settings;
     use std::collections::HashSet;
 
     #[test]
     fn every_default_fits_its_field() {
-        for (name, fits) in fits(&Settings::defaults()) {
+        let defaults = Settings::defaults();
+        for (name, fits) in fits(|name| defaults.get(name)) {
             assert!(fits, "{name}");
         }
     }

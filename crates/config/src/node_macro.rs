@@ -24,17 +24,16 @@ macro_rules! node_settings {
         ];
 
         impl NodeConfig {
-            /// Builds the config from `settings`.
-            pub fn from_settings(settings: &Settings) -> Self {
+            pub(crate) fn from_lookup<'a>(get: impl Fn(&str) -> Option<&'a Value>) -> Self {
                 Self {
-                    $($field: <$ty as FromValue>::from_value(settings.get($name)).unwrap_or_default(),)*
+                    $($field: <$ty as FromValue>::from_value(get($name)).unwrap_or_default(),)*
                 }
             }
         }
 
         #[cfg(test)]
-        fn fits(settings: &Settings) -> Vec<(&'static str, bool)> {
-            vec![$(($name, <$ty as FromValue>::from_value(settings.get($name)).is_some())),*]
+        fn fits<'a>(get: impl Fn(&str) -> Option<&'a Value>) -> Vec<(&'static str, bool)> {
+            vec![$(($name, <$ty as FromValue>::from_value(get($name)).is_some())),*]
         }
     };
 }

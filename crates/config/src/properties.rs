@@ -3,7 +3,7 @@
 use toml::de::DeTable;
 
 use crate::error::ConfigError;
-use crate::file::FileEntry;
+use crate::file_entry::FileEntry;
 use crate::kafka_names;
 use crate::node;
 use crate::setting::ValueType;

@@ -1,12 +1,7 @@
 //! The table of topic settings: Kafka's names, and the node settings that hold their defaults.
 
-use std::collections::BTreeMap;
-
 use crate::error::ConfigError;
-use crate::remote::validate_tiered_topic;
-use crate::search_schema::SearchSchema;
 use crate::setting::{Chapter, Setting, Unit, UpdateMode, ValueType};
-use crate::settings::Settings;
 use crate::value::{
     self, CleanupPolicy, CompressionType, FromValue, Style, SubjectNameStrategy, TimestampType, Value,
 };
@@ -63,7 +58,7 @@ macro_rules! topic_settings {
         ];
 
         impl TopicConfig {
-            fn from_lookup(mut get: impl FnMut(&'static str) -> Value) -> Self {
+            pub(crate) fn from_lookup(mut get: impl FnMut(&'static str) -> Value) -> Self {
                 Self {
                     $($field: <$ty as FromValue>::from_value(Some(&get($name))).unwrap_or_default(),)*
                 }
@@ -259,94 +254,15 @@ impl TopicSetting {
         value::parse(self.kind, self.unit, text, Style::Kafka)
             .map_err(|problem| ConfigError::topic(self.name, text, &problem))
     }
-
-    /// Returns the value for topics without an override.
-    pub fn default_value(&self, settings: &Settings) -> Value {
-        let from_node = self.defaults.iter().find_map(|default| {
-            settings.get(default.name).map(|value| convert(value, default.unit, self.unit))
-        });
-        from_node.or_else(|| self.fallback_value()).unwrap_or(Value::Text(String::new()))
-    }
-
-    fn fallback_value(&self) -> Option<Value> {
-        value::parse(self.kind, self.unit, self.fallback, Style::Human).ok()
-    }
-}
-
-/// Converts a number between units of time. Negative numbers (`no limit`) are unchanged.
-pub(crate) fn convert(value: &Value, from: Unit, to: Unit) -> Value {
-    match (value, from.millis(), to.millis()) {
-        (Value::Int(number), Some(from), Some(to)) if *number >= 0 => {
-            Value::Int(number.saturating_mul(from) / to)
-        }
-        _ => value.clone(),
-    }
-}
-
-impl TopicConfig {
-    /// Resolves the configuration of a topic with `overrides`, on a node with `settings`. An unparsable override is
-    /// treated as unset: overrides are validated when they are set, so only a change to the table can cause this.
-    pub fn resolve(overrides: &BTreeMap<String, String>, settings: &Settings) -> Self {
-        Self::from_lookup(|name| lookup(name, overrides, settings))
-    }
-}
-
-fn lookup(name: &'static str, overrides: &BTreeMap<String, String>, settings: &Settings) -> Value {
-    let Some(setting) = topic_setting(name) else { return Value::Text(String::new()) };
-    overrides
-        .get(name)
-        .and_then(|text| setting.parse(text).ok())
-        .unwrap_or_else(|| setting.default_value(settings))
-}
-
-/// Validates the configuration of a topic that is created or altered, as Kafka does: every name is known, every value
-/// is in range, and no two values conflict. The error is the `INVALID_CONFIG` message.
-pub fn validate_topic(overrides: &BTreeMap<String, String>, settings: &Settings) -> Result<(), ConfigError> {
-    for (name, text) in overrides {
-        let setting = topic_setting(name).ok_or_else(|| ConfigError::unknown_topic_setting(name))?;
-        setting.parse(text)?;
-    }
-    let config = TopicConfig::resolve(overrides, settings);
-    if config.min_compaction_lag_ms > config.max_compaction_lag_ms {
-        return Err(ConfigError::conflict(format!(
-            "conflict topic config setting min.compaction.lag.ms ({}) > max.compaction.lag.ms ({})",
-            config.min_compaction_lag_ms, config.max_compaction_lag_ms
-        )));
-    }
-    if config.compression_gzip_level == 0 {
-        return Err(ConfigError::topic(
-            "compression.gzip.level",
-            "0",
-            "Value must be between 1 and 9 or equal to -1",
-        ));
-    }
-    for (name, replicas) in [
-        ("follower.replication.throttled.replicas", &config.follower_replication_throttled_replicas),
-        ("leader.replication.throttled.replicas", &config.leader_replication_throttled_replicas),
-    ] {
-        if !replicas.iter().all(|replica| names_replica(replica)) && *replicas != ["*"] {
-            let problem = "must be * or a list of PARTITION:BROKER,PARTITION:BROKER,…";
-            return Err(ConfigError::topic(name, &replicas.join(","), problem));
-        }
-    }
-    if let Err(problem) = SearchSchema::parse(&config.search_schema) {
-        return Err(ConfigError::topic("search.schema", &config.search_schema, &problem));
-    }
-    if config.remote_storage_enable {
-        validate_tiered_topic(&config, settings)?;
-    }
-    Ok(())
-}
-
-/// True for `PARTITION:BROKER`.
-fn names_replica(text: &str) -> bool {
-    let is_number = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
-    text.split_once(':').is_some_and(|(partition, broker)| is_number(partition) && is_number(broker))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Settings;
+    use crate::topic_values::lookup;
+    use crate::validate_topic;
+    use std::collections::BTreeMap;
 
     fn overrides(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
         pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()

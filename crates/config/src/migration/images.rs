@@ -2,12 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use super::{KafkaEntry, ReportEntry, ReportOutcome, Translation};
+use super::entry::KafkaEntry;
+use super::translation::Translation;
 use crate::container;
 use crate::container_topic::ContainerTopic;
 use crate::error::ConfigError;
 use crate::properties;
-use crate::settings::{ReadFile, SettingSource, Settings, is_service_link};
+use crate::report_entry::{ReportEntry, ReportOutcome};
+use crate::settings::Settings;
+use crate::sources::{ReadFile, SettingSource, is_service_link};
 
 const PREFIX: &str = "KAFKA_";
 const BITNAMI_PREFIX: &str = "KAFKA_CFG_";

@@ -1,7 +1,9 @@
 //! Translates the Kerberos settings that Kafka keeps in JAAS configurations and in the JVM's options.
 
+use super::entry::KafkaEntry;
 use super::jaas::{LoginModule, system_property};
-use super::{KafkaEntry, ReportOutcome, Translation};
+use super::translation::Translation;
+use crate::report_entry::ReportOutcome;
 
 const KEYTAB: &str = "sasl.kerberos.keytab";
 const DEFAULT_REALM: &str = "sasl.kerberos.default.realm";

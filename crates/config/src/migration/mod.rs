@@ -1,8 +1,8 @@
 //! Translates Kafka's configuration to Chronik's settings: a `server.properties` and, in a container, the variables of
 //! Kafka's images. Every entry is accounted for in a report.
 
+mod entry;
 mod images;
-mod import;
 mod jaas;
 mod kerberos;
 mod names;
@@ -11,70 +11,21 @@ mod report;
 mod security;
 #[cfg(test)]
 mod tests;
+mod translation;
 
+pub(crate) use entry::KafkaEntry;
 pub(crate) use images::{mounted_file, variables};
-pub use import::KafkaImport;
 pub use jaas::{client_jaas_config, jaas_path};
 pub(crate) use kerberos::jvm_options;
-pub use report::{ReportEntry, ReportOutcome};
 
-use crate::error::ConfigError;
-use crate::file::FileEntry;
-use crate::listener_settings::{self, key_of};
+use crate::listener_config::Protocol;
 use crate::listener_text::split_name;
-use crate::listeners::{self, Protocol};
-use crate::node::setting;
-use crate::properties;
-use crate::setting::{Setting, ValueType};
-use crate::settings::{ReadFile, SettingSource, Settings};
+use crate::listeners;
+use crate::report_entry::ReportOutcome;
+use crate::settings::{self, Settings};
+use crate::sources::{ReadFile, SettingSource};
 use crate::value::Value;
-
-/// One line of a properties file, or one variable, under the name that Kafka would read.
-#[derive(Clone)]
-pub(crate) struct KafkaEntry {
-    name: String,
-    /// May be a secret.
-    value: String,
-    source: SettingSource,
-}
-
-impl KafkaEntry {
-    /// Converts a line of a properties file.
-    pub(crate) fn from_file(path: &str, entry: FileEntry) -> Self {
-        let source = SettingSource::File { path: path.to_owned(), line: entry.line };
-        Self { name: entry.name, value: entry.text.unwrap_or_default(), source }
-    }
-
-    /// Returns the entry's value, if it sets `container`.
-    pub(crate) fn container_switch(&self) -> Option<bool> {
-        (self.name == "container").then(|| self.value.eq_ignore_ascii_case("true"))
-    }
-
-    fn list(&self) -> Vec<&str> {
-        self.value.split(',').map(str::trim).filter(|part| !part.is_empty()).collect()
-    }
-
-    fn is_variable(&self) -> bool {
-        matches!(self.source, SettingSource::KafkaVariable(_))
-    }
-
-    /// Returns the name as the user wrote it.
-    fn title(&self) -> &str {
-        match &self.source {
-            SettingSource::KafkaVariable(variable) => variable,
-            _ => &self.name,
-        }
-    }
-}
-
-/// A translation in progress. Each step takes the entries that it understands, and reports what became of them.
-struct Translation<'a> {
-    settings: &'a mut Settings,
-    pending: Vec<KafkaEntry>,
-    read_file: Option<ReadFile>,
-    /// The lines that set nothing. They may be parts of a secret.
-    stray_lines: Vec<KafkaEntry>,
-}
+use translation::Translation;
 
 /// Applies `entries`, which are in order of precedence, and writes the report into `settings`.
 pub(crate) fn translate(settings: &mut Settings, entries: Vec<KafkaEntry>, read_file: Option<ReadFile>) {
@@ -113,86 +64,6 @@ pub(crate) fn translate(settings: &mut Settings, entries: Vec<KafkaEntry>, read_
 }
 
 impl Translation<'_> {
-    fn take(&mut self, name: &str) -> Option<KafkaEntry> {
-        let at = self.pending.iter().position(|entry| entry.name == name)?;
-        Some(self.pending.remove(at))
-    }
-
-    fn peek(&self, name: &str) -> Option<&KafkaEntry> {
-        self.pending.iter().find(|entry| entry.name == name)
-    }
-
-    fn is_set(&self, name: &str) -> bool {
-        *self.settings.source(name) != SettingSource::Default
-    }
-
-    fn text(&self, name: &str) -> Option<String> {
-        self.settings.get(name).map(ToString::to_string)
-    }
-
-    /// Returns each named listener in `listeners` with its protocol. Call it after the entries are applied.
-    fn protocols(&self) -> Vec<(String, Protocol)> {
-        let names = listeners::list(self.settings, "listeners").iter().filter_map(|part| split_name(part).0);
-        names.map(|name| (name.clone(), self.protocol_of(&name))).collect()
-    }
-
-    fn protocol_of(&self, listener: &str) -> Protocol {
-        // A missing protocol is reported when the listeners are resolved.
-        listeners::protocol_of(self.settings, listener).ok().flatten().unwrap_or(Protocol::Plaintext)
-    }
-
-    /// Sets the node setting `name` on behalf of `entry`.
-    fn apply(&mut self, entry: &KafkaEntry, name: &str, text: &str) {
-        let Some(setting) = setting(name) else { return };
-        if !setting.inert && !self.accepts_quotes(entry, setting) {
-            return;
-        }
-        let mut errors = Vec::new();
-        match self.settings.line_in_file(name).filter(|_| !entry.is_variable()) {
-            Some(line) => errors.push(ConfigError::duplicate(name, &entry.source, line)),
-            None => self.settings.read(setting, text, entry.source.clone(), &mut errors),
-        }
-        match errors.pop() {
-            Some(error) => self.report_error(entry, &error),
-            None if setting.inert => {
-                let why = setting.doc.trim().trim_start_matches("Accepted but has no effect: ");
-                self.report(entry, ReportOutcome::NoEffect, Some(name), why);
-            }
-            None => self.report(entry, ReportOutcome::Applied, Some(setting.name), ""),
-        }
-    }
-
-    /// Sets a per-listener override on behalf of `entry`.
-    fn apply_to_listener(&mut self, entry: &KafkaEntry, listener: &str, name: &str, text: &str) {
-        let Some(setting) = setting(name) else { return };
-        if !self.accepts_quotes(entry, setting) {
-            return;
-        }
-        let mut errors = Vec::new();
-        self.settings.read_own(key_of(listener), setting, text, entry.source.clone(), &mut errors);
-        let title = listener_settings::title(&key_of(listener), name);
-        match errors.pop() {
-            Some(error) => self.report_error(entry, &error),
-            None => self.report(entry, ReportOutcome::Applied, Some(&title), ""),
-        }
-    }
-
-    /// Quotes are part of a value. That is possible for a password, and a mistake in any other setting.
-    fn accepts_quotes(&mut self, entry: &KafkaEntry, setting: &Setting) -> bool {
-        if !properties::is_quoted(&entry.value) || setting.name == "sasl.users" {
-            return true;
-        }
-        if setting.kind == ValueType::Secret {
-            self.review(
-                entry,
-                "the quotes are part of the value, as in Kafka: remove them unless that is intended",
-            );
-            return true;
-        }
-        self.reject(entry, "the quotes would be part of the value, as in Kafka: remove them");
-        false
-    }
-
     /// Without `listeners`, Kafka listens on all addresses. `source` is a line of the file.
     fn check_listens_on_loopback(&mut self, source: Option<SettingSource>) {
         let Some(SettingSource::File { path, .. }) = &source else { return };
@@ -214,7 +85,7 @@ impl Translation<'_> {
     /// Warns if another line of a file without `listeners`, such as `zookeeper.connect`, opens the node to the network.
     fn check_derived_listener(&mut self) {
         let source = self.settings.source("listeners").clone();
-        let Some(listener) = listeners::list(self.settings, "listeners").first() else { return };
+        let Some(listener) = settings::list(self.settings, "listeners").first() else { return };
         let Some((host, port)) = split_name(listener).1.rsplit_once(':') else { return };
         if !matches!(host, "" | "[::]" | "0.0.0.0") || !matches!(source, SettingSource::File { .. }) {
             return;
@@ -237,7 +108,7 @@ impl Translation<'_> {
         if self.is_set("listener.security.protocol.map") || self.is_set("security") {
             return;
         }
-        let controllers = listeners::list(self.settings, "controller.listener.names");
+        let controllers = settings::list(self.settings, "controller.listener.names");
         let is_unmapped = |name: &String| {
             Protocol::parse(name).is_none()
                 && !controllers.iter().any(|other| other.eq_ignore_ascii_case(name))

@@ -1,10 +1,13 @@
 //! Decides by its name what becomes of an entry that no other step has taken.
 
-use super::{KafkaEntry, ReportOutcome, Translation};
-use crate::error::{self, ConfigError};
+use super::entry::KafkaEntry;
+use super::translation::Translation;
+use crate::error::ConfigError;
 use crate::node::setting;
+use crate::report_entry::ReportOutcome;
 use crate::setting::Chapter;
 use crate::suggest::nearest_within;
+use crate::unknown_names;
 use crate::{kafka_names, listener_settings};
 
 /// Names that are not settings and can be dropped safely, with the reason. `*` at either end matches any text.
@@ -219,7 +222,7 @@ impl Translation<'_> {
             entry.value.starts_with("org.apache.kafka.") && BUILT_IN_CLASSES.iter().any(is_class)
         };
         let is_security = name.split('.').any(|word| SECURITY_WORDS.contains(&word));
-        let near = nearest_within(2, name, error::names()).and_then(setting);
+        let near = nearest_within(2, name, unknown_names::names()).and_then(setting);
         if let Some(why) = endings(name).find_map(why_harmless) {
             self.no_effect(entry, why);
         } else if let Some(inert) = endings(name).find_map(setting).filter(|known| known.inert) {

@@ -3,13 +3,16 @@
 //! The voters' addresses are those of their controller listeners. Each voter therefore opens that listener as its
 //! inter-broker listener, and `controller.quorum.voters` becomes `peers` unchanged. Other brokers join at these addresses.
 
-use super::{KafkaEntry, ReportOutcome, Translation};
+use super::entry::KafkaEntry;
+use super::translation::Translation;
 use crate::address::{HostPort, Peer};
-use crate::listener_settings::{ListenerOverride, key_of};
+use crate::listener_config::{ListenerOverride, Protocol, key_of};
 use crate::listener_text::split_name;
-use crate::listeners::{self, Protocol};
+use crate::listeners;
 use crate::node::NodeConfig;
-use crate::settings::{Layer, SettingSource};
+use crate::report_entry::ReportOutcome;
+use crate::settings::list;
+use crate::sources::{Layer, SettingSource};
 use crate::value::Value;
 
 const INTER_BROKER: &str = "inter.broker.listener.name";
@@ -169,7 +172,7 @@ impl Translation<'_> {
 
     /// Returns the controller listener that the other nodes connect to, if `listeners` has it.
     fn controller_listener(&self) -> Option<String> {
-        let name = listeners::list(self.settings, "controller.listener.names").first()?.to_uppercase();
+        let name = list(self.settings, "controller.listener.names").first()?.to_uppercase();
         self.protocols().iter().any(|(other, _)| *other == name).then_some(name)
     }
 
@@ -271,7 +274,7 @@ impl Translation<'_> {
 
     /// Gives the controller listener the protocol and the overrides of the listener `former`.
     fn inherit_security(&mut self, entry: &KafkaEntry, controller: &str, former: &str, protocol: Protocol) {
-        let mut map: Vec<String> = listeners::list(self.settings, PROTOCOLS).to_vec();
+        let mut map: Vec<String> = list(self.settings, PROTOCOLS).to_vec();
         if map.is_empty() {
             map = self
                 .protocols()
@@ -354,10 +357,8 @@ impl Translation<'_> {
     /// Nodes with different roles share settings, so a listener may be configured that this node does not open. The
     /// override of a listener that no setting names remains an error.
     fn drop_unused_overrides(&mut self) {
-        let mapped =
-            listeners::list(self.settings, PROTOCOLS).iter().filter_map(|part| part.split(':').next());
-        let controllers =
-            listeners::list(self.settings, "controller.listener.names").iter().map(String::as_str);
+        let mapped = list(self.settings, PROTOCOLS).iter().filter_map(|part| part.split(':').next());
+        let controllers = list(self.settings, "controller.listener.names").iter().map(String::as_str);
         let opened =
             self.protocols().into_iter().filter(|(name, _)| !listeners::is_closed(self.settings, name));
         let opened: Vec<String> = opened.map(|(name, _)| key_of(&name)).collect();

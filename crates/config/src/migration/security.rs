@@ -3,14 +3,15 @@
 
 use std::io::ErrorKind;
 
+use super::entry::KafkaEntry;
 use super::images::{self, BITNAMI_CONFIG, BITNAMI_MOUNTED_CONFIG};
 use super::jaas::{self, LoginModule};
 use super::kerberos::{is_kerberos, names_realm};
 use super::quorum::KafkaQuorum;
-use super::{KafkaEntry, ReportOutcome, Translation};
-use crate::listener_settings::key_of;
-use crate::listeners::Protocol;
-use crate::settings::SettingSource;
+use super::translation::Translation;
+use crate::listener_config::{Protocol, key_of};
+use crate::report_entry::ReportOutcome;
+use crate::sources::SettingSource;
 use crate::users;
 
 /// Where the images of Apache and Confluent look for key stores and their passwords.

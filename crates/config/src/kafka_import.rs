@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use super::{ReportEntry, ReportOutcome};
 use crate::listener_text::split_name;
-use crate::listeners;
+use crate::report_entry::{ReportEntry, ReportOutcome};
 use crate::setting::{Chapter, ValueType};
-use crate::settings::{Layer, SettingSource, Settings, Sources};
+use crate::settings::{self, Settings};
+use crate::sources::{Layer, SettingSource, Sources};
 use crate::value::Value;
 
 /// The result of converting Kafka's configuration.
@@ -105,9 +105,9 @@ fn render(settings: &Settings, report: &[ReportEntry]) -> String {
 fn is_derived(settings: &Settings, name: &str) -> bool {
     let is_repeated = |part: &String| settings.get(name) == Some(&Value::Text(split_name(part).1.to_owned()));
     match name {
-        "listen" => !listeners::list(settings, "listeners").is_empty(),
+        "listen" => !settings::list(settings, "listeners").is_empty(),
         "data.dir" => settings.log_dirs().len() > 1,
-        "advertise" => listeners::list(settings, "advertised.listeners").iter().any(is_repeated),
+        "advertise" => settings::list(settings, "advertised.listeners").iter().any(is_repeated),
         _ => false,
     }
 }
