@@ -6,10 +6,11 @@ use bytes::Bytes;
 use chronik_base::ErrorCode;
 
 use crate::classic::{CONSUMER, ClassicGroup, ClassicState};
-use crate::context::{GroupContext, OffsetKey, WriteCompletion};
+use crate::context::{GroupContext, WriteCompletion};
 use crate::coordinator::GroupCoordinator;
-use crate::event::RequestId;
+use crate::correlation::RequestId;
 use crate::group::{Group, GroupMembership};
+use crate::group_offsets::OffsetKey;
 use crate::group_type::{GroupState, GroupType};
 use crate::records::GroupRecord;
 use crate::request::{DeleteGroupsRequest, DescribeGroupsRequest, ListGroupsRequest};

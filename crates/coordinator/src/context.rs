@@ -4,30 +4,25 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_base::{ErrorCode, TopicPartition};
+use chronik_base::ErrorCode;
 
-use crate::classic::Member;
 use crate::config::CoordinatorConfig;
-use crate::deletion_marks::DeletionMarks;
-use crate::event::{Action, Now, RequestId, WriteToken};
-use crate::group::Group;
-use crate::group_offsets::OffsetEntry;
-use crate::limits::{CoordinatorResource, LimitExceeded, RequestSource, UsageAccount};
+use crate::correlation::{RequestId, WriteToken};
+use crate::deletion_mark_key::DeletionMark;
+use crate::event::Action;
+use crate::group_offsets::OffsetKey;
+use crate::limits::{Charge, CoordinatorResource, LimitExceeded, RequestSource, UsageAccount};
+use crate::now::Now;
+use crate::open_transactions::TransactionalOffsets;
 use crate::records::{GroupMetadataRecord, GroupRecord, OffsetCommitRecord};
 use crate::request::{OffsetFetchRequest, TransactionalWrite};
 use crate::response::{GroupResponse, HeartbeatResponse, JoinGroupResponse, SyncGroupResponse};
-use crate::timers::{Timer, TimerQueue};
-use crate::transactional_offsets::TransactionalOffsets;
+use crate::timers::TimerQueue;
 use crate::transactions::ProducerIdAndEpoch;
 use crate::view::{MetadataView, NoTopics};
 
-/// Identifies one offset of one group.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct OffsetKey {
-    pub(crate) group: Arc<str>,
-    pub(crate) topic: Arc<str>,
-    pub(crate) partition: i32,
-}
+/// Each mark counts as one offset towards the node's limits.
+pub(crate) type DeletionMarks = BTreeMap<DeletionMark, Charge>;
 
 /// The work to do when a write's records are durable in the log, or when the write has failed.
 #[derive(Debug)]
@@ -228,57 +223,6 @@ impl GroupContext {
         self.persist(vec![GroupRecord::GroupMetadata { group: group.clone(), value: Some(record) }], write)
     }
 
-    // Sessions.
-
-    /// Restarts a member's session, which lasts `ms` milliseconds.
-    pub(crate) fn start_session(&mut self, group: &Arc<str>, member: &mut Member, ms: u64) {
-        member.session_deadline = self.after(ms);
-        match member.session_timer {
-            // A timer that fires too early is rearmed, so a heartbeat never has to touch the ordered timer queue.
-            Some(timer) if timer.deadline() <= member.session_deadline => {}
-            timer => {
-                self.timers.cancel(timer);
-                self.set_session_timer(group, member);
-            }
-        }
-    }
-
-    /// Extends the session of a member that sent a request.
-    pub(crate) fn keep_session(&mut self, group: &Arc<str>, member: &mut Member) {
-        self.start_session(group, member, member.session_timeout_ms);
-    }
-
-    pub(crate) fn set_session_timer(&mut self, group: &Arc<str>, member: &mut Member) {
-        let timer = Timer::Session { group: group.clone(), member: member.id.clone() };
-        member.session_timer = Some(self.timers.set(member.session_deadline, timer));
-    }
-
-    pub(crate) fn end_session(&mut self, member: &mut Member) {
-        self.timers.cancel(member.session_timer.take());
-    }
-
-    // Offsets.
-
-    /// Updates the entry of one partition in a group, and keeps [`Self::groups_by_topic`] up to date.
-    pub(crate) fn update_offset(
-        &mut self,
-        group: &mut Group,
-        key: &OffsetKey,
-        change: impl FnOnce(&mut OffsetEntry),
-    ) {
-        // All groups share one copy of a topic's name.
-        let (topic, is_indexed) = match self.groups_by_topic.get_key_value(&key.topic) {
-            Some((topic, groups)) => (topic.clone(), groups.contains(&group.id)),
-            None => (key.topic.clone(), false),
-        };
-        let exists = group.offsets.update(TopicPartition::new(topic, key.partition), change);
-        if exists && !is_indexed {
-            self.groups_by_topic.entry(key.topic.clone()).or_default().insert(group.id.clone());
-        } else if !exists && group.offsets.of_topic(&key.topic).next().is_none() {
-            self.unindex_topic(&key.topic, &group.id);
-        }
-    }
-
     pub(crate) fn unindex_topic(&mut self, topic: &str, group: &str) {
         if let Some(groups) = self.groups_by_topic.get_mut(topic) {
             groups.remove(group);
@@ -286,36 +230,5 @@ impl GroupContext {
                 self.groups_by_topic.remove(topic);
             }
         }
-    }
-}
-
-impl OffsetKey {
-    pub(crate) fn new(group: &Arc<str>, partition: &TopicPartition) -> Self {
-        Self { group: group.clone(), topic: partition.topic.clone(), partition: partition.partition }
-    }
-
-    /// Returns the record that sets or deletes the offset.
-    pub(crate) fn record(&self, value: Option<OffsetCommitRecord>) -> GroupRecord {
-        GroupRecord::OffsetCommit {
-            group: self.group.clone(),
-            topic: self.topic.clone(),
-            partition: self.partition,
-            value,
-        }
-    }
-}
-
-/// Maps the error of a failed log write to the error returned to clients.
-pub(crate) fn client_error(log_error: ErrorCode) -> ErrorCode {
-    match log_error {
-        ErrorCode::UnknownTopicOrPartition
-        | ErrorCode::NotEnoughReplicas
-        | ErrorCode::NotEnoughReplicasAfterAppend
-        | ErrorCode::RequestTimedOut => ErrorCode::CoordinatorNotAvailable,
-        ErrorCode::NotLeaderOrFollower | ErrorCode::KafkaStorageError => ErrorCode::NotCoordinator,
-        ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge | ErrorCode::InvalidFetchSize => {
-            ErrorCode::UnknownServerError
-        }
-        other => other,
     }
 }

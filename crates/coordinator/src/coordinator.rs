@@ -3,23 +3,27 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use chronik_base::ErrorCode;
 
 use crate::classic::{ClassicGroup, ClassicState, Member, rebalance};
 use crate::config::CoordinatorConfig;
-use crate::context::{GroupContext, OffsetKey};
-use crate::deletion_marks;
-use crate::event::{Action, Event, Now, RequestId};
+use crate::context::GroupContext;
+use crate::correlation::RequestId;
+use crate::deletion_mark_key;
+use crate::event::{Action, Event};
 use crate::group::{Group, GroupMembership};
-use crate::group_offsets::OffsetEntry;
+use crate::group_offsets::{OffsetEntry, OffsetKey};
 use crate::group_type::{GroupState, GroupType};
 use crate::limits::{CoordinatorResource, RequestSource, UsageAccount};
-use crate::modern::{RecordPart, ShareProgress};
+use crate::modern::{ModernGroup, RecordPart, decode_key};
+use crate::modern_request::ShareProgress;
+use crate::now::Now;
+use crate::open_transactions::EndOfTransaction;
 use crate::records::{GroupMetadataRecord, GroupRecord, OffsetCommitRecord};
 use crate::request::GroupRequest;
 use crate::response::GroupResponse;
 use crate::timers::Timer;
-use crate::transactional_offsets::EndOfTransaction;
 
 /// Whether the coordinator may serve its groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -127,7 +131,7 @@ impl GroupCoordinator {
                 self.load_offset(&key, value.is_some(), |entry| entry.apply(order, value));
             }
             GroupRecord::GroupMetadata { group, value } => self.load_group(group, value),
-            GroupRecord::Modern { key, value } => match deletion_marks::decode_key(&key) {
+            GroupRecord::Modern { key, value } => match deletion_mark_key::decode_key(&key) {
                 Some(mark) => {
                     let account = value.map(|_| UsageAccount::new(&self.ctx.config.limits));
                     self.ctx.load_mark(mark, account.as_ref());
@@ -420,5 +424,39 @@ impl GroupCoordinator {
         }
         group.writes.unwritten.remove(&(group_type, RecordPart::Epoch));
         self.forget_if_unused(id);
+    }
+}
+
+impl GroupCoordinator {
+    /// Applies a record from the log. A value of another type than the group's replaces the membership, whose remaining
+    /// records are then deleted by the next write.
+    pub(crate) fn load_modern(&mut self, key: Bytes, value: Option<Bytes>) {
+        let Some((id, group_type, part)) = decode_key(key) else { return };
+        let limits = &self.ctx.config.limits;
+        let Some(value) = value else {
+            if part == RecordPart::Epoch {
+                return self.load_group_tombstone(&id, group_type);
+            }
+            if let Some(group) = self.groups.get_mut(&id) {
+                group
+                    .modern_mut()
+                    .filter(|modern| modern.group_type == group_type)
+                    .into_iter()
+                    .for_each(|modern| modern.load_tombstone(&part));
+                group.writes.unwritten.remove(&(group_type, part));
+            }
+            return;
+        };
+        let group = self.groups.entry(id).or_insert_with_key(|id| Group::loaded(id, limits));
+        if group.group_type() != group_type {
+            let mut modern = ModernGroup::new(group.id.clone(), group_type, group.account());
+            modern.changed.clear();
+            group.replace_membership(GroupMembership::Modern(modern));
+        }
+        group.in_log = true;
+        group.writes.unwritten.remove(&(group_type, part.clone()));
+        if let Some(modern) = group.modern_mut() {
+            modern.load_value(part, value);
+        }
     }
 }

@@ -4,33 +4,19 @@
 //! A mark outlives its group. It ends when the group commits at the source, when the source has no offsets either, or
 //! with the mirroring. It takes effect before it is written, which is harmless: it only keeps absent offsets absent.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_base::{TopicId, Uuid};
 
 use crate::context::GroupContext;
+use crate::deletion_mark_key::{DELETION_MARK_KEY, DeletionMark};
 use crate::group::Group;
 use crate::group_offsets::OffsetEntry;
-use crate::limits::{Charge, CoordinatorResource, UsageAccount};
+use crate::limits::{CoordinatorResource, UsageAccount};
 use crate::offsets::OffsetWrites;
 use crate::records::GroupRecord;
 use crate::view::MirrorView;
-
-/// The version of a mark's key.
-pub(crate) const DELETION_MARK_KEY: i16 = 1003;
-
-/// A group and a topic.
-pub(crate) type DeletionMark = (Arc<str>, TopicId);
-/// Each mark counts as one offset towards the node's limits.
-pub(crate) type DeletionMarks = BTreeMap<DeletionMark, Charge>;
-
-/// Returns `None` for any other key.
-pub(crate) fn decode_key(key: &[u8]) -> Option<DeletionMark> {
-    let (topic, group) = key.strip_prefix(&DELETION_MARK_KEY.to_be_bytes())?.split_first_chunk::<16>()?;
-    Some((std::str::from_utf8(group).ok()?.into(), Uuid(*topic)))
-}
 
 impl GroupContext {
     /// Sets a mark and charges it to its group's account. Without an account, removes it.

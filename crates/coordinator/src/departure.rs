@@ -3,8 +3,6 @@
 use std::fmt;
 use std::sync::Arc;
 
-use crate::classic::Member;
-
 /// A member that is no longer in its group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberDeparture {
@@ -89,19 +87,6 @@ impl fmt::Display for DepartureReason {
             DepartureReason::GroupFull(max) => {
                 write!(f, "the group is limited to {max} members (group.max.size)")
             }
-        }
-    }
-}
-
-impl MemberDeparture {
-    pub(crate) fn new(group: &Arc<str>, generation: i32, member: &Member, why: DepartureReason) -> Self {
-        Self {
-            group: group.clone(),
-            member: member.id.clone(),
-            client_id: member.client_id.clone(),
-            client_host: member.client_host.clone(),
-            generation,
-            why,
         }
     }
 }

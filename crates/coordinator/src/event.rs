@@ -3,33 +3,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use chronik_base::{ErrorCode, Timestamp, TopicId};
+use chronik_base::{ErrorCode, TopicId};
 
+use crate::correlation::{RequestId, WriteToken};
 use crate::departure::MemberDeparture;
 use crate::limits::{LimitExceeded, RequestSource};
-use crate::link_offsets::MirroredLogEnd;
-use crate::modern::{AssignmentJob, ComputedAssignment};
+use crate::partition_assignment::{AssignmentJob, ComputedAssignment};
 use crate::records::GroupRecord;
 use crate::request::{GroupRequest, TransactionalWrite};
 use crate::response::GroupResponse;
 use crate::view::MetadataView;
-
-/// The time of an event.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub struct Now {
-    /// Milliseconds on a monotonic clock, used to time sessions and rebalances.
-    pub monotonic_ms: u64,
-    /// Milliseconds since the Unix epoch, stored in records and used for offset expiry.
-    pub wall_ms: Timestamp,
-}
-
-/// Identifies a request. It is returned in exactly one [`Action::Reply`], and must never be reused.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct RequestId(pub u64);
-
-/// Identifies a write. Tokens increase by one with each write.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct WriteToken(pub u64);
 
 /// An input to the coordinator.
 #[derive(Clone, Debug)]
@@ -85,6 +68,15 @@ pub enum Event {
     Assigned(Box<ComputedAssignment>),
     /// The deadline from [`GroupCoordinator::next_deadline`](crate::GroupCoordinator::next_deadline) was reached.
     Tick,
+}
+
+/// Where the mirroring of a promoted partition ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MirroredLogEnd {
+    /// The offset after the last mirrored batch.
+    pub offset: i64,
+    /// Whether mirroring had stopped, so that the source's later offsets may refer to other records.
+    pub has_stopped: bool,
 }
 
 /// An action for the caller to perform. Actions must be performed in order.

@@ -9,9 +9,10 @@ use chronik_base::{Capacity, Timestamp};
 
 use crate::admin;
 use crate::classic::ClassicState;
-use crate::context::{GroupContext, OffsetKey, WriteCompletion};
+use crate::context::{GroupContext, WriteCompletion};
 use crate::coordinator::GroupCoordinator;
 use crate::group::{Group, GroupMembership};
+use crate::group_offsets::OffsetKey;
 use crate::group_type::GroupType;
 use crate::offsets::OffsetWrites;
 use crate::records::OffsetCommitRecord;

@@ -2,15 +2,18 @@
 
 use std::sync::Arc;
 
-use chronik_base::Timestamp;
+use chronik_base::{ErrorCode, Timestamp, TopicPartition};
 
 use crate::classic::{ClassicGroup, ClassicState};
-use crate::event::WriteToken;
-use crate::group_offsets::GroupOffsets;
+use crate::context::{GroupContext, WriteCompletion};
+use crate::correlation::{RequestId, WriteToken};
+use crate::group_offsets::{GroupOffsets, OffsetEntry, OffsetKey};
 use crate::group_type::{GroupState, GroupType};
 use crate::limits::{Charge, CoordinatorResource, ResourceLimits, UsageAccount};
-use crate::membership_writes::MembershipWrites;
-use crate::modern::{ModernGroup, RecordPart};
+use crate::membership_writes::{MembershipWrites, respond};
+use crate::modern::{ModernGroup, RecordPart, encode_key};
+use crate::records::GroupRecord;
+use crate::response::GroupResponse;
 
 /// The members of a group.
 #[derive(Debug)]
@@ -169,5 +172,104 @@ impl Group {
             GroupMembership::Modern(modern) => modern.share_states.is_empty(),
         };
         is_blank && self.is_empty() && !self.in_log && self.offsets.is_empty()
+    }
+}
+
+impl GroupContext {
+    // Offsets.
+
+    /// Updates the entry of one partition in a group, and keeps [`Self::groups_by_topic`] up to date.
+    pub(crate) fn update_offset(
+        &mut self,
+        group: &mut Group,
+        key: &OffsetKey,
+        change: impl FnOnce(&mut OffsetEntry),
+    ) {
+        // All groups share one copy of a topic's name.
+        let (topic, is_indexed) = match self.groups_by_topic.get_key_value(&key.topic) {
+            Some((topic, groups)) => (topic.clone(), groups.contains(&group.id)),
+            None => (key.topic.clone(), false),
+        };
+        let exists = group.offsets.update(TopicPartition::new(topic, key.partition), change);
+        if exists && !is_indexed {
+            self.groups_by_topic.entry(key.topic.clone()).or_default().insert(group.id.clone());
+        } else if !exists && group.offsets.of_topic(&key.topic).next().is_none() {
+            self.unindex_topic(&key.topic, &group.id);
+        }
+    }
+}
+
+impl Group {
+    /// Writes the changes of a modern group, and sends the response once they and all earlier ones are durable.
+    pub(crate) fn write_changes(
+        &mut self,
+        ctx: &mut GroupContext,
+        reply: Option<(RequestId, GroupResponse)>,
+    ) {
+        let Some(modern) = self.modern_mut().filter(|modern| !modern.is_dead) else {
+            return respond(ctx, reply.into_iter().collect(), Ok(()));
+        };
+        let (group_type, changed) = (modern.group_type, std::mem::take(&mut modern.changed));
+        let writes = &mut self.writes;
+        writes.unwritten.extend(changed.into_iter().map(|part| (group_type, part)));
+        match (reply, &mut writes.in_flight) {
+            (None, _) => {}
+            (Some(reply), _) if !writes.unwritten.is_empty() => writes.waiting.push(reply),
+            (Some(reply), Some(write)) => write.1.push(reply),
+            (Some((id, response)), None) => ctx.reply(id, response),
+        }
+        self.start_write(ctx);
+    }
+
+    /// Removes the records of an earlier protocol, once the classic group's own record has replaced them.
+    pub(crate) fn on_classic_record_written(&mut self, ctx: &mut GroupContext) {
+        if self.classic().is_some_and(|classic| classic.in_log) && !self.is_dead() {
+            self.writes.unwritten.remove(&(GroupType::Classic, RecordPart::Epoch));
+            self.start_write(ctx);
+        }
+    }
+
+    fn start_write(&mut self, ctx: &mut GroupContext) {
+        if self.writes.in_flight.is_some() || self.writes.unwritten.is_empty() {
+            return;
+        }
+        let keys = std::mem::take(&mut self.writes.unwritten);
+        let records = keys.iter().map(|(group_type, part)| {
+            let current = self.modern().filter(|modern| modern.group_type == *group_type);
+            self.record(*group_type, part, current.and_then(|modern| modern.encode_value(part)))
+        });
+        ctx.persist(records.collect(), WriteCompletion::Membership { group: self.id.clone() });
+        self.in_log = true;
+        self.writes.in_flight = Some(Box::new((keys, std::mem::take(&mut self.writes.waiting))));
+    }
+
+    /// Handles the result of the write in flight.
+    pub(crate) fn on_membership_written(&mut self, ctx: &mut GroupContext, result: Result<(), ErrorCode>) {
+        let Some(write) = self.writes.in_flight.take() else { return };
+        let (keys, responses) = *write;
+        respond(ctx, responses, result);
+        if result.is_err() {
+            self.writes.unwritten.extend(keys);
+        }
+        // After a failure, only a request triggers the retry.
+        if result.is_ok() || !self.writes.waiting.is_empty() {
+            self.write_changes(ctx, None);
+        }
+    }
+
+    /// Returns the tombstones of all membership records. The records stay marked, in case the deletion fails.
+    pub(crate) fn membership_tombstones(&mut self) -> Vec<GroupRecord> {
+        self.mark_all_records();
+        let mut keys = self.writes.unwritten.clone();
+        keys.extend(self.writes.in_flight.iter().flat_map(|write| write.0.iter().cloned()));
+        keys.insert((self.group_type(), RecordPart::Epoch));
+        keys.iter().map(|(group_type, part)| self.record(*group_type, part, None)).collect()
+    }
+
+    fn record(&self, group_type: GroupType, part: &RecordPart, value: Option<bytes::Bytes>) -> GroupRecord {
+        match encode_key(&self.id, group_type, part) {
+            Some(key) => GroupRecord::Modern { key, value },
+            None => GroupRecord::GroupMetadata { group: self.id.clone(), value: None },
+        }
     }
 }

@@ -5,10 +5,34 @@ use std::sync::Arc;
 use chronik_base::{Timestamp, TopicId, TopicPartition};
 
 use crate::compact_map::CompactMap;
-use crate::event::WriteToken;
+use crate::correlation::WriteToken;
 use crate::limits::{Charge, CoordinatorResource, UsageAccount};
-use crate::records::OffsetCommitRecord;
+use crate::records::{GroupRecord, OffsetCommitRecord};
 use crate::transactions::ProducerIdAndEpoch;
+
+/// Identifies one offset of one group.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct OffsetKey {
+    pub(crate) group: Arc<str>,
+    pub(crate) topic: Arc<str>,
+    pub(crate) partition: i32,
+}
+
+impl OffsetKey {
+    pub(crate) fn new(group: &Arc<str>, partition: &TopicPartition) -> Self {
+        Self { group: group.clone(), topic: partition.topic.clone(), partition: partition.partition }
+    }
+
+    /// Returns the record that sets or deletes the offset.
+    pub(crate) fn record(&self, value: Option<OffsetCommitRecord>) -> GroupRecord {
+        GroupRecord::OffsetCommit {
+            group: self.group.clone(),
+            topic: self.topic.clone(),
+            partition: self.partition,
+            value,
+        }
+    }
+}
 
 /// The relative position of a record in the log. Loaded records precede those written since.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

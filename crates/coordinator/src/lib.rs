@@ -41,10 +41,13 @@
 mod admin;
 pub mod assignor;
 mod classic;
+mod classic_handlers;
 mod compact_map;
 mod config;
 mod context;
 mod coordinator;
+mod correlation;
+mod deletion_mark_key;
 mod deletion_marks;
 mod departure;
 mod event;
@@ -54,9 +57,17 @@ mod group_offsets;
 mod group_type;
 mod limits;
 mod link_offsets;
+mod log_error;
+mod member_profile;
 mod membership_writes;
+mod metadata_hash;
 mod modern;
+mod modern_handlers;
+mod modern_request;
+mod now;
 mod offsets;
+mod open_transactions;
+mod partition_assignment;
 mod records;
 mod request;
 mod response;
@@ -69,28 +80,28 @@ mod writes;
 
 pub use config::{CoordinatorConfig, MAX_INITIAL_DELAYS};
 pub use coordinator::GroupCoordinator;
+pub use correlation::{RequestId, WriteToken};
 pub use departure::{DepartureReason, MemberDeparture};
-pub use event::{Action, Event, Now, RequestId, WriteToken};
+pub use event::{Action, Event, MirroredLogEnd};
 pub use group_type::{GroupState, GroupType};
 pub use limits::{CoordinatorResource, LimitExceeded, PrincipalAtLimit, RequestSource, ResourceLimits};
-pub use link_offsets::{
-    MirroredLogEnd, OffsetSyncRequest, OffsetSyncResponse, OffsetSyncScope, SyncedCommit,
+pub use modern::is_modern_key;
+pub use modern_request::{
+    GroupError, HeartbeatSender, ModernOperation, ModernRequest, ModernResponse, ResolvedRegex, ShareProgress,
 };
-pub use modern::{
-    AssignmentJob, ComputedAssignment, GroupError, HeartbeatSender, ModernOperation, ModernRequest,
-    ModernResponse, ResolvedRegex, ShareProgress, is_modern_key,
-};
+pub use now::Now;
+pub use partition_assignment::{AssignmentJob, ComputedAssignment};
 pub use records::{GroupMetadataRecord, GroupRecord, MemberRecord, OffsetCommitRecord};
 pub use request::{
     DeleteGroupsRequest, DescribeGroupsRequest, GroupRequest, HeartbeatRequest, JoinGroupRequest,
     LeaveGroupRequest, ListGroupsRequest, MemberIdentity, OffsetCommitPartition, OffsetCommitRequest,
-    OffsetCommitTopic, OffsetDeleteRequest, OffsetFetchRequest, SyncGroupRequest, TopicPartitions,
-    TransactionalWrite, TxnOffsetCommitRequest,
+    OffsetCommitTopic, OffsetDeleteRequest, OffsetFetchRequest, OffsetSyncRequest, OffsetSyncScope,
+    SyncGroupRequest, SyncedCommit, TopicPartitions, TransactionalWrite, TxnOffsetCommitRequest,
 };
 pub use response::{
     DeleteGroupsResponse, DescribeGroupsResponse, GroupDescription, GroupListing, GroupResponse,
     HeartbeatResponse, JoinGroupMember, JoinGroupResponse, LeaveGroupMember, LeaveGroupResponse,
     ListGroupsResponse, MemberDescription, OffsetCommitResponse, OffsetDeleteResponse, OffsetFetchResponse,
-    OffsetFetchTopic, SyncGroupResponse, TopicErrors,
+    OffsetFetchTopic, OffsetSyncResponse, SyncGroupResponse, TopicErrors,
 };
 pub use view::{GroupSettings, MetadataView, MirrorView, TopicView};

@@ -8,62 +8,16 @@ use std::sync::Arc;
 
 use chronik_base::{ErrorCode, TopicId, TopicPartition, mutant};
 
-use crate::context::{GroupContext, OffsetKey};
+use crate::context::GroupContext;
 use crate::coordinator::GroupCoordinator;
-use crate::event::RequestId;
+use crate::correlation::RequestId;
+use crate::event::MirroredLogEnd;
 use crate::group::Group;
+use crate::group_offsets::OffsetKey;
 use crate::offsets::{OffsetWrites, fits_log, metadata_fits};
 use crate::records::OffsetCommitRecord;
-use crate::response::GroupResponse;
-
-/// The id and the partitions of each topic that a sync covers, by name.
-pub type OffsetSyncScope = BTreeMap<Arc<str>, (TopicId, BTreeSet<i32>)>;
-
-/// Makes a group's offsets equal to those at a link's source.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OffsetSyncRequest {
-    /// The group's id.
-    pub group_id: Arc<str>,
-    /// The partitions to sync. Those of topics that no longer follow the source are ignored.
-    pub scope: Arc<OffsetSyncScope>,
-    /// The source's offsets. Other offsets in the scope are deleted.
-    pub commits: BTreeMap<TopicPartition, SyncedCommit>,
-    /// Whether the group has committed at the source since the last sync, which restores offsets deleted here.
-    pub has_committed: bool,
-}
-
-/// A commit at a link's source.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SyncedCommit {
-    /// The offset, clamped to the mirror's log.
-    pub offset: i64,
-    /// The offset at the source, never negative.
-    pub source_offset: i64,
-    /// The client-defined metadata.
-    pub metadata: Arc<str>,
-}
-
-/// The result of an [`OffsetSyncRequest`].
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct OffsetSyncResponse {
-    /// Whether clients of this cluster use or have used the group, so that nothing was written.
-    pub is_local: bool,
-    /// Whether the group has members.
-    pub has_members: bool,
-    /// The number of the source's offsets that stay absent or, in a local group, are ahead.
-    pub skipped: usize,
-    /// The partitions of those that stay absent.
-    pub missing: Vec<TopicPartition>,
-}
-
-/// Where the mirroring of a promoted partition ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MirroredLogEnd {
-    /// The offset after the last mirrored batch.
-    pub offset: i64,
-    /// Whether mirroring had stopped, so that the source's later offsets may refer to other records.
-    pub has_stopped: bool,
-}
+use crate::request::OffsetSyncRequest;
+use crate::response::{GroupResponse, OffsetSyncResponse};
 
 impl OffsetSyncRequest {
     /// Returns the topic's id if a partition is to be synced.

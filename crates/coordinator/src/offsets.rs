@@ -5,11 +5,11 @@ use std::sync::Arc;
 use chronik_base::{ErrorCode, Timestamp, TopicPartition};
 
 use crate::classic::{ClassicGroup, ClassicState};
-use crate::context::{GroupContext, OffsetKey, WriteCompletion};
+use crate::context::{GroupContext, WriteCompletion};
 use crate::coordinator::GroupCoordinator;
-use crate::event::RequestId;
+use crate::correlation::RequestId;
 use crate::group::{Group, GroupMembership};
-use crate::group_offsets::OffsetEntry;
+use crate::group_offsets::{OffsetEntry, OffsetKey};
 use crate::group_type::GroupType;
 use crate::records::{GroupRecord, OffsetCommitRecord};
 use crate::request::{OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest};

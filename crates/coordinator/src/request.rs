@@ -1,12 +1,12 @@
 //! The requests that a group coordinator serves. They carry a wire version only where Kafka's behaviour depends on it.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_base::TopicId;
+use chronik_base::{TopicId, TopicPartition};
 
-use crate::link_offsets::OffsetSyncRequest;
-use crate::modern::ModernRequest;
+use crate::modern_request::ModernRequest;
 
 /// A request to the group coordinator.
 #[derive(Clone, Debug, PartialEq)]
@@ -231,4 +231,31 @@ pub struct ListGroupsRequest {
 pub struct DeleteGroupsRequest {
     /// Ids of the groups.
     pub groups: Vec<Arc<str>>,
+}
+
+/// The id and the partitions of each topic that a sync covers, by name.
+pub type OffsetSyncScope = BTreeMap<Arc<str>, (TopicId, BTreeSet<i32>)>;
+
+/// Makes a group's offsets equal to those at a link's source.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OffsetSyncRequest {
+    /// The group's id.
+    pub group_id: Arc<str>,
+    /// The partitions to sync. Those of topics that no longer follow the source are ignored.
+    pub scope: Arc<OffsetSyncScope>,
+    /// The source's offsets. Other offsets in the scope are deleted.
+    pub commits: BTreeMap<TopicPartition, SyncedCommit>,
+    /// Whether the group has committed at the source since the last sync, which restores offsets deleted here.
+    pub has_committed: bool,
+}
+
+/// A commit at a link's source.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SyncedCommit {
+    /// The offset, clamped to the mirror's log.
+    pub offset: i64,
+    /// The offset at the source, never negative.
+    pub source_offset: i64,
+    /// The client-defined metadata.
+    pub metadata: Arc<str>,
 }

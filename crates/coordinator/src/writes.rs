@@ -4,11 +4,13 @@ use std::sync::Arc;
 
 use chronik_base::ErrorCode;
 
-use crate::classic::{ClassicState, rebalance, sync};
-use crate::context::{OffsetKey, PendingWrite, WriteCompletion, client_error};
+use crate::classic::{ClassicState, rebalance};
+use crate::classic_handlers;
+use crate::context::{PendingWrite, WriteCompletion};
 use crate::coordinator::GroupCoordinator;
-use crate::event::{RequestId, WriteToken};
-use crate::group_offsets::{LogOrder, OffsetEntry};
+use crate::correlation::{RequestId, WriteToken};
+use crate::group_offsets::{LogOrder, OffsetEntry, OffsetKey};
+use crate::log_error::client_error;
 use crate::response::GroupResponse;
 
 impl GroupCoordinator {
@@ -59,7 +61,7 @@ impl GroupCoordinator {
                     return;
                 }
                 match result {
-                    Ok(()) => sync::on_assignment_written(group, ctx, assignment),
+                    Ok(()) => classic_handlers::on_assignment_written(group, ctx, assignment),
                     Err(error) => {
                         rebalance::drop_assignments(group, ctx, error);
                         rebalance::begin(group, ctx);

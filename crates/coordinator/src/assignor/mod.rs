@@ -3,6 +3,7 @@
 //! They work on indexes: a member is a position in the list of members, and a topic is a number that the caller chooses.
 //! Each assignor first decides how many partitions a member gets (`quotas.rs`), and then which ones (`placement.rs`).
 
+mod input;
 mod placement;
 mod quotas;
 mod shared;
@@ -10,15 +11,12 @@ mod standby;
 mod task_state;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
+pub use input::{AssignorMember, NumberedPartition, PoolTopic, TopicPool};
 use placement::{Candidate, place};
 pub use shared::assign_shared;
 pub(crate) use standby::{StandbyMember, assign_standbys};
 pub(crate) use task_state::{ReportedOffsets, prefer_reported_state};
-
-/// A topic's number and a partition index.
-pub type NumberedPartition = (usize, i32);
 
 /// An assignor of consumer groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,55 +25,6 @@ pub enum Assignor {
     Uniform,
     /// Splits each topic into ranges, so that equal partition indexes of equally large topics go to one member.
     Range,
-}
-
-/// A member, as an assignor sees it.
-#[derive(Clone, Debug, Default)]
-pub struct AssignorMember {
-    /// The member's rack.
-    pub rack: Option<Arc<str>>,
-    /// The member's previous target assignment.
-    pub previous: Vec<NumberedPartition>,
-}
-
-/// Topics that have the same subscribers.
-#[derive(Clone, Debug, Default)]
-pub struct TopicPool {
-    /// The subscribers, as ascending positions in the list of members. Never empty.
-    pub members: Vec<usize>,
-    /// The topics.
-    pub topics: Vec<PoolTopic>,
-}
-
-/// A topic in a [`TopicPool`].
-#[derive(Clone, Debug, Default)]
-pub struct PoolTopic {
-    /// The topic's number.
-    pub number: usize,
-    /// The partition count.
-    pub partitions: i32,
-    /// For each partition, the racks that have a replica. May be empty.
-    pub racks: Vec<Vec<String>>,
-}
-
-impl PoolTopic {
-    fn racks_of(&self, partition: i32) -> &[String] {
-        usize::try_from(partition).ok().and_then(|at| self.racks.get(at)).map_or(&[], Vec::as_slice)
-    }
-}
-
-impl TopicPool {
-    /// Returns the partitions ordered by index, so that any run of them is spread over the topics.
-    fn partitions(&self) -> Vec<(i32, &PoolTopic)> {
-        let all = self.topics.iter().flat_map(|topic| (0..topic.partitions).map(move |index| (index, topic)));
-        let mut all: Vec<_> = all.collect();
-        all.sort_unstable_by_key(|(index, topic)| (*index, topic.number));
-        all
-    }
-
-    fn racks<'a>(&self, members: &'a [AssignorMember]) -> Vec<Option<&'a str>> {
-        self.members.iter().map(|member| members[*member].rack.as_deref()).collect()
-    }
 }
 
 impl Assignor {

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use super::TopicPool;
+use super::input::TopicPool;
 use super::placement::Candidate;
 
 /// The maximum number of times that all pools are levelled.

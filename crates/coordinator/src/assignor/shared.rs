@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use super::{AssignorMember, NumberedPartition, TopicPool, uniform};
+use super::input::{AssignorMember, NumberedPartition, TopicPool};
+use super::uniform;
 
 /// Returns the partitions of each member of a share group.
 ///

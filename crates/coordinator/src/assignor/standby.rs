@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::NumberedPartition;
+use super::input::NumberedPartition;
 
 /// How many of the least loaded members are considered in the search for one with different tags.
 const CANDIDATES_MAX: usize = 64;

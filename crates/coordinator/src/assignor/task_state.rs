@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use super::{AssignorMember, NumberedPartition};
+use super::input::{AssignorMember, NumberedPartition};
 
 /// The changelog offset of each task whose state a process has on its disk.
 pub(crate) type ReportedOffsets<'a> = BTreeMap<(&'a str, NumberedPartition), i64>;

@@ -8,7 +8,7 @@ use chronik_base::{ErrorCode, Timestamp};
 
 use super::member::Member;
 use super::subscription::subscribed_topics;
-use crate::event::{RequestId, WriteToken};
+use crate::correlation::{RequestId, WriteToken};
 use crate::group_type::GroupState;
 use crate::limits::{Charge, CoordinatorResource, UsageAccount};
 use crate::records::GroupMetadataRecord;

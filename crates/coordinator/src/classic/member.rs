@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::event::RequestId;
+use crate::correlation::RequestId;
+use crate::departure::{DepartureReason, MemberDeparture};
 use crate::limits::{Charge, CoordinatorResource, UsageAccount};
 use crate::records::MemberRecord;
 use crate::request::JoinGroupRequest;
@@ -149,6 +150,19 @@ impl Member {
             session_timeout_ms: i32::try_from(self.session_timeout_ms).unwrap_or(i32::MAX),
             subscription: self.metadata(protocol),
             assignment,
+        }
+    }
+}
+
+impl MemberDeparture {
+    pub(crate) fn new(group: &Arc<str>, generation: i32, member: &Member, why: DepartureReason) -> Self {
+        Self {
+            group: group.clone(),
+            member: member.id.clone(),
+            client_id: member.client_id.clone(),
+            client_host: member.client_host.clone(),
+            generation,
+            why,
         }
     }
 }

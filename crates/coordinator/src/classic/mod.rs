@@ -1,14 +1,13 @@
 //! The classic group protocol, in which one of the members computes the assignment.
+//!
+//! This module holds the state of a group. The request handlers are in `classic_handlers`.
 
 mod group;
-mod heartbeat;
-mod join;
-mod leave;
 mod member;
 pub(crate) mod rebalance;
+mod session;
 mod subscription;
-pub(crate) mod sync;
 
 pub(crate) use group::{CONSUMER, ClassicGroup, ClassicState};
-pub(crate) use join::new_member_id;
-pub(crate) use member::Member;
+pub(crate) use member::{Member, owned, protocol_bytes};
+pub(crate) use subscription::subscribed_topics;

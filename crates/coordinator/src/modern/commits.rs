@@ -3,8 +3,9 @@
 use chronik_base::ErrorCode;
 
 use super::group::ModernGroup;
-use super::member::{ModernMember, WorkSource};
+use super::member::ModernMember;
 use crate::group_type::GroupType;
+use crate::member_profile::WorkSource;
 use crate::request::{OffsetCommitRequest, OffsetFetchRequest};
 
 /// The first OffsetCommit version that has a member epoch.

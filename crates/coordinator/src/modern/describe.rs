@@ -11,9 +11,10 @@ use chronik_protocol::messages::{
 use chronik_protocol::{Decode, Reader, Str};
 
 use super::group::ModernGroup;
-use super::member::{ModernMember, WorkUnit, by_subtopology, by_topic};
-use super::streams::StreamsState;
+use super::member::{ModernMember, by_subtopology, by_topic};
+use super::streams_state::StreamsState;
 use crate::context::GroupContext;
+use crate::member_profile::WorkUnit;
 
 /// The values of `topology_description_status`.
 const DESCRIPTION_NOT_STORED: i8 = 1;
@@ -34,7 +35,7 @@ fn named_partitions<'a, T>(
 }
 
 impl ModernGroup {
-    pub(super) fn describe_consumer(&self, ctx: &GroupContext) -> consumer::DescribedGroup {
+    pub(crate) fn describe_consumer(&self, ctx: &GroupContext) -> consumer::DescribedGroup {
         let topic =
             |topic_id, topic_name, partitions| consumer::TopicPartitions { topic_id, topic_name, partitions };
         let members = self.members.values().map(|member| {
@@ -67,7 +68,7 @@ impl ModernGroup {
         }
     }
 
-    pub(super) fn describe_share(&self, ctx: &GroupContext) -> share::DescribedGroup {
+    pub(crate) fn describe_share(&self, ctx: &GroupContext) -> share::DescribedGroup {
         let topic =
             |topic_id, topic_name, partitions| share::TopicPartitions { topic_id, topic_name, partitions };
         let members = self.members.values().map(|member| {
@@ -95,7 +96,7 @@ impl ModernGroup {
         }
     }
 
-    pub(super) fn describe_streams(&self, with_description: bool) -> streams::DescribedGroup {
+    pub(crate) fn describe_streams(&self, with_description: bool) -> streams::DescribedGroup {
         let stored =
             self.streams.as_ref().and_then(|state| state.description.clone()).filter(|_| with_description);
         // After its version, the stored description has the layout of version 1 of this response.

@@ -6,15 +6,16 @@ use std::sync::Arc;
 use chronik_base::{ErrorCode, Timestamp, TopicId};
 use chronik_protocol::messages::share_group_records::ShareStateValue;
 
-use super::member::{LEAVE_EPOCH, MemberProfile, ModernMember, NAME_OVERHEAD, STATIC_LEAVE_EPOCH, WorkUnit};
-use super::records::RecordPart;
-use super::request::{GroupError, ResolvedRegex, require};
-use super::streams::StreamsState;
+use super::member::{LEAVE_EPOCH, ModernMember, STATIC_LEAVE_EPOCH};
+use super::record_part::RecordPart;
+use super::streams_state::StreamsState;
 use crate::context::GroupContext;
 use crate::departure::{DepartureReason, MemberDeparture};
 use crate::event::Action;
 use crate::group_type::{GroupState, GroupType};
 use crate::limits::{Charge, CoordinatorResource, UsageAccount};
+use crate::member_profile::{MemberProfile, NAME_OVERHEAD, WorkUnit};
+use crate::modern_request::{GroupError, ResolvedRegex, require};
 use crate::timers::Timer;
 use crate::view::GroupSettings;
 
@@ -37,50 +38,50 @@ pub(crate) struct ModernGroup {
     /// Raised whenever the target assignment must be computed again.
     pub(crate) epoch: i32,
     /// The epoch of the target assignment.
-    pub(super) assignment_epoch: i32,
+    pub(crate) assignment_epoch: i32,
     /// When the target assignment was computed, which for an empty group is when its last member left.
     pub(crate) assignment_timestamp_ms: Timestamp,
     /// The earliest time of the next assignment, on the monotonic clock.
-    pub(super) next_assignment_ms: u64,
+    pub(crate) next_assignment_ms: u64,
     /// Whether the last assignment failed, because it exceeded a limit of the node.
-    pub(super) is_over_limit: bool,
+    pub(crate) is_over_limit: bool,
     /// The number of the assignment that the caller is computing.
-    pub(super) running_job: Option<u64>,
+    pub(crate) running_job: Option<u64>,
     /// A hash of the topics and configs that the target assignment is based on.
     pub(super) metadata_hash: i64,
     /// The [`GroupContext::metadata_number`] that `settings` and the hash were last checked against.
     pub(super) metadata_number: u64,
-    pub(super) settings: GroupSettings,
+    pub(crate) settings: GroupSettings,
     pub(crate) members: BTreeMap<Arc<str>, Box<ModernMember>>,
     /// Member id by instance id.
     pub(super) static_members: BTreeMap<Arc<str>, Arc<str>>,
     /// Every unit that is assigned or being revoked, with its member.
     pub(super) holders: BTreeSet<(WorkUnit, Arc<str>)>,
-    pub(super) regexes: BTreeMap<Arc<str>, ResolvedRegex>,
-    pub(super) streams: Option<Box<StreamsState>>,
+    pub(crate) regexes: BTreeMap<Arc<str>, ResolvedRegex>,
+    pub(crate) streams: Option<Box<StreamsState>>,
     pub(crate) share_states: BTreeMap<(TopicId, i32), ShareStateValue>,
     /// Their pages.
     pub(super) share_pages: BTreeMap<PageKey, Box<[u8]>>,
     /// The records that changed since the group last passed them on for writing.
     pub(crate) changed: BTreeSet<RecordPart>,
     /// The number of units in the target assignment.
-    pub(super) unit_count: usize,
+    pub(crate) unit_count: usize,
     /// The memory of the incomplete ranges in `share_states` and `share_pages`.
-    pub(super) range_bytes: usize,
+    pub(crate) range_bytes: usize,
     charge: Charge,
 }
 
 /// Identifies the sender of a heartbeat.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct MemberClaim<'a> {
-    pub(super) member_id: &'a str,
-    pub(super) instance_id: Option<&'a str>,
-    pub(super) epoch: i32,
+pub(crate) struct MemberClaim<'a> {
+    pub(crate) member_id: &'a str,
+    pub(crate) instance_id: Option<&'a str>,
+    pub(crate) epoch: i32,
 }
 
 impl MemberClaim<'_> {
     /// Validates the fields that all heartbeats have.
-    pub(super) fn validate(&self, group_id: &str, rack_id: Option<&str>) -> Result<(), GroupError> {
+    pub(crate) fn validate(&self, group_id: &str, rack_id: Option<&str>) -> Result<(), GroupError> {
         let is_set = |text: Option<&str>| text.is_none_or(|text| !text.trim().is_empty());
         require(is_set(Some(self.member_id)), "MemberId can't be empty.")?;
         require(is_set(Some(group_id)), "GroupId can't be empty.")?;
@@ -92,7 +93,7 @@ impl MemberClaim<'_> {
 }
 
 /// Checks that a subscription, a topology or its description fits into a record.
-pub(super) fn check_size(what: &str, bytes: usize) -> Result<(), GroupError> {
+pub(crate) fn check_size(what: &str, bytes: usize) -> Result<(), GroupError> {
     if bytes <= RECORD_BYTES_MAX {
         return Ok(());
     }
@@ -135,7 +136,7 @@ impl ModernGroup {
     }
 
     /// Updates the charge for everything except the members' profiles.
-    pub(super) fn recharge(&mut self) {
+    pub(crate) fn recharge(&mut self) {
         let regexes: usize = self.regexes.values().map(regex_bytes).sum();
         let streams = self.streams.as_ref().map_or(0, |streams| streams.bytes());
         // The key of each share state has the group id.
@@ -163,26 +164,26 @@ impl ModernGroup {
         }
     }
 
-    pub(super) fn raise_epoch(&mut self) {
+    pub(crate) fn raise_epoch(&mut self) {
         self.epoch = self.epoch.saturating_add(1);
         self.changed.insert(RecordPart::Epoch);
     }
 
     // Identity.
 
-    pub(super) fn member(&self, id: &str) -> Result<&ModernMember, GroupError> {
+    pub(crate) fn member(&self, id: &str) -> Result<&ModernMember, GroupError> {
         self.members.get(id).map(Box::as_ref).ok_or_else(|| {
             let message = format!("Member {id} is not a member of group {}.", self.id);
             GroupError::new(ErrorCode::UnknownMemberId, message)
         })
     }
 
-    pub(super) fn static_member(&self, instance_id: Option<&str>) -> Option<&ModernMember> {
+    pub(crate) fn static_member(&self, instance_id: Option<&str>) -> Option<&ModernMember> {
         self.members.get(self.static_members.get(instance_id?)?).map(Box::as_ref)
     }
 
     /// Returns the member with this id, which must be the one with this instance id, if one is given.
-    pub(super) fn identify(&self, id: &str, instance_id: Option<&str>) -> Result<&ModernMember, GroupError> {
+    pub(crate) fn identify(&self, id: &str, instance_id: Option<&str>) -> Result<&ModernMember, GroupError> {
         let Some(instance) = instance_id else { return self.member(id) };
         match self.static_member(instance_id) {
             None => Err(GroupError::new(
@@ -198,7 +199,7 @@ impl ModernGroup {
     }
 
     /// Checks the sender of a heartbeat that is not a leave. Returns the member that it is or replaces, if any.
-    pub(super) fn check_claim(
+    pub(crate) fn check_claim(
         &self,
         claim: MemberClaim<'_>,
         owned: Option<&BTreeSet<WorkUnit>>,
@@ -242,7 +243,7 @@ impl ModernGroup {
     // Joining.
 
     /// Adds a member, or updates the member `old_id` and gives it `id`.
-    pub(super) fn put_member(
+    pub(crate) fn put_member(
         &mut self,
         ctx: &mut GroupContext,
         old_id: Option<Arc<str>>,
@@ -306,7 +307,7 @@ impl ModernGroup {
     }
 
     /// Inserts a member into the group and its indexes.
-    pub(super) fn index_member(&mut self, member: Box<ModernMember>) {
+    pub(crate) fn index_member(&mut self, member: Box<ModernMember>) {
         if let Some(instance_id) = &member.profile().instance_id {
             self.static_members.insert(instance_id.clone(), member.id.clone());
         }
@@ -338,7 +339,7 @@ impl ModernGroup {
 
     /// Finishes a heartbeat of a member that [`Self::put_member`] accepted: computes a due target assignment, moves the
     /// member towards it, and extends its session. Returns whether the member's assignment changed.
-    pub(super) fn advance(
+    pub(crate) fn advance(
         &mut self,
         ctx: &mut GroupContext,
         id: &Arc<str>,
@@ -357,7 +358,7 @@ impl ModernGroup {
     }
 
     /// Returns when a member should send its next heartbeat, in milliseconds.
-    pub(super) fn heartbeat_interval_ms(&self, member: &ModernMember) -> i32 {
+    pub(crate) fn heartbeat_interval_ms(&self, member: &ModernMember) -> i32 {
         let is_waiting = (member.revoking.is_empty() && !member.is_reconciled(self.assignment_epoch))
             || (self.epoch > self.assignment_epoch && member.assigned.is_empty());
         let interval = self.settings.heartbeat_interval_ms;
@@ -374,7 +375,7 @@ impl ModernGroup {
     }
 
     /// Extends a member's session, and ensures that its timer covers both of its deadlines.
-    pub(super) fn keep_session(&mut self, ctx: &mut GroupContext, id: &str) {
+    pub(crate) fn keep_session(&mut self, ctx: &mut GroupContext, id: &str) {
         let timeout = self.members.get(id).map_or(0, |member| self.session_timeout_ms(member));
         if let Some(member) = self.members.get_mut(id) {
             member.session_deadline = ctx.after(timeout);
@@ -404,7 +405,7 @@ impl ModernGroup {
     // Leaving.
 
     /// Handles a heartbeat with a negative epoch.
-    pub(super) fn leave(&mut self, ctx: &mut GroupContext, claim: MemberClaim<'_>) -> Result<(), GroupError> {
+    pub(crate) fn leave(&mut self, ctx: &mut GroupContext, claim: MemberClaim<'_>) -> Result<(), GroupError> {
         let id = self.identify(claim.member_id, claim.instance_id)?.id.clone();
         if claim.epoch == LEAVE_EPOCH {
             self.remove_member(ctx, &id, Some(DepartureReason::Left(None)));
@@ -419,7 +420,7 @@ impl ModernGroup {
     }
 
     /// Removes a member, which frees its units. Without a reason, the departure is not reported.
-    pub(super) fn remove_member(&mut self, ctx: &mut GroupContext, id: &str, why: Option<DepartureReason>) {
+    pub(crate) fn remove_member(&mut self, ctx: &mut GroupContext, id: &str, why: Option<DepartureReason>) {
         let Some(member) = self.take_member(ctx, id, true) else { return };
         if let Some(why) = why {
             ctx.actions.push(Action::MemberLeft(MemberDeparture {
@@ -455,6 +456,6 @@ fn arm_timer(ctx: &mut GroupContext, group: &Arc<str>, member: &mut ModernMember
 }
 
 /// Returns the memory that a resolved regular expression uses, in bytes.
-pub(super) fn regex_bytes(resolved: &ResolvedRegex) -> usize {
+pub(crate) fn regex_bytes(resolved: &ResolvedRegex) -> usize {
     resolved.topics.iter().chain([&resolved.regex]).map(|name| name.len() + NAME_OVERHEAD).sum()
 }

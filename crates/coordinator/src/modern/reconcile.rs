@@ -7,11 +7,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::group::ModernGroup;
-use super::member::{ModernMember, WorkSource, WorkUnit};
-use super::records::RecordPart;
+use super::member::ModernMember;
+use super::record_part::RecordPart;
 use crate::context::GroupContext;
 use crate::departure::DepartureReason;
 use crate::group_type::GroupType;
+use crate::member_profile::{WorkSource, WorkUnit};
 
 impl ModernGroup {
     /// Takes the next step for a member that claims this epoch and, if it says so, owns exactly these units. Returns
@@ -98,7 +99,7 @@ impl ModernGroup {
     }
 
     /// Returns the units of a member's target that it does not have, and that no other member is in the way of.
-    pub(super) fn free_units<'a>(&'a self, member: &'a ModernMember) -> impl Iterator<Item = &'a WorkUnit> {
+    pub(crate) fn free_units<'a>(&'a self, member: &'a ModernMember) -> impl Iterator<Item = &'a WorkUnit> {
         let others = move |unit: WorkUnit| {
             let holders = self.holders.range((unit.clone(), Arc::default())..);
             holders

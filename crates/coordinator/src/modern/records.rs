@@ -17,39 +17,15 @@ use chronik_protocol::{Decode, Encode, Versioned, decode_payload, encode_payload
 
 use super::describe::text;
 use super::group::ModernGroup;
-use super::member::{
-    HeldUnits, MemberProfile, ModernMember, StreamsProfile, WorkSource, by_subtopology, by_topic, units_of,
-};
-use super::request::ResolvedRegex;
+use super::member::{HeldUnits, ModernMember, by_subtopology, by_topic, units_of};
+use super::record_part::RecordPart;
 use crate::assignor::Assignor;
 use crate::context::GroupContext;
-use crate::coordinator::GroupCoordinator;
-use crate::deletion_marks::DELETION_MARK_KEY;
+use crate::deletion_mark_key::DELETION_MARK_KEY;
 use crate::departure::DepartureReason;
-use crate::group::{Group, GroupMembership};
 use crate::group_type::GroupType;
-
-/// One record of a group.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum RecordPart {
-    /// The group's main record.
-    Epoch,
-    Topology,
-    Description,
-    Regex(Arc<str>),
-    Member(Arc<str>),
-    Target(Arc<str>),
-    TargetEpoch,
-    Current(Arc<str>),
-    SharePage(TopicId, i32, i32),
-    ShareState(TopicId, i32),
-}
-
-impl RecordPart {
-    pub(super) fn of_member(id: &Arc<str>) -> [Self; 3] {
-        [Self::Member(id.clone()), Self::Target(id.clone()), Self::Current(id.clone())]
-    }
-}
+use crate::member_profile::{MemberProfile, StreamsProfile, WorkSource};
+use crate::modern_request::ResolvedRegex;
 
 /// Builds a part from the member id or regular expression in its key.
 type PartBuilder = fn(Arc<str>) -> RecordPart;
@@ -108,7 +84,7 @@ pub(crate) fn encode_key(group: &Arc<str>, group_type: GroupType, part: &RecordP
     })
 }
 
-fn decode_key(key: Bytes) -> Option<(Arc<str>, GroupType, RecordPart)> {
+pub(crate) fn decode_key(key: Bytes) -> Option<(Arc<str>, GroupType, RecordPart)> {
     let version = payload_version(&key).ok()?;
     let (_, group_type, build) = KEYS.iter().find(|(known, ..)| *known == version)?;
     let (group, part) = match build(Arc::default()) {
@@ -200,7 +176,7 @@ impl ModernGroup {
     }
 
     /// Applies a record's value. Returns `None` if it is malformed.
-    fn load_value(&mut self, part: RecordPart, value: Bytes) -> Option<()> {
+    pub(crate) fn load_value(&mut self, part: RecordPart, value: Bytes) -> Option<()> {
         let (kind, account) = (self.group_type, self.account().clone());
         let mut member =
             |id: Arc<str>| self.members.remove(&id).unwrap_or_else(|| ModernMember::new(id, &account));
@@ -268,7 +244,7 @@ impl ModernGroup {
         Some(())
     }
 
-    fn load_tombstone(&mut self, part: &RecordPart) {
+    pub(crate) fn load_tombstone(&mut self, part: &RecordPart) {
         match part {
             RecordPart::Member(id) => drop(self.members.remove(id)),
             RecordPart::Regex(regex) => drop(self.regexes.remove(regex)),
@@ -310,40 +286,6 @@ impl ModernGroup {
         self.refresh(ctx);
         for id in self.members.keys().cloned().collect::<Vec<_>>() {
             self.keep_session(ctx, &id);
-        }
-    }
-}
-
-impl GroupCoordinator {
-    /// Applies a record from the log. A value of another type than the group's replaces the membership, whose remaining
-    /// records are then deleted by the next write.
-    pub(crate) fn load_modern(&mut self, key: Bytes, value: Option<Bytes>) {
-        let Some((id, group_type, part)) = decode_key(key) else { return };
-        let limits = &self.ctx.config.limits;
-        let Some(value) = value else {
-            if part == RecordPart::Epoch {
-                return self.load_group_tombstone(&id, group_type);
-            }
-            if let Some(group) = self.groups.get_mut(&id) {
-                group
-                    .modern_mut()
-                    .filter(|modern| modern.group_type == group_type)
-                    .into_iter()
-                    .for_each(|modern| modern.load_tombstone(&part));
-                group.writes.unwritten.remove(&(group_type, part));
-            }
-            return;
-        };
-        let group = self.groups.entry(id).or_insert_with_key(|id| Group::loaded(id, limits));
-        if group.group_type() != group_type {
-            let mut modern = ModernGroup::new(group.id.clone(), group_type, group.account());
-            modern.changed.clear();
-            group.replace_membership(GroupMembership::Modern(modern));
-        }
-        group.in_log = true;
-        group.writes.unwritten.remove(&(group_type, part.clone()));
-        if let Some(modern) = group.modern_mut() {
-            modern.load_value(part, value);
         }
     }
 }

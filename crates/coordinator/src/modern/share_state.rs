@@ -3,55 +3,23 @@
 //! A partition's leader opens the state, which raises its state epoch, and then writes changes in that epoch. So the
 //! writes of an earlier leader, and those from before an operator's reset, are rejected. Only leaders decode the pages.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use chronik_base::{ErrorCode, TopicId};
 use chronik_protocol::messages::share_group_records::{
-    SharePage, ShareStateCall, ShareStateResult, ShareStateValue, ShareTotals,
+    SharePage, ShareStateCall, ShareStateValue, ShareTotals,
 };
 
 use super::group::ModernGroup;
-use super::records::RecordPart;
-use super::request::{GroupError, ModernResponse, ShareProgress};
+use super::record_part::RecordPart;
 use crate::context::GroupContext;
-use crate::coordinator::GroupCoordinator;
-use crate::group_type::GroupType;
 use crate::limits::CoordinatorResource;
+use crate::modern_request::{GroupError, ModernResponse, ShareProgress};
 use crate::view::{MetadataView, TopicView};
 
 /// The end offset of a partition that the group has not fetched yet. `share.auto.offset.reset` then applies.
 const UNINITIALIZED: i64 = -1;
 /// The memory of a page besides its ranges, and the largest size of its record besides the group id.
 const PAGE_OVERHEAD: usize = 96;
-const PAGE_RECORD_BYTES: usize = 1_024;
-/// Leaders retry while a group has this much to write, so that a state and its pages go into one batch.
-const UNWRITTEN_BYTES_MAX: usize = 6 << 20;
-
-impl GroupCoordinator {
-    pub(super) fn share_state_call(
-        &mut self,
-        id: &Arc<str>,
-        call: &ShareStateCall,
-    ) -> Result<ModernResponse, GroupError> {
-        let unwritten = self.groups.get(id).map_or(0, |group| group.writes.unwritten.len());
-        if !call.pages.is_empty() && unwritten * (id.len() + PAGE_RECORD_BYTES) > UNWRITTEN_BYTES_MAX {
-            return Err(ErrorCode::CoordinatorLoadInProgress.into());
-        }
-        let (group, ctx) = self.modern_group(id, GroupType::Share, call.is_open && !call.must_exist)?;
-        let mut result = ShareStateResult::default();
-        if call.is_open {
-            let mut states = group.share_states.range((call.topic_id, 0)..=(call.topic_id, i32::MAX));
-            result.is_new_topic = states.all(|(_, state)| state.state_epoch == 0);
-            (result.state, result.pages) = group.open_share_state(ctx, call)?;
-        } else {
-            group.write_share_state(call)?;
-        }
-        // One group leaves at least as much memory as it takes.
-        result.is_full = !group.account().has_room(CoordinatorResource::GroupBytes, group.range_bytes);
-        Ok(ModernResponse::ShareState(Box::new(result)))
-    }
-}
 
 impl ModernGroup {
     /// Creates the missing states of a topic's partitions. Partitions that were added to a topic that the group already
@@ -142,7 +110,7 @@ impl ModernGroup {
         Ok(self.share_states.get(&key).ok_or(ErrorCode::UnknownTopicOrPartition)?.clone())
     }
 
-    fn open_share_state(
+    pub(crate) fn open_share_state(
         &mut self,
         ctx: &mut GroupContext,
         call: &ShareStateCall,
@@ -165,7 +133,7 @@ impl ModernGroup {
         Ok((state, pages.collect()))
     }
 
-    fn write_share_state(&mut self, call: &ShareStateCall) -> Result<(), GroupError> {
+    pub(crate) fn write_share_state(&mut self, call: &ShareStateCall) -> Result<(), GroupError> {
         let (key, new) = ((call.topic_id, call.partition), &call.state);
         let owner = |state: &ShareStateValue| (state.create_timestamp, state.state_epoch);
         // After an unclean election, the coordinator may lack earlier changes of the pages.
@@ -185,7 +153,7 @@ impl ModernGroup {
         Ok(())
     }
 
-    pub(super) fn alter_share_offsets(
+    pub(crate) fn alter_share_offsets(
         &mut self,
         ctx: &mut GroupContext,
         offsets: &[(TopicId, i32, i64)],
@@ -210,7 +178,7 @@ impl ModernGroup {
         Ok(ModernResponse::Done)
     }
 
-    pub(super) fn delete_share_offsets(&mut self, topics: &[TopicId]) -> Result<ModernResponse, GroupError> {
+    pub(crate) fn delete_share_offsets(&mut self, topics: &[TopicId]) -> Result<ModernResponse, GroupError> {
         self.check_empty()?;
         Ok(ModernResponse::ShareOffsetsDeleted(
             topics.iter().map(|topic| self.remove_share_topic(*topic)).collect(),

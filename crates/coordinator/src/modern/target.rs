@@ -5,16 +5,17 @@ use std::hash::Hasher;
 use std::sync::Arc;
 
 use super::group::{ModernGroup, UNIT_BYTES};
-use super::member::{MemberProfile, WorkUnit};
-use super::partition_assignment::{AssignedMember, AssignmentJob, ComputedAssignment};
-use super::records::RecordPart;
-use super::request::{GroupError, ResolvedRegex};
+use super::record_part::RecordPart;
 use crate::assignor::Assignor;
 use crate::context::GroupContext;
 use crate::event::Action;
 use crate::group_type::GroupType;
 use crate::limits::CoordinatorResource;
-use crate::view::{MetadataView, TopicView};
+use crate::member_profile::WorkUnit;
+use crate::metadata_hash::{MetadataHasher, hash_topics};
+use crate::modern_request::GroupError;
+use crate::partition_assignment::{AssignedMember, AssignmentJob, ComputedAssignment, subscriptions};
+use crate::view::MetadataView;
 
 /// How long a group whose assignment exceeded the node's limits waits before it tries again, in milliseconds.
 const RETRY_MS: u64 = 1_000;
@@ -22,30 +23,9 @@ const RETRY_MS: u64 = 1_000;
 /// Each member's target assignment.
 pub(super) type TargetAssignment = Vec<(Arc<str>, BTreeSet<WorkUnit>)>;
 
-/// FNV-1a. The result is stored, so it must not depend on the build.
-pub(super) struct MetadataHasher(u64);
-
-impl Default for MetadataHasher {
-    fn default() -> Self {
-        Self(0xcbf2_9ce4_8422_2325)
-    }
-}
-
-impl Hasher for MetadataHasher {
-    fn write(&mut self, bytes: &[u8]) {
-        for byte in bytes.iter().chain(&[0xff]) {
-            self.0 = (self.0 ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3);
-        }
-    }
-
-    fn finish(&self) -> u64 {
-        self.0
-    }
-}
-
 impl ModernGroup {
     /// Reloads the group's configs after a metadata change, and raises the epoch if the assignment is affected.
-    pub(super) fn refresh(&mut self, ctx: &GroupContext) {
+    pub(crate) fn refresh(&mut self, ctx: &GroupContext) {
         if self.metadata_number == ctx.metadata_number {
             return;
         }
@@ -95,7 +75,7 @@ impl ModernGroup {
 
     /// Computes the target assignment if it is outdated and the assignment interval has passed. A large one is left to
     /// the caller, and the changes until its result arrives go into the next.
-    pub(super) fn assign_if_due(&mut self, ctx: &mut GroupContext) -> Result<(), GroupError> {
+    pub(crate) fn assign_if_due(&mut self, ctx: &mut GroupContext) -> Result<(), GroupError> {
         self.running_job.take_if(|_| self.members.is_empty());
         if self.epoch == self.assignment_epoch
             || ctx.now.monotonic_ms < self.next_assignment_ms
@@ -195,32 +175,4 @@ impl ModernGroup {
         let growth = count.saturating_sub(self.unit_count).saturating_mul(UNIT_BYTES);
         Ok(ctx.admit(&self.id, self.account(), &[(CoordinatorResource::GroupBytes, growth)])?)
     }
-}
-
-/// Groups the members' positions by subscription.
-pub(super) fn subscriptions<'a>(
-    profiles: impl Iterator<Item = &'a MemberProfile>,
-    regexes: &BTreeMap<Arc<str>, ResolvedRegex>,
-) -> Vec<(BTreeSet<Arc<str>>, Vec<usize>)> {
-    let mut alike: BTreeMap<_, Vec<usize>> = BTreeMap::new();
-    for (at, profile) in profiles.enumerate() {
-        alike.entry((&profile.topics, &profile.regex)).or_default().push(at);
-    }
-    let subscriptions = alike.into_iter().map(|((names, regex), members)| {
-        let matched = regex.iter().filter_map(|regex| regexes.get(regex)).flat_map(|found| &found.topics);
-        (names.iter().chain(matched).cloned().collect(), members)
-    });
-    subscriptions.collect()
-}
-
-pub(super) fn hash_topics(metadata: &dyn MetadataView, topics: &[TopicView], has_racks: bool) -> i64 {
-    let mut hasher = MetadataHasher::default();
-    for topic in topics {
-        hasher.write(&topic.id.0);
-        hasher.write(&topic.partitions.to_be_bytes());
-        for partition in (0..topic.partitions).filter(|_| has_racks) {
-            hasher.write(metadata.racks(topic.id, partition).join(",").as_bytes());
-        }
-    }
-    hasher.finish().cast_signed()
 }

@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::group::ModernGroup;
-use super::member::{ModernMember, WorkSource, WorkUnit, by_subtopology};
-use super::streams::StreamsState;
+use super::member::{ModernMember, by_subtopology};
+use super::streams_state::StreamsState;
 use super::target::TargetAssignment;
 use crate::assignor::{
     Assignor, AssignorMember, NumberedPartition, PoolTopic, ReportedOffsets, StandbyMember, TopicPool,
     assign_standbys, prefer_reported_state,
 };
+use crate::member_profile::{WorkSource, WorkUnit};
 
 impl ModernGroup {
     /// The `sticky` assignor. Active tasks are balanced like partitions, with the processes that have a task's state in

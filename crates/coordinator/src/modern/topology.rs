@@ -6,7 +6,7 @@ use chronik_base::ErrorCode;
 use chronik_protocol::Str;
 use chronik_protocol::messages::streams_group_heartbeat::{Subtopology, TopicInfo, Topology};
 
-use super::request::{GroupError, require};
+use crate::modern_request::{GroupError, require};
 use crate::view::MetadataView;
 
 /// The limits on a topology. Deriving the partition counts takes up to their product in steps.
@@ -19,7 +19,7 @@ const NAMED_MAX: usize = 3;
 
 /// The status codes of StreamsGroupHeartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum StreamsStatus {
+pub(crate) enum StreamsStatus {
     StaleTopology = 0,
     MissingSourceTopics = 1,
     IncorrectlyPartitionedTopics = 2,
@@ -34,17 +34,17 @@ type PartitionCounts = BTreeMap<Str, i32>;
 
 /// A topology, applied to the existing topics.
 #[derive(Debug, Default)]
-pub(super) struct ConfiguredTopology {
+pub(crate) struct ConfiguredTopology {
     /// The partition count that each source and internal topic has or needs. Empty if that is undecided.
-    pub(super) counts: PartitionCounts,
+    pub(crate) counts: PartitionCounts,
     /// Why no task can run.
-    pub(super) problem: Option<TopologyProblem>,
+    pub(crate) problem: Option<TopologyProblem>,
     /// The internal topics to create.
-    pub(super) missing: Vec<TopicInfo>,
+    pub(crate) missing: Vec<TopicInfo>,
 }
 
 /// Returns the topics that a subtopology reads.
-pub(super) fn inputs(subtopology: &Subtopology) -> impl Iterator<Item = &Str> {
+pub(crate) fn inputs(subtopology: &Subtopology) -> impl Iterator<Item = &Str> {
     subtopology
         .source_topics
         .iter()
@@ -57,7 +57,7 @@ fn internal_topics(topology: &Topology) -> impl Iterator<Item = &TopicInfo> {
 }
 
 /// Checks everything that does not depend on the existing topics. The subtopologies must be sorted by id.
-pub(super) fn validate(topology: &Topology) -> Result<(), GroupError> {
+pub(crate) fn validate(topology: &Topology) -> Result<(), GroupError> {
     let invalid = |message: String| Err(GroupError::new(ErrorCode::StreamsInvalidTopology, message));
     let all = &topology.subtopologies;
     let topics = |one: &Subtopology| {

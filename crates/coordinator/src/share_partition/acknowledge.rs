@@ -7,7 +7,7 @@ use super::rules::{
     AcknowledgeType, DeadLetterCause, DeliveryRange, RangeAcknowledgement, RedeliveryBackoff,
 };
 use super::state::{RecordState, SharePartition, is_held_by};
-use crate::modern::GroupError;
+use crate::modern_request::GroupError;
 
 impl SharePartition {
     /// Applies all acknowledgements or none. They must be in offset order, and must not overlap. Offsets below the first

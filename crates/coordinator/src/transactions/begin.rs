@@ -9,7 +9,7 @@ use super::event::{InitRequest, ProducerIdAndEpoch, TransactionResponse};
 use super::record::{TransactionState, TransactionValue};
 use super::transaction::{Transaction, weight};
 use super::{LAST_EPOCH, NO_PRODUCER_EPOCH, NO_PRODUCER_ID};
-use crate::event::RequestId;
+use crate::correlation::RequestId;
 use crate::limits::{CoordinatorResource, RequestSource, UsageAccount};
 
 impl TransactionCoordinator {

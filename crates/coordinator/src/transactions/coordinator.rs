@@ -8,9 +8,10 @@ use chronik_base::{ErrorCode, Timestamp, TopicPartition, mutant};
 use super::event::{EndingId, TransactionAction, TransactionEvent, TransactionRequest, TransactionResponse};
 use super::record::{TransactionRecord, TransactionState, TransactionValue};
 use super::transaction::{Transaction, WaitingRequest};
-use crate::context::client_error;
-use crate::event::{Now, RequestId, WriteToken};
+use crate::correlation::{RequestId, WriteToken};
 use crate::limits::{CoordinatorResource, LimitExceeded, RequestSource, ResourceLimits, UsageAccount};
+use crate::log_error::client_error;
+use crate::now::Now;
 
 /// Settings of a [`TransactionCoordinator`]. `Default` gives Kafka's defaults, and no limits.
 #[derive(Clone, Debug)]

@@ -6,7 +6,7 @@ use super::coordinator::{RequestOutcome, TransactionCoordinator};
 use super::event::{EndRequest, Marker, ProducerIdAndEpoch, TransactionResponse};
 use super::record::{TransactionState, TransactionValue};
 use super::{LAST_EPOCH, NO_PRODUCER_ID};
-use crate::event::RequestId;
+use crate::correlation::RequestId;
 
 /// The result of validating an EndTxn request.
 #[derive(Debug, PartialEq, Eq)]

@@ -12,7 +12,7 @@ use chronik_base::ErrorCode;
 use super::coordinator::{TransactionChange, TransactionCoordinator};
 use super::event::TransactionResponse;
 use super::record::TransactionRecord;
-use crate::event::RequestId;
+use crate::correlation::RequestId;
 
 impl TransactionCoordinator {
     /// Sends the response once a write has confirmed that this is still the active coordinator.

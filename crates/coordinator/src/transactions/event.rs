@@ -6,7 +6,7 @@ use std::sync::Arc;
 use chronik_base::{ErrorCode, Timestamp, TopicPartition};
 
 use super::record::{TransactionRecord, TransactionState, TransactionValue};
-use crate::event::{RequestId, WriteToken};
+use crate::correlation::{RequestId, WriteToken};
 use crate::limits::{LimitExceeded, RequestSource};
 
 /// A producer's id and epoch.

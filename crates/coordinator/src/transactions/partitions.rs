@@ -7,7 +7,7 @@ use chronik_base::ErrorCode;
 use super::coordinator::{RequestOutcome, TransactionChange, TransactionCoordinator};
 use super::event::{AddPartitionsRequest, TransactionAction, TransactionResponse};
 use super::record::{TransactionState, TransactionValue};
-use crate::event::RequestId;
+use crate::correlation::RequestId;
 use crate::limits::{CoordinatorResource, RequestSource};
 
 impl TransactionCoordinator {

@@ -7,7 +7,7 @@ use chronik_base::TopicPartition;
 use super::NO_PRODUCER_EPOCH;
 use super::event::{EndingId, TransactionRequest};
 use super::record::TransactionValue;
-use crate::event::RequestId;
+use crate::correlation::RequestId;
 use crate::limits::{Charge, CoordinatorResource, RequestSource, UsageAccount};
 
 /// Returns the weight of a transactional id against its limit: one for every 256 bytes, so that the limit bounds

@@ -6,12 +6,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_base::ErrorCode;
 
-use super::group::{ClassicGroup, ClassicState};
-use super::member::owned;
-use super::rebalance;
+use crate::classic::{ClassicGroup, ClassicState, owned, rebalance};
 use crate::context::{GroupContext, WriteCompletion};
 use crate::coordinator::GroupCoordinator;
-use crate::event::RequestId;
+use crate::correlation::RequestId;
 use crate::limits::CoordinatorResource;
 use crate::request::SyncGroupRequest;
 use crate::response::SyncGroupResponse;

@@ -7,12 +7,11 @@ use std::sync::Arc;
 
 use chronik_base::ErrorCode;
 
-use super::group::{ClassicGroup, ClassicState};
-use super::rebalance;
+use crate::classic::{ClassicGroup, ClassicState, rebalance};
 use crate::context::GroupContext;
 use crate::coordinator::GroupCoordinator;
+use crate::correlation::RequestId;
 use crate::departure::DepartureReason;
-use crate::event::RequestId;
 use crate::request::{LeaveGroupRequest, MemberIdentity};
 use crate::response::{GroupResponse, LeaveGroupMember, LeaveGroupResponse};
 

@@ -1,16 +1,22 @@
-//! ShareGroupHeartbeat (KIP-932).
+//! ShareGroupHeartbeat, and the calls that read and write the state of a share-partition (KIP-932).
 
 use std::sync::Arc;
 
+use chronik_base::ErrorCode;
 use chronik_protocol::messages::share_group_heartbeat::{
     Assignment, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, TopicPartitions,
 };
+use chronik_protocol::messages::share_group_records::{ShareStateCall, ShareStateResult};
 
-use super::group::MemberClaim;
-use super::member::{LEAVE_EPOCH, by_topic};
-use super::request::{GroupError, HeartbeatSender, ModernResponse, require};
 use crate::coordinator::GroupCoordinator;
 use crate::group_type::GroupType;
+use crate::limits::CoordinatorResource;
+use crate::modern::{LEAVE_EPOCH, MemberClaim, by_topic};
+use crate::modern_request::{GroupError, HeartbeatSender, ModernResponse, require};
+
+const PAGE_RECORD_BYTES: usize = 1_024;
+/// Leaders retry while a group has this much to write, so that a state and its pages go into one batch.
+const UNWRITTEN_BYTES_MAX: usize = 6 << 20;
 
 impl GroupCoordinator {
     pub(super) fn share_heartbeat(
@@ -55,5 +61,28 @@ impl GroupCoordinator {
             response.assignment = Some(Assignment { topic_partitions: topics.collect() });
         }
         Ok(ModernResponse::ShareHeartbeat(response))
+    }
+
+    pub(super) fn share_state_call(
+        &mut self,
+        id: &Arc<str>,
+        call: &ShareStateCall,
+    ) -> Result<ModernResponse, GroupError> {
+        let unwritten = self.groups.get(id).map_or(0, |group| group.writes.unwritten.len());
+        if !call.pages.is_empty() && unwritten * (id.len() + PAGE_RECORD_BYTES) > UNWRITTEN_BYTES_MAX {
+            return Err(ErrorCode::CoordinatorLoadInProgress.into());
+        }
+        let (group, ctx) = self.modern_group(id, GroupType::Share, call.is_open && !call.must_exist)?;
+        let mut result = ShareStateResult::default();
+        if call.is_open {
+            let mut states = group.share_states.range((call.topic_id, 0)..=(call.topic_id, i32::MAX));
+            result.is_new_topic = states.all(|(_, state)| state.state_epoch == 0);
+            (result.state, result.pages) = group.open_share_state(ctx, call)?;
+        } else {
+            group.write_share_state(call)?;
+        }
+        // One group leaves at least as much memory as it takes.
+        result.is_full = !group.account().has_room(CoordinatorResource::GroupBytes, group.range_bytes);
+        Ok(ModernResponse::ShareState(Box::new(result)))
     }
 }

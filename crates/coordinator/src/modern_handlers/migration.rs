@@ -8,14 +8,14 @@ use chronik_protocol::decode_member_payload;
 use chronik_protocol::messages::consumer_protocol::ConsumerProtocolAssignment;
 
 use super::classic_members::{classic_profile, encode_assignment, owned_units, read_subscription};
-use super::group::ModernGroup;
-use super::member::{MemberProfile, ModernMember};
-use super::request::GroupError;
 use crate::classic::{CONSUMER, ClassicGroup, ClassicState, Member, rebalance};
 use crate::context::GroupContext;
 use crate::group::{Group, GroupMembership};
 use crate::group_type::GroupType;
 use crate::limits::UsageAccount;
+use crate::member_profile::MemberProfile;
+use crate::modern::{ModernGroup, ModernMember};
+use crate::modern_request::GroupError;
 use crate::request::JoinGroupRequest;
 
 impl Group {

@@ -1,138 +1,31 @@
-//! StreamsGroupHeartbeat, and the state of a Streams group (KIP-1071).
+//! StreamsGroupHeartbeat (KIP-1071).
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::hash::Hasher;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_base::ErrorCode;
 use chronik_protocol::messages::streams_group_heartbeat::{
     Endpoint, EndpointToPartitions, Status, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
-    Subtopology, TaskIds, TaskOffset, TopicPartition, Topology,
+    TaskIds, TaskOffset, TopicPartition, Topology,
 };
 use chronik_protocol::messages::streams_group_topology_description_update::StreamsGroupTopologyDescriptionUpdateRequest;
-use chronik_protocol::{Decode, Reader, Str, encode_payload};
+use chronik_protocol::{Str, encode_payload};
 
-use super::group::{MemberClaim, ModernGroup, check_size};
-use super::member::{
-    MemberProfile, ModernMember, WorkSource, WorkUnit, by_subtopology, task_offset_bytes, units_of,
-};
-use super::records::RecordPart;
-use super::request::{GroupError, HeartbeatSender, ModernResponse, require};
-use super::target::MetadataHasher;
-use super::topology::{self, ConfiguredTopology, StreamsStatus, inputs, task_count};
 use crate::context::GroupContext;
 use crate::coordinator::GroupCoordinator;
 use crate::group_type::GroupType;
 use crate::limits::CoordinatorResource;
-use crate::view::{GroupSettings, MetadataView};
+use crate::member_profile::{MemberProfile, WorkSource, WorkUnit};
+use crate::modern::topology::{self, StreamsStatus, inputs};
+use crate::modern::{
+    DECODED_FACTOR, MemberClaim, ModernGroup, ModernMember, RecordPart, StreamsState, by_subtopology,
+    check_size, task_offset_bytes, units_of,
+};
+use crate::modern_request::{GroupError, HeartbeatSender, ModernResponse, require};
 
-/// The memory of a decoded topology, as a multiple of its encoded size. A name of one byte takes a `Str`.
-const DECODED_FACTOR: usize = 16;
 /// Kafka's heartbeat interval. An application fails once a source topic has been missing for two intervals.
 const KAFKA_HEARTBEAT_MS: i32 = 5_000;
-
-/// The part of a group that only Streams groups have.
-#[derive(Debug, Default)]
-pub(crate) struct StreamsState {
-    /// Its subtopologies are sorted by id.
-    pub(super) topology: Topology,
-    /// The topology's record value.
-    pub(super) encoded: Bytes,
-    pub(super) configured: ConfiguredTopology,
-    /// The record value of the topology description (KIP-1331).
-    pub(super) description: Option<Bytes>,
-    /// The subtopology that reads each topic.
-    readers: BTreeMap<Str, Arc<str>>,
-    /// The member that requested a shutdown. Members are sent the request until the group is empty.
-    shutdown_by: Option<Arc<str>>,
-    /// Changes whenever the mapping from endpoints to partitions may have.
-    pub(super) endpoint_epoch: i32,
-}
-
-impl StreamsState {
-    /// Decodes a topology's record value.
-    pub(super) fn set_topology(&mut self, encoded: Bytes) -> Option<()> {
-        let mut reader = Reader::new(encoded.clone());
-        reader.i16("version").ok()?;
-        self.topology = Topology::decode(&mut reader, 0).ok()?;
-        self.encoded = encoded;
-        self.readers.clear();
-        for one in &self.topology.subtopologies {
-            let id: Arc<str> = Arc::from(&*one.subtopology_id);
-            self.readers.extend(inputs(one).map(|topic| (topic.clone(), id.clone())));
-        }
-        Some(())
-    }
-
-    pub(super) fn bytes(&self) -> usize {
-        self.encoded.len() * DECODED_FACTOR + self.description.as_ref().map_or(0, Bytes::len)
-    }
-
-    pub(super) fn configure(&mut self, metadata: &dyn MetadataView) {
-        self.configured = topology::configure(&self.topology, metadata);
-    }
-
-    pub(super) fn is_ready(&self) -> bool {
-        self.configured.problem.is_none()
-    }
-
-    pub(super) fn input_topics(&self) -> impl Iterator<Item = &str> {
-        self.readers.keys().map(Str::as_str)
-    }
-
-    pub(super) fn subtopology_of(&self, topic: &str) -> Option<Arc<str>> {
-        self.readers.get(topic).cloned()
-    }
-
-    pub(super) fn subtopology(&self, id: &str) -> Option<(usize, &Subtopology)> {
-        let all = &self.topology.subtopologies;
-        let at = all.binary_search_by(|one| one.subtopology_id.as_str().cmp(id)).ok()?;
-        Some((at, all.get(at)?))
-    }
-
-    /// Returns each subtopology's task count, which is 0 until all topics exist.
-    pub(super) fn task_counts(&self) -> impl Iterator<Item = i32> {
-        let count = |one| task_count(one, &self.configured.counts).filter(|_| self.is_ready()).unwrap_or(0);
-        self.topology.subtopologies.iter().map(count)
-    }
-
-    /// Returns an upper bound on the number of active and standby tasks.
-    pub(super) fn task_count(&self, settings: &GroupSettings) -> usize {
-        let active: usize = self.task_counts().map(|count| count.unsigned_abs() as usize).sum();
-        active.saturating_mul(settings.standby_replicas.saturating_add(1))
-    }
-
-    pub(super) fn hash(&self, settings: &GroupSettings, hasher: &mut MetadataHasher) {
-        self.task_counts().for_each(|count| hasher.write(&count.to_be_bytes()));
-        hasher.write(&(settings.standby_replicas as u64).to_be_bytes());
-        settings.rack_aware_tags.iter().for_each(|tag| hasher.write(tag.as_bytes()));
-    }
-
-    pub(super) fn on_member_removed(&mut self, is_empty: bool) {
-        self.endpoint_epoch = self.endpoint_epoch.wrapping_add(1);
-        self.shutdown_by.take_if(|_| is_empty);
-    }
-
-    /// Checks that the tasks that a member reports exist.
-    fn check_tasks(&self, request: &StreamsGroupHeartbeatRequest) -> Result<(), GroupError> {
-        let reported = [&request.active_tasks, &request.standby_tasks, &request.warmup_tasks];
-        let mut reported = reported.into_iter().flatten().flatten().filter(|_| self.is_ready()).peekable();
-        let counts: Vec<i32> =
-            if reported.peek().is_some() { self.task_counts().collect() } else { Vec::new() };
-        for tasks in reported {
-            let id = &tasks.subtopology_id;
-            let count = self.subtopology(id).and_then(|(at, _)| counts.get(at));
-            if count.is_none_or(|count| tasks.partitions.iter().any(|index| !(0..*count).contains(index))) {
-                return require(
-                    false,
-                    &format!("The member reports tasks of subtopology {id} that do not exist."),
-                );
-            }
-        }
-        Ok(())
-    }
-}
 
 impl GroupCoordinator {
     pub(super) fn streams_heartbeat(

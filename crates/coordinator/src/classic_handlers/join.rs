@@ -5,14 +5,11 @@ use std::sync::Arc;
 
 use chronik_base::{ErrorCode, Uuid};
 
-use super::group::{ClassicGroup, ClassicState};
-use super::member::{Member, protocol_bytes};
-use super::rebalance;
-use super::subscription::subscribed_topics;
+use crate::classic::{ClassicGroup, ClassicState, Member, protocol_bytes, rebalance, subscribed_topics};
 use crate::context::{GroupContext, WriteCompletion};
 use crate::coordinator::GroupCoordinator;
+use crate::correlation::RequestId;
 use crate::departure::DepartureReason;
-use crate::event::RequestId;
 use crate::limits::CoordinatorResource;
 use crate::request::JoinGroupRequest;
 use crate::timers::Timer;

@@ -9,15 +9,14 @@ use chronik_protocol::messages::consumer_group_heartbeat::{
     Assignment, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, TopicPartitions,
 };
 
-use super::group::{MemberClaim, ModernGroup, check_size, regex_bytes};
-use super::member::{WorkSource, WorkUnit, by_topic, units_of};
-use super::records::RecordPart;
-use super::request::{GroupError, HeartbeatSender, ModernResponse, ResolvedRegex, require};
 use crate::assignor::Assignor;
 use crate::context::GroupContext;
 use crate::coordinator::GroupCoordinator;
 use crate::group_type::GroupType;
 use crate::limits::CoordinatorResource;
+use crate::member_profile::{WorkSource, WorkUnit};
+use crate::modern::{MemberClaim, ModernGroup, RecordPart, by_topic, check_size, regex_bytes, units_of};
+use crate::modern_request::{GroupError, HeartbeatSender, ModernResponse, ResolvedRegex, require};
 
 impl GroupCoordinator {
     pub(super) fn consumer_heartbeat(

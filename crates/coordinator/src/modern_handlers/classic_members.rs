@@ -14,14 +14,15 @@ use chronik_protocol::messages::consumer_protocol::{
 };
 use chronik_protocol::{Str, Versioned, decode_member_payload, encode_payload, payload_version};
 
-use super::group::{ModernGroup, check_size};
-use super::member::{MemberProfile, ModernMember, WorkSource, WorkUnit, by_topic, units_of};
-use crate::classic::{CONSUMER, new_member_id};
+use crate::classic::CONSUMER;
+use crate::classic_handlers::new_member_id;
 use crate::context::GroupContext;
 use crate::coordinator::GroupCoordinator;
+use crate::correlation::RequestId;
 use crate::departure::DepartureReason;
-use crate::event::RequestId;
 use crate::group_type::GroupType;
+use crate::member_profile::{MemberProfile, WorkSource, WorkUnit};
+use crate::modern::{ModernGroup, ModernMember, by_topic, check_size, units_of};
 use crate::request::{HeartbeatRequest, JoinGroupRequest, LeaveGroupRequest, SyncGroupRequest};
 use crate::response::{
     GroupResponse, JoinGroupResponse, LeaveGroupMember, LeaveGroupResponse, SyncGroupResponse,

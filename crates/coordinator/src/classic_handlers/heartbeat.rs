@@ -2,9 +2,9 @@
 
 use chronik_base::ErrorCode;
 
-use super::group::{ClassicGroup, ClassicState};
+use crate::classic::{ClassicGroup, ClassicState};
 use crate::coordinator::GroupCoordinator;
-use crate::event::RequestId;
+use crate::correlation::RequestId;
 use crate::request::HeartbeatRequest;
 
 impl GroupCoordinator {

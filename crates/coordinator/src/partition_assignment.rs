@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::member::{MemberProfile, WorkSource, WorkUnit};
-use super::request::ResolvedRegex;
-use super::target::{hash_topics, subscriptions};
 use crate::assignor::{Assignor, AssignorMember, PoolTopic, TopicPool, assign_shared};
+use crate::member_profile::{MemberProfile, WorkSource, WorkUnit};
+use crate::metadata_hash::hash_topics;
+use crate::modern_request::ResolvedRegex;
 use crate::view::{MetadataView, TopicView};
 
 /// The input of an assignor. It can run on any thread.
@@ -14,20 +14,20 @@ use crate::view::{MetadataView, TopicView};
 pub struct AssignmentJob {
     pub(crate) group: Arc<str>,
     /// Unique within the coordinator.
-    pub(super) number: u64,
-    pub(super) epoch: i32,
+    pub(crate) number: u64,
+    pub(crate) epoch: i32,
     /// `None` for a share group.
-    pub(super) assignor: Option<Assignor>,
-    pub(super) members: Vec<AssignedMember>,
-    pub(super) regexes: BTreeMap<Arc<str>, ResolvedRegex>,
-    pub(super) metadata: Arc<dyn MetadataView>,
+    pub(crate) assignor: Option<Assignor>,
+    pub(crate) members: Vec<AssignedMember>,
+    pub(crate) regexes: BTreeMap<Arc<str>, ResolvedRegex>,
+    pub(crate) metadata: Arc<dyn MetadataView>,
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct AssignedMember {
-    pub(super) id: Arc<str>,
-    pub(super) profile: MemberProfile,
-    pub(super) target: BTreeSet<WorkUnit>,
+pub(crate) struct AssignedMember {
+    pub(crate) id: Arc<str>,
+    pub(crate) profile: MemberProfile,
+    pub(crate) target: BTreeSet<WorkUnit>,
 }
 
 /// The result of an [`AssignmentJob`].
@@ -35,8 +35,8 @@ pub(super) struct AssignedMember {
 pub struct ComputedAssignment {
     /// Its members have their new targets.
     pub(crate) job: AssignmentJob,
-    pub(super) topics: Vec<TopicView>,
-    pub(super) metadata_hash: i64,
+    pub(crate) topics: Vec<TopicView>,
+    pub(crate) metadata_hash: i64,
 }
 
 impl PartialEq for AssignmentJob {
@@ -99,4 +99,20 @@ impl AssignmentJob {
         }
         ComputedAssignment { metadata_hash: hash_topics(metadata, &topics, has_racks), topics, job: self }
     }
+}
+
+/// Groups the members' positions by subscription.
+pub(crate) fn subscriptions<'a>(
+    profiles: impl Iterator<Item = &'a MemberProfile>,
+    regexes: &BTreeMap<Arc<str>, ResolvedRegex>,
+) -> Vec<(BTreeSet<Arc<str>>, Vec<usize>)> {
+    let mut alike: BTreeMap<_, Vec<usize>> = BTreeMap::new();
+    for (at, profile) in profiles.enumerate() {
+        alike.entry((&profile.topics, &profile.regex)).or_default().push(at);
+    }
+    let subscriptions = alike.into_iter().map(|((names, regex), members)| {
+        let matched = regex.iter().filter_map(|regex| regexes.get(regex)).flat_map(|found| &found.topics);
+        (names.iter().chain(matched).cloned().collect(), members)
+    });
+    subscriptions.collect()
 }
