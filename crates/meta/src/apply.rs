@@ -5,13 +5,14 @@ use std::sync::Arc;
 use chronik_base::{NodeId, TopicId, Uuid};
 
 use crate::brokers::RegistrationFields;
-use crate::command::{Assignments, Command, ConfigChanges, PartitionChange, Reply};
-use crate::elections::{MIN_IN_SYNC, UNCLEAN};
+use crate::command::{Assignments, Command, PartitionChange, Reply};
+use crate::configs::{ConfigChanges, MIN_IN_SYNC, UNCLEAN, change_configs};
 use crate::error::MetaError;
 use crate::features::METADATA_LEVEL;
-use crate::image::{Configs, Image, Partition, Topic};
+use crate::image::{Image, Topic};
 use crate::links_error::LinkRejection;
 use crate::names::topic_name_problem;
+use crate::partition::Partition;
 use crate::partitions::Partitions;
 
 impl Image {
@@ -364,14 +365,5 @@ impl Partition {
             self.leader_epoch = self.leader_epoch.saturating_add(1);
         }
         self.partition_epoch = self.partition_epoch.saturating_add(1);
-    }
-}
-
-pub(crate) fn change_configs(configs: &mut Configs, changes: &ConfigChanges) {
-    for (name, value) in changes {
-        match value {
-            Some(value) => configs.insert(name.clone(), value.clone()),
-            None => configs.remove(name),
-        };
     }
 }

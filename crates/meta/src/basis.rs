@@ -8,8 +8,9 @@
 //! earlier versions accept it.
 
 use crate::command::Command;
+use crate::configs::Configs;
 use crate::error::MetaError;
-use crate::image::{Configs, Image};
+use crate::image::Image;
 
 /// The name prefix of the fingerprint entry. No real setting name contains a space.
 const BASIS: &str = "based on ";

@@ -4,16 +4,15 @@
 use chronik_access::{Acl, Limit, Principal, QuotaEntity, QuotaKey, ScramCredential, ScramMechanism};
 use chronik_base::{NodeId, Timestamp, TopicId, Uuid};
 
-use crate::image::{Configs, Endpoint, Partition};
-use crate::import::ImportedTopic;
+use crate::config_resources::ConfigResourceKind;
+use crate::configs::{ConfigChanges, Configs};
+use crate::delegation_token::DelegationToken;
+use crate::image::Endpoint;
+use crate::imported_topic::ImportedTopic;
 use crate::level::FeatureLevel;
 use crate::links_command::LinkCommand;
-use crate::remote::RemoteLog;
-use crate::resource_configs::ConfigResourceKind;
-use crate::tokens::DelegationToken;
-
-/// A change of settings: `Some` sets a value, `None` removes it.
-pub type ConfigChanges = Vec<(String, Option<String>)>;
+use crate::partition::Partition;
+use crate::remote_log::RemoteLog;
 
 /// The replicas of each new partition, the preferred leader first.
 pub type Assignments = Vec<Vec<NodeId>>;
@@ -279,6 +278,12 @@ pub enum Command {
     /// Changes the leader, the ISR or the replicas of a partition directly. The balancer uses it
     /// for its check of the partition epoch.
     ChangePartition(PartitionChange),
+}
+
+impl From<LinkCommand> for Command {
+    fn from(command: LinkCommand) -> Self {
+        Command::Link(command)
+    }
 }
 
 /// The state of the replicas in [`Command::YieldPartitions`].

@@ -4,18 +4,19 @@
 use chronik_base::Uuid;
 
 use crate::codec::{CodecError, MetaDecoder, MetaEncoder};
-use crate::command::{AlterPartition, Assignments, Command, ConfigChanges, PartitionChange, ReplicaFault};
-use crate::image::{Configs, Endpoint};
-use crate::import::{get_imported, put_imported};
+use crate::command::{AlterPartition, Assignments, Command, PartitionChange, ReplicaFault};
+use crate::config_resources::ConfigResourceKind;
+use crate::configs::{ConfigChanges, get_configs, put_configs};
+use crate::delegation_token::{get_token, put_token};
+use crate::image::Endpoint;
+use crate::imported_topic::{get_imported, put_imported};
 use crate::level::FeatureLevel;
 use crate::links_command_codec::{get_link_command, known_link_command, link_command_kind, put_link_command};
-use crate::remote::{get_remote_log, put_remote_log};
-use crate::resource_configs::ConfigResourceKind;
+use crate::remote_log::{get_remote_log, put_remote_log};
 use crate::security_codec::{
     get_acls, get_credential, get_credential_key, get_entity, get_limit, get_members, put_acls,
     put_credential, put_credential_key, put_entity, put_limit, put_members,
 };
-use crate::tokens::{get_token, put_token};
 
 const SET_CLUSTER_ID: u8 = 1;
 const REGISTER_BROKER: u8 = 2;
@@ -458,20 +459,6 @@ fn put_assignments(out: &mut MetaEncoder, assignments: &Assignments) {
 
 fn get_assignments(input: &mut MetaDecoder<'_>) -> Result<Assignments, CodecError> {
     input.list("assignments", |input| input.nodes("replicas"))
-}
-
-pub(crate) fn put_configs(out: &mut MetaEncoder, configs: &Configs) {
-    out.list(configs.iter(), |out, (name, value)| {
-        out.text(name);
-        out.text(value);
-    });
-}
-
-pub(crate) fn get_configs(input: &mut MetaDecoder<'_>) -> Result<Configs, CodecError> {
-    let pairs = input.list("settings", |input| {
-        Ok((input.text("a setting's name")?.to_owned(), input.text("a setting's value")?.to_owned()))
-    })?;
-    Ok(pairs.into_iter().collect())
 }
 
 fn put_changes(out: &mut MetaEncoder, changes: &ConfigChanges) {

@@ -12,20 +12,10 @@ use std::sync::Arc;
 
 use chronik_base::{NodeId, mutant};
 
-use crate::image::{Broker, Configs, ElectionCounts, Image, Partition, Topic};
+use crate::configs::{Configs, UNCLEAN};
+use crate::image::{Broker, ElectionCounts, Image, Topic, min_in_sync, setting};
 use crate::ordered::OrderedMap;
-
-pub(crate) const MIN_IN_SYNC: &str = "min.insync.replicas";
-pub(crate) const UNCLEAN: &str = "unclean.leader.election.enable";
-
-/// Returns the topic's value of a setting, else the dynamic cluster-wide default.
-fn setting<'a>(topic: &'a Topic, defaults: &'a Configs, name: &str) -> Option<&'a str> {
-    topic.configs.get(name).or_else(|| defaults.get(name)).map(String::as_str)
-}
-
-pub(crate) fn min_in_sync(topic: &Topic, defaults: &Configs) -> usize {
-    setting(topic, defaults, MIN_IN_SYNC).and_then(|text| text.trim().parse().ok()).unwrap_or(1).max(1)
-}
+use crate::partition::Partition;
 
 /// The inputs of the election rules for the partitions of one topic.
 pub(crate) struct ElectionRules<'a> {

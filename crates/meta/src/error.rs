@@ -2,7 +2,7 @@
 
 use chronik_base::{ErrorCode, NodeId, TopicId, Uuid};
 
-use crate::image::MetaOffset;
+use crate::history::MetaOffset;
 use crate::links_error::LinkRejection;
 
 /// The reason a command was not applied.

@@ -8,7 +8,7 @@ use chronik_files::frame::{self, FrameMarker, FrameRead};
 use crate::codec::{CodecError, MetaDecoder, MetaEncoder};
 use crate::command::Command;
 use crate::command_codec::{get_commands, put_commands};
-use crate::image::MetaOffset;
+use crate::history::MetaOffset;
 
 /// The marker at the start of each frame.
 const MARKER: FrameMarker = *b"cmf\x01";

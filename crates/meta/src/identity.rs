@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use chronik_base::{NodeId, Timestamp, Uuid};
 
-use crate::store::StoreError;
+use crate::store_error::StoreError;
 
 const FILE: &str = "node.toml";
 

@@ -7,22 +7,18 @@ use std::sync::Arc;
 
 use chronik_base::{NodeId, Timestamp, TopicId, Uuid};
 
-use crate::elections::{MIN_IN_SYNC, min_in_sync};
+use crate::config_resources::ResourceConfigs;
+use crate::configs::{Configs, MIN_IN_SYNC};
+use crate::delegation_token::DelegationToken;
+use crate::history::MetaOffset;
 use crate::level::FeatureLevel;
 use crate::links::LinkTables;
 use crate::ordered::OrderedMap;
+use crate::partition::Partition;
 use crate::partitions::Partitions;
 use crate::placement::PlacementCandidate;
-use crate::remote::RemoteLog;
-use crate::resource_configs::ResourceConfigs;
+use crate::remote_log::RemoteLog;
 use crate::security::SecurityMetadata;
-use crate::tokens::DelegationToken;
-
-/// Settings by name, as text in Kafka's form.
-pub type Configs = BTreeMap<String, String>;
-
-/// The offset of a command in the metadata log, starting at 1; 0 means "before the first".
-pub type MetaOffset = u64;
 
 /// The cluster metadata after the command at [`Image::offset`].
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -52,7 +48,7 @@ pub struct Image {
     /// [`Image::level`].
     pub(crate) level: FeatureLevel,
     /// The last epochs of the metadata history, oldest first.
-    pub(crate) epochs: Arc<Vec<crate::lineage::Epoch>>,
+    pub(crate) epochs: Arc<Vec<crate::history::Epoch>>,
 }
 
 /// Leader election counts since the cluster was created.
@@ -163,66 +159,13 @@ pub struct Topic {
     pub configs: Arc<Configs>,
 }
 
-/// The replicated state of a partition.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Partition {
-    /// The broker that leads it; -1 if none does.
-    pub leader: NodeId,
-    /// Raised with each new leader.
-    pub leader_epoch: i32,
-    /// Raised with each change of these fields.
-    pub partition_epoch: i32,
-    /// The replicas, preferred leader first.
-    pub replicas: Box<[NodeId]>,
-    /// The in-sync replicas, in the order of `replicas`. While there is a leader it is one of them, and none
-    /// is fenced. Empty if the last one's disk was wiped.
-    pub isr: Box<[NodeId]>,
-    /// Replicas that left an ISR below `min.insync.replicas` but still hold all acknowledged records
-    /// (KIP-966), because the high watermark does not move while the ISR is that small.
-    pub eligible_leaders: Box<[NodeId]>,
-    /// Replicas that are being added by a reassignment (KIP-455).
-    pub adding: Box<[NodeId]>,
-    /// Replicas that are being removed by a reassignment.
-    pub removing: Box<[NodeId]>,
+/// Returns the topic's value of a setting, else the dynamic cluster-wide default.
+pub(crate) fn setting<'a>(topic: &'a Topic, defaults: &'a Configs, name: &str) -> Option<&'a str> {
+    topic.configs.get(name).or_else(|| defaults.get(name)).map(String::as_str)
 }
 
-impl Partition {
-    /// A new partition on `replicas`: the first one leads, all are in sync.
-    pub fn new(replicas: &[NodeId]) -> Self {
-        Self {
-            leader: replicas.first().copied().unwrap_or(-1),
-            leader_epoch: 0,
-            partition_epoch: 0,
-            replicas: replicas.into(),
-            isr: replicas.into(),
-            eligible_leaders: Box::default(),
-            adding: Box::default(),
-            removing: Box::default(),
-        }
-    }
-
-    /// Returns the target replicas of the ongoing reassignment, or all replicas if there is none.
-    pub fn target(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.replicas.iter().copied().filter(|id| !self.removing.contains(id))
-    }
-
-    /// Whether a clean election may choose `node`, which therefore must have all committed records.
-    pub fn is_electable(&self, node: NodeId) -> bool {
-        self.isr.contains(&node) || self.eligible_leaders.contains(&node)
-    }
-
-    /// Whether a reassignment is in progress.
-    pub fn is_reassigned(&self) -> bool {
-        !self.adding.is_empty() || !self.removing.is_empty()
-    }
-
-    /// Returns the ISR size needed to advance the high watermark if `min.insync.replicas` is `min`: at least 1, and at
-    /// most the replica count before or after an ongoing reassignment.
-    pub fn needed_in_sync(&self, min: usize) -> usize {
-        let after = self.replicas.len().saturating_sub(self.removing.len());
-        let before = self.replicas.len().saturating_sub(self.adding.len());
-        min.min(before).min(after).max(1)
-    }
+pub(crate) fn min_in_sync(topic: &Topic, defaults: &Configs) -> usize {
+    setting(topic, defaults, MIN_IN_SYNC).and_then(|text| text.trim().parse().ok()).unwrap_or(1).max(1)
 }
 
 impl Image {

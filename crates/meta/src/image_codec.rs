@@ -6,18 +6,18 @@ use std::sync::Arc;
 use chronik_base::Uuid;
 
 use crate::codec::{CodecError, MetaDecoder, MetaEncoder};
-use crate::command_codec::{
-    get_configs, get_endpoints, get_level, get_levels, put_configs, put_endpoints, put_levels,
-};
-use crate::image::{Broker, ElectionCounts, Image, Partition, Topic};
+use crate::command_codec::{get_endpoints, get_level, get_levels, put_endpoints, put_levels};
+use crate::config_resources::ResourceConfigs;
+use crate::configs::{get_configs, put_configs};
+use crate::delegation_token::{get_token, put_token};
+use crate::history::{get_epoch, put_epoch};
+use crate::image::{Broker, ElectionCounts, Image, Topic};
 use crate::level::FeatureLevel;
-use crate::lineage::{get_epoch, put_epoch};
 use crate::links_codec::{get_link_tables, put_link_tables};
+use crate::partition::Partition;
 use crate::partitions::Partitions;
-use crate::remote::{get_remote_log, put_remote_log};
-use crate::resource_configs::ResourceConfigs;
+use crate::remote_log::{get_remote_log, put_remote_log};
 use crate::security_codec::{get_security, get_user_groups, put_security, put_user_groups};
-use crate::tokens::{get_token, put_token};
 
 /// The latest encoding version. Version 1 added fencing and election state; 2 added ACLs, credentials and quotas; 3
 /// added features and delegation tokens; 4 added the history epochs; 5 added the configs of groups and client metrics;

@@ -7,7 +7,8 @@ use chronik_base::{NodeId, TopicId};
 use crate::command::AlterPartition;
 use crate::elections::lead;
 use crate::error::MetaError;
-use crate::image::{Image, Partition};
+use crate::image::Image;
+use crate::partition::Partition;
 
 impl Image {
     pub(crate) fn known_partition(&self, topic: &TopicId, partition: i32) -> Result<&Partition, MetaError> {

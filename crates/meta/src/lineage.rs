@@ -11,21 +11,11 @@ use std::sync::Arc;
 
 use chronik_base::Uuid;
 
-use crate::codec::{CodecError, MetaDecoder, MetaEncoder};
-use crate::image::{Image, MetaOffset};
+use crate::history::{Epoch, MetaOffset};
+use crate::image::Image;
 
 /// How many epochs an image keeps. This is part of the format.
 const EPOCHS_MAX: usize = 256;
-
-/// The commands of one metadata leadership.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Epoch {
-    id: Uuid,
-    /// The offset of its first command.
-    start: MetaOffset,
-    /// A hash of the id and start of this epoch and of all earlier ones.
-    digest: u64,
-}
 
 /// A point in a history of the metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,20 +90,6 @@ impl Image {
         epochs.drain(..epochs.len().saturating_sub(EPOCHS_MAX - 1));
         epochs.push(Epoch { id, start: self.offset, digest });
     }
-}
-
-pub(crate) fn put_epoch(out: &mut MetaEncoder, epoch: &Epoch) {
-    out.uuid(&epoch.id);
-    out.unsigned(epoch.start);
-    out.unsigned(epoch.digest);
-}
-
-pub(crate) fn get_epoch(input: &mut MetaDecoder<'_>) -> Result<Epoch, CodecError> {
-    Ok(Epoch {
-        id: input.uuid("an epoch id")?,
-        start: input.unsigned("an epoch's start")?,
-        digest: input.unsigned("an epoch's digest")?,
-    })
 }
 
 #[cfg(test)]

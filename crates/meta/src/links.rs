@@ -1,12 +1,11 @@
 //! Cluster links: their settings, and their part of the image.
 
 use std::fmt;
-use std::ops::Range;
 use std::sync::Arc;
 
 use chronik_base::{Timestamp, TopicId, Uuid};
 
-use crate::image::{Configs, Image, Topic};
+use crate::configs::Configs;
 use crate::links_topic::LinkedTopic;
 use crate::ordered::OrderedMap;
 use crate::security::SecurityMetadata;
@@ -30,7 +29,7 @@ pub struct Link {
     pub deleted_topics: OrderedMap<Arc<str>, ()>,
     /// The ACLs that the link has created, and the quotas last taken from the source. It has no credentials.
     pub synced: Arc<SecurityMetadata>,
-    /// Set when its last mirror is promoted or deleted, so that [`Image::is_link_promoted`] outlasts later topics.
+    /// Set when its last mirror is promoted or deleted, so that [`Image::is_link_promoted`](crate::Image::is_link_promoted) outlasts later topics.
     pub stays_promoted: bool,
 }
 
@@ -138,75 +137,12 @@ pub fn glob_matches(pattern: &str, name: &str) -> bool {
     middle.split('*').try_fold(inner, |text, part| text.split_once(part).map(|(_, after)| after)).is_some()
 }
 
-/// The links' part of an [`Image`].
+/// The links' part of an [`Image`](crate::Image).
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct LinkTables {
     pub(crate) by_name: OrderedMap<Arc<str>, Arc<Link>>,
     /// By local topic id. An entry lives as long as its topic.
     pub(crate) topics: OrderedMap<TopicId, Arc<LinkedTopic>>,
-    /// The end of [`Image::colliding_producer_ids`]; `None` until the allocator has moved.
+    /// The end of [`Image::colliding_producer_ids`](crate::Image::colliding_producer_ids); `None` until the allocator has moved.
     pub(crate) colliding_end: Option<i64>,
-}
-
-impl Image {
-    /// Returns all links, ordered by name.
-    pub fn links(&self) -> impl Iterator<Item = &Arc<Link>> {
-        self.links.by_name.iter().map(|(_, link)| link)
-    }
-
-    /// Returns the link of that name.
-    pub fn link(&self, name: &str) -> Option<&Arc<Link>> {
-        self.links.by_name.get(name)
-    }
-
-    /// Returns the link with that id.
-    pub fn link_by_id(&self, id: &Uuid) -> Option<&Arc<Link>> {
-        self.links().find(|link| link.id == *id)
-    }
-
-    /// Returns the state of a topic that a link has created, also after its promotion.
-    pub fn linked_topic(&self, id: &TopicId) -> Option<&Arc<LinkedTopic>> {
-        self.links.topics.get(id)
-    }
-
-    /// Returns the topics that links have created, including promoted ones, ordered by id.
-    pub fn linked_topics(&self) -> impl Iterator<Item = (&Arc<Topic>, &Arc<LinkedTopic>)> {
-        self.links.topics.iter().filter_map(|(id, linked)| Some((self.topic_by_id(id)?, linked)))
-    }
-
-    /// Returns the [`Image::linked_topics`] of one link.
-    pub fn topics_of_link(&self, link: Uuid) -> impl Iterator<Item = (&Arc<Topic>, &Arc<LinkedTopic>)> {
-        self.linked_topics().filter(move |(_, linked)| linked.link == link)
-    }
-
-    /// Returns whether a link has topics, and all of them are promoted. That outlasts new and deleted topics, until
-    /// the topic patterns change or a sync is switched on.
-    pub fn is_link_promoted(&self, link: Uuid) -> bool {
-        if self.link_by_id(&link).is_some_and(|link| link.stays_promoted) {
-            return true;
-        }
-        let mut topics = self.topics_of_link(link).peekable();
-        topics.peek().is_some() && topics.all(|(_, linked)| linked.state.is_promoted())
-    }
-
-    /// Returns the same metadata without the links' client properties.
-    #[must_use]
-    pub fn without_link_secrets(&self) -> Self {
-        let mut image = self.clone();
-        for mut link in self.links().cloned() {
-            Arc::make_mut(&mut Arc::make_mut(&mut link).settings).properties = LinkProperties::default();
-            image.links.by_name.insert(link.name.clone(), link);
-        }
-        image
-    }
-
-    /// Returns the producer ids that this cluster allocated before its first link. A source may have issued them too.
-    pub fn colliding_producer_ids(&self) -> Range<i64> {
-        0..self.links.colliding_end.unwrap_or(0)
-    }
-
-    /// Returns whether a link has moved the producer id allocator to a high range.
-    pub fn has_moved_producer_ids(&self) -> bool {
-        self.links.colliding_end.is_some()
-    }
 }

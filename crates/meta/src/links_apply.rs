@@ -6,12 +6,14 @@ use std::sync::Arc;
 use chronik_access::{Acl, Limit, QuotaEntity, QuotaKey};
 use chronik_base::{TopicId, Uuid};
 
-use crate::command::{Assignments, ConfigChanges};
-use crate::image::{Image, Partition, Topic};
+use crate::command::Assignments;
+use crate::configs::ConfigChanges;
+use crate::image::{Image, Topic};
 use crate::links::{Link, LinkSettings};
 use crate::links_command::{LinkCommand, MirrorTransition, NewLinkedPartition, NewLinkedTopic};
 use crate::links_topic::{EPOCH_STEP, LinkedTopic, MirrorOrigin, MirrorState, MirrorStop};
 use crate::ordered::OrderedMap;
+use crate::partition::Partition;
 use crate::partitions::Partitions;
 
 /// Returns where the producer ids continue after the first link: far above Kafka's, apart from those of another linked

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::codec::{CodecError, MetaDecoder, MetaEncoder};
-use crate::command_codec::{get_configs, put_configs};
+use crate::configs::{get_configs, put_configs};
 use crate::links::{Link, LinkSettings, LinkTables, NamePatterns};
 use crate::links_topic::{LinkedTopic, MirrorEnd, MirrorOrigin, MirrorState, MirrorStop, MirrorStopCause};
 use crate::ordered::OrderedMap;

@@ -6,12 +6,11 @@ use std::sync::Arc;
 use chronik_access::{Acl, Limit, QuotaEntity, QuotaKey};
 use chronik_base::{NodeId, Timestamp, TopicId, Uuid};
 
-use crate::command::Command;
-use crate::image::Configs;
+use crate::configs::Configs;
 use crate::links::LinkSettings;
 use crate::links_topic::{MirrorEnd, MirrorOrigin, MirrorState, MirrorStop};
 
-/// The content of [`Command::Link`].
+/// The content of [`Command::Link`](crate::Command::Link).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LinkCommand {
     /// Creates a link. The cluster's first one moves the producer id allocator to a range that `id` determines.
@@ -139,12 +138,6 @@ pub enum LinkCommand {
         /// The end of the other cluster's colliding ids.
         colliding_end: i64,
     },
-}
-
-impl From<LinkCommand> for Command {
-    fn from(command: LinkCommand) -> Self {
-        Command::Link(command)
-    }
 }
 
 /// The content of [`LinkCommand::CreateTopic`].

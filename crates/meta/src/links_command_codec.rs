@@ -1,7 +1,7 @@
 //! The encoding of the links' commands. Their kinds continue those of `command_codec.rs`.
 
 use crate::codec::{CodecError, MetaDecoder, MetaEncoder};
-use crate::command_codec::{get_configs, put_configs};
+use crate::configs::{get_configs, put_configs};
 use crate::links_codec::{
     get_ends, get_origin, get_settings, get_state, get_stop, put_ends, put_origin, put_settings, put_state,
     put_stop,

@@ -3,8 +3,8 @@
 use std::fmt::Display;
 use std::ops::RangeInclusive;
 
+use crate::configs::Configs;
 use crate::error::MetaError;
-use crate::image::Configs;
 use crate::links::{LinkSettings, NamePatterns};
 use crate::links_error::LinkRejection;
 use crate::links_topic::MirrorOrigin;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use chronik_base::{Timestamp, TopicId, Uuid};
 
-use crate::image::Configs;
+use crate::configs::Configs;
 use crate::ordered::OrderedMap;
 
 /// The lead of a mirror's leader epoch over the source's, so that few elections there need a change here.

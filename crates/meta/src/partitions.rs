@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use chronik_base::Capacity;
 
-use crate::image::Partition;
+use crate::partition::Partition;
 
 /// The number of partitions per chunk.
 const PIECE: Capacity = Capacity::new(32, 2);

@@ -6,7 +6,8 @@ use chronik_base::{NodeId, TopicId};
 
 use crate::elections::{ElectionRules, lead};
 use crate::error::MetaError;
-use crate::image::{ElectionCounts, Image, Partition};
+use crate::image::{ElectionCounts, Image};
+use crate::partition::Partition;
 
 impl Image {
     pub(crate) fn check_reassign(

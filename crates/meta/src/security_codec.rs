@@ -6,8 +6,8 @@ use chronik_access::{
 };
 
 use crate::codec::{CodecError, MetaDecoder, MetaEncoder};
+use crate::delegation_token::get_principal;
 use crate::security::SecurityMetadata;
-use crate::tokens::get_principal;
 
 pub(crate) fn put_acls<'a>(out: &mut MetaEncoder, acls: impl ExactSizeIterator<Item = &'a Acl>) {
     out.list(acls, |out, acl| {

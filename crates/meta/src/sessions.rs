@@ -7,7 +7,8 @@ use chronik_base::NodeId;
 
 use crate::command::Command;
 use crate::error::MetaError;
-use crate::image::{Broker, Image, MetaOffset};
+use crate::history::MetaOffset;
+use crate::image::{Broker, Image};
 
 /// A broker heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

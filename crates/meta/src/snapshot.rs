@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use crate::image::Image;
-use crate::store::{StoreError, check_head};
+use crate::store_error::{StoreError, check_head};
 
 /// The magic and the format version. They are followed by the length (8 bytes) and CRC-32C (4), little-endian, and the
 /// image.

@@ -10,7 +10,8 @@ use chronik_files::Worker;
 
 use crate::command::{Command, Reply};
 use crate::error::MetaError;
-use crate::image::{Image, MetaOffset};
+use crate::history::MetaOffset;
+use crate::image::Image;
 use crate::store::MetaStore;
 
 /// The result of each command of a submission, in order.
