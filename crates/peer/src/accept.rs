@@ -22,7 +22,7 @@ use crate::hello::{Greeting, Hello, RejectionCode, RejectionFrame};
 use crate::inbound::InboundLink;
 use crate::link::{LinkSide, PeerLink};
 use crate::link_socket::LinkSocket;
-use crate::peers::PeersShared;
+use crate::peers_shared::PeersShared;
 use crate::proof::{self, EncryptionOffer, PROOF_BYTES_MAX};
 use crate::reader::{FrameReadError, PeerFrameReader};
 use crate::secret::ClusterSecret;

@@ -10,11 +10,11 @@ use chronik_identity::{AdmissionControl, AdmissionDecision, Conflict, NodeRegist
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
-use crate::error::LinkEnd;
-use crate::handler::PeerInfo;
+use crate::error::{LinkEnd, Rejection};
 use crate::link_shared::LinkShared;
 use crate::log_limit::PeerLogLimiter;
-use crate::status::{RejectedConnection, Rejection};
+use crate::peer_info::PeerInfo;
+use crate::status::RejectedConnection;
 
 /// How often a waiting connection checks whether the incumbent has sent data. Polling the byte counters keeps admission
 /// control off the read path.

@@ -11,7 +11,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 
-use crate::error::DialError;
+use crate::error::{DialError, Rejection};
 use crate::frame::{FrameError, FrameType, GREETING_BYTES_MAX, HEADER_BYTES, PAYLOAD_BYTES_MAX, PeerFrame};
 use crate::hello::{Greeting, Hello, RejectionCode, RejectionFrame};
 use crate::link_socket::LinkSocket;
@@ -20,7 +20,6 @@ use crate::out_frame::Outgoing;
 use crate::proof;
 use crate::reader::{FrameReadError, PeerFrameReader};
 use crate::secret::{ClusterSecret, Dialler};
-use crate::status::Rejection;
 
 /// The number of bytes of a foreign protocol's response to show in errors.
 const SHOWN_BYTES: usize = 16;

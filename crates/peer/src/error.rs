@@ -1,9 +1,9 @@
 //! Errors of inter-broker connections, each with a one-line message.
 
 use chronik_base::{CallError, NodeId, Uuid};
+use chronik_identity::Conflict;
 
 use crate::frame::{FrameError, PAYLOAD_BYTES_MAX, PROTOCOL_VERSION};
-use crate::status::Rejection;
 
 /// Why a node cannot be reached at an address.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -251,3 +251,19 @@ pub enum AddressCallError {
         waited_ms: u64,
     },
 }
+
+/// Another node has rejected this process, because a different one has its node id.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Rejection {
+    /// The address of the rejecting node.
+    pub address: String,
+    /// That node's view of the id conflict.
+    pub conflict: Conflict,
+    /// The cause and the remedy, in one line.
+    pub problem: String,
+}
+
+/// A hello or rejection that cannot be decoded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("cannot decode the peer's {0}")]
+pub(crate) struct MalformedField(pub(crate) &'static str);

@@ -1,34 +1,12 @@
 //! The interface between the connections and their owner.
 
-use std::net::SocketAddr;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use chronik_base::{BoxFuture, NodeId};
 
-use crate::hello::Hello;
 use crate::inbound::InboundLink;
-use crate::out_frame::OutFrame;
-
-/// The other end of a link.
-#[derive(Clone, Debug)]
-pub struct PeerInfo {
-    /// The peer's hello.
-    pub hello: Hello,
-    /// The address of its socket. For an accepted link that is not where it listens.
-    pub address: SocketAddr,
-    /// Whether the connection uses TLS.
-    pub is_encrypted: bool,
-    /// The link id, unique within this process and increasing.
-    pub link: u64,
-}
-
-impl PeerInfo {
-    /// The other node's id.
-    pub fn node(&self) -> NodeId {
-        self.hello.node_id
-    }
-}
+use crate::peer_info::PeerInfo;
 
 /// A change of the link that this node dials.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,12 +64,4 @@ pub trait PeerHandler: Send + Sync + 'static {
     fn event(&self, node: NodeId, event: PeerEvent) {
         let _ = (node, event);
     }
-}
-
-/// Bulk data for an accepted link. The link polls it when its socket has room and no small message is queued.
-pub trait BulkSource: Send + Sync + 'static {
-    /// Returns the next message, or `None` if there is none now; [`InboundLink::wake`] then makes the link poll again.
-    /// Runs on the link's task and must not block: return on-disk data as a file range. A payload should not exceed
-    /// [`BULK_FRAME_BYTES`](crate::BULK_FRAME_BYTES).
-    fn next(&self) -> Option<OutFrame>;
 }

@@ -4,6 +4,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use chronik_base::{NodeId, Uuid};
 use chronik_identity::{Conflict, ConflictKind, Process};
 
+use crate::error::MalformedField;
 use crate::proof::AuthClaim;
 
 /// The maximum length of the software version in a hello, in bytes. Longer ones are truncated.
@@ -68,11 +69,6 @@ pub(crate) struct RejectionFrame {
     pub(crate) hello: Hello,
     pub(crate) text: String,
 }
-
-/// A hello or rejection that cannot be decoded.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("cannot decode the peer's {0}")]
-pub(crate) struct MalformedField(pub(crate) &'static str);
 
 impl Hello {
     /// Returns an anonymous hello, for peers that must not learn this node's identity.

@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use chronik_base::Chunk;
 
+use crate::bulk_source::BulkSource;
 use crate::error::{LinkEnd, SendError};
-use crate::handler::{BulkSource, PeerInfo};
 use crate::link_shared::LinkShared;
 use crate::out_frame::OutFrame;
+use crate::peer_info::PeerInfo;
 
 /// A link that another node dialled. Clones are handles of the same link, and do not keep it open.
 #[derive(Clone)]

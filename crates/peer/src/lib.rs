@@ -18,6 +18,7 @@
 
 mod accept;
 mod admission;
+mod bulk_source;
 mod by_address;
 mod dial;
 mod error;
@@ -33,35 +34,42 @@ mod link_socket;
 mod log_limit;
 mod network;
 mod out_frame;
+mod outbound;
 mod output;
+mod peer_info;
 mod peers;
+mod peers_shared;
 mod proof;
 mod read_ahead;
 mod reader;
 mod routes;
 mod secret;
 mod send_queue;
+mod settings;
 mod socket_options;
 mod status;
 mod target;
 
+pub use bulk_source::BulkSource;
 pub use chronik_identity::NodeRegistration;
-pub use error::{AddressCallError, DialError, LinkEnd, SendError};
+pub use error::{AddressCallError, DialError, LinkEnd, Rejection, SendError};
 pub use file_copier::FileCopier;
 pub use file_sender::FileSender;
 pub use frame::{
     BULK_FRAME_BYTES, FrameError, GREETING_BYTES_MAX, HEADER_BYTES, MAGIC, PAYLOAD_BYTES_MAX,
     PROTOCOL_VERSION,
 };
-pub use handler::{BulkSource, PeerEvent, PeerHandler, PeerInfo};
+pub use handler::{PeerEvent, PeerHandler};
 pub use hello::Hello;
 pub use inbound::InboundLink;
 pub use network::{PeerNetwork, PeerStream};
 pub use out_frame::OutFrame;
-pub use peers::{PeerSettings, Peers, PeersOptions};
+pub use peer_info::PeerInfo;
+pub use peers::{Peers, PeersOptions};
 pub use read_ahead::ReadAhead;
 pub use reader::count_frames;
 pub use routes::PersistAddresses;
 pub use secret::{ClusterSecret, UnusableSecret};
 pub use send_queue::SendQueue;
-pub use status::{DialState, InboundStatus, PeerLinkStatus, RejectedConnection, Rejection};
+pub use settings::PeerSettings;
+pub use status::{DialState, InboundStatus, PeerLinkStatus, RejectedConnection};

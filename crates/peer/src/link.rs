@@ -462,7 +462,7 @@ mod tests {
 
     use super::*;
     use crate::frame::HEADER_BYTES;
-    use crate::handler::PeerInfo;
+    use crate::peer_info::PeerInfo;
 
     /// A handler that always responds with these bytes.
     struct FixedResponder(Bytes);

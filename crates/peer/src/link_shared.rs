@@ -14,10 +14,11 @@ use chronik_base::{CallError, NodeId};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use crate::bulk_source::BulkSource;
 use crate::error::{LinkEnd, SendError};
 use crate::frame::FrameType;
-use crate::handler::{BulkSource, PeerInfo};
 use crate::out_frame::Outgoing;
+use crate::peer_info::PeerInfo;
 
 /// The shared state of one link.
 pub(crate) struct LinkShared {

@@ -1,6 +1,5 @@
 //! All connections of a node to other nodes.
 
-use std::collections::{HashMap, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -16,31 +15,28 @@ use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::Instant;
 
 use crate::accept;
-use crate::admission::{NotAdmitted, PeerAdmission, Ticket};
+use crate::admission::PeerAdmission;
 use crate::by_address::Addresses;
-use crate::dial::{DialTimes, dial};
-use crate::error::{AddressCallError, DialError, SendError};
-use crate::handler::{PeerHandler, PeerInfo};
-use crate::hello::{Greeting, Hello, RejectionCode};
+use crate::dial::dial;
+use crate::error::{AddressCallError, DialError, Rejection, SendError};
+use crate::handler::PeerHandler;
+use crate::hello::Hello;
 use crate::inbound::InboundLink;
-use crate::link::LinkTimeouts;
 use crate::link_shared::LinkShared;
 use crate::link_socket::LinkSocket;
 use crate::log_limit::PeerLogLimiter;
 use crate::network::{PeerNetwork, PeerStream};
 use crate::out_frame::OutFrame;
-use crate::proof::AuthClaim;
+use crate::peers_shared::{PeersShared, contradicts};
 use crate::routes::{PeerRoutes, PersistAddresses};
 use crate::secret::ClusterSecret;
-use crate::status::{InboundStatus, PeerLinkStatus, RejectedConnection, Rejection};
+use crate::settings::PeerSettings;
+use crate::status::{InboundStatus, PeerLinkStatus, RejectedConnection};
 use crate::target::DialTarget;
 
 /// The maximum number of TLS handshakes computed concurrently. Few nodes connect, but unauthenticated clients can start
 /// a handshake too.
 const HANDSHAKES_MAX: usize = 1;
-
-/// The number of rejected connections that are remembered.
-const REJECTED_MAX: usize = 16;
 
 /// The options of the connections between nodes.
 #[derive(Clone)]
@@ -57,103 +53,10 @@ pub struct PeersOptions {
     pub secret: ClusterSecret,
 }
 
-/// Timeouts and limits of inter-broker connections.
-#[derive(Clone, Copy, Debug)]
-pub struct PeerSettings {
-    /// The maximum bytes of queued messages per link (16 MiB). Further messages are rejected, and so are calls while
-    /// this much of any kind is queued. Bulk data from a [`BulkSource`](crate::BulkSource) is never queued here.
-    pub queued_bytes_max: usize,
-    /// A link that has sent nothing for this long sends a heartbeat (400 ms).
-    pub heartbeat: Duration,
-    /// A link that has received nothing for this long ends (1.5 s).
-    pub silence_max: Duration,
-    /// How long to wait for a connection, and before that for the lookup of the host's address (2 s each).
-    pub connect_timeout: Duration,
-    /// The timeout for the peer's hello (5 s).
-    pub greeting_timeout: Duration,
-    /// The backoff after the first failed dial (50 ms). It doubles with each further failure.
-    pub backoff_min: Duration,
-    /// The maximum backoff (2 s).
-    pub backoff_max: Duration,
-    /// The idle timeout of a transient connection (10 s).
-    pub address_idle_max: Duration,
-}
-
-impl Default for PeerSettings {
-    fn default() -> Self {
-        Self {
-            queued_bytes_max: 16 << 20,
-            heartbeat: Duration::from_millis(400),
-            silence_max: Duration::from_millis(1_500),
-            connect_timeout: Duration::from_secs(2),
-            greeting_timeout: Duration::from_secs(5),
-            backoff_min: Duration::from_millis(50),
-            backoff_max: Duration::from_secs(2),
-            address_idle_max: Duration::from_secs(10),
-        }
-    }
-}
-
-impl PeerSettings {
-    /// Returns the defaults for `broker.session.timeout.ms`. A broken link ends a session early, so a link must
-    /// tolerate as much silence as the session does.
-    pub fn for_session(session: Duration) -> Self {
-        let defaults = Self::default();
-        Self { silence_max: defaults.silence_max.max(session), ..defaults }
-    }
-
-    /// Returns how long after a hello the data of another process with that node id shows that it still runs. It does
-    /// not grow with the session, because the decision must come within the dialler's `greeting_timeout`.
-    fn admission_wait(&self) -> Duration {
-        self.silence_max.min(Self::default().silence_max)
-    }
-
-    pub(crate) fn dial_times(&self) -> DialTimes {
-        DialTimes { connect: self.connect_timeout, greeting: self.greeting_timeout }
-    }
-
-    pub(crate) fn link_settings(&self, idle_max: Option<Duration>) -> LinkTimeouts {
-        LinkTimeouts { heartbeat: self.heartbeat, silence_max: self.silence_max, idle_max }
-    }
-}
-
 /// A node's connections to other nodes. Clones are handles of the same connections.
 #[derive(Clone)]
 pub struct Peers {
     shared: Arc<PeersShared>,
-}
-
-pub(crate) struct PeersShared {
-    pub(crate) handler: Arc<dyn PeerHandler>,
-    pub(crate) runtime: Handle,
-    /// `None` for TCP.
-    pub(crate) network: Option<Box<dyn PeerNetwork>>,
-    pub(crate) settings: PeerSettings,
-    pub(crate) log: PeerLogLimiter,
-    /// Notified when an inbound link is gone.
-    pub(crate) inbound_changed: Notify,
-    /// One permit for each TLS handshake that may be computed concurrently.
-    pub(crate) turns: Semaphore,
-    pub(crate) admission: PeerAdmission,
-    pub(crate) routes: PeerRoutes,
-    me: Mutex<Hello>,
-    secret: Mutex<Arc<ClusterSecret>>,
-    targets: Mutex<HashMap<NodeId, Arc<DialTarget>>>,
-    second_addresses: Mutex<Vec<(Option<NodeId>, String)>>,
-    inbound: Mutex<Inbound>,
-    addresses: Addresses,
-    rejected: Mutex<VecDeque<(SocketAddr, String, Instant)>>,
-    links: AtomicU64,
-    dials: AtomicU64,
-    is_closed: AtomicBool,
-}
-
-#[derive(Default)]
-struct Inbound {
-    /// The persistent link of each node, with its dial number.
-    lasting: HashMap<NodeId, (InboundLink, u64)>,
-    /// Transient links, by link id.
-    passing: HashMap<u64, InboundLink>,
 }
 
 impl Peers {
@@ -495,157 +398,6 @@ impl Transport for Peers {
             link.call(kind, payload, deadline.saturating_duration_since(Instant::now())).await
         })
     }
-}
-
-impl PeersShared {
-    /// See [`Peers::set_addresses`].
-    pub(crate) fn set_addresses(self: &Arc<Self>, addresses: Vec<(NodeId, String)>) {
-        let me = self.hello().node_id;
-        let desired: HashMap<NodeId, String> =
-            addresses.into_iter().filter(|(node, _)| *node != me).collect();
-        let mut targets = self.targets.lock();
-        let mut turns = HashMap::new();
-        targets.retain(|node, target| {
-            let stays = desired.get(node).is_some_and(|address| address == target.address());
-            if !stays {
-                target.stop("the peer's address was removed or changed");
-                turns.insert(*node, target.turn());
-            }
-            stays
-        });
-        if self.is_closed() {
-            return;
-        }
-        for (node, address) in desired {
-            targets.entry(node).or_insert_with(|| {
-                let target = DialTarget::new(node, address, turns.remove(&node).unwrap_or_default());
-                self.runtime.spawn(target.clone().run(self.clone()));
-                target
-            });
-        }
-    }
-
-    /// Waits until the process at the other end of `link` is admitted.
-    pub(crate) async fn admit(self: &Arc<Self>, link: &Arc<LinkShared>) -> Result<Ticket<'_>, NotAdmitted> {
-        let ticket = self.admission.admit(link).await?;
-        self.routes.on_admitted(self);
-        Ok(ticket)
-    }
-
-    pub(crate) fn hello(&self) -> Hello {
-        self.me.lock().clone()
-    }
-
-    /// Returns the inter-broker authentication settings.
-    pub(crate) fn secret(&self) -> Arc<ClusterSecret> {
-        self.secret.lock().clone()
-    }
-
-    /// Returns a fallback address for `node` other than its own `address`.
-    pub(crate) async fn second_address(self: &Arc<Self>, node: NodeId, address: &str) -> Option<String> {
-        let others = self.second_addresses.lock().clone();
-        for (id, other) in others.into_iter().filter(|(_, other)| other != address) {
-            let id = match id {
-                Some(id) => Some(id),
-                None => {
-                    let link = self.addresses.link(self, &other, false).await;
-                    link.ok().map(|link| link.peer.hello.node_id)
-                }
-            };
-            if id == Some(node) {
-                return Some(other);
-            }
-        }
-        None
-    }
-
-    /// Builds the hello for the next dial.
-    pub(crate) fn greeting(&self, expected: Option<NodeId>) -> Greeting {
-        let dial = self.dials.fetch_add(1, Ordering::Relaxed) + 1;
-        Greeting { hello: self.hello(), expected, dial, claim: AuthClaim::default() }
-    }
-
-    /// Whether a link on which this node sent the hello `sent` must close, because this node's identity has changed.
-    pub(crate) fn contradicts(&self, sent: &Hello, theirs: &Hello) -> bool {
-        contradicts(sent, &self.hello(), theirs)
-    }
-
-    pub(crate) fn new_link(&self, hello: Hello, address: SocketAddr, is_encrypted: bool) -> Arc<LinkShared> {
-        let link = self.links.fetch_add(1, Ordering::Relaxed) + 1;
-        LinkShared::new(PeerInfo { hello, address, is_encrypted, link }, self.settings.queued_bytes_max)
-    }
-
-    pub(crate) fn is_closed(&self) -> bool {
-        self.is_closed.load(Ordering::SeqCst)
-    }
-
-    /// Registers an inbound link. Returns the earlier link of the same node, if that has to end first. An
-    /// error means that this link must not exist.
-    pub(crate) fn register_inbound(
-        &self,
-        link: &InboundLink,
-        dial: u64,
-    ) -> Result<Option<InboundLink>, RejectionCode> {
-        let mut inbound = self.inbound.lock();
-        if self.is_closed() {
-            return Err(RejectionCode::Stopping);
-        }
-        if !link.is_lasting() {
-            inbound.passing.insert(link.id(), link.clone());
-            return Ok(None);
-        }
-        let hello = &link.peer().hello;
-        if let Some((earlier, earlier_dial)) = inbound.lasting.get(&hello.node_id) {
-            if earlier.peer().hello.incarnation == hello.incarnation && *earlier_dial > dial {
-                return Err(RejectionCode::Superseded);
-            }
-            return Ok(Some(earlier.clone()));
-        }
-        inbound.lasting.insert(hello.node_id, (link.clone(), dial));
-        Ok(None)
-    }
-
-    pub(crate) fn unregister_inbound(&self, link: &InboundLink) {
-        {
-            let mut inbound = self.inbound.lock();
-            inbound.passing.remove(&link.id());
-            let node = link.peer().node();
-            if inbound.lasting.get(&node).is_some_and(|(registered, _)| registered.id() == link.id()) {
-                inbound.lasting.remove(&node);
-            }
-        }
-        self.inbound_changed.notify_waiters();
-    }
-
-    /// Dials `node` immediately: it has connected to this node, so the dial will probably succeed.
-    pub(crate) fn nudge(&self, node: NodeId) {
-        if let Some(target) = self.targets.lock().get(&node) {
-            target.nudge();
-        }
-    }
-
-    /// Removes a closed transient link.
-    pub(crate) async fn forget_address(&self, address: &str, link: &Arc<LinkShared>) {
-        self.addresses.forget(address, link).await;
-    }
-
-    pub(crate) fn rejected(&self, address: SocketAddr, problem: &str) {
-        self.log.warn(&format!("rejected a peer connection from {}", address.ip()), problem);
-        let mut list = self.rejected.lock();
-        list.retain(|(other, line, _)| other.ip() != address.ip() || line != problem);
-        if list.len() >= REJECTED_MAX {
-            list.pop_front();
-        }
-        list.push_back((address, problem.to_owned(), Instant::now()));
-    }
-}
-
-/// Whether a link must close: this node presented itself to the peer (`theirs`) as `sent`, but is `now` a different
-/// node or in a different cluster.
-fn contradicts(sent: &Hello, now: &Hello, theirs: &Hello) -> bool {
-    let is_another = sent.node_id != now.node_id || sent.directory != now.directory;
-    let left_cluster = !sent.cluster_id.is_zero() && sent.cluster_id != now.cluster_id;
-    is_another || left_cluster || now.is_of_another_cluster(theirs)
 }
 
 fn inbound_status(link: &InboundLink) -> InboundStatus {

@@ -2,8 +2,10 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use crate::hello::MalformedField;
-use crate::secret::SECRETS_MAX;
+use crate::error::MalformedField;
+
+/// The maximum number of secrets that a node accepts: 2.
+pub(crate) const SECRETS_MAX: usize = 2;
 
 /// The maximum size of a SCRAM message between nodes, in bytes. They need about 160.
 const MESSAGE_BYTES_MAX: usize = 512;

@@ -14,10 +14,7 @@ use chronik_auth::{
 
 use crate::hello::Greeting;
 use crate::link_socket::LinkSocket;
-use crate::proof::{AuthClaim, EncryptionOffer};
-
-/// The maximum number of secrets that a node accepts: 2.
-pub(crate) const SECRETS_MAX: usize = 2;
+use crate::proof::{AuthClaim, EncryptionOffer, SECRETS_MAX};
 
 const MECHANISM: ScramMechanism = ScramMechanism::Sha512;
 

@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use chronik_base::NodeId;
-use chronik_identity::Conflict;
 
 use crate::error::DialError;
 use crate::hello::Hello;
@@ -73,15 +72,4 @@ pub struct RejectedConnection {
     pub problem: String,
     /// The time since the rejection.
     pub ago: Duration,
-}
-
-/// Another node has rejected this process, because a different one has its node id.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Rejection {
-    /// The address of the rejecting node.
-    pub address: String,
-    /// That node's view of the id conflict.
-    pub conflict: Conflict,
-    /// The cause and the remedy, in one line.
-    pub problem: String,
 }
