@@ -1,9 +1,6 @@
 //! API keys, named as in Kafka's protocol guide.
 
 use std::fmt;
-use std::ops::RangeInclusive;
-
-use crate::messages;
 
 macro_rules! flexible {
     (never) => {
@@ -165,11 +162,6 @@ impl ApiKey {
             Some(first) => version >= first,
             None => false,
         }
-    }
-
-    /// Returns the versions that this crate can decode and encode, if any. A broker may serve fewer.
-    pub const fn codec_versions(self) -> Option<RangeInclusive<i16>> {
-        messages::codec_versions(self)
     }
 }
 

@@ -23,8 +23,9 @@ pub fn index(schemas: &[Schema]) -> String {
         let _ = writeln!(out, "pub mod {};", schema.module);
     }
     out.push_str(
-        "\n/// Returns the versions of an API that the codec supports, if any.\n\
-         pub(crate) const fn codec_versions(key: ApiKey) -> Option<RangeInclusive<i16>> {\n    Some(match key {\n",
+        "\nimpl ApiKey {\n\
+         /// Returns the versions that this crate can decode and encode, if any. A broker may serve fewer.\n\
+         pub const fn codec_versions(self) -> Option<RangeInclusive<i16>> {\n    Some(match self {\n",
     );
     for schema in schemas {
         if let (Some((_, name)), Some(block)) = (&schema.api, schema.blocks.first()) {
@@ -32,7 +33,7 @@ pub fn index(schemas: &[Schema]) -> String {
             let _ = writeln!(out, "ApiKey::{name} => {first}..={last},");
         }
     }
-    out.push_str("        _ => return None,\n    })\n}\n");
+    out.push_str("        _ => return None,\n    })\n}\n}\n");
     out.push_str(
         "\n/// Locates `throttle_time_ms` in a response: returns the first version that has the field, and its byte offset\n\
          /// in the body. Returns `None` if the field is absent or follows variable-length fields.\n\
