@@ -15,17 +15,17 @@ use openraft::{EntryPayload, Instant as _, ServerState};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-use crate::machine::MachineShared;
+use crate::blocking_work::blocking;
+use crate::leadership::Leadership;
+use crate::machine::{MachineShared, Raft};
 use crate::messages::{PreVote, PreVoteResponse, RaftMessage, SnapshotPiece, kind};
 use crate::mutant::Mutant;
 use crate::network::RaftLinks;
-use crate::node::blocking;
 use crate::options::Timing;
 use crate::reversion::{contradicts, era_of};
-use crate::status::Leadership;
 use crate::storage::{LogStore, RaftLogShared, SnapshotFile};
 use crate::types::{
-    LogId, Metrics, Raft, Snapshot, SnapshotImage, SnapshotMeta, TypeConfig, Vote, count, node_id, raft_id,
+    LogId, Metrics, Snapshot, SnapshotImage, SnapshotMeta, TypeConfig, Vote, count, node_id, raft_id,
 };
 
 /// How long to wait for the files to close: an fsync may hang on a broken disk.

@@ -11,10 +11,12 @@
 //! - A node never mixes two histories. If a leader contradicts an entry that the node knows to be committed, or belongs
 //!   to a recovered quorum, the node stops participating: see [`Leadership::diverged_from`].
 
+mod blocking_work;
 mod codec;
 mod core;
 mod driver;
 mod error;
+mod leadership;
 mod machine;
 mod membership;
 mod messages;
@@ -29,11 +31,13 @@ mod storage;
 mod types;
 mod writer;
 
+pub use blocking_work::blocking;
 pub use error::{ChangeError, RaftStartError, WriteError};
+pub use leadership::Leadership;
 pub use mutant::Mutant;
-pub use node::{RaftNode, blocking};
+pub use node::RaftNode;
 pub use offline::{StoredVoter, create, read_stored, rewrite_image};
 pub use options::{OnRaftChange, RaftOptions, Timing};
 pub use reversion::{era_of, first_term_of, term_in_era};
-pub use status::{FollowerStatus, Leadership, RaftRole, RaftStatus};
+pub use status::{FollowerStatus, RaftRole, RaftStatus};
 pub use storage::RaftLogTruncation;

@@ -10,14 +10,16 @@ use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use tokio::sync::oneshot;
 
+use crate::blocking_work::blocking;
 use crate::error::RaftStartError;
-use crate::node::blocking;
 use crate::options::OnRaftChange;
 use crate::storage::{LogStore, SnapshotFile, io_error};
 use crate::types::{
     Applied, Entry, LogId, PayloadContent, Snapshot, SnapshotImage, SnapshotMeta, StoredMembership,
     TypeConfig,
 };
+
+pub(crate) type Raft = openraft::Raft<TypeConfig, Machine>;
 
 /// The applied state, for all readers.
 #[derive(Default)]

@@ -18,8 +18,8 @@ use openraft::raft::{
 };
 use openraft::{BasicNode, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 
+use crate::blocking_work::blocking;
 use crate::messages::{PreVote, PreVoteResponse, RaftMessage, SnapshotPiece, kind};
-use crate::node::blocking;
 use crate::storage::RaftLogShared;
 use crate::types::{Snapshot, SnapshotImage, TypeConfig, Vote, node_id};
 

@@ -1,29 +1,29 @@
 //! [`RaftNode`]: the owner's interface to a quorum member.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::{BoxFuture, Capacity, NodeId};
-use chronik_files::Host;
 use chronik_meta::{Command, Image, MetaOffset, Results};
 use openraft::{Config, ReadPolicy, SnapshotPolicy};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 
+use crate::blocking_work::blocking;
 use crate::core::Core;
 use crate::driver::{Driver, replace_leader};
 use crate::error::{RaftStartError, WriteError};
-use crate::machine::Machine;
+use crate::leadership::Leadership;
+use crate::machine::{Machine, Raft};
 use crate::mutant::Mutant;
 use crate::network::{Network, RaftLinks};
 use crate::options::{RaftOptions, Timing};
-use crate::status::{Leadership, RaftStatus};
+use crate::status::RaftStatus;
 use crate::storage::{self, RaftLogTruncation, StorageOptions};
-use crate::types::{EntryBytes, Raft, node_id, raft_id};
+use crate::types::{EntryBytes, node_id, raft_id};
 use crate::writer::{self, RaftSubmission};
 
 /// A log segment is rolled when it exceeds this size.
@@ -335,20 +335,5 @@ fn library_config(timing: &Timing) -> Config {
         max_in_snapshot_log_to_keep: KEEP_ENTRIES.get(),
         purge_batch_size: KEEP_ENTRIES.get() / 4 + 1,
         ..Config::default()
-    }
-}
-
-/// Runs work that may block: on the runtime's blocking pool, or inline on a simulated host.
-///
-/// # Errors
-/// The work panicked, or the runtime is shutting down.
-pub async fn blocking<T: Send + 'static>(
-    host: &Host,
-    work: impl FnOnce() -> T + Send + 'static,
-) -> io::Result<T> {
-    if host.is_simulated() {
-        Ok(work())
-    } else {
-        chronik_tasks::spawn_blocking(work).await.map_err(io::Error::other)
     }
 }

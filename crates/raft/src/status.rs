@@ -10,21 +10,6 @@ use openraft::{Instant, ServerState};
 use crate::core::Core;
 use crate::types::{Metrics, count, node_id};
 
-/// The leader, as far as this node knows.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Leadership {
-    /// The leader; `None` if none is known, or while this node leads without a majority.
-    pub leader: Option<NodeId>,
-    /// This node leads, a majority confirmed that within the lease, and it has applied everything that
-    /// earlier leaders acknowledged.
-    pub serving: bool,
-    /// The term; it grows with each election.
-    pub term: u64,
-    /// This node's log is from another history than that of the leader of this term, after a restore or a
-    /// recovery. The node rejects all calls until it is started with an empty directory.
-    pub diverged_from: Option<u64>,
-}
-
 /// A node's role in the quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RaftRole {
@@ -53,9 +38,9 @@ pub struct RaftStatus {
     pub vote: Option<NodeId>,
     /// True if that node won.
     pub vote_won: bool,
-    /// See [`Leadership::leader`].
+    /// See [`Leadership::leader`](crate::Leadership::leader).
     pub leader: Option<NodeId>,
-    /// See [`Leadership::serving`].
+    /// See [`Leadership::serving`](crate::Leadership::serving).
     pub serving: bool,
     /// Entries in the log, including those in the snapshot.
     pub last_log: u64,

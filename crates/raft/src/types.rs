@@ -10,8 +10,6 @@ use openraft::type_config::alias;
 use openraft::vote::RaftLeaderId;
 use openraft::{BasicNode, TokioRuntime};
 
-use crate::machine::Machine;
-
 #[cfg(not(simulation))]
 type Runtime = TokioRuntime;
 #[cfg(simulation)]
@@ -27,7 +25,6 @@ openraft::declare_raft_types!(
         AsyncRuntime = Runtime,
 );
 
-pub(crate) type Raft = openraft::Raft<TypeConfig, Machine>;
 pub(crate) type Entry = alias::EntryOf<TypeConfig>;
 pub(crate) type LeaderId = alias::LeaderIdOf<TypeConfig>;
 pub(crate) type LogId = alias::LogIdOf<TypeConfig>;

@@ -12,11 +12,10 @@ use chronik_files::Host;
 use chronik_files::disk::{DiskFile, OpenMode};
 use chronik_files::frame::FrameRead;
 
+use super::directory::StorageOptions;
+use super::errors::{are_too_many_open, damaged, io_error, unreadable};
+use super::format::{HEAD, check_crc, check_head, head, put_crc};
 use super::frame::{self, RaftLogRecord};
-use super::{
-    HEAD, RaftLogTruncation, StorageOptions, are_too_many_open, check_crc, check_head, damaged, head,
-    io_error, put_crc, unreadable,
-};
 use crate::codec::{ByteReader, put_optional_log_id};
 use crate::error::RaftStartError;
 use crate::mutant::Mutant;
@@ -79,6 +78,19 @@ impl Segment {
     fn note_truncation(&mut self, since: u64) {
         self.lowest_truncation = Some(self.lowest_truncation.map_or(since, |lowest| lowest.min(since)));
     }
+}
+
+/// A truncated log tail. Its write was incomplete, so it was never acknowledged.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RaftLogTruncation {
+    /// The file.
+    pub path: PathBuf,
+    /// The byte position of the truncation.
+    pub position: u64,
+    /// The number of bytes removed.
+    pub bytes: u64,
+    /// Why the tail is not a valid frame.
+    pub reason: String,
 }
 
 /// The files, open for appending.

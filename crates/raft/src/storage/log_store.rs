@@ -14,10 +14,12 @@ use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{LogState, OptionalSend, RaftLogReader};
 use tokio::sync::oneshot;
 
+use super::directory::{DirectoryLock, StorageOptions};
+use super::errors::io_error;
+use super::frame;
 use super::log_file::{LogFile, ReplayedLog};
 use super::small_files::{CommittedFile, VoteFile};
 use super::thread::{LogThread, RaftLogJob};
-use super::{DirectoryLock, StorageOptions, frame, io_error};
 use crate::codec::entry_size;
 use crate::error::RaftStartError;
 use crate::types::{Entry, LogId, TypeConfig, Vote};

@@ -7,8 +7,9 @@ use openraft::EntryPayload;
 use proptest::prelude::*;
 use tempfile::TempDir;
 
+use super::directory::StorageOptions;
+use super::frame;
 use super::log_file::{LogFile, ReplayedLog};
-use super::{StorageOptions, frame};
 use crate::types::{Entry, EntryBytes, LogId};
 
 fn log_id(term: u64, index: u64) -> LogId {

@@ -10,10 +10,9 @@ use chronik_base::sync::Mutex;
 use chronik_files::disk::{DiskFile, OpenMode};
 use chronik_meta::Image;
 
-use super::{
-    DirectoryLock, HEAD, PAUSE, StorageOptions, check_crc, check_head, damaged, head, io_error, passing,
-    put_crc, unreadable,
-};
+use super::directory::{DirectoryLock, StorageOptions};
+use super::errors::{PAUSE, damaged, io_error, passing, unreadable};
+use super::format::{HEAD, check_crc, check_head, head, put_crc};
 use crate::codec::{ByteReader, put_log_id, put_snapshot_meta, put_vote};
 use crate::error::RaftStartError;
 use crate::types::{LogId, SnapshotMeta, Vote};

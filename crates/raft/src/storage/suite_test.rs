@@ -3,7 +3,8 @@
 use openraft::testing::log::{StoreBuilder, Suite};
 use tempfile::TempDir;
 
-use super::{LogStore, StorageOptions, open};
+use super::directory::StorageOptions;
+use super::{LogStore, open};
 use crate::machine::Machine;
 use crate::types::TypeConfig;
 

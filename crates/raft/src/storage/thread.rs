@@ -8,9 +8,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use openraft::storage::IOFlushed;
 use tokio::sync::oneshot;
 
+use super::directory::{DirectoryLock, StorageOptions};
+use super::errors::{PAUSE, passing};
 use super::log_file::LogFile;
 use super::small_files::{CommittedFile, VoteFile};
-use super::{DirectoryLock, PAUSE, StorageOptions, passing};
 use crate::types::{LogId, TypeConfig, Vote};
 
 /// A job for the log thread.
