@@ -1,63 +1,13 @@
-//! The records inside a batch: one shared parser, and a zero-copy view.
+//! The records inside a batch: a zero-copy view.
 
 use std::borrow::Cow;
 
 use chronik_base::Timestamp;
 
 use crate::compression::CompressionError;
+use crate::fault::RecordFault;
 use crate::header::{BatchHeader, TimestampType};
-use crate::source::{RecordSource, SliceSource, SourceError};
-
-/// A defect in a record's encoding.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum RecordFault {
-    /// The record is incomplete.
-    #[error("the record is incomplete")]
-    Incomplete,
-    /// A varint with more bits than its type has.
-    #[error("a varint has more than {bits} bits")]
-    Varint {
-        /// Bits of the type: 32 or 64.
-        bits: u32,
-    },
-    /// A length below zero, or below -1 where -1 means null.
-    #[error("invalid {field} length {length}")]
-    Length {
-        /// The field that the length belongs to.
-        field: &'static str,
-        /// The declared length.
-        length: i32,
-    },
-    /// The size of the fields differs from the record's declared length.
-    #[error("the record declares {stated} bytes but its fields have {actual}")]
-    Size {
-        /// The record's own length field.
-        stated: u64,
-        /// The actual size of the fields.
-        actual: u64,
-    },
-    /// The offset is out of order.
-    #[error("invalid offset delta {found}, expected {lowest} to {highest}")]
-    OffsetDelta {
-        /// The delta in the record.
-        found: i32,
-        /// The smallest valid delta after the previous record.
-        lowest: i32,
-        /// The largest valid delta in the batch.
-        highest: i32,
-    },
-    /// The timestamp does not fit into 64 bits.
-    #[error("timestamp delta {delta} is out of range for base timestamp {base}")]
-    Timestamp {
-        /// The batch's base timestamp in milliseconds.
-        base: Timestamp,
-        /// The record's delta in milliseconds.
-        delta: i64,
-    },
-    /// More bytes follow after the last record.
-    #[error("trailing bytes after the last record of the batch")]
-    TrailingBytes,
-}
+use crate::source::{RecordSource, SliceSource, SourceError, Span, read_header, read_record_in_slice};
 
 /// Why the records of a batch cannot be read.
 #[derive(Debug, thiserror::Error)]
@@ -96,98 +46,6 @@ pub enum RecordsError {
         /// The codec's error.
         error: CompressionError,
     },
-}
-
-/// The positions of one record's parts, relative to the start of the first record.
-#[derive(Clone, Copy)]
-pub(crate) struct RecordShape {
-    pub end: u64,
-    pub attributes: u8,
-    pub timestamp_delta: i64,
-    pub offset_delta: i32,
-    /// Position and length; `None` for null.
-    pub key: Option<(u64, u64)>,
-    pub value: Option<(u64, u64)>,
-    pub header_count: i32,
-    pub headers_start: u64,
-}
-
-/// Reads one record and checks all of its lengths.
-#[inline(always)]
-pub(crate) fn read_record<S: RecordSource>(source: &mut S) -> Result<RecordShape, SourceError> {
-    let length = source.varint32()?;
-    let length = u64::try_from(length).map_err(|_| RecordFault::Length { field: "record", length })?;
-    let start = source.position();
-    let shape = read_fields(source)?;
-    if shape.end - start != length {
-        return Err(RecordFault::Size { stated: length, actual: shape.end - start }.into());
-    }
-    Ok(shape)
-}
-
-/// Like [`read_record`], but locates the next record from this one's length instead of its fields, so that the CPU can
-/// start on the next record earlier.
-#[inline(always)]
-pub(crate) fn read_record_in_slice(source: &mut SliceSource<'_>) -> Result<RecordShape, SourceError> {
-    let length = source.varint32()?;
-    let length = usize::try_from(length).map_err(|_| RecordFault::Length { field: "record", length })?;
-    let mut record = source.split(length)?;
-    let shape = read_fields(&mut record)?;
-    if !record.at_end()? {
-        let left = record.remaining() as u64;
-        return Err(RecordFault::Size { stated: length as u64, actual: length as u64 - left }.into());
-    }
-    Ok(shape)
-}
-
-#[inline(always)]
-fn read_fields<S: RecordSource>(source: &mut S) -> Result<RecordShape, SourceError> {
-    let attributes = source.byte()?;
-    let timestamp_delta = source.varint64()?;
-    let offset_delta = source.varint32()?;
-    let key = read_nullable(source, "key")?;
-    let value = read_nullable(source, "value")?;
-    let header_count = source.varint32()?;
-    if header_count < 0 {
-        return Err(RecordFault::Length { field: "header list", length: header_count }.into());
-    }
-    let headers_start = source.position();
-    for _ in 0..header_count {
-        read_header(source)?;
-    }
-    let end = source.position();
-    Ok(RecordShape {
-        end,
-        attributes,
-        timestamp_delta,
-        offset_delta,
-        key,
-        value,
-        header_count,
-        headers_start,
-    })
-}
-
-#[inline(always)]
-fn read_nullable<S: RecordSource>(
-    source: &mut S,
-    field: &'static str,
-) -> Result<Option<(u64, u64)>, SourceError> {
-    let length = source.varint32()?;
-    if length < 0 {
-        return if length == -1 { Ok(None) } else { Err(RecordFault::Length { field, length }.into()) };
-    }
-    let at = source.position();
-    source.skip(length as u64)?;
-    Ok(Some((at, length as u64)))
-}
-
-type Span = (u64, u64);
-
-fn read_header<S: RecordSource>(source: &mut S) -> Result<(Span, Option<Span>), SourceError> {
-    let key = read_nullable(source, "header key")?
-        .ok_or(RecordFault::Length { field: "header key", length: -1 })?;
-    Ok((key, read_nullable(source, "header value")?))
 }
 
 fn span(bytes: &[u8], (at, length): Span) -> &[u8] {

@@ -2,65 +2,14 @@
 
 use chronik_base::{ErrorCode, Timestamp};
 
+use crate::fault::RecordFault;
 use crate::header::{BatchHeader, NO_TIMESTAMP, TimestampType};
-use crate::record::{RecordFault, timestamp};
+use crate::produce_rules::ProduceRules;
+use crate::record::timestamp;
+use crate::scan_result::{Issues, RecordScan};
 use crate::skim::Skimmer;
 use crate::source::{RecordSource, SliceSource, SourceError};
-use crate::validate::{ProduceRules, RecordIssue};
 use crate::varint;
-
-/// Maximum number of records listed in an error. The whole batch is rejected anyway.
-pub const RECORD_ISSUES_MAX: usize = 1000;
-
-/// The result of the checks.
-pub(crate) struct RecordScan {
-    /// Largest timestamp, -1 if no record has one.
-    pub max_timestamp: Timestamp,
-    /// Offset delta of the first record that has it, -1 if none.
-    pub max_timestamp_delta: i32,
-    /// Uncompressed size of the records.
-    pub uncompressed_size: u64,
-    /// Records that break a rule. The batch itself is complete.
-    pub issues: Issues,
-    /// Whether the offset deltas do not count up from 0, so that the records must be renumbered before they are read.
-    pub is_misnumbered: bool,
-}
-
-impl RecordScan {
-    /// Keeps the largest timestamp, and the first record that has it.
-    #[inline(always)]
-    pub(crate) fn note_timestamp(&mut self, timestamp: Timestamp, index: i32) {
-        if timestamp > self.max_timestamp {
-            self.max_timestamp = timestamp;
-            self.max_timestamp_delta = index;
-        }
-    }
-
-    #[cold]
-    #[inline(never)]
-    fn misnumbered(&mut self) {
-        self.is_misnumbered = true;
-    }
-}
-
-/// The rejected records.
-#[derive(Default)]
-pub(crate) struct Issues {
-    pub listed: Vec<RecordIssue>,
-    pub total: usize,
-    pub has_timestamp: bool,
-}
-
-impl Issues {
-    #[cold]
-    fn add(&mut self, index: i32, code: ErrorCode, message: impl FnOnce() -> String) {
-        self.total += 1;
-        self.has_timestamp |= code == ErrorCode::InvalidTimestamp;
-        if self.listed.len() < RECORD_ISSUES_MAX {
-            self.listed.push(RecordIssue { batch_index: index, message: message() });
-        }
-    }
-}
 
 /// Reads all records of the batch. An error comes with the index of its record.
 pub(crate) fn scan<S: RecordSource>(

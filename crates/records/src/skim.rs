@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 
 use chronik_base::Timestamp;
 
-use crate::scan::RecordScan;
+use crate::scan_result::RecordScan;
 use crate::varint::unzigzag32;
 
 /// The zigzag encoding of the length -1.

@@ -1,8 +1,8 @@
-//! The source of record bytes: a slice, or a decompressor that returns them piece by piece. The parser in
-//! [`scan`](crate::scan) reads both, so that the same rules hold for compressed and plain batches.
+//! The source of record bytes: a slice, or a decompressor that returns them piece by piece. One parser reads
+//! both, so that the same rules hold for compressed and plain batches.
 
 use crate::compression::{CompressionError, Decompressor};
-use crate::record::{RecordFault, RecordShape, read_record, read_record_in_slice};
+use crate::fault::RecordFault;
 use crate::varint::{unzigzag32, unzigzag64};
 
 /// Why the next record could not be read.
@@ -219,6 +219,98 @@ impl RecordSource for DecompressedSource<'_> {
     fn buffered(&self) -> &[u8] {
         self.decompressor.piece().get(self.at..).unwrap_or_default()
     }
+}
+
+/// The positions of one record's parts, relative to the start of the first record.
+#[derive(Clone, Copy)]
+pub(crate) struct RecordShape {
+    pub end: u64,
+    pub attributes: u8,
+    pub timestamp_delta: i64,
+    pub offset_delta: i32,
+    /// Position and length; `None` for null.
+    pub key: Option<(u64, u64)>,
+    pub value: Option<(u64, u64)>,
+    pub header_count: i32,
+    pub headers_start: u64,
+}
+
+/// Reads one record and checks all of its lengths.
+#[inline(always)]
+fn read_record<S: RecordSource>(source: &mut S) -> Result<RecordShape, SourceError> {
+    let length = source.varint32()?;
+    let length = u64::try_from(length).map_err(|_| RecordFault::Length { field: "record", length })?;
+    let start = source.position();
+    let shape = read_fields(source)?;
+    if shape.end - start != length {
+        return Err(RecordFault::Size { stated: length, actual: shape.end - start }.into());
+    }
+    Ok(shape)
+}
+
+/// Like [`read_record`], but locates the next record from this one's length instead of its fields, so that the CPU can
+/// start on the next record earlier.
+#[inline(always)]
+pub(crate) fn read_record_in_slice(source: &mut SliceSource<'_>) -> Result<RecordShape, SourceError> {
+    let length = source.varint32()?;
+    let length = usize::try_from(length).map_err(|_| RecordFault::Length { field: "record", length })?;
+    let mut record = source.split(length)?;
+    let shape = read_fields(&mut record)?;
+    if !record.at_end()? {
+        let left = record.remaining() as u64;
+        return Err(RecordFault::Size { stated: length as u64, actual: length as u64 - left }.into());
+    }
+    Ok(shape)
+}
+
+#[inline(always)]
+fn read_fields<S: RecordSource>(source: &mut S) -> Result<RecordShape, SourceError> {
+    let attributes = source.byte()?;
+    let timestamp_delta = source.varint64()?;
+    let offset_delta = source.varint32()?;
+    let key = read_nullable(source, "key")?;
+    let value = read_nullable(source, "value")?;
+    let header_count = source.varint32()?;
+    if header_count < 0 {
+        return Err(RecordFault::Length { field: "header list", length: header_count }.into());
+    }
+    let headers_start = source.position();
+    for _ in 0..header_count {
+        read_header(source)?;
+    }
+    let end = source.position();
+    Ok(RecordShape {
+        end,
+        attributes,
+        timestamp_delta,
+        offset_delta,
+        key,
+        value,
+        header_count,
+        headers_start,
+    })
+}
+
+#[inline(always)]
+fn read_nullable<S: RecordSource>(
+    source: &mut S,
+    field: &'static str,
+) -> Result<Option<(u64, u64)>, SourceError> {
+    let length = source.varint32()?;
+    if length < 0 {
+        return if length == -1 { Ok(None) } else { Err(RecordFault::Length { field, length }.into()) };
+    }
+    let at = source.position();
+    source.skip(length as u64)?;
+    Ok(Some((at, length as u64)))
+}
+
+pub(crate) type Span = (u64, u64);
+
+pub(crate) fn read_header<S: RecordSource>(source: &mut S) -> Result<(Span, Option<Span>), SourceError> {
+    let key = read_nullable(source, "header key")?
+        .ok_or(RecordFault::Length { field: "header key", length: -1 })?;
+    Ok((key, read_nullable(source, "header value")?))
 }
 
 #[cfg(test)]

@@ -12,56 +12,16 @@ use bytes::{Buf, Bytes};
 use chronik_base::{ErrorCode, Timestamp};
 
 use crate::batch::Batch;
-use crate::compression::{
-    self, Compression, CompressionError, DEFAULT_MAX_DECOMPRESSED_BYTES, Decompressor, Encoding,
-};
+use crate::compression::{self, Compression, CompressionError, Decompressor, Encoding};
 use crate::header::{BatchError, BatchHeader, HEADER_SIZE, LENGTH_PREFIX_SIZE, MAGIC_V2, TimestampType};
+use crate::produce_rules::ProduceRules;
 use crate::record::records_error;
-use crate::scan::{Issues, RecordScan, number, scan};
+use crate::scan::{number, scan};
+use crate::scan_result::{Issues, RecordIssue, RecordScan};
 use crate::source::{DecompressedSource, SliceSource, SourceError};
 
 /// The first Produce version whose clients may use zstd (KIP-110).
 const ZSTD_SINCE_PRODUCE: i16 = 7;
-
-/// The settings for checking produced batches. The defaults are Kafka's.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ProduceRules {
-    /// Version of the Produce request. Before 7, zstd is rejected.
-    pub produce_version: i16,
-    /// `cleanup.policy` contains `compact`: every record needs a key.
-    pub compacted: bool,
-    /// `message.timestamp.type`. With `LogAppendTime`, the producer's timestamps are neither checked nor
-    /// kept.
-    pub timestamp_type: TimestampType,
-    /// `message.timestamp.before.max.ms`: how far a timestamp may be in the past, in milliseconds.
-    pub timestamp_before_max_ms: i64,
-    /// `message.timestamp.after.max.ms`: how far a timestamp may be in the future, in milliseconds.
-    pub timestamp_after_max_ms: i64,
-    /// `max.message.bytes`: size of a batch as it is stored, header included.
-    pub max_message_bytes: usize,
-    /// `segment.bytes`: no batch may be larger than a segment.
-    pub segment_bytes: usize,
-    /// `compression.type`: `None` means `producer`, which keeps the producer's codec.
-    pub encoding: Option<Encoding>,
-    /// `max.decompressed.bytes`: the maximum decompressed size of a batch's records.
-    pub max_decompressed_bytes: usize,
-}
-
-impl Default for ProduceRules {
-    fn default() -> Self {
-        Self {
-            produce_version: i16::MAX,
-            compacted: false,
-            timestamp_type: TimestampType::CreateTime,
-            timestamp_before_max_ms: i64::MAX,
-            timestamp_after_max_ms: 3_600_000,
-            max_message_bytes: (1 << 20) + LENGTH_PREFIX_SIZE,
-            segment_bytes: 1 << 30,
-            encoding: None,
-            max_decompressed_bytes: DEFAULT_MAX_DECOMPRESSED_BYTES,
-        }
-    }
-}
 
 /// A validated batch: the header to store, and the records. These are the producer's bytes unless the topic requires
 /// another codec.
@@ -104,15 +64,6 @@ impl ProduceBatch {
         bytes.extend_from_slice(&self.records);
         bytes.into()
     }
-}
-
-/// A rejected record (KIP-467).
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct RecordIssue {
-    /// Its position in the batch, from 0.
-    pub batch_index: i32,
-    /// The reason.
-    pub message: String,
 }
 
 /// Why a produced batch is rejected: the partition's error in the Produce response.

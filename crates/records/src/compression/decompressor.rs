@@ -1,15 +1,12 @@
 //! Decompresses piece by piece into a buffer that each thread reuses, so that a batch needs no zeroing or copying.
 
 use std::cell::Cell;
-use std::io::{self, Read};
 
+use super::codec::{Compression, CompressionError};
+use super::decoder::Decoder;
 use super::lz4::Lz4Decoder;
 use super::snappy::SnappyDecoder;
 use super::zstd_stream::ZstdDecoder;
-use super::{Compression, CompressionError};
-
-/// Size of a piece for the decoders that do not return whole blocks.
-const PIECE_SIZE: usize = 64 << 10;
 
 /// A buffer larger than this is not reused, so that one large block does not occupy memory permanently. It is the
 /// largest block of an lz4 frame.
@@ -17,27 +14,6 @@ const KEEP_MAX: usize = 4 << 20;
 
 thread_local! {
     static SPARE: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
-}
-
-/// A codec's decoder.
-pub(super) trait Decoder {
-    /// Writes the next piece to the start of `buffer`, and returns its size, or 0 at the end. The buffer holds bytes
-    /// of earlier batches.
-    fn decode(&mut self, buffer: &mut Vec<u8>) -> io::Result<usize>;
-}
-
-impl<R: Read> Decoder for R {
-    fn decode(&mut self, buffer: &mut Vec<u8>) -> io::Result<usize> {
-        self.read(room(buffer, PIECE_SIZE))
-    }
-}
-
-/// Returns the first `size` bytes of `buffer`, after replacing it if it is too small.
-pub(super) fn room(buffer: &mut Vec<u8>, size: usize) -> &mut [u8] {
-    if buffer.len() < size {
-        *buffer = vec![0; size];
-    }
-    buffer.get_mut(..size).unwrap_or_default()
 }
 
 /// Decompresses the records of one batch, up to a limit.

@@ -10,7 +10,7 @@ use lz4_flex::block::decompress_into;
 use lz4_flex::frame::Error;
 use twox_hash::XxHash32;
 
-use super::decompressor::{Decoder, room};
+use super::decoder::{Decoder, room};
 
 /// Magic number of a frame. The flags follow.
 const MAGIC: [u8; 4] = 0x184D_2204_u32.to_le_bytes();

@@ -3,8 +3,8 @@
 
 use std::io;
 
-use super::decompressor::{Decoder, room};
-use super::{Compression, CompressionError};
+use super::codec::{Compression, CompressionError};
+use super::decoder::{Decoder, room};
 
 /// Magic number of a framed stream. Two 4-byte version numbers follow.
 const MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];

@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind, Read};
 
 use zstd::zstd_safe::{DCtx, DParameter, InBuffer, OutBuffer, ResetDirective, get_error_name};
 
-use super::{CompressionError, ZSTD_WINDOW_LOG_MAX};
+use super::codec::{CompressionError, ZSTD_WINDOW_LOG_MAX};
 
 /// A context larger than this is not reused, so that one batch with a large window does not occupy memory permanently.
 const KEEP_MAX: usize = 4 << 20;
