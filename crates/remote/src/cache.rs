@@ -10,7 +10,7 @@ use chronik_store::ObjectStore;
 use lru::LruCache;
 use tokio::sync::{OnceCell, Semaphore};
 
-use crate::disk_cache::DiskCache;
+use crate::disk_cache::{DiskCache, remove_topics};
 use crate::error::RemoteError;
 use crate::format::{Extent, Manifest, RemoteIndex};
 use crate::leases::{CacheLeases, LeaseKey};
@@ -87,14 +87,6 @@ impl CacheEntries {
             }
         }
     }
-}
-
-/// Removes and returns the entries of these topics.
-pub(crate) fn remove_topics<V>(parts: &mut LruCache<PartKey, V>, topics: &BTreeSet<TopicId>) -> Vec<V> {
-    let is_selected =
-        |key: &&PartKey| PartitionPrefix::topic_of(&key.0).is_some_and(|topic| topics.contains(&topic));
-    let keys = Vec::from_iter(parts.iter().map(|(key, _)| key).filter(is_selected).cloned());
-    keys.iter().filter_map(|key| parts.pop(key)).collect()
 }
 
 fn size_of(key: &PartKey) -> u64 {

@@ -15,8 +15,7 @@ use chronik_tasks::ThreadGroup;
 use lru::LruCache;
 use tokio::time::{Instant, timeout};
 
-use crate::cache::remove_topics;
-use crate::names::PartKey;
+use crate::names::{PartKey, PartitionPrefix};
 
 /// The least charge for a file. It also bounds the memory for the index at about 0.5 % of the budget.
 const FILE_BYTES_MIN: u64 = 64 << 10;
@@ -142,6 +141,14 @@ impl DiskCache {
     fn path(&self, number: u64) -> PathBuf {
         self.directory.join(number.to_string())
     }
+}
+
+/// Removes and returns the entries of these topics.
+pub(crate) fn remove_topics<V>(parts: &mut LruCache<PartKey, V>, topics: &BTreeSet<TopicId>) -> Vec<V> {
+    let is_selected =
+        |key: &&PartKey| PartitionPrefix::topic_of(&key.0).is_some_and(|topic| topics.contains(&topic));
+    let keys = Vec::from_iter(parts.iter().map(|(key, _)| key).filter(is_selected).cloned());
+    keys.iter().filter_map(|key| parts.pop(key)).collect()
 }
 
 #[cfg(test)]
