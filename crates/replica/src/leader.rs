@@ -5,7 +5,7 @@ use chronik_base::{NodeId, invariant, mutant};
 
 use crate::acks::{AckQueue, AckTimeout};
 use crate::member::FollowerTracker;
-use crate::proposal::Proposals;
+use crate::proposal_state::Proposals;
 use crate::subscription::StreamId;
 
 /// The initial state of a leader.

@@ -26,6 +26,7 @@ mod mirror;
 mod partition;
 mod position;
 mod proposal;
+mod proposal_state;
 mod report;
 mod subscription;
 mod truncation;
