@@ -72,7 +72,7 @@ const PANICS: &[&str] = &[".unwrap()", ".expect(", "todo!(", "unimplemented!("];
 /// The pure crates. In meta, the code that persists the image is exempt.
 const PURE: &[&str] = &["protocol", "records", "replica", "coordinator", "config", "meta", "identity"];
 const PURE_EXCEPT: &[&str] =
-    &["crates/meta/src/store", "crates/meta/src/writer.rs", "crates/meta/src/identity.rs"];
+    &["crates/meta/src/store.rs", "crates/meta/src/writer.rs", "crates/meta/src/identity.rs"];
 
 /// Every hand-written Rust file of the workspace.
 pub struct Sources {

@@ -2,7 +2,7 @@
 
 use tracing::level_filters::LevelFilter;
 
-/// Modules, each with the targets that its log lines had in version 0.2.0. All names omit `chronik_`.
+/// Modules, each with the targets that its log lines had in earlier versions. All names omit `chronik_`.
 const MOVED: &[(&str, &[&str])] = &[
     ("context::metadata", &["broker::metadata"]),
     ("context::settings", &["broker::settings"]),
@@ -38,12 +38,18 @@ const MOVED: &[(&str, &[&str])] = &[
     ("partitions::recovery::repair", &["broker::replicas::repair"]),
     ("partitions::replicas", &["broker::replicas", "broker::replicas::lost"]),
     ("partitions::subscriptions", &["broker::replicas::following", "broker::replicas::tail"]),
+    ("peer::outbound", &["peer::by_address", "peer::routes", "peer::target"]),
     ("quorum::repair", &["quorum::divergence"]),
     ("quorum::storage", &["quorum::open"]),
     ("security::access", &["broker::access"]),
     ("security::access::authenticator", &["broker::access::authenticator"]),
     ("security::audit::outbox", &["broker::audit::outbox"]),
     ("security::tokens", &["broker::tokens"]),
+    ("services::apply", &["node::apply"]),
+    ("services::lifecycle", &["node::node"]),
+    ("services::listener_security", &["node::listener_context"]),
+    ("services::oauth", &["node::oauth"]),
+    ("services::sso::console", &["node::sso::console"]),
     ("tiering::recovery_points::publish", &["broker::remote_storage::publish"]),
     ("tiering::recovery_points::read_replica", &["broker::remote_storage::follow"]),
     ("tiering::recovery_points::restore", &["broker::remote_storage::restore"]),
