@@ -7,23 +7,11 @@ use axum::http::StatusCode;
 use chronik_access::{Principal, RequiredPermission};
 use chronik_base::BoxFuture;
 
+use crate::credentials::Credentials;
 use crate::error::ApiError;
 use crate::operation::Operation;
+use crate::peer::HttpPeer;
 use crate::requester::Requester;
-use crate::session::Credentials;
-
-/// Information about the client's connection. The listener adds it to each request as an extension.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct HttpPeer {
-    /// The client's address.
-    pub peer: SocketAddr,
-    /// Whether the listener is reachable only from this machine.
-    pub is_local: bool,
-    /// Whether the connection is encrypted.
-    pub is_over_tls: bool,
-    /// The principal of the client's certificate, if it presented one.
-    pub certified: Option<Arc<Principal>>,
-}
 
 /// An optional request extension that lets the listener observe the principal before the handler runs, and reject the
 /// request.
@@ -31,33 +19,6 @@ pub struct HttpPeer {
 pub struct OnAuthenticated(pub Arc<AuthenticationHook>);
 
 type AuthenticationHook = dyn Fn(&Arc<Principal>) -> Result<(), ApiError> + Send + Sync;
-
-/// The permission that an operation requires.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum AccessRequirement {
-    /// None: the operation is public.
-    Nothing,
-    /// Authentication only. The handler does the authorization.
-    Entry,
-    /// Describe the cluster.
-    SeeCluster,
-    /// Alter the cluster.
-    ChangeCluster,
-    /// Read these topics.
-    Read(TopicsRead),
-}
-
-/// The topics that an operation reads.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum TopicsRead {
-    /// The topic in this path parameter.
-    Named(&'static str),
-    /// Those of the index expression in this path parameter.
-    Expression(&'static str),
-    /// Those in the body, which the handler authorizes.
-    InBody,
-    All,
-}
 
 /// Authenticates and authorizes requests.
 pub trait Guard: Send + Sync + 'static {

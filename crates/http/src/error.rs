@@ -101,3 +101,9 @@ pub(crate) fn numbered(error: &ApiError, _: &Uri) -> Response {
     *response.body_mut() = Json(NumberedError { error_code, message }).into_response().into_body();
     response
 }
+
+/// Returns the error for an internal failure.
+pub(crate) fn failed() -> ApiError {
+    ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "failed", "internal server error")
+        .hint("see the node's log for details")
+}

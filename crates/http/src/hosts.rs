@@ -6,8 +6,8 @@ use std::net::IpAddr;
 use axum::extract::Request;
 use axum::http::{HeaderMap, StatusCode, Uri, header};
 
-use crate::access::HttpPeer;
 use crate::error::ApiError;
+use crate::peer::HttpPeer;
 
 /// The allowed host names, in addition to IP addresses and `localhost`.
 #[derive(Clone, Debug, Default)]

@@ -24,6 +24,7 @@ mod access;
 mod audit;
 mod base64_record;
 mod cors;
+mod credentials;
 mod document;
 mod error;
 mod extract;
@@ -35,7 +36,9 @@ mod middleware;
 #[cfg(test)]
 mod middleware_tests;
 mod node;
+mod node_status;
 mod operation;
+mod peer;
 mod requester;
 mod response_memory;
 mod response_text;
@@ -60,29 +63,31 @@ pub use schemars;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-pub use access::{Guard, HttpPeer, OnAuthenticated, SingleSignOn, Writes};
+pub use access::{Guard, OnAuthenticated, SingleSignOn, Writes};
 pub use audit::{AuditDetail, HttpAuditEvent, Recorder};
 pub use base64_record::{Base64Header, Base64Record};
 pub use cors::Origins;
+pub use credentials::Credentials;
 use document::{Document, Tag};
 pub use error::{ApiError, ErrorBody, NumberedError};
 use extract::SEE;
 pub use extract::{Json, Path, Query, check_value_count};
 pub use hosts::Hosts;
 pub use index_expression::IndexSelector;
-pub use limiter::{InProgress, ReadPermit, ReadQuota};
+pub use limiter::{InProgress, ReadPermit};
 use middleware::OperationPolicy;
 pub use middleware::{HttpOptions, URL_BYTES_MAX};
-pub use node::NodeStatus;
+pub use node_status::NodeStatus;
 pub use operation::Operation;
-pub use requester::{CallerPresence, Requester, Rights};
+pub use peer::HttpPeer;
+pub use requester::{CallerPresence, ReadQuota, Requester, Rights};
 pub use response_memory::{
     MemoryLease, MemoryShortfall, ResponseMemory, WeakMemoryLease, decoding_bytes, json_values_bound,
     rendering_bytes,
 };
 pub use response_text::{ResponseText, stream_json};
 pub use routes::Routes;
-pub use session::{Credentials, SessionHandle};
+pub use session::SessionHandle;
 pub use slots::{NoSlot, Slot, Slots};
 pub use storage::{RemoteStorageBackend, storage_routes};
 pub use streaming::{StreamContext, StreamingConnection};

@@ -15,25 +15,13 @@ use axum::response::{IntoResponse, Response};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
-use crate::access::AccessRequirement;
 use crate::error::ApiError;
+use crate::operation::AccessRequirement;
 use crate::requester::Requester;
 use crate::slots::{NoSlot, Slot};
 
 /// How often a throttled response checks whether it blocks others.
 const THROTTLE_STEP: Duration = Duration::from_millis(500);
-
-/// A principal's quota `consumer_byte_rate`, for reads without a Fetch request.
-pub trait ReadQuota {
-    /// Charges bytes, and returns the throttle time.
-    fn charge_read(&self, bytes: u64) -> Duration;
-
-    /// Returns the maximum bytes that the quota allows in one response.
-    fn read_bytes_max(&self) -> usize;
-
-    /// Returns the read timeout, including throttling (`http.request.timeout.ms`).
-    fn read_time_limit(&self) -> Duration;
-}
 
 /// Counts a request as in progress while it exists. A response that outlives its handler keeps it.
 #[derive(Clone, Default)]
@@ -48,7 +36,7 @@ pub struct ReadPermit {
 
 impl InProgress {
     /// Applies the checks of [`Operation::reads`](crate::Operation::reads) within a handler that requires only
-    /// authentication. The handler charges what it reads with [`ReadQuota::charge_read`].
+    /// authentication. The handler charges what it reads with [`ReadQuota::charge_read`](crate::ReadQuota::charge_read).
     ///
     /// # Errors
     /// 403 if the principal may not read the topic, which is audited; 429 if it is far over its quota.
@@ -146,7 +134,7 @@ mod tests {
     use chronik_base::{BoxFuture, KafkaApi, NodeId};
 
     use super::*;
-    use crate::requester::Rights;
+    use crate::requester::{ReadQuota, Rights};
 
     /// May read only `orders`, and is throttled for this long.
     struct OrdersReader(Duration);

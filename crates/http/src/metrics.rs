@@ -6,7 +6,7 @@ use axum::response::{IntoResponse, Response};
 use chronik_metrics::to_prometheus;
 
 use crate::error::ApiError;
-use crate::node::{SharedNodeStatus, on_own_thread};
+use crate::node_status::{SharedNodeStatus, on_own_thread};
 
 /// OpenMetrics.
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";

@@ -11,17 +11,18 @@ use axum::extract::{RawPathParams, Request, State};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use chronik_access::RequiredPermission;
+use chronik_access::{Principal, RequiredPermission};
 
-use crate::access::{AccessRequirement, Guard, HttpPeer, OnAuthenticated, TopicsRead, Writes};
-use crate::audit::{AuditDetail, Recorder};
+use crate::access::{Guard, OnAuthenticated, Writes};
+use crate::audit::{AuditDetail, HttpAuditEvent, Recorder};
 use crate::cors::{self, CorsDecision, Origins};
-use crate::error::ApiError;
+use crate::credentials::Credentials;
+use crate::error::{ApiError, failed};
 use crate::hosts::Hosts;
 use crate::index_expression::IndexSelector;
-use crate::operation::Operation;
+use crate::operation::{AccessRequirement, Operation, TopicsRead};
+use crate::peer::HttpPeer;
 use crate::requester::CallerPresence;
-use crate::session::Credentials;
 use crate::streaming::{StreamContext, StreamingConnection};
 
 /// The maximum length of a path with its query: 16 KiB.
@@ -101,12 +102,6 @@ async fn catch_panic(work: impl Future<Output = Response>) -> Response {
         Err(_) => Poll::Ready(None),
     });
     caught.await.unwrap_or_else(|| failed().into_response())
-}
-
-/// Returns the error for an internal failure.
-pub(crate) fn failed() -> ApiError {
-    ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "failed", "internal server error")
-        .hint("see the node's log for details")
 }
 
 /// The policy of one operation.
@@ -262,4 +257,29 @@ async fn required(need: AccessRequirement, request: &mut Request) -> Option<Requ
 async fn path_parameter(request: &mut Request, wanted: &str) -> Option<String> {
     let parameters = request.extract_parts::<RawPathParams>().await.ok()?;
     parameters.iter().find(|(name, _)| *name == wanted).map(|(_, value)| value.to_owned())
+}
+
+impl OperationPolicy {
+    /// Records a request for this operation, if the operation changes state.
+    fn record(&self, caller: Option<HttpPeer>, principal: Option<Arc<Principal>>, response: &Response) {
+        self.record_outcome(caller, principal, response.status(), response.extensions().get());
+    }
+
+    /// Like [`Self::record`], for a change that is not the outcome of a whole request.
+    fn record_outcome(
+        &self,
+        caller: Option<HttpPeer>,
+        principal: Option<Arc<Principal>>,
+        status: StatusCode,
+        detail: Option<&AuditDetail>,
+    ) {
+        let Some(recorder) = self.options.recorder.as_ref().filter(|_| self.operation.writes) else { return };
+        let (status, what) = match detail {
+            Some(AuditDetail::Nothing) => return,
+            Some(AuditDetail::This(what)) => (status, what.clone()),
+            Some(AuditDetail::SideEffect(what)) => (StatusCode::OK, what.clone()),
+            None => (status, String::new()),
+        };
+        recorder.record(HttpAuditEvent { caller, principal, path: self.operation.path, status, what });
+    }
 }

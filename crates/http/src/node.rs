@@ -1,15 +1,12 @@
 //! The node's own routes: health, metrics, and its view of the cluster.
 
-use std::sync::Arc;
-
 use axum::Extension;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use chronik_base::{BoxFuture, NodeId};
+use chronik_base::NodeId;
 use chronik_status::{
-    BalanceReport, ClusterStatus, LagReport, PARTITIONS_DEFAULT, PromoteRequest, PromoteResponse, Refusal,
-    StopCheck,
+    BalanceReport, ClusterStatus, LagReport, PARTITIONS_DEFAULT, PromoteRequest, PromoteResponse, StopCheck,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -18,43 +15,12 @@ use crate::audit::AuditDetail;
 use crate::error::ApiError;
 use crate::extract::{Json, Query};
 use crate::metrics;
-use crate::middleware::failed;
+use crate::node_status::{SharedNodeStatus, on_own_thread};
 use crate::operation::{JSON, Operation};
 use crate::routes::Routes;
 
 /// The hard limit on the partitions in a lag report.
 const LIMIT_MAX: usize = 100_000;
-
-/// The node state that the routes expose.
-pub trait NodeStatus: Send + Sync + 'static {
-    /// Returns why the node is not ready, or `None` if it is.
-    fn not_ready(&self) -> Option<String>;
-
-    /// Returns why the node's replicas or metadata are not in sync, or `None` if they are.
-    fn not_in_sync(&self) -> BoxFuture<Option<String>>;
-
-    /// Checks whether a node, by default this one, is safe to stop.
-    fn check_stop(&self, node: Option<NodeId>) -> BoxFuture<StopCheck>;
-
-    /// Returns all metrics as OpenMetrics text.
-    fn metrics(&self) -> String;
-
-    /// Returns the node's view of the cluster.
-    fn cluster_status(&self) -> ClusterStatus;
-
-    /// Returns the follower lag of the partitions that this node leads, for one topic or all. Lists at most `limit`
-    /// partitions: those with lag, or all of them with `all`.
-    fn lag(&self, topic: Option<&str>, all: bool, limit: usize) -> LagReport;
-
-    /// Returns the state and the plan of the background balancer.
-    fn balance(&self) -> BalanceReport;
-
-    /// Makes the node the only voter, or previews the effect.
-    fn promote(&self, request: PromoteRequest) -> BoxFuture<Result<PromoteResponse, Refusal>>;
-}
-
-/// The handlers' reference to the node.
-pub(crate) type SharedNodeStatus = Arc<dyn NodeStatus>;
 
 #[derive(Serialize, JsonSchema)]
 struct Health {
@@ -174,14 +140,6 @@ pub(crate) fn cluster(node: SharedNodeStatus) -> Routes {
             promote,
         )
         .with_state(node)
-}
-
-/// Runs work that may take milliseconds on a blocking thread, so that it does not delay other requests.
-pub(crate) async fn on_own_thread<T: Send + 'static>(
-    node: SharedNodeStatus,
-    work: impl FnOnce(&dyn NodeStatus) -> T + Send + 'static,
-) -> Result<T, ApiError> {
-    chronik_tasks::spawn_blocking(move || work(&*node)).await.map_err(|_| failed())
 }
 
 async fn live() -> Json<Health> {

@@ -6,7 +6,6 @@ use axum::http::{Method, Uri};
 use axum::response::Response;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 
-use crate::access::{AccessRequirement, TopicsRead};
 use crate::error::{ApiError, numbered};
 
 /// The media type of most bodies.
@@ -314,4 +313,31 @@ impl Operation {
         self.time_limit = Some(limit);
         self
     }
+}
+
+/// The permission that an operation requires.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AccessRequirement {
+    /// None: the operation is public.
+    Nothing,
+    /// Authentication only. The handler does the authorization.
+    Entry,
+    /// Describe the cluster.
+    SeeCluster,
+    /// Alter the cluster.
+    ChangeCluster,
+    /// Read these topics.
+    Read(TopicsRead),
+}
+
+/// The topics that an operation reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TopicsRead {
+    /// The topic in this path parameter.
+    Named(&'static str),
+    /// Those of the index expression in this path parameter.
+    Expression(&'static str),
+    /// Those in the body, which the handler authorizes.
+    InBody,
+    All,
 }

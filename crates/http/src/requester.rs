@@ -13,9 +13,7 @@ use bytes::Bytes;
 use chronik_access::{GroupNames, Operation, Principal, ResourceKind};
 use chronik_base::{BoxFuture, KafkaApi, NodeId};
 
-use crate::error::ApiError;
-use crate::limiter::ReadQuota;
-use crate::middleware::failed;
+use crate::error::{ApiError, failed};
 use crate::response_memory::MemoryLease;
 use crate::slots::{NoSlot, Slot};
 use crate::streaming::StreamingConnection;
@@ -164,4 +162,16 @@ impl<S: Send + Sync> FromRequestParts<S> for CallerPresence {
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
         parts.extensions.get::<Self>().cloned().ok_or_else(failed)
     }
+}
+
+/// A principal's quota `consumer_byte_rate`, for reads without a Fetch request.
+pub trait ReadQuota {
+    /// Charges bytes, and returns the throttle time.
+    fn charge_read(&self, bytes: u64) -> Duration;
+
+    /// Returns the maximum bytes that the quota allows in one response.
+    fn read_bytes_max(&self) -> usize;
+
+    /// Returns the read timeout, including throttling (`http.request.timeout.ms`).
+    fn read_time_limit(&self) -> Duration;
 }

@@ -8,8 +8,7 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 
 use crate::audit::AuditDetail;
-use crate::error::ApiError;
-use crate::middleware::failed;
+use crate::error::{ApiError, failed};
 use crate::response_memory::WeakMemoryLease;
 
 /// The connection of a request, which the listener adds to it as an `Arc<dyn StreamingConnection>`. The listener charges
