@@ -14,22 +14,11 @@ use chronik_rest::client_of;
 use chronik_status::UserGroup;
 use maud::{Markup, html};
 
-use crate::SharedConsole;
+use crate::access_forms::{KINDS, PATH, exact_field, exact_value};
 use crate::form::{Form, bad, go_to};
-use crate::page::{
-    ConsolePage, MenuSection, PageError, confirm, may_with_cluster, page, page_form, wrapping,
-};
-use crate::values::{from_hexadecimal, hexadecimal};
-
-pub(crate) const PATH: &str = "/console/access";
-
-/// The resource types that the form offers, with their CLI names.
-pub(crate) const KINDS: [(ResourceKind, &str); 4] = [
-    (ResourceKind::Topic, "topic"),
-    (ResourceKind::Group, "group"),
-    (ResourceKind::TransactionalId, "transactional-id"),
-    (ResourceKind::Cluster, "cluster"),
-];
+use crate::operations::{page, page_form};
+use crate::page::{ConsolePage, MenuSection, PageError, confirm, may_with_cluster, sees_cluster, wrapping};
+use crate::state::SharedConsole;
 
 pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
     routes
@@ -84,12 +73,6 @@ async fn show(State(console): State<SharedConsole>, requester: Requester) -> Res
     Ok(ConsolePage::new(&requester, MenuSection::Access, "Access", body))
 }
 
-/// Returns whether `requester` is authorized for an operation that reads the cluster. Unlike a denied request, this leaves
-/// no entry in the audit log.
-pub(crate) fn sees_cluster(requester: &Requester, right: Right) -> bool {
-    requester.rights.sees(right, ResourceKind::Cluster, CLUSTER_NAME)
-}
-
 fn refused_as_none<T>(response: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
     match response {
         Err(ClientError::Refused { .. }) => Ok(None),
@@ -134,25 +117,6 @@ fn users_of(users: &ScramUsers, groups: &[UserGroup], own: &str, may_alter: bool
             }
         }
     }
-}
-
-/// Renders a hidden field for [`exact_value`]. Browsers change control characters, and [`Form`] trims whitespace, so
-/// such values are sent in hexadecimal.
-pub(crate) fn exact_field(name: &str, value: &str) -> Markup {
-    html! {
-        @if value.contains(char::is_control) || value.trim() != value {
-            input type="hidden" name={ (name) "_hex" } value=(hexadecimal(value.as_bytes()));
-        } @else {
-            input type="hidden" name=(name) value=(value);
-        }
-    }
-}
-
-/// Returns the value of an [`exact_field`].
-pub(crate) fn exact_value(form: &Form, name: &str) -> Result<String, ApiError> {
-    let Some(digits) = form.text(&format!("{name}_hex")) else { return form.needed(name).map(str::to_owned) };
-    let value = from_hexadecimal(digits).and_then(|bytes| String::from_utf8(bytes).ok());
-    value.ok_or_else(|| bad(format!("invalid {name}_hex: expected UTF-8 in hexadecimal")))
 }
 
 fn user_deletion(user: &str, is_own: bool) -> Markup {

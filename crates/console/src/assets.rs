@@ -6,10 +6,7 @@ use std::sync::LazyLock;
 
 use chronik_http::axum::http::{StatusCode, header};
 use chronik_http::axum::response::{IntoResponse, Response};
-use chronik_http::{ApiError, Path, Routes};
-
-use crate::SharedConsole;
-use crate::page::page;
+use chronik_http::{ApiError, Path};
 
 /// An embedded file.
 pub(crate) struct Asset {
@@ -65,11 +62,7 @@ impl Asset {
     }
 }
 
-pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
-    routes.add(page("/console/assets/{version}/{name}", "console_asset").public(), show)
-}
-
-async fn show(Path((version, name)): Path<(String, String)>) -> Result<Response, ApiError> {
+pub(crate) async fn show(Path((version, name)): Path<(String, String)>) -> Result<Response, ApiError> {
     let asset = ALL.iter().find(|asset| asset.name == name);
     let asset = asset.ok_or_else(|| {
         ApiError::new(StatusCode::NOT_FOUND, "not_found", format!("file {name:?} not found"))

@@ -11,10 +11,11 @@ use maud::{Markup, html};
 
 use self::scan::{AuditFields, AuditRow, AuditScan, Positions, scan};
 use crate::form::{Form, bad};
-use crate::groups::in_path;
-use crate::page::{ConsolePage, MenuSection, PageError, error, page, prose, wrapping};
+use crate::operations::page;
+use crate::page::{ConsolePage, MenuSection, PageError, error, prose, wrapping};
+use crate::path_name::in_path;
+use crate::state::{Console, SharedConsole};
 use crate::values::{setting, time_from, time_of};
-use crate::{Console, SharedConsole};
 
 const PATH: &str = "/console/audit";
 

@@ -1,8 +1,6 @@
 //! Error pages. The script shows the error of a form inside that form. Without the script, the error page offers the
 //! submitted fields again, so no input is lost.
 
-use std::sync::{Arc, OnceLock};
-
 use chronik_http::ApiError;
 use chronik_http::axum::extract::Request;
 use chronik_http::axum::http::{StatusCode, Uri};
@@ -10,15 +8,11 @@ use chronik_http::axum::middleware::Next;
 use chronik_http::axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
 
-use crate::form::Form;
+use crate::form::{Form, SubmittedForm};
 use crate::page::{prose, whole};
 
 /// A form with more fields is not offered again: its values came from a page, and were not typed.
 const OFFERED_FIELDS_MAX: usize = 100;
-
-/// A request extension in which the [`Form`] extractor stores what it parsed.
-#[derive(Clone, Default)]
-pub(crate) struct SubmittedForm(pub(crate) Arc<OnceLock<Form>>);
 
 /// Redirects unauthenticated users to the login page, and renders other errors as a page.
 pub(crate) fn refuse(error: &ApiError, uri: &Uri) -> Response {

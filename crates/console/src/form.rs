@@ -1,15 +1,13 @@
 //! Form data: names and values, where a name may repeat.
 
-use std::sync::Arc;
+use std::borrow::Cow;
+use std::sync::{Arc, OnceLock};
 
 use chronik_http::ApiError;
 use chronik_http::axum::body::Bytes;
 use chronik_http::axum::extract::{FromRequest, Request};
 use chronik_http::axum::http::{StatusCode, header};
 use chronik_http::axum::response::{IntoResponse, Redirect, Response};
-
-use crate::failure::SubmittedForm;
-use crate::values::without_grouping;
 
 /// The content type of a form. Cross-site pages can send it too, so the middleware rejects those by their origin.
 const FORM: &str = "application/x-www-form-urlencoded";
@@ -114,6 +112,26 @@ impl FromIterator<(&'static str, String)> for Form {
 
 fn pairs(body: &[u8]) -> Arc<[(String, String)]> {
     form_urlencoded::parse(body).into_owned().collect()
+}
+
+/// A request extension in which the [`Form`] extractor stores what it parsed.
+#[derive(Clone, Default)]
+pub(crate) struct SubmittedForm(pub(crate) Arc<OnceLock<Form>>);
+
+/// Removes the separators from a number whose digits are grouped in threes: `4,711`, `4 711`, `4_711` or `4'711`. Other
+/// text, such as `1,5`, is unchanged.
+pub(crate) fn without_grouping(text: &str) -> Cow<'_, str> {
+    let text = text.trim();
+    let is_separator = |c: char| matches!(c, ',' | '_' | '\'' | '’' | ' ' | '\u{a0}' | '\u{202f}');
+    let is_digits = |group: &str| group.bytes().all(|byte| byte.is_ascii_digit());
+    let mut groups = text.trim_start_matches(['-', '+']).split(is_separator);
+    let is_first =
+        |group: &str| (1..=3).contains(&group.len()) && !group.starts_with('0') && is_digits(group);
+    if groups.next().is_some_and(is_first) && groups.all(|group| group.len() == 3 && is_digits(group)) {
+        Cow::Owned(text.replace(is_separator, ""))
+    } else {
+        Cow::Borrowed(text)
+    }
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ use maud::{Markup, Render, html};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::Console;
+use crate::backend::ConsoleBackend;
 use crate::values::signed;
 
 /// How long to wait for one node's groups, and then for one leader's offsets.
@@ -88,7 +88,7 @@ fn record_count(start: Option<i64>, end: Option<i64>) -> i64 {
 }
 
 /// Renders the words before a lag that omits `unknown` partitions.
-pub(super) fn qualifier(unknown: usize) -> Markup {
+pub(crate) fn qualifier(unknown: usize) -> Markup {
     html! { @if unknown > 0 { small { "at least" } " " } }
 }
 
@@ -135,18 +135,22 @@ impl SurveyCache {
 }
 
 impl GroupSurvey {
-    pub(crate) async fn of(console: &Console, requester: &Requester) -> Arc<Self> {
+    pub(crate) async fn of(
+        backend: &dyn ConsoleBackend,
+        surveys: &SurveyCache,
+        requester: &Requester,
+    ) -> Arc<Self> {
         let principal = requester.principal.to_string();
         let reused = {
-            let mut cache = console.surveys.0.lock();
+            let mut cache = surveys.0.lock();
             cache.retain(|_, survey| survey.taken.elapsed() < REUSED_FOR);
             cache.get(&principal).cloned()
         };
         if let Some(survey) = reused {
             return survey;
         }
-        let survey = Arc::new(Self::take(console, requester).await);
-        let mut cache = console.surveys.0.lock();
+        let survey = Arc::new(Self::take(backend, requester).await);
+        let mut cache = surveys.0.lock();
         if survey.size > LARGE && cache.len() < REUSED_MAX {
             cache.insert(principal, survey.clone());
         }
@@ -171,9 +175,9 @@ impl GroupSurvey {
         }
     }
 
-    async fn take(console: &Console, requester: &Requester) -> Self {
+    async fn take(backend: &dyn ConsoleBackend, requester: &Requester) -> Self {
         let mut calls = JoinSet::new();
-        for (node, _) in console.node.brokers().into_iter().filter(|(_, is_fenced)| !is_fenced) {
+        for (node, _) in backend.brokers().into_iter().filter(|(_, is_fenced)| !is_fenced) {
             let requester = requester.clone();
             calls.spawn(async move {
                 let mut found = NodeGroups::default();
@@ -204,7 +208,7 @@ impl GroupSurvey {
             described.extend(found.described);
             gaps.extend(gap);
         }
-        if console.node.topics(&|name| name == OFFSETS_TOPIC).iter().any(|topic| topic.offline > 0) {
+        if backend.topics(&|name| name == OFFSETS_TOPIC).iter().any(|topic| topic.offline > 0) {
             gaps.push(format!("Groups may be missing, because partitions of {OFFSETS_TOPIC} are offline."));
         }
         gaps.sort_by(Ord::cmp);

@@ -1,12 +1,11 @@
 //! Lists of consumer groups with their lag: all groups, those of a topic, and those that are furthest behind.
 
 mod group;
+mod paths;
 mod queue;
 mod reset;
-mod survey;
 
 use std::cmp::Reverse;
-use std::time::Duration;
 
 use chronik_access::{Operation as Right, ResourceKind};
 use chronik_http::axum::extract::State;
@@ -15,17 +14,13 @@ use chronik_status::{count, names};
 use maud::{Markup, html};
 use serde::Deserialize;
 
-use self::survey::{GroupLag, GroupSurvey, LagSum};
-use crate::page::{ConsolePage, MenuSection, page, page_form, wrapping};
+use self::paths::{PATH, path_of};
+use crate::group_survey::{GroupLag, LagSum};
+use crate::operations::{page, page_form};
+use crate::page::{ConsolePage, MenuSection, wrapping};
 use crate::paging::{ListWindow, Sort};
-use crate::{Console, SharedConsole};
-
-pub(crate) use self::survey::SurveyCache;
-
-const PATH: &str = "/console/groups";
-
-/// How often nodes sample the lag of groups.
-pub const LAG_INTERVAL: Duration = Duration::from_secs(30);
+use crate::path_name::in_path;
+use crate::state::{Console, SharedConsole};
 
 /// The maximum number of groups on a topic's page.
 const OF_TOPIC_MAX: usize = 100;
@@ -58,7 +53,7 @@ async fn list(
     requester: Requester,
     Query(filter): Query<GroupListQuery>,
 ) -> ConsolePage {
-    let survey = GroupSurvey::of(&console, &requester).await;
+    let survey = console.group_survey(&requester).await;
     let mut groups: Vec<&GroupLag> = survey.groups(&requester).collect();
     let (all, find, sort) = (groups.len(), filter.find.trim().to_lowercase(), &filter.sort);
     let matches = |name: &str| name.to_lowercase().contains(&find);
@@ -147,7 +142,7 @@ fn largest(mut groups: Vec<(&GroupLag, LagSum)>, most: usize) -> Markup {
 
 /// Renders the groups that are furthest behind.
 pub(crate) async fn furthest_behind(console: &Console, requester: &Requester, most: usize) -> Markup {
-    let survey = GroupSurvey::of(console, requester).await;
+    let survey = console.group_survey(requester).await;
     let groups: Vec<_> = survey.groups(requester).map(|group| (group, group.total)).collect();
     let all = groups.len();
     html! {
@@ -160,7 +155,7 @@ pub(crate) async fn furthest_behind(console: &Console, requester: &Requester, mo
 
 /// Renders the groups that have committed offsets or assigned partitions in a topic, with their lag in it.
 pub(crate) async fn of_topic(console: &Console, requester: &Requester, topic: &str) -> Markup {
-    let survey = GroupSurvey::of(console, requester).await;
+    let survey = console.group_survey(requester).await;
     let in_topic =
         |group: &GroupLag| group.topics.iter().find(|(name, _)| name == topic).map(|(_, lag)| *lag);
     let groups: Vec<_> =
@@ -172,13 +167,4 @@ pub(crate) async fn of_topic(console: &Console, requester: &Requester, topic: &s
         @if all > OF_TOPIC_MAX { p { a href={ (PATH) "?sort=-lag&find=" (topic) } { "All " (count(all as u64, "group", "groups")) } } }
         (survey.notes())
     }
-}
-
-fn path_of(group: &str) -> String {
-    format!("{PATH}/{}", crate::path_name::segment(group))
-}
-
-/// Percent-encodes a group id, which may contain any character, as a path segment.
-pub(crate) fn in_path(name: &str) -> String {
-    form_urlencoded::byte_serialize(name.as_bytes()).collect::<String>().replace('+', "%20")
 }

@@ -10,13 +10,11 @@ use chronik_http::{AuditDetail, Path, Query, Requester, Routes};
 use chronik_status::{LinkDescription, count};
 use maud::{Markup, html};
 
-use crate::SharedConsole;
-use crate::access::sees_cluster;
 use crate::form::go_to;
-use crate::page::{
-    ConsolePage, MenuSection, PageError, command, direct_form, may_with_cluster, page, wrapping,
-};
+use crate::operations::{direct_form, page};
+use crate::page::{ConsolePage, MenuSection, PageError, command, may_with_cluster, sees_cluster, wrapping};
 use crate::paging::ListWindow;
+use crate::state::SharedConsole;
 use crate::values::number;
 
 const PATH: &str = "/console/links";

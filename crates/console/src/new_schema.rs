@@ -13,12 +13,11 @@ use maud::{Markup, html};
 use serde::Deserialize;
 
 use crate::form::{Form, bad, go_to};
-use crate::page::{ConsolePage, MenuSection, PageError, own_form, page, prose};
-use crate::schemas::{self, COMPARING};
+use crate::operations::{own_form, page};
+use crate::page::{ConsolePage, MenuSection, PageError, prose};
+use crate::schemas::{self, COMPARING, NEW_SCHEMA_PATH};
+use crate::state::{Console, SharedConsole};
 use crate::values::readable;
-use crate::{Console, SharedConsole};
-
-pub(crate) const PATH: &str = "/console/new-schema";
 
 /// The maximum form size: the largest schema, URL-encoded.
 const FORM_BYTES_MAX: usize = 4 << 20;
@@ -27,14 +26,17 @@ const TYPES: [SchemaType; 3] = [SchemaType::Avro, SchemaType::Json, SchemaType::
 
 pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
     routes
-        .add(page(PATH, "console_new_schema").for_authenticated(), begin)
+        .add(page(NEW_SCHEMA_PATH, "console_new_schema").for_authenticated(), begin)
         .add(
             own_form("/console/new-schema/check", "console_check_schema")
                 .for_authenticated()
                 .body_limit(FORM_BYTES_MAX),
             check,
         )
-        .add(own_form(PATH, "console_register_schema").writes_data().body_limit(FORM_BYTES_MAX), register)
+        .add(
+            own_form(NEW_SCHEMA_PATH, "console_register_schema").writes_data().body_limit(FORM_BYTES_MAX),
+            register,
+        )
 }
 
 /// The subject that gets a new version.
@@ -207,7 +209,7 @@ fn form_of(draft: &SchemaDraft, may_register: bool) -> Markup {
                 textarea name="references" rows="2" spellcheck="false" { "\n" (draft.references) } }
             p.actions {
                 button.quiet[may_register] { "Check compatibility" }
-                @if may_register { button formaction=(PATH) { "Register" } }
+                @if may_register { button formaction=(NEW_SCHEMA_PATH) { "Register" } }
             }
         }
     }

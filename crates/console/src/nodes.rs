@@ -1,27 +1,23 @@
 //! The nodes page: state, load, leadership, and the metadata quorum.
 
+mod elements;
 mod node;
 mod settings;
+mod timeout;
 
-use std::time::Duration;
-
-use chronik_access::Operation as Right;
-use chronik_client::ClientError;
 use chronik_http::axum::extract::State;
 use chronik_http::{Requester, Routes};
-use chronik_status::{BrokerStatus, ClusterStatus, bytes, count, duration};
+use chronik_status::{ClusterStatus, count, duration};
 use maud::{Markup, html};
 
+use self::elements::{PATH, disk_usage, drain, may_move, percent, quorum_role, state};
 use crate::charts::{bytes_per_second, milliseconds, per_second};
-use crate::page::{ConsolePage, MenuSection, command, may_with_cluster, page, page_form, wrapping};
+use crate::operations::{page, page_form};
+use crate::page::{ConsolePage, MenuSection, command, wrapping};
 use crate::reports::{ClusterReport, NodeReport, ReportRequest};
+use crate::state::SharedConsole;
 use crate::values::number;
-use crate::{SharedConsole, overview, reassignments};
-
-const PATH: &str = "/console/nodes";
-
-/// How long a page waits for a node's settings and replica sizes.
-const TIMEOUT: Duration = Duration::from_secs(2);
+use crate::{health, reassignments};
 
 pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
     routes
@@ -40,7 +36,7 @@ async fn list(State(console): State<SharedConsole>, requester: Requester) -> Con
     let body = html! {
         div.section-head { h1 { "Nodes" } (settings::cluster_link(&requester)) }
         div #nodes data-refresh="5" {
-            (overview::cluster_problems(&status, &report))
+            (health::cluster_problems(&status, &report))
             (load(&status, &report))
             (report.missing_note())
             h2 { "Placement" }
@@ -74,15 +70,6 @@ async fn list(State(console): State<SharedConsole>, requester: Requester) -> Con
         (command("chronik cluster status"))
     };
     ConsolePage::new(&requester, MenuSection::Nodes, "Nodes", body)
-}
-
-fn may_move(requester: &Requester, status: &ClusterStatus) -> bool {
-    // A single node has nowhere to move replicas to.
-    may_with_cluster(requester, Right::Alter) && status.brokers.len() > 1
-}
-
-fn drain(broker: &BrokerStatus) -> Markup {
-    html! { a href={ (reassignments::PATH) "?plan=drain&node=" (broker.id) } { "Drain" span.unseen { " node " (broker.id) } } }
 }
 
 /// Renders each node's state, throughput and disk.
@@ -120,43 +107,6 @@ fn figure(value: Option<f64>, format: fn(f64) -> String) -> Markup {
     html! { td.number data-sort=(value.unwrap_or(-1.0)) { (value.map_or("–".to_owned(), format)) } }
 }
 
-fn percent((used, total): (u64, u64)) -> f64 {
-    used as f64 / total.max(1) as f64 * 100.0
-}
-
-fn disk_usage(disk: (u64, u64)) -> Markup {
-    let percent = percent(disk).round();
-    html! {
-        meter min="0" max="100" low="80" high="90" optimum="0" value=(percent) aria-hidden="true" {}
-        " " (percent) " % used, " (bytes(disk.1.saturating_sub(disk.0))) " free"
-    }
-}
-
-fn state(status: &ClusterStatus, broker: &BrokerStatus, report: Option<&NodeReport>) -> Markup {
-    // The metadata leader's heartbeats to itself, such as those of a standalone node, say nothing.
-    let heartbeat = broker.last_heartbeat_ms.filter(|_| broker.id != status.node_id);
-    html! {
-        @if broker.shutting_down { span.at-risk { "shutting down" } }
-        @else if broker.fenced { span.failing { "fenced" } }
-        @else if report.is_none() { span.at-risk { "no report" } }
-        @else if report.is_some_and(|report| report.status.not_ready.is_some()) { span.failing { "not ready" } }
-        @else { span.good { "up" } }
-        @if broker.in_maintenance { ", in maintenance" }
-        @if broker.cordoned { ", cordoned" }
-        @if let Some(ms) = heartbeat { " " small { "last heartbeat " (duration(ms)) " ago" } }
-    }
-}
-
-fn quorum_role(status: &ClusterStatus, broker: &BrokerStatus) -> &'static str {
-    if status.metadata.leader == Some(broker.id) {
-        "leader"
-    } else if status.metadata.voters.iter().any(|voter| voter.id == broker.id) {
-        "voter"
-    } else {
-        "observer"
-    }
-}
-
 /// Renders the balancing actions.
 fn balance(status: &ClusterStatus) -> Markup {
     let (moving, misled) = (status.totals.reassigning, status.totals.not_led_by_preferred);
@@ -172,18 +122,4 @@ fn balance(status: &ClusterStatus) -> Markup {
             }
         }
     }
-}
-
-async fn within_timeout<T>(request: impl Future<Output = Result<T, ClientError>>) -> Result<T, String> {
-    let late = |_| format!("the node did not respond within {} s", TIMEOUT.as_secs());
-    tokio::time::timeout(TIMEOUT, request).await.map_err(late)?.map_err(|error| match error {
-        // The client's advice about advertised addresses does not apply between nodes.
-        ClientError::BrokerUnreachable { .. } => "the node is unreachable".to_owned(),
-        other => other.to_string(),
-    })
-}
-
-/// Lets a dotted name or a list wrap between its parts.
-fn wrappable(text: &str) -> Markup {
-    html! { @for part in text.split_inclusive(['.', ',', '/']) { (part) wbr; } }
 }

@@ -4,11 +4,10 @@ use chronik_access::{CLUSTER_NAME, Operation as Right, ResourceKind};
 use chronik_client::ClientError;
 use chronik_http::axum::http::{HeaderValue, header};
 use chronik_http::axum::response::{Html, IntoResponse, Response};
-use chronik_http::{ApiError, Operation, Requester};
+use chronik_http::{ApiError, Requester};
 use maud::{DOCTYPE, Markup, html};
 
 use crate::assets;
-use crate::failure::refuse;
 
 /// The Content Security Policy: pages load resources only from this node, and cannot be framed.
 const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; frame-ancestors 'none'; base-uri 'none'";
@@ -52,27 +51,6 @@ impl MenuSection {
             Self::Overview | Self::Topics | Self::Groups | Self::Transactions | Self::Schemas => true,
         }
     }
-}
-
-/// Declares a page route.
-pub(crate) fn page(path: &'static str, id: &'static str) -> Operation {
-    Operation::get(path, id, "A page").as_web_page(refuse)
-}
-
-/// Declares a form route that does not change the cluster.
-pub(crate) fn own_form(path: &'static str, id: &'static str) -> Operation {
-    Operation::post(path, id, "A form").as_web_page(refuse)
-}
-
-/// Declares a form route that changes the cluster.
-pub(crate) fn page_form(path: &'static str, id: &'static str) -> Operation {
-    own_form(path, id).writes_on_behalf()
-}
-
-/// Declares a form route that changes the cluster without a Kafka request. The middleware requires Alter on the
-/// cluster, and audits the change.
-pub(crate) fn direct_form(path: &'static str, id: &'static str) -> Operation {
-    own_form(path, id).writes()
 }
 
 /// A page for the requesting user.
@@ -248,6 +226,12 @@ pub(crate) fn may_with_group(requester: &Requester, right: Right, group: &str) -
 /// Returns whether `requester` is authorized for an operation on the cluster.
 pub(crate) fn may_with_cluster(requester: &Requester, right: Right) -> bool {
     requester.may_write && requester.rights.sees(right, ResourceKind::Cluster, CLUSTER_NAME)
+}
+
+/// Returns whether `requester` is authorized for an operation that reads the cluster. Unlike a denied request, this leaves
+/// no entry in the audit log.
+pub(crate) fn sees_cluster(requester: &Requester, right: Right) -> bool {
+    requester.rights.sees(right, ResourceKind::Cluster, CLUSTER_NAME)
 }
 
 #[cfg(test)]

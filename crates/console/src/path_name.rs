@@ -5,8 +5,6 @@ use chronik_http::axum::extract::FromRequestParts;
 use chronik_http::axum::http::request::Parts;
 use chronik_http::{ApiError, Path};
 
-use crate::groups::in_path;
-
 /// The suffix of a dot segment. Where a name has this character, it is percent-encoded.
 const SUFFIX: char = '!';
 
@@ -30,4 +28,9 @@ impl<S: Send + Sync> FromRequestParts<S> for PathName {
         let mut marked = parts.uri.path().split('/').filter_map(|segment| segment.strip_suffix(SUFFIX));
         Ok(Self(marked.find(|name| is_dot_segment(name)).map_or(name, str::to_owned)))
     }
+}
+
+/// Percent-encodes a group id, which may contain any character, as a path segment.
+pub(crate) fn in_path(name: &str) -> String {
+    form_urlencoded::byte_serialize(name.as_bytes()).collect::<String>().replace('+', "%20")
 }

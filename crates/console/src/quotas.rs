@@ -6,10 +6,11 @@ use chronik_http::{ApiError, Requester, Routes};
 use chronik_rest::client_of;
 use maud::{Markup, html};
 
-use crate::SharedConsole;
-use crate::access::PATH;
+use crate::access_forms::PATH;
 use crate::form::{Form, bad, go_to};
-use crate::page::{PageError, confirm, page_form, wrapping};
+use crate::operations::page_form;
+use crate::page::{PageError, confirm, wrapping};
+use crate::state::SharedConsole;
 use crate::values::{setting, setting_from};
 
 /// The default entity, for clients without their own quota.

@@ -13,12 +13,11 @@ use chronik_placement::{
 use chronik_rest::client_of;
 use maud::{Markup, html};
 
-use crate::SharedConsole;
 use crate::form::{Form, bad, go_to};
-use crate::page::{
-    self, ConsolePage, MenuSection, PageError, command, confirm, may_with_cluster, page, page_form, wrapping,
-};
+use crate::operations::{page, page_form};
+use crate::page::{self, ConsolePage, MenuSection, PageError, command, confirm, may_with_cluster, wrapping};
 use crate::paging::ListWindow;
+use crate::state::SharedConsole;
 
 pub(crate) const PATH: &str = "/console/moves";
 

@@ -14,6 +14,8 @@ mod index;
 mod internal;
 mod live;
 mod merge;
+mod page_record;
+mod problems;
 mod query;
 mod reader;
 mod record;
@@ -23,24 +25,24 @@ mod selection;
 
 use std::sync::Arc;
 
-use chronik_access::Operation as Right;
-use chronik_client::Client;
 use chronik_http::axum::extract::{RawQuery, State};
 use chronik_http::axum::http::StatusCode;
 use chronik_http::axum::response::{IntoResponse, Response};
-use chronik_http::{ApiError, InProgress, Path, Requester, Routes};
-use chronik_rest::{authorize_topic, client_of, refusal};
+use chronik_http::{InProgress, Path, Requester, Routes};
+use chronik_rest::client_of;
 use maud::{Markup, html};
 
 use self::filter::RecordFilter;
 use self::find::TopicAccess;
 use self::formats::RecordFormats;
-use self::query::{QueryLink, RECORDS, RECORDS_MAX, RecordQuery};
+use self::query::{QueryLink, RECORDS, RecordQuery};
+use self::reader::partition_count;
 use self::results::SearchResults;
-use self::selection::RecordSelection;
-use crate::SharedConsole;
+use self::selection::{RECORDS_MAX, RecordSelection};
 use crate::form::{Form, go_to};
-use crate::page::{self, ConsolePage, MenuSection, PageError, page};
+use crate::operations::page;
+use crate::page::{self, ConsolePage, MenuSection, PageError};
+use crate::state::SharedConsole;
 use crate::topic::tabs;
 
 /// Examples of the search syntax.
@@ -62,13 +64,6 @@ pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
         .add(route("/console/topics/{topic}/records/{partition}/{offset}", "console_record"), record::show)
         .add(route("/console/topics/{topic}/records/file", "console_records_file"), files::send)
         .add(route("/console/topics/{topic}/live", "console_live_records"), live::follow)
-}
-
-/// Checks that the principal may read the topic, and that it exists. Returns its partition count.
-async fn partition_count(client: &Client, requester: &Requester, topic: &str) -> Result<i32, ApiError> {
-    authorize_topic(requester, Right::Read, topic)?;
-    let known = client.topic(topic, false).await.map_err(refusal)?;
-    Ok(i32::try_from(known.partitions.len()).unwrap_or(i32::MAX))
 }
 
 async fn show(

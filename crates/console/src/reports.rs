@@ -14,9 +14,10 @@ use maud::{Markup, Render, html};
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 
+use crate::backend::ConsoleBackend;
 use crate::charts::per_second;
 use crate::samples::{AgedSample, MetricsHistory, MetricsSample, Rates, TopicActivity};
-use crate::{Console, ConsoleBackend};
+use crate::state::Console;
 
 /// How long a page waits for another node's report.
 const TIMEOUT: Duration = Duration::from_millis(1_500);

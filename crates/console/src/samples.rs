@@ -14,6 +14,9 @@ pub const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
 /// How long samples are retained.
 const KEPT: Duration = Duration::from_secs(3600);
 
+/// How often nodes sample the lag of groups.
+pub const LAG_INTERVAL: Duration = Duration::from_secs(30);
+
 /// One sample: the node's counters since startup, and its current gauges. Nodes exchange it, so fields are only added.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]

@@ -15,13 +15,11 @@ use maud::{Markup, html};
 use similar::{ChangeTag, TextDiff};
 
 use crate::form::{Form, bad, go_to};
-use crate::groups::in_path;
-use crate::page::{
-    ConsolePage, MenuSection, PageError, confirm, may_with_topic, own_form, page, prose, wrapping,
-};
-use crate::path_name::{PathName, segment};
+use crate::operations::{own_form, page};
+use crate::page::{ConsolePage, MenuSection, PageError, confirm, may_with_topic, prose, wrapping};
+use crate::path_name::{PathName, in_path, segment};
+use crate::state::{Console, SharedConsole};
 use crate::values::{readable, time_of};
-use crate::{Console, SharedConsole, new_schema};
 
 pub(crate) const PATH: &str = "/console/schemas";
 /// The time limit for computing a page's minimal diffs. Long schemas with nothing in common would take minutes.
@@ -33,6 +31,8 @@ const TEXT_BYTES_MAX: usize = 1 << 20;
 const VERSION_BYTES: usize = 1024;
 /// The number of soft-deleted versions on a subject's page.
 const DELETED_MAX: usize = 200;
+
+pub(crate) const NEW_SCHEMA_PATH: &str = "/console/new-schema";
 
 pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
     routes
@@ -80,7 +80,7 @@ pub(crate) async fn of_topic(console: &Console, requester: &Requester, topic: &s
                     Err(rejection) if rejection.status() == 404 => {
                         "No schema. "
                         @if may_with_topic(requester, Right::Write, topic) {
-                            a href={ (new_schema::PATH) "?subject=" (subject) } { "Register " (subject) }
+                            a href={ (NEW_SCHEMA_PATH) "?subject=" (subject) } { "Register " (subject) }
                         }
                     }
                     Err(rejection) => { span.at-risk { (prose(&rejection.to_string())) } }
@@ -125,7 +125,7 @@ async fn list(State(console): State<SharedConsole>, requester: Requester) -> Res
     let deleted = soft_deleted(&console, &requester, None).await?;
     let body = html! {
         h1 { "Schemas" }
-        @if may_register(&console, &requester) { p { a href=(new_schema::PATH) { "New schema" } } }
+        @if may_register(&console, &requester) { p { a href=(NEW_SCHEMA_PATH) { "New schema" } } }
         @if subjects.is_empty() {
             p { "No schemas are registered yet. Serializers register them when this node is their " code { "schema.registry.url" } "." }
         } @else {
@@ -196,7 +196,7 @@ async fn show(
         h1 { (truncated_name(&subject.name)) }
         p.actions {
             @if may_with_topic(&requester, Right::Write, &subject.topic) {
-                a href={ (new_schema::PATH) "?subject=" (in_path(&subject.name)) } { "New version" }
+                a href={ (NEW_SCHEMA_PATH) "?subject=" (in_path(&subject.name)) } { "New version" }
             }
             @if has_topic { a href={ "/console/topics/" (subject.topic) } { "Topic " (subject.topic) } }
         }

@@ -6,9 +6,10 @@ use chronik_http::{ApiError, Query, Routes, SessionHandle};
 use maud::html;
 use serde::Deserialize;
 
-use crate::SharedConsole;
 use crate::form::{Form, go_to};
-use crate::page::{own_form, page, prose, whole};
+use crate::operations::{own_form, page};
+use crate::page::{prose, whole};
+use crate::state::SharedConsole;
 
 /// The login page, to which the identity provider redirects after a logout.
 pub const LOGIN_PATH: &str = "/console/sign-in";

@@ -7,8 +7,9 @@ use chronik_http::{ApiError, Requester, Routes};
 use chronik_status::{RemoteStatus, bytes, duration};
 use maud::{Markup, html};
 
-use crate::SharedConsole;
-use crate::page::{ConsolePage, MenuSection, PageError, command, may_with_topic, page, prose, wrapping};
+use crate::operations::page;
+use crate::page::{ConsolePage, MenuSection, PageError, command, may_with_topic, prose, wrapping};
+use crate::state::SharedConsole;
 use crate::values::{number, time_of};
 
 /// The maximum number of topics in the table. The largest are shown.

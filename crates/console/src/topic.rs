@@ -2,6 +2,7 @@
 //! and forms to change them.
 
 mod configs;
+mod navigation;
 mod partitions;
 mod produce;
 mod sizes;
@@ -20,14 +21,15 @@ use self::configs::TopicConfigs;
 use self::partitions::PartitionTable;
 use crate::configs::changed_values;
 use crate::form::{Form, bad, go_to};
-use crate::page::{
-    self, ConsolePage, MenuSection, PageError, confirm, may_with_cluster, may_with_topic, page, page_form,
-};
+use crate::operations::{page, page_form};
+use crate::page::{self, ConsolePage, MenuSection, PageError, confirm, may_with_cluster, may_with_topic};
 use crate::paging::{ListWindow, Sort};
 use crate::reports::{self, TopicThroughput};
+use crate::state::SharedConsole;
 use crate::values::{bytes, number, setting, signed};
-use crate::{SharedConsole, access, groups, links, reassignments, schemas};
+use crate::{access, access_forms, groups, links, reassignments, schemas};
 
+pub(crate) use self::navigation::tabs;
 pub(crate) use self::sizes::{TopicSize, sizes_of};
 
 pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
@@ -37,22 +39,6 @@ pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
         .add(page_form("/console/topics/{topic}/partitions", "console_add_partitions"), add_partitions)
         .add(page_form("/console/topics/{topic}/empty", "console_empty_topic"), empty)
         .add(page_form("/console/topics/{topic}/delete", "console_delete_topic"), delete)
-}
-
-/// Renders the tabs of a topic that the principal may use.
-pub(crate) fn tabs(requester: &Requester, topic: &str, here: &str) -> Markup {
-    let may_read = requester.rights.sees(Right::Read, ResourceKind::Topic, topic);
-    let may_write = may_with_topic(requester, Right::Write, topic);
-    let tabs = [("", "Details", true), ("/records", "Records", may_read), ("/produce", "Produce", may_write)];
-    let base = format!("/console/topics/{topic}");
-    html! {
-        div.title { h1 { (topic) } span data-favourite=(topic) {} }
-        nav.tabs aria-label="Topic" {
-            @for (path, name, _) in tabs.into_iter().filter(|(path, _, is_allowed)| *is_allowed || *path == here) {
-                a href={ (base) (path) } aria-current=[(here == path).then_some("page")] { (name) }
-            }
-        }
-    }
 }
 
 /// The order and page of the partition table.
@@ -172,7 +158,7 @@ fn tiles(
 
 /// Renders the ACLs that match a topic by its name, a prefix or the wildcard.
 async fn acls_of(requester: &Requester, client: &Client, topic: &str) -> Markup {
-    if !access::sees_cluster(requester, Right::Describe) {
+    if !page::sees_cluster(requester, Right::Describe) {
         return html! { p { "You are not authorized to view ACLs: that needs Describe on the cluster." } };
     }
     let mut acls = match client.acls(&[AclBindingFilter::default()]).await {
@@ -185,7 +171,7 @@ async fn acls_of(requester: &Requester, client: &Client, topic: &str) -> Markup 
     acls.retain(|acl| acl.kind == ResourceKind::Topic && acl.pattern.matches(topic));
     html! {
         @if acls.is_empty() { p { "No ACL matches this topic." } } @else { (access::acl_table(&acls, false)) }
-        p.hint { "Super users need no ACL. " a href=(access::PATH) { "All ACLs" } }
+        p.hint { "Super users need no ACL. " a href=(access_forms::PATH) { "All ACLs" } }
     }
 }
 

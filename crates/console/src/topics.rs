@@ -13,13 +13,12 @@ use chronik_status::{TopicSummary, count};
 use maud::{Markup, html};
 use serde::Deserialize;
 
-use crate::SharedConsole;
 use crate::configs::{ChangePreview, go_to_changed, stated};
 use crate::form::{Form, bad};
-use crate::page::{
-    ConsolePage, MenuSection, PageError, may_with_cluster, may_with_topic, page, page_form, wrapping,
-};
+use crate::operations::{page, page_form};
+use crate::page::{ConsolePage, MenuSection, PageError, may_with_cluster, may_with_topic, wrapping};
 use crate::paging::{ListWindow, Sort};
+use crate::state::SharedConsole;
 use crate::topic::{TopicSize, sizes_of};
 use crate::values::{number, setting_from};
 

@@ -7,9 +7,10 @@ use chronik_http::{Requester, Routes};
 use chronik_rest::client_of;
 use maud::{Markup, html};
 
-use crate::SharedConsole;
 use crate::form::{Form, go_to};
-use crate::page::{ConsolePage, MenuSection, PageError, confirm, page, page_form, wrapping};
+use crate::operations::{page, page_form};
+use crate::page::{ConsolePage, MenuSection, PageError, confirm, wrapping};
+use crate::state::SharedConsole;
 use crate::values::{duration, number};
 
 const PATH: &str = "/console/transactions";

@@ -7,12 +7,13 @@ use chronik_http::{AuditDetail, HttpPeer, Requester, Routes};
 use chronik_status::{AclExplainRequest, AclExplanation, UserGroup, UserGroupChanges};
 use maud::{Markup, html};
 
-use crate::SharedConsole;
-use crate::access::{KINDS, PATH, exact_field, exact_value, sees_cluster};
+use crate::access_forms::{KINDS, PATH, exact_field, exact_value};
 use crate::failure::inline_message;
 use crate::form::{Form, bad, go_to};
 use crate::links::AuditedRedirect;
-use crate::page::{ConsolePage, MenuSection, PageError, confirm, direct_form, error, page, wrapping};
+use crate::operations::{direct_form, page};
+use crate::page::{ConsolePage, MenuSection, PageError, confirm, error, sees_cluster, wrapping};
+use crate::state::SharedConsole;
 use crate::values::number;
 
 const ADD_PATH: &str = "/console/access/members";

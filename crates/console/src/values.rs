@@ -10,7 +10,7 @@ use maud::{Markup, html};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use crate::form::bad;
+use crate::form::{bad, without_grouping};
 
 pub(crate) use chronik_client::timestamp::now_ms;
 pub(crate) use chronik_status::{bytes, duration};
@@ -31,22 +31,6 @@ pub(crate) fn number(value: u64) -> String {
 pub(crate) fn signed(value: i64) -> String {
     let sign = if value < 0 { "-" } else { "" };
     format!("{sign}{}", number(value.unsigned_abs()))
-}
-
-/// Removes the separators from a number whose digits are grouped in threes: `4,711`, `4 711`, `4_711` or `4'711`. Other
-/// text, such as `1,5`, is unchanged.
-pub(crate) fn without_grouping(text: &str) -> Cow<'_, str> {
-    let text = text.trim();
-    let is_separator = |c: char| matches!(c, ',' | '_' | '\'' | '’' | ' ' | '\u{a0}' | '\u{202f}');
-    let is_digits = |group: &str| group.bytes().all(|byte| byte.is_ascii_digit());
-    let mut groups = text.trim_start_matches(['-', '+']).split(is_separator);
-    let is_first =
-        |group: &str| (1..=3).contains(&group.len()) && !group.starts_with('0') && is_digits(group);
-    if groups.next().is_some_and(is_first) && groups.all(|group| group.len() == 3 && is_digits(group)) {
-        Cow::Owned(text.replace(is_separator, ""))
-    } else {
-        Cow::Borrowed(text)
-    }
 }
 
 /// The units of a config, largest first, as (multiple of the config's own unit, singular, plural).

@@ -20,14 +20,16 @@ use chronik_status::{count, duration, names};
 use maud::{Markup, html};
 use serde::Deserialize;
 
-use super::survey::{LagSum, qualifier};
-use super::{LAG_INTERVAL, PATH, in_path, path_of, queue, reset};
-use crate::SharedConsole;
+use super::paths::{PATH, path_of};
+use super::{queue, reset};
 use crate::charts::{ChartUnit, chart};
 use crate::form::{Form, go_to};
+use crate::group_survey::{LagSum, qualifier};
 use crate::page::{ConsolePage, MenuSection, PageError, confirm, may_with_group, prose, wrapping};
 use crate::paging::{ListWindow, Sort};
-use crate::path_name::PathName;
+use crate::path_name::{PathName, in_path};
+use crate::samples::LAG_INTERVAL;
+use crate::state::SharedConsole;
 use crate::values::{now_ms, signed};
 
 /// The time lag costs a fetch per partition, so it is limited to this many partitions, and to [`OLDEST_TIMEOUT`].

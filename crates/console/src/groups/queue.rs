@@ -7,10 +7,10 @@ use chronik_rest::client_of;
 use chronik_status::{count, duration};
 use maud::{Markup, html};
 
-use super::{in_path, path_of};
+use super::paths::path_of;
 use crate::form::{Form, bad};
 use crate::page::{ConsolePage, MenuSection, PageError, confirm, wrapping};
-use crate::path_name::PathName;
+use crate::path_name::{PathName, in_path};
 use crate::values::{now_ms, signed};
 
 /// The letters on one page, and those that one submission redrives.

@@ -11,12 +11,12 @@ use chronik_rest::{client_of, refusal};
 use chronik_status::count;
 use maud::{Markup, html};
 
-use super::path_of;
-use crate::SharedConsole;
+use super::paths::path_of;
 use crate::form::{Form, bad, go_to};
 use crate::page::{PageError, error, wrapping};
 use crate::paging::ListWindow;
 use crate::path_name::PathName;
+use crate::state::SharedConsole;
 use crate::values::{signed, time_from};
 
 /// The fields of a reset. Without `topic` or `partition`, it applies to all that have a committed offset.

@@ -13,15 +13,17 @@ use chronik_rest::client_of;
 use chronik_status::{BrokerStatus, ClusterStatus, PartitionStatus, Problem, bytes, count, duration};
 use maud::{Markup, html};
 
+use super::elements::{disk_usage, drain, may_move, quorum_role, state, wrappable};
 use super::settings::{self, SettingsScope};
-use super::{disk_usage, drain, may_move, quorum_role, state, within_timeout, wrappable};
+use super::timeout::within_timeout;
+use crate::charts;
 use crate::configs::changed_values;
-use crate::overview::{problems, rate_tiles};
+use crate::health::{problems, rate_tiles};
 use crate::page::{ConsolePage, MenuSection, PageError, prose, wrapping};
 use crate::reports::{NodeReport, ReportRequest, report_of};
 use crate::samples::timeline;
+use crate::state::SharedConsole;
 use crate::values::number;
-use crate::{SharedConsole, charts};
 
 /// The maximum number of topics by size, and of partitions that need attention.
 const TOPICS_MAX: usize = 10;
@@ -195,7 +197,7 @@ fn followers(status: &ClusterStatus) -> Markup {
                     tbody {
                         @for follower in &status.followers {
                             tr {
-                                th scope="row" data-sort=(follower.id) { a href={ (super::PATH) "/" (follower.id) } { "Node " (follower.id) } }
+                                th scope="row" data-sort=(follower.id) { a href={ (super::elements::PATH) "/" (follower.id) } { "Node " (follower.id) } }
                                 td.number data-sort=(follower.in_sync) { (number(follower.in_sync)) " of " (number(follower.partitions)) }
                                 td.number data-sort=(follower.lag_bytes) { (bytes(follower.lag_bytes)) }
                                 td.number data-sort=(follower.lag_ms_max) { (duration(follower.lag_ms_max)) }

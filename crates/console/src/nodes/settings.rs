@@ -17,14 +17,15 @@ use maud::{Markup, html};
 use tokio::task::JoinSet;
 
 use self::effect::{DynamicChange, NodeEffects};
-use super::{PATH, TIMEOUT, within_timeout, wrappable};
+use super::elements::{PATH, wrappable};
+use super::timeout::{TIMEOUT, within_timeout};
 use crate::configs::{
     ChangePreview, change_form, changed_values, edit_button, go_to_changed, is_editable, stated,
 };
 use crate::form::Form;
 use crate::page::{ConsolePage, MenuSection, PageError, may_with_cluster};
+use crate::state::{Console, SharedConsole};
 use crate::values::{setting, setting_from};
-use crate::{Console, SharedConsole};
 
 pub(super) const CLUSTER_PATH: &str = "/console/settings";
 

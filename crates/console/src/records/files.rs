@@ -11,12 +11,13 @@ use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::formats::RecordFormats;
+use super::page_record::{self, PageRecord, RecordContent};
+use super::problems::problem_lines;
 use super::reader::blocking;
-use super::results::problem_lines;
-use super::selection::{self, PageRecord, RecordContent, RecordSelection};
-use crate::SharedConsole;
+use super::selection::RecordSelection;
 use crate::form::{Form, bad};
 use crate::page::PageError;
+use crate::state::SharedConsole;
 use crate::values::{hexadecimal, utc};
 
 /// Characters that start a spreadsheet formula, or are skipped before one.
@@ -81,8 +82,8 @@ pub(super) async fn send(
     };
     let client = client_of(&requester);
     // Only a valid topic name may go into a header.
-    super::partition_count(&client, &requester, &topic).await?;
-    let (records, problems) = selection::read(&client, &topic, &selection, &requester.memory).await?;
+    super::reader::partition_count(&client, &requester, &topic).await?;
+    let (records, problems) = page_record::read(&client, &topic, &selection, &requester.memory).await?;
     // A file has all the selected records, or there is no file.
     if records.len() < selection.count() {
         let gone = selection.count() - records.len();
@@ -105,7 +106,7 @@ pub(super) async fn send(
                 "csv" => RecordFormats::of(&topic, &Form::of_query(&raw.unwrap_or_default()))?,
                 _ => RecordFormats::default(),
             };
-            let records = selection::decode(&console, &requester, &topic, formats, records).await?;
+            let records = page_record::decode(&console, &requester, &topic, formats, records).await?;
             let name = format!("{topic}{}.{form}", if query.partial.is_some() { "-partial" } else { "" });
             let is_csv = form == "csv";
             let write =

@@ -12,8 +12,8 @@ use serde_json::Value;
 use tokio::runtime::Handle;
 
 use super::formats::RecordFormats;
-use crate::Console;
 use crate::form::Form;
+use crate::state::Console;
 
 /// The most schemas that one request looks up for keys, and for values. Binary data can look like any schema id.
 const SCHEMAS_MAX: usize = 256;

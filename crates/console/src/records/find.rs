@@ -14,10 +14,11 @@ use super::filter::{RecordDecoder, RecordFilter};
 use super::formats::RecordFormats;
 use super::index::{IndexReader, IndexState};
 use super::merge::{Direction, Merge, RangeResult};
+use super::problems::PartitionProblems;
 use super::query::{RecordQuery, StartPosition};
-use super::reader::{PartitionProblems, ROUND_TIME, RangeReader};
+use super::reader::{ROUND_TIME, RangeReader};
 use super::rows::{RecordRow, RowBuilder};
-use crate::Console;
+use crate::state::Console;
 
 /// A step ends with the round that reaches one of these, once it has read from every partition.
 const STEP_RECORDS: u64 = 200_000;

@@ -13,8 +13,7 @@ use super::find::TopicAccess;
 use super::formats::RecordFormats;
 use super::query::{COLUMN_BYTES_MAX, COLUMNS_MAX, QueryLink, RecordQuery};
 use super::rows::{self, RecordRow};
-use crate::form::Form;
-use crate::values::without_grouping;
+use crate::form::{Form, without_grouping};
 
 /// The number of recent records whose fields are compared with those of the query.
 const SAMPLED_RECORDS: usize = 20;

@@ -16,13 +16,13 @@ use serde::Serialize;
 use tokio::sync::mpsc::Sender;
 
 use super::filter::{RecordDecoder, RecordFilter};
+use super::problems::{PartitionProblems, problem_lines};
 use super::query;
-use super::reader::{PartitionProblems, blocking};
-use super::results::problem_lines;
+use super::reader::blocking;
 use super::rows::RowBuilder;
-use crate::SharedConsole;
 use crate::form::Form;
 use crate::page::PageError;
+use crate::state::SharedConsole;
 
 /// The interval between events, about as fast as a person can follow.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -79,7 +79,7 @@ pub(super) async fn follow(
     RawQuery(query): RawQuery,
 ) -> Result<Sse<Events>, PageError> {
     let (client, form) = (client_of(&requester), Form::of_query(&query.unwrap_or_default()));
-    let count = super::partition_count(&client, &requester, &topic).await?;
+    let count = super::reader::partition_count(&client, &requester, &topic).await?;
     let positions = query::partitions(&form, count)?.map(|partition| (partition, None)).collect();
     let (filter, columns) = (Arc::new(RecordFilter::of(&console, &topic, &form)?), query::columns(&form)?);
     let mut tail = LiveTail { console, requester, client, topic, filter, columns, positions };

@@ -5,15 +5,14 @@ use std::ops::Range;
 use chronik_http::ApiError;
 
 use super::cursor::{Cursor, PARTITIONS_MAX};
-use super::formats::{KEY_FORMAT, KEY_WINDOW, VALUE_FORMAT};
+use super::formats::{KEY_FORMAT, KEY_WINDOW, RecordFormats, VALUE_FORMAT};
 use super::merge::Direction;
-use super::selection::RecordSelection;
-use crate::form::{Form, bad};
-use crate::values::{time_from, without_grouping};
+use super::selection::{RECORDS_MAX, RecordSelection};
+use crate::form::{Form, bad, without_grouping};
+use crate::values::time_from;
 
 /// Records per page.
 pub(super) const RECORDS: usize = 50;
-pub(super) const RECORDS_MAX: usize = 500;
 
 /// The most fields that can be columns, and the longest name of one.
 pub(super) const COLUMNS_MAX: usize = 12;
@@ -179,6 +178,10 @@ impl QueryLink {
     pub(super) fn href(&self) -> String {
         form_urlencoded::Serializer::for_suffix("?".to_owned(), 1).extend_pairs(&self.0).finish()
     }
+}
+
+pub(super) fn record_path(topic: &str, partition: i32, offset: i64, formats: RecordFormats) -> String {
+    format!("/console/topics/{topic}/records/{partition}/{offset}{}", formats.query("?"))
 }
 
 #[cfg(test)]

@@ -5,15 +5,17 @@ use std::ops::Range;
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
+use chronik_access::Operation as Right;
 use chronik_client::{Client, FetchedPartition, PartitionFetch, ReadOptions};
-use chronik_http::ApiError;
 use chronik_http::axum::http::StatusCode;
+use chronik_http::{ApiError, Requester};
 use chronik_records::Record;
-use chronik_rest::refusal;
+use chronik_rest::{authorize_topic, refusal};
 use chronik_tasks::ThreadGroup;
 
 use super::filter::{RecordDecoder, RecordFilter};
 use super::merge::{Direction, Hit, RangeRequest, RangeResult, SearchedRange};
+use super::problems::PartitionProblems;
 use super::selection::RecordSelection;
 
 /// The bytes that one round fetches, in total and from one partition. A single batch may exceed them.
@@ -31,9 +33,6 @@ const NEARBY_OFFSETS: i64 = 1_000;
 
 /// After this many responses without a result, a partition counts as unreadable.
 const ATTEMPTS_MAX: usize = 8;
-
-/// The reason for each partition that could not be read.
-pub(super) type PartitionProblems = BTreeMap<i32, String>;
 
 type FetchedRange = (i32, Range<i64>, Result<FetchedPartition, String>);
 
@@ -230,4 +229,15 @@ fn scan_window(
         return Ok(RangeResult::TooLarge(next - window.start));
     }
     Ok(RangeResult::Searched(SearchedRange { offsets: window.start..next.min(window.end), ..searched }))
+}
+
+/// Checks that the principal may read the topic, and that it exists. Returns its partition count.
+pub(super) async fn partition_count(
+    client: &Client,
+    requester: &Requester,
+    topic: &str,
+) -> Result<i32, ApiError> {
+    authorize_topic(requester, Right::Read, topic)?;
+    let known = client.topic(topic, false).await.map_err(refusal)?;
+    Ok(i32::try_from(known.partitions.len()).unwrap_or(i32::MAX))
 }

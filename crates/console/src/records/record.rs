@@ -13,14 +13,16 @@ use maud::{Markup, html};
 use super::files;
 use super::find::TopicAccess;
 use super::formats::RecordFormats;
-use super::reader::{PartitionProblems, blocking};
-use super::results::problem_lines;
-use super::selection::{self, PageRecord, RecordContent, RecordSelection};
-use crate::SharedConsole;
-use crate::form::{Form, bad};
+use super::page_record::{self, PageRecord, RecordContent};
+use super::problems::{PartitionProblems, problem_lines};
+use super::query::record_path;
+use super::reader::blocking;
+use super::selection::RecordSelection;
+use crate::form::{Form, bad, without_grouping};
 use crate::page::{self, ConsolePage, MenuSection, PageError, may_with_topic};
+use crate::state::SharedConsole;
 use crate::topic::tabs;
-use crate::values::{DisplayFormat, bytes, number, readable, signed, time_of, without_grouping};
+use crate::values::{DisplayFormat, bytes, number, readable, signed, time_of};
 
 /// The maximum bytes shown of a key or a value.
 const SHOWN_BYTES_MAX: usize = 1 << 20;
@@ -28,10 +30,6 @@ const SHOWN_BYTES_MAX: usize = 1 << 20;
 /// The maximum headers shown, and bytes of each name and value.
 const HEADERS_MAX: usize = 200;
 const HEADER_BYTES_MAX: usize = 4 << 10;
-
-pub(super) fn path(topic: &str, partition: i32, offset: i64, formats: RecordFormats) -> String {
-    format!("/console/topics/{topic}/records/{partition}/{offset}{}", formats.query("?"))
-}
 
 pub(super) async fn show(
     State(console): State<SharedConsole>,
@@ -42,7 +40,7 @@ pub(super) async fn show(
 ) -> Result<Response, PageError> {
     let formats = RecordFormats::of(&topic, &Form::of_query(&query.unwrap_or_default()))?;
     let client = client_of(&requester);
-    let count = super::partition_count(&client, &requester, &topic).await?;
+    let count = super::reader::partition_count(&client, &requester, &topic).await?;
     let Some(partition) = partition.parse::<i32>().ok().filter(|partition| (0..count).contains(partition))
     else {
         let message = format!("{topic} has no partition {partition:?}: its partition count is {count}");
@@ -65,8 +63,8 @@ pub(super) async fn show(
     if log.contains(&offset) {
         let mut selection = RecordSelection::default();
         selection.extend([(partition, offset)]);
-        (records, problems) = selection::read(&client, &topic, &selection, &requester.memory).await?;
-        records = selection::decode(&console, &requester, &topic, formats, records).await?;
+        (records, problems) = page_record::read(&client, &topic, &selection, &requester.memory).await?;
+        records = page_record::decode(&console, &requester, &topic, formats, records).await?;
     }
     let (status, content) = match (records.pop(), problem_lines(&problems).pop()) {
         (Some(record), _) => {
@@ -100,9 +98,9 @@ pub(super) async fn show(
         div.record-status {
             h2 { (title) }
             nav.record-pages aria-label="Adjacent records" {
-                @if offset > log.start && !log.is_empty() { a rel="prev" href=(path(&topic, partition, offset.min(log.end) - 1, formats)) { "Previous" } }
+                @if offset > log.start && !log.is_empty() { a rel="prev" href=(record_path(&topic, partition, offset.min(log.end) - 1, formats)) { "Previous" } }
                 a href={ "/console/topics/" (topic) "/records?from=offset&at=" (offset) "&partition=" (partition) (formats.query("&")) } { "Browse from here" }
-                @if offset < log.end - 1 && !log.is_empty() { a rel="next" href=(path(&topic, partition, log.start.max(offset + 1), formats)) { "Next" } }
+                @if offset < log.end - 1 && !log.is_empty() { a rel="next" href=(record_path(&topic, partition, log.start.max(offset + 1), formats)) { "Next" } }
             }
         }
         @if status.is_success() { form.bar method="get" { (formats.menus()) } }

@@ -1,23 +1,18 @@
 //! Renders a step of a search: what it covered, its rows, and the links that continue it.
 
-use std::collections::BTreeMap;
-
 use chronik_status::count;
 use maud::{Markup, html};
 
 use super::cursor::PARTITIONS_MAX;
 use super::find::SearchStep;
 use super::merge::Direction;
+use super::problems::{name_partitions, problem_lines};
 use super::query::{COLUMNS_MAX, QueryLink, RecordQuery, StartPosition};
-use super::reader::PartitionProblems;
 use super::selection::RecordSelection;
 use super::{files, rows};
 use crate::form::Form;
 use crate::page::prose;
 use crate::values::{number, signed, time_of};
-
-/// The most causes that are listed for unreadable partitions.
-const CAUSES_MAX: usize = 5;
 
 /// A step with its request.
 pub(super) struct SearchResults<'a> {
@@ -311,39 +306,6 @@ impl SearchResults<'_> {
             }
         }
     }
-}
-
-/// Names ascending partitions: `partition 3`, `partitions 0–4, 7`.
-fn name_partitions(partitions: impl IntoIterator<Item = i32>) -> String {
-    let mut runs: Vec<(i32, i32)> = Vec::new();
-    for partition in partitions {
-        match runs.last_mut() {
-            Some((_, last)) if *last + 1 == partition => *last = partition,
-            _ => runs.push((partition, partition)),
-        }
-    }
-    let is_one = matches!(runs.as_slice(), [(first, last)] if first == last);
-    let run = |(first, last): &(i32, i32)| {
-        if first == last { first.to_string() } else { format!("{first}–{last}") }
-    };
-    format!(
-        "partition{} {}",
-        if is_one { "" } else { "s" },
-        runs.iter().map(run).collect::<Vec<_>>().join(", ")
-    )
-}
-
-/// Names every unreadable partition, in one sentence for each cause.
-pub(super) fn problem_lines(problems: &PartitionProblems) -> Vec<String> {
-    let mut by_cause: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-    for (partition, reason) in problems {
-        let is_listed = by_cause.len() < CAUSES_MAX || by_cause.contains_key(reason.as_str());
-        by_cause.entry(if is_listed { reason } else { "other causes" }).or_default().push(*partition);
-    }
-    let line = |(reason, partitions): (&str, Vec<i32>)| {
-        format!("Cannot read {}: {reason}.", name_partitions(partitions))
-    };
-    by_cause.into_iter().map(line).collect()
 }
 
 #[cfg(test)]

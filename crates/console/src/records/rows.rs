@@ -125,7 +125,7 @@ impl RecordRow {
                 td.record-time { (time_of(self.timestamp)) }
                 td.number data-label="Partition" { (self.partition) }
                 th.number scope="row" data-label="Offset" {
-                    a href=(super::record::path(topic, self.partition, self.offset, formats)) { (signed(self.offset)) }
+                    a href=(super::query::record_path(topic, self.partition, self.offset, formats)) { (signed(self.offset)) }
                 }
                 td.record-text.record-fields[self.has_key_fields] data-label="Key" { (text_or(self.key.as_deref(), "null")) (mismatch(self.key_mismatch.as_deref())) }
                 @if columns.is_empty() {

@@ -21,11 +21,12 @@ use maud::{Markup, html};
 use self::draft::{FORM_BYTES_MAX, FieldFormat, RawRecord, RecordAddress, RecordDraft};
 use self::editor::RecordEditor;
 use self::encoding::{CopiedRecord, EncodedDraft, RecordEncoder};
-use super::tabs;
-use crate::SharedConsole;
+use super::navigation::tabs;
 use crate::failure::inline_message;
 use crate::form::{Form, bad, go_to};
-use crate::page::{self, ConsolePage, MenuSection, PageError, own_form, page, page_form};
+use crate::operations::{own_form, page, page_form};
+use crate::page::{self, ConsolePage, MenuSection, PageError};
+use crate::state::SharedConsole;
 use crate::values::{now_ms, signed};
 
 /// The produce timeout.

@@ -12,8 +12,8 @@ use chronik_rest::client_of;
 use maud::{Markup, html};
 use tokio::task::JoinSet;
 
-use crate::Console;
-use crate::access::sees_cluster;
+use crate::page::sees_cluster;
+use crate::state::Console;
 use crate::values::bytes;
 
 /// How long a page waits for one node's sizes or offsets.

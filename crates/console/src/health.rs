@@ -1,0 +1,73 @@
+//! Renders the problems and the throughput of the cluster, or of one node.
+
+use chronik_status::{Advice, ClusterStatus, Problem, ProblemKind, Severity};
+use maud::{Markup, html};
+
+use crate::charts::{bytes_per_second, per_second};
+use crate::page::prose;
+use crate::reports::ClusterReport;
+use crate::samples::Rates;
+
+/// Renders this node's view of the cluster's problems, and those that only other nodes know, such as a full disk.
+pub(crate) fn cluster_problems(status: &ClusterStatus, report: &ClusterReport) -> Markup {
+    let others = report.nodes.iter().filter(|(id, _)| **id != status.node_id);
+    let local = others
+        .flat_map(|(_, node)| &node.status.problems)
+        .filter(|problem| problem.kind == ProblemKind::NotReady);
+    // The status shows a failed node only after it has missed heartbeats.
+    let unfenced = status.brokers.iter().filter(|broker| !broker.fenced);
+    let failed = unfenced.filter_map(|broker| {
+        Some(Problem {
+            severity: Severity::AtRisk,
+            kind: ProblemKind::UnreachablePeer,
+            what: format!("node {} {}", broker.id, report.failure_of(broker.id)?),
+            action: "check that it is running: it will be fenced if it misses its heartbeats".to_owned(),
+            advice: Advice::Inspect,
+        })
+    });
+    let failed: Vec<Problem> = failed.collect();
+    let mut all: Vec<&Problem> = status.problems.iter().chain(&failed).collect();
+    for problem in local {
+        if !all.contains(&problem) {
+            all.push(problem);
+        }
+    }
+    all.sort_by_key(|problem| problem.severity);
+    problems(&all, "The cluster is healthy.")
+}
+
+/// Renders problems, worded as in `chronik cluster status`.
+pub(crate) fn problems(problems: &[&Problem], otherwise: &str) -> Markup {
+    html! {
+        @if problems.is_empty() {
+            p.good role="status" { (otherwise) }
+        } @else {
+            div role="status" {
+                ul.problems {
+                    @for problem in problems {
+                        @let (class, word) = match problem.severity {
+                            Severity::Failing => ("failing", "Failing"),
+                            Severity::AtRisk => ("at-risk", "At risk"),
+                            Severity::Notice => ("notice", "Notice"),
+                        };
+                        li class=(class) {
+                            strong { (word) ": " }
+                            (prose(&problem.what))
+                            @if !problem.action.is_empty() { span.action { (prose(&problem.action)) } }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Renders the throughput tiles of the cluster or a node.
+pub(crate) fn rate_tiles(rates: Option<&Rates>) -> Markup {
+    let shown = |text: fn(&Rates) -> String| rates.map_or("–".to_owned(), text);
+    html! {
+        div { dt { "Records in" } dd { (shown(|rates| per_second(rates.records_in))) } }
+        div { dt { "Bytes in" } dd { (shown(|rates| bytes_per_second(rates.bytes_in))) } }
+        div { dt { "Bytes out" } dd { (shown(|rates| bytes_per_second(rates.bytes_out))) } }
+    }
+}
