@@ -10,8 +10,8 @@ use chronik_http::schemars::JsonSchema;
 use chronik_http::{ApiError, Json, Operation, Path, Requester, Routes};
 use serde::{Deserialize, Serialize};
 
-use crate::SharedRestState;
 use crate::client::{client_of, refusal};
+use crate::state::SharedRestState;
 
 /// The groups that the caller is authorized to describe.
 #[derive(Serialize, JsonSchema)]

@@ -13,6 +13,7 @@ mod queues;
 mod records;
 mod redrive;
 mod schemas;
+mod state;
 mod tail;
 mod topics;
 mod v2;
@@ -24,18 +25,10 @@ use std::sync::Arc;
 use chronik_http::Routes;
 use chronik_schema_registry::Registry;
 
+use state::RestState;
+
 pub use client::{authorize_topic, client_of, refusal};
 pub use tail::{ENDED, Events};
-
-/// State shared by all requests.
-pub(crate) struct RestState {
-    registry: Arc<Registry>,
-    /// Writes with an idempotency key.
-    written: idempotency::IdempotencyCache<records::RecordsWritten>,
-    producer_id_min: Box<dyn Fn() -> i64 + Send + Sync>,
-}
-
-type SharedRestState = Arc<RestState>;
 
 /// Returns the routes under `/v1`, and those of Confluent's REST Proxy. Records are encoded and decoded with the
 /// schemas in `registry`. `producer_id_min` returns the lowest producer id whose writes a cluster link can forward.

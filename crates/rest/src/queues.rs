@@ -23,9 +23,9 @@ use chronik_http::{
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout_at};
 
-use crate::SharedRestState;
 use crate::client::{authorize_topic, client_of};
 use crate::fetched::{CopiedRecord, RecordRenderer, TailRecord};
+use crate::state::SharedRestState;
 
 /// The maximum records per receive, and receipts per request. They fit the default `http.request.max.bytes`.
 const RECORDS_MAX: u16 = 500;

@@ -17,7 +17,7 @@ use chronik_records::RecordPart;
 use chronik_schema_registry::{SchemaSelector, SubjectSchema};
 use chronik_schemas::JsonForm;
 use serde::de::{MapAccess, Visitor};
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
 use crate::client::{authorize_topic, client_of, refusal};
@@ -25,8 +25,9 @@ use crate::idempotency::key_of;
 use crate::schemas::{
     RequestedSchema, SchemaChoice, SchemaResolver, SubjectStrategy, encode, encode_blocking,
 };
+use crate::state::{RecordWritten, RecordsWritten, SharedRestState};
+use crate::tail;
 use crate::write::{NewRecord, RequestSize, bad, bounded_records, write};
-use crate::{SharedRestState, tail};
 
 /// The maximum body size, which fits as many records as one Kafka produce request.
 const BODY_BYTES_MAX: usize = 8 << 20;
@@ -114,18 +115,6 @@ impl Hash for RecordToWrite {
         let Self { key, key_base64, value, value_base64, headers, partition, timestamp } = self;
         (key, key_base64, value, value_base64, headers, partition, timestamp).hash(state);
     }
-}
-
-/// The partition and offset of each record, in request order.
-#[derive(Clone, Serialize, JsonSchema)]
-pub(crate) struct RecordsWritten {
-    records: Vec<RecordWritten>,
-}
-
-#[derive(Clone, Serialize, JsonSchema)]
-struct RecordWritten {
-    partition: i32,
-    offset: i64,
 }
 
 pub(crate) fn add(routes: Routes<SharedRestState>) -> Routes<SharedRestState> {

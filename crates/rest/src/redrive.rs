@@ -6,8 +6,8 @@ use chronik_http::schemars::JsonSchema;
 use chronik_http::{ApiError, Json, Operation, Path, Query, Requester, Routes};
 use serde::Deserialize;
 
-use crate::SharedRestState;
 use crate::client::{client_of, refusal};
+use crate::state::SharedRestState;
 
 /// The most letters that one request lists or redrives.
 const LETTERS_MAX: usize = 1_000;

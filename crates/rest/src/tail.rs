@@ -26,9 +26,9 @@ use futures_core::Stream;
 use serde::Deserialize;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 
-use crate::SharedRestState;
 use crate::client::{authorize_topic, client_of, refusal};
 use crate::fetched::{CopiedRecord, RecordRenderer, TailRecord};
+use crate::state::SharedRestState;
 
 /// The maximum number of queued chunks.
 const WAITING_MAX: usize = 8;

@@ -96,7 +96,7 @@ struct DeletedTopic {
     deleted: String,
 }
 
-pub(crate) fn add(routes: Routes<crate::SharedRestState>) -> Routes<crate::SharedRestState> {
+pub(crate) fn add(routes: Routes<crate::state::SharedRestState>) -> Routes<crate::state::SharedRestState> {
     let path = "/v1/topics/{topic}";
     routes
         .add(

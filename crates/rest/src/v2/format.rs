@@ -9,7 +9,7 @@ use chronik_schema_registry::{SchemaType, SubjectSchema};
 use chronik_schemas::{JsonForm, parse_stored_value};
 use serde_json::Value;
 
-use super::error;
+use crate::client::numbered as error;
 use crate::schemas;
 
 pub(super) const JSON: &str = "application/vnd.kafka.json.v2+json";

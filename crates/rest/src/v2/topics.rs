@@ -8,8 +8,9 @@ use chronik_http::schemars::JsonSchema;
 use chronik_http::{ApiError, Operation, Path, Requester, Routes};
 use serde::Serialize;
 
-use super::{MEDIA_TYPE, Typed, V2State, error, refusal};
-use crate::client::client_of;
+use super::response::{MEDIA_TYPE, Typed, refusal};
+use super::state::V2State;
+use crate::client::{client_of, numbered as error};
 
 pub(super) const TOPIC: &str = "The topic";
 pub(super) const PARTITION: &str = "The partition";

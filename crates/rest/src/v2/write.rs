@@ -13,9 +13,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::format::{AVRO, BINARY, EmbeddedFormat, JSON, JSON_SCHEMA, PROTOBUF};
+use super::response::{MEDIA_TYPE, Typed};
+use super::state::V2State;
 use super::topics::{NO_TOPIC, PARTITION, TOPIC, no_partition};
-use super::{MEDIA_TYPE, Typed, V2State, error};
-use crate::client::{client_of, refusal};
+use crate::client::{client_of, numbered as error, refusal};
 use crate::lenient::Lenient;
 use crate::schemas::{RequestedSchema, SchemaChoice, SchemaResolver, SubjectStrategy, encode_blocking};
 use crate::write::{NewRecord, RequestSize, bounded_records, write_each};

@@ -10,7 +10,9 @@ use chronik_http::{ApiError, Json, Operation, Query, Routes};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::{CLUSTER, ClusterContext, List, V3Resource, V3State, error, get, in_capitals, refusal};
+use super::context::{CLUSTER, ClusterContext, V3State, get, refusal};
+use super::resource::{List, V3Resource, in_capitals};
+use crate::client::numbered as error;
 
 /// An ACL, or an ACL filter. In a filter, every field is optional.
 #[derive(Default, Deserialize, JsonSchema)]

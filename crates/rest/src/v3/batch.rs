@@ -9,11 +9,12 @@ use chronik_http::schemars::JsonSchema;
 use chronik_http::{ApiError, Json, Operation, Path, Requester, Routes};
 use serde::{Deserialize, Serialize};
 
+use super::context::{CLUSTER, ClusterContext, V3State};
 use super::data::Data;
 use super::records::{
     BODY_BYTES_MAX, V3ProduceRequest, V3RecordHeader, V3RecordMetadata, number_of, shortened, write_all,
 };
-use super::{CLUSTER, ClusterContext, V3State, error};
+use crate::client::numbered as error;
 use crate::lenient::Lenient;
 use crate::schemas::SchemaResolver;
 use crate::write::{RequestSize, bounded_records};

@@ -4,7 +4,9 @@ use chronik_client::protocol::messages::metadata::MetadataResponseBroker;
 use chronik_http::{ApiError, Json, Operation, Path, Routes};
 use serde_json::json;
 
-use super::{ClusterContext, List, V3Resource, V3State, error, get};
+use super::context::{ClusterContext, V3State, get};
+use super::resource::{List, V3Resource};
+use crate::client::numbered as error;
 
 pub(super) fn add(routes: Routes<V3State>) -> Routes<V3State> {
     routes

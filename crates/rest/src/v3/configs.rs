@@ -11,7 +11,9 @@ use chronik_http::{ApiError, Json, Operation, Path, Routes};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::{CLUSTER, ClusterContext, List, V3Resource, V3State, error, escaped, get, refusal};
+use super::context::{CLUSTER, ClusterContext, V3State, get, refusal};
+use super::resource::{List, V3Resource};
+use crate::client::{escaped, numbered as error};
 use crate::lenient::Lenient;
 
 const NONE: &str = "The config or its resource does not exist";

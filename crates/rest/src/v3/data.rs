@@ -13,7 +13,7 @@ use chronik_schemas::{JsonForm, SchemaMismatch};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::error;
+use crate::client::numbered as error;
 use crate::lenient::Lenient;
 use crate::schemas::{
     EncodingProblem, RequestedSchema, SchemaChoice, SchemaResolver, SubjectStrategy, encode,

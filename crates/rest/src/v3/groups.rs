@@ -4,8 +4,10 @@ use chronik_client::{GroupDescription, GroupMember, GroupOffset, GroupType};
 use chronik_http::{ApiError, Json, Path, Routes};
 use serde_json::json;
 
+use super::context::{ClusterContext, V3State, get, refusal};
+use super::resource::{List, V3Resource, in_capitals};
 use super::topics::TOPIC;
-use super::{ClusterContext, List, V3Resource, V3State, error, escaped, get, in_capitals, refusal};
+use crate::client::{escaped, numbered as error};
 
 const GROUP: &str = "The group";
 const MEMBER: &str = "The member's id";

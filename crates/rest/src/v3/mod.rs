@@ -4,170 +4,24 @@ mod acls;
 mod batch;
 mod clusters;
 mod configs;
+mod context;
 mod data;
 mod groups;
 mod reassignments;
 mod records;
 mod reports;
+mod resource;
 mod splitter;
 mod stream;
 mod topics;
 
-use std::sync::Arc;
+use chronik_http::Routes;
 
-use chronik_base::ErrorCode;
-use chronik_client::protocol::messages::metadata::MetadataResponse;
-use chronik_client::{Client, ClientError};
-use chronik_http::axum::extract::FromRequestParts;
-use chronik_http::axum::http::header;
-use chronik_http::axum::http::request::Parts;
-use chronik_http::schemars::JsonSchema;
-use chronik_http::{ApiError, Operation, Requester, Routes};
-use chronik_schema_registry::Registry;
-use serde::Serialize;
-use serde_json::{Map, Value, json};
-
-use crate::client::{client_of, escaped, numbered as error};
-
-const CLUSTER: &str = "The cluster's id";
-/// Confluent Server and Confluent Cloud serve the same routes under this prefix.
-const PREFIX: &str = "/kafka";
-
-/// State shared by all requests.
-type V3State = Arc<Registry>;
+use context::{PREFIX, V3State};
 
 pub(crate) fn routes(registry: V3State) -> Routes {
     let routes = Routes::new("rest-proxy-v3", "Confluent REST Proxy v3 compatible API");
     let routes = reassignments::add(topics::add(clusters::add(routes)));
     let routes = batch::add(stream::add(configs::add(routes)));
     acls::add(groups::add(routes)).also_below(PREFIX).also_with_slash().with_state(registry)
-}
-
-/// A resource with its own URL.
-#[derive(Serialize, JsonSchema)]
-struct V3Resource {
-    /// The resource type: `KafkaTopic`, and so on.
-    kind: &'static str,
-    metadata: ResourceMetadata,
-    /// The type-specific fields.
-    #[serde(flatten)]
-    fields: Map<String, Value>,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct ResourceMetadata {
-    /// The resource's URL.
-    #[serde(rename = "self")]
-    this: String,
-    /// The globally unique resource name.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    resource_name: Option<String>,
-    /// Always null: responses are not paginated.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    next: Option<Option<String>>,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct List {
-    kind: &'static str,
-    metadata: ResourceMetadata,
-    data: Vec<V3Resource>,
-}
-
-/// The cluster that a request names, and the base URL of its links.
-struct ClusterContext {
-    id: String,
-    /// `http://HOST/v3/clusters/ID`, with the `/kafka` prefix if the request used it.
-    base: String,
-    client: Client,
-    /// The cluster's metadata, with its brokers.
-    metadata: MetadataResponse,
-}
-
-impl ClusterContext {
-    /// Builds a resource under the cluster. `names` are pairs such as `topic` and its name.
-    fn resource(&self, kind: &'static str, path: &str, names: &[(&str, &str)], fields: Value) -> V3Resource {
-        let names: String = names.iter().map(|(kind, name)| format!("/{kind}={name}")).collect();
-        let metadata = ResourceMetadata {
-            this: format!("{}{path}", self.base),
-            resource_name: Some(format!("crn:///kafka={}{names}", self.id)),
-            next: None,
-        };
-        let mut own = Map::from_iter([("cluster_id".to_owned(), json!(self.id))]);
-        if let Value::Object(more) = fields {
-            own.extend(more);
-        }
-        V3Resource { kind, metadata, fields: own }
-    }
-
-    fn list(&self, kind: &'static str, path: &str, data: Vec<V3Resource>) -> List {
-        let this = format!("{}{path}", self.base);
-        List { kind, metadata: ResourceMetadata { this, resource_name: None, next: Some(None) }, data }
-    }
-
-    /// Builds a link to a resource under the cluster.
-    fn link(&self, path: &str) -> Value {
-        json!({ "related": format!("{}{path}", self.base) })
-    }
-}
-
-/// Extracts the cluster of a request under `/v3/clusters`, and checks the id in the path if there is one.
-impl<S: Send + Sync> FromRequestParts<S> for ClusterContext {
-    type Rejection = ApiError;
-
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
-        let requester = Requester::from_request_parts(parts, state).await?;
-        let client = client_of(&requester);
-        let metadata = client.metadata(Some(&[]), false).await.map_err(refusal)?;
-        let id = metadata.cluster_id.as_ref().map(ToString::to_string).unwrap_or_default();
-        let path = parts.uri.path();
-        let (below, path) = path.strip_prefix(PREFIX).map_or(("", path), |path| (PREFIX, path));
-        let requested = path.strip_prefix("/v3/clusters/").and_then(|rest| rest.split('/').next());
-        if let Some(requested) = requested.filter(|requested| !requested.is_empty() && *requested != id) {
-            return Err(error(
-                404,
-                404,
-                format!("Cluster {requested} cannot be found: this cluster's id is {id}"),
-            ));
-        }
-        let host = parts.headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or("localhost");
-        let scheme = if requester.is_over_tls { "https" } else { "http" };
-        Ok(Self { base: format!("{scheme}://{host}{below}/v3/clusters/{id}"), id, client, metadata })
-    }
-}
-
-/// Declares a read-only operation.
-fn get(path: &'static str, id: &'static str, about: &'static str) -> Operation {
-    Operation::get(path, id, about).for_authenticated().numbers_errors().path::<String>("cluster_id", CLUSTER)
-}
-
-/// Maps a cluster error to a REST Proxy error.
-fn refusal(refused: ClientError) -> ApiError {
-    let message = refused.to_string();
-    match refused.code() {
-        Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId) => {
-            error(404, 40_403, "This server does not host this topic-partition.")
-        }
-        Some(ErrorCode::GroupIdNotFound) => error(404, 404, message),
-        Some(
-            ErrorCode::TopicAuthorizationFailed
-            | ErrorCode::GroupAuthorizationFailed
-            | ErrorCode::ClusterAuthorizationFailed,
-        ) => error(403, 40_301, message),
-        Some(ErrorCode::TopicAlreadyExists) => error(400, 40_002, message),
-        Some(_) if !refused.is_temporary() => error(400, 40_002, message),
-        _ => error(500, 50_003, message),
-    }
-}
-
-/// Converts `PreparingRebalance` to `PREPARING_REBALANCE`.
-fn in_capitals(name: &str) -> String {
-    let mut capitals = String::with_capacity(name.len() + 2);
-    for (at, letter) in name.char_indices() {
-        if at > 0 && letter.is_uppercase() {
-            capitals.push('_');
-        }
-        capitals.extend(letter.to_uppercase());
-    }
-    capitals
 }

@@ -7,8 +7,10 @@ use chronik_client::{ClientError, To};
 use chronik_http::{ApiError, Json, Path, Routes};
 use serde_json::json;
 
+use super::context::{ClusterContext, V3State, get, refusal};
+use super::resource::{List, V3Resource};
 use super::topics::{NO_TOPIC, TOPIC, find, path_of};
-use super::{ClusterContext, List, V3Resource, V3State, error, escaped, get, refusal};
+use crate::client::{escaped, numbered as error};
 
 const TIMEOUT_MS: i32 = 20_000;
 

@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
+use super::context::ClusterContext;
 use super::data::{Data, Encoded};
-use super::{ClusterContext, error};
-use crate::client::{refusal, time};
+use crate::client::{numbered as error, refusal, time};
 use crate::lenient::Lenient;
 use crate::schemas::SchemaResolver;
 use crate::write::{NewRecord, lost, now_ms, write_each};

@@ -12,7 +12,7 @@ use chronik_http::{ApiError, StreamingConnection};
 use futures_core::Stream;
 use tokio::sync::{mpsc, watch};
 
-use super::error;
+use crate::client::numbered as error;
 
 /// Reading pauses while this many bytes of reports are unsent: about 150,000 reports.
 const UNSENT_BYTES_MAX: usize = 32 << 20;

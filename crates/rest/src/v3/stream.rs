@@ -23,11 +23,11 @@ use serde::Serialize;
 use serde::de::IgnoredAny;
 use tokio::time::{Instant, timeout, timeout_at};
 
+use super::context::{CLUSTER, ClusterContext, V3State};
 use super::records::{BODY_BYTES_MAX, V3ProduceRequest, V3RecordMetadata, number_of, shortened, write_all};
 use super::reports::ReportQueue;
 use super::splitter::{JsonSplitter, JsonValues};
-use super::{CLUSTER, ClusterContext, V3State, error};
-use crate::client::client_of;
+use crate::client::{client_of, numbered as error};
 use crate::schemas::SchemaResolver;
 use crate::tail::ENDED;
 use crate::write::RequestSize;

@@ -14,7 +14,9 @@ use chronik_http::{ApiError, Json, Operation, Path, Query, Routes};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::{CLUSTER, ClusterContext, List, V3Resource, V3State, error, escaped, get, in_capitals, refusal};
+use super::context::{CLUSTER, ClusterContext, V3State, get, refusal};
+use super::resource::{List, V3Resource, in_capitals};
+use crate::client::{escaped, numbered as error};
 use crate::lenient::Lenient;
 
 pub(super) const TOPIC: &str = "The topic";

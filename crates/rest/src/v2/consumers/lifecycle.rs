@@ -14,10 +14,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::oneshot;
 
-use super::{Consumers, Instance, InstancePath, InstanceState, InstancesByName, LatestRights, find, of};
-use crate::client::{client_within, escaped};
+use super::request::{InstancePath, of};
+use crate::client::{client_within, escaped, numbered as error};
 use crate::v2::format::EmbeddedFormat;
-use crate::v2::{MEDIA_TYPE, Typed, V2State, error};
+use crate::v2::instance::{Consumers, Instance, InstanceState, InstancesByName, LatestRights, find};
+use crate::v2::response::{MEDIA_TYPE, Typed};
+use crate::v2::state::V2State;
 
 /// A consumer that is idle for this long leaves its group.
 const IDLE_MAX: Duration = Duration::from_secs(300);

@@ -10,10 +10,12 @@ use chronik_http::schemars::JsonSchema;
 use chronik_http::{ApiError, Json, Path, Requester, Routes};
 use serde::{Deserialize, Serialize};
 
-use super::{Consumers, Instance, InstancePath, RequestedPartitions, find, of};
-use crate::client::{client_of, time};
+use super::request::{InstancePath, RequestedPartitions, of};
+use crate::client::{client_of, numbered as error, time};
 use crate::lenient::Lenient;
-use crate::v2::{MEDIA_TYPE, Typed, V2State, error, refusal};
+use crate::v2::instance::{Consumers, Instance, find};
+use crate::v2::response::{MEDIA_TYPE, Typed, refusal};
+use crate::v2::state::V2State;
 
 #[derive(Deserialize, JsonSchema)]
 struct RequestedOffset {

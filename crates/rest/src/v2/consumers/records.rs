@@ -18,11 +18,13 @@ use chronik_schemas::JsonForm;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{Consumers, InstancePath, InstanceState, find, of};
-use crate::client::client_of;
+use super::request::{InstancePath, of};
+use crate::client::{client_of, numbered as error};
 use crate::fetched::RawField;
 use crate::v2::format::{AVRO, BINARY, EmbeddedFormat, JSON, JSON_SCHEMA, PROTOBUF};
-use crate::v2::{V2State, error, refusal};
+use crate::v2::instance::{Consumers, InstanceState, find};
+use crate::v2::response::refusal;
+use crate::v2::state::V2State;
 
 /// The default and the maximum time that a request waits for records.
 const WAIT: Duration = Duration::from_secs(1);

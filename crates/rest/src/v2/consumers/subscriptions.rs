@@ -10,9 +10,11 @@ use chronik_http::{ApiError, Json, Path, Requester, Routes};
 use regex::bytes::{Regex, RegexBuilder};
 use serde::{Deserialize, Serialize};
 
-use super::{Consumers, InstancePath, InstanceState, RequestedPartitions, find, of};
-use crate::client::client_of;
-use crate::v2::{MEDIA_TYPE, Typed, V2State, error, refusal};
+use super::request::{InstancePath, RequestedPartitions, of};
+use crate::client::{client_of, numbered as error};
+use crate::v2::instance::{Consumers, InstanceState, PatternSubscription, find};
+use crate::v2::response::{MEDIA_TYPE, Typed, refusal};
+use crate::v2::state::V2State;
 
 /// How often a pattern subscription checks for new topics.
 const LOOK_INTERVAL: Duration = Duration::from_secs(30);
@@ -23,13 +25,6 @@ const PATTERN_BYTES_MAX: usize = 256 << 10;
 const PATTERN_LENGTH_MAX: usize = 16 << 10;
 /// The longest `topic_pattern` that may have Unicode classes, in bytes: each can take milliseconds to compile.
 const UNICODE_PATTERN_LENGTH_MAX: usize = 128;
-
-/// A pattern subscription.
-pub(super) struct PatternSubscription {
-    names: Regex,
-    /// When the pattern was last matched against all topics.
-    looked: Option<Instant>,
-}
 
 #[derive(Deserialize, JsonSchema)]
 struct NewSubscription {
