@@ -5,7 +5,6 @@ use std::fmt::Display;
 
 use chronik_http::AuditDetail;
 
-use crate::decide::Incompatibility;
 use crate::names::{NAME_BYTES_MAX, truncated_name};
 
 /// The error code for requests that ACLs deny.
@@ -123,9 +122,9 @@ impl RegistryError {
         )
     }
 
-    pub(crate) fn incompatible(subject: &str, incompatibility: Incompatibility) -> Self {
-        let words = incompatibility.to_readable();
-        let (subject, details) = (truncated_name(subject), incompatibility.messages().join(", "));
+    /// `words` is the human-readable explanation, and `details` has the same in the format of Confluent's registry.
+    pub(crate) fn incompatible(subject: &str, words: Vec<String>, details: &[String]) -> Self {
+        let (subject, details) = (truncated_name(subject), details.join(", "));
         let message =
             format!("the schema is incompatible with earlier versions of '{subject}', details: [{details}]");
         Self { words, ..Self::new(40901, message) }

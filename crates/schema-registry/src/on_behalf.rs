@@ -12,8 +12,7 @@ use crate::decide::{self, RegistryDecision, SchemaRequest};
 use crate::error::RegistryError;
 use crate::parser::{CachingParser, ParseStrictness};
 use crate::registry::Registry;
-use crate::routes::aliased;
-use crate::state::{DeletedFilter, RegistryState};
+use crate::state::{DeletedFilter, RegistryState, aliased};
 
 /// Selects a schema of a subject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

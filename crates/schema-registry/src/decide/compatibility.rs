@@ -13,7 +13,7 @@ const SHOWN_MAX: usize = 10_000;
 
 /// Why a schema is incompatible with a version.
 #[derive(Debug)]
-pub(crate) struct Incompatibility {
+pub(super) struct Incompatibility {
     /// The output of the comparison: each reason is plain text, or has an `errorType` and a `description`.
     reasons: Vec<String>,
     version: i32,
@@ -24,7 +24,7 @@ pub(crate) struct Incompatibility {
 
 impl Incompatibility {
     /// Returns one message per reason, followed by what was compared, in the format of Confluent's registry.
-    pub(crate) fn messages(self) -> Vec<String> {
+    pub(super) fn messages(self) -> Vec<String> {
         let Self { mut reasons, version, text, level } = self;
         reasons.push(format!("{{oldSchemaVersion: {version}}}"));
         reasons.push(format!("{{oldSchema: '{text}'}}"));
@@ -33,7 +33,7 @@ impl Incompatibility {
     }
 
     /// Returns the human-readable form: a summary, followed by the reasons.
-    pub(crate) fn to_readable(&self) -> Vec<String> {
+    pub(super) fn to_readable(&self) -> Vec<String> {
         let first = format!(
             "The schema is incompatible with version {} (compatibility {})",
             self.version,

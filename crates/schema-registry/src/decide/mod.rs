@@ -14,7 +14,7 @@ use crate::record::{Ids, RegistryKey, RegistryValue};
 use crate::state::RegistryState;
 
 pub(crate) use candidate::{SchemaRequest, lookup};
-pub(crate) use compatibility::{Incompatibility, check};
+pub(crate) use compatibility::check;
 pub(crate) use copy::{check_unlinked, copy_configs, copy_versions, plan_copy, reserve_ids};
 pub(crate) use delete::{delete_context, delete_subject, delete_version};
 pub(crate) use register::{RegisteredVersion, register};

@@ -92,7 +92,8 @@ pub(crate) fn register(
         if let Some(incompatibility) =
             compatibility::incompatibility(state, parser, subject, &config, &candidate, previous)?
         {
-            return Err(RegistryError::incompatible(subject, incompatibility));
+            let words = incompatibility.to_readable();
+            return Err(RegistryError::incompatible(subject, words, &incompatibility.messages()));
         }
     }
     let version = match request.version {

@@ -7,7 +7,8 @@ use chronik_http::axum::response::Response;
 use chronik_http::{Operation, Routes};
 use serde_json::Value;
 
-use super::{RegistryRequest, common, with_response};
+use super::options::{common, with_response};
+use super::request::RegistryRequest;
 use crate::registry::Registry;
 
 /// Adds the routes.

@@ -7,14 +7,14 @@ use chronik_http::axum::extract::State as Shared;
 use chronik_http::axum::response::Response;
 use chronik_http::{Json, Operation, Query, Routes};
 
-use super::options::{SubjectQuery, of_subject, of_version, with_schema};
+use super::options::{SubjectQuery, of_subject, of_version, with_response, with_schema};
+use super::request::RegistryRequest;
 use super::response::CompatibilityResponse;
-use super::{RegistryRequest, aliased, with_response};
 use crate::decide::{self, SchemaRequest};
 use crate::error::RegistryError;
 use crate::parser::CachingParser;
 use crate::registry::Registry;
-use crate::state::RegistryState;
+use crate::state::{RegistryState, aliased};
 
 /// Adds the routes.
 pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {

@@ -8,8 +8,8 @@ use chronik_http::axum::http::{Method, StatusCode};
 use chronik_http::axum::response::{IntoResponse, Response};
 use chronik_http::{Operation, Query, Routes};
 
-use super::options::{SubjectQuery, paged};
-use super::{RegistryRequest, common, with_response};
+use super::options::{SubjectQuery, common, paged, with_response};
+use super::request::RegistryRequest;
 use crate::decide;
 use crate::names::DEFAULT_CONTEXT;
 use crate::parser::CachingParser;

@@ -2,9 +2,11 @@
 
 use chronik_http::Operation;
 use chronik_http::axum::http::Method;
+use chronik_http::schemars::JsonSchema;
 use serde::Deserialize;
+use serde::de::{Deserializer, Error};
 
-use super::{Pagination, common, flag, takes};
+use super::request::{PLAIN, TYPES};
 use crate::decide::SchemaRequest;
 use crate::state::DeletedFilter;
 
@@ -90,4 +92,55 @@ pub(super) fn paged(operation: Operation) -> Operation {
     operation
         .query::<i64>("offset", "The number of results to skip")
         .query::<i64>("limit", "The maximum number of results")
+}
+
+/// The maximum body size: the largest schema that the topic accepts, plus JSON quoting.
+const BODY_BYTES_MAX: usize = 4 << 20;
+
+/// Adds the description that all operations share.
+pub(super) fn common(operation: Operation) -> Operation {
+    operation.for_authenticated().numbers_errors().body_limit(BODY_BYTES_MAX)
+}
+
+/// Declares an operation's response body, in each content type.
+pub(super) fn with_response<T: JsonSchema>(operation: Operation, about: &'static str) -> Operation {
+    TYPES.into_iter().fold(operation, |operation, media_type| operation.responds_as::<T>(media_type, about))
+}
+
+/// Declares a response of schema text, which is JSON except for Protobuf.
+pub(super) fn text(operation: Operation) -> Operation {
+    with_response::<serde_json::Value>(operation, "The schema text")
+        .responds_as::<String>(PLAIN, "The schema text")
+}
+
+/// Declares an operation's request body, in each content type.
+pub(super) fn takes<T: JsonSchema>(operation: Operation, about: &'static str) -> Operation {
+    TYPES.into_iter().fold(operation, |operation, media_type| operation.body_as::<T>(media_type, about))
+}
+
+/// Deserializes `true` and `false`, and also `True` and `False`, which some clients send.
+pub(super) fn flag<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error> {
+    let written = String::deserialize(deserializer)?;
+    match written.to_ascii_lowercase().as_str() {
+        "true" => Ok(true),
+        "false" => Ok(false),
+        _ => Err(D::Error::custom(format!("invalid boolean {written:?}: expected true or false"))),
+    }
+}
+
+/// Pagination parameters.
+#[derive(Clone, Copy, Debug, Default, Deserialize)]
+pub(super) struct Pagination {
+    #[serde(default)]
+    pub(super) offset: i64,
+    pub(super) limit: Option<i64>,
+}
+
+impl Pagination {
+    /// Returns the requested page. A missing or out-of-range limit defaults to `most`.
+    pub(super) fn of<T>(self, all: impl Iterator<Item = T>, most: usize) -> Vec<T> {
+        let limit = self.limit.and_then(|limit| usize::try_from(limit).ok());
+        let limit = limit.filter(|limit| (1..=most).contains(limit)).unwrap_or(most);
+        all.skip(usize::try_from(self.offset).unwrap_or(0)).take(limit).collect()
+    }
 }

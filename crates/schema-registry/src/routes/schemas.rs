@@ -10,15 +10,15 @@ use chronik_http::{Operation, Path, Query, Routes};
 
 use serde::Deserialize;
 
-use super::options::{DELETED, FORMAT, SubjectQuery, paged};
+use super::options::{DELETED, FORMAT, Pagination, SubjectQuery, common, flag, paged, text, with_response};
+use super::request::RegistryRequest;
 use super::response::{ContextId, SchemaResponse, SubjectVersionPair};
-use super::{Pagination, RegistryRequest, aliased, common, flag, text, with_response};
 use crate::error::RegistryError;
 use crate::names::{Prefix, seen_from, split};
 use crate::parser::{CachingParser, ParseStrictness};
 use crate::registry::Registry;
 use crate::schema::Schema;
-use crate::state::{DeletedFilter, RegistryState, SchemaVersion};
+use crate::state::{DeletedFilter, RegistryState, SchemaVersion, aliased};
 
 /// The maximum number of schemas in one list.
 const SCHEMAS_MAX: usize = 1_000;

@@ -11,7 +11,8 @@ use chronik_http::{Json, Operation, Query, Routes};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::{RegistryRequest, common, flag, takes, with_response};
+use super::options::{common, flag, takes, with_response};
+use super::request::RegistryRequest;
 use crate::authorization::SubjectAuthorizer;
 use crate::decide;
 use crate::error::RegistryError;

@@ -7,16 +7,19 @@ use chronik_http::axum::extract::State as Shared;
 use chronik_http::axum::response::Response;
 use chronik_http::{Json, Operation, Query, Routes};
 
-use super::options::{DELETED, DELETED_ONLY, FORMAT, SubjectQuery, deletes, of_subject, paged, with_schema};
+use super::options::{
+    DELETED, DELETED_ONLY, FORMAT, SubjectQuery, common, deletes, of_subject, paged, with_response,
+    with_schema,
+};
+use super::request::RegistryRequest;
 use super::response::SchemaResponse;
 use super::schemas::shown;
-use super::{RegistryRequest, aliased, common, with_response};
 use crate::decide::{self, SchemaRequest};
 use crate::error::RegistryError;
 use crate::names::Prefix;
 use crate::parser::CachingParser;
 use crate::registry::Registry;
-use crate::state::{DeletedFilter, RegistryState, SchemaVersion};
+use crate::state::{DeletedFilter, RegistryState, SchemaVersion, aliased};
 
 /// Adds the routes.
 pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {

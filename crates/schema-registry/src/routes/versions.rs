@@ -8,17 +8,18 @@ use chronik_http::axum::response::Response;
 use chronik_http::{Json, Operation, Query, Routes};
 
 use super::options::{
-    DELETED, DELETED_ONLY, FORMAT, SubjectQuery, deletes, of_subject, of_version, paged, with_schema,
+    DELETED, DELETED_ONLY, FORMAT, SubjectQuery, deletes, of_subject, of_version, paged, text, with_response,
+    with_schema,
 };
+use super::request::RegistryRequest;
 use super::response::SchemaResponse;
 use super::schemas::{formatted, shown};
-use super::{RegistryRequest, aliased, text, with_response};
 use crate::authorization::SubjectAuthorizer;
 use crate::decide::{self, RegistryDecision, SchemaRequest};
 use crate::error::RegistryError;
 use crate::parser::CachingParser;
 use crate::registry::Registry;
-use crate::state::{DeletedFilter, RegistryState, SchemaVersion};
+use crate::state::{DeletedFilter, RegistryState, SchemaVersion, aliased};
 
 /// The maximum number of referencing schema ids in one response.
 const REFERRERS_MAX: usize = 1_000;

@@ -2,8 +2,8 @@
 
 use chronik_schemas::SchemaType;
 
-use super::context::SchemaContext;
-use super::{RegistryState, SchemaVersion};
+use super::RegistryState;
+use super::context::{SchemaContext, SchemaVersion};
 use crate::names::{seen_from, split};
 use crate::record::{
     ClearSubjectValue, ConfigValue, DeleteSubjectValue, Ids, InvalidRegistryRecord, ModeValue, RegistryKey,

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use chronik_base::SchemaGuid;
 use chronik_schemas::SchemaType;
 
-use super::SchemaVersion;
 use crate::schema::Schema;
 
 #[derive(Debug, Default)]
@@ -128,4 +127,15 @@ impl SchemaContext {
             _ => Arc::new(schema),
         }
     }
+}
+
+/// A version of a subject.
+#[derive(Clone, Debug)]
+pub(crate) struct SchemaVersion {
+    pub(crate) version: i32,
+    pub(crate) id: i32,
+    pub(crate) schema: Arc<Schema>,
+    pub(crate) deleted: bool,
+    /// The write time, in milliseconds since the Unix epoch.
+    pub(crate) time: i64,
 }

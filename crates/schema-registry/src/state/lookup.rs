@@ -6,7 +6,9 @@ use std::ops::Bound;
 use chronik_base::{SchemaGuid, SchemaName};
 use chronik_schemas::SchemaType;
 
-use super::{RegistryState, SchemaVersion};
+use super::RegistryState;
+use super::context::SchemaVersion;
+use crate::names;
 use crate::names::{DEFAULT_CONTEXT, GLOBAL_CONTEXT, Prefix, join, split};
 
 /// A filter for soft-deleted versions.
@@ -199,5 +201,13 @@ impl RegistryState {
         self.referrers(subject, version, deleted).into_iter().any(|(context, id)| {
             self.uses(id, context).any(|(other, version)| other != subject && deleted.admits(version.deleted))
         })
+    }
+}
+
+/// Resolves a subject's alias, if the config has one.
+pub(crate) fn aliased(state: &RegistryState, name: String) -> String {
+    match state.own_config(&name).and_then(|config| config.alias.as_deref()) {
+        Some(alias) if !alias.is_empty() => names::seen_from(&name, alias),
+        _ => name,
     }
 }

@@ -6,16 +6,15 @@ mod context;
 mod lookup;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::Arc;
 
 use crate::names::{DEFAULT_CONTEXT, GLOBAL_CONTEXT, join, split};
 use crate::record::RegistryKey;
-use crate::schema::Schema;
 use crate::settings::{Config, Mode};
 use context::SchemaContext;
 
 pub(crate) use apply::{RegistryChange, SkipReason};
-pub(crate) use lookup::DeletedFilter;
+pub(crate) use context::SchemaVersion;
+pub(crate) use lookup::{DeletedFilter, aliased};
 
 /// The registry's state.
 #[derive(Debug, Default)]
@@ -32,17 +31,6 @@ pub(crate) struct RegistryState {
     spellings: HashMap<RegistryKey, Vec<u8>>,
     /// The number of hard deletes. Schemas that were parsed earlier may reference the deleted ones.
     removals: u64,
-}
-
-/// A version of a subject.
-#[derive(Clone, Debug)]
-pub(crate) struct SchemaVersion {
-    pub(crate) version: i32,
-    pub(crate) id: i32,
-    pub(crate) schema: Arc<Schema>,
-    pub(crate) deleted: bool,
-    /// The write time, in milliseconds since the Unix epoch.
-    pub(crate) time: i64,
 }
 
 impl RegistryState {
