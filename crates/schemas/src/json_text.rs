@@ -11,9 +11,6 @@ use crate::InvalidSchema;
 /// records.
 const MAX_TEXT: usize = 1024 * 1024;
 
-/// The maximum nesting depth of JSON, which is also that of `serde_json`.
-pub(crate) const MAX_DEPTH: usize = 127;
-
 /// Parses a schema text. Accepts C-style comments, as Avro's own parser does.
 pub(crate) fn read(text: &str) -> Result<Value, InvalidSchema> {
     check_length(text)?;
@@ -193,32 +190,12 @@ pub(crate) fn sorted(value: &Value) -> Value {
     }
 }
 
-/// Formats JSON for a message, truncating it if it is long.
-pub(crate) fn short(json: &Value) -> String {
-    struct Beginning(String);
-    impl std::fmt::Write for Beginning {
-        fn write_str(&mut self, text: &str) -> std::fmt::Result {
-            let room = 200usize.saturating_sub(self.0.len());
-            if text.len() <= room {
-                self.0.push_str(text);
-                return Ok(());
-            }
-            let end = (0..=room).rev().find(|end| text.is_char_boundary(*end)).unwrap_or(0);
-            self.0.push_str(text.get(..end).unwrap_or_default());
-            // The error stops the formatting.
-            Err(std::fmt::Error)
-        }
-    }
-    let mut shown = Beginning(String::new());
-    let whole = write!(shown, "{json}").is_ok();
-    shown.0 + if whole { "" } else { "…" }
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::json_value::MAX_DEPTH;
 
     fn written(value: &Value) -> String {
         let mut out = String::new();

@@ -3,17 +3,20 @@
 //! `serde_json` alone is not enough. It has no limit on the number of values, it drops the first of two values with the
 //! same key, and it reads an object with one of its private keys, such as `$serde_json::private::Number`, as a number.
 
+use std::fmt::Write as _;
+
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 use serde_json::map::Entry;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
-use crate::json_text::{MAX_DEPTH, short};
-
 /// The maximum number of values in a text. Two bytes of text can be a value that takes 72 bytes of memory or more. A
 /// record of the default `message.max.bytes` has fewer.
 const MAX_VALUES: usize = 1_000_000;
+
+/// The maximum nesting depth of JSON, which is also that of `serde_json`.
+pub(crate) const MAX_DEPTH: usize = 127;
 
 /// Why a text cannot be parsed, and where.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -182,6 +185,27 @@ impl<'a> JsonParser<'a> {
         let (line, before) = lines.fold((0, 0), |(count, _), line| (count + 1, line.len()));
         InvalidJson { problem: problem.into(), line, column: before + 1 }
     }
+}
+
+/// Formats JSON for a message, truncating it if it is long.
+pub(crate) fn short(json: &Value) -> String {
+    struct Beginning(String);
+    impl std::fmt::Write for Beginning {
+        fn write_str(&mut self, text: &str) -> std::fmt::Result {
+            let room = 200usize.saturating_sub(self.0.len());
+            if text.len() <= room {
+                self.0.push_str(text);
+                return Ok(());
+            }
+            let end = (0..=room).rev().find(|end| text.is_char_boundary(*end)).unwrap_or(0);
+            self.0.push_str(text.get(..end).unwrap_or_default());
+            // The error stops the formatting.
+            Err(std::fmt::Error)
+        }
+    }
+    let mut shown = Beginning(String::new());
+    let whole = write!(shown, "{json}").is_ok();
+    shown.0 + if whole { "" } else { "…" }
 }
 
 #[cfg(test)]

@@ -2,21 +2,25 @@
 //! decoding of values. This crate does no I/O.
 
 mod avro;
+mod error;
 mod fault;
 mod frame;
 mod json;
+mod json_form;
 mod json_text;
 mod json_value;
 mod parsed;
 mod protobuf;
 mod reason;
+mod reference;
 
 pub use avro::AvroSchema;
+pub use error::{ComparisonLimit, InvalidSchema, SchemaMismatch};
 pub use frame::frame;
 pub use json::JsonSchema;
+pub use json_form::JsonForm;
 pub use json_value::{InvalidJson, deserialize_value, parse_stored_value, parse_value};
-pub use parsed::{
-    ComparisonLimit, InvalidSchema, JsonForm, ParsedSchema, ReferencedSchema, SchemaMismatch, SchemaType,
-};
+pub use parsed::{ParsedSchema, SchemaType};
 pub use protobuf::ProtobufSchema;
 pub use reason::readable_reason;
+pub use reference::ReferencedSchema;

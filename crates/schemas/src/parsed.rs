@@ -3,8 +3,11 @@
 use serde_json::Value;
 
 use crate::avro::AvroSchema;
+use crate::error::{ComparisonLimit, InvalidSchema, SchemaMismatch};
 use crate::json::JsonSchema;
+use crate::json_form::JsonForm;
 use crate::protobuf::ProtobufSchema;
+use crate::reference::ReferencedSchema;
 
 /// The maximum number of reported problems between two schemas, and their maximum total size. The first problem is
 /// exempt.
@@ -37,53 +40,6 @@ impl SchemaType {
     pub fn from_name(name: &str) -> Option<Self> {
         [SchemaType::Avro, SchemaType::Json, SchemaType::Protobuf].into_iter().find(|one| one.name() == name)
     }
-}
-
-/// The JSON representation of values.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum JsonForm {
-    /// The human-readable form.
-    #[default]
-    Readable,
-    /// The form that the schema language defines. In Avro, a union's value names its branch, and logical types are
-    /// ignored. In Protobuf, 64-bit integers are strings.
-    Standard,
-    /// The form that search indexes: like `Readable`, but decimals and 64-bit integers are always JSON numbers, and a
-    /// union's value never names its branch. It is only for decoding.
-    Typed,
-}
-
-/// A referenced schema.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ReferencedSchema {
-    /// The reference name: a full type name in Avro, a URL in JSON Schema, an imported file in Protobuf.
-    pub name: String,
-    /// The schema text.
-    pub text: String,
-}
-
-/// Why a schema is invalid.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct InvalidSchema(pub String);
-
-/// Why a value cannot be encoded or decoded with a schema.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct SchemaMismatch(pub String);
-
-/// Two schemas could not be compared within the limits. They may or may not be compatible.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ComparisonLimit {
-    /// The comparison needs more than this many steps.
-    #[error("the comparison exceeds the limit of {0} steps")]
-    Steps(usize),
-    /// The compared types nest more than this many levels deep.
-    #[error("the compared types exceed the limit of {0} nested levels")]
-    Depth(usize),
-    /// A Protobuf comparison involves too many pairs of types, or too many fields.
-    #[error("the comparison exceeds the limit on pairs of types and their fields")]
-    Pairs,
 }
 
 /// A parsed schema. Each schema type has a module with a type that provides the same functions.

@@ -5,8 +5,7 @@ use std::fmt::Write as _;
 use serde_json::{Map, Number, Value};
 
 use super::limits::{VALUE, ValueBudget};
-use super::logical::Logical;
-use super::types::{AvroKind, AvroType, AvroTypeId, Types};
+use super::types::{AvroKind, AvroType, AvroTypeId, Logical, Types};
 use super::{decimal, moment, shape};
 use crate::JsonForm;
 use crate::fault::ValueFault;

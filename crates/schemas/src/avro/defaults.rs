@@ -4,8 +4,8 @@
 use serde_json::Value;
 
 use super::types::{AvroKind, AvroTypeId, Types};
-use crate::InvalidSchema;
-use crate::json_text::{self, short};
+use crate::json_value::short;
+use crate::{InvalidSchema, json_value};
 
 /// The maximum number of default checks, including those of nested records whose fields have defaults.
 const MAX_CHECKS: usize = 100_000;
@@ -38,7 +38,7 @@ pub(super) fn check(types: &Types) -> Result<(), InvalidSchema> {
 /// Returns whether a value, in the notation for defaults, matches this type.
 fn fits(types: &Types, id: AvroTypeId, value: &Value, checks: &mut usize, depth: usize) -> bool {
     *checks += 1;
-    if *checks > MAX_CHECKS || depth > json_text::MAX_DEPTH {
+    if *checks > MAX_CHECKS || depth > json_value::MAX_DEPTH {
         return false;
     }
     let mut inner = |id: AvroTypeId, value: &Value| fits(types, id, value, checks, depth + 1);

@@ -5,14 +5,13 @@ use std::collections::HashSet;
 use serde_json::{Map, Value};
 
 use super::limits::{VALUE, ValueBudget};
-use super::logical::Logical;
 use super::number::FloatFit;
-use super::scalar::{self, unfit};
+use super::scalar::{self, unfit, write_long};
 use super::shape::{self, JsonShape};
-use super::types::{AvroField, AvroKind, AvroType, AvroTypeId, Types};
+use super::types::{AvroField, AvroKind, AvroType, AvroTypeId, Logical, Types};
 use crate::JsonForm;
 use crate::fault::ValueFault;
-use crate::json_text::short;
+use crate::json_value::short;
 
 /// The record size that the encoding limits are derived from. It allows a million values or 64 MiB of text, counting
 /// defaults and the union branches that are tried.
@@ -292,14 +291,4 @@ impl AvroEncoder<'_> {
     fn long(&mut self, number: i64) {
         write_long(&mut self.out, number);
     }
-}
-
-/// Appends a zigzag varint.
-pub(super) fn write_long(out: &mut Vec<u8>, number: i64) {
-    let mut rest = ((number << 1) ^ (number >> 63)) as u64;
-    while rest >= 0x80 {
-        out.push(rest as u8 | 0x80);
-        rest >>= 7;
-    }
-    out.push(rest as u8);
 }

@@ -1,29 +1,8 @@
-//! Avro logical types.
+//! Recognizes the logical type in the properties of a type.
 
 use serde_json::{Map, Value};
 
-use super::types::AvroKind;
-
-/// A logical type that is valid for its underlying type. Invalid ones are ignored, as the specification requires.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Logical {
-    Decimal { precision: u32, scale: u32 },
-    BigDecimal,
-    Uuid,
-    Date,
-    Time(TimeUnit),
-    Timestamp(TimeUnit),
-    LocalTimestamp(TimeUnit),
-    Duration,
-}
-
-/// The unit of a time value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum TimeUnit {
-    Millis,
-    Micros,
-    Nanos,
-}
+use super::types::{AvroKind, Logical, TimeUnit};
 
 impl Logical {
     /// Returns the logical type that a type's properties name, if it is valid for this type.

@@ -3,7 +3,7 @@
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use super::logical::{Logical, TimeUnit};
+use super::types::{Logical, TimeUnit};
 
 const DAY: i128 = 24 * 60 * 60 * 1_000_000_000;
 

@@ -5,12 +5,12 @@ use std::collections::{HashMap, HashSet};
 use serde_json::{Map, Value};
 
 use super::equal::equal;
-use super::logical::Logical;
 use super::types::{
-    AvroField, AvroKind, AvroName, AvroType, AvroTypeId, FieldOrder, NamedType, Symbols, Types,
+    AvroField, AvroKind, AvroName, AvroType, AvroTypeId, FieldOrder, Logical, NamedType, Symbols, Types,
 };
 use crate::InvalidSchema;
-use crate::json_text::{self, short};
+use crate::json_text;
+use crate::json_value::short;
 
 /// The reserved attributes of a type, which are not custom properties.
 const TYPE_WORDS: [&str; 10] =

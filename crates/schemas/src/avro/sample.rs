@@ -3,8 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use super::limits::{VALUE, ValueBudget};
-use super::logical::Logical;
-use super::types::{AvroField, AvroKind, AvroType, AvroTypeId, Types};
+use super::types::{AvroField, AvroKind, AvroType, AvroTypeId, Logical, Types};
 use super::{encode, shape};
 use crate::JsonForm;
 

@@ -4,14 +4,12 @@ use std::str::FromStr;
 
 use serde_json::{Map, Value};
 
-use super::encode::write_long;
 use super::limits::ValueBudget;
-use super::logical::Logical;
 use super::number::{self, FloatFit, NumberLiteral};
-use super::types::{AvroKind, AvroType};
+use super::types::{AvroKind, AvroType, Logical};
 use super::{decimal, moment};
 use crate::fault::ValueFault;
-use crate::json_text::short;
+use crate::json_value::short;
 
 /// Converts a value to an `int` or a `long`.
 pub(super) fn integer(one: &AvroType, logical: Option<Logical>, value: &Value) -> Result<i64, ValueFault> {
@@ -151,4 +149,14 @@ pub(super) fn unfit(one: &AvroType, value: &Value) -> ValueFault {
 fn type_name(one: &AvroType) -> String {
     let logical = one.properties.get("logicalType").filter(|_| one.logical.is_some()).and_then(Value::as_str);
     logical.map_or_else(|| one.kind.tag(), str::to_owned)
+}
+
+/// Appends a zigzag varint.
+pub(super) fn write_long(out: &mut Vec<u8>, number: i64) {
+    let mut rest = ((number << 1) ^ (number >> 63)) as u64;
+    while rest >= 0x80 {
+        out.push(rest as u8 | 0x80);
+        rest >>= 7;
+    }
+    out.push(rest as u8);
 }

@@ -2,9 +2,8 @@
 
 use serde_json::Value;
 
-use super::logical::Logical;
 use super::number;
-use super::types::{AvroKind, AvroType, AvroTypeId, Types};
+use super::types::{AvroKind, AvroType, AvroTypeId, Logical, Types};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum JsonShape {

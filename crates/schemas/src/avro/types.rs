@@ -2,8 +2,6 @@
 
 use serde_json::{Map, Value};
 
-use super::logical::Logical;
-
 /// The index of a type in its schema's type list.
 pub(super) type AvroTypeId = usize;
 
@@ -186,4 +184,25 @@ impl Types {
             }
         }
     }
+}
+
+/// A logical type that is valid for its underlying type. Invalid ones are ignored, as the specification requires.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Logical {
+    Decimal { precision: u32, scale: u32 },
+    BigDecimal,
+    Uuid,
+    Date,
+    Time(TimeUnit),
+    Timestamp(TimeUnit),
+    LocalTimestamp(TimeUnit),
+    Duration,
+}
+
+/// The unit of a time value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum TimeUnit {
+    Millis,
+    Micros,
+    Nanos,
 }

@@ -5,10 +5,11 @@ use std::collections::{HashMap, HashSet};
 
 use serde_json::{Map, Number, Value};
 
-use super::logical::Logical;
-use super::types::{AvroField, AvroKind, AvroName, AvroType, AvroTypeId, FieldOrder, NamedType, Types};
-use crate::InvalidSchema;
+use super::types::{
+    AvroField, AvroKind, AvroName, AvroType, AvroTypeId, FieldOrder, Logical, NamedType, Types,
+};
 use crate::json_text::{self, sorted};
+use crate::{InvalidSchema, json_value};
 
 /// The type keywords. A type with one of these names must be qualified with its namespace.
 const TYPE_NAMES: [&str; 14] = [
@@ -40,11 +41,11 @@ struct AvroPrinter<'a> {
 
 impl<'a> AvroPrinter<'a> {
     fn any(&mut self, id: AvroTypeId, space: &str, depth: usize) -> Result<(), InvalidSchema> {
-        if depth >= json_text::MAX_DEPTH {
+        if depth >= json_value::MAX_DEPTH {
             return Err(InvalidSchema(format!(
                 "the schema's types nest deeper than {} levels of JSON; move some of them to referenced \
                  schemas",
-                json_text::MAX_DEPTH
+                json_value::MAX_DEPTH
             )));
         }
         let one = self.types.get(id);

@@ -13,7 +13,7 @@ use super::model::{
 };
 use super::pattern::LazyRegex;
 use crate::InvalidSchema;
-use crate::json_text::short;
+use crate::json_value::short;
 
 const OF_NUMBERS: &[&str] = &["minimum", "maximum", "exclusiveMinimum", "exclusiveMaximum", "multipleOf"];
 const OF_TEXTS: &[&str] = &["minLength", "maxLength", "pattern"];

@@ -9,6 +9,7 @@ mod known;
 mod literal;
 mod names;
 mod normalize;
+mod payload;
 mod printer;
 mod reader;
 mod settings;

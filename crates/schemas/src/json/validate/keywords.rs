@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::meter::{self, MeteredJson, MeteredValue};
 use super::patterns::{CompiledPattern, CompiledPatterns};
 use crate::json::decimal::JsonDecimal;
-use crate::json_text::short;
+use crate::json_value::short;
 
 /// An object with a schema's `minimum`, `maximum`, `exclusiveMinimum`, `exclusiveMaximum` and `multipleOf`.
 pub(super) const NUMBER: &str = "numberLimits";

@@ -14,7 +14,7 @@ use jsonschema::JsonType;
 use jsonschema::json::{Array, Json, JsonNumber, Node, NodeIdentity, Object, SerdeJson};
 use serde_json::{Map, Number, Value};
 
-use super::patterns::{MatchCost, NAME_BACKTRACKS};
+use super::ecma::BacktrackingCost;
 use crate::json::decimal::JsonDecimal;
 
 /// The stack that a validation may use, in bytes. Threads have at least twice as much.
@@ -22,6 +22,13 @@ const MAX_STACK: usize = 1 << 20;
 
 /// This many bytes of text count as one step.
 const BYTES_PER_STEP: usize = 16;
+
+/// The backtracking limit of the expressions that match property names.
+pub(super) const NAME_BACKTRACKS: usize = 1_000;
+
+/// The maximum number of bytes that one backtracking match may read in its worst case.
+pub(super) const MAX_READS: usize = 64 << 20;
+pub(super) const READS_PER_STEP: usize = 64;
 
 /// The limits of one validation.
 #[derive(Clone, Copy)]
@@ -318,4 +325,38 @@ fn write_key(out: &mut String, value: &Value) {
         }
     }
     out.push(';');
+}
+
+/// The cost of matching a string against some patterns.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct MatchCost {
+    /// The steps for 16 bytes.
+    pub(super) steps: usize,
+    pub(super) backtracking: BacktrackingCost,
+}
+
+impl MatchCost {
+    pub(super) const FREE: Self = Self { steps: 0, backtracking: BacktrackingCost { weight: 0, degree: 0 } };
+
+    /// Combines two costs, with their sum or their maximum.
+    pub(super) fn combine(self, other: Self, with: fn(usize, usize) -> usize) -> Self {
+        let (one, two) = (self.backtracking, other.backtracking);
+        let backtracking =
+            BacktrackingCost { weight: with(one.weight, two.weight), degree: one.degree.max(two.degree) };
+        Self { steps: with(self.steps, other.steps), backtracking }
+    }
+
+    /// Charges the worst case of a match, or ends the validation if that is too much.
+    pub(super) fn charge(self, text: &str, backtracks: usize, pattern: impl FnOnce() -> String) {
+        let reads = self.backtracking.reads(text.len(), backtracks);
+        if reads > MAX_READS {
+            abort(format!(
+                "a string of {} bytes is too long for {}, which needs backtracking; shorten the string, or remove \
+                 the pattern's lookarounds and backreferences",
+                text.len(),
+                pattern()
+            ));
+        }
+        spend(steps_of(text).saturating_mul(self.steps).saturating_add(reads / READS_PER_STEP));
+    }
 }

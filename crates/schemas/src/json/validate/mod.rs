@@ -18,11 +18,11 @@ use jsonschema::{PatternOptions, ValidationError, Validator};
 use serde_json::{Value, json};
 
 use self::bundle::SchemaBundle;
-use self::meter::{Budget, MeteredJson, MeteredValue};
-use self::patterns::{CompiledPatterns, MatchCost};
+use self::meter::{Budget, MatchCost, MeteredJson, MeteredValue};
+use self::patterns::CompiledPatterns;
 use super::documents::SchemaDocuments;
 use crate::SchemaMismatch;
-use crate::json_text::short;
+use crate::json_value::short;
 
 /// The work limit for a value: a base, and an amount per byte of its text. A step is one access to the value.
 const BASE_STEPS: usize = 1_000_000;
@@ -71,7 +71,7 @@ impl JsonValidator {
         let SchemaBundle { schema, patterns, name_patterns, longest_name } = bundle::bundle(documents)?;
         let patterns = CompiledPatterns::new(patterns)?;
         let name_cost = patterns.name_cost(&name_patterns)?;
-        let engine = PatternOptions::fancy_regex().backtrack_limit(patterns::NAME_BACKTRACKS);
+        let engine = PatternOptions::fancy_regex().backtrack_limit(meter::NAME_BACKTRACKS);
         let options = jsonschema::options_for::<MeteredJson>()
             .offline()
             .with_pattern_options(engine)

@@ -13,7 +13,8 @@ use serde_json::{Value, json};
 
 use super::ecma::{self, BacktrackingCost, RegexEngine};
 use super::meter;
-use crate::json_text::short;
+use super::meter::{MatchCost, NAME_BACKTRACKS};
+use crate::json_value::short;
 
 /// The maximum number of distinct patterns in a schema, and the maximum sum of the size limits that were tried.
 const MAX_PATTERNS: usize = 2_000;
@@ -25,13 +26,8 @@ const SIZES: [(usize, usize, usize); 4] =
     [(16 << 10, 16, 1), (256 << 10, 512, 4), (1 << 20, 2048, 8), (10 << 20, 8192, 16)];
 
 /// The backtracking limits of expressions with lookaround or backreferences. Property names have only one.
-pub(super) const NAME_BACKTRACKS: usize = 1_000;
 const MAX_BACKTRACKS: usize = 100_000;
 const BACKTRACKS: [usize; 4] = [32, 1_000, 10_000, MAX_BACKTRACKS];
-
-/// The maximum number of bytes that one backtracking match may read in its worst case.
-const MAX_READS: usize = 64 << 20;
-const READS_PER_STEP: usize = 64;
 
 /// The patterns of a schema, or why they cannot be matched.
 pub(super) struct CompiledPatterns(HashMap<String, Result<Arc<CompiledPattern>, String>>);
@@ -43,40 +39,6 @@ pub(super) struct CompiledPattern {
     /// The validators with their backtracking limits, in the order in which they are tried.
     attempts: Vec<(Validator, usize)>,
     cost: MatchCost,
-}
-
-/// The cost of matching a string against some patterns.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct MatchCost {
-    /// The steps for 16 bytes.
-    steps: usize,
-    backtracking: BacktrackingCost,
-}
-
-impl MatchCost {
-    pub(super) const FREE: Self = Self { steps: 0, backtracking: BacktrackingCost { weight: 0, degree: 0 } };
-
-    /// Combines two costs, with their sum or their maximum.
-    fn combine(self, other: Self, with: fn(usize, usize) -> usize) -> Self {
-        let (one, two) = (self.backtracking, other.backtracking);
-        let backtracking =
-            BacktrackingCost { weight: with(one.weight, two.weight), degree: one.degree.max(two.degree) };
-        Self { steps: with(self.steps, other.steps), backtracking }
-    }
-
-    /// Charges the worst case of a match, or ends the validation if that is too much.
-    pub(super) fn charge(self, text: &str, backtracks: usize, pattern: impl FnOnce() -> String) {
-        let reads = self.backtracking.reads(text.len(), backtracks);
-        if reads > MAX_READS {
-            meter::abort(format!(
-                "a string of {} bytes is too long for {}, which needs backtracking; shorten the string, or remove \
-                 the pattern's lookarounds and backreferences",
-                text.len(),
-                pattern()
-            ));
-        }
-        meter::spend(meter::steps_of(text).saturating_mul(self.steps).saturating_add(reads / READS_PER_STEP));
-    }
 }
 
 impl CompiledPatterns {

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::SchemaMismatch;
 use crate::fault::ValueFault;
-use crate::json_text::short;
+use crate::json_value::short;
 
 /// The maximum number of values of an `enum` in a message.
 const MAX_CHOICES: usize = 20;

@@ -21,7 +21,7 @@ enum MessageChoice<'a> {
 
 impl MessageTypes {
     /// Encodes a value as the message that it stands for. `first` is the first message of the file.
-    pub(super) fn encode_root<'a>(
+    pub(in crate::protobuf) fn encode_root<'a>(
         &'a self,
         first: &'a RootMessage,
         value: &Value,
@@ -45,7 +45,12 @@ impl MessageTypes {
     }
 
     /// Adds `"@type"` to a decoded value that could otherwise be encoded as another message.
-    pub(super) fn with_name(&self, first: &RootMessage, root: &RootMessage, value: Value) -> Value {
+    pub(in crate::protobuf) fn with_name(
+        &self,
+        first: &RootMessage,
+        root: &RootMessage,
+        value: Value,
+    ) -> Value {
         let is_well_known = WellKnownType::of(&root.name).is_some();
         if root.name == first.name && !is_well_known {
             return value;

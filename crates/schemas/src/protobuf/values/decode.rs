@@ -13,7 +13,7 @@ use super::types::{FieldLayout, FieldShape, MessageLayout, MessageTypes};
 use super::well_known::{self, DECIMAL, EMPTY, NULL_VALUE, WellKnownType};
 use super::wire::{WireField, WireValue, read_field};
 use super::{DEEPEST, TYPE_KEY, number};
-use crate::json_text::short;
+use crate::json_value::short;
 use crate::{JsonForm, SchemaMismatch};
 
 /// The memory limit for one decoded value: 256 MiB.
@@ -24,7 +24,7 @@ const OBJECT: usize = 128;
 
 /// Decodes the message with this name. Unset fields get their defaults, unless there are too many for a record of this
 /// size.
-pub(super) fn decode(
+pub(in crate::protobuf) fn decode(
     types: &MessageTypes,
     name: &str,
     bytes: &[u8],

@@ -13,7 +13,7 @@ use super::well_known::{self, DECIMAL, EMPTY, NULL_VALUE, WellKnownType};
 use super::wire::WireValue;
 use super::{DEEPEST, TYPE_KEY, number};
 use crate::fault::ValueFault;
-use crate::json_text::short;
+use crate::json_value::short;
 
 type Encoded = Result<Vec<u8>, ValueFault>;
 

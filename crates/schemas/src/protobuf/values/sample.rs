@@ -18,7 +18,7 @@ const MOST_BYTES: usize = 1 << 20;
 const FIELD: usize = 24;
 
 /// Returns an example with one member of each oneof, and one element in each list and map.
-pub(super) fn sample(types: &MessageTypes, name: &str) -> Value {
+pub(in crate::protobuf) fn sample(types: &MessageTypes, name: &str) -> Value {
     ProtoSampler { types, path: Vec::new(), bytes: 0 }.message(name, "value").unwrap_or_else(|| json!({}))
 }
 

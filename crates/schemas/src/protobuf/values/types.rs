@@ -11,12 +11,12 @@ pub(in crate::protobuf) struct MessageTypes {
     /// The first name that each enum declares for each number.
     enums: HashMap<String, HashMap<i32, String>>,
     /// The messages that a record can have, in the order of the file. Top-level messages come first.
-    pub(super) roots: Vec<RootMessage>,
+    pub(in crate::protobuf) roots: Vec<RootMessage>,
 }
 
 /// A message that message indexes can select.
 #[derive(Debug)]
-pub(super) struct RootMessage {
+pub(in crate::protobuf) struct RootMessage {
     pub name: String,
     pub indexes: Vec<usize>,
 }
@@ -62,7 +62,7 @@ pub(super) enum FieldShape {
 }
 
 impl MessageTypes {
-    pub(super) fn new(pool: &DescriptorPool, roots: Vec<RootMessage>) -> Self {
+    pub(in crate::protobuf) fn new(pool: &DescriptorPool, roots: Vec<RootMessage>) -> Self {
         let messages = pool.all_messages().map(|one| (one.full_name().to_owned(), MessageLayout::new(&one)));
         let enums = pool.all_enums().map(|one| {
             let declared = one.enum_descriptor_proto().value.iter().rev();
