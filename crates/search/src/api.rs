@@ -7,20 +7,23 @@ use chronik_http::ApiError;
 use chronik_http::axum::http::StatusCode;
 use serde_json::{Value, json};
 
+use crate::bad_request::{bad, parse_query};
 use crate::collect::rank_text;
 use crate::document::kinds;
 use crate::fields::{EXACT, HEADERS_ROOT, PARTITION, TIMESTAMP, VALUE_ROOT};
-use crate::gather::{Gathered, Search, now_ms};
+use crate::gather::{Gathered, Search};
 use crate::host::TopicInfo;
+use crate::matcher::RecordMatcher;
 use crate::model::{
     KeyResponse, RecordsResponse, SearchRequest, SearchResponse, Sort, TermBucket, Terms, TimeBucket,
 };
 use crate::page::HitPage;
 use crate::problem::Problem;
-use crate::query::{Ast, HighlightOptions, HighlightTerms, QueryTarget, parse, with_wildcards};
+use crate::query::{Ast, HighlightOptions, HighlightTerms, QueryTarget, with_wildcards};
 use crate::render;
 use crate::shard::{HitOrder, Rank, RawHit, RawRecord, ReadStart, RecordsRequest, ShardError, ShardRequest};
 use crate::time;
+use crate::time::now_ms;
 use std::sync::Arc;
 
 /// The default number of hits in one response.
@@ -37,17 +40,6 @@ const TERMS_MAX: usize = 16;
 const KEY_HITS: usize = 100;
 /// The maximum bytes of records in one response for a partition.
 const RECORDS_BYTES: usize = 4 << 20;
-
-/// Returns a 400 error with this code.
-pub(crate) fn bad(code: &str, message: impl Into<String>) -> ApiError {
-    ApiError::new(StatusCode::BAD_REQUEST, code, message)
-}
-
-/// Parses a query in the search syntax. An error has its position and a remedy.
-pub(crate) fn parse_query(text: &str) -> Result<Ast, ApiError> {
-    parse(text)
-        .map_err(|error| bad("bad_query", error.to_string()).position(error.position as u64).hint(error.hint))
-}
 
 impl Search {
     /// Looks up a topic.
@@ -450,5 +442,15 @@ pub(crate) fn api_error(error: ShardError) -> ApiError {
         ShardError::NotReady(_) => ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "not_ready", message)
             .hint("retry shortly, or use another node"),
         ShardError::Failed(_) => ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "failed", message),
+    }
+}
+
+impl Search {
+    /// Compiles a query with a topic's `search.schema`. The topic needs no index.
+    ///
+    /// # Errors
+    /// The topic does not exist, or the query is invalid.
+    pub fn matcher(&self, topic: &str, query: &str) -> Result<RecordMatcher, ApiError> {
+        RecordMatcher::new(query, &self.find(topic)?.schema)
     }
 }

@@ -7,11 +7,13 @@ use std::time::{Duration, Instant};
 
 use chronik_base::TopicId;
 use chronik_config::SearchSchema;
-use chronik_http::{Base64Record, MemoryLease, MemoryShortfall};
+use chronik_http::MemoryLease;
 use chronik_records::Batches;
 use tantivy::aggregation::agg_req::{AggregationVariants, Aggregations};
 use tantivy::aggregation::intermediate_agg_result::IntermediateAggregationResults;
-use tantivy::aggregation::{AggContextParams, AggregationLimitsGuard, DistributedAggregationCollector};
+use tantivy::aggregation::{
+    AggContextParams, AggregationError, AggregationLimitsGuard, DistributedAggregationCollector,
+};
 use tantivy::query::{BooleanQuery, ConstScoreQuery, Occur, Query, RangeQuery, TermQuery, TermSetQuery};
 use tantivy::schema::IndexRecordOption;
 use tantivy::{DateTime, TantivyError, Term};
@@ -21,10 +23,9 @@ use crate::collect::{CollectedHits, TopHitsCollector, score_of_rank};
 use crate::document::{Paths, kinds};
 use crate::engine::Engine;
 use crate::fields::{EXACT, HEADERS_ROOT, markers, tokenizers};
-use crate::hits::HitReader;
+use crate::hits::{HitReader, raw};
 use crate::host::{HostError, SearchHost};
 use crate::matcher::RecordMatcher;
-use crate::page::aggregation_problem;
 use crate::problem::{Problem, ProblemKind};
 use crate::prune::{OffsetQuery, OffsetSelection};
 use crate::query::{Ast, Compiler, QueryDeadline, QueryTarget, TimeLimitedQuery};
@@ -473,30 +474,23 @@ fn included(term: Option<Term>) -> std::ops::Bound<Term> {
     term.map_or(std::ops::Bound::Unbounded, std::ops::Bound::Included)
 }
 
-/// Copies a record, with `json` as its value if there is any, provided that `memory` has room.
-pub(crate) fn raw(
-    partition: i32,
-    record: &chronik_records::Record<'_>,
-    json: Option<Vec<u8>>,
-    with_base64: bool,
-    memory: &MemoryLease,
-) -> Result<RawRecord, MemoryShortfall> {
-    // Enough for the copy and its Base64 form.
-    memory.try_make_room(3 * record.encoded_size())?;
-    let headers = record.headers.to_copy().map(|header| (header.key, header.value));
-    Ok(RawRecord {
-        base64: with_base64
-            .then(|| Base64Record::new(record.key, record.value, headers, record.headers.len()).into()),
-        partition,
-        offset: record.offset,
-        timestamp: record.timestamp,
-        key: record.key.map(<[u8]>::to_vec),
-        value: json.or_else(|| record.value.map(<[u8]>::to_vec)),
-        headers: record
-            .headers
-            .to_copy()
-            .map(|header| (header.key.to_vec(), header.value.map(<[u8]>::to_vec)))
-            .collect(),
-        ..RawRecord::default()
-    })
+/// Returns the problem for aggregations that exceed a limit.
+///
+/// # Errors
+/// The error has another cause.
+pub(crate) fn aggregation_problem(error: TantivyError) -> Result<Problem, ShardError> {
+    match error {
+        TantivyError::AggregationError(error @ AggregationError::MemoryExceeded { .. }) => {
+            Ok(Problem::aggregations_omitted(&format!("{error} (search.memory)")))
+        }
+        TantivyError::AggregationError(error @ AggregationError::BucketLimitExceeded { .. }) => {
+            Ok(Problem::aggregations_omitted(&error.to_string()))
+        }
+        TantivyError::AggregationError(AggregationError::InternalError(error)) => {
+            Err(ShardError::Failed(error))
+        }
+        TantivyError::AggregationError(error) => Err(ShardError::Query(error.to_string())),
+        TantivyError::InvalidArgument(error) => Err(ShardError::Query(error)),
+        error => Err(ShardError::Failed(error.to_string())),
+    }
 }

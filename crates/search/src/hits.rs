@@ -3,11 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_base::TopicId;
-use chronik_http::{MemoryLease, MemoryShortfall};
+use chronik_http::{Base64Record, MemoryLease, MemoryShortfall};
 use chronik_records::Batches;
 
 use crate::batches::visit_in_turn;
-use crate::execute::raw;
 use crate::host::{HostError, SearchHost};
 use crate::schemas::TopicSchemaCache;
 use crate::shard::{Rank, RawRecord, ShardRequest};
@@ -175,4 +174,32 @@ impl<'a> HitReader<'a> {
             self.outstanding.entry(rank.partition).or_default().insert(record.offset, rank);
         }
     }
+}
+
+/// Copies a record, with `json` as its value if there is any, provided that `memory` has room.
+pub(crate) fn raw(
+    partition: i32,
+    record: &chronik_records::Record<'_>,
+    json: Option<Vec<u8>>,
+    with_base64: bool,
+    memory: &MemoryLease,
+) -> Result<RawRecord, MemoryShortfall> {
+    // Enough for the copy and its Base64 form.
+    memory.try_make_room(3 * record.encoded_size())?;
+    let headers = record.headers.to_copy().map(|header| (header.key, header.value));
+    Ok(RawRecord {
+        base64: with_base64
+            .then(|| Base64Record::new(record.key, record.value, headers, record.headers.len()).into()),
+        partition,
+        offset: record.offset,
+        timestamp: record.timestamp,
+        key: record.key.map(<[u8]>::to_vec),
+        value: json.or_else(|| record.value.map(<[u8]>::to_vec)),
+        headers: record
+            .headers
+            .to_copy()
+            .map(|header| (header.key.to_vec(), header.value.map(<[u8]>::to_vec)))
+            .collect(),
+        ..RawRecord::default()
+    })
 }

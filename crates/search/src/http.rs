@@ -7,7 +7,7 @@ use chronik_http::axum::response::Response;
 use chronik_http::{ApiError, Base64Record, Json, Operation, Path, Query, Requester, Routes, stream_json};
 use serde::Deserialize;
 
-use crate::api::bad;
+use crate::bad_request::bad;
 use crate::es;
 use crate::gather::Search;
 use crate::model::{KeyResponse, RecordsResponse, SearchRequest, SearchResponse, Sort};
@@ -198,7 +198,7 @@ async fn records(
         }
         (Some(offset), None) => ReadStart::Offset(i64::try_from(offset).unwrap_or(i64::MAX)),
         (None, Some(text)) => {
-            let time = time::parse(text, crate::gather::now_ms());
+            let time = time::parse(text, crate::time::now_ms());
             let time = time.ok_or_else(|| {
                 bad("bad_time", format!("invalid timestamp {text:?}: expected {}", time::EXPECTED))
             })?;

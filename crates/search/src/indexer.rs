@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use chronik_base::{NodeId, TopicId};
@@ -618,17 +618,4 @@ pub(crate) fn hosted(topic: &TopicInfo, node: NodeId) -> impl Iterator<Item = i3
         .enumerate()
         .filter(move |(_, replicas)| replicas.contains(&node))
         .filter_map(|(index, _)| i32::try_from(index).ok())
-}
-
-/// The indexing thread's counters since startup.
-#[derive(Debug, Default)]
-pub(crate) struct IndexerCounters {
-    pub(crate) indexed: AtomicU64,
-    pub(crate) read_bytes: AtomicU64,
-    pub(crate) skipped: AtomicU64,
-    pub(crate) commits: AtomicU64,
-    pub(crate) commit_nanos: AtomicU64,
-    pub(crate) rebuilt: AtomicU64,
-    pub(crate) queries: AtomicU64,
-    pub(crate) timed_out: AtomicU64,
 }

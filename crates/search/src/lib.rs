@@ -14,6 +14,7 @@
 
 mod api;
 mod arena;
+mod bad_request;
 mod batches;
 mod blob;
 mod collect;

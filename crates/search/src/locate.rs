@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use chronik_http::{ApiError, InProgress, Requester};
 
-use crate::api::{LIMIT_MAX, api_error, bad, parse_query, partitions};
+use crate::api::{LIMIT_MAX, api_error, partitions};
+use crate::bad_request::{bad, parse_query};
 use crate::gather::Search;
 use crate::problem::ProblemKind;
 use crate::shard::{HitOrder, Rank, ShardRequest};

@@ -7,15 +7,15 @@ use chronik_config::SearchSchema;
 use chronik_http::ApiError;
 use chronik_records::Record;
 
-use crate::api::{bad, parse_query};
+use crate::bad_request::{bad, parse_query};
 use crate::content::{self, FieldValue, RecordPiece, TypedParts};
 use crate::fields::{VALUE_ROOT, key_text, lower_cases, lowercase, split_words};
-use crate::gather::{Search, now_ms};
 use crate::query::{
     Ast, CompileError, QueryTarget, RangeCondition, TermRange, TextPattern, WordCondition, attribute_range,
     fold_case, has_phrase, is_within,
 };
 use crate::time;
+use crate::time::now_ms;
 
 /// The maximum number of words in all phrases of a query. Each costs a pass over a record's text.
 const PHRASE_WORDS_MAX: usize = 256;
@@ -77,16 +77,6 @@ enum ContentTest {
     KeyRange(TermRange),
     Range(RangeCondition),
     Exists,
-}
-
-impl Search {
-    /// Compiles a query with a topic's `search.schema`. The topic needs no index.
-    ///
-    /// # Errors
-    /// The topic does not exist, or the query is invalid.
-    pub fn matcher(&self, topic: &str, query: &str) -> Result<RecordMatcher, ApiError> {
-        RecordMatcher::new(query, &self.find(topic)?.schema)
-    }
 }
 
 impl RecordMatcher {

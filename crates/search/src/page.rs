@@ -4,12 +4,11 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use tantivy::TantivyError;
-use tantivy::aggregation::AggregationError;
 use tantivy::aggregation::agg_req::{AggregationVariants, Aggregations};
 use tantivy::aggregation::bucket::HistogramBounds;
 use tantivy::aggregation::intermediate_agg_result::IntermediateAggregationResults;
 
+use crate::execute::aggregation_problem;
 use crate::gather::{Gathered, Search};
 use crate::host::TopicInfo;
 use crate::problem::{Problem, ProblemKind};
@@ -114,26 +113,5 @@ fn limit_gaps(wanted: &mut Aggregations) {
             histogram.hard_bounds = Some(HistogramBounds { min: own.min.max(-far), max: own.max.min(far) });
         }
         limit_gaps(&mut one.sub_aggregation);
-    }
-}
-
-/// Returns the problem for aggregations that exceed a limit.
-///
-/// # Errors
-/// The error has another cause.
-pub(crate) fn aggregation_problem(error: TantivyError) -> Result<Problem, ShardError> {
-    match error {
-        TantivyError::AggregationError(error @ AggregationError::MemoryExceeded { .. }) => {
-            Ok(Problem::aggregations_omitted(&format!("{error} (search.memory)")))
-        }
-        TantivyError::AggregationError(error @ AggregationError::BucketLimitExceeded { .. }) => {
-            Ok(Problem::aggregations_omitted(&error.to_string()))
-        }
-        TantivyError::AggregationError(AggregationError::InternalError(error)) => {
-            Err(ShardError::Failed(error))
-        }
-        TantivyError::AggregationError(error) => Err(ShardError::Query(error.to_string())),
-        TantivyError::InvalidArgument(error) => Err(ShardError::Query(error)),
-        error => Err(ShardError::Failed(error.to_string())),
     }
 }

@@ -1,13 +1,13 @@
 //! State shared by the indexing thread and queries.
 
 use std::collections::HashMap;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use chronik_base::TopicId;
 use chronik_base::sync::{Condvar, Mutex, MutexGuard, RwLock};
 
 use crate::host::TopicInfo;
-use crate::indexer::IndexerCounters;
 use crate::topic_index::IndexSnapshot;
 
 /// The index status of a searchable topic.
@@ -93,4 +93,17 @@ impl SharedIndexState {
     fn write(&self) -> chronik_base::sync::RwLockWriteGuard<'_, HashMap<TopicId, TopicIndexStatus>> {
         self.topics.write()
     }
+}
+
+/// The indexing thread's counters since startup.
+#[derive(Debug, Default)]
+pub(crate) struct IndexerCounters {
+    pub(crate) indexed: AtomicU64,
+    pub(crate) read_bytes: AtomicU64,
+    pub(crate) skipped: AtomicU64,
+    pub(crate) commits: AtomicU64,
+    pub(crate) commit_nanos: AtomicU64,
+    pub(crate) rebuilt: AtomicU64,
+    pub(crate) queries: AtomicU64,
+    pub(crate) timed_out: AtomicU64,
 }

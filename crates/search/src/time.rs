@@ -10,6 +10,7 @@
 //! A partial date is a span: a day runs from its first to its last millisecond.
 
 use std::ops::Range;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use tantivy::time::format_description::well_known::Rfc3339;
 use tantivy::time::{Date, Month, OffsetDateTime, PrimitiveDateTime, Time as Clock, UtcOffset};
@@ -396,6 +397,12 @@ pub(crate) fn interval(text: &str) -> Option<i64> {
     let long =
         |(unit, days): (&str, i64)| text.strip_suffix(unit)?.parse::<i64>().ok()?.checked_mul(days * DAY_MS);
     span(text).or_else(|| [("M", 30), ("mo", 30), ("y", 365)].into_iter().find_map(long))
+}
+
+/// Returns the current time in milliseconds since the Unix epoch.
+pub(crate) fn now_ms() -> i64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use tantivy::aggregation::intermediate_agg_result::IntermediateAggregationResults;
 
-use super::response::EsRejection;
+use super::rejection::EsRejection;
 use crate::collect::{parse_rank, rank_text};
 use crate::gather::{Gathered, Search};
 use crate::host::TopicInfo;

@@ -3,8 +3,8 @@
 use serde_json::Value;
 
 use super::EsError;
+use super::name_pattern::{NAMES_MAX, matches};
 use super::object::{Object, object};
-use super::show::{NAMES_MAX, matches};
 use crate::query::HighlightOptions;
 
 /// The maximum size of a tag, which is repeated at every match.

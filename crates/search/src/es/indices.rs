@@ -6,9 +6,9 @@ use chronik_http::IndexSelector;
 use serde_json::Value;
 
 use super::EsError;
+use super::name_pattern::{NAMES_MAX, matches};
 use super::object::Object;
-use super::response::EsRejection;
-use super::show::{NAMES_MAX, matches};
+use super::rejection::EsRejection;
 use crate::gather::Search;
 use crate::host::TopicInfo;
 

@@ -10,8 +10,10 @@ mod caps;
 mod formats;
 mod highlight;
 mod indices;
+mod name_pattern;
 mod object;
 mod query;
+mod rejection;
 mod response;
 mod results;
 mod routes;
@@ -23,7 +25,7 @@ pub(crate) use body::Body;
 #[cfg(test)]
 pub(crate) use object::parameters;
 #[cfg(test)]
-pub(crate) use response::EsRejection;
+pub(crate) use rejection::EsRejection;
 pub(crate) use routes::add;
 
 /// Formats a time in ISO 8601.

@@ -14,9 +14,10 @@ use serde_json::{Map, Value, json};
 use tokio::task::JoinSet;
 
 use super::indices::names;
+use super::name_pattern::NAMES_MAX;
 use super::object::{object, parameters};
-use super::response::{EsRejection, response_bytes};
-use super::show::NAMES_MAX;
+use super::rejection::EsRejection;
+use super::response::response_bytes;
 use crate::gather::Search;
 
 /// Clients check this header before they continue.

@@ -5,15 +5,12 @@ use serde_json::{Map, Value, json};
 use super::EsError;
 use super::formats::DateFormats;
 use super::highlight::Highlight;
+use super::name_pattern::matches;
 use super::object::{object, scalar, short};
 use crate::time::{Zone, parse_date};
 
 /// The maximum number of individual fields in a request.
 const FIELDS_MAX: usize = 100;
-
-/// The maximum number of names and patterns in `_source` or `highlight`. Each is compared with every field of every
-/// hit.
-pub(crate) const NAMES_MAX: usize = 1024;
 
 /// The parts of each hit that a client requests.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -216,27 +213,6 @@ fn leaves_of(value: &Value, path: &mut String, found: &mut impl FnMut(&str, &Val
 fn reformat(value: &Value, formats: &DateFormats) -> Option<Value> {
     let text = scalar(value, "").ok()?;
     Some(json!(formats.write(parse_date(&text, 0)?.start_ms, Zone(0))))
-}
-
-/// Returns whether a string matches a pattern, in which `*` matches any text.
-pub(crate) fn matches(pattern: &str, text: &str) -> bool {
-    let mut parts = pattern.split('*');
-    let first = parts.next().unwrap_or_default();
-    let Some(mut rest) = text.strip_prefix(first) else { return false };
-    let mut parts = parts.peekable();
-    if parts.peek().is_none() {
-        return rest.is_empty();
-    }
-    while let Some(part) = parts.next() {
-        if parts.peek().is_none() {
-            return rest.ends_with(part);
-        }
-        match rest.find(part) {
-            Some(at) => rest = rest.get(at + part.len()..).unwrap_or_default(),
-            None => return false,
-        }
-    }
-    true
 }
 
 #[cfg(test)]
