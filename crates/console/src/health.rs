@@ -71,3 +71,30 @@ pub(crate) fn rate_tiles(rates: Option<&Rates>) -> Markup {
         div { dt { "Bytes out" } dd { (shown(|rates| bytes_per_second(rates.bytes_out))) } }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::reports::NodeReport;
+
+    #[test]
+    fn a_problem_of_another_nodes_disk_is_shown_with_its_command_as_code() {
+        let problem = |kind, what: &str| Problem {
+            severity: Severity::Failing,
+            kind,
+            what: what.to_owned(),
+            action: "run `chronik topic delete t`".to_owned(),
+            advice: Advice::Inspect,
+        };
+        let mut other = NodeReport::default();
+        other.status.problems =
+            vec![problem(ProblemKind::NotReady, "corrupt"), problem(ProblemKind::FencedBroker, "stale")];
+        let report = ClusterReport { nodes: [(2, other)].into(), ..ClusterReport::default() };
+        let shown = cluster_problems(&ClusterStatus::default(), &report).into_string();
+        assert!(
+            shown.contains("corrupt") && !shown.contains("stale") && !shown.contains("healthy"),
+            "{shown}"
+        );
+        assert!(shown.contains(">chronik topic delete t</code>") && !shown.contains('`'), "{shown}");
+    }
+}

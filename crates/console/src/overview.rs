@@ -168,7 +168,6 @@ mod tests {
     use chronik_status::BrokerStatus;
 
     use super::*;
-    use crate::reports::NodeReport;
 
     #[test]
     fn a_cluster_with_an_unreachable_node_is_not_healthy() {
@@ -184,26 +183,5 @@ mod tests {
         assert!(!killed.contains("healthy"), "{killed}");
         let upgrading = shown("runs an older version");
         assert!(upgrading.contains("healthy") && upgrading.contains("3 of 3"), "{upgrading}");
-    }
-
-    #[test]
-    fn a_problem_of_another_nodes_disk_is_shown_with_its_command_as_code() {
-        let problem = |kind, what: &str| Problem {
-            severity: Severity::Failing,
-            kind,
-            what: what.to_owned(),
-            action: "run `chronik topic delete t`".to_owned(),
-            advice: Advice::Inspect,
-        };
-        let mut other = NodeReport::default();
-        other.status.problems =
-            vec![problem(ProblemKind::NotReady, "corrupt"), problem(ProblemKind::FencedBroker, "stale")];
-        let report = ClusterReport { nodes: [(2, other)].into(), ..ClusterReport::default() };
-        let shown = cluster_problems(&ClusterStatus::default(), &report).into_string();
-        assert!(
-            shown.contains("corrupt") && !shown.contains("stale") && !shown.contains("healthy"),
-            "{shown}"
-        );
-        assert!(shown.contains(">chronik topic delete t</code>") && !shown.contains('`'), "{shown}");
     }
 }
