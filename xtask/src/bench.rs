@@ -166,7 +166,7 @@ impl Args {
             let path = std::path::absolute(path)?;
             ensure!(
                 self.allow_debug || results::profile_of(&path).as_deref() != Some("debug"),
-                "{option} {}: this is a debug build, which is many times slower than the product; use one of \
+                "{option} {}: this is a debug build, which takes several times the CPU time of the product; use one of \
                  `cargo build --profile measure`, or pass --allow-debug",
                 path.display()
             );
