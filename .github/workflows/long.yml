@@ -20,7 +20,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [rust, storage, simulations, faults, hot-paths, kafka, migrations, http, install, packages]
+        part: [rust, storage, simulations, faults, hot-paths, kafka, ecosystem, migrations, http, install, packages]
     env:
       SEED: ${{ inputs.seed }}
     steps:

@@ -12,7 +12,7 @@ use crate::rust_tests::RustTests;
 use crate::test_build::TestBuild;
 use crate::{
     assignor_compare, cargo_test, client_suites, fallbacks, kafka_settings, kerberos_compare, link_test,
-    maven, shell, test_run,
+    maven, shell,
 };
 use anyhow::{Result, bail, ensure};
 use clap::ValueEnum;
@@ -24,6 +24,16 @@ use std::time::SystemTime;
 const AVRO_VERSION: &str = "1.12.2";
 /// The PyPI package `jsonschema`, whose source distribution contains the JSON Schema Test Suite.
 const JSONSCHEMA_VERSION: &str = "4.26.0";
+
+/// The tests of request cost, which take minutes.
+pub const API_COST: &str = "crates/cli/tests/bounds::kafka::apis_with_";
+pub const ROUTE_COST: &str = "crates/cli/tests/bounds::http::routes_have_bounded_cost";
+
+/// The client suites of [`Step::Clients`], [`Step::Frameworks`] and [`Step::InstallSuites`].
+const HTTP_SUITES: &[&str] = &["python-schemathesis"];
+const FRAMEWORK_SUITES: &[&str] = &["java-connect", "java-flink", "node-confluent"];
+const INSTALL_SUITES: &[&str] =
+    &["install-chart", "install-image", "install-npm", "install-packages", "install-wheel"];
 
 const MACOS_TARGET: &str = "aarch64-apple-darwin";
 
@@ -48,7 +58,7 @@ const IGNORED_ELSEWHERE: [&str; 8] = [
 ];
 
 /// The parts, in the order in which they run. Each should take less than an hour on two cores.
-const PARTS: [(&str, &[Step]); 10] = [
+const PARTS: [(&str, &[Step]); 11] = [
     ("rust", &[Step::Docs, Step::Properties, Step::Fallbacks, Step::MacosCheck]),
     ("storage", &[Step::LogModels, Step::TieredSimulation, Step::Azurite, Step::Ignored]),
     ("simulations", &[Step::Mutants, Step::Simulation, Step::GroupSimulation, Step::QuorumSimulation]),
@@ -57,6 +67,7 @@ const PARTS: [(&str, &[Step]); 10] = [
     (
         "kafka",
         &[
+            Step::ApiCost,
             Step::KafkaLauncher,
             Step::AclCompare,
             Step::ResponseCompare,
@@ -65,9 +76,10 @@ const PARTS: [(&str, &[Step]); 10] = [
             Step::KerberosCompare,
         ],
     ),
+    ("ecosystem", &[Step::Frameworks]),
     ("migrations", &[Step::Links]),
-    ("http", &[Step::Clients, Step::Avro, Step::JsonSchema]),
-    ("install", &[Step::Release]),
+    ("http", &[Step::RouteCost, Step::Clients, Step::Avro, Step::JsonSchema]),
+    ("install", &[Step::InstallSuites, Step::Release]),
     ("packages", &[Step::Dist]),
 ];
 
@@ -94,8 +106,16 @@ enum Step {
     TieredSimulation,
     /// Every test with `#[ignore]` that no other step runs, such as the soak and scale tests.
     Ignored,
-    /// The slow client suites: Schemathesis.
+    /// Every field of every Kafka API at three sizes: CPU time and memory must grow linearly.
+    ApiCost,
+    /// Every field of every HTTP route at three sizes: CPU time and memory must grow linearly.
+    RouteCost,
+    /// Schemathesis, on the HTTP API.
     Clients,
+    /// Kafka Connect, Flink, and Confluent's client for Node.js.
+    Frameworks,
+    /// The packages, images, chart, wheel and npm package, made from the debug binary.
+    InstallSuites,
     /// `cargo xtask dist`, and the installation suites with its artifacts and their long tests.
     Dist,
     /// `cargo xtask crash --rounds 100`.
@@ -130,6 +150,11 @@ enum Step {
     Avro,
     /// The JSON Schema Test Suite, from JSON_SCHEMA_SUITE if it is set (needs pip otherwise).
     JsonSchema,
+}
+
+/// Returns whether a client or installation suite belongs to a step, and not to `cargo xtask test`.
+pub fn has_suite(name: &str) -> bool {
+    [HTTP_SUITES, FRAMEWORK_SUITES, INSTALL_SUITES].concat().contains(&name)
 }
 
 /// Returns the parts, each with its steps and their descriptions.
@@ -222,11 +247,15 @@ impl Step {
                 RustTests { name, without: &IGNORED_ELSEWHERE, ignored: true, ..RustTests::default() }
                     .run(&TestBuild::run()?)
             }
-            Self::Clients => {
-                let suites =
-                    client_suites::find(&[], Some(&test_run::LONG_CLIENT_SUITES.map(str::to_owned)))?;
-                Ok(run_suites(&suites, &TestBuild::run()?.broker()?))
+            Self::ApiCost => {
+                RustTests { name, only: &[API_COST], ..RustTests::default() }.run(&TestBuild::run()?)
             }
+            Self::RouteCost => {
+                RustTests { name, only: &[ROUTE_COST], ..RustTests::default() }.run(&TestBuild::run()?)
+            }
+            Self::Clients => run_with_debug_binary(HTTP_SUITES),
+            Self::Frameworks => run_with_debug_binary(FRAMEWORK_SUITES),
+            Self::InstallSuites => run_with_debug_binary(INSTALL_SUITES),
             Self::Dist => install_artifacts(),
             Self::Crash => xtask(&["crash", "--rounds", "100", "--seed", seed_text]),
             Self::Fallbacks => fallbacks::full_suite(&TestBuild::run()?),
@@ -289,6 +318,11 @@ fn install_artifacts() -> Result<Outcome> {
         suite.variables = vec![("DIST", target.join("packages").into()), ("LONG", "1".into())];
     }
     Ok(run_suites(&suites, &target.join(shell::host()?).join("dist/chronik")))
+}
+
+fn run_with_debug_binary(names: &[&str]) -> Result<Outcome> {
+    let suites = client_suites::find(&[], Some(&Vec::from_iter(names.iter().map(ToString::to_string))))?;
+    Ok(run_suites(&suites, &TestBuild::run()?.broker()?))
 }
 
 fn run_suites(suites: &[client_suites::ClientSuite], broker: &Path) -> Outcome {

@@ -49,12 +49,6 @@ pub struct Args {
 const RUST_TESTS: &str = "Rust tests";
 const TINY_CAPACITIES: &str = "tiny capacities";
 
-/// The slow installation suites. `--long dist` runs them with the real artifacts, and `--clients` with the debug binary.
-const LONG_SUITES: [&str; 4] = ["install-chart", "install-image", "install-npm", "install-wheel"];
-
-/// The slow client suites, which `--long clients` runs.
-pub const LONG_CLIENT_SUITES: [&str; 1] = ["python-schemathesis"];
-
 /// Property tests run this many cases with `--fast` (256 otherwise).
 pub const FAST_PROPERTY_CASES: &str = "32";
 
@@ -102,7 +96,7 @@ fn run_suites(args: &Args) -> Result<Vec<Outcome>> {
     }
     let mut suites = client_suites::find(&args.without, args.clients.as_deref())?;
     if args.clients.is_none() {
-        suites.retain(|suite| !LONG_SUITES.iter().chain(&LONG_CLIENT_SUITES).any(|long| *long == suite.name));
+        suites.retain(|suite| !long_tests::has_suite(&suite.name));
     }
     announce_missing_toolchains(&suites);
     if args.clients.is_some() {
@@ -158,7 +152,11 @@ fn rust_tests(args: &Args, build: &TestBuild) -> Result<Outcome> {
     let tests = RustTests {
         name: RUST_TESTS,
         only: &Vec::from_iter(args.only.iter().map(String::as_str)),
-        without: &[CLIENT_SUITE],
+        without: if args.only.is_empty() {
+            &[CLIENT_SUITE, long_tests::API_COST, long_tests::ROUTE_COST]
+        } else {
+            &[]
+        },
         variables: Vec::from_iter(args.fast.then(|| ("PROPTEST_CASES", FAST_PROPERTY_CASES.into()))),
         jobs: args.jobs.map(usize::from),
         lists_binaries: true,
