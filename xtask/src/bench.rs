@@ -138,7 +138,9 @@ impl Args {
     fn subjects(&self) -> Vec<Subject> {
         let skips = |name: &str| self.short || self.without.iter().any(|skipped| skipped == name);
         let is_selected = |subject: &Subject| match subject {
-            Subject::Chronik | Subject::Disk => true,
+            Subject::Chronik => true,
+            // Subjects rotate, so the same build would always run just after the disk's gigabytes of writes.
+            Subject::Disk => self.against.is_none(),
             Subject::Other => self.against.is_some(),
             Subject::Kafka => !skips("kafka"),
             Subject::KafkaFsync => !skips("kafka") && !skips("kafka-fsync"),
@@ -288,7 +290,7 @@ mod tests {
     fn a_short_run_has_its_rows_and_no_kafka() {
         let args = parse("--short --against old");
         assert_eq!(Vec::from_iter(args.selected_rows().unwrap().iter().map(|row| row.name)), SHORT_ROWS);
-        assert_eq!(args.subjects(), [Subject::Chronik, Subject::Other, Subject::Disk]);
+        assert_eq!(args.subjects(), [Subject::Chronik, Subject::Other]);
     }
 
     #[test]
