@@ -199,6 +199,8 @@ impl QuorumContext {
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let mut tasks = self.tasks.lock();
         while tasks.try_join_next().is_some() {}
+        // One type for all tasks, so that tokio's task machinery is compiled once.
+        let task: chronik_base::BoxFuture<()> = Box::pin(task);
         tasks.spawn_on(task, &self.runtime);
     }
 

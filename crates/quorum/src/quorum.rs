@@ -56,7 +56,11 @@ impl Quorum {
     ///
     /// # Errors
     /// The files are unusable, or an I/O or OS operation fails.
-    pub async fn start(options: QuorumOptions) -> Result<Self, QuorumError> {
+    pub fn start(options: QuorumOptions) -> BoxFuture<Result<Self, QuorumError>> {
+        Box::pin(Self::assemble(options))
+    }
+
+    async fn assemble(options: QuorumOptions) -> Result<Self, QuorumError> {
         let signals: Arc<ControllerSignals> = Arc::default();
         let context = Arc::new(QuorumContext {
             registration: options.registration,
@@ -194,8 +198,9 @@ impl Quorum {
     ///
     /// # Errors
     /// The metadata leader is unreachable.
-    pub async fn catch_up(&self) -> Result<(), MetaError> {
-        Box::pin(self.parts.submitter.catch_up()).await
+    pub fn catch_up(&self) -> BoxFuture<Result<(), MetaError>> {
+        let parts = Arc::clone(&self.parts);
+        Box::pin(async move { parts.submitter.catch_up().await })
     }
 
     /// The metadata leader, as far as this node knows.
@@ -315,16 +320,18 @@ impl Quorum {
     ///
     /// # Errors
     /// The reason, for the operator.
-    pub async fn add_voter(&self, node: NodeId, address: String) -> Result<(), String> {
-        self.parts.voters.request(VoterChange::Add(node, address)).await
+    pub fn add_voter(&self, node: NodeId, address: String) -> BoxFuture<Result<(), String>> {
+        let parts = Arc::clone(&self.parts);
+        Box::pin(async move { parts.voters.request(VoterChange::Add(node, address)).await })
     }
 
     /// Removes a voter, which becomes an observer.
     ///
     /// # Errors
     /// The reason, for the operator.
-    pub async fn remove_voter(&self, node: NodeId) -> Result<(), String> {
-        self.parts.voters.request(VoterChange::Remove(node)).await
+    pub fn remove_voter(&self, node: NodeId) -> BoxFuture<Result<(), String>> {
+        let parts = Arc::clone(&self.parts);
+        Box::pin(async move { parts.voters.request(VoterChange::Remove(node)).await })
     }
 
     /// Makes this follower of a single voter the voter, with its copy of the metadata. If the earlier voter
@@ -332,8 +339,9 @@ impl Quorum {
     ///
     /// # Errors
     /// The reason, for the operator.
-    pub async fn promote(&self) -> Result<(), String> {
-        promote::promote(&self.parts.context, &self.parts.authority).await
+    pub fn promote(&self) -> BoxFuture<Result<(), String>> {
+        let parts = Arc::clone(&self.parts);
+        Box::pin(async move { promote::promote(&parts.context, &parts.authority).await })
     }
 
     /// Assigns an id to a joining node, and registers it as fenced. The same data directory always gets the same id.
@@ -341,8 +349,9 @@ impl Quorum {
     ///
     /// # Errors
     /// The reason, for the joining node's operator.
-    pub async fn join(&self, request: JoinRequest) -> Result<Joined, String> {
-        self.parts.registrar.join(request).await
+    pub fn join(&self, request: JoinRequest) -> BoxFuture<Result<Joined, String>> {
+        let parts = Arc::clone(&self.parts);
+        Box::pin(async move { parts.registrar.join(request).await })
     }
 
     /// Shuts down. Pending submissions are rejected.

@@ -70,7 +70,12 @@ impl RaftNode {
     ///
     /// # Errors
     /// See [`RaftStartError`]. The node never starts with corrupt files.
-    pub async fn start(options: RaftOptions) -> Result<Self, RaftStartError> {
+    pub fn start(options: RaftOptions) -> BoxFuture<Result<Self, RaftStartError>> {
+        // Boxed, so that the Raft library is compiled in this crate, and not in each that starts a node.
+        Box::pin(Self::open(options))
+    }
+
+    async fn open(options: RaftOptions) -> Result<Self, RaftStartError> {
         options.check()?;
         let me = raft_id(options.node);
         let storage_options = StorageOptions {
