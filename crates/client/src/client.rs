@@ -9,6 +9,7 @@ use chronik_base::{ErrorCode, KafkaApi, NodeId, TopicId};
 use chronik_protocol::messages::find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
 use chronik_protocol::messages::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
 use chronik_protocol::{Request, Str};
+use futures_util::future::BoxFuture;
 use tokio::sync::Mutex as AsyncMutex;
 use tokio::time::{Instant, sleep};
 
@@ -216,20 +217,26 @@ impl Client {
         self.connection(to).await?.lock().await.send_one_way(version_max, make).await
     }
 
-    async fn connection(&self, to: To<'_>) -> Result<Arc<AsyncMutex<BrokerConnection>>, ClientError> {
-        match to {
-            To::Any => self.any().await,
-            To::Controller => self.controller().await,
-            To::Broker(id) => self.broker(id).await,
-            To::Group(group) => {
-                let id = self.coordinator(group).await?;
-                self.broker(id).await
+    /// Boxed, so that it is compiled once, and not in each crate that sends a request.
+    fn connection<'a>(
+        &'a self,
+        to: To<'a>,
+    ) -> BoxFuture<'a, Result<Arc<AsyncMutex<BrokerConnection>>, ClientError>> {
+        Box::pin(async move {
+            match to {
+                To::Any => self.any().await,
+                To::Controller => self.controller().await,
+                To::Broker(id) => self.broker(id).await,
+                To::Group(group) => {
+                    let id = self.coordinator(group).await?;
+                    self.broker(id).await
+                }
+                To::Transaction(transactional_id) => {
+                    let id = self.coordinator_of(TRANSACTION, transactional_id).await?;
+                    self.broker(id).await
+                }
             }
-            To::Transaction(transactional_id) => {
-                let id = self.coordinator_of(TRANSACTION, transactional_id).await?;
-                self.broker(id).await
-            }
-        }
+        })
     }
 
     /// Returns the in-process connection to a node, or `None` if the client is external.
@@ -295,12 +302,12 @@ impl Client {
         version_max: i16,
         make: impl Fn(i16) -> R,
     ) -> Result<R::Response, ClientError> {
-        let connection = self.any().await?;
+        let connection = self.connection(To::Any).await?;
         match connection.lock().await.call(version_max, Duration::ZERO, &make).await {
             Err(ClientError::Io { .. }) => {}
             response => return response,
         }
-        self.any().await?.lock().await.call(version_max, Duration::ZERO, &make).await
+        self.connection(To::Any).await?.lock().await.call(version_max, Duration::ZERO, &make).await
     }
 
     async fn controller(&self) -> Result<Arc<AsyncMutex<BrokerConnection>>, ClientError> {

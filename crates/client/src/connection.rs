@@ -15,6 +15,7 @@ use chronik_protocol::messages::api_versions::{ApiVersionsRequest, ApiVersionsRe
 use chronik_protocol::messages::sasl_authenticate::SaslAuthenticateRequest;
 use chronik_protocol::messages::sasl_handshake::SaslHandshakeRequest;
 use chronik_protocol::{ApiKey, Decode, Reader, Request, ResponseHeader, Str, Versioned, request_frame};
+use futures_util::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, ReadBuf};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
@@ -198,7 +199,15 @@ impl BrokerConnection {
         self.reservation.take()
     }
 
-    async fn greet(
+    /// Boxed, so that the handshakes are compiled once, and do not enlarge the future of every call.
+    fn greet<'a>(
+        address: &'a str,
+        options: &'a ClientOptions,
+    ) -> BoxFuture<'a, Result<(Self, ApiVersionsResponse), BrokerConnectError>> {
+        Box::pin(Self::handshake(address, options))
+    }
+
+    async fn handshake(
         address: &str,
         options: &ClientOptions,
     ) -> Result<(Self, ApiVersionsResponse), BrokerConnectError> {
@@ -218,10 +227,7 @@ impl BrokerConnection {
         let mut connection = Self::new(address.to_owned(), BrokerTransport::Stream(stream), options);
         let served = connection.negotiate().await?;
         if let Some(tokens) = options.security.tokens() {
-            // Boxed, because its HTTP request would enlarge the future of every call.
-            let authentication: Pin<Box<dyn Future<Output = Result<(), BrokerConnectError>> + Send + '_>> =
-                Box::pin(connection.authenticate_with_token(tokens));
-            authentication.await?;
+            connection.authenticate_with_token(tokens).await?;
         } else if let Some(login) = options.security.login() {
             let start = match &login.kerberos {
                 Some(tickets) => {
