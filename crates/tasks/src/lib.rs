@@ -13,18 +13,24 @@ use tokio::task::JoinHandle;
 ///
 /// The work must never wait for a future, which may need a thread of the same pool. Use a [`ThreadGroup`] for that.
 pub fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
-    let Some(scheduler) = chronik_base::scheduler::current() else {
-        return tokio::task::spawn_blocking(panics::inherit(work));
-    };
-    let (sender, result) = tokio::sync::oneshot::channel();
-    scheduler.spawn("blocking", Box::new(move || drop(sender.send(work()))));
-    tokio::spawn(async move {
-        match result.await {
-            Ok(result) => result,
-            // The simulated process has ended.
-            Err(_) => std::future::pending().await,
-        }
-    })
+    // Boxed, because tokio's task machinery is compiled again for each type of work.
+    spawn_boxed(Box::new(work))
+}
+
+fn spawn_boxed<T: Send + 'static>(work: Box<dyn FnOnce() -> T + Send>) -> JoinHandle<T> {
+    #[cfg(simulation)]
+    if let Some(scheduler) = chronik_base::scheduler::current() {
+        let (sender, result) = tokio::sync::oneshot::channel();
+        scheduler.spawn("blocking", Box::new(move || drop(sender.send(work()))));
+        return tokio::spawn(async move {
+            match result.await {
+                Ok(result) => result,
+                // The simulated process has ended.
+                Err(_) => std::future::pending().await,
+            }
+        });
+    }
+    tokio::task::spawn_blocking(panics::inherit(work))
 }
 
 /// Runs a long wait. If the caller is a task, another thread takes over its worker's other tasks.

@@ -4,7 +4,10 @@
 //! panic unwinds, and fails that request. Blocking work inherits the scope of its caller; a spawned task does not.
 
 use std::cell::Cell;
-use std::future::poll_fn;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use chronik_base::BoxFuture;
 
 thread_local!(static IS_CONTAINED: Cell<bool> = const { Cell::new(false) });
 
@@ -19,10 +22,20 @@ pub fn contained<T>(work: impl FnOnce() -> T) -> T {
 }
 
 /// Wraps a task that serves only one connection or request.
-pub fn contained_task<F: Future>(task: F) -> impl Future<Output = F::Output> {
-    // An async block would store the future twice.
-    let mut task = Box::pin(task);
-    poll_fn(move |cx| contained(|| task.as_mut().poll(cx)))
+pub fn contained_task<T>(task: impl Future<Output = T> + Send + 'static) -> ContainedTask<T> {
+    ContainedTask(Box::pin(task))
+}
+
+/// A task whose panic the node survives. It hides the future's type, because tokio's task machinery is compiled again
+/// for each type that is spawned.
+pub struct ContainedTask<T>(BoxFuture<T>);
+
+impl<T> Future for ContainedTask<T> {
+    type Output = T;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {
+        contained(|| self.0.as_mut().poll(context))
+    }
 }
 
 /// Runs work that the whole node depends on, even if a request's thread does it.
