@@ -96,12 +96,14 @@ fn main() -> ExitCode {
 
 /// Builds the command line, with a flag for each setting on the subcommands that load settings.
 fn command() -> Command {
+    // There are hundreds of settings, so their flags are built only for the subcommand that runs.
+    let add_settings = |command: Command| command.defer(setting_flags::add);
     take_negative_numbers(Cli::command())
-        .mut_subcommand("start", setting_flags::add)
-        .mut_subcommand("health", setting_flags::add)
-        .mut_subcommand("standalone", setting_flags::add)
-        .mut_subcommand("raft-cluster", setting_flags::add)
-        .mut_subcommand("config", setting_flags::add)
+        .mut_subcommand("start", add_settings)
+        .mut_subcommand("health", add_settings)
+        .mut_subcommand("standalone", add_settings)
+        .mut_subcommand("raft-cluster", add_settings)
+        .mut_subcommand("config", add_settings)
 }
 
 /// Accepts `--acks -1` like `--acks=-1`: a number after an option is its value, not another option.
