@@ -67,13 +67,21 @@ def name(request):
     return f"{test}-{uuid.uuid4().hex[:8]}"
 
 
+def cpu_seconds():
+    """Returns the CPU time of this thread and of the commands that have ended."""
+    times = os.times()
+    return time.thread_time() + times.children_user + times.children_system
+
+
 def until(what, attempt, seconds=30.0):
     """Calls `attempt` until it returns something true, and returns that; fails the test after `seconds`."""
     deadline = time.monotonic() + seconds
     while True:
+        started = cpu_seconds()
         value = attempt()
         if value:
             return value
         if time.monotonic() > deadline:
             pytest.fail(f"after {seconds:.0f} s still not true: {what}")
-        time.sleep(0.01)
+        # An attempt that runs a command must leave the CPU to the nodes. One that waits by itself needs no long pause.
+        time.sleep(min(max(4 * (cpu_seconds() - started), 0.01), 0.5))

@@ -192,7 +192,8 @@ impl Node {
             if started.elapsed() > TIMEOUT {
                 bail!("timed out after {} s waiting until {what}; {}", TIMEOUT.as_secs(), self.log_tail());
             }
-            std::thread::sleep(POLL);
+            // Long waits poll less often, and are still measured to within 2 %.
+            std::thread::sleep(POLL.max(started.elapsed() / 50));
         }
     }
 

@@ -1,15 +1,15 @@
 //! The background balancer in a raft cluster of real nodes.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronik_client::{Client, ClientOptions, ConfigOwner};
-use chronik_node_launcher::{Signal, free_address};
+use chronik_node_launcher::{Signal, free_address, poll};
 use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::cluster::{ok, three_nodes_with, wait_for_status};
-use crate::common::{Node, chronik, stderr};
+use crate::common::{Node, chronik, stderr, stdout};
 
 /// Three voters, and optionally observers.
 struct Cluster {
@@ -98,16 +98,12 @@ impl Cluster {
 
     /// Polls `chronik cluster balance --json` until there is a plan that satisfies `is_expected`.
     fn wait_for(&self, what: &str, is_expected: impl Fn(&Value) -> bool) -> Value {
-        let deadline = Instant::now() + Duration::from_secs(120);
-        loop {
+        let seen = poll(Duration::from_secs(120), || {
             let output = self.node().admin(&["cluster", "balance", "--json"]);
-            let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
-            if report["plan_age_ms"].is_u64() && is_expected(&report) {
-                return report;
-            }
-            assert!(Instant::now() < deadline, "never seen: {what}; last: {report:#}\n{}", stderr(&output));
-            std::thread::sleep(Duration::from_millis(200));
-        }
+            let report = serde_json::from_slice::<Value>(&output.stdout).ok();
+            report.filter(|report| report["plan_age_ms"].is_u64() && is_expected(report)).ok_or(output)
+        });
+        seen.unwrap_or_else(|last| panic!("never seen: {what}; last:\n{}{}", stdout(&last), stderr(&last)))
     }
 
     /// The sum of `chronik_balancer_changes_total` over the nodes that run.

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use chronik_client::{Client, ClientOptions, To};
-use chronik_node_launcher::free_ports;
+use chronik_node_launcher::{free_ports, poll};
 use chronik_protocol::Str;
 use chronik_protocol::messages::create_acls::{AclCreation, CreateAclsRequest};
 use chronik_protocol::messages::create_topics::{CreatableTopic, CreateTopicsRequest};
@@ -18,18 +18,11 @@ use crate::common::{Node, chronik, run, stderr, stdout};
 
 /// Polls the status until it satisfies `is_expected`.
 pub fn wait_for_status(node: &Node, what: &str, is_expected: impl Fn(&Value) -> bool) -> Value {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    loop {
+    let seen = poll(Duration::from_secs(60), || {
         let output = node.admin(&["cluster", "status", "--json"]);
-        let text = format!("{}{}", stdout(&output), stderr(&output));
-        if let Ok(status) = serde_json::from_slice::<Value>(&output.stdout)
-            && is_expected(&status)
-        {
-            return status;
-        }
-        assert!(Instant::now() < deadline, "never seen: {what}; last:\n{text}");
-        std::thread::sleep(Duration::from_millis(100));
-    }
+        serde_json::from_slice(&output.stdout).ok().filter(&is_expected).ok_or(output)
+    });
+    seen.unwrap_or_else(|last| panic!("never seen: {what}; last:\n{}{}", stdout(&last), stderr(&last)))
 }
 
 pub fn ok(node: &Node, args: &[&str]) -> String {

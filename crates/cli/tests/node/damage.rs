@@ -1,7 +1,6 @@
 //! Detection and repair of corrupt logs.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use chronik_node_launcher::free_ports;
 use rustix::process::Signal;
@@ -10,6 +9,7 @@ use tempfile::TempDir;
 
 use crate::cluster::{is_healthy, ok, start_of_three, wait_for_status};
 use crate::common::{Node, data_dir, stdout};
+use crate::fleet::wait_until;
 
 fn lines() -> String {
     (0..2000).map(|i| format!("a value that is long enough to be found {i}\n")).collect()
@@ -31,14 +31,6 @@ fn stop_and_flip(node: &mut Node, data: &Path, byte: usize) {
     let mut bytes = std::fs::read(&segment).unwrap();
     bytes[byte] ^= 1;
     std::fs::write(segment, bytes).unwrap();
-}
-
-fn wait_until(what: &str, holds: impl Fn() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !holds() {
-        assert!(Instant::now() < deadline, "never seen: {what}");
-        std::thread::sleep(Duration::from_millis(100));
-    }
 }
 
 fn consume(node: &Node) -> String {

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::Output;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronik_client::{Client, ClientError, ClientOptions, ConfigOwner};
-use chronik_node_launcher::{Signal, free_ports};
+use chronik_node_launcher::{Signal, free_ports, poll};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -169,9 +169,6 @@ impl Fleet {
 const THROTTLE: &str = "replication.throttle.bytes.per.sec";
 
 pub fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(90);
-    while !holds() {
-        assert!(Instant::now() < deadline, "never seen: {what}");
-        std::thread::sleep(Duration::from_millis(100));
-    }
+    let seen = poll(Duration::from_secs(90), || holds().then_some(()).ok_or(()));
+    assert!(seen.is_ok(), "never seen: {what}");
 }

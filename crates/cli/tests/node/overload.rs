@@ -2,7 +2,7 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronik_auth::TlsSettings;
 use chronik_client::{Client, ClientError, ClientOptions};
@@ -12,19 +12,12 @@ use tempfile::TempDir;
 
 use crate::cluster::{is_healthy, ok, start_of_three, wait_for_status};
 use crate::common::{Node, api_versions_request, chronik, is_closed, receive_frame, send_frame, stderr};
+use crate::fleet::wait_until;
 use crate::security::{ADMIN, make_certificates};
 
 fn metric(node: &Node, name: &str) -> usize {
     let page = node.http("GET", "/metrics");
     page.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok()).unwrap()
-}
-
-fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !holds() {
-        assert!(Instant::now() < deadline, "never seen: {what}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
 }
 
 /// A connection that has announced a frame of `length` bytes, and has sent up to `sent` of them.

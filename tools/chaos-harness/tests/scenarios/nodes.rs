@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::process::Stdio;
 use std::sync::LazyLock;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronik_node_launcher::{Node, beside_this_test, free_ports, output};
 use tempfile::TempDir;
@@ -88,9 +88,6 @@ pub fn refused(bootstrap: &str, words: &[&str], input: &str) -> String {
 
 /// Waits until `holds`, up to the timeout.
 pub fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
-    let started = Instant::now();
-    while !holds() {
-        assert!(started.elapsed() < TIMEOUT, "not within {TIMEOUT:?}: {what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    let seen = chronik_node_launcher::poll(TIMEOUT, || holds().then_some(()).ok_or(()));
+    assert!(seen.is_ok(), "not within {TIMEOUT:?}: {what}");
 }
