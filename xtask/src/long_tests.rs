@@ -39,6 +39,8 @@ const MACOS_TARGET: &str = "aarch64-apple-darwin";
 
 /// Number of seeds for each model test of the log.
 const LOG_SEEDS: u64 = 300;
+/// Number of seeds for the quorum simulation.
+const QUORUM_SEEDS: u64 = 3_000;
 /// Number of seeds for the tiered storage simulation.
 const TIERED_SEEDS: u64 = 100;
 
@@ -241,7 +243,9 @@ impl Step {
             Self::Mutants => xtask(&["simulate", "--mutants"]),
             Self::Simulation => xtask(&["simulate", "--minutes", "20", "--from", seed_text]),
             Self::GroupSimulation => xtask(&["simulate", "--groups", "--from", seed_text]),
-            Self::QuorumSimulation => xtask(&["simulate", "--quorum", "--from", seed_text]),
+            Self::QuorumSimulation => {
+                xtask(&["simulate", "--quorum", "--from", seed_text, "--seeds", &QUORUM_SEEDS.to_string()])
+            }
             Self::TieredSimulation => tiered_simulation(name, seed),
             Self::Ignored => {
                 RustTests { name, without: &IGNORED_ELSEWHERE, ignored: true, ..RustTests::default() }
