@@ -180,6 +180,25 @@ mod tests {
     }
 
     #[test]
+    fn a_failed_install_is_a_skip_with_its_reason_and_is_tried_again() {
+        let installs = tempfile::tempdir().unwrap();
+        let run = |install: &str| {
+            let script = r#"source "$(dirname "$0")/../common.sh"; once "$0" -- sh -c "$1"; echo installed"#;
+            let mut bash = Command::new("bash");
+            bash.args(["-c", script]).arg(shell::root().unwrap().join("tests/clients/kcat/run.sh"));
+            bash.arg(install).env("BOOTSTRAP", "unused").env("CHRONIK_CLIENTS_DIR", installs.path());
+            let output = bash.output().unwrap();
+            (output.status.success(), String::from_utf8(output.stdout).unwrap())
+        };
+        let (is_success, printed) = run("echo fetching; echo 'npm ERR! no headers'; exit 1");
+        assert!(is_success && printed.ends_with("0 passed, 0 failed, 1 skipped\n"), "{printed}");
+        let skip = printed.lines().find(|line| Skip::parse(line).is_some()).unwrap();
+        assert!(skip.contains("could not be installed (npm ERR! no headers)"), "{skip}");
+        assert!(!run("echo COMPILATION ERROR; exit 1").0);
+        assert_eq!(run("true"), (true, "installed\n".to_owned()));
+    }
+
+    #[test]
     fn a_language_names_all_its_suites() {
         assert!(names(&["python".to_owned()], "python-confluent"));
         assert!(names(&["kcat".to_owned()], "kcat"));
