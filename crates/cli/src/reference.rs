@@ -5,7 +5,7 @@ use std::path::Path;
 
 use clap::{Arg, Command, CommandFactory};
 
-const UPDATE: &str = "UPDATE_DOCS=1 cargo test -p chronik-cli --bins reference";
+const UPDATE: &str = "UPDATE_DOCS=1 cargo xtask test --only crates/cli::reference::";
 
 const INTRODUCTION: &str = "\
 [Use the command line](../guides/command-line.md) explains client properties and exit codes. `start`,

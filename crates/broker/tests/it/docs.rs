@@ -16,7 +16,7 @@ fn the_page_of_compatibility_names_what_is_served() {
     }
     assert!(
         stored == made,
-        "docs/reference/compatibility.md is not what the table of APIs says: run `UPDATE_DOCS=1 cargo test -p chronik-broker --test it docs`"
+        "docs/reference/compatibility.md is not what the table of APIs says: run `UPDATE_DOCS=1 cargo xtask test --only crates/broker/tests/it::docs::`"
     );
 }
 

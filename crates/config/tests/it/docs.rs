@@ -12,6 +12,6 @@ fn configuration_page_is_current() {
     let stored = std::fs::read_to_string(&path).unwrap_or_default();
     assert!(
         stored == made,
-        "docs/reference/settings.md is out of date: run `UPDATE_DOCS=1 cargo test -p chronik-config --test it docs`"
+        "docs/reference/settings.md is out of date: run `UPDATE_DOCS=1 cargo xtask test --only crates/config/tests/it::docs::`"
     );
 }

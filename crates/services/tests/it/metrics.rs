@@ -47,7 +47,7 @@ fn metrics_page_is_current() {
     let stored = std::fs::read_to_string(&path).unwrap_or_default();
     assert!(
         stored == made,
-        "docs/reference/metrics.md is out of date: run `UPDATE_DOCS=1 cargo test -p chronik-services --test it metrics`"
+        "docs/reference/metrics.md is out of date: run `UPDATE_DOCS=1 cargo xtask test --only crates/services/tests/it::metrics::`"
     );
 }
 
