@@ -18,9 +18,9 @@ fn main() {
             return;
         }
     };
-    println!("cargo::rustc-env=CHRONIK_BUILD_COMMIT={commit}");
-    println!("cargo::rustc-env=CHRONIK_BUILD_TARGET={}", std::env::var("TARGET").unwrap_or_default());
-    println!("cargo::rustc-env=CHRONIK_BUILD_PROFILE={}", profile());
+    println!("cargo::rustc-env=BUILD_COMMIT={commit}");
+    println!("cargo::rustc-env=BUILD_TARGET={}", std::env::var("TARGET").unwrap_or_default());
+    println!("cargo::rustc-env=BUILD_PROFILE={}", profile());
 }
 
 /// Returns `debug` for any build that is not fit for measurements, and otherwise the name of cargo's profile.

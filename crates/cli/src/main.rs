@@ -122,6 +122,13 @@ mod tests {
         super::command().debug_assert();
     }
 
+    /// `cargo run` passes them to the node, which warns about unknown settings.
+    #[test]
+    fn the_variables_of_the_build_script_are_not_settings() {
+        let setting = format!("rustc-env={}", chronik_config::VARIABLE_PREFIX);
+        assert!(!include_str!("../build.rs").contains(&setting));
+    }
+
     #[test]
     fn an_unsupported_dry_run_is_rejected() {
         let parse = |command: &str| super::command().try_get_matches_from(command.split(' '));

@@ -10,7 +10,7 @@ use serde::Serialize;
 const FEATURES: [(&str, bool); 1] = [("otlp", cfg!(feature = "otlp"))];
 
 /// `debug`, or the name of an optimised profile, such as `release`.
-pub const PROFILE: &str = env!("CHRONIK_BUILD_PROFILE");
+pub const PROFILE: &str = env!("BUILD_PROFILE");
 
 /// Arguments of `chronik version`.
 #[derive(Args)]
@@ -34,10 +34,10 @@ struct BuildInfo {
 pub fn run(args: &VersionArgs) -> ExitCode {
     let build = BuildInfo {
         version: env!("CARGO_PKG_VERSION"),
-        commit: Some(env!("CHRONIK_BUILD_COMMIT")).filter(|commit| !commit.is_empty()),
+        commit: Some(env!("BUILD_COMMIT")).filter(|commit| !commit.is_empty()),
         data_format: chronik_base::DATA_FORMAT_VERSION,
         features: FEATURES.iter().filter(|(_, is_built)| *is_built).map(|(name, _)| *name).collect(),
-        target: env!("CHRONIK_BUILD_TARGET"),
+        target: env!("BUILD_TARGET"),
         profile: PROFILE,
     };
     if args.json {
