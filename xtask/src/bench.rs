@@ -161,11 +161,21 @@ impl Args {
     }
 
     fn tools(&self) -> Result<Tools> {
-        let given = |option: &str, path: &Option<PathBuf>| {
+        let given = |option: &str, program: &str, path: &Option<PathBuf>| {
             let Some(path) = path else { return Ok(None) };
-            ensure!(path.is_file(), "{option} {}: no such file; pass the path of a binary", path.display());
+            ensure!(path.is_file(), "{option} {}: not a file; pass the path of {program}", path.display());
             // A bare file name would be looked up in `PATH`.
             let path = std::path::absolute(path)?;
+            let version =
+                shell::output(std::process::Command::new(&path).arg("--version")).with_context(|| {
+                    format!("{option} {}: it does not run; pass an executable {program}", path.display())
+                })?;
+            let name = version.split_whitespace().next().unwrap_or_default();
+            ensure!(
+                name == program,
+                "{option} {}: this is {name:?}; pass the path of {program}",
+                path.display()
+            );
             ensure!(
                 self.allow_debug || results::profile_of(&path).as_deref() != Some("debug"),
                 "{option} {}: this is a debug build, which takes several times the CPU time of the product; use one of \
@@ -174,9 +184,9 @@ impl Args {
             );
             Ok(Some(path))
         };
-        let other = given("--against", &self.against)?;
-        let generator = given("--generator", &self.generator)?;
-        let chronik = match given("--binary", &self.binary)? {
+        let other = given("--against", "chronik", &self.against)?;
+        let generator = given("--generator", "chronik-bench", &self.generator)?;
+        let chronik = match given("--binary", "chronik", &self.binary)? {
             Some(path) => path,
             None => shell::build_broker(self.profile())?.join("chronik"),
         };
@@ -300,25 +310,39 @@ mod tests {
         assert_eq!(parse("--short --profile release").profile(), "release");
     }
 
+    /// Returns the three options for binaries. `version` gives what each prints, from its option and its program.
+    fn binaries(directory: &Path, version: impl Fn(&str, &str) -> String) -> String {
+        let option = |(option, program)| {
+            let (path, version) = (directory.join(option).display().to_string(), version(option, program));
+            // A file that this process has had open for writing may be busy when it is executed.
+            let write = format!("printf '#!/bin/sh\\necho \"{version}\"' >{path}; chmod +x {path}");
+            shell::run(std::process::Command::new("sh").args(["-c", &write])).unwrap();
+            format!("{option} {path}")
+        };
+        [("--binary", "chronik"), ("--generator", "chronik-bench"), ("--against", "chronik")]
+            .map(option)
+            .join(" ")
+    }
+
     #[test]
     fn a_debug_build_needs_a_flag() {
         let directory = tempfile::tempdir().unwrap();
-        let program = |profile: &str| {
-            let path = directory.path().join(profile).display().to_string();
-            // A file that this process has had open for writing may be busy when it is executed.
-            let write = format!("printf '#!/bin/sh\\necho profile: {profile}' >{path}; chmod +x {path}");
-            shell::run(std::process::Command::new("sh").args(["-c", &write])).unwrap();
-            path
-        };
-        let (debug, release) = (program("debug"), program("release"));
-        let options = ["--binary", "--generator", "--against"];
-        for refused in options {
-            let all = options
-                .map(|option| format!("{option} {}", if option == refused { &debug } else { &release }));
-            let error = parse(&all.join(" ")).tools().map(drop).unwrap_err().to_string();
-            assert!(error.starts_with(refused) && error.contains("--allow-debug"), "{error}");
-            assert!(parse(&format!("{} --allow-debug", all.join(" "))).tools().is_ok());
+        for rejected in ["--binary", "--generator", "--against"] {
+            let all = binaries(directory.path(), |option, program| {
+                format!("{program} 0.3.0\nprofile: {}", if option == rejected { "debug" } else { "release" })
+            });
+            let error = parse(&all).tools().map(drop).unwrap_err().to_string();
+            assert!(error.starts_with(rejected) && error.contains("--allow-debug"), "{error}");
+            assert!(parse(&format!("{all} --allow-debug")).tools().is_ok());
         }
+    }
+
+    #[test]
+    fn another_program_is_rejected() {
+        let directory = tempfile::tempdir().unwrap();
+        let all = binaries(directory.path(), |_, _| "chronik 0.3.0".to_owned());
+        let error = parse(&all).tools().map(drop).unwrap_err().to_string();
+        assert!(error.starts_with("--generator") && error.ends_with("the path of chronik-bench"), "{error}");
     }
 
     #[test]
