@@ -64,7 +64,12 @@ impl RustTests<'_> {
     pub fn run(&self, build: &TestBuild) -> Result<Outcome> {
         let (activity, started) = (Activity::start(self.name), Instant::now());
         let cases = self.list(&build.tests)?;
-        ensure!(!cases.is_empty(), "{}: no test has {} in its name", self.name, self.only.join(" or "));
+        ensure!(
+            !cases.is_empty(),
+            "{}: no test has {} in its full name, which has the form crates/log::MODULE::TEST or crates/log/tests/it::MODULE::TEST",
+            self.name,
+            self.only.join(" or ")
+        );
         let mut tally = Tally::default();
         cases.iter().for_each(|case| tally.binaries.entry(&case.binary.name).or_default().0 += 1);
         let (queue, tally) = (Mutex::new(cases.iter()), Mutex::new(tally));
@@ -263,6 +268,15 @@ mod tests {
         let mut child = Command::new("sleep").arg("600").spawn().unwrap();
         assert_eq!(wait(&mut child, Duration::from_millis(10)).unwrap(), None);
         assert!(child.try_wait().unwrap().is_some());
+    }
+
+    #[test]
+    fn an_empty_selection_shows_the_form_of_a_name() {
+        let tests = RustTests { only: &["docs.rs"], ..RustTests::default() };
+        let error = tests.run(&TestBuild { directory: "target".into(), tests: Vec::new() }).err().unwrap();
+        assert!(
+            error.to_string().contains("no test has docs.rs in its full name, which has the form crates/")
+        );
     }
 
     #[test]

@@ -19,7 +19,8 @@ pub struct Args {
     /// For quick iteration: runs only the Rust tests, with fewer property test cases.
     #[arg(long)]
     fast: bool,
-    /// Runs only the Rust tests with this text in their crate's path or their name, such as crates/log or cluster::.
+    /// Runs only the Rust tests with this text in their full name, such as crates/log or cluster::.
+    #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     #[arg(long, value_delimiter = ',', value_name = "TEXT", conflicts_with_all = ["without", "clients", "release"])]
     only: Vec<String>,
     /// Client suites to skip: a language (java, node, go, python, rust, kcat) or a single suite.
@@ -77,7 +78,7 @@ pub fn run(args: &Args) -> Result<()> {
         bail!("cannot build the tests:\n  {}", missing.join("\n  "));
     }
     let (outcomes, hint) = match &args.long {
-        Some(names) if names == &["list"] => {
+        Some(names) if names.iter().any(|name| name == "list") => {
             shell::line(long_tests::list());
             return Ok(());
         }
@@ -150,7 +151,8 @@ fn release_broker() -> Result<PathBuf> {
 /// Runs the unit, property and end-to-end tests.
 fn rust_tests(args: &Args, build: &TestBuild) -> Result<Outcome> {
     let tests = RustTests {
-        name: RUST_TESTS,
+        // A selection keeps the saved times of the whole run.
+        name: if args.only.is_empty() { RUST_TESTS } else { "selected Rust tests" },
         only: &Vec::from_iter(args.only.iter().map(String::as_str)),
         without: if args.only.is_empty() {
             &[CLIENT_SUITE, long_tests::API_COST, long_tests::ROUTE_COST]
