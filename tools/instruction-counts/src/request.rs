@@ -13,7 +13,8 @@ const ANONYMOUS: &str = "User:ANONYMOUS";
 pub fn set_up() -> Result<Path> {
     let world = World::start()?;
     world.create_topic()?;
-    path(world)
+    // As in the path with ACLs: a leader that has restarted checks more for each batch.
+    path(world.restart("open")?)
 }
 
 /// Sets up the same request with ACL authorization.
