@@ -17,9 +17,9 @@ const CLUSTER_SEEDS: u64 = 70;
 const CLUSTER_MUTANT_SEEDS: u64 = 150;
 const WAKEUP_SEEDS: u64 = 10;
 const GROUP_SEEDS: u64 = 1_000;
-const QUORUM_SEEDS: u64 = 1_000;
+const QUORUM_SEEDS: u64 = 2_000;
 /// The test suite runs this many of the quorum seeds with tiny capacities, which trigger snapshots and log purges.
-const TINY_QUORUM_SEEDS: u64 = 350;
+const TINY_QUORUM_SEEDS: u64 = 700;
 /// Each mutant of the groups and the quorum must be detected within this many seeds.
 const MUTANT_SEEDS: u64 = 2_000;
 
