@@ -3,6 +3,7 @@
 
 use crate::apache_kafka::{self, KafkaDistribution};
 use crate::shell;
+use crate::test_build::TestBuild;
 use anyhow::{Context, Result};
 use std::path::PathBuf;
 use std::process::Command;
@@ -19,7 +20,7 @@ pub fn run() -> Result<()> {
     shell::run(test.arg("--nocapture"))
 }
 
-/// Writes the cases to a file, and returns the `cargo test` command that runs Chronik's assignors on them.
+/// Writes the cases to a file, and returns the test command that runs Chronik's assignors on them.
 pub fn test_command() -> Result<Command> {
     let directory = std::env::var_os("CHRONIK_KAFKA").map(PathBuf::from);
     let libs = KafkaDistribution::fetch(directory.as_deref())?.libs();
@@ -28,8 +29,7 @@ pub fn test_command() -> Result<Command> {
     java.current_dir(shell::root()?).args([GENERATOR, CASES]);
     let cases = shell::target_dir()?.join("kafka-assignments.txt");
     std::fs::write(&cases, shell::output(&mut java)?).with_context(|| cases.display().to_string())?;
-    let mut test = shell::cargo()?;
-    test.args(["test", "--package", "chronik-coordinator", "--test", "it", "assignors::", "--", "--ignored"]);
+    let mut test = TestBuild::run()?.ignored_tests("crates/coordinator/tests/it", "assignors::")?;
     test.env("KAFKA_ASSIGNMENTS", &cases);
     Ok(test)
 }

@@ -1,4 +1,4 @@
-//! Follows a run of `cargo test`, for the long tests that select their own packages or kinds of target.
+//! Follows the output of `cargo test` or of one test binary.
 
 use crate::outcome::{Outcome, Skip};
 use crate::shell;
@@ -43,7 +43,7 @@ impl CargoTestReader {
         Self {
             outcome: Outcome { name: name.to_owned(), ..Outcome::default() },
             buffered: Vec::new(),
-            binary: String::new(),
+            binary: name.to_owned(),
             is_running: false,
             skips: Vec::new(),
             draws: shell::on_a_terminal(),

@@ -3,6 +3,7 @@
 
 use crate::apache_kafka::{self, KafkaDistribution};
 use crate::shell;
+use crate::test_build::TestBuild;
 use anyhow::{Context, Result};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -25,7 +26,7 @@ pub fn run(args: &Args) -> Result<()> {
     shell::run(test.arg("--nocapture"))
 }
 
-/// Writes Kafka's settings to a file, and returns the `cargo test` command that compares Chronik's with them.
+/// Writes Kafka's settings to a file, and returns the test command that compares Chronik's with them.
 pub fn test_command(libs: Option<&Path>) -> Result<Command> {
     let libs = match libs {
         Some(libs) => libs.canonicalize().with_context(|| format!("opening {}", libs.display()))?,
@@ -39,8 +40,7 @@ pub fn test_command(libs: Option<&Path>) -> Result<Command> {
     java.current_dir(shell::root()?).arg(LISTER);
     let list = shell::target_dir()?.join("kafka-settings.tsv");
     std::fs::write(&list, shell::output(&mut java)?).with_context(|| list.display().to_string())?;
-    let mut test = shell::cargo()?;
-    test.args(["test", "--package", "chronik-config", "--test", "it", "kafka::", "--", "--ignored"]);
+    let mut test = TestBuild::run()?.ignored_tests("crates/config/tests/it", "kafka::")?;
     test.env("KAFKA_SETTINGS", &list);
     Ok(test)
 }

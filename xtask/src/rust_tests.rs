@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fmt::Write;
 use std::io::{Read, Seek};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Child, Command, ExitStatus};
 use std::time::{Duration, Instant};
 
 /// The number of tests that run at once, for each core.
@@ -119,10 +119,8 @@ impl RustTests<'_> {
     }
 
     fn command(&self, binary: &TestBinary) -> Command {
-        let mut command = Command::new(&binary.path);
-        shell::remove_package_variables(&mut command);
-        command.current_dir(&binary.package_directory).env("CARGO_MANIFEST_DIR", &binary.package_directory);
-        command.envs(self.variables.iter().cloned()).stdin(Stdio::null());
+        let mut command = binary.command();
+        command.envs(self.variables.iter().cloned());
         command
     }
 

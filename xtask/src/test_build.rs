@@ -5,6 +5,7 @@ use crate::shell;
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 use std::path::PathBuf;
+use std::process::{Command, Stdio};
 
 /// The result of the build.
 pub struct TestBuild {
@@ -80,6 +81,25 @@ impl TestBuild {
     pub fn broker(&self) -> Result<PathBuf> {
         let broker = self.directory.join("chronik");
         broker.is_file().then_some(broker).context("the build did not produce chronik")
+    }
+
+    /// Returns the command that runs a binary's tests with `#[ignore]` whose names contain `filter`.
+    pub fn ignored_tests(&self, binary: &str, filter: &str) -> Result<Command> {
+        let found = self.tests.iter().find(|test| test.name == binary);
+        let mut command = found.with_context(|| format!("the build did not produce {binary}"))?.command();
+        command.args([filter, "--ignored"]);
+        Ok(command)
+    }
+}
+
+impl TestBinary {
+    /// Returns the command that runs it, with the directory and the environment that cargo would give it.
+    pub fn command(&self) -> Command {
+        let mut command = Command::new(&self.path);
+        shell::remove_package_variables(&mut command);
+        command.current_dir(&self.package_directory).env("CARGO_MANIFEST_DIR", &self.package_directory);
+        command.stdin(Stdio::null());
+        command
     }
 }
 
