@@ -43,9 +43,9 @@ pub fn quick_suite(build: &TestBuild, jobs: Option<usize>) -> Result<Outcome> {
     suite(build, RustTests { only: QUICK_TESTS, jobs, ..RustTests::default() }, 3)
 }
 
-/// Runs all Rust tests, and twenty rounds of the crash test.
-pub fn full_suite(build: &TestBuild) -> Result<Outcome> {
-    suite(build, RustTests::default(), 20)
+/// Runs all Rust tests except `without`, and twenty rounds of the crash test.
+pub fn full_suite(build: &TestBuild, without: &[&str]) -> Result<Outcome> {
+    suite(build, RustTests { without, ..RustTests::default() }, 20)
 }
 
 fn suite(build: &TestBuild, tests: RustTests<'_>, crash_rounds: u64) -> Result<Outcome> {

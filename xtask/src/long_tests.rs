@@ -92,7 +92,7 @@ enum Step {
     Release,
     /// `cargo xtask docs`: rustdoc, with warnings as errors; and the examples in doc comments.
     Docs,
-    /// All Rust tests, with new cases for the property tests.
+    /// The tests of each crate that has property tests, with new cases.
     Properties,
     /// The log's crash, compaction, transaction, truncation and startup models, with new seeds.
     LogModels,
@@ -122,7 +122,7 @@ enum Step {
     Dist,
     /// `cargo xtask crash --rounds 100`.
     Crash,
-    /// All Rust tests and the crash test, with the portable fallbacks instead of the Linux-specific calls.
+    /// The Rust tests of CI and the crash test, with the portable fallbacks instead of the Linux-specific calls.
     Fallbacks,
     /// Type-checks chronik-platform for macOS (needs rustup).
     MacosCheck,
@@ -234,8 +234,11 @@ impl Step {
                     .merge(cargo_test::follow("examples in doc comments", shell::cargo()?.args(examples))?);
                 Ok(outcome)
             }
-            Self::Properties => RustTests { name, variables: vec![property_seed], ..RustTests::default() }
-                .run(&TestBuild::run()?),
+            Self::Properties => {
+                let mut build = TestBuild::run()?;
+                build.tests.retain(|binary| may_have_property_tests(&binary.package_directory));
+                RustTests { name, variables: vec![property_seed], ..RustTests::default() }.run(&build)
+            }
             Self::LogModels => {
                 let seeds = ("SEEDS", format!("{seed}..{}", seed + LOG_SEEDS).into());
                 ignored(&["crates/log/"], vec![seeds, property_seed])
@@ -262,7 +265,7 @@ impl Step {
             Self::InstallSuites => run_with_debug_binary(INSTALL_SUITES),
             Self::Dist => install_artifacts(),
             Self::Crash => xtask(&["crash", "--rounds", "100", "--seed", seed_text]),
-            Self::Fallbacks => fallbacks::full_suite(&TestBuild::run()?),
+            Self::Fallbacks => fallbacks::full_suite(&TestBuild::run()?, &[API_COST, ROUTE_COST]),
             Self::MacosCheck => check_for_macos(name),
             Self::Chaos => xtask(&["chaos", "--seed", seed_text]),
             Self::TieredChaos => xtask(&["chaos", "--tiered", "--seed", seed_text]),
@@ -289,6 +292,11 @@ impl Step {
             ),
         }
     }
+}
+
+/// Returns false for a package that does not use proptest. A new seed would only repeat its tests.
+fn may_have_property_tests(package: &Path) -> bool {
+    std::fs::read_to_string(package.join("Cargo.toml")).map_or(true, |manifest| manifest.contains("proptest"))
 }
 
 /// Runs the tiered storage simulation with one seed after another, until one fails.
@@ -434,6 +442,13 @@ mod tests {
         for (part, _) in PARTS {
             assert!(guide.contains(&format!("| `{part}` |")), "{part}");
         }
+    }
+
+    #[test]
+    fn only_crates_with_property_tests_get_a_new_seed() {
+        let crates = shell::root().unwrap().join("crates");
+        assert!(may_have_property_tests(&crates.join("log")));
+        assert!(!may_have_property_tests(&crates.join("cli")));
     }
 
     #[test]
