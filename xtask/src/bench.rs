@@ -163,19 +163,7 @@ impl Args {
     fn tools(&self) -> Result<Tools> {
         let given = |option: &str, program: &str, path: &Option<PathBuf>| {
             let Some(path) = path else { return Ok(None) };
-            ensure!(path.is_file(), "{option} {}: not a file; pass the path of {program}", path.display());
-            // A bare file name would be looked up in `PATH`.
-            let path = std::path::absolute(path)?;
-            let version =
-                shell::output(std::process::Command::new(&path).arg("--version")).with_context(|| {
-                    format!("{option} {}: it does not run; pass an executable {program}", path.display())
-                })?;
-            let name = version.split_whitespace().next().unwrap_or_default();
-            ensure!(
-                name == program,
-                "{option} {}: this is {name:?}; pass the path of {program}",
-                path.display()
-            );
+            let path = shell::given_program(option, program, path)?;
             ensure!(
                 self.allow_debug || results::profile_of(&path).as_deref() != Some("debug"),
                 "{option} {}: this is a debug build, which takes several times the CPU time of the product; use one of \

@@ -1,6 +1,6 @@
-//! The chaos test: builds release binaries and runs `chronik-chaos-harness`.
+//! The chaos test: real nodes under load and random faults.
 
-use crate::demo::{build_harness, harness};
+use crate::harness::Harness;
 use crate::shell;
 use crate::toolchains;
 use anyhow::{Context, Result, bail};
@@ -19,6 +19,9 @@ pub struct Args {
     /// Seed of an earlier run, to repeat its random choices.
     #[arg(long)]
     seed: Option<u64>,
+    /// The chronik binary, which saves an optimised build (default: built with the profile measure).
+    #[arg(long, value_name = "PATH")]
+    binary: Option<PathBuf>,
     /// Number of nodes: 3 or 2.
     #[arg(long, default_value_t = 3)]
     nodes: u8,
@@ -62,9 +65,9 @@ pub struct Args {
 pub fn run(args: &Args) -> Result<()> {
     let is_without = |name: &str| args.without.iter().any(|without| without == name);
     let java = if is_without("java") { None } else { Some(java_class_path()?) };
-    let binaries = build_harness(shell::MEASURE)?;
+    let harness = Harness::for_broker(args.binary.as_deref())?;
     let svg = args.svg.clone().map_or_else(|| Ok(shell::target_dir()?.join("chaos.svg")), anyhow::Ok)?;
-    let mut command = harness(&binaries, "chaos");
+    let mut command = harness.command("chaos");
     command.args(["--minutes", &args.minutes.to_string(), "--nodes", &args.nodes.to_string()]);
     command.args(["--mode", &args.mode]).arg("--svg").arg(&svg);
     if let Some(seed) = args.seed {

@@ -1,5 +1,6 @@
-//! The demo and the crash test. Both build optimised binaries and run `chronik-chaos-harness`.
+//! The demo and the crash test.
 
+use crate::harness::Harness;
 use crate::outcome::Outcome;
 use crate::progress::Activity;
 use crate::shell;
@@ -35,6 +36,9 @@ pub struct CrashArgs {
     /// Seed of an earlier run, to repeat its random choices.
     #[arg(long)]
     seed: Option<u64>,
+    /// The chronik binary, which saves an optimised build (default: built with the profile measure).
+    #[arg(long, value_name = "PATH")]
+    binary: Option<PathBuf>,
     /// Prints one line of JSON instead of the summary.
     #[arg(long)]
     json: bool,
@@ -44,8 +48,7 @@ pub struct CrashArgs {
 pub fn demo(args: &DemoArgs) -> Result<()> {
     // Report missing tools before the slow build.
     let data = data_sets()?;
-    let binaries = build_harness("release")?;
-    let mut command = harness(&binaries, "demo");
+    let mut command = Harness::build("release")?.command("demo");
     command.arg("--data").arg(data);
     if args.keep {
         command.arg("--keep");
@@ -58,8 +61,8 @@ pub fn demo(args: &DemoArgs) -> Result<()> {
 
 /// `cargo xtask crash`
 pub fn crash(args: &CrashArgs) -> Result<()> {
-    let binaries = build_harness(shell::MEASURE)?;
-    let mut command = harness(&binaries, if args.search { "index" } else { "crash" });
+    let harness = Harness::for_broker(args.binary.as_deref())?;
+    let mut command = harness.command(if args.search { "index" } else { "crash" });
     command.arg("--rounds").arg(args.rounds.to_string());
     if let Some(seed) = args.seed {
         command.arg("--seed").arg(seed.to_string());
@@ -76,12 +79,12 @@ pub fn crash_suite(binaries: &Path) -> Result<Outcome> {
     let _activity = Activity::start(CRASH_SUITE);
     let mut outcome = Outcome::default();
     for (subcommand, rounds) in ROUNDS {
-        outcome.merge(run_rounds(&mut harness(binaries, subcommand), rounds)?);
+        outcome.merge(run_rounds(&mut Harness::in_directory(binaries).command(subcommand), rounds)?);
     }
     Ok(outcome)
 }
 
-/// Runs a crash test of [`harness`]. Each round is one test.
+/// Runs a crash test of the [`Harness`]. Each round is one test.
 pub fn run_rounds(command: &mut Command, rounds: u64) -> Result<Outcome> {
     let (mut outcome, mut printed) = (Outcome::default(), Vec::new());
     command.arg("--rounds").arg(rounds.to_string());
@@ -90,19 +93,6 @@ pub fn run_rounds(command: &mut Command, rounds: u64) -> Result<Outcome> {
         false => outcome.fail(&printed),
     }
     Ok(outcome)
-}
-
-/// Builds the broker and `chronik-chaos-harness`, and returns their directory.
-pub fn build_harness(profile: &str) -> Result<PathBuf> {
-    shell::build_broker(profile)?;
-    shell::build_tool(profile, "chronik-chaos-harness")
-}
-
-/// Returns a `chronik-chaos-harness` command that runs the `chronik` binary in the same directory.
-pub fn harness(binaries: &Path, subcommand: &str) -> Command {
-    let mut command = Command::new(binaries.join("chronik-chaos-harness"));
-    command.arg(subcommand).arg("--broker").arg(binaries.join("chronik"));
-    command
 }
 
 /// Returns the directory of the data sets, which npm installs in the target directory.

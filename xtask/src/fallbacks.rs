@@ -1,5 +1,6 @@
 //! Runs tests with the portable fallbacks of chronik-platform forced, and checks that the tests used each of them.
 
+use crate::harness::Harness;
 use crate::outcome::Outcome;
 use crate::rust_tests::RustTests;
 use crate::test_build::TestBuild;
@@ -53,7 +54,7 @@ fn suite(build: &TestBuild, tests: RustTests<'_>, crash_rounds: u64) -> Result<O
     let variables = vec![(VARIABLE, uses.clone().into())];
     let mut outcome = RustTests { name: SUITE, variables, ..tests }.run(build)?;
     outcome.merge(demo::run_rounds(
-        demo::harness(&build.directory, "crash").env(VARIABLE, &uses),
+        Harness::in_directory(&build.directory).command("crash").env(VARIABLE, &uses),
         crash_rounds,
     )?);
 

@@ -59,12 +59,14 @@ const IGNORED_ELSEWHERE: [&str; 8] = [
     "write_the_fixture",
 ];
 
+const FAULT_STEPS: &[Step] = &[Step::Crash, Step::Chaos, Step::TieredChaos];
+
 /// The parts, in the order in which they run. Each should take less than an hour on two cores.
 const PARTS: [(&str, &[Step]); 11] = [
     ("rust", &[Step::Docs, Step::Properties, Step::Fallbacks, Step::MacosCheck]),
     ("storage", &[Step::LogModels, Step::TieredSimulation, Step::Azurite, Step::Ignored]),
     ("simulations", &[Step::Mutants, Step::Simulation, Step::GroupSimulation, Step::QuorumSimulation]),
-    ("faults", &[Step::Crash, Step::Chaos, Step::TieredChaos]),
+    ("faults", FAULT_STEPS),
     ("hot-paths", &[Step::Guard]),
     (
         "kafka",
@@ -168,22 +170,33 @@ pub fn list() -> String {
     PARTS.map(|(part, steps)| part.to_owned() + &steps.iter().map(step).collect::<String>()).join("\n")
 }
 
-/// Runs the named parts and steps, or all if there is no name.
-pub fn run(names: &[String], seed: Option<u32>) -> Result<Vec<Outcome>> {
+/// Runs the named parts and steps, or all if there is no name. `binary` is the broker for the part `faults`.
+pub fn run(names: &[String], seed: Option<u32>, binary: Option<&Path>) -> Result<Vec<Outcome>> {
     let steps = steps(names)?;
+    let binary = binary.map(|binary| checked_binary(binary, &steps)).transpose()?;
     // Runs that start hours apart share no seed of any range.
     let now = || SystemTime::UNIX_EPOCH.elapsed().map_or(1, |time| time.as_secs());
     let seed = seed.map_or_else(now, u64::from);
     shell::step(&format!("seed {seed}"));
     let run_step = |step: Step| {
-        let mut outcome = outcome(&step.name(), |name| step.run(name, seed));
+        let mut outcome = outcome(&step.name(), |name| step.run(name, seed, binary.as_deref()));
         if outcome.failed > 0 {
-            let repeat = format!("repeat it with `cargo xtask test --long {} --seed {seed}`", outcome.name);
+            let option = binary.as_ref().map(|path| format!(" --binary {path:?}")).unwrap_or_default();
+            let repeat =
+                format!("repeat it with `cargo xtask test --long {} --seed {seed}{option}`", outcome.name);
             outcome.failures.push(repeat);
         }
         outcome
     };
     Ok(steps.into_iter().map(run_step).collect())
+}
+
+/// Rejects `--binary` unless every step uses it: a result would otherwise seem to be that binary's.
+fn checked_binary(binary: &Path, steps: &[Step]) -> Result<PathBuf> {
+    if let Some(step) = steps.iter().find(|step| !FAULT_STEPS.contains(step)) {
+        bail!("--binary applies only to --long faults, not to the step {}; run that without it", step.name());
+    }
+    shell::given_program("--binary", "chronik", binary)
 }
 
 fn steps(names: &[String]) -> Result<Vec<Step>> {
@@ -214,10 +227,13 @@ impl Step {
         self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
     }
 
-    fn run(self, name: &str, seed: u64) -> Result<Outcome> {
+    fn run(self, name: &str, seed: u64, binary: Option<&Path>) -> Result<Outcome> {
         let seed_text = seed.to_string();
         let seed_text = seed_text.as_str();
-        let xtask = |arguments: &[&str]| run_command(name, shell::cargo()?.arg("xtask").args(arguments));
+        let xtask = |arguments: &[&str]| {
+            let binary = binary.into_iter().flat_map(|path| ["--binary".as_ref(), path.as_os_str()]);
+            run_command(name, shell::cargo()?.arg("xtask").args(arguments).args(binary))
+        };
         let ignored = |only, variables| {
             RustTests { name, only, variables, ignored: true, ..RustTests::default() }.run(&TestBuild::run()?)
         };
@@ -449,6 +465,13 @@ mod tests {
         let crates = shell::root().unwrap().join("crates");
         assert!(may_have_property_tests(&crates.join("log")));
         assert!(!may_have_property_tests(&crates.join("cli")));
+    }
+
+    #[test]
+    fn a_binary_is_rejected_for_a_step_that_would_ignore_it() {
+        let error = |steps| checked_binary(Path::new("/"), steps).unwrap_err().to_string();
+        assert!(error(&[Step::Chaos, Step::Links]).contains("not to the step links"));
+        assert!(error(FAULT_STEPS).contains("not a file"));
     }
 
     #[test]

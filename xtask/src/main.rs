@@ -19,6 +19,7 @@ mod demo;
 mod dist;
 mod fallbacks;
 mod guard;
+mod harness;
 mod kafka_settings;
 mod kerberos_compare;
 mod link_benchmark;

@@ -159,6 +159,19 @@ fn build(profile: &str, option: &str, name: &str) -> Result<PathBuf> {
     Ok(target_dir()?.join(profile))
 }
 
+/// Checks that the value of `option` is an executable `program`, and returns its absolute path.
+pub fn given_program(option: &str, program: &str, path: &Path) -> Result<PathBuf> {
+    ensure!(path.is_file(), "{option} {}: not a file; pass the path of {program}", path.display());
+    // A bare file name would be looked up in `PATH`.
+    let path = std::path::absolute(path)?;
+    let version = output(Command::new(&path).arg("--version")).with_context(|| {
+        format!("{option} {}: it does not run; pass an executable {program}", path.display())
+    })?;
+    let name = version.split_whitespace().next().unwrap_or_default();
+    ensure!(name == program, "{option} {}: this is {name:?}; pass the path of {program}", path.display());
+    Ok(path)
+}
+
 /// Wraps a command to run at a lower CPU priority, from 1 to 19. The command fails to start if `nice` is missing.
 pub fn niced(command: &Command, niceness: u8) -> Command {
     let mut niced = Command::new("nice");

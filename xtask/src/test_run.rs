@@ -39,6 +39,9 @@ pub struct Args {
     /// The seed of an earlier run of --long, to repeat its random choices (default: a new one).
     #[arg(long, requires = "long")]
     seed: Option<u32>,
+    /// The chronik binary for --long faults, which saves an optimised build.
+    #[arg(long, requires = "long", value_name = "PATH")]
+    binary: Option<PathBuf>,
     /// The number of Rust tests that run at once (default: two for each core).
     #[arg(long, short, value_parser = clap::value_parser!(u16).range(1..=512))]
     jobs: Option<u16>,
@@ -82,7 +85,7 @@ pub fn run(args: &Args) -> Result<()> {
             shell::line(long_tests::list());
             return Ok(());
         }
-        Some(names) => (long_tests::run(names, args.seed)?, None),
+        Some(names) => (long_tests::run(names, args.seed, args.binary.as_deref())?, None),
         None => (
             run_suites(args)?,
             Some("`cargo xtask test --long list` names the slow checks, which did not run"),
