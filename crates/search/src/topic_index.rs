@@ -107,8 +107,13 @@ impl TopicIndex {
             return Err(IndexError::Damaged(format!("checksum mismatch in {}", path.display())));
         }
         let meta = index.load_metas().map_err(|error| IndexError::Damaged(error.to_string()))?;
-        let state = CommitState::read(meta.payload.as_deref())
-            .ok_or(IndexError::Other("built with another format version"))?;
+        let state = match meta.payload.as_deref() {
+            // Only a commit stores a state, and an empty topic has had none.
+            None if meta.segments.is_empty() => expected.clone(),
+            payload => {
+                CommitState::read(payload).ok_or(IndexError::Other("built with another format version"))?
+            }
+        };
         if state.restricts_schemas != expected.restricts_schemas {
             return Err(IndexError::Other("built with different access to the schemas of other topics"));
         }
@@ -205,5 +210,20 @@ pub(crate) fn remove(dir: &Path) -> Result<(), IndexError> {
             Err(IndexError::Io { path: dir.to_owned(), error })
         }
         _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_index_without_a_commit_is_not_reported_as_rebuilt() {
+        let directory = tempfile::tempdir().unwrap();
+        for _ in 0..2 {
+            let (_, rebuilt) =
+                TopicIndex::open(&directory.path().join("index"), "", false, &IndexFields::new()).unwrap();
+            assert!(rebuilt.is_none(), "{rebuilt:?}");
+        }
     }
 }
