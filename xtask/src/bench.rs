@@ -166,7 +166,7 @@ impl Args {
             let path = shell::given_program(option, program, path)?;
             ensure!(
                 self.allow_debug || results::profile_of(&path).as_deref() != Some("debug"),
-                "{option} {}: this is a debug build, which takes several times the CPU time of the product; use one of \
+                "{option} {}: this is a debug build, which takes several times the CPU time of the product; build it with \
                  `cargo build --profile measure`, or pass --allow-debug",
                 path.display()
             );

@@ -11,10 +11,28 @@ use std::process::Command;
 /// Pinned, like every dependency of the client suites.
 const CLASS_PATH_GOAL: &str = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:build-classpath";
 
+/// The faults of the harness, which can reject a wrong name only after its build.
+const FAULTS: [&str; 14] = [
+    "kill",
+    "pause",
+    "cut-one-way",
+    "cut",
+    "isolate",
+    "slow",
+    "full-disk",
+    "wipe",
+    "term",
+    "rolling",
+    "reassign",
+    "elect",
+    "coordinators",
+    "store-outage",
+];
+
 #[derive(clap::Args)]
 pub struct Args {
     /// Duration of fault injection, in minutes.
-    #[arg(long, default_value_t = 10.0)]
+    #[arg(long, default_value_t = 10.0, value_parser = minutes)]
     minutes: f64,
     /// Seed of an earlier run, to repeat its random choices.
     #[arg(long)]
@@ -22,16 +40,15 @@ pub struct Args {
     /// The chronik binary, which saves an optimised build (default: built with the profile measure).
     #[arg(long, value_name = "PATH")]
     binary: Option<PathBuf>,
-    /// Number of nodes: 3 or 2.
-    #[arg(long, default_value_t = 3)]
+    /// Number of nodes: 2 to 5.
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(2..=5))]
     nodes: u8,
     /// Cluster mode: `raft`, or `followers` of a standalone node.
-    #[arg(long, default_value = "raft")]
+    #[arg(long, default_value = "raft", value_parser = ["raft", "followers"])]
     mode: String,
-    /// Injects only these faults, from
-    /// kill,pause,cut-one-way,cut,isolate,slow,full-disk,wipe,term,rolling,reassign,elect,coordinators,store-outage.
-    #[arg(long)]
-    faults: Option<String>,
+    /// Injects only these faults.
+    #[arg(long, value_delimiter = ',', value_parser = FAULTS)]
+    faults: Vec<String>,
     /// Workloads to skip: java (the Java clients), transactions.
     #[arg(long, value_delimiter = ',', value_name = "NAME", value_parser = ["java", "transactions"])]
     without: Vec<String>,
@@ -61,6 +78,11 @@ pub struct Args {
     svg: Option<PathBuf>,
 }
 
+fn minutes(text: &str) -> Result<f64> {
+    let minutes = text.parse::<f64>().ok().filter(|minutes| *minutes > 0.0 && minutes.is_finite());
+    minutes.context("expected a number above 0")
+}
+
 /// `cargo xtask chaos`
 pub fn run(args: &Args) -> Result<()> {
     let is_without = |name: &str| args.without.iter().any(|without| without == name);
@@ -77,8 +99,8 @@ pub fn run(args: &Args) -> Result<()> {
     if let Some(java) = java {
         command.args(["--java-class-path", &java]);
     }
-    if let Some(faults) = &args.faults {
-        command.args(["--faults", faults]);
+    for fault in &args.faults {
+        command.args(["--faults", fault]);
     }
     for (flag, given) in [
         ("--secured", args.secured),

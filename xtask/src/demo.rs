@@ -28,7 +28,7 @@ pub struct DemoArgs {
 #[derive(clap::Args)]
 pub struct CrashArgs {
     /// Number of times that the broker is killed and verified.
-    #[arg(long, default_value_t = 100)]
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
     /// Kills the broker while it indexes a searchable topic, and compares the index with the produced records.
     #[arg(long)]

@@ -114,13 +114,13 @@ enum Step {
     ApiCost,
     /// Every field of every HTTP route at three sizes: CPU time and memory must grow linearly.
     RouteCost,
-    /// Schemathesis, on the HTTP API.
+    /// Schemathesis, on the HTTP API (needs Python).
     Clients,
-    /// Kafka Connect, Flink, and Confluent's client for Node.js.
+    /// Kafka Connect, Flink, and Confluent's client for Node.js (needs Java, Maven, Node.js and a C++ compiler).
     Frameworks,
-    /// The packages, images, chart, wheel and npm package, made from the debug binary.
+    /// The packages, images, chart, wheel and npm package, made from the debug binary (needs `.ci/install`).
     InstallSuites,
-    /// `cargo xtask dist`, and the installation suites with its artifacts and their long tests.
+    /// `cargo xtask dist`, and the installation suites with its artifacts and their long tests (needs `.ci/install --long`).
     Dist,
     /// `cargo xtask crash --rounds 100`.
     Crash,

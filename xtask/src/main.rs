@@ -126,3 +126,33 @@ fn main() -> ExitCode {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn wrong_options_are_rejected_before_a_build() {
+        let parses = |line: &&str| Cli::try_parse_from(["xtask"].into_iter().chain(line.split(' '))).is_ok();
+        let wrong = [
+            "chaos --faults kill,nope",
+            "chaos --mode nope",
+            "chaos --nodes 7",
+            "chaos --minutes 0",
+            "chaos --minutes inf",
+            "crash --rounds 0",
+            "test --fast --binary chronik",
+            "test --only log --binary chronik",
+            "test --clients --seed 1",
+            "test --fast --release",
+            "test --only=",
+        ];
+        assert_eq!(Vec::from_iter(wrong.into_iter().filter(parses)), [""; 0]);
+        for line in [
+            "chaos --faults kill,store-outage --mode followers --nodes 2 --minutes 0.5",
+            "test --long faults --seed 1 --binary chronik",
+        ] {
+            assert!(parses(&line), "{line}");
+        }
+    }
+}

@@ -14,6 +14,9 @@ use anyhow::{Result, bail};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
+/// The options that `--long` excludes. So must its own options, because clap drops a `requires` that has a conflict.
+const NOT_WITH_LONG: [&str; 6] = ["fast", "only", "without", "clients", "release", "jobs"];
+
 #[derive(clap::Args)]
 pub struct Args {
     /// For quick iteration: runs only the Rust tests, with fewer property test cases.
@@ -30,17 +33,17 @@ pub struct Args {
     #[arg(long, value_delimiter = ',', value_name = "NAME", num_args = 0.., conflicts_with = "fast")]
     clients: Option<Vec<String>>,
     /// Runs the client suites against the release binary.
-    #[arg(long)]
+    #[arg(long, conflicts_with = "fast")]
     release: bool,
     /// Runs the checks that take too long for CI instead: the given parts or steps, or all of them. `list` names them.
     #[arg(long, value_delimiter = ',', value_name = "PART", num_args = 0..)]
-    #[arg(conflicts_with_all = ["fast", "only", "without", "clients", "release", "jobs"])]
+    #[arg(conflicts_with_all = NOT_WITH_LONG)]
     long: Option<Vec<String>>,
     /// The seed of an earlier run of --long, to repeat its random choices (default: a new one).
-    #[arg(long, requires = "long")]
+    #[arg(long, requires = "long", conflicts_with_all = NOT_WITH_LONG)]
     seed: Option<u32>,
     /// The chronik binary for --long faults, which saves an optimised build.
-    #[arg(long, requires = "long", value_name = "PATH")]
+    #[arg(long, requires = "long", conflicts_with_all = NOT_WITH_LONG, value_name = "PATH")]
     binary: Option<PathBuf>,
     /// The number of Rust tests that run at once (default: two for each core).
     #[arg(long, short, value_parser = clap::value_parser!(u16).range(1..=512))]
