@@ -134,9 +134,8 @@ pub fn summary(out: &mut impl Write, outcomes: &[Outcome], hint: Option<&str>, n
     }
     list_skips(out, outcomes)?;
     // The end of a log may be all that a CI system keeps.
-    let names_failure = |line: &&String| line.split_whitespace().any(|word| word.starts_with("FAIL"));
     for outcome in outcomes {
-        for line in outcome.failures.iter().filter(names_failure).take(NAMED_FAILURES) {
+        for line in failed_tests(&outcome.failures).take(NAMED_FAILURES) {
             writeln!(out, "{}: {:.300}", outcome.name, line.trim())?;
         }
     }
@@ -151,6 +150,15 @@ pub fn summary(out: &mut impl Write, outcomes: &[Outcome], hint: Option<&str>, n
         bail!("{skipped} tests were skipped, which --no-skips forbids; their remedies are above");
     }
     Ok(())
+}
+
+/// Returns the lines that name a failed test. A runner that starts such lines with `FAILED` also uses the word in others.
+fn failed_tests(lines: &[String]) -> impl Iterator<Item = &String> {
+    let has_list = lines.iter().any(|line| line.starts_with("FAILED "));
+    lines.iter().filter(move |line| match has_list {
+        true => line.starts_with("FAILED "),
+        false => line.split_whitespace().any(|word| word.starts_with("FAIL")),
+    })
 }
 
 /// Lists the skipped tests by reason.
@@ -184,6 +192,15 @@ mod tests {
             assert!(out.contains("skipped: needs kcat; install it\n  kcat: all tests\n"), "{out}");
             assert!(out.ends_with("0 passed, 0 failed, 1 skipped\n"), "{out}");
         }
+    }
+
+    #[test]
+    fn each_failed_test_is_named_once() {
+        let rust =
+            ["a --- FAILED", "test result: FAILED. 0 passed", "FAILED crates/log::a"].map(String::from);
+        assert_eq!(Vec::from_iter(failed_tests(&rust)), ["FAILED crates/log::a"]);
+        let go = ["=== RUN TestA", "--- FAIL: TestA"].map(String::from);
+        assert_eq!(Vec::from_iter(failed_tests(&go)), ["--- FAIL: TestA"]);
     }
 
     #[test]
