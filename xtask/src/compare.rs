@@ -19,6 +19,9 @@ pub struct Comparison {
     /// Compares only the APIs whose names contain NAME.
     #[arg(long, value_name = "NAME")]
     api: Option<String>,
+    /// The chronik binary, such as the last release, to see whether a difference is new (default: the debug build).
+    #[arg(long, value_name = "PATH")]
+    binary: Option<PathBuf>,
     /// Directory that Apache Kafka is downloaded to (default: kafka in the target directory).
     #[arg(long, env = "CHRONIK_KAFKA")]
     kafka: Option<PathBuf>,
@@ -61,6 +64,8 @@ impl Comparison {
         program: &str,
         settings: impl IntoIterator<Item = String>,
     ) -> Result<ComparisonSetup> {
+        let given = self.binary.as_deref().map(|path| shell::given_program("--binary", "chronik", path));
+        let given = given.transpose()?;
         let target = shell::target_dir()?;
         let distribution = KafkaDistribution::fetch(self.kafka.as_deref())?;
         let binaries = TestBuild::run()?.directory;
@@ -76,7 +81,7 @@ impl Comparison {
             .with_settings(settings);
         Ok(ComparisonSetup {
             kafka,
-            chronik: binaries.join("chronik"),
+            chronik: given.unwrap_or_else(|| binaries.join("chronik")),
             directory,
             program: binaries.join(program),
         })
