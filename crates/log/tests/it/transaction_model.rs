@@ -321,11 +321,11 @@ impl History {
     }
 
     fn write(&mut self, producer: i64, count: u8) {
-        let epoch = self.epochs[producer as usize];
-        if self.is_open(producer) && self.last_epoch(producer) < Some(epoch) {
+        if self.is_open(producer) && self.last_epoch(producer) < Some(self.epochs[producer as usize]) {
             // The producer restarted, so its coordinator first ends any open transaction.
             self.end(producer, false);
         }
+        let epoch = self.epochs[producer as usize];
         let sequence = self.next_in(producer, epoch);
         let values = self.values(count);
         let options = BatchOptions {
@@ -704,6 +704,8 @@ fn a_lost_checkpoint_does_not_restore_compacted_records() {
 #[test]
 fn a_transaction_ends_after_its_records_are_truncated() {
     run(511);
+    // Here the abort raises the epoch of a producer that is about to write.
+    run(1_798_853_550);
 }
 
 #[test]
