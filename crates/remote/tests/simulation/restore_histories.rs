@@ -73,8 +73,13 @@ impl Restore {
             }
         };
         if inherited.may_lack_keys {
-            assert!(self.source.state.lock().has_compacted_without_copies, "{:?} is partial", self.point());
-            return None;
+            let (point, source) = (self.point(), self.source.state.lock());
+            if source.has_compacted_without_copies {
+                return None;
+            }
+            // After DeleteRecords has emptied a snapshot, the next upload can begin in a compacted log.
+            let is_deleted = inherited.lacks_offsets && source.leader.log.start >= point.cut.end;
+            assert!(is_deleted, "{point:?} is partial");
         }
         let objects = {
             let model = self.source.simulation.model.lock();
@@ -211,6 +216,11 @@ async fn simulate(seed: u64) -> BTreeMap<String, Bytes> {
 #[test]
 fn a_restored_log_has_the_records_of_its_source_and_never_changes_its_objects() {
     seeds::check(SEEDS, simulate);
+}
+
+#[test]
+fn a_drill_is_partial_if_its_source_has_deleted_the_records() {
+    seeds::run(simulate(1_798_852_915));
 }
 
 #[test]
