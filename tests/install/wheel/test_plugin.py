@@ -58,7 +58,8 @@ def test_fails(indirect):
     output = python(tmp_path, "-m", "pytest", "-W", "error").stdout
     assert "1 failed, 3 passed, 1 error" in output, output
     assert "cannot change the shared chronik_broker" in output
-    assert re.search(r"Captured log of chronik_broker .*\n(.* INFO .*\n)*.*starting chronik .*node=5", output), output
+    startup = r"(.* WARN this is a debug build.*\n)?(.* INFO .*\n)*.*starting chronik .*node=5"
+    assert re.search(r"Captured log of chronik_broker .*\n" + startup, output), output
 
 
 def test_each_xdist_worker_has_a_broker_that_exits_with_it(tmp_path: Path) -> None:
