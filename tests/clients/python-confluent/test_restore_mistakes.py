@@ -2,13 +2,15 @@
 
 import os
 import shutil
+import socket
+import struct
 import subprocess
 import time
 import urllib.error
 
 import pytest
 from chronik_pytest import until
-from confluent_kafka import TopicPartition
+from confluent_kafka import ConsumerGroupTopicPartitions, KafkaError, TopicPartition
 from conftest import done
 from restored_cluster import ONLY_ON_SYNC, TIERED, WITH_ACLS, numbered, objects
 from tiered_cluster import HOUR_MS, eventually, now_ms
@@ -118,6 +120,35 @@ def test_a_restore_undoes_later_deletions_keeps_retention_and_warns_of_unenforce
     restored.run("storage", "sync")
     assert [restored.values(topic) for topic in ["input", "deleted", "empty"]] == [numbered(0, 60)] * 2 + [[bytes(3000)]]
     assert "authorization is off" in report["warnings"][0]["what"] and "authorization is off" in restored.problems()
+
+
+def offset_fetch_error(address, group):
+    """Sends OffsetFetch v2 once. A client would retry, and hide the error code."""
+    request = struct.pack(">hhihh", 9, 2, 0, -1, len(group)) + group + struct.pack(">i", -1)
+    with socket.create_connection(tuple(address.rsplit(":", 1)), 60) as connection, connection.makefile("rb") as responses:
+        connection.sendall(struct.pack(">i", len(request)) + request)
+        return int.from_bytes(responses.read(int.from_bytes(responses.read(4)))[-2:])
+
+
+def test_a_coordinator_is_loading_until_its_restored_log_is_downloaded(start, bucket_path):
+    source = start("source", ONLY_ON_SYNC)
+    source.produce(source.create("events", **TIERED), numbered(0, 5))
+    offsets = ConsumerGroupTopicPartitions("billing", [TopicPartition("events", 0, 3)])
+    done(source.admin.alter_consumer_group_offsets([offsets]))
+    source.run("storage", "sync")
+    source.kill()
+    # A restore checks only the size of a segment, so this holds up the download after it.
+    segment = next(path for path in bucket_path.rglob("*.segment") if b"billing" in path.read_bytes())
+    intact = segment.read_bytes()
+    segment.write_bytes(bytes(len(intact)))
+
+    restored = start("restored", ONLY_ON_SYNC)
+    restored.run("cluster", "status", "--wait")
+    restored.run("cluster", "restore", "--from", restored.url)
+    assert offset_fetch_error(restored.bootstrap, b"billing") == KafkaError.COORDINATOR_LOAD_IN_PROGRESS
+    segment.write_bytes(intact)
+    until("a loaded coordinator", lambda: offset_fetch_error(restored.bootstrap, b"billing") == 0)
+    assert restored.committed("billing") == {("events", 0): 3}
 
 
 def test_a_restored_cluster_reports_its_dependence_until_it_is_detached(start):

@@ -194,14 +194,15 @@ impl<K: CoordinatorKind> Coordinators<K> {
 
     /// Returns whether this node coordinates these keys according to the latest metadata.
     pub async fn still_coordinates(&self, names: &[Str]) -> bool {
-        if !self.metadata.is_up_to_date(|| self.node.now_ms()).await {
-            return false;
-        }
+        self.metadata.is_up_to_date(|| self.node.now_ms()).await
+            && names.iter().all(|name| self.is_elected_for(name))
+    }
+
+    /// Returns whether the metadata names this node as the leader of a key's partition.
+    fn is_elected_for(&self, name: &str) -> bool {
         let image = self.metadata.image();
-        names.iter().all(|name| {
-            let partition = self.partition_of(name).and_then(|index| image.partition(K::TOPIC, index));
-            partition.is_some_and(|partition| partition.leader == self.node.id)
-        })
+        let partition = self.partition_of(name).and_then(|index| image.partition(K::TOPIC, index));
+        partition.is_some_and(|partition| partition.leader == self.node.id)
     }
 
     /// Returns whether another node could take over this key without this node noticing.
@@ -220,7 +221,13 @@ impl<K: CoordinatorKind> Coordinators<K> {
     /// Returns the shard for a key, creating the topic if necessary.
     async fn shard(&self, name: &str) -> Result<Arc<Shard<K>>, ErrorCode> {
         self.create_topic().await?;
-        self.shard_of(name)
+        // An elected leader has no shard until its log is ready, which after a restore takes a download. Clients that
+        // looked for another coordinator would be sent back here.
+        let is_loading = || self.is_elected_for(name) && !self.is_isolated() && !self.node.is_closing();
+        match self.shard_of(name) {
+            Err(ErrorCode::NotCoordinator) if is_loading() => Err(ErrorCode::CoordinatorLoadInProgress),
+            shard => shard,
+        }
     }
 }
 

@@ -163,12 +163,15 @@ impl Transactions {
             let joined = loop {
                 let joined = self.call_coordinator(&request, joins).await;
                 // The producer would also retry after this error, but with a much longer backoff.
-                let is_moving =
-                    matches!(joined, Err(ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable))
-                        && self.has_topic()
-                        && !self.node.is_closing()
-                        && !self.is_isolated()
-                        && began.elapsed() < CALL_TIMEOUT;
+                let is_moving = matches!(
+                    joined,
+                    Err(ErrorCode::NotCoordinator
+                        | ErrorCode::CoordinatorNotAvailable
+                        | ErrorCode::CoordinatorLoadInProgress)
+                ) && self.has_topic()
+                    && !self.node.is_closing()
+                    && !self.is_isolated()
+                    && began.elapsed() < CALL_TIMEOUT;
                 match pauses.next() {
                     Some(pause) if is_moving => tokio::time::sleep(Duration::from_millis(pause)).await,
                     _ => break joined,
