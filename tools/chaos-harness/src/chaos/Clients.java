@@ -156,11 +156,15 @@ public class Clients {
                 if (offsets.isEmpty()) {
                     continue;
                 }
-                consumer.commitSync(Duration.ofSeconds(5)).forEach((partition, failure) -> {
-                    if (failure.isEmpty() && offsets.containsKey(partition.partition())) {
-                        say("k " + partition.partition() + offsets.get(partition.partition()));
-                    }
-                });
+                try {
+                    consumer.commitSync(Duration.ofSeconds(5)).forEach((partition, failure) -> {
+                        if (failure.isEmpty() && offsets.containsKey(partition.partition())) {
+                            say("k " + partition.partition() + offsets.get(partition.partition()));
+                        }
+                    });
+                } catch (RetriableException failure) {
+                    // The client reports a timeout either for each partition, or by throwing.
+                }
             }
         } catch (Exception failure) {
             say("e member of the share group: " + failure);
