@@ -1,8 +1,7 @@
 //! Admin APIs on a single node.
 
-use std::time::{Duration, Instant};
-
 use crate::common::TestBroker;
+use crate::time_budget::TimeBudget;
 use chronik_base::{ErrorCode, Uuid};
 use chronik_meta::{Command, feature_endpoints};
 use chronik_protocol::Str;
@@ -420,21 +419,21 @@ async fn settings_are_altered() {
 async fn configs_with_long_values_are_handled_quickly() {
     let directory = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(directory.path(), &[]).await;
-    let began = Instant::now();
+    let budget = TimeBudget::start();
     let (code, _) = alter(&broker, BROKER, "1", &"x".repeat(4 << 20), 0, Some("1")).await;
     assert_eq!(code, ErrorCode::InvalidRequest.code());
-    assert!(began.elapsed() < Duration::from_secs(30), "{:?}", began.elapsed());
+    budget.check();
 
     // As `kafka-reassign-partitions.sh` sets it with `--throttle`.
     create(&broker, vec![topic("t", 1)], false).await;
     let replicas: Vec<String> = (0..50_000).map(|partition| format!("{partition}:1")).collect();
     let replicas = replicas.join(",");
     let throttled = "leader.replication.throttled.replicas";
-    let began = Instant::now();
+    let budget = TimeBudget::start();
     for op in [0, 2, 3] {
         assert_eq!(alter(&broker, TOPIC, "t", throttled, op, Some(&replicas)).await.0, 0);
     }
-    assert!(began.elapsed() < Duration::from_secs(30), "{:?}", began.elapsed());
+    budget.check();
     assert_eq!(value(&describe(&broker, TOPIC, "t").await, throttled), (String::new(), 1));
     broker.stop().await;
 }

@@ -1,9 +1,10 @@
 //! Authentication as clients see it.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::common::{TestBroker, decode_response, joined};
+use crate::time_budget::TimeBudget;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
@@ -418,13 +419,13 @@ async fn tokens_of_many_owners_are_looked_up() {
     let owner =
         |name: String| DelegationTokenOwner { principal_type: "User".into(), principal_name: name.into() };
     let mut owners: Vec<_> = (0..500_000).map(|number| owner(format!("unknown-{number}"))).collect();
-    let began = Instant::now();
+    let budget = TimeBudget::start();
     for found in [0, 50] {
         let named = DescribeDelegationTokenRequest { owners: Some(owners.clone()) };
         assert_eq!(world.broker.send_on(&alice, 3, &named).await.tokens.len(), found);
         owners.push(owner("renewer-999".to_owned()));
     }
-    assert!(began.elapsed() < Duration::from_secs(30), "{:?}", began.elapsed());
+    budget.check();
     world.broker.stop().await;
 }
 

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use crate::common::TestBroker;
+use crate::time_budget::TimeBudget;
 use chronik_base::{Chunk, ErrorCode, Uuid};
 use chronik_broker::{BrokerOptions, ConnectionContext};
 use chronik_config::{NodeConfig, Settings};
@@ -607,9 +608,9 @@ async fn reassignments_are_listed_for_the_requested_partitions() {
     let mut topics = vec![requested(&[8]); 300_000];
     topics.push(requested(&[10_000, 7, -1, 7]));
     let request = ListPartitionReassignmentsRequest { topics: Some(topics), ..Default::default() };
-    let began = std::time::Instant::now();
+    let budget = TimeBudget::start();
     let found = broker.send(0, &request).await.topics;
-    assert!(began.elapsed() < std::time::Duration::from_secs(30), "{:?}", began.elapsed());
+    budget.check();
     let partitions: Vec<i32> = found[0].partitions.iter().map(|found| found.partition_index).collect();
     assert_eq!((found.len(), partitions), (1, vec![7]));
     broker.stop().await;

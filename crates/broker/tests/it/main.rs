@@ -25,6 +25,8 @@ mod near_replicas;
 mod quotas;
 mod repeats;
 mod stored_limits;
+#[path = "../../../coordinator/tests/it/time_budget.rs"]
+mod time_budget;
 mod transactions;
 mod versions;
 mod waits;

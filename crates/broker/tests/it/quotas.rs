@@ -1,9 +1,10 @@
 //! Quotas as clients see them. Quota resolution and throttle times have their own unit tests.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::common::{TestBroker, connection, decode_response, joined};
+use crate::time_budget::TimeBudget;
 use chronik_base::{ErrorCode, KafkaApi};
 use chronik_broker::{AdmittedClient, ConnectionContext, Outcome, Response};
 use chronik_protocol::messages::alter_client_quotas::{
@@ -346,9 +347,9 @@ async fn many_limits_of_one_entity_are_refused_soon() {
     let world = World::new().await;
     let names: Vec<String> = (0..300_000).map(|number| format!("limit-{number}")).collect();
     let limits: Vec<(&str, Option<f64>)> = names.iter().map(|name| (name.as_str(), Some(1.0))).collect();
-    let began = Instant::now();
+    let budget = TimeBudget::start();
     let refused = world.alter(vec![changes(&[("user", Some("alice"))], &limits)], true).await;
     assert_eq!(refused, ["Invalid configuration key limit-0"]);
-    assert!(began.elapsed() < Duration::from_secs(30), "{:?}", began.elapsed());
+    budget.check();
     world.broker.stop().await;
 }

@@ -7,6 +7,7 @@ use chronik_base::ErrorCode;
 use chronik_coordinator::*;
 
 use crate::harness::*;
+use crate::time_budget::TimeBudget;
 
 fn describe(api_version: i16, group: &str) -> GroupRequest {
     GroupRequest::DescribeGroups(DescribeGroupsRequest { api_version, groups: vec![group.into()] })
@@ -152,11 +153,11 @@ fn a_long_filter_does_not_hold_up_the_groups() {
         h.persist_all(actions);
     }
     let mut states = vec!["Other"; 1_000_000];
-    let began = std::time::Instant::now();
+    let budget = TimeBudget::start();
     assert_eq!(list(&mut h, &states, &[]).len(), 0);
     states.push("empty");
     assert_eq!(list(&mut h, &states, &[]).len(), 20_000);
-    assert!(began.elapsed() < std::time::Duration::from_secs(30), "{:?}", began.elapsed());
+    budget.check();
 }
 
 #[test]

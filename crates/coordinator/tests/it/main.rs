@@ -18,4 +18,5 @@ mod modern;
 mod offsets;
 mod static_members;
 mod sync;
+mod time_budget;
 mod transactional_offsets;

@@ -5,6 +5,7 @@ use chronik_coordinator::transactions::ProducerIdAndEpoch;
 use chronik_coordinator::*;
 
 use crate::harness::*;
+use crate::time_budget::TimeBudget;
 
 const PRODUCER: i64 = 7;
 
@@ -83,9 +84,9 @@ fn unstable_offsets_are_looked_up() {
         topics: Some(vec![requested]),
         require_stable: true,
     };
-    let began = std::time::Instant::now();
+    let budget = TimeBudget::start();
     let replies = h.send(GroupRequest::OffsetFetch(fetch));
-    assert!(began.elapsed() < std::time::Duration::from_secs(30), "{:?}", began.elapsed());
+    budget.check();
     let [Action::Reply { response: GroupResponse::OffsetFetch(response), .. }] = &replies[..] else {
         panic!()
     };
