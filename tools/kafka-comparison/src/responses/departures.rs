@@ -96,7 +96,7 @@ fn are_among(values: &[String], allowed: &[&str]) -> bool {
 impl Context<'_> {
     /// Returns whether the request has a field with this value.
     fn requests(&self, field: &str, value: &str) -> bool {
-        self.kafka.request.iter().any(|line| line.field == field && line.value == value)
+        self.kafka.requests(field, value)
     }
 
     /// Returns the values of a request field.

@@ -27,6 +27,11 @@ impl Exchange {
         self.response.iter().filter(|line| line.field == field).count()
     }
 
+    /// Returns whether the request has a field with this value.
+    pub fn requests(&self, field: &str, value: &str) -> bool {
+        self.request.iter().any(|line| line.field == field && line.value == value)
+    }
+
     /// Returns whether the response has a field with this value.
     pub fn returns(&self, field: &str, value: &str) -> bool {
         self.response.iter().any(|line| line.field == field && line.value == value)

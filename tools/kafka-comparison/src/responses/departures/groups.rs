@@ -24,6 +24,14 @@ impl Context<'_> {
         self.earlier.iter().filter(move |exchange| exchange.request.iter().any(is_member))
     }
 
+    /// Returns the last accepted join of the member that sent this request.
+    fn last_join(&self) -> Option<&Exchange> {
+        let is_join = |exchange: &&Exchange| {
+            exchange.requests("member_epoch", "0") && exchange.returns("error_code", "NONE")
+        };
+        self.earlier_of_member().filter(is_join).last()
+    }
+
     /// Returns whether Chronik's response has the higher number in this field.
     fn has_higher(&self, field: &str) -> bool {
         number(&self.chronik.response, field) > number(&self.kafka.response, field)
@@ -120,6 +128,23 @@ pub(super) static DIVERGING: &[Departure] = &[
                     context.earlier.iter().chain([context.kafka]).flat_map(|exchange| &exchange.request);
                 requests.any(|line| line.field == "server_assignor" && line.value != "None")
                     && context.has_higher("member_epoch")
+            },
+        }],
+    },
+    Departure {
+        what: "Dynamic member joins again with an instance id",
+        why: "Kafka replaces the member, and withholds the partitions that it had",
+        rules: &[Rule {
+            apis: &[ApiKey::ConsumerGroupHeartbeat],
+            paths: &["assignment.topic_partitions"],
+            kafka: &["no entry"],
+            chronik: &["an entry"],
+            when: |context| {
+                let was_dynamic =
+                    context.last_join().is_some_and(|join| join.requests("instance_id", "None"));
+                was_dynamic
+                    && context.requests("member_epoch", "0")
+                    && !context.requests("instance_id", "None")
             },
         }],
     },
@@ -293,7 +318,8 @@ pub(super) static DEPARTURES: &[Departure] = &[
             apis: HEARTBEATS,
             paths: &[""],
             kafka: &["UNRELEASED_INSTANCE_ID"],
-            chronik: &["NONE"],
+            // Chronik goes on to check the topology.
+            chronik: &["NONE", "INVALID_REQUEST"],
             when: |context| {
                 context.earlier_of_member().any(|exchange| {
                     let is_instance = |line: &Line| {
@@ -323,6 +349,34 @@ pub(super) static DEPARTURES: &[Departure] = &[
                     later.iter().all(|(_, returned)| returned == current)
                         && later.contains(&(*current, *current))
                 })
+            },
+        }],
+    },
+    Departure {
+        what: "Streams member sends an epoch from before it joined again",
+        why: "Kafka accepts it as the previous epoch",
+        rules: &[Rule {
+            apis: &[ApiKey::StreamsGroupHeartbeat],
+            paths: &[""],
+            kafka: &["NONE"],
+            chronik: &["FENCED_MEMBER_EPOCH"],
+            when: |context| {
+                let sent = number(&context.kafka.request, "member_epoch");
+                context.last_join().is_some_and(|join| sent < number(&join.response, "member_epoch"))
+            },
+        }],
+    },
+    Departure {
+        what: "ShareFetch that names a partition of its session, and acquires nothing",
+        why: "Kafka may omit the partition",
+        rules: &[Rule {
+            apis: &[ApiKey::ShareFetch],
+            paths: &["responses.partitions"],
+            kafka: &["no entry"],
+            chronik: &["NONE"],
+            when: |context| {
+                number(&context.kafka.request, "share_session_epoch") > Some(0)
+                    && acquired(context.chronik) == acquired(context.kafka)
             },
         }],
     },

@@ -134,6 +134,26 @@ pub(super) static DEPARTURES: &[Departure] = &[
         }],
     },
     Departure {
+        what: "Idempotent batch after a rejected transactional batch",
+        why: "Kafka remembers the rejected sequence, and returns `OUT_OF_ORDER_SEQUENCE_NUMBER` for a higher one",
+        rules: &[Rule {
+            apis: &[ApiKey::Produce],
+            paths: &["responses.partition_responses"],
+            kafka: &["OUT_OF_ORDER_SEQUENCE_NUMBER"],
+            chronik: &["NONE"],
+            when: |context| {
+                // Only in an empty partition, where there can be no sequence gap.
+                let mut offsets = context.chronik.response.iter().filter(|line| line.field == "base_offset");
+                let are_first = offsets.all(|line| matches!(line.value.as_str(), "0" | "-1"));
+                are_first
+                    && context.earlier.iter().any(|exchange| {
+                        exchange.returns("base_offset", "-1")
+                            && !exchange.requests("transactional_id", "None")
+                    })
+            },
+        }],
+    },
+    Departure {
         what: "Producer id with a negative epoch",
         why: "Kafka may append the batch",
         rules: &[Rule {
