@@ -1,4 +1,4 @@
-//! Tells linear work, which takes seconds, from quadratic work, which takes minutes, also on a busy machine.
+//! Distinguishes linear work, which takes seconds, from quadratic work, which takes minutes, also on a busy machine.
 
 use std::time::Instant;
 
