@@ -25,10 +25,8 @@ fn places(bytes: &[u8]) -> Vec<usize> {
     let mut places = vec![FILE_HEADER];
     loop {
         let at = *places.last().unwrap();
-        let [a, b, c, kind] = bytes[at + 8..at + ENTRY_HEADER] else { panic!("the file ends") };
-        if kind == 0 {
-            return places;
-        }
+        // Zeros follow the last entry only where the file system preallocates.
+        let Some(&[a, b, c, 1..=u8::MAX]) = bytes.get(at + 8..at + ENTRY_HEADER) else { return places };
         places.push(at + ENTRY_HEADER + u32::from_le_bytes([a, b, c, 0]) as usize);
     }
 }

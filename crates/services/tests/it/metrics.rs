@@ -198,7 +198,9 @@ async fn a_node_shows_what_is_documented_and_nothing_else() {
     }
     for family in families().iter().filter(|family| family.labels.is_empty()) {
         let help = format!("# HELP {} ", family.name);
-        assert_eq!(open.matches(&help).count(), 1, "{}", family.name);
+        let is_known =
+            family.name != "process_resident_memory_bytes" || chronik_platform::resident_bytes().is_some();
+        assert_eq!(open.matches(&help).count(), usize::from(is_known), "{}", family.name);
     }
     node.stop().await;
 }
