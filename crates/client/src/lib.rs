@@ -9,6 +9,7 @@ mod client;
 mod client_properties;
 mod configs;
 mod connection;
+mod coordinator;
 mod credential_files;
 mod error;
 mod flags;

@@ -22,6 +22,8 @@ use chronik_protocol::messages::sync_group::{SyncGroupRequest, SyncGroupRequestA
 use chronik_protocol::{Decode, Reader, Str, encode_payload};
 
 use super::assignors::{Assignor, MemberSubscription, PartitionCounts};
+use crate::client::RetryBackoff;
+use crate::coordinator::is_loading_or_moved;
 use crate::{Client, ClientError, To, TopicPartition};
 
 /// The protocol type.
@@ -127,7 +129,7 @@ impl GroupMembership {
             topics: topics.clone(),
             ..Default::default()
         };
-        for topic in self.client.send_up_to(To::Group(&self.group), version_max, make).await?.topics {
+        for topic in self.client.send_to_coordinator(&self.group, version_max, make).await?.topics {
             for partition in topic.partitions {
                 if partition.error_code == ErrorCode::UnknownTopicId.code()
                     && let Some(gone) = topics.iter().find(|one| one.topic_id == topic.topic_id)
@@ -223,6 +225,7 @@ impl GroupMembership {
             },
         };
         let ms = |time: Duration| i32::try_from(time.as_millis()).unwrap_or(i32::MAX);
+        let mut backoff = RetryBackoff::new(self.client.options().request_timeout);
         loop {
             let request = JoinGroupRequest {
                 group_id: Str::from(&self.group),
@@ -236,6 +239,9 @@ impl GroupMembership {
             let to = To::Group(&self.group);
             let joined =
                 self.client.send_with_extra_timeout(to, i16::MAX, REBALANCE_TIMEOUT, |_| request).await?;
+            if is_loading_or_moved(joined.error_code) && backoff.pause().await {
+                continue;
+            }
             match ErrorCode::from_code(joined.error_code) {
                 // The first response only assigns the member id (KIP-394).
                 Some(ErrorCode::MemberIdRequired) => self.member_id = joined.member_id,

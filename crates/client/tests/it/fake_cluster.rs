@@ -24,6 +24,7 @@ use chronik_protocol::messages::metadata::{
     MetadataRequest, MetadataResponse, MetadataResponseBroker, MetadataResponsePartition,
     MetadataResponseTopic,
 };
+use chronik_protocol::messages::offset_fetch::OffsetFetchResponse;
 use chronik_protocol::messages::produce::{
     PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceResponse,
 };
@@ -39,7 +40,7 @@ struct FakeBroker {
     port: u16,
     /// The batches of the only partition, each with its end offset.
     log: Vec<(i64, Bytes)>,
-    /// Error codes for the next Produce and share group responses.
+    /// Error codes for the next Produce, OffsetFetch and share group responses.
     rejections: Vec<ErrorCode>,
     /// Error codes for the next FindCoordinator responses.
     lost_coordinator: Vec<ErrorCode>,
@@ -115,7 +116,8 @@ fn reply(frame: Bytes, state: &mut FakeBroker) -> Vec<Chunk> {
             frame(0, &|w| response.encode(w, 0))
         }
         ApiKey::ApiVersions => {
-            let keys = [(0, 12), (1, 12), (2, 11), (3, 13), (10, 5), (12, 4), (18, 4), (77, 1), (91, 0)];
+            let keys =
+                [(0, 12), (1, 12), (2, 11), (3, 13), (9, 7), (10, 5), (12, 4), (18, 4), (77, 1), (91, 0)];
             let api_keys = keys
                 .map(|(api_key, max_version)| ApiVersion { api_key, min_version: 0, max_version })
                 .to_vec();
@@ -151,6 +153,11 @@ fn reply(frame: Bytes, state: &mut FakeBroker) -> Vec<Chunk> {
                 topics: names.into_iter().map(topic).collect(),
                 ..Default::default()
             };
+            frame(version, &|w| response.encode(w, version))
+        }
+        ApiKey::OffsetFetch => {
+            let error_code = state.rejections.pop().map_or(0, ErrorCode::code);
+            let response = OffsetFetchResponse { error_code, ..Default::default() };
             frame(version, &|w| response.encode(w, version))
         }
         ApiKey::Produce => {
@@ -409,4 +416,17 @@ async fn a_failed_time_lookup_is_not_the_end() {
     assert_eq!(plan().await.unwrap()[0].after, 1);
     state.lock().unwrap().time_lookup_error = ErrorCode::UnknownServerError.code();
     assert_eq!(plan().await.unwrap_err().code(), Some(ErrorCode::UnknownServerError));
+}
+
+#[tokio::test]
+async fn an_offset_fetch_waits_for_its_coordinator() {
+    let rejections = vec![ErrorCode::CoordinatorLoadInProgress, ErrorCode::NotCoordinator];
+    let (broker, options) = start(FakeBroker { rejections, ..FakeBroker::default() }).await;
+    let client = Client::connect(options).await.unwrap();
+    assert!(client.committed_offsets("g").await.unwrap().is_empty());
+    broker.lock().unwrap().rejections.push(ErrorCode::GroupAuthorizationFailed);
+    assert_eq!(
+        client.committed_offsets("g").await.unwrap_err().code(),
+        Some(ErrorCode::GroupAuthorizationFailed)
+    );
 }
