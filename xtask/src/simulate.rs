@@ -80,6 +80,8 @@ pub fn suite(built: Result<PathBuf>) -> Vec<Outcome> {
         ("group mutants", GROUP_SIMULATOR, with("--mutants", MUTANT_SEEDS), false),
         ("quorum simulation", QUORUM_SIMULATOR, seeds(1, usual), false),
         ("quorum simulation, tiny", QUORUM_SIMULATOR, seeds(usual + 1, TINY_QUORUM_SEEDS), true),
+        // It restores a voter from before the first metadata epoch, which few seeds do.
+        ("quorum simulation, restore", QUORUM_SIMULATOR, seeds(1_798_869_796, 1), false),
         ("quorum mutants", QUORUM_SIMULATOR, with("--mutants", MUTANT_SEEDS), false),
     ] {
         if simulator == CLUSTER_SIMULATOR && !cfg!(target_os = "linux") {

@@ -26,6 +26,13 @@ pub(crate) enum HistoryComparison {
 }
 
 impl HistoryClaim {
+    /// A claim that every node finds consistent, because none has its generation.
+    pub(crate) const NEUTRAL: Self = Self {
+        position: HistoryPosition { offset: 0, epoch_start: 0, digest: 0 },
+        generation: u64::MAX,
+        directory: Uuid::ZERO,
+    };
+
     /// The claim of `node`; `None` until the cluster uses epochs.
     pub(crate) fn of(image: &Image, generation: u64, node: NodeId, directory: Uuid) -> Option<Self> {
         let is_registered = image.broker(node).is_some_and(|broker| broker.directory == directory);

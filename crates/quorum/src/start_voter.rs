@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use chronik_base::NodeId;
+use chronik_base::{CallError, NodeId};
+use chronik_meta::MetaOffset;
 use chronik_raft::RaftNode;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -13,8 +14,9 @@ use tokio::time::sleep;
 use crate::authority::Authority;
 use crate::context::{ProblemCategory, QuorumContext};
 use crate::generation::FormationPhase;
+use crate::lineage::HistoryClaim;
 use crate::message::{
-    self, CheckedResponse, ProbeResponse, QuorumRole, VoterChange, VoterChangeResponse, kind,
+    self, CheckedRequest, CheckedResponse, ProbeResponse, QuorumRole, VoterChange, VoterChangeResponse, kind,
 };
 use crate::state::formation::{Formation, FormationStep};
 use crate::state::rejoin::{Participation, Rejoin, VoterReport};
@@ -233,14 +235,17 @@ impl VoterStartup {
 /// Compares histories with a voter. `None` if it doesn't respond.
 async fn report_of(context: &QuorumContext, authority: &Authority, node: NodeId) -> Option<VoterReport> {
     let probed = authority.probe(node).await.ok()?;
-    let request = message::request(authority.caller(), |_| {});
-    let (offset, conflicts) =
+    let (offset, conflicts) = if context.image().position().is_none() {
+        (offset_of(context, authority, node).await?, false)
+    } else {
+        let request = message::request(authority.caller(), |_| {});
         match authority.exchange(node, kind::PROBE, request, context.timing.session).await.ok()? {
             CheckedResponse::Served(offset, _) => (offset, false),
             CheckedResponse::Conflict(_) | CheckedResponse::Diverged(_) | CheckedResponse::Replaced => {
                 (0, true)
             }
-        };
+        }
+    };
     // A voter of an earlier era will discard its metadata, and its leader doesn't count.
     let is_fenced = chronik_raft::era_of(probed.view.term) < chronik_raft::era_of(authority.term());
     let is_ours = !is_fenced && (probed.cluster_id.is_zero() || probed.cluster_id == context.cluster());
@@ -249,4 +254,21 @@ async fn report_of(context: &QuorumContext, authority: &Authority, node: NodeId)
         offset: if is_ours { offset } else { 0 },
         conflicts,
     })
+}
+
+/// Returns the offset of a voter's metadata, for a node that has no history position to compare: its cluster is new,
+/// or not finalized. `None` if the voter doesn't respond.
+async fn offset_of(context: &QuorumContext, authority: &Authority, node: NodeId) -> Option<MetaOffset> {
+    let payload = message::request(authority.caller(), |_| {});
+    let checked = CheckedRequest { claim: HistoryClaim::NEUTRAL, kind: kind::PROBE, payload };
+    let request = message::request(authority.caller(), |out| checked.put(out));
+    match context.call(node, kind::CHECKED, request, context.timing.session).await {
+        Ok(response) => match message::read(response, CheckedResponse::get) {
+            Ok(CheckedResponse::Served(offset, _)) => Some(offset),
+            _ => None,
+        },
+        // Versions before 0.2.0 lack this call.
+        Err(CallError::Refused { .. }) => Some(0),
+        Err(_) => None,
+    }
 }
