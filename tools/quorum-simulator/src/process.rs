@@ -27,6 +27,8 @@ pub struct Process {
     pub known: Peers,
     /// The incarnations that its image has replaced by later registrations.
     pub replaced: BTreeSet<Uuid>,
+    /// Whether it has begun a controlled shutdown.
+    pub is_stopping: bool,
     is_restarting: bool,
     tasks: JoinSet<()>,
 }
@@ -134,6 +136,7 @@ impl World {
             book: AddressBook::new(configured, machine.volume.addresses.clone()),
             known,
             replaced: BTreeSet::new(),
+            is_stopping: false,
             is_restarting: false,
             tasks,
         });
@@ -253,7 +256,10 @@ impl World {
 
     /// Shuts a process down cleanly. Returns false if it has already exited.
     pub async fn shut_down(&self, incarnation: Uuid) -> bool {
-        let quorum = self.state().process(incarnation).and_then(|(_, process)| process.quorum.clone());
+        let quorum = self.state().process(incarnation).and_then(|(_, process)| {
+            process.is_stopping = true;
+            process.quorum.clone()
+        });
         if let Some(quorum) = quorum {
             quorum.begin_shutdown().await;
             quorum.close().await;

@@ -215,6 +215,12 @@ impl Cluster {
             let Some(quorum) = self.quorum(*machine) else {
                 return Err(format!("node {node} is not running"));
             };
+            if self
+                .world
+                .with(*machine, |machine| machine.process.as_ref().is_some_and(|one| one.is_stopping))
+            {
+                return Err(format!("node {node} is shutting down"));
+            }
             let (status, image) = (quorum.status(), quorum.image());
             let is_changing = status.raft.is_some_and(|raft| raft.is_changing);
             let is_observer = status.role == chronik_quorum::QuorumRole::Observer;
