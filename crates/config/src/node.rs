@@ -365,6 +365,8 @@ node_settings! {
     /// The id of a public client with the device flow, which enables `chronik login`. It needs OAUTHBEARER in
     /// `sasl.enabled.mechanisms`.
     sso_cli_client_id: Option<String> = "sso.cli.client.id", ValueType::Text, None, None, AtStart, Security;
+    /// The audiences that an ID token may have besides the client id, if it does not name its client in `azp`.
+    sso_trusted_audiences: Vec<String> = "sso.trusted.audiences", ValueType::List(&[]), None, Some(""), AtStart, Security;
     /// The scopes to request besides `openid`.
     sso_scopes: Vec<String> = "sso.scopes", ValueType::List(&[]), None, Some("profile,email"), AtStart, Security;
     /// The ID token's claim that names the user. Choose one that users cannot change.

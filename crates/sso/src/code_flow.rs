@@ -103,7 +103,7 @@ impl Provider {
         Ok((for_browser(url.as_str())?, PendingLogin { state, nonce, verifier }))
     }
 
-    /// Redeems an authorization code, and returns the ID token for [`Provider::verify`].
+    /// Redeems an authorization code, and returns the ID token, which the caller must verify.
     ///
     /// # Errors
     /// The provider is unavailable, or rejects the code or the client.

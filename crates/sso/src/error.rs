@@ -20,9 +20,6 @@ pub enum SsoError {
     /// The response does not belong to this login, or its ID token is invalid.
     #[error("{0}")]
     Invalid(String),
-    /// The ID token's signature is invalid for the known keys, which may be outdated.
-    #[error("the ID token is invalid: {0}")]
-    Signature(String),
 }
 
 impl<E: Error + 'static, R: ErrorResponse + Display + 'static> From<RequestTokenError<E, R>> for SsoError {

@@ -1,7 +1,7 @@
 //! Single sign-on with OpenID Connect: the console's code flow with PKCE, and the device flow of `chronik login`.
 //!
 //! The `openidconnect` crate implements the protocol. This crate chooses its options, bounds what a provider may send,
-//! and keeps its generic types out of the others.
+//! and keeps its generic types out of the others. [`chronik_auth::Bearers`] verifies the ID tokens.
 
 mod code_flow;
 mod device_flow;

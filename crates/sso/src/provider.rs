@@ -1,16 +1,15 @@
 //! An identity provider's endpoints and keys, from its discovery document.
 
-use chronik_auth::{Claims, Secret, unverified_claims};
+use chronik_auth::Secret;
 use openidconnect::core::{
     CoreAuthDisplay, CoreClaimName, CoreClaimType, CoreClient, CoreClientAuthMethod, CoreGrantType,
-    CoreIdToken, CoreIdTokenVerifier, CoreJsonWebKey, CoreJweContentEncryptionAlgorithm,
-    CoreJweKeyManagementAlgorithm, CoreJwsSigningAlgorithm, CoreResponseMode, CoreResponseType,
-    CoreSubjectIdentifierType, CoreTokenResponse,
+    CoreJsonWebKey, CoreJweContentEncryptionAlgorithm, CoreJweKeyManagementAlgorithm, CoreResponseMode,
+    CoreResponseType, CoreSubjectIdentifierType, CoreTokenResponse,
 };
 use openidconnect::url::Url;
 use openidconnect::{
-    AdditionalProviderMetadata, AuthType, ClaimsVerificationError, ClientId, ClientSecret, DiscoveryError,
-    EndpointMaybeSet, EndpointNotSet, EndpointSet, IssuerUrl, Nonce, ProviderMetadata, TokenResponse,
+    AdditionalProviderMetadata, AuthType, ClientId, ClientSecret, DiscoveryError, EndpointMaybeSet,
+    EndpointNotSet, EndpointSet, IssuerUrl, ProviderMetadata, TokenResponse,
 };
 use serde::{Deserialize, Serialize};
 
@@ -87,30 +86,6 @@ impl Provider {
         Ok(CoreClient::from_provider_metadata(self.document.clone(), ClientId::new(id.to_owned()), secret)
             .set_token_uri(token_url)
             .set_auth_type(if takes_basic { AuthType::BasicAuth } else { AuthType::RequestBody }))
-    }
-
-    /// Verifies an ID token's signature, issuer, audience, expiry and nonce, and returns its claims.
-    ///
-    /// # Errors
-    /// [`SsoError::Signature`] if newer keys may verify it, otherwise [`SsoError::Invalid`].
-    pub fn verify(&self, id_token: &Secret, client_id: &str, nonce: &str) -> Result<Claims, SsoError> {
-        use CoreJwsSigningAlgorithm::{HmacSha256, HmacSha384, HmacSha512, None as Unsigned};
-        let invalid = |problem: &str| SsoError::Invalid(format!("the ID token is invalid: {problem}"));
-        let token: CoreIdToken = id_token.expose().parse().map_err(|_| invalid("it is malformed"))?;
-        let algorithms = self.document.id_token_signing_alg_values_supported().iter();
-        let algorithms =
-            algorithms.filter(|one| !matches!(one, HmacSha256 | HmacSha384 | HmacSha512 | Unsigned));
-        let (issuer, keys) = (self.document.issuer().clone(), self.document.jwks().clone());
-        let verifier =
-            CoreIdTokenVerifier::new_public_client(ClientId::new(client_id.to_owned()), issuer, keys)
-                .set_allowed_algs(algorithms.cloned());
-        match token.claims(&verifier, &Nonce::new(nonce.to_owned())) {
-            Ok(_) => unverified_claims(id_token.expose()).ok_or_else(|| invalid("it is malformed")),
-            Err(ClaimsVerificationError::SignatureVerification(error)) => {
-                Err(SsoError::Signature(causes(&error)))
-            }
-            Err(error) => Err(invalid(&causes(&error))),
-        }
     }
 }
 

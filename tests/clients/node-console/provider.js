@@ -21,8 +21,7 @@ function sign({ header, claims, key }) {
   const signatures = {
     none: () => Buffer.alloc(0),
     HS256: () => crypto.createHmac('sha256', CLIENT_SECRET).update(signed).digest(),
-    RS256: () => crypto.sign('sha256', Buffer.from(signed), key),
-    RS512: () => crypto.sign('sha512', Buffer.from(signed), key)
+    RS256: () => crypto.sign('sha256', Buffer.from(signed), key)
   }
   return `${signed}.${signatures[/** @type {keyof signatures} */ (header.alg)]().toString('base64url')}`
 }
@@ -38,6 +37,7 @@ async function startProvider(consoleOrigin) {
   const { default: Provider } = await import(require.resolve('oidc-provider'))
   const port = await freePort()
   const issuer = `http://localhost:${port}`
+  let signingKey = newKey()
   const control = {
     issuer,
     /** @type {Record<string, string[]>} */
@@ -48,13 +48,21 @@ async function startProvider(consoleOrigin) {
     idTokenSeconds: 3_600,
     /** @type {string[]} The grant types of the token requests that succeeded. */
     grants: [],
-    rotateKey: () => { provider = build() }
+    rotateKey: () => {
+      signingKey = newKey()
+      provider = build()
+    },
+    /** Returns a token with these claims, without a login. @param {Record<string, unknown>} claims */
+    issue: (claims) => {
+      const iat = Math.floor(Date.now() / 1_000)
+      return sign({ header: { alg: 'RS256', kid: signingKey.kid }, claims: { iss: issuer, iat, exp: iat + 600, ...claims }, key: signingKey.key })
+    }
   }
   /** @param {(form: string) => string} render */
   const source = (render) => (/** @type {{ body: string }} */ ctx, /** @type {string} */ form) => { ctx.body = page(render(form)) }
 
   function build() {
-    const { kid, key } = newKey()
+    const { kid, key } = signingKey
     const built = new Provider(issuer, {
       clients: [
         {

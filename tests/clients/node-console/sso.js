@@ -84,7 +84,12 @@ async function start() {
       resolve(JSON.parse((await response.toArray()).join('')).principal ?? response.statusCode)
     })
   })))
-  return { admin, broker, home, identities, origin, provider }
+  /** Reads a topic through the load balancer. @param {string} token @param {string} topic */
+  const read = async (token, topic) => {
+    const response = await fetch(`${origin}/v1/topics/${topic}/partitions/0/records`, { headers: { authorization: `Bearer ${token}` } })
+    return { status: response.status, text: await response.text() }
+  }
+  return { admin, broker, home, identities, origin, provider, read }
 }
 
 /** @type {ReturnType<typeof start> | undefined} */
@@ -182,15 +187,16 @@ test('single sign-on rejects a token that is not for this login', async (context
   const foreignKey = newKey().key
   /** @type {[RegExp, (token: import('./provider.js').IdToken) => unknown][]} */
   const faults = [
-    [/nonce mismatch/, ({ claims }) => { claims.nonce = 'other' }],
-    [/missing nonce/, ({ claims }) => { claims.nonce = undefined }],
-    [/Invalid issuer/, ({ claims }) => { claims.iss = 'http://localhost:1' }],
-    [/Invalid audiences/, ({ claims }) => { claims.aud = 'cli' }],
-    [/Expired/, ({ claims }) => { claims.exp = 1 }],
-    [/No signature|unsigned/i, ({ header }) => { header.alg = 'none' }],
-    [/Disallowed signature algorithm/, ({ header }) => { header.alg = 'HS256' }],
-    [/Disallowed signature algorithm/, ({ header }) => { header.alg = 'RS512' }],
-    [/bad signature/i, (token) => { token.key = foreignKey }],
+    [/lacks this login's nonce/, ({ claims }) => { claims.nonce = 'other' }],
+    [/lacks this login's nonce/, ({ claims }) => { claims.nonce = undefined }],
+    [/token's issuer is/, ({ claims }) => { claims.iss = 'http://localhost:1' }],
+    [/token's audience is/, ({ claims }) => { claims.aud = 'cli' }],
+    [/sso.trusted.audiences/, ({ claims }) => { claims.aud = ['console', 'wiki'] }],
+    [/issued to the client "wiki"/, ({ claims }) => { claims.azp = 'wiki' }],
+    [/token expired/, ({ claims }) => { claims.exp = 1 }],
+    [/algorithm "none" is not supported/, ({ header }) => { header.alg = 'none' }],
+    [/algorithm "HS256" is not supported/, ({ header }) => { header.alg = 'HS256' }],
+    [/signature is invalid/, (token) => { token.key = foreignKey }],
     [/omitted the token's groups/, ({ claims }) => Object.assign(claims, { groups: undefined, _claim_names: { groups: 'src1' } })]
   ]
   provider.tamper = ({ claims }) => { claims.exp = 1 }
@@ -203,9 +209,18 @@ test('single sign-on rejects a token that is not for this login', async (context
     assert.match(await page.getByRole('alert').innerText(), cause)
     assert.deepEqual(await identities(await cookiesOf(page)), [401, 401, 401], String(cause))
   }
-  provider.tamper = () => {}
+  provider.tamper = ({ claims }) => Object.assign(claims, { aud: ['console', 'project'], azp: 'console' })
   await page.goto('/console/sso')
-  assert.equal(await signedInAs(page), 'sso/alice', 'signing again is not the fault')
+  assert.equal(await signedInAs(page), 'sso/alice', 'a second audience is valid if the token names its client')
+})
+
+test('single sign-on rejects the access token of another application', async (context) => {
+  const { provider, read } = await setUp(context)
+  const own = { sub: 'carol', groups: ['shop'], aud: 'cli', azp: 'cli', typ: 'ID' }
+  assert.equal((await read(provider.issue(own), 'shop-salaries')).status, 200)
+  for (const other of [{ aud: ['cli', 'account'], azp: 'wiki' }, { typ: 'Bearer' }]) {
+    assert.equal((await read(provider.issue({ ...own, ...other }), 'shop-salaries')).status, 401, JSON.stringify(other))
+  }
 })
 
 test('single sign-on rejects a wrong state, a used code and a foreign redirect target', async (context) => {

@@ -81,6 +81,8 @@ pub(super) struct Token<'a> {
     pub(super) key_id: Option<String>,
     pub(super) algorithm: Algorithm,
     pub(super) algorithm_name: String,
+    /// The header's `typ`.
+    pub(super) media_type: Option<String>,
     /// Header and payload, as they were signed.
     signed: &'a str,
     payload: &'a str,
@@ -94,6 +96,7 @@ impl<'a> Token<'a> {
         struct Header {
             alg: String,
             kid: Option<String>,
+            typ: Option<String>,
             crit: Option<IgnoredAny>,
         }
         let parts = || {
@@ -115,7 +118,15 @@ impl<'a> Token<'a> {
                 "the token requires header extensions (crit), which are not supported",
             ));
         }
-        Ok(Self { key_id: header.kid, algorithm, algorithm_name: header.alg, signed, payload, signature })
+        Ok(Self {
+            key_id: header.kid,
+            algorithm,
+            algorithm_name: header.alg,
+            media_type: header.typ,
+            signed,
+            payload,
+            signature,
+        })
     }
 
     /// Returns the claims if one of `keys` signed them.

@@ -1,6 +1,7 @@
 //! Validates bearer tokens (JWT) from an identity provider, as Kafka does (KIP-768).
 
 mod claims;
+mod id_token;
 mod identity;
 mod jws;
 mod keys;
@@ -120,7 +121,11 @@ impl Bearers {
             }));
         }
         let claims = token.verify(keys.candidates(&token))?;
-        claims::check(&claims, &self.rules, now_ms)
+        let bearer = claims::check(&claims, &self.rules, now_ms)?;
+        if self.rules.is_sso {
+            id_token::check(token.media_type.as_deref(), &claims, &self.rules)?;
+        }
+        Ok(bearer)
     }
 }
 

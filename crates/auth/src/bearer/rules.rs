@@ -21,6 +21,8 @@ pub struct BearerRules {
     pub groups_claim: Option<String>,
     /// Whether these are ID tokens of single sign-on, whose users get the [`SSO_PREFIX`](crate::SSO_PREFIX).
     pub is_sso: bool,
+    /// The further audiences that an ID token may have although it does not name its client.
+    pub trusted_audiences: Vec<String>,
     /// The key refresh interval (`jwks.endpoint.refresh.ms`).
     pub keys_max_age_ms: i64,
 }
@@ -38,6 +40,7 @@ impl Default for BearerRules {
             scope_claim: "scope".to_owned(),
             groups_claim: None,
             is_sso: false,
+            trusted_audiences: Vec::new(),
             keys_max_age_ms: 3_600_000,
         }
     }

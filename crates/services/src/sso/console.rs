@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
+use chronik_auth::Bearer;
 use chronik_base::{BoxFuture, Clock, LogLimiter};
 use chronik_broker::Broker;
 use chronik_http::axum::http::StatusCode;
@@ -49,7 +50,7 @@ impl ConsoleSso {
         secrets: Option<String>,
         query: &str,
     ) -> Result<String, SsoError> {
-        let SsoService { issuer, client, rules, session_lifetime, .. } = &*self.service;
+        let SsoService { issuer, client, session_lifetime, .. } = &*self.service;
         let login = secrets.as_deref().and_then(PendingLogin::parse).ok_or_else(|| {
             SsoError::Invalid(
                 "this browser has no login in progress: it expired, or cookies are blocked".to_owned(),
@@ -59,14 +60,14 @@ impl ConsoleSso {
         let _permit = self.redemptions.acquire().await;
         let provider = self.service.provider().await?;
         let id_token = provider.redeem(client, &login, code).await?;
-        let claims = match provider.verify(&id_token, &client.id, login.nonce()) {
-            Err(SsoError::Signature(_)) => {
-                self.service.current_provider().await?.verify(&id_token, &client.id, login.nonce())
+        let Bearer { principal, groups, .. } = match self.service.verify(&provider, &id_token, login.nonce())
+        {
+            Ok(bearer) => bearer,
+            // The provider may have rotated its keys.
+            Err(_) => {
+                self.service.verify(&*self.service.current_provider().await?, &id_token, login.nonce())?
             }
-            verified => verified,
-        }?;
-        let (principal, groups) =
-            rules.identify(&claims).map_err(|problem| SsoError::Invalid(problem.to_string()))?;
+        };
         tracing::info!(principal = ?principal.to_string(), groups = groups.len(), %peer, "single sign-on succeeded");
         let ends = Instant::now() + *session_lifetime;
         Ok(self.sessions.begin(

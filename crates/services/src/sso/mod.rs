@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use chronik_auth::{BearerRules, Secret};
+use chronik_auth::{Bearer, BearerRules, Bearers, Secret, unverified_claims};
 use chronik_base::Clock;
 use chronik_config::{NodeConfig, Settings};
 use chronik_console::{LOGIN_PATH, SSO_CALLBACK_PATH};
@@ -118,6 +118,7 @@ impl SsoService {
                 principal_claim: config.sso_user_claim.clone(),
                 groups_claim: groups_claim.clone(),
                 is_sso: true,
+                trusted_audiences: config.sso_trusted_audiences.clone(),
                 keys_max_age_ms: KEYS_AGE_MAX_MS,
                 ..BearerRules::default()
             },
@@ -145,6 +146,24 @@ impl SsoService {
     /// Returns the rules for the tokens of `chronik login`. Without `sso.cli.client.id`, no token satisfies them.
     pub(crate) fn bearer_rules(&self) -> BearerRules {
         self.rules.clone()
+    }
+
+    /// Verifies the ID token of a console login, as the broker verifies those of `chronik login`.
+    fn verify(&self, provider: &Provider, id_token: &Secret, nonce: &str) -> Result<Bearer, SsoError> {
+        let now_ms = SystemClock::new().wall_ms();
+        let bearers =
+            Bearers::new(BearerRules { audiences: vec![self.client.id.clone()], ..self.rules.clone() });
+        bearers
+            .set_keys(&provider.keys(), now_ms)
+            .map_err(|problem| SsoError::Unavailable(format!("its JWKS {problem}")))?;
+        let bearer = bearers
+            .check(id_token.expose(), now_ms)
+            .map_err(|problem| SsoError::Invalid(problem.to_string()))?;
+        let claims = unverified_claims(id_token.expose()).unwrap_or_default();
+        if claims.get("nonce").and_then(serde_json::Value::as_str) != Some(nonce) {
+            return Err(SsoError::Invalid("the token lacks this login's nonce".to_owned()));
+        }
+        Ok(bearer)
     }
 
     pub(crate) fn offers_cli_login(&self) -> bool {
