@@ -85,7 +85,8 @@ mod tls;
 mod token;
 
 pub use bearer::{
-    Bearer, BearerProblem, BearerRules, Bearers, Claims, KeysProblem, SSO_PREFIX, unverified_claims,
+    AwaitedKey, Bearer, BearerProblem, BearerRules, Bearers, Claims, KeysProblem, SSO_PREFIX,
+    unverified_claims,
 };
 pub use kerberos::{
     AcceptedTicket, KerberosError, KerberosLogin, KerberosRules, KerberosService, KerberosSettings, Keytab,
@@ -98,7 +99,7 @@ pub use password::{
 pub use random::{random_id, random_salt};
 pub use sasl::{
     AuthError, Binding, Credentials, DelegationToken, Mechanism, MockCredentials, SaslClient,
-    SaslClientError, SaslServer, SaslStep, SaslSuccess, UnknownMechanism, check_password,
+    SaslClientError, SaslServer, SaslStep, SaslSuccess, UnknownMechanism, bearer_token_in, check_password,
 };
 pub use secret::Secret;
 pub use tls::{

@@ -242,9 +242,11 @@ test('single sign-on rejects a wrong state, a used code and a foreign redirect t
 })
 
 test('single sign-on follows a rotation of the key', async (context) => {
-  const { page, provider } = await setUp(context)
+  const { page, provider, read } = await setUp(context)
   await signIn(page, 'alice')
   await signedInAs(page)
+  provider.rotateKey()
+  assert.equal((await read(provider.issue({ sub: 'alice', groups: ['shop'], aud: 'cli' }), 'shop-orders')).status, 200)
   provider.rotateKey()
   for (let node = 0; node < 3; node++) {
     await page.context().clearCookies({ name: /^chronik/ })

@@ -42,6 +42,25 @@ struct KeyRefreshState {
     requested_ms: Option<Timestamp>,
     /// A token was signed with an unknown key, so the provider may have rotated its keys.
     unknown_key: bool,
+    /// The number of fetches that have begun, and the number of the last one that succeeded.
+    begun: u64,
+    loaded: u64,
+}
+
+/// A token that waits for the key that signed it.
+pub struct AwaitedKey<'a> {
+    bearers: &'a Bearers,
+    token: Token<'a>,
+    /// A fetch up to this one may be older than the key.
+    begun: u64,
+}
+
+impl AwaitedKey<'_> {
+    /// Returns whether the key has arrived, or a later fetch has shown that the provider does not have it.
+    pub fn is_settled(&self) -> bool {
+        let state = self.bearers.state.lock();
+        state.loaded > self.begun || state.keys.candidates(&self.token).next().is_some()
+    }
 }
 
 impl Bearers {
@@ -57,47 +76,60 @@ impl Bearers {
     }
 
     /// Returns true when the keys should be fetched and passed to [`Bearers::set_keys`]: they are missing or stale, or
-    /// a token used an unknown key. Returns true at most once every ten seconds.
+    /// a token used an unknown key. Any client can send such a token, so fetches are at least two seconds apart, and ten
+    /// after a failure.
     pub fn keys_due(&self, now_ms: Timestamp) -> bool {
-        const MIN_INTERVAL_MS: i64 = 10_000;
         let passed = |since: Option<Timestamp>, ms: i64| {
             since.is_none_or(|since| !(since..since.saturating_add(ms)).contains(&now_ms))
         };
         let mut state = self.state.lock();
         let requested = state.unknown_key || passed(state.fetched_ms, self.rules.keys_max_age_ms);
-        let due = requested && passed(state.requested_ms, MIN_INTERVAL_MS);
+        let interval_ms = if state.loaded == state.begun { 2_000 } else { 10_000 };
+        let due = requested && passed(state.requested_ms, interval_ms);
         if due {
             state.requested_ms = Some(now_ms);
+            state.unknown_key = false;
+            state.begun += 1;
         }
         due
     }
 
-    /// Returns whether keys are loaded. No token can be validated without them.
-    pub fn has_keys(&self) -> bool {
-        self.state.lock().fetched_ms.is_some()
+    /// Requests a fetch if a token is signed with an unknown key. The caller should wait for it before
+    /// [`Bearers::check`], within a bound.
+    pub fn request_key<'a>(&'a self, token: &'a str) -> Option<AwaitedKey<'a>> {
+        let bearers = self.sso_for(token).unwrap_or(self);
+        let token = Token::parse(token).ok()?;
+        let mut state = bearers.state.lock();
+        if state.keys.candidates(&token).next().is_some() {
+            return None;
+        }
+        state.unknown_key = true;
+        Some(AwaitedKey { bearers, token, begun: state.begun })
+    }
+
+    /// Returns the validator of single sign-on, if the token claims to be for it.
+    fn sso_for(&self, token: &str) -> Option<&Bearers> {
+        let sso = self.sso.as_deref()?;
+        claims::are_for(&unverified_claims(token)?, &sso.rules).then_some(sso)
     }
 
     /// Loads the content of a JWKS file or URL. If it is invalid, the old keys are kept.
     pub fn set_keys(&self, jwks: &str, now_ms: Timestamp) -> Result<(), KeysProblem> {
         let keys = Arc::new(KeySet::parse(jwks)?);
         let mut state = self.state.lock();
-        *state = KeyRefreshState {
-            keys,
-            fetched_ms: Some(now_ms),
-            requested_ms: Some(now_ms),
-            unknown_key: false,
-        };
+        state.keys = keys;
+        (state.fetched_ms, state.requested_ms) = (Some(now_ms), Some(now_ms));
+        state.loaded = state.begun;
         Ok(())
     }
 
     /// Validates a token and returns its principal and expiry.
     pub fn check(&self, token: &str, now_ms: Timestamp) -> Result<Bearer, BearerProblem> {
-        let Some(sso) = &self.sso else { return self.verify(token, now_ms) };
-        if unverified_claims(token).is_some_and(|claims| claims::are_for(&claims, &sso.rules)) {
+        if let Some(sso) = self.sso_for(token) {
             return sso.verify(token, now_ms);
         }
         let bearer = self.verify(token, now_ms)?;
-        if bearer.principal.name().starts_with(SSO_PREFIX) {
+        if self.sso.is_some() && bearer.principal.name().starts_with(SSO_PREFIX) {
             return Err(BearerProblem::new(format!(
                 "the token's subject starts with {SSO_PREFIX}, which is reserved for single sign-on"
             )));

@@ -17,6 +17,7 @@ pub use client::SaslClient;
 pub use credentials::{Credentials, DelegationToken, MockCredentials};
 pub use error::{AuthError, SaslClientError};
 pub use mechanism::{Mechanism, UnknownMechanism};
+pub use oauthbearer::bearer_token_in;
 pub use plain::check_password;
 pub use server::{SaslServer, SaslStep, SaslSuccess};
 

@@ -40,6 +40,24 @@ pub(super) fn is_extension(name: &str, value: &str) -> bool {
         && value.bytes().all(|byte| byte.is_ascii_graphic() || b" \t\r\n".contains(&byte))
 }
 
+/// Returns the authorization id and the token in a client's message.
+fn parse(message: &str) -> Option<(&str, &str)> {
+    let (header, pairs) = message.split_once('\u{1}')?;
+    let authorization = header.strip_prefix("n,")?.strip_suffix(',')?;
+    // Other pairs are extensions, which are ignored.
+    let auth =
+        pairs.strip_suffix("\u{1}\u{1}")?.split('\u{1}').find_map(|pair| pair.strip_prefix("auth="))?;
+    let (scheme, token) = auth.split_once(' ')?;
+    let token = token.trim_start_matches(' ');
+    (scheme.eq_ignore_ascii_case("bearer") && is_token(token)).then_some((authorization, token))
+}
+
+/// Returns the unverified token in a client's OAUTHBEARER message.
+pub fn bearer_token_in(message: &[u8]) -> Option<&str> {
+    let text = str::from_utf8(message).ok().filter(|text| text.len() <= super::MAX_MESSAGE_BYTES)?;
+    Some(parse(text)?.1)
+}
+
 /// Authenticates the client's token. The inner error must be sent to the client before the exchange fails.
 pub(super) fn check(
     message: &str,
@@ -47,17 +65,7 @@ pub(super) fn check(
     now_ms: Timestamp,
 ) -> Result<Result<VerifiedIdentity, PendingRejection>, SaslRejection> {
     let malformed = || SaslRejection::silent("the client's OAUTHBEARER message is malformed");
-    let (header, pairs) = message.split_once('\u{1}').ok_or_else(malformed)?;
-    let authorization =
-        header.strip_prefix("n,").and_then(|rest| rest.strip_suffix(',')).ok_or_else(malformed)?;
-    let pairs = pairs.strip_suffix("\u{1}\u{1}").ok_or_else(malformed)?;
-    // Other pairs are extensions, which are ignored.
-    let auth = pairs.split('\u{1}').find_map(|pair| pair.strip_prefix("auth=")).ok_or_else(malformed)?;
-    let (scheme, token) = auth.split_once(' ').ok_or_else(malformed)?;
-    let token = token.trim_start_matches(' ');
-    if !scheme.eq_ignore_ascii_case("bearer") || !is_token(token) {
-        return Err(malformed());
-    }
+    let (authorization, token) = parse(message).ok_or_else(malformed)?;
     let bearers = credentials
         .bearers()
         .ok_or_else(|| SaslRejection::silent("no keys are configured to verify OAUTHBEARER tokens"))?;

@@ -188,7 +188,24 @@ fn keys_are_fetched_when_they_are_old_or_one_is_missing() {
     assert!(bearers.keys_due(NOW_MS + 3_600_000));
     bearers.set_keys(&provider.keys(), NOW_MS).unwrap();
     bearers.check(&provider.token("new", &claims()), NOW_MS).unwrap_err();
-    assert!(!bearers.keys_due(NOW_MS + 9_999) && bearers.keys_due(NOW_MS + 10_000));
+    assert!(!bearers.keys_due(NOW_MS + 1_999) && bearers.keys_due(NOW_MS + 2_000));
+}
+
+#[test]
+fn a_token_waits_for_the_keys_of_its_own_validator() {
+    let provider = Provider::new();
+    let of_sso = std::sync::Arc::new(Bearers::new(BearerRules { is_sso: true, ..rules() }));
+    let both = bearers(&provider, BearerRules::default()).with_sso(Some(of_sso.clone()));
+    let tokens = ["e", "unknown"].map(|kid| provider.token(kid, &claims()));
+    assert!(of_sso.keys_due(NOW_MS));
+    let [known, unknown] = tokens.each_ref().map(|token| both.request_key(token).unwrap());
+    assert!(!known.is_settled());
+    of_sso.set_keys(&provider.keys(), NOW_MS).unwrap();
+    assert!(known.is_settled() && both.request_key(&tokens[0]).is_none());
+    assert!(!unknown.is_settled(), "that fetch began before the token arrived");
+    assert!(of_sso.keys_due(NOW_MS + 2_000));
+    of_sso.set_keys(&provider.keys(), NOW_MS + 2_000).unwrap();
+    assert!(unknown.is_settled() && !of_sso.keys_due(NOW_MS + 60_000));
 }
 
 struct Only(Bearers);

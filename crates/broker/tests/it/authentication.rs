@@ -268,7 +268,8 @@ async fn a_token_is_not_refused_before_there_are_keys_to_check_it_with() {
     let world = World { broker, _folder: folder };
     let client = connection();
     world.choose(&client, Mechanism::OauthBearer).await.unwrap();
-    let (_, message) = SaslClient::with_bearer_token(&Secret::from("not.a.token")).unwrap();
+    let token = format!("{}.e30.AAAA", BASE64_STANDARD.encode(r#"{"alg":"RS256"}"#));
+    let (_, message) = SaslClient::with_bearer_token(&Secret::from(token)).unwrap();
     let request = SaslAuthenticateRequest { auth_bytes: message.into() };
     let mut response = Box::pin(world.broker.send_on(&client, 2, &request));
     assert!(tokio::time::timeout(Duration::from_millis(200), response.as_mut()).await.is_err());

@@ -9,7 +9,8 @@ use bytes::Bytes;
 use chronik_access::{Principal, ScramCredential, ScramMechanism};
 use chronik_auth::{
     AuthError, Bearer, Bearers, Credentials, DEFAULT_ITERATIONS, DelegationToken, KerberosService, Mechanism,
-    MockCredentials, PasswordProblem, SaslServer, SaslStep, Secret, check_password, credential_of,
+    MockCredentials, PasswordProblem, SaslServer, SaslStep, Secret, bearer_token_in, check_password,
+    credential_of,
 };
 use chronik_base::{ErrorCode, LogLimiter};
 use chronik_config::{NodeConfig, SecurityMode};
@@ -33,7 +34,7 @@ const UNCHECKED: &str = "Authentication failed: the credentials could not be ver
 /// How long after startup a node delays authentication while it has not loaded the cluster's users.
 const USERS_WAIT: Duration = Duration::from_secs(10);
 
-/// How long a client waits for the identity provider's first keys, and the polling interval.
+/// How long a client waits for the identity provider's keys, and the polling interval.
 const KEYS_WAIT: Duration = Duration::from_secs(10);
 const KEYS_LOOK: Duration = Duration::from_millis(20);
 
@@ -292,8 +293,10 @@ impl Authenticator {
         Box::pin(async move {
             let (mechanism, is_bare) = (exchange.mechanism, exchange.is_bare);
             self.wait_for_users().await;
-            if mechanism == Mechanism::OauthBearer {
-                self.wait_for_keys().await;
+            if mechanism == Mechanism::OauthBearer
+                && let Some(token) = bearer_token_in(&message)
+            {
+                self.wait_for_key(token).await;
             }
             let now_ms = self.node.wall_ms();
             let (server, step) = self
@@ -443,7 +446,7 @@ impl Authenticator {
 
     /// Authenticates an HTTP request by bearer token. The error is sent to the client.
     pub(super) async fn check_token(&self, peer: IpAddr, token: &Secret) -> Result<Bearer, String> {
-        self.wait_for_keys().await;
+        self.wait_for_key(token.expose()).await;
         let checked = self.bearers.as_ref().map(|bearers| bearers.check(token.expose(), self.node.wall_ms()));
         let reason = match checked {
             Some(Ok(bearer)) => {
@@ -538,13 +541,13 @@ impl Authenticator {
         bearers.is_some_and(|bearers| bearers.check(token.expose(), self.node.wall_ms()).is_ok())
     }
 
-    /// Waits for the token verification keys. Clients reconnect while a node that has just started is still fetching
-    /// them, and Java clients treat an invalid token as fatal.
-    async fn wait_for_keys(&self) {
-        let Some(bearers) = &self.bearers else { return };
+    /// Waits for the key that signed a token: the node may have just started, or the provider rotated its keys. Java
+    /// clients treat an invalid token as fatal.
+    async fn wait_for_key(&self, token: &str) {
+        let Some(key) = self.bearers.as_ref().and_then(|bearers| bearers.request_key(token)) else { return };
         let began = Instant::now();
         // After the timeout, use the keys that the node has.
-        while !bearers.has_keys() && began.elapsed() < KEYS_WAIT {
+        while !key.is_settled() && began.elapsed() < KEYS_WAIT {
             tokio::time::sleep(KEYS_LOOK).await;
         }
     }

@@ -18,8 +18,8 @@ use tokio_rustls::rustls::ClientConfig;
 use crate::sso::SsoService;
 use download::{TRUST_STORE_SETTING, download};
 
-/// How often to check whether a key refresh is due: 1 s.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// How often to check whether a key refresh is due. A client may be waiting for it.
+const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The timeout for the provider's response: 10 s.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
