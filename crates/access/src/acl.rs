@@ -106,7 +106,16 @@ impl Acl {
 
     /// Returns whether the ACL applies to a client's principal and host.
     pub(crate) fn applies_to(&self, subject: &Subject<'_>) -> bool {
-        subject.is(&self.principal) && host::matches(self.address(), subject.host)
+        self.is_about(subject) && host::matches(self.address(), subject.host)
+    }
+
+    /// Returns whether the ACL applies to a client's principal or groups.
+    pub(crate) fn is_about(&self, subject: &Subject<'_>) -> bool {
+        subject.is(&self.principal) || subject.claimed.are_unknown() && self.denies_group()
+    }
+
+    pub(crate) fn denies_group(&self) -> bool {
+        self.permission == Permission::Deny && self.principal.is_group()
     }
 
     /// Returns the host to match against. In Kafka's ACLs a link-local address includes the interface:

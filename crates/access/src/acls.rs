@@ -51,6 +51,8 @@ pub struct Acls {
     /// By resource type and [`Pattern::code`]. No inner map or set is empty.
     by_pattern: BTreeMap<(ResourceKind, i8), AclsByName>,
     count: usize,
+    /// How many deny something to a group.
+    group_denials: usize,
 }
 
 /// ACLs of one resource type and pattern type, by the name in their pattern.
@@ -59,9 +61,11 @@ type AclsByName = BTreeMap<String, ResourceAcls>;
 impl Acls {
     /// Adds an ACL. Returns false if it already exists.
     pub fn insert(&mut self, acl: Acl) -> bool {
+        let denies_group = acl.denies_group();
         let by_name = self.by_pattern.entry((acl.kind, acl.pattern.code())).or_default();
         let is_new = by_name.entry(acl.pattern.name().to_owned()).or_default().insert(acl);
         self.count += usize::from(is_new);
+        self.group_denials += usize::from(is_new && denies_group);
         is_new
     }
 
@@ -78,6 +82,7 @@ impl Acls {
             self.by_pattern.remove(&key);
         }
         self.count -= usize::from(removed);
+        self.group_denials -= usize::from(removed && acl.denies_group());
         removed
     }
 
@@ -99,6 +104,11 @@ impl Acls {
     /// Returns whether there are no ACLs.
     pub fn is_empty(&self) -> bool {
         self.by_pattern.is_empty()
+    }
+
+    /// Returns whether any ACL denies something to a group.
+    pub fn deny_any_group(&self) -> bool {
+        self.group_denials > 0
     }
 
     /// Returns the ACLs that match `filter`.
@@ -268,7 +278,7 @@ mod tests {
         fn the_index_agrees_with_a_linear_scan(
             all in proptest::collection::vec(acl(), 0..12),
             user in "[ab]",
-            (claimed, local) in (groups(), groups()),
+            (claimed, local) in (prop_oneof![3 => groups(), 1 => Just(GroupNames::UNKNOWN)], groups()),
             host in prop_oneof![Just("10.0.0.1"), Just("10.0.0.2")],
             expected in "[aéè]{0,5}",
             allow_without_acl: bool,
@@ -335,6 +345,28 @@ mod tests {
             assert_eq!(acls.decide(&rules, &subject, write, topic, "t"), expected, "{subject:?}");
             assert_eq!(acls.decide_for_any(&rules, &subject, write, topic), expected.is_allowed());
         }
+    }
+
+    #[test]
+    fn unknown_groups_get_the_denials_of_all_groups_and_the_permissions_of_none() {
+        let mut acls = Acls::default();
+        for (principal, topic, permission) in [
+            ("User:a", "own", Permission::Allow),
+            ("User:b", "own", Permission::Deny),
+            ("User:a", "denied", Permission::Allow),
+            ("Group:g", "of-group", Permission::Allow),
+            ("Group:g", "denied", Permission::Deny),
+        ] {
+            assert!(!acls.deny_any_group());
+            let acl = allow(Pattern::Literal(topic.to_owned()), Operation::Read, permission);
+            acls.insert(Acl { principal: principal.parse().unwrap(), ..acl });
+        }
+        assert!(acls.deny_any_group());
+        let (user, rules) = (Principal::user("a"), AuthorizerRules::default());
+        let subject = Subject { claimed: &GroupNames::UNKNOWN, ..Subject::alone(&user, HOST) };
+        let may_read =
+            |topic| acls.decide(&rules, &subject, Operation::Read, ResourceKind::Topic, topic).is_allowed();
+        assert_eq!(["own", "denied", "of-group"].map(may_read), [true, false, false]);
     }
 
     /// A lookup that copied each prefix of this name would need 500 GB.

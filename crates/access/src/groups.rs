@@ -9,7 +9,7 @@ use crate::principal::Principal;
 /// The longest name of a local group, in bytes.
 const NAME_BYTES_MAX: usize = 255;
 
-static NO_GROUPS: GroupNames = GroupNames(None);
+static NO_GROUPS: GroupNames = GroupNames { names: None, are_unknown: false };
 
 /// Validates the name of a new local group.
 ///
@@ -30,35 +30,47 @@ pub fn check_group_name(name: &str) -> Result<(), String> {
 
 /// A set of group names that is cheap to clone.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct GroupNames(Option<Arc<BTreeSet<String>>>);
+pub struct GroupNames {
+    names: Option<Arc<BTreeSet<String>>>,
+    are_unknown: bool,
+}
 
 impl GroupNames {
+    /// The groups of a token that lacks its groups claim. The user may have had the claim omitted, so every Deny for a
+    /// group applies, and no Allow.
+    pub const UNKNOWN: Self = Self { names: None, are_unknown: true };
+
+    /// Returns whether this is [`GroupNames::UNKNOWN`].
+    pub fn are_unknown(&self) -> bool {
+        self.are_unknown
+    }
+
     /// Iterates over the names, in order.
     pub fn iter(&self) -> impl Iterator<Item = &str> {
-        self.0.iter().flat_map(|names| names.iter()).map(String::as_str)
+        self.names.iter().flat_map(|names| names.iter()).map(String::as_str)
     }
 
     /// Returns whether the set has this name. Case matters.
     pub fn contains(&self, name: &str) -> bool {
-        self.0.as_ref().is_some_and(|names| names.contains(name))
+        self.names.as_ref().is_some_and(|names| names.contains(name))
     }
 
     /// Returns the number of names.
     pub fn len(&self) -> usize {
-        self.0.as_ref().map_or(0, |names| names.len())
+        self.names.as_ref().map_or(0, |names| names.len())
     }
 
-    /// Returns whether there are no names.
+    /// Returns whether there are known to be no groups.
     pub fn is_empty(&self) -> bool {
-        self.0.is_none()
+        self.names.is_none() && !self.are_unknown
     }
 
     fn insert(&mut self, name: &str) {
-        Arc::make_mut(self.0.get_or_insert_default()).insert(name.to_owned());
+        Arc::make_mut(self.names.get_or_insert_default()).insert(name.to_owned());
     }
 
     fn remove(&mut self, name: &str) {
-        self.0.take_if(|names| {
+        self.names.take_if(|names| {
             Arc::make_mut(names).remove(name);
             names.is_empty()
         });
@@ -68,7 +80,7 @@ impl GroupNames {
 impl FromIterator<String> for GroupNames {
     fn from_iter<T: IntoIterator<Item = String>>(names: T) -> Self {
         let names: BTreeSet<String> = names.into_iter().collect();
-        Self((!names.is_empty()).then(|| Arc::new(names)))
+        Self { names: (!names.is_empty()).then(|| Arc::new(names)), are_unknown: false }
     }
 }
 

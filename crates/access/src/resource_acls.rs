@@ -47,10 +47,11 @@ impl ResourceAcls {
     /// Returns the ACLs for the subject's principal, for its groups and for everyone, whatever their host. It scans the
     /// ACLs for groups or the subject's groups, whichever are fewer.
     pub(crate) fn naming<'a>(&'a self, subject: Subject<'_>) -> impl Iterator<Item = &'a Acl> {
-        let are_few = self.of_groups <= subject.claimed.len() + subject.local.len();
-        let scanned = self.starting_at(GROUP, "").take(if are_few { self.of_groups } else { 0 });
-        let scanned = scanned.filter(move |acl| subject.is_member(acl.principal.name()));
-        let groups = subject.claimed.iter().chain(subject.local.iter()).take_while(move |_| !are_few);
+        let scans_acls =
+            subject.claimed.are_unknown() || self.of_groups <= subject.claimed.len() + subject.local.len();
+        let scanned = self.starting_at(GROUP, "").take(if scans_acls { self.of_groups } else { 0 });
+        let scanned = scanned.filter(move |acl| acl.is_about(&subject));
+        let groups = subject.claimed.iter().chain(subject.local.iter()).take_while(move |_| !scans_acls);
         self.of(subject.principal.kind(), subject.principal.name())
             .chain(scanned)
             .chain(groups.flat_map(move |group| self.of(GROUP, group)))

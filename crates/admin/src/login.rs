@@ -1,7 +1,7 @@
 //! `chronik login` and `chronik logout`: single sign-on with the device flow.
 
 use std::process::ExitCode;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail, ensure};
 use chronik_auth::{BearerRules, Secret, unverified_claims};
@@ -27,10 +27,6 @@ const DEFAULT_PROFILE: &str = "default";
 const TOKEN_BYTES_MAX: usize = 63 << 10;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
-
-/// How long a node may take to fetch a new key of the provider, and the pause between two attempts.
-const KEY_WAIT: Duration = Duration::from_secs(12);
-const KEY_RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Arguments of `chronik login`.
 #[derive(Args)]
@@ -190,20 +186,12 @@ fn check_claims(settings: &LoginSettings, token: &Secret) -> anyhow::Result<()> 
     Ok(())
 }
 
-/// Authenticates at a node, which may first have to fetch the key that signed the token.
 async fn identity(security: &Security, node: &str, token: &Secret) -> anyhow::Result<Identity> {
-    let began = Instant::now();
-    loop {
-        match chronik_client::get_json_with_token(security, token, node, IDENTITY_PATH, REQUEST_TIMEOUT).await
-        {
-            Err(HttpError::Refused { status: 401, .. }) if began.elapsed() < KEY_WAIT => {
-                tokio::time::sleep(KEY_RETRY_PAUSE).await;
-            }
-            Err(HttpError::Refused { status: 401, .. }) => {
-                bail!("{node} rejected the provider's token; the node's log has the cause")
-            }
-            outcome => return Ok(outcome?),
+    match chronik_client::get_json_with_token(security, token, node, IDENTITY_PATH, REQUEST_TIMEOUT).await {
+        Err(HttpError::Refused { status: 401, message, .. }) => {
+            bail!("{node} rejected the provider's token, and logged the cause: {message}")
         }
+        outcome => Ok(outcome?),
     }
 }
 

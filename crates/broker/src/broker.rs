@@ -383,6 +383,14 @@ impl Broker {
         self.parts.access.is_valid(token)
     }
 
+    /// Checks the user and the groups of a verified ID token against the ACLs.
+    ///
+    /// # Errors
+    /// The groups are unknown, and a Deny could be missed.
+    pub fn check_claims(&self, user: &Principal, groups: &GroupNames) -> Result<(), &'static str> {
+        self.parts.access.authenticator().check_claims(user, groups)
+    }
+
     /// Counts an authentication with single sign-on in the metrics.
     pub fn count_authentication(&self, is_accepted: bool) {
         self.parts.access.authenticator().count(is_accepted);

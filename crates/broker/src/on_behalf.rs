@@ -118,7 +118,7 @@ fn context(principal: &Principal, peer: IpAddr, is_checked: bool) -> ConnectionC
 
 /// Returns the call's kind and payload: whether ACLs apply, the client's length-prefixed address and principal, and the
 /// request. [`FORWARD_WITH_GROUPS`] has a count and that many groups before the request. It is a kind of its own, so that
-/// a node of an earlier version rejects it instead of missing a denial.
+/// a node of an earlier version rejects it instead of missing a denial. A count of 0 means unknown groups.
 fn encode(client: &AdmittedClient, request: &[u8]) -> (u8, Bytes) {
     let put_count =
         |payload: &mut BytesMut, count: usize| payload.put_u32(u32::try_from(count).unwrap_or(u32::MAX));
@@ -148,7 +148,10 @@ fn decode(kind: u8, mut payload: Bytes) -> Option<(ConnectionContext, Bytes)> {
     };
     let (peer, principal) = (text(&mut payload)?.parse().ok()?, text(&mut payload)?.parse().ok()?);
     let count = if kind == FORWARD_WITH_GROUPS { payload.try_get_u32().ok()? } else { 0 };
-    let groups = (0..count).map(|_| text(&mut payload)).collect::<Option<_>>()?;
+    let groups = match (kind, count) {
+        (FORWARD_WITH_GROUPS, 0) => GroupNames::UNKNOWN,
+        _ => (0..count).map(|_| text(&mut payload)).collect::<Option<_>>()?,
+    };
     Some((context(&principal, peer, is_checked).claiming(groups), payload))
 }
 
@@ -200,12 +203,17 @@ mod tests {
     fn a_forwarded_call_carries_its_principal_and_groups() {
         let peer = IpAddr::from([10, 0, 0, 7]);
         for (principal, groups, expected_kind) in [
-            (Principal::user("al ice"), vec![], FORWARD_REQUEST),
-            (Principal::user("bob"), vec!["a b".to_owned(), String::new()], FORWARD_WITH_GROUPS),
-            (Principal::anonymous(), vec![], FORWARD_REQUEST),
+            (Principal::user("al ice"), GroupNames::default(), FORWARD_REQUEST),
+            (
+                Principal::user("bob"),
+                ["a b".to_owned(), String::new()].into_iter().collect(),
+                FORWARD_WITH_GROUPS,
+            ),
+            (Principal::user("eve"), GroupNames::UNKNOWN, FORWARD_WITH_GROUPS),
+            (Principal::anonymous(), GroupNames::default(), FORWARD_REQUEST),
         ] {
             let is_known = principal != Principal::anonymous();
-            let (principal, groups) = (Arc::new(principal), groups.into_iter().collect());
+            let principal = Arc::new(principal);
             let client = AdmittedClient { principal, groups, peer, path: "/", is_checked: true };
             let (kind, payload) = encode(&client, b"request");
             for cut in 0..payload.len() - b"request".len() {

@@ -344,6 +344,9 @@ node_settings! {
     /// The token claim that contains the user's groups, for `Group:NAME` in ACLs. Dots select a nested claim. If unset,
     /// tokens give no groups.
     sasl_oauthbearer_groups_claim_name: Option<String> = "sasl.oauthbearer.groups.claim.name", ValueType::Text, None, None, AtStart, Security;
+    /// Whether a token without the groups claim has no groups. Otherwise every Deny for a group applies to it. Enable it
+    /// only if clients cannot have the claim omitted, as they can with an optional scope.
+    sasl_oauthbearer_allow_missing_groups: bool = "sasl.oauthbearer.allow.missing.groups", ValueType::Bool, None, Some("false"), AtStart, Security;
     /// The token claim that contains the scopes.
     sasl_oauthbearer_scope_claim_name: String = "sasl.oauthbearer.scope.claim.name", ValueType::Text, None, Some("scope"), AtStart, Security;
     /// The required scopes. A token must have all of them.
@@ -373,6 +376,9 @@ node_settings! {
     sso_user_claim: String = "sso.user.claim", ValueType::Text, None, Some("sub"), AtStart, Security;
     /// The ID token's claim that contains the user's groups. Dots select a nested claim. If empty, tokens give no groups.
     sso_groups_claim: String = "sso.groups.claim", ValueType::Text, None, Some("groups"), AtStart, Security;
+    /// Whether an ID token without the groups claim has no groups. Otherwise it is rejected while any ACL denies something
+    /// to a group. Enable it only if users cannot have the claim omitted, as they can with an optional scope.
+    sso_allow_missing_groups: bool = "sso.allow.missing.groups", ValueType::Bool, None, Some("false"), AtStart, Security;
     /// A console session ends this long after single sign-on, which limits how long a change at the provider goes
     /// unnoticed.
     sso_session_lifetime_ms: u64 = "sso.session.lifetime.ms", ValueType::Long { min: 1_000, max: 2_592_000_000 }, Millis, Some("1h"), AtStart, Security;

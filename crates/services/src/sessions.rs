@@ -74,6 +74,7 @@ struct SessionCall {
 struct SessionResponse {
     user: Option<String>,
     groups: Vec<String>,
+    are_groups_unknown: bool,
     password_listener: Option<String>,
     logout_url: Option<String>,
 }
@@ -108,11 +109,11 @@ impl HttpSessions {
     /// Returns the user of a valid session. A session whose node does not respond is not valid.
     pub(crate) async fn user(&self, broker: &Broker, id: &str) -> Option<SessionUser> {
         let Some(node) = self.other_node(id) else { return self.own_user(id) };
-        let SessionResponse { user, groups, password_listener, .. } =
+        let SessionResponse { user, groups, are_groups_unknown, password_listener, .. } =
             call(broker, node, id, false).await.ok()?;
         Some(SessionUser {
             principal: Principal::user(user?),
-            groups: groups.into_iter().collect(),
+            groups: if are_groups_unknown { GroupNames::UNKNOWN } else { groups.into_iter().collect() },
             password_listener,
         })
     }
@@ -137,6 +138,7 @@ impl HttpSessions {
             false => self.own_user(&id).map_or_else(SessionResponse::default, |user| SessionResponse {
                 user: Some(user.principal.name().to_owned()),
                 groups: user.groups.iter().map(str::to_owned).collect(),
+                are_groups_unknown: user.groups.are_unknown(),
                 password_listener: user.password_listener,
                 logout_url: None,
             }),

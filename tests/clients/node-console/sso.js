@@ -74,7 +74,7 @@ async function start() {
     assert.ok(isOk, err)
     return out
   }
-  provider.groups = { alice: ['shop'], carol: ['shop', 'interns'] }
+  provider.groups = { admin: [], alice: ['shop'], carol: ['shop', 'interns'] }
   for (const topic of ['shop-orders', 'shop-salaries', 'secrets']) await admin('topic', 'create', topic, '--partitions', '3')
   await admin('acl', 'allow', 'Group:shop', 'all', '--topic', 'shop-*')
   await admin('acl', 'deny', 'Group:interns', 'all', '--topic', 'shop-salaries')
@@ -172,6 +172,38 @@ test('the groups of single sign-on hold for forwarded requests, and the audit lo
     for (let at = 0; at < 9; at++) assert.equal(await produce(topic, Math.floor(at / 3)), isAllowed, `${topic} ${at}`)
   }
   await eventually(async () => (await admin('consume', 'audit')).split('\n').some((line) => /User:sso\/carol/.test(line) && /shop-salaries/.test(line)))
+})
+
+test('single sign-on rejects a user who removes the scope of the groups', async (context) => {
+  const { page, origin, identities, provider, read } = await setUp(context)
+  const url = new URL(String((await page.request.get(`${origin}/console/sso`, { maxRedirects: 0 })).headers().location))
+  url.searchParams.set('scope', 'openid')
+  await page.goto(url.href)
+  await authenticate(page, 'carol')
+  assert.match(await page.getByRole('alert').innerText(), /sso.allow.missing.groups/)
+  assert.deepEqual(await identities(await cookiesOf(page)), [401, 401, 401])
+  const { status, text } = await read(provider.issue({ sub: 'carol', aud: 'cli' }), 'shop-salaries')
+  assert.deepEqual([status, text.includes('sso.allow.missing.groups')], [401, true])
+})
+
+test('a Deny for a group applies to an earlier session of single sign-on with unknown groups', async (context) => {
+  const { page, admin } = await setUp(context)
+  const allRespond = async (/** @type {number} */ status) => {
+    for (let node = 0; node < 3; node++) {
+      if (await page.evaluate(async () => (await fetch('/v1/topics/shop-salaries/partitions/0/records')).status) !== status) return false
+    }
+    return true
+  }
+  await admin('acl', 'remove', '--principal', 'Group:interns')
+  try {
+    await admin('acl', 'allow', 'User:sso/frank', 'read', '--topic', 'shop-salaries')
+    await signIn(page, 'frank')
+    await signedInAs(page)
+    await eventually(() => allRespond(200))
+  } finally {
+    await admin('acl', 'deny', 'Group:interns', 'all', '--topic', 'shop-salaries')
+  }
+  await eventually(() => allRespond(403))
 })
 
 test('the admin of single sign-on is not the local admin', async (context) => {
@@ -287,7 +319,7 @@ test('chronik login uses the device flow of single sign-on, renews its token, an
 test('chronik login explains an ID token of single sign-on that the nodes cannot use', async (context) => {
   const { page, provider, broker, home } = await setUp(context)
   const many = Array.from({ length: 1_600 }, () => crypto.randomUUID())
-  for (const [claims, cause] of /** @type {const} */ ([[{ hasgroups: true }, /omitted the token's groups/], [{ groups: many }, /too long for an HTTP header/]])) {
+  for (const [claims, cause] of /** @type {const} */ ([[{}, /sso.allow.missing.groups/], [{ hasgroups: true }, /omitted the token's groups/], [{ groups: many }, /too long for an HTTP header/]])) {
     provider.tamper = (token) => Object.assign(token.claims, claims)
     await page.context().clearCookies()
     assert.match((await logIn(page, 'erin', ['-b', broker, '--profile', 'other'], home)).err, cause)

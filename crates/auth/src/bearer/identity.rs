@@ -24,6 +24,7 @@ impl BearerRules {
     /// The token has no usable name, or its groups are incomplete or too many.
     pub fn identify(&self, claims: &Claims) -> Result<(Principal, GroupNames), BearerProblem> {
         let groups = self.groups_claim.as_deref().map(|claim| groups(claims, claim)).transpose()?;
+        let groups = groups.filter(|groups| !(groups.are_unknown() && self.allows_missing_groups));
         Ok((self.principal(claims)?, groups.unwrap_or_default()))
     }
 
@@ -53,7 +54,7 @@ fn is_true(value: &Value) -> bool {
     *value == true || *value == "true"
 }
 
-/// An absent claim means no groups, unless the provider says that it omitted them: a Deny could then be missed.
+/// Without the claim, the groups are unknown: a user can often have it omitted, by not requesting a scope.
 fn groups(claims: &Claims, claim: &str) -> Result<GroupNames, BearerProblem> {
     let is_elsewhere = claims.get("_claim_names").is_some_and(|names| names.get(claim).is_some());
     if is_elsewhere || claim == "groups" && claims.get("hasgroups").is_some_and(is_true) {
@@ -67,7 +68,10 @@ fn groups(claims: &Claims, claim: &str) -> Result<GroupNames, BearerProblem> {
         let outer = claims.get(path.next()?)?;
         path.try_fold(outer, |value, name| value.get(name))
     };
-    let names = texts(claims.get(claim).or_else(nested).filter(|value| !value.is_null()), claim)?;
+    let Some(value) = claims.get(claim).or_else(nested).filter(|value| !value.is_null()) else {
+        return Ok(GroupNames::UNKNOWN);
+    };
+    let names = texts(Some(value), claim)?;
     let bytes: usize = names.iter().map(String::len).sum();
     if names.len() > GROUPS_MAX || bytes > GROUP_BYTES_MAX {
         return Err(BearerProblem::new(format!(
@@ -113,6 +117,25 @@ mod tests {
             (None, ""),
         ] {
             assert_eq!(identify("sub", claim, claims.clone()), Ok(format!("User:sso/admin {expected}")));
+        }
+    }
+
+    #[test]
+    fn groups_are_unknown_without_their_claim() {
+        let claims = json!({"sub": "a", "empty": [], "null": null});
+        for (claim, allows_missing_groups, expected) in [
+            (Some("absent"), false, GroupNames::UNKNOWN),
+            (Some("null"), false, GroupNames::UNKNOWN),
+            (Some("empty"), false, GroupNames::default()),
+            (Some("absent"), true, GroupNames::default()),
+            (None, false, GroupNames::default()),
+        ] {
+            let rules = BearerRules {
+                groups_claim: claim.map(str::to_owned),
+                allows_missing_groups,
+                ..BearerRules::default()
+            };
+            assert_eq!(rules.identify(claims.as_object().unwrap()).unwrap().1, expected, "{claim:?}");
         }
     }
 

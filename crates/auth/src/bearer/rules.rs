@@ -19,6 +19,8 @@ pub struct BearerRules {
     pub scope_claim: String,
     /// The claim that names the user's groups (`groups.claim.name`). Dots select a nested claim.
     pub groups_claim: Option<String>,
+    /// Whether a token without that claim has no groups, instead of unknown ones (`allow.missing.groups`).
+    pub allows_missing_groups: bool,
     /// Whether these are ID tokens of single sign-on, whose users get the [`SSO_PREFIX`](crate::SSO_PREFIX).
     pub is_sso: bool,
     /// The further audiences that an ID token may have although it does not name its client.
@@ -39,6 +41,7 @@ impl Default for BearerRules {
             principal_claim: "sub".to_owned(),
             scope_claim: "scope".to_owned(),
             groups_claim: None,
+            allows_missing_groups: false,
             is_sso: false,
             trusted_audiences: Vec::new(),
             keys_max_age_ms: 3_600_000,

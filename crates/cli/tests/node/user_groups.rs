@@ -453,3 +453,28 @@ fn local_and_claimed_groups_apply_to_a_request_for_another_node() {
     change("user group add suspended dana");
     assert_eq!(produce(near, &bearer("staff"), "a"), 403);
 }
+
+#[test]
+fn a_token_without_its_groups_claim_escapes_no_denial() {
+    let provider: Value =
+        serde_json::from_str(include_str!("../../../broker/tests/it/group_tokens.json")).unwrap();
+    let bearer = format!("Authorization: Bearer {}\r\n", provider["tokens"]["none"].as_str().unwrap());
+    let site = Site::new();
+    let keys = format!("file://{}", write(site.folder.path(), "keys.json", &provider["jwks"].to_string()));
+    for (flags, expected) in [(&[][..], 403), (&["--sasl-oauthbearer-allow-missing-groups"], 200)] {
+        let common = [
+            "--ephemeral",
+            "--sasl-enabled-mechanisms=SCRAM-SHA-512,OAUTHBEARER",
+            "--sasl-oauthbearer-groups-claim-name=absent",
+            "--sasl-oauthbearer-jwks-endpoint-url",
+            &keys,
+        ];
+        let node = site.start(&[&common, flags].concat());
+        site.admin(&node, "topic create orders -p 1");
+        site.admin(&node, "acl allow User:* read,write --topic *");
+        site.admin(&node, "acl deny Group:interns read --topic orders");
+        assert_eq!(produce(&node, &bearer, "a"), 200);
+        let read = get(&node, &bearer, "/v1/topics/orders/partitions/0/records");
+        assert_eq!(read.status, expected, "{flags:?}");
+    }
+}

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_access::{Principal, ScramCredential, ScramMechanism};
+use chronik_access::{GroupNames, Principal, ScramCredential, ScramMechanism};
 use chronik_auth::{
     AuthError, Bearer, Bearers, Credentials, DEFAULT_ITERATIONS, DelegationToken, KerberosService, Mechanism,
-    MockCredentials, PasswordProblem, SaslServer, SaslStep, Secret, bearer_token_in, check_password,
-    credential_of,
+    MockCredentials, PasswordProblem, SSO_PREFIX, SaslServer, SaslStep, Secret, bearer_token_in,
+    check_password, credential_of,
 };
 use chronik_base::{ErrorCode, LogLimiter};
 use chronik_config::{NodeConfig, SecurityMode};
@@ -115,6 +115,7 @@ pub struct Authenticator {
     /// The same for Kerberos tickets, which thus do not queue behind password guessing.
     ticket_checks: Arc<Semaphore>,
     refused_line: LogLimiter,
+    unknown_groups_line: LogLimiter,
     accepted: Counter,
     refused: Counter,
 }
@@ -233,6 +234,7 @@ impl Authenticator {
             checks: Arc::new(Semaphore::new((processors / 2).max(1))),
             ticket_checks: Arc::new(Semaphore::new((processors / 2).max(1))),
             refused_line: LogLimiter::with_burst(REFUSED_LINES),
+            unknown_groups_line: LogLimiter::with_burst(1),
             accepted: Counter::default(),
             refused: Counter::default(),
         }
@@ -309,7 +311,7 @@ impl Authenticator {
                 }
                 Ok(SaslStep::Done(done)) => {
                     let checked = match mechanism {
-                        Mechanism::OauthBearer => self.check_subject(&done.principal),
+                        Mechanism::OauthBearer => self.check_claims(&done.principal, &done.groups),
                         Mechanism::Gssapi => self.check_kerberos_name(&done.principal),
                         Mechanism::Plain | Mechanism::Scram(_) => Ok(()),
                     };
@@ -450,7 +452,7 @@ impl Authenticator {
         let checked = self.bearers.as_ref().map(|bearers| bearers.check(token.expose(), self.node.wall_ms()));
         let reason = match checked {
             Some(Ok(bearer)) => {
-                if let Err(reason) = self.check_subject(&bearer.principal) {
+                if let Err(reason) = self.check_claims(&bearer.principal, &bearer.groups) {
                     self.refuse(peer, Mechanism::OauthBearer, reason).await;
                     return Err(reason.to_owned());
                 }
@@ -516,6 +518,32 @@ impl Authenticator {
     /// See [`Administrator::reserved_principal`].
     pub(super) fn is_reserved(&self, principal: &Principal) -> bool {
         self.reserved.as_ref() == Some(principal)
+    }
+
+    /// Checks the user and the groups of a verified JWT. The error is sent to the client.
+    ///
+    /// With unknown groups, every Deny for a group applies. A person is rejected instead, which shows the cause. An
+    /// application is not, or a cluster's first such Deny would disconnect all that have no groups.
+    pub fn check_claims(&self, principal: &Principal, groups: &GroupNames) -> Result<(), &'static str> {
+        self.check_subject(principal)?;
+        if !groups.are_unknown() || !self.metadata.image().security().acls().deny_any_group() {
+            return Ok(());
+        }
+        if principal.name().starts_with(SSO_PREFIX) {
+            return Err(
+                "the token lacks the claim of sso.groups.claim, so a Deny for a group could be missed: have the provider \
+                 send it, or set sso.allow.missing.groups = true if it is omitted only for users without groups",
+            );
+        }
+        if let Some(suppressed) = self.unknown_groups_line.allow(self.node.now_ms()) {
+            tracing::warn!(
+                suppressed,
+                principal = ?principal.to_string(),
+                remedy = "have the provider send the claim, or set sasl.oauthbearer.allow.missing.groups = true",
+                "a token lacks its groups claim, so every Deny for a group applies"
+            );
+        }
+        Ok(())
     }
 
     /// Rejects a JWT whose subject would get the permissions of a built-in principal.

@@ -144,6 +144,9 @@ fn reason(decision: AccessDecision<'_>, subject: &Subject<'_>) -> (DecidingRule,
                     format!("the local and claimed group {name}")
                 }
                 (true, true) => format!("the local group {name}"),
+                (true, false) if subject.claimed.are_unknown() => {
+                    format!("the group {name}, which counts because the token lacks its groups claim,")
+                }
                 (true, false) => format!("the claimed group {name}"),
                 _ if acl.principal.is_wildcard() => "all users".to_owned(),
                 _ => "the user".to_owned(),

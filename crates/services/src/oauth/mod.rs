@@ -128,6 +128,7 @@ impl BearerKeys {
             scope_claim: config.sasl_oauthbearer_scope_claim_name.clone(),
             keys_max_age_ms: config.sasl_oauthbearer_jwks_endpoint_refresh_ms,
             groups_claim: config.sasl_oauthbearer_groups_claim_name.clone().filter(|claim| !claim.is_empty()),
+            allows_missing_groups: config.sasl_oauthbearer_allow_missing_groups,
             ..BearerRules::default()
         });
         Ok(Self { bearers: Arc::new(bearers.with_sso(sso)), endpoint, url, clock })

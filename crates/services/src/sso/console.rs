@@ -68,6 +68,9 @@ impl ConsoleSso {
                 self.service.verify(&*self.service.current_provider().await?, &id_token, login.nonce())?
             }
         };
+        self.broker
+            .check_claims(&principal, &groups)
+            .map_err(|reason| SsoError::Invalid(reason.to_owned()))?;
         tracing::info!(principal = ?principal.to_string(), groups = groups.len(), %peer, "single sign-on succeeded");
         let ends = Instant::now() + *session_lifetime;
         Ok(self.sessions.begin(

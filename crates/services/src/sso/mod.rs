@@ -117,6 +117,7 @@ impl SsoService {
                 audiences: cli_client_id.iter().cloned().collect(),
                 principal_claim: config.sso_user_claim.clone(),
                 groups_claim: groups_claim.clone(),
+                allows_missing_groups: config.sso_allow_missing_groups,
                 is_sso: true,
                 trusted_audiences: config.sso_trusted_audiences.clone(),
                 keys_max_age_ms: KEYS_AGE_MAX_MS,
