@@ -4,6 +4,7 @@
 mod acl;
 mod acls;
 mod credential;
+mod denial;
 mod filter;
 mod groups;
 mod host;
@@ -18,6 +19,7 @@ mod resource_acls;
 pub use acl::{Acl, AclProblem, Permission};
 pub use acls::{AccessDecision, Acls, AuthorizerRules};
 pub use credential::{ScramCredential, ScramMechanism};
+pub use denial::DenialCause;
 pub use filter::{AclFilter, PatternFilter};
 pub use groups::{GroupNames, Subject, UserGroups, check_group_name};
 pub use member::{check_new_group, parse_local_group, parse_member, parse_new_member};

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use chronik_access::{GroupNames, Operation, Principal, ResourceKind};
+use chronik_access::{DenialCause, GroupNames, Operation, Principal, ResourceKind};
 use chronik_base::{BoxFuture, Chunk, KafkaApi, NodeId, Transport};
 use chronik_context::node_calls::{FORWARD_REQUEST, FORWARD_WITH_GROUPS};
 use chronik_meta::USER_GROUP_LEVEL;
@@ -59,6 +59,12 @@ impl OnBehalf {
             self.parts.audit.deny(&AuditOrigin::new(principal, *peer, None, path), operation, kind, name);
         }
         may
+    }
+
+    /// Returns why `operation` on a resource was denied.
+    pub fn denial_cause(&self, operation: Operation, kind: ResourceKind, name: &str) -> DenialCause {
+        let requester = self.parts.access.admit(&self.connection, ApiKey::Metadata);
+        requester.map_or(DenialCause::NotAllowed, |requester| requester.denial_cause(operation, kind, name))
     }
 
     /// Charges bytes that were read without a Fetch request to `consumer_byte_rate`. Returns the throttle time.

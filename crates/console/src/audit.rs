@@ -45,7 +45,7 @@ async fn show(
         },
         Some(topic) if !requester.rights.may(Right::Read, ResourceKind::Topic, &topic) => html! {
             p { "The audit log is in the topic " code { (topic) } ", which you may not read." }
-            p { (prose(&format!("An administrator can allow it with `chronik acl allow {} read --topic {topic}`", quoted(&requester.principal.to_string())))) }
+            p { (prose(&format!("Unless a Deny ACL applies, an administrator can allow it with `chronik acl allow {} read --topic {topic}`", quoted(&requester.principal.to_string())))) }
         },
         Some(topic) => html! {
             (filter_form(&query))

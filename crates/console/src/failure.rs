@@ -66,10 +66,11 @@ fn form_again(form: &Form) -> Markup {
 /// Explains how to get access, if `error` is an ACL denial that does not say so itself.
 fn access_remedy(error: &ApiError) -> Option<&'static str> {
     let body = error.body();
-    let has_remedy = [&body.message, &body.hint].iter().any(|text| text.contains("chronik acl allow"));
+    let has_remedy = body.hint.contains("Deny")
+        || [&body.message, &body.hint].iter().any(|text| text.contains("chronik acl allow"));
     (body.code.ends_with("_authorization_failed") && !has_remedy).then_some(
-        "An administrator can find the denied operation in the audit log, and grant it on the Access page or with \
-         `chronik acl allow`.",
+        "An administrator can find the denied operation in the audit log. Unless a Deny ACL applies, they can grant it \
+         on the Access page or with `chronik acl allow`.",
     )
 }
 

@@ -10,7 +10,7 @@ use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::Response;
 use bytes::Bytes;
-use chronik_access::{GroupNames, Operation, Principal, ResourceKind};
+use chronik_access::{DenialCause, GroupNames, Operation, Principal, ResourceKind};
 use chronik_base::{BoxFuture, KafkaApi, NodeId};
 
 use crate::error::{ApiError, failed};
@@ -25,6 +25,11 @@ pub trait Rights: KafkaApi + ReadQuota {
 
     /// Authorizes `operation` on a resource that the request did not name, such as an entry in a listing.
     fn sees(&self, operation: Operation, kind: ResourceKind, name: &str) -> bool;
+
+    /// Returns why an operation on a resource was denied.
+    fn denial_cause(&self, _: Operation, _: ResourceKind, _name: &str) -> DenialCause {
+        DenialCause::NotAllowed
+    }
 
     /// Returns the groups in the client's token.
     fn claimed_groups(&self) -> GroupNames {
@@ -80,7 +85,7 @@ impl Requester {
     pub fn authorize_read(&self, topic: &str) -> Result<(), ApiError> {
         match self.rights.may(Operation::Read, ResourceKind::Topic, topic) {
             true => Ok(()),
-            false => Err(self.read_denied(&format!("Topic {topic:?}"))),
+            false => Err(self.read_denied(topic, &format!("Topic {topic:?}"))),
         }
     }
 
@@ -89,14 +94,16 @@ impl Requester {
     /// # Errors
     /// 403, which is audited. It names no topic, because the principal may not be allowed to know of it.
     pub fn authorize_read_all<'a>(&self, mut topics: impl Iterator<Item = &'a str>) -> Result<(), ApiError> {
-        topics.try_for_each(|topic| self.authorize_read(topic)).map_err(|_| self.read_denied("every topic"))
+        topics.try_for_each(|topic| {
+            self.authorize_read(topic).map_err(|_| self.read_denied(topic, "every topic"))
+        })
     }
 
-    fn read_denied(&self, resource: &str) -> ApiError {
+    fn read_denied(&self, topic: &str, resource: &str) -> ApiError {
         let principal = self.principal.to_string();
         let message = format!("{principal:?} is not authorized: this requires Read on {resource}");
         ApiError::new(StatusCode::FORBIDDEN, "forbidden", message)
-            .hint("an administrator can grant the permission with `chronik acl allow`")
+            .hint(self.rights.denial_cause(Operation::Read, ResourceKind::Topic, topic).remedy())
     }
 }
 

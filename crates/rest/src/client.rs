@@ -39,7 +39,7 @@ pub fn authorize_topic(requester: &Requester, operation: Operation, topic: &str)
     }
     let message = format!("{} is not authorized to {operation} the topic {topic:?}", requester.principal);
     Err(ApiError::new(StatusCode::FORBIDDEN, "topic_authorization_failed", message)
-        .hint("an administrator can grant access with `chronik acl allow`"))
+        .hint(requester.rights.denial_cause(operation, ResourceKind::Topic, topic).remedy()))
 }
 
 /// Creates an error with a numeric code, for clients of Confluent's REST Proxy.

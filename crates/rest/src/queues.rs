@@ -215,7 +215,7 @@ async fn open(requester: &Requester, group: &str, topic: &str) -> Result<ShareRe
         let message =
             format!("{} is not authorized to {} the group {group:?}", requester.principal, Right::Read);
         return Err(ApiError::new(StatusCode::FORBIDDEN, "group_authorization_failed", message)
-            .hint("an administrator can grant access with `chronik acl allow`"));
+            .hint(requester.rights.denial_cause(Right::Read, ResourceKind::Group, group).remedy()));
     }
     authorize_topic(requester, Right::Read, topic)?;
     ShareReader::within(&client_of(requester), group, topic).await.map_err(refusal)

@@ -56,7 +56,12 @@ impl RegistryError {
     }
 
     pub(crate) fn denied(why: &str) -> Self {
-        Self::new(DENIED, format!("{why}; an administrator can grant access with `chronik acl allow`"))
+        Self::new(
+            DENIED,
+            format!(
+                "{why}; unless a Deny ACL applies, an administrator can grant access with `chronik acl allow`"
+            ),
+        )
     }
 
     /// Returns whether this is an authorization failure.

@@ -175,8 +175,9 @@ pub(crate) async fn explain(
             "{:?} is not authorized: explaining another user, or other groups, requires Describe on the cluster",
             requester.principal.to_string()
         );
-        return Err(ApiError::new(StatusCode::FORBIDDEN, "forbidden", message)
-            .hint("an administrator can grant the permission with `chronik acl allow`"));
+        return Err(ApiError::new(StatusCode::FORBIDDEN, "forbidden", message).hint(
+            requester.rights.denial_cause(Right::Describe, ResourceKind::Cluster, CLUSTER_NAME).remedy(),
+        ));
     }
     let claimed: GroupNames = match &request.claimed_groups {
         Some(names) => {

@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use chronik_access::{GroupNames, Operation, Principal, RequiredPermission, ResourceKind};
+use chronik_access::{DenialCause, GroupNames, Operation, Principal, RequiredPermission, ResourceKind};
 use chronik_auth::{Mechanism, Secret};
 use chronik_base::{BoxFuture, ErrorCode, KafkaApi, NodeId};
 use chronik_broker::{
@@ -153,9 +153,8 @@ impl Guard for HttpGuard {
             let admitted =
                 broker.admit_http(identity, wanted).await.map_err(|rejection| match rejection {
                     HttpRejection::Unknown(reason) => enabled.with_challenge(unknown(&reason)),
-                    HttpRejection::Forbidden(reason) => {
-                        ApiError::new(StatusCode::FORBIDDEN, "forbidden", reason)
-                            .hint("an administrator can grant the permission with `chronik acl allow`")
+                    HttpRejection::Forbidden(reason, cause) => {
+                        ApiError::new(StatusCode::FORBIDDEN, "forbidden", reason).hint(cause.remedy())
                     }
                 })?;
             let principal = admitted.principal.clone();
@@ -210,7 +209,7 @@ impl Guard for HttpGuard {
                         SessionUser { principal: Arc::unwrap_or_clone(principal), groups, password_listener };
                     Ok(sessions.begin(user, is_valid, None))
                 }
-                Err(HttpRejection::Unknown(reason) | HttpRejection::Forbidden(reason)) => {
+                Err(HttpRejection::Unknown(reason) | HttpRejection::Forbidden(reason, _)) => {
                     Err(unknown(&reason))
                 }
             }
@@ -344,6 +343,10 @@ impl Rights for GrantedRights {
 
     fn sees(&self, operation: Operation, kind: ResourceKind, name: &str) -> bool {
         self.on_behalf.sees(operation, kind, name)
+    }
+
+    fn denial_cause(&self, operation: Operation, kind: ResourceKind, name: &str) -> DenialCause {
+        self.on_behalf.denial_cause(operation, kind, name)
     }
 
     fn claimed_groups(&self) -> GroupNames {

@@ -259,7 +259,7 @@ async fn an_http_denial_does_not_reveal_hidden_topics() {
         let requester =
             HttpRequester { path: "/", peer: [10, 0, 0, 7].into(), listener: None, certified, proof: None };
         match world.broker.broker.admit_http(requester, requested).await {
-            Err(HttpRejection::Forbidden(reason)) => reason,
+            Err(HttpRejection::Forbidden(reason, _)) => reason,
             other => panic!("{other:?}"),
         }
     };

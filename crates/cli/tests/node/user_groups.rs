@@ -139,6 +139,12 @@ fn a_group_decides_on_every_surface_and_for_open_connections() {
     site.admin(&node, "acl allow User:alice all --topic orders");
     site.admin(&node, "user group add Group:suspended alice");
     check(false);
+    for path in
+        ["/v1/topics/orders/partitions/0/records", "/v1/search/orders", "/console/topics/orders/records"]
+    {
+        let denial = get(&node, &alice, path).body;
+        assert!(denial.contains("overrides any Allow") && !denial.contains("acl allow"), "{path}: {denial}");
+    }
     site.admin(&node, "user group delete suspended");
     site.admin(&node, "acl remove --principal User:alice");
     check(true);
@@ -476,5 +482,6 @@ fn a_token_without_its_groups_claim_escapes_no_denial() {
         assert_eq!(produce(&node, &bearer, "a"), 200);
         let read = get(&node, &bearer, "/v1/topics/orders/partitions/0/records");
         assert_eq!(read.status, expected, "{flags:?}");
+        assert_eq!(read.body.contains("sasl.oauthbearer.allow.missing.groups"), expected == 403);
     }
 }

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use chronik_access::{
-    CLUSTER_NAME, GroupNames, Operation, Principal, RequiredPermission, ResourceKind, Subject,
+    CLUSTER_NAME, DenialCause, GroupNames, Operation, Principal, RequiredPermission, ResourceKind, Subject,
 };
 use chronik_auth::Secret;
 use chronik_config::SecurityMode;
@@ -58,7 +58,7 @@ pub enum HttpRejection {
     /// The client is not authenticated.
     Unknown(String),
     /// The client is not authorized.
-    Forbidden(String),
+    Forbidden(String, DenialCause),
 }
 
 impl Access {
@@ -140,7 +140,10 @@ impl Access {
                     ResourceKind::Cluster,
                     CLUSTER_NAME,
                 );
-                return Err(HttpRejection::Forbidden(super::ACLS_NOT_LOADED.to_owned()));
+                return Err(HttpRejection::Forbidden(
+                    super::ACLS_NOT_LOADED.to_owned(),
+                    DenialCause::NotAllowed,
+                ));
             }
             let image = self.metadata.image();
             let local = image.security().user_groups().of(&principal);
@@ -152,10 +155,11 @@ impl Access {
                 }
                 self.audit.deny(&AuditOrigin::new(&principal, peer, None, path), operation, kind, name);
                 // Quote the resource name and the principal: the client controls both.
-                Err(HttpRejection::Forbidden(format!(
+                let reason = format!(
                     "{:?} is not authorized: this requires {operation} on {kind} {name:?}",
                     principal.to_string()
-                )))
+                );
+                Err((reason, DenialCause::of(decision, &subject)))
             };
             match required {
                 RequiredPermission::Entry => Ok(()),
@@ -179,9 +183,10 @@ impl Access {
                             principal.to_string()
                         )
                     };
-                    all.map_err(|_| HttpRejection::Forbidden(reason()))
+                    all.map_err(|(_, cause)| (reason(), cause))
                 }
             }
+            .map_err(|(reason, cause)| HttpRejection::Forbidden(reason, cause))
             .map(|()| AdmittedClient {
                 principal: principal.clone(),
                 groups: groups.clone(),

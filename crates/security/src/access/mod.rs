@@ -16,7 +16,9 @@ mod listener;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use chronik_access::{AuthorizerRules, CLUSTER_NAME, Operation, Principal, ResourceKind, Subject};
+use chronik_access::{
+    AuthorizerRules, CLUSTER_NAME, DenialCause, Operation, Principal, ResourceKind, Subject,
+};
 use chronik_base::LogLimiter;
 use chronik_config::{Protocol, SecurityMode};
 use chronik_context::{Metadata, Node, NodeSettings};
@@ -308,6 +310,18 @@ impl<'a> RequestContext<'a> {
             cache.keep(security, operation, kind, name);
         }
         is_allowed
+    }
+
+    /// Returns why `operation` on a resource was denied.
+    pub fn denial_cause(self, operation: Operation, kind: ResourceKind, name: &str) -> DenialCause {
+        let image = self.access.metadata.image();
+        let security = image.security();
+        self.with_subject(security, |subject| {
+            DenialCause::of(
+                security.acls().decide(&self.access.rules, subject, operation, kind, name),
+                subject,
+            )
+        })
     }
 
     fn with_subject<T>(self, security: &SecurityMetadata, decide: impl FnOnce(&Subject<'_>) -> T) -> T {

@@ -81,9 +81,8 @@ async fn create(
     // The least that any consumer needs: even with assigned partitions it fetches the group's offsets.
     if !requester.rights.may(Right::Describe, ResourceKind::Group, &group) {
         let message = format!("{} is not authorized to access the group {group:?}", requester.principal);
-        return Err(
-            error(403, 40_301, message).hint("an administrator can grant access with `chronik acl allow`")
-        );
+        return Err(error(403, 40_301, message)
+            .hint(requester.rights.denial_cause(Right::Describe, ResourceKind::Group, &group).remedy()));
     }
     let new = match new {
         Ok(Json(new)) => new,
