@@ -105,6 +105,11 @@ impl IntoResponse for ConsolePage {
 
 /// Renders a document with the console's style and scripts.
 pub(crate) fn whole(title: &str, content: &Markup) -> Response {
+    whole_with_head(title, &html! {}, content)
+}
+
+/// Like [`whole`], with further elements in the document's head.
+pub(crate) fn whole_with_head(title: &str, head: &Markup, content: &Markup) -> Response {
     let page = html! {
         (DOCTYPE)
         html lang="en" {
@@ -116,6 +121,7 @@ pub(crate) fn whole(title: &str, content: &Markup) -> Response {
                 link rel="icon" href=(assets::ICON.path());
                 link rel="stylesheet" href=(assets::STYLE.path());
                 script type="module" src=(assets::SCRIPT.path()) {}
+                (head)
             }
             body {
                 a.skip href="#main" { "Skip to content" }

@@ -8,7 +8,7 @@ use serde::Deserialize;
 
 use crate::form::{Form, go_to};
 use crate::operations::{own_form, page};
-use crate::page::{prose, whole};
+use crate::page::{prose, whole, whole_with_head};
 use crate::state::SharedConsole;
 
 /// The login page, to which the identity provider redirects after a logout.
@@ -19,8 +19,8 @@ pub const SSO_CALLBACK_PATH: &str = "/console/sso/callback";
 
 const SSO_PATH: &str = "/console/sso";
 
-/// The longest percent-encoded address that single sign-on returns to. A cookie holds it.
-const NEXT_BYTES_MAX: usize = 3_000;
+/// The longest address in a response header or cookie. By default, nginx accepts 4 KiB for all headers together.
+const HEADER_URL_BYTES_MAX: usize = 2_000;
 
 /// The page to return to after login.
 #[derive(Deserialize)]
@@ -77,7 +77,7 @@ fn login_page(sessions: &SessionHandle, next: &str, refusal: Option<&ApiError>) 
 
 fn next_query(next: &str) -> String {
     let query = form_urlencoded::Serializer::new(String::new()).append_pair("next", own_path(next)).finish();
-    if query.len() <= NEXT_BYTES_MAX { query } else { String::new() }
+    if query.len() <= HEADER_URL_BYTES_MAX { query } else { String::new() }
 }
 
 async fn log_in(sessions: SessionHandle, form: Form) -> Response {
@@ -117,11 +117,12 @@ async fn log_out(sessions: SessionHandle) -> Response {
 /// Starts a new navigation. A redirect would not do: after another site's redirect, browsers omit the session cookie,
 /// and the Content Security Policy forbids a form to end at another site.
 fn continue_to(title: &str, url: &str) -> Response {
-    let mut response =
-        whole(title, &html! { main #main .login { h1 { (title) } p { a href=(url) { "Continue" } } } });
-    if let Ok(refresh) = HeaderValue::try_from(format!("0; url={url}")) {
-        response.headers_mut().insert(header::REFRESH, refresh);
-    }
+    let refresh = format!("0; url={url}");
+    let in_header = HeaderValue::try_from(&refresh).ok().filter(|_| url.len() <= HEADER_URL_BYTES_MAX);
+    let head = html! { @if in_header.is_none() { meta http-equiv="refresh" content=(refresh); } };
+    let content = html! { main #main .login { h1 { (title) } p { a href=(url) { "Continue" } } } };
+    let mut response = whole_with_head(title, &head, &content);
+    response.headers_mut().extend(in_header.map(|value| (header::REFRESH, value)));
     response
 }
 

@@ -63,6 +63,8 @@ async function start() {
   const balancer = http.createServer((request, response) => {
     const { method, headers, url } = request
     const forwarded = http.request(`http://${nodes[turn++ % 3]}${url}`, { method, headers, agent: false }, (upstream) => {
+      // As nginx does by default.
+      if (upstream.rawHeaders.join(': ').length > 4_096) return void response.writeHead(502).end()
       upstream.pipe(response.writeHead(Number(upstream.statusCode), upstream.headers))
     })
     request.pipe(forwarded.on('error', () => response.destroy()))
@@ -155,6 +157,16 @@ test('single sign-on works on every node, and logout ends it everywhere', async 
   assert.deepEqual(await identities(cookie), [401, 401, 401])
   await signIn(page, 'carol')
   assert.equal(await signedInAs(page), 'sso/carol', 'the provider asked again')
+})
+
+test('the logout of single sign-on passes a proxy with a large ID token', async (context) => {
+  const { page, origin, provider } = await setUp(context)
+  provider.groups.gina = Array.from({ length: 60 }, () => crypto.randomUUID())
+  await signIn(page, 'gina')
+  await page.getByRole('button', { name: 'Sign out' }).click()
+  await page.waitForURL(/id_token_hint=/)
+  await page.getByRole('button', { name: 'End session' }).click()
+  await page.waitForURL(`${origin}/console/sign-in`)
 })
 
 test('the groups of single sign-on hold for forwarded requests, and the audit log names the person', async (context) => {
