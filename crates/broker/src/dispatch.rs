@@ -17,9 +17,21 @@ use crate::outcome::Outcome;
 use crate::parts::Parts;
 use crate::requests::waits_by_design;
 
+/// Returns whether a frame is the first token of a Kerberos context (RFC 2743, 3.1): a tag that no API key starts
+/// with, a length of up to five bytes, and the mechanism's OID.
+fn is_kerberos_token(frame: &[u8]) -> bool {
+    const OID: &[u8] = b"\x06\x09\x2a\x86\x48\x86\xf7\x12\x01\x02\x02";
+    frame.first() == Some(&0x60) && frame.windows(OID.len()).take(7).any(|bytes| bytes == OID)
+}
+
 pub(crate) fn dispatch(parts: &Parts, connection: &Arc<ConnectionContext>, frame: Bytes) -> Outcome {
     if connection.expects_bare_message() {
         return api::bare_message(parts, connection, frame);
+    }
+    if is_kerberos_token(&frame) {
+        let detail = "the client sent a GSSAPI token without a SaslHandshake request, which Kafka 4 also rejects: \
+                      upgrade the client library";
+        return close("SASL handshake required", detail.to_owned());
     }
     let began = Instant::now();
     let request_bytes = frame.len();

@@ -34,15 +34,18 @@ pub struct NumberedError {
 pub struct ApiError {
     status: StatusCode,
     body: ErrorBody,
-    challenge: Option<Box<str>>,
+    challenges: Box<[String]>,
 }
 
 impl ApiError {
+    /// Requests a user name and password (RFC 7617).
+    pub const BASIC_CHALLENGE: &str = "Basic realm=\"chronik\", charset=\"UTF-8\"";
+
     /// Creates an error. The code is in snake case, and never changes once published.
     pub fn new(status: StatusCode, code: &str, message: impl Into<String>) -> Self {
         let body =
             ErrorBody { code: code.to_owned(), message: message.into(), hint: String::new(), position: None };
-        Self { status, body, challenge: None }
+        Self { status, body, challenges: Box::default() }
     }
 
     /// Adds a suggested remedy.
@@ -59,10 +62,10 @@ impl ApiError {
         self
     }
 
-    /// Sets the `WWW-Authenticate` header of a 401 response. The default is a Basic challenge.
+    /// Sets the `WWW-Authenticate` headers of a 401 response. The default is [`ApiError::BASIC_CHALLENGE`].
     #[must_use]
-    pub fn challenge(mut self, challenge: String) -> Self {
-        self.challenge = Some(challenge.into());
+    pub fn challenges(mut self, challenges: impl IntoIterator<Item = String>) -> Self {
+        self.challenges = challenges.into_iter().collect();
         self
     }
 
@@ -81,10 +84,14 @@ impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
         let mut response = (self.status, Json(&self.body)).into_response();
         if self.status == StatusCode::UNAUTHORIZED {
-            let own = self.challenge.as_deref().and_then(|challenge| HeaderValue::from_str(challenge).ok());
-            let way =
-                own.unwrap_or_else(|| HeaderValue::from_static("Basic realm=\"chronik\", charset=\"UTF-8\""));
-            response.headers_mut().insert(header::WWW_AUTHENTICATE, way);
+            let headers = response.headers_mut();
+            // Browsers read one challenge per header.
+            for challenge in self.challenges.iter().filter_map(|text| HeaderValue::from_str(text).ok()) {
+                headers.append(header::WWW_AUTHENTICATE, challenge);
+            }
+            headers
+                .entry(header::WWW_AUTHENTICATE)
+                .or_insert(HeaderValue::from_static(Self::BASIC_CHALLENGE));
         }
         // For operations with a different error format.
         response.extensions_mut().insert(self);

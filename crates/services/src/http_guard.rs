@@ -283,16 +283,18 @@ impl<'a> EnabledMechanisms<'a> {
         )
     }
 
-    /// Prevents a response from prompting for a password that would be rejected.
+    /// Offers what the listener accepts. It never prompts for a password that would be rejected.
     fn with_challenge(&self, error: ApiError) -> ApiError {
         if self.takes_passwords() {
-            return error;
+            let negotiate = self.mechanisms.contains(&Mechanism::Gssapi).then_some("Negotiate");
+            return error
+                .challenges(negotiate.into_iter().chain([ApiError::BASIC_CHALLENGE]).map(str::to_owned));
         }
         let challenge = |name: &str| match name {
             "GSSAPI" => "Negotiate".to_owned(),
             _ => format!("{} realm=\"chronik\"", name.replace("OAUTHBEARER", "Bearer")),
         };
-        error.challenge(self.names().into_iter().map(challenge).collect::<Vec<_>>().join(", "))
+        error.challenges([self.names().into_iter().map(challenge).collect::<Vec<_>>().join(", ")])
     }
 
     fn names(&self) -> Vec<&'static str> {
@@ -459,6 +461,16 @@ mod tests {
         assert_eq!(challenge(&scram, "[::ffff:127.0.0.1]:1", false), None);
         assert_eq!(challenge(&scram, remote, false).unwrap(), "SCRAM-SHA-512 realm=\"chronik\"");
         assert_eq!(challenge(&["OAUTHBEARER"], "127.0.0.1:1", true).unwrap(), "Bearer realm=\"chronik\"");
+    }
+
+    #[test]
+    fn kerberos_is_offered_beside_passwords() {
+        let mechanisms = &[Mechanism::Plain, Mechanism::Gssapi];
+        let error =
+            EnabledMechanisms { mechanisms, scram_allows_passwords: true }.with_challenge(unknown(""));
+        let response = chronik_http::axum::response::IntoResponse::into_response(error);
+        let offered = response.headers().get_all("www-authenticate").iter().map(|one| one.to_str().unwrap());
+        assert_eq!(offered.collect::<Vec<_>>(), ["Negotiate", ApiError::BASIC_CHALLENGE]);
     }
 
     #[test]

@@ -393,3 +393,12 @@ fn a_node_starts_from_kafkas_files_and_names_what_is_missing() {
     let imported = Node::start_command(&mut realm.chronik("standalone --config chronik.toml"));
     realm.ok(&imported, "alice", "topic list");
 }
+
+#[test]
+fn a_token_without_a_handshake_is_named_in_the_log() {
+    let mut node = Node::start(&["--ephemeral"]);
+    let mut stream = node.connect();
+    let frame = b"\0\0\0\x11\x60\x82\x00\x0d\x06\x09\x2a\x86\x48\x86\xf7\x12\x01\x02\x02\x01\x00";
+    std::io::Write::write_all(&mut stream, frame).unwrap();
+    node.expect_log("GSSAPI token without a SaslHandshake request");
+}

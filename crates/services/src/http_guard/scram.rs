@@ -104,7 +104,7 @@ impl PendingExchanges {
                     "scram_challenge",
                     "send the final SCRAM message",
                 )
-                .challenge(format!("{mechanism} {}", ScramParameters { sid: Some(sid), data })))
+                .challenges([format!("{mechanism} {}", ScramParameters { sid: Some(sid), data })]))
             }
             SaslStep::Done(done) => Ok(Authenticated {
                 principal: done.principal.into(),
