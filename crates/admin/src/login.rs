@@ -5,8 +5,11 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail, ensure};
 use chronik_auth::{BearerRules, Secret, unverified_claims};
-use chronik_client::{ClientProperties, HttpError, Security, get_json};
-use chronik_sso::{IDENTITY_PATH, Identity, LOGIN_SETTINGS_PATH, LoginSettings, SsoError};
+use chronik_client::{ClientProperties, HttpError, Security, get_json, read_secret};
+use chronik_sso::{
+    DeviceClient, IDENTITY_PATH, Identity, LOGIN_SETTINGS_PATH, LoginSettings, LoginTokens, OFFLINE_ACCESS,
+    Provider, SsoError,
+};
 use clap::Args;
 use serde_json::json;
 
@@ -44,6 +47,9 @@ pub struct LoginArgs {
     /// Trust this CA certificate for the identity provider. The profile stores its path
     #[arg(long, value_name = "FILE")]
     provider_ca: Option<String>,
+    /// Read the client's secret from this file, if the identity provider requires one. The profile stores the secret
+    #[arg(long, value_name = "FILE")]
+    client_secret_file: Option<String>,
     #[command(flatten)]
     common: LogoutArgs,
 }
@@ -84,24 +90,11 @@ pub fn log_in(args: &LoginArgs) -> ExitCode {
         if connection.security.tls.is_none() && !is_local {
             output::warning("without --tls or --ca, your token can be read on the network");
         }
-        let stored_ca = StoredLogin::of(&properties).and_then(|login| login.ca_file);
-        let ca_file = args.provider_ca.as_deref().map(home::absolute).transpose()?.or(stored_ca);
-        let mut login = StoredLogin::new(&settings.issuer, &settings.client_id, ca_file);
-        let provider = login.provider().await?;
-        let pending = provider.begin_device_login(&settings).await.map_err(|error| match error {
-            SsoError::Rejected(_) => anyhow!(
-                "{error}; the nodes' sso.cli.client.id must be a public client that may use the device flow and \
-                 sso.scopes"
-            ),
-            error => error.into(),
-        })?;
-        output::note(&format!(
-            "open {} in a browser, and confirm the code {}",
-            pending.url, pending.user_code
-        ));
-        let tokens = provider.finish_device_login(&settings.client_id, &pending).await?;
-        check_claims(&settings, &tokens.id_token)?;
-        let identity = identity(&anonymous, &node, &tokens.id_token).await?;
+        let mut login = args.new_login(&settings, &properties)?;
+        let tokens = device_flow(&mut login, &settings).await?;
+        let id_token = tokens.id_token.clone()?;
+        check_claims(&settings, &id_token)?;
+        let identity = identity(&anonymous, &node, &id_token).await?;
         login.set_tokens(tokens);
         let _lock = store.lock().await?;
         login.save(&store, &profile, &properties)?;
@@ -118,7 +111,60 @@ pub fn log_in(args: &LoginArgs) -> ExitCode {
     })
 }
 
+/// Runs the device flow, and leaves the scopes that it requested in `login`.
+async fn device_flow(login: &mut StoredLogin, settings: &LoginSettings) -> anyhow::Result<LoginTokens> {
+    let provider = login.provider().await?;
+    let client = &mut login.client;
+    let is_offline = settings.offline_access.unwrap_or(provider.offers_offline_access());
+    client.scopes.extend(is_offline.then(|| OFFLINE_ACCESS.to_owned()));
+    match approval(&provider, client).await {
+        // Providers have no common error code for this.
+        Err(error) if is_offline && error.to_string().to_lowercase().contains("offline") => {
+            output::note(
+                "the provider denies you offline_access, so the login starts again without it; \
+                 sso.cli.offline.access = false on the nodes skips the first attempt",
+            );
+            client.scopes.pop();
+            approval(&provider, client).await
+        }
+        outcome => outcome,
+    }
+}
+
+/// Shows a code, and waits until the user has approved it.
+async fn approval(provider: &Provider, client: &DeviceClient) -> anyhow::Result<LoginTokens> {
+    let with_remedy = |error: SsoError| match &error {
+        SsoError::Rejected(reason) if reason.contains("client") || reason.contains("scope") => anyhow!(
+            "{error}; the nodes' sso.cli.client.id must be a client that may use the device flow and sso.scopes. If \
+             it has a secret, pass --client-secret-file"
+        ),
+        _ => error.into(),
+    };
+    let pending = provider.begin_device_login(client).await.map_err(with_remedy)?;
+    output::note(&format!("open {} in a browser, and confirm the code {}", pending.url, pending.user_code));
+    provider.finish_device_login(client, &pending).await.map_err(with_remedy)
+}
+
 impl LoginArgs {
+    /// Returns a login without tokens. The profile supplies what the flags omit.
+    fn new_login(
+        &self,
+        settings: &LoginSettings,
+        properties: &ClientProperties,
+    ) -> anyhow::Result<StoredLogin> {
+        let stored = StoredLogin::of(properties).unwrap_or_default();
+        // A node must not be able to direct a stored secret to another provider.
+        let is_same_client = stored.issuer == settings.issuer && stored.client.id == settings.client_id;
+        let secret = self.client_secret_file.as_deref().map(read_secret).transpose()?;
+        let client = DeviceClient {
+            id: settings.client_id.clone(),
+            secret: secret.or(stored.client.secret.filter(|_| is_same_client)),
+            scopes: settings.scopes.iter().filter(|scope| *scope != OFFLINE_ACCESS).cloned().collect(),
+        };
+        let ca_file = self.provider_ca.as_deref().map(home::absolute).transpose()?.or(stored.ca_file);
+        Ok(StoredLogin::new(&settings.issuer, client, ca_file))
+    }
+
     /// Returns the profile's properties with the flags applied.
     fn properties(&self, store: &ProfileStore, profile: &str) -> anyhow::Result<ClientProperties> {
         let stored =
@@ -220,7 +266,7 @@ pub fn log_out(args: &LogoutArgs) -> ExitCode {
         let login = StoredLogin::of(&properties).with_context(|| {
             format!("profile {profile} is not from `chronik login`; `chronik profile delete` removes other credentials")
         })?;
-        StoredLogin::new(&login.issuer, &login.client_id, login.ca_file.clone()).save(
+        StoredLogin::new(&login.issuer, login.client.clone(), login.ca_file.clone()).save(
             &store,
             &profile,
             &properties,
@@ -228,7 +274,7 @@ pub fn log_out(args: &LogoutArgs) -> ExitCode {
         drop(lock);
         let revocation = async {
             let Some(token) = &login.refresh_token else { return Ok(()) };
-            login.provider().await?.revoke(&login.client_id, token).await
+            login.provider().await?.revoke(&login.client, token).await
         };
         let revoked = revocation.await;
         if let Err(error) = &revoked {

@@ -6,14 +6,17 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, anyhow};
+use chronik_auth::unverified_claims;
 use chronik_base::BoxFuture;
 use chronik_client::{ClientProperties, Secret, TokenSource};
-use chronik_sso::{LoginTokens, Provider, ProviderTransport, SsoError};
+use chronik_sso::{DeviceClient, LoginTokens, Provider, ProviderTransport, SsoError};
 
 use crate::profile_store::ProfileStore;
 
 const ISSUER: &str = "sso.issuer.url";
 const CLIENT_ID: &str = "sso.client.id";
+const CLIENT_SECRET: &str = "sso.client.secret";
+const SCOPES: &str = "sso.scopes";
 const CA_FILE: &str = "sso.ca.location";
 const ID_TOKEN: &str = "sso.id.token";
 const REFRESH_TOKEN: &str = "sso.refresh.token";
@@ -24,7 +27,7 @@ const EXPIRES_AT: &str = "sso.expires.at.ms";
 #[derive(Default)]
 pub struct StoredLogin {
     pub issuer: String,
-    pub client_id: String,
+    pub client: DeviceClient,
     pub ca_file: Option<String>,
     pub refresh_token: Option<Secret>,
     id_token: Option<Secret>,
@@ -40,10 +43,17 @@ fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
+/// Returns a token's lifetime from its issue, which does not depend on this machine's clock.
+fn lifetime_ms(id_token: &Secret) -> u64 {
+    let claims = unverified_claims(id_token.expose()).unwrap_or_default();
+    let seconds = |name| claims.get(name).and_then(serde_json::Value::as_f64).unwrap_or(0.0);
+    millis(Duration::try_from_secs_f64(seconds("exp") - seconds("iat")).unwrap_or_default())
+}
+
 impl StoredLogin {
     /// Creates a login without tokens.
-    pub fn new(issuer: &str, client_id: &str, ca_file: Option<String>) -> Self {
-        Self { issuer: issuer.to_owned(), client_id: client_id.to_owned(), ca_file, ..Self::default() }
+    pub fn new(issuer: &str, client: DeviceClient, ca_file: Option<String>) -> Self {
+        Self { issuer: issuer.to_owned(), client, ca_file, ..Self::default() }
     }
 
     /// Returns the login of a profile, if it has one.
@@ -51,7 +61,16 @@ impl StoredLogin {
         let time = |name| properties.get(name).and_then(|text| text.parse().ok()).unwrap_or(0);
         Some(Self {
             issuer: properties.get(ISSUER)?.to_owned(),
-            client_id: properties.get(CLIENT_ID)?.to_owned(),
+            client: DeviceClient {
+                id: properties.get(CLIENT_ID)?.to_owned(),
+                secret: properties.get(CLIENT_SECRET).map(Secret::from),
+                scopes: properties
+                    .get(SCOPES)
+                    .unwrap_or_default()
+                    .split_whitespace()
+                    .map(str::to_owned)
+                    .collect(),
+            },
             ca_file: properties.get(CA_FILE).map(str::to_owned),
             id_token: properties.get(ID_TOKEN).map(Secret::from),
             refresh_token: properties.get(REFRESH_TOKEN).map(Secret::from),
@@ -60,12 +79,16 @@ impl StoredLogin {
         })
     }
 
-    /// Sets new tokens. They are renewed before the connections whose sessions end with them are replaced.
+    /// Sets the new tokens, and keeps the others. The next renewal is halfway to the expiry, before the connections
+    /// whose sessions end with the ID token are replaced.
     pub fn set_tokens(&mut self, tokens: LoginTokens) {
-        let (now, lifetime) = (now_ms(), millis(tokens.lifetime));
-        (self.id_token, self.refresh_token) = (Some(tokens.id_token), tokens.refresh_token);
-        (self.renew_at_ms, self.expires_at_ms) =
-            (now.saturating_add(lifetime / 2), now.saturating_add(lifetime));
+        let now = now_ms();
+        self.refresh_token = tokens.refresh_token.or(self.refresh_token.take());
+        if let Ok(id_token) = tokens.id_token {
+            self.expires_at_ms = now.saturating_add(lifetime_ms(&id_token));
+            self.id_token = Some(id_token);
+        }
+        self.renew_at_ms = now.midpoint(self.expires_at_ms);
     }
 
     /// Writes a profile with this login and the other `properties`.
@@ -82,7 +105,9 @@ impl StoredLogin {
         let time = |ms: u64| self.id_token.as_ref().map(|_| ms.to_string());
         for (name, value) in [
             (ISSUER, Some(self.issuer.clone())),
-            (CLIENT_ID, Some(self.client_id.clone())),
+            (CLIENT_ID, Some(self.client.id.clone())),
+            (CLIENT_SECRET, text(&self.client.secret)),
+            (SCOPES, Some(self.client.scopes.join(" "))),
             (CA_FILE, self.ca_file.clone()),
             (ID_TOKEN, text(&self.id_token)),
             (REFRESH_TOKEN, text(&self.refresh_token)),
@@ -133,13 +158,16 @@ impl ProfileTokens {
         }
         let renewal = async {
             let refresh_token = login.refresh_token.as_ref().context("the provider gave no refresh token")?;
-            anyhow::Ok(login.provider().await?.renew(&login.client_id, refresh_token).await?)
+            anyhow::Ok(login.provider().await?.renew(&login.client, refresh_token).await?)
         };
         match renewal.await {
             Ok(tokens) => {
-                let token = tokens.id_token.clone();
+                let token = tokens.id_token.clone().ok().or(login.token_until(login.expires_at_ms));
                 login.set_tokens(tokens);
-                login.save(&store, profile, &properties).map(|()| token)
+                login.save(&store, profile, &properties)?;
+                token.with_context(|| {
+                    format!("the login has expired, and its renewal had no ID token: {remedy}")
+                })
             }
             Err(error) => login.token_until(login.expires_at_ms).ok_or_else(|| {
                 let is_temporary = matches!(error.downcast_ref(), Some(SsoError::Unavailable(_)));

@@ -368,6 +368,9 @@ node_settings! {
     /// The id of a public client with the device flow, which enables `chronik login`. It needs OAUTHBEARER in
     /// `sasl.enabled.mechanisms`.
     sso_cli_client_id: Option<String> = "sso.cli.client.id", ValueType::Text, None, None, AtStart, Security;
+    /// Whether `chronik login` requests the scope `offline_access`, if the provider has it. Without it, a login ends with
+    /// the session at the provider, or with its first ID token.
+    sso_cli_offline_access: bool = "sso.cli.offline.access", ValueType::Bool, None, Some("true"), AtStart, Security;
     /// The audiences that an ID token may have besides the client id, if it does not name its client in `azp`.
     sso_trusted_audiences: Vec<String> = "sso.trusted.audiences", ValueType::List(&[]), None, Some(""), AtStart, Security;
     /// The scopes to request besides `openid`.

@@ -13,7 +13,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 pub use code_flow::{ConsoleClient, PendingLogin};
-pub use device_flow::{DeviceLogin, LoginTokens};
+pub use device_flow::{DeviceClient, DeviceLogin, LoginTokens, OFFLINE_ACCESS};
 pub use error::SsoError;
 pub use openidconnect::url::Url;
 pub use provider::Provider;
@@ -34,6 +34,8 @@ pub struct LoginSettings {
     pub client_id: String,
     /// The scopes to request besides `openid`.
     pub scopes: Vec<String>,
+    /// Whether to request `offline_access` too; by default, if the provider knows that scope.
+    pub offline_access: Option<bool>,
     /// The ID token's claim that must name the user.
     pub user_claim: String,
     /// The claim that names its groups, if any.

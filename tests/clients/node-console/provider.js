@@ -44,6 +44,8 @@ async function startProvider(consoleOrigin) {
     groups: {},
     /** @type {((token: IdToken) => void) | undefined} Changes each ID token, which is then signed again. */
     tamper: undefined,
+    /** @type {((form: URLSearchParams) => Record<string, unknown>) | undefined} Responds to every POST instead. */
+    script: undefined,
     isDown: false,
     idTokenSeconds: 3_600,
     /** @type {string[]} The grant types of the token requests that succeeded. */
@@ -134,7 +136,12 @@ async function startProvider(consoleOrigin) {
   }
 
   let provider = build()
-  const server = http.createServer((request, response) => control.isDown ? request.socket.destroy() : provider(request, response))
+  const server = http.createServer(async (request, response) => {
+    if (control.isDown) return request.socket.destroy()
+    if (!control.script || request.method !== 'POST') return provider(request, response)
+    const body = control.script(new URLSearchParams(await text(request)))
+    response.writeHead(body.error ? 400 : 200, { 'content-type': 'application/json' }).end(JSON.stringify(body))
+  })
   server.on('connection', (socket) => socket.unref())
   await new Promise((resolve) => server.listen(port, '127.0.0.1', () => resolve(undefined)).unref())
   return control

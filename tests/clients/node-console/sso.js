@@ -3,6 +3,7 @@
 
 const assert = require('node:assert/strict')
 const { execFile } = require('node:child_process')
+const { createHash } = require('node:crypto')
 const { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } = require('node:fs')
 const http = require('node:http')
 const os = require('node:os')
@@ -101,7 +102,7 @@ let shared
 async function setUp(context) {
   shared ??= start()
   const cluster = await shared
-  context.after(() => Object.assign(cluster.provider, { tamper: undefined, isDown: false, idTokenSeconds: 3_600 }))
+  context.after(() => Object.assign(cluster.provider, { tamper: undefined, script: undefined, isDown: false, idTokenSeconds: 3_600 }))
   return { ...cluster, page: await open(context, cluster.origin, {}, cluster.provider.issuer) }
 }
 
@@ -326,6 +327,40 @@ test('chronik login uses the device flow of single sign-on, renews its token, an
   assert.match((await produce('shop-orders')).err, /logged out: run `chronik login --profile default`/)
   expire(before)
   assert.match((await produce('shop-orders')).err, /invalid_grant.*run `chronik login/)
+})
+
+test('chronik login works with the restrictions of other providers of single sign-on', async (context) => {
+  const { provider, broker, home } = await setUp(context)
+  let [device, generation, hasIdToken] = [new URLSearchParams(), 0, true]
+  const rejection = (/** @type {string} */ error, error_description = '') => ({ error, error_description })
+  provider.script = (form) => {
+    if (form.get('client_secret') !== PASSWORD) return rejection('invalid_client')
+    if (!form.has('grant_type')) {
+      device = form
+      if (form.get('code_challenge_method') !== 'S256') return rejection('invalid_request')
+      return { device_code: 'd', user_code: 'u', verification_uri: provider.issuer, expires_in: 60 }
+    }
+    const isRenewal = form.has('refresh_token')
+    const challenge = createHash('sha256').update(form.get('code_verifier') ?? '').digest('base64url')
+    const isValid = isRenewal ? form.get('refresh_token') === `r${generation}` : challenge === device.get('code_challenge')
+    if (!isValid) return rejection('invalid_grant')
+    const scope = (isRenewal ? form : device).get('scope') ?? ''
+    if (scope.includes('offline_access')) return rejection('not_allowed', 'Offline tokens are not allowed')
+    const id_token = provider.issue({ sub: 'carol', aud: 'cli', groups: scope.includes('profile') ? ['shop', 'interns'] : ['shop'] })
+    return { access_token: 'a', token_type: 'Bearer', refresh_token: `r${++generation}`, ...hasIdToken && { id_token } }
+  }
+  const chronik = (/** @type {string[]} */ ...args) => run([...args, '--profile', 'strict'], { home, input: 'x\n' })
+  assert.match((await chronik('login', '-b', broker)).err, /pass --client-secret-file/)
+  const { out, err } = await chronik('login', '-b', broker, '--client-secret-file', path.join(home, 'password'))
+  assert.match(err + out, /sso.cli.offline.access[^]*logged in as User:sso\/carol/)
+  assert.ok(!(await run(['profile', 'describe', 'strict'], { home })).out.includes(PASSWORD))
+
+  const file = path.join(home, 'chronik/profiles/strict.properties')
+  for (hasIdToken of [false, true]) {
+    writeFileSync(file, readFileSync(file, 'utf8').replace(/(renew\.at\.ms=)\d+/, '$10'))
+    assert.deepEqual([(await chronik('produce', 'shop-orders')).isOk, (await chronik('produce', 'shop-salaries')).isOk], [true, false])
+  }
+  assert.equal(generation, 3, 'each renewal used the rotated refresh token')
 })
 
 test('chronik login explains an ID token of single sign-on that the nodes cannot use', async (context) => {

@@ -23,7 +23,7 @@ const EXAMPLES: &str = "Examples:
   chronik profile use --none";
 
 /// The endings of the properties whose values are shown. Any other may be a secret.
-const PUBLIC_ENDINGS: [&str; 19] = [
+const PUBLIC_ENDINGS: [&str; 20] = [
     "bootstrap.servers",
     "broker.list",
     "client.id",
@@ -39,6 +39,7 @@ const PUBLIC_ENDINGS: [&str; 19] = [
     ".ms",
     ".protocol",
     ".protocols",
+    ".scopes",
     ".source",
     ".type",
     ".url",

@@ -127,6 +127,7 @@ impl SsoService {
                 issuer: issuer.clone(),
                 client_id,
                 scopes,
+                offline_access: (!config.sso_cli_offline_access).then_some(false),
                 user_claim: config.sso_user_claim.clone(),
                 groups_claim,
             }),
