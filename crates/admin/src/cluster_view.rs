@@ -23,6 +23,15 @@ pub struct ClusterView {
 }
 
 impl ClusterView {
+    /// Lowers the problems of differing security settings to notices.
+    pub fn allow_different_settings(&mut self) {
+        let problems = &mut self.status.problems;
+        for problem in problems.iter_mut().filter(|problem| problem.advice == Advice::AlignSettings) {
+            problem.severity = Severity::Notice;
+        }
+        problems.sort_by_key(|problem| problem.severity);
+    }
+
     /// True if nothing is failing or at risk, and every broker responds and is not stopping.
     pub fn is_healthy(&self) -> bool {
         let responds = |id: NodeId| self.nodes.iter().any(|node| node.id == id && node.silent.is_none());

@@ -565,6 +565,11 @@ impl Broker {
         *self.parts.status.apply_error.lock() = error;
     }
 
+    /// Sets the security settings in which the nodes differ, for the status.
+    pub fn set_differing_settings(&self, problems: Vec<chronik_status::Problem>) {
+        *self.parts.status.differing_settings.lock() = problems;
+    }
+
     /// Returns whether [`ClusterStatus::apply_error`] is set.
     pub fn has_apply_error(&self) -> bool {
         self.parts.status.apply_error.lock().is_some()

@@ -57,7 +57,7 @@ pub trait RunningServices: Send + Sync {
         status: Arc<dyn NodeStatus>,
     ) -> MakeRoutes;
 
-    /// Spawns the tasks that sample statistics. The node aborts them at shutdown.
+    /// Spawns the tasks that sample statistics and compare settings. The node aborts them at shutdown.
     fn spawn_sampling(&self) -> Vec<JoinHandle<()>>;
 
     /// Returns the work of applying the resources that the settings declare, if any is left. `is_single` is whether

@@ -24,6 +24,7 @@ use crate::access_routes::{explain, group_error};
 use crate::link_routes::api_error;
 
 use crate::sessions::{HttpSessions, SESSION_CALL};
+use crate::setting_digests::{self, DIGESTS_CALL};
 
 /// The first byte of the console's calls between nodes. Those of search begin with their version, so a node that
 /// predates the console's calls rejects them.
@@ -150,7 +151,7 @@ impl ConsoleBackend for ConsoleNode {
     }
 }
 
-/// Routes the calls of other nodes that are not for the broker to the console, its sessions or search.
+/// Routes the calls of other nodes that are not for the broker to their services.
 pub(crate) fn handle_peer_calls(
     peer_handler: &BrokerPeerHandler,
     broker: &Arc<Broker>,
@@ -166,6 +167,9 @@ pub(crate) fn handle_peer_calls(
         };
         if let Some((&SESSION_CALL, call)) = payload.split_first() {
             return Box::pin(std::future::ready(sessions.handle_peer_call(call)));
+        }
+        if payload.first() == Some(&DIGESTS_CALL) {
+            return Box::pin(std::future::ready(Ok(setting_digests::response(&broker))));
         }
         if payload.first() != Some(&CONSOLE_CALL) {
             return search.handle_peer_call(&payload);

@@ -19,6 +19,7 @@ mod routes;
 mod schema_registry;
 mod search;
 mod sessions;
+mod setting_digests;
 mod sso;
 
 pub use lifecycle::{NodeStarter, start_node};

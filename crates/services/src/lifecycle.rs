@@ -23,7 +23,7 @@ use crate::oauth::BearerKeys;
 use crate::routes::{self, HttpServices};
 use crate::sessions::HttpSessions;
 use crate::sso::{ConsoleSso, SsoService};
-use crate::{console, metrics, schema_registry, search};
+use crate::{console, metrics, schema_registry, search, setting_digests};
 
 /// Starts one node with all services, and restarts it. Clones belong to the same node.
 #[derive(Clone, Default)]
@@ -141,6 +141,7 @@ impl RunningServices for StartedServices {
         let HttpServices { broker, history, .. } = &self.http;
         vec![
             console::spawn_history(broker.clone(), history.clone()),
+            setting_digests::spawn(broker.clone()),
             console::spawn_lags(broker.clone(), history.clone()),
         ]
     }

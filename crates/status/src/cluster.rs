@@ -51,6 +51,9 @@ pub struct ClusterStatus {
     /// reports the rest.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub link_notices: Vec<LinkNotice>,
+    /// The problems with which a Deny may not apply.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub security_problems: Vec<Problem>,
     /// Counts over all topics.
     pub totals: Totals,
     /// Partitions that need attention, the worst first ([`PartitionStatus::is_offline`], then

@@ -40,6 +40,7 @@ impl ClusterStatus {
         problems.extend(self.out_of_sync());
         problems.extend(self.lagging_followers());
         problems.extend(self.lagging_voters());
+        problems.extend(self.security_problems.iter().cloned());
         problems.extend(self.link_problems());
         problems.extend(self.notices());
         problems.sort_by_key(|problem| problem.severity);

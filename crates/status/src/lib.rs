@@ -21,6 +21,7 @@ mod links;
 mod problem;
 mod promote;
 mod remote;
+mod security;
 mod stop;
 mod storage;
 mod text;
@@ -52,6 +53,7 @@ pub use remote::{
     RestoredRecords, TopicRestoreRequest, TopicRestoreResponse, VerifyPosition, VerifyRequest,
     VerifyResponse,
 };
+pub use security::{SettingDigests, differing_settings};
 pub use stop::StopCheck;
 pub use storage::{ConflictingLog, DAMAGED_MAX, DamagedLog, LogDirStatus, StorageStatus};
 pub use text::{bytes, count, duration, names};

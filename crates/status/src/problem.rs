@@ -65,6 +65,8 @@ pub enum Advice {
     RestoreOrDelete,
     /// Provide the replicas that the repair of a log needs.
     EnableRepair,
+    /// Give all nodes the same security settings.
+    AlignSettings,
     /// Check a node's log, disk or network: the cause is unknown.
     #[default]
     #[serde(other)]
@@ -75,7 +77,7 @@ pub enum Advice {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Severity {
-    /// Requests are failing.
+    /// Requests are failing, or may escape a Deny.
     Failing,
     /// Requests succeed, but another failure would make them fail.
     AtRisk,

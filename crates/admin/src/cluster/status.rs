@@ -28,12 +28,21 @@ pub struct StatusArgs {
     /// Wait until the cluster is healthy, for at most TIME [default: 2m]. Implies --check
     #[arg(long, value_name = "TIME", num_args = 0..=1, default_missing_value = DEFAULT_WAIT, value_parser = arg_parsers::wait)]
     wait: Option<Duration>,
+    /// Treat security settings that differ between nodes as a notice, while a rolling restart changes them
+    #[arg(long)]
+    allow_different_settings: bool,
 }
 
 /// Queries every node and prints the status.
 pub async fn run(connect: &ConnectArgs, args: &StatusArgs) -> anyhow::Result<ExitCode> {
     let (security, servers) = (connect.security()?, connect.servers()?);
-    let gather = async || cluster_view::gather(&security, &servers, connect.http_limit()).await;
+    let gather = async || {
+        let mut view = cluster_view::gather(&security, &servers, connect.http_limit()).await?;
+        if args.allow_different_settings {
+            view.allow_different_settings();
+        }
+        anyhow::Ok(view)
+    };
     let started = Instant::now();
     let is_done = |view: &anyhow::Result<ClusterView>| match view {
         Ok(view) => view.is_healthy(),

@@ -165,6 +165,7 @@ impl StatusReporter {
             id_conflicts: conflicts.map(|conflict| conflict.problem).collect(),
             apply_error: self.apply_error.lock().clone(),
             link_notices,
+            security_problems: self.differing_settings.lock().clone(),
             totals: survey.totals,
             partitions: survey.bad,
             partitions_left_out: survey.omitted,

@@ -41,6 +41,7 @@ cases! {
     RestoreOrSkip => restore_or_skip,
     RestoreOrDelete => restore_or_delete,
     EnableRepair => enable_repair,
+    AlignSettings => align_settings,
     ;
     Inspect: "it has no step to execute",
 }
@@ -92,6 +93,24 @@ fn start_voters(advice: Advice) {
     );
     fleet.start(2);
     fleet.start(3);
+    fleet.wait_healthy();
+}
+
+fn align_settings(advice: Advice) {
+    let mut fleet = Fleet::running(3, 3);
+    for id in 1..=3 {
+        fleet.stop(id);
+        fleet.start_with(id, &["--sasl-oauthbearer-groups-claim-name=groups"]);
+        fleet.ok("cluster status --wait --allow-different-settings");
+        if id == 2 {
+            assert!(advised(&fleet, advice).contains("--allow-different-settings"));
+            wait_until("the node and the setting are named", || {
+                let status = fleet.fails("cluster status --check --json");
+                status.contains("on node 3 differ from those on nodes 1 and 2")
+                    && status.contains("sasl.oauthbearer.groups.claim.name")
+            });
+        }
+    }
     fleet.wait_healthy();
 }
 

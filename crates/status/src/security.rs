@@ -1,0 +1,74 @@
+//! Problems with which a Deny may not apply.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use chronik_base::NodeId;
+
+use crate::problem::{Advice, Problem, ProblemKind, Severity};
+use crate::text::nodes;
+
+/// The digest of each security setting of a node, by name.
+pub type SettingDigests = BTreeMap<String, String>;
+
+/// Returns the problems of nodes whose settings differ from those of most. A setting that a node's version does not
+/// report is not compared with it.
+pub fn differing_settings(digests: &BTreeMap<NodeId, &SettingDigests>) -> Vec<Problem> {
+    let mut by_setting: BTreeMap<&str, BTreeMap<&str, Vec<NodeId>>> = BTreeMap::new();
+    for (node, own) in digests {
+        for (name, digest) in *own {
+            by_setting.entry(name).or_default().entry(digest).or_default().push(*node);
+        }
+    }
+    let mut by_nodes: BTreeMap<(Vec<NodeId>, Vec<NodeId>), Vec<&str>> = BTreeMap::new();
+    for (name, by_digest) in by_setting {
+        let mut sets: Vec<Vec<NodeId>> = by_digest.into_values().collect();
+        sets.sort_by_key(|set| (Reverse(set.len()), set.first().copied()));
+        if let [most, others @ ..] = &sets[..]
+            && !others.is_empty()
+        {
+            by_nodes.entry((others.concat(), most.clone())).or_default().push(name);
+        }
+    }
+    let problems = by_nodes.into_iter().map(|((others, most), names)| Problem {
+        severity: Severity::Failing,
+        // Earlier versions cannot read a new kind.
+        kind: ProblemKind::NotReady,
+        what: format!(
+            "security settings on {} differ from those on {}, so a Deny may not apply everywhere: {}",
+            nodes(&others),
+            nodes(&most),
+            names.join(", ")
+        ),
+        action: "give all nodes the same values, and restart those that you changed. During such a rolling restart, \
+                 pass --allow-different-settings to --check and --wait"
+            .to_owned(),
+        advice: Advice::AlignSettings,
+    });
+    problems.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_minority_is_named_with_its_settings() {
+        let of = |values: &str| -> SettingDigests {
+            ["a", "b", "c"]
+                .into_iter()
+                .zip(values.chars())
+                .map(|(name, one)| (name.into(), one.into()))
+                .collect()
+        };
+        let found = |all: [&str; 3]| {
+            let all = all.map(of);
+            differing_settings(&(1..).zip(&all).collect()).into_iter().map(|one| one.what).collect::<String>()
+        };
+        assert_eq!(found(["xyz", "xyz", "x"]), "");
+        assert_eq!(
+            found(["?y?", "xyz", "xyz"]),
+            "security settings on node 1 differ from those on nodes 2 and 3, so a Deny may not apply everywhere: a, c"
+        );
+    }
+}
