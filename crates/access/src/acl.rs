@@ -121,7 +121,7 @@ impl Acl {
     /// Returns the host to match against. In Kafka's ACLs a link-local address includes the interface:
     /// `fe80:0:0:0:0:0:0:7%eth0`. Our client addresses have no interface. So a deny applies on every interface, and an
     /// allow for one interface does not extend to the others.
-    fn address(&self) -> &str {
+    pub(crate) fn address(&self) -> &str {
         match (self.permission, self.host.split_once('%')) {
             (Permission::Deny, Some((address, _))) if address.contains(':') => address,
             _ => &self.host,

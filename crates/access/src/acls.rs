@@ -53,6 +53,8 @@ pub struct Acls {
     count: usize,
     /// How many deny something to a group.
     group_denials: usize,
+    /// Those with an [`Acl::mistake`], so that the status need not scan all.
+    mistaken: BTreeSet<Acl>,
 }
 
 /// ACLs of one resource type and pattern type, by the name in their pattern.
@@ -61,6 +63,7 @@ type AclsByName = BTreeMap<String, ResourceAcls>;
 impl Acls {
     /// Adds an ACL. Returns false if it already exists.
     pub fn insert(&mut self, acl: Acl) -> bool {
+        self.mistaken.extend(acl.mistake().map(|_| acl.clone()));
         let denies_group = acl.denies_group();
         let by_name = self.by_pattern.entry((acl.kind, acl.pattern.code())).or_default();
         let is_new = by_name.entry(acl.pattern.name().to_owned()).or_default().insert(acl);
@@ -75,6 +78,7 @@ impl Acls {
         let Some(by_name) = self.by_pattern.get_mut(&key) else { return false };
         let Some(of_resource) = by_name.get_mut(name) else { return false };
         let removed = of_resource.remove(acl);
+        self.mistaken.remove(acl);
         if of_resource.is_empty() {
             by_name.remove(name);
         }
@@ -104,6 +108,11 @@ impl Acls {
     /// Returns whether there are no ACLs.
     pub fn is_empty(&self) -> bool {
         self.by_pattern.is_empty()
+    }
+
+    /// Returns the ACLs that cannot match what they seem to name.
+    pub fn mistaken(&self) -> &BTreeSet<Acl> {
+        &self.mistaken
     }
 
     /// Returns whether any ACL denies something to a group.

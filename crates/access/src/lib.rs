@@ -9,6 +9,7 @@ mod filter;
 mod groups;
 mod host;
 mod member;
+mod mistakes;
 mod operation;
 mod principal;
 mod quota;

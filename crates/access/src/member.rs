@@ -98,7 +98,7 @@ pub fn check_new_group(name: &str) -> Result<(), String> {
 }
 
 /// Rejects the characters that make a name look like another: bidirectional controls, and those without a glyph.
-fn check_visible(kind: &str, name: &str) -> Result<(), String> {
+pub(crate) fn check_visible(kind: &str, name: &str) -> Result<(), String> {
     let is_invisible = |c: &char| {
         matches!(
             u32::from(*c),

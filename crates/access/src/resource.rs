@@ -106,6 +106,17 @@ impl Pattern {
     /// The wire code of prefixed patterns.
     pub const PREFIXED: i8 = 4;
 
+    /// Parses a name as people write it: `orders*` is a prefix.
+    pub fn from_shorthand(name: &str) -> Self {
+        let prefix = name.strip_suffix('*').filter(|prefix| !prefix.is_empty());
+        Self::exactly(prefix.unwrap_or(name), prefix.is_some())
+    }
+
+    /// Returns the pattern with exactly this name or prefix.
+    pub fn exactly(name: &str, is_prefix: bool) -> Self {
+        if is_prefix { Self::Prefixed(name.to_owned()) } else { Self::Literal(name.to_owned()) }
+    }
+
     /// Returns the name or prefix.
     pub fn name(&self) -> &str {
         match self {

@@ -77,7 +77,7 @@ struct AclRuleArgs {
     host: String,
 }
 
-#[derive(Args)]
+#[derive(Args, Default)]
 struct Resources {
     /// Topics
     #[arg(long = "topic", value_name = "NAME")]
@@ -91,6 +91,12 @@ struct Resources {
     /// The cluster
     #[arg(long = "cluster")]
     the_cluster: bool,
+    /// Take the names, the principal and the host as written, even if they seem mistaken. A trailing * is part of a name
+    #[arg(long)]
+    literal: bool,
+    /// With --literal, the names are prefixes
+    #[arg(long, requires = "literal")]
+    prefixed: bool,
 }
 
 fn principal(text: &str) -> Result<Principal, String> {
@@ -104,23 +110,20 @@ fn operation(text: &str) -> Result<Operation, String> {
     })
 }
 
-/// Converts a name on the command line to a resource pattern.
-fn pattern(name: &str) -> Pattern {
-    match name.strip_suffix('*') {
-        Some(beginning) if !beginning.is_empty() => Pattern::Prefixed(beginning.to_owned()),
-        _ => Pattern::Literal(name.to_owned()),
-    }
-}
-
 impl Resources {
+    fn pattern(&self, name: &str) -> Pattern {
+        if self.literal { Pattern::exactly(name, self.prefixed) } else { Pattern::from_shorthand(name) }
+    }
+
     fn all(&self) -> Vec<(ResourceKind, Pattern)> {
         let named = [
             (ResourceKind::Topic, &self.topics),
             (ResourceKind::Group, &self.groups),
             (ResourceKind::TransactionalId, &self.transactional_ids),
         ];
-        let named =
-            named.into_iter().flat_map(|(kind, names)| names.iter().map(move |name| (kind, pattern(name))));
+        let named = named
+            .into_iter()
+            .flat_map(|(kind, names)| names.iter().map(move |name| (kind, self.pattern(name))));
         let cluster =
             self.the_cluster.then(|| (ResourceKind::Cluster, Pattern::Literal(CLUSTER_NAME.to_owned())));
         named.chain(cluster).collect()
@@ -172,7 +175,11 @@ fn creations(rule: &AclRuleArgs, permission: Permission) -> anyhow::Result<Vec<A
         pattern: pattern.clone(),
         host: rule.host.clone(),
     });
-    Ok(creations.collect())
+    let creations: Vec<AclBinding> = creations.collect();
+    match creations.iter().find_map(AclBinding::mistake).filter(|_| !rule.resources.literal) {
+        Some(mistake) => anyhow::bail!("{mistake}. If you mean exactly this, add --literal"),
+        None => Ok(creations),
+    }
 }
 
 async fn create(args: &AclArgs, rule: &AclRuleArgs, permission: Permission) -> anyhow::Result<ExitCode> {
@@ -181,15 +188,6 @@ async fn create(args: &AclArgs, rule: &AclRuleArgs, permission: Permission) -> a
     let name = principal.name();
     if principal.is_group() {
         check_group_name(name).map_err(anyhow::Error::msg)?;
-    } else if principal.kind().to_ascii_lowercase().contains("group") {
-        output::warning(&format!(
-            "{principal} matches no user: the principal type of groups is Group; did you mean Group:{name}?"
-        ));
-    } else if principal.kind() != "User" {
-        output::warning(&format!(
-            "{principal} matches no user: the principal type of users is User, which is case-sensitive; did you \
-             mean User:{name}?"
-        ));
     }
     let client = args.cluster.connect_to_change().await?;
     let created = client.create_acls(creations).await?;
@@ -214,6 +212,9 @@ struct AclRow {
     operation: String,
     resource: String,
     host: String,
+    /// Why it cannot match what it seems to name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    notice: Option<String>,
 }
 
 impl From<&AclBinding> for AclRow {
@@ -224,6 +225,7 @@ impl From<&AclBinding> for AclRow {
             operation: acl.operation.name().to_owned(),
             resource: acl.resource(),
             host: acl.host.clone(),
+            notice: acl.mistake(),
         }
     }
 }
@@ -270,6 +272,14 @@ async fn list(
     resources: &Resources,
 ) -> anyhow::Result<ExitCode> {
     let done = client.acls(&filters(principal, resources)).await?;
+    for acl in &done {
+        if let Some(mistake) = acl.mistake() {
+            let AclRow { permission, principal, operation, resource, .. } = acl.into();
+            output::warning(&output::printable(&format!(
+                "{permission} {principal} {operation} {resource}: {mistake}"
+            )));
+        }
+    }
     Ok(print(args, BatchOutcome { done, rejections: Vec::new() }))
 }
 
@@ -311,8 +321,7 @@ mod tests {
         let resources = || Resources {
             topics: vec!["orders*".to_owned()],
             groups: vec!["billing".to_owned()],
-            transactional_ids: Vec::new(),
-            the_cluster: false,
+            ..Resources::default()
         };
         let made = creations(&rule(&["read", "WRITE"], resources()), Permission::Allow).unwrap();
         let made: Vec<_> = made
@@ -329,8 +338,7 @@ mod tests {
         let resources = |topics: &[&str]| Resources {
             topics: topics.iter().map(ToString::to_string).collect(),
             groups: Vec::new(),
-            transactional_ids: Vec::new(),
-            the_cluster: false,
+            ..Resources::default()
         };
         assert!(removals(None, &resources(&[])).unwrap_err().to_string().contains("--principal"));
         let alice = principal("User:alice").unwrap();
@@ -340,6 +348,7 @@ mod tests {
 
     #[test]
     fn a_trailing_star_is_a_prefix_pattern() {
+        let pattern = Pattern::from_shorthand;
         assert_eq!(pattern("*"), Pattern::Literal("*".to_owned()));
         assert_eq!(pattern("a*"), Pattern::Prefixed("a".to_owned()));
         assert_eq!(pattern("a"), Pattern::Literal("a".to_owned()));

@@ -22,6 +22,8 @@ pub struct ClusterSpec {
     pub topics: Option<BTreeMap<String, TopicSpec>>,
     /// The ACLs.
     pub acls: Option<BTreeSet<Acl>>,
+    /// Why some of them cannot match what they seem to name. These are rejected unless they exist.
+    pub acl_mistakes: BTreeMap<Acl, String>,
     /// The members of local user groups, by group.
     pub user_groups: Option<GroupMembers>,
     /// The quotas by entity.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chronik_access::{Operation, Pattern, Permission, Principal, ResourceKind, ScramMechanism};
+use chronik_access::{Acl, Operation, Pattern, Permission, Principal, ResourceKind, ScramMechanism};
 use chronik_auth::{DEFAULT_ITERATIONS, Secret, random_salt, salted_password};
 use chronik_protocol::Str;
 use chronik_protocol::messages::alter_user_scram_credentials::{
@@ -67,6 +67,13 @@ impl AclBinding {
     pub fn resource(&self) -> String {
         let star = if self.pattern.code() == Pattern::PREFIXED { "*" } else { "" };
         format!("{}:{}{star}", self.kind, self.pattern.name())
+    }
+
+    /// See [`Acl::mistake`]. Returns `None` for an ACL that a broker rejects.
+    pub fn mistake(&self) -> Option<String> {
+        let Self { permission, principal, operation, kind, pattern, host } = self.clone();
+        let acl = Acl { kind, pattern, principal: principal.parse().ok()?, host, operation, permission };
+        acl.check().ok().and(acl.mistake())
     }
 
     /// Returns a filter that matches only this ACL.

@@ -162,7 +162,7 @@ pub(crate) fn acl_table(acls: &[AclBinding], may_alter: bool) -> Markup {
                             th scope="row" { (wrapping(&acl.principal)) }
                             td { @if acl.permission == Permission::Allow { span.good { "Allow" } } @else { span.failing { "Deny" } } }
                             td { (acl.operation) }
-                            td { (wrapping(acl.resource())) }
+                            td { (wrapping(acl.resource())) @if let Some(mistake) = acl.mistake() { p.hint { (mistake) } } }
                             td { (acl.host) }
                             @if may_alter { td.row-end { (removal_of(acl)) } }
                         }
@@ -206,7 +206,7 @@ fn new_rule() -> Markup {
         details {
             summary { "New ACL" }
             form.fields method="post" action="/console/access/rules"
-                data-command="chronik acl {permission} {principal} {operation} --{kind} {resource}" {
+                data-command="chronik acl {permission} {principal} {operation} --{kind} {resource} --{literal}" {
                 label { "Principal " input name="principal" required placeholder="User:alice or Group:ops" autocomplete="off" autocapitalize="none"; }
                 label { "Permission " select name="permission" { option value="allow" { "Allow" } option value="deny" { "Deny" } } }
                 label { "Operation " select name="operation" {
@@ -214,6 +214,7 @@ fn new_rule() -> Markup {
                 } }
                 label { "Resource type " select name="kind" { @for (_, name) in KINDS { option value=(name) { (name) } } } }
                 label { "Resource name (orders* matches a prefix) " input name="resource" autocomplete="off"; }
+                label.choice { input type="checkbox" name="literal" value="literal"; " Literal (exactly as written)" }
                 button { "Add" }
             }
         }
@@ -234,15 +235,11 @@ async fn create_acl(requester: Requester, form: Form) -> Result<Response, PageEr
     let kind = form.needed("kind")?;
     let kind = KINDS.into_iter().find(|(_, name)| *name == kind).map(|(kind, _)| kind);
     let kind = kind.ok_or_else(|| bad("unknown resource type".to_owned()))?;
+    let is_literal = form.text("literal").is_some();
     let pattern = match kind {
         ResourceKind::Cluster => Pattern::Literal(CLUSTER_NAME.to_owned()),
-        _ => {
-            let name = form.needed("resource")?;
-            match name.strip_suffix('*').filter(|beginning| !beginning.is_empty()) {
-                Some(beginning) => Pattern::Prefixed(beginning.to_owned()),
-                None => Pattern::Literal(name.to_owned()),
-            }
-        }
+        _ if is_literal => Pattern::Literal(form.needed("resource")?.to_owned()),
+        _ => Pattern::from_shorthand(form.needed("resource")?),
     };
     let acl = AclBinding {
         permission: if form.text("permission") == Some("deny") {
@@ -256,6 +253,9 @@ async fn create_acl(requester: Requester, form: Form) -> Result<Response, PageEr
         pattern,
         host: "*".to_owned(),
     };
+    if let Some(mistake) = acl.mistake().filter(|_| !is_literal) {
+        return Err(bad(format!("{mistake}. If you mean exactly this, select Literal")).into());
+    }
     first(client_of(&requester).create_acls(vec![acl]).await?.rejections)
 }
 

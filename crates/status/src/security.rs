@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use chronik_base::NodeId;
 
 use crate::problem::{Advice, Problem, ProblemKind, Severity};
-use crate::text::nodes;
+use crate::text::{count, nodes};
 
 /// The digest of each security setting of a node, by name.
 pub type SettingDigests = BTreeMap<String, String>;
@@ -46,6 +46,17 @@ pub fn differing_settings(digests: &BTreeMap<NodeId, &SettingDigests>) -> Vec<Pr
         advice: Advice::AlignSettings,
     });
     problems.collect()
+}
+
+/// Returns the notice about `total` stored ACLs that cannot match what they seem to name, with the first one's mistake.
+pub fn mistaken_acls(total: usize, first: &str) -> Problem {
+    Problem {
+        severity: Severity::Notice,
+        kind: ProblemKind::NotReady,
+        what: format!("{} may never match: {first}", count(total as u64, "ACL", "ACLs")),
+        action: "`chronik acl list` warns of each; replace those that are not meant literally".to_owned(),
+        advice: Advice::Inspect,
+    }
 }
 
 #[cfg(test)]

@@ -15,14 +15,19 @@ use super::document::{DeclaredAcls, DeclaredQuotas, DeclaredUserGroup};
 use crate::change::entity_text;
 use crate::spec::{DEFAULT_ENTITY, GroupMembers};
 
-pub(super) fn acls(checker: &mut SpecChecker<'_>, entries: &[Spanned<DeclaredAcls>]) -> BTreeSet<Acl> {
+/// Returns the ACLs, and adds the mistakes of those that are not declared as literal.
+pub(super) fn acls(
+    checker: &mut SpecChecker<'_>,
+    entries: &[Spanned<DeclaredAcls>],
+    mistakes: &mut BTreeMap<Acl, String>,
+) -> BTreeSet<Acl> {
     let mut acls = BTreeSet::new();
     for entry in entries {
-        acls.extend(checker.check(entry, |checker, _| expand(checker, entry)).into_iter().flatten());
-        let is_host_name =
-            |host: &&String| *host != "*" && !host.contains(['/', '%']) && host.parse::<IpAddr>().is_err();
-        if let Some(host) = entry.value.host.as_ref().filter(is_host_name) {
-            checker.warn(entry, &format!("host {host} matches no client: use an IP address or a CIDR range"));
+        for acl in checker.check(entry, |checker, _| expand(checker, entry)).into_iter().flatten() {
+            if let Some(mistake) = acl.mistake().filter(|_| !entry.value.literal) {
+                mistakes.insert(acl.clone(), format!("line {}: {mistake}", entry.defined.line()));
+            }
+            acls.insert(acl);
         }
     }
     acls
@@ -85,9 +90,12 @@ fn operation(name: &str) -> Result<Operation, String> {
 }
 
 fn resources(entry: &DeclaredAcls) -> Result<Vec<(ResourceKind, Pattern)>, String> {
-    let pattern = |name: &String| match name.strip_suffix('*') {
-        Some(prefix) if !prefix.is_empty() && !entry.literal => Pattern::Prefixed(prefix.to_owned()),
-        _ => Pattern::Literal(name.clone()),
+    if entry.prefixed && !entry.literal {
+        return Err("`prefixed` needs `literal: true`: otherwise write a prefix as orders*".to_owned());
+    }
+    let pattern = |name: &String| match entry.literal {
+        true => Pattern::exactly(name, entry.prefixed),
+        false => Pattern::from_shorthand(name),
     };
     let named = [
         (ResourceKind::Topic, &entry.topics),

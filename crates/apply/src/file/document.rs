@@ -66,9 +66,12 @@ pub(super) struct DeclaredAcls {
     pub(super) users: Vec<String>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) cluster: bool,
-    /// A trailing `*` is part of a name, and does not make it a prefix.
+    /// Everything is meant as written, even if it seems mistaken. A trailing `*` is part of a name.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) literal: bool,
+    /// With `literal`, the names are prefixes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) prefixed: bool,
 }
 
 #[derive(Deserialize, Serialize)]

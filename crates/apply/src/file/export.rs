@@ -103,28 +103,30 @@ fn acls(acls: &BTreeSet<Acl>, warnings: &mut Vec<String>) -> Vec<Spanned<Declare
                 .push(format!("omitted the ACL {}: a file has no prefixes for the cluster", acl_text(acl)));
             continue;
         }
-        let key = (&acl.principal, &acl.host, acl.kind, &acl.pattern);
+        let key = (&acl.principal, &acl.host, acl.kind, &acl.pattern, acl.mistake().is_some());
         by_resource.entry(key).or_default().push((acl.permission, acl.operation));
     }
     let mut entries = BTreeMap::new();
-    for ((principal, host, kind, pattern), operations) in &by_resource {
-        let (name, literal) = match pattern {
-            Pattern::Prefixed(prefix) => (format!("{prefix}*"), false),
-            Pattern::Literal(name) => (name.clone(), name != "*" && name.ends_with('*')),
-        };
+    for ((principal, host, kind, pattern, is_mistaken), operations) in &by_resource {
+        let (literal, is_prefix) = (*is_mistaken, matches!(pattern, Pattern::Prefixed(_)));
+        let prefixed = literal && is_prefix;
+        let name = format!("{}{}", pattern.name(), if is_prefix && !literal { "*" } else { "" });
         let names = |permission| {
             operations.iter().filter(|one| one.0 == permission).map(|one| one.1.to_string()).collect()
         };
         // An operation that does not apply would be dropped from an entry with other resource types.
         let own_kind = operations.iter().any(|(_, operation)| !applies(*operation, *kind)).then_some(kind);
         let entry =
-            entries.entry((principal, host, operations, literal, own_kind)).or_insert_with(|| DeclaredAcls {
-                principal: principal.to_string(),
-                host: (*host != "*").then(|| host.to_string()),
-                allow: names(Permission::Allow),
-                deny: names(Permission::Deny),
-                literal,
-                ..DeclaredAcls::default()
+            entries.entry((principal, host, operations, literal, prefixed, own_kind)).or_insert_with(|| {
+                DeclaredAcls {
+                    principal: principal.to_string(),
+                    host: (*host != "*").then(|| host.to_string()),
+                    allow: names(Permission::Allow),
+                    deny: names(Permission::Deny),
+                    literal,
+                    prefixed,
+                    ..DeclaredAcls::default()
+                }
             });
         match kind {
             ResourceKind::Topic => entry.topics.push(name),

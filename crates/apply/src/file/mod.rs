@@ -55,12 +55,14 @@ impl ClusterSpec {
         })?;
         let mut checker = SpecChecker::new(name);
         let cluster = document.cluster.unwrap_or_default();
+        let mut acl_mistakes = Default::default();
         let mut spec = Self {
             configs: cluster
                 .configs
                 .map(|entries| topics::configs(&mut checker, ConfigLevel::Cluster, &entries)),
             topics: document.topics.map(|entries| topics::topics(&mut checker, &entries)),
-            acls: document.acls.map(|entries| access::acls(&mut checker, &entries)),
+            acls: document.acls.map(|entries| access::acls(&mut checker, &entries, &mut acl_mistakes)),
+            acl_mistakes,
             user_groups: document.user_groups.map(|entries| access::user_groups(&mut checker, &entries)),
             quotas: document.quotas.map(|entries| access::quotas(&mut checker, &entries)),
             compatibility: schemas::compatibility(

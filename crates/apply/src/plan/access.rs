@@ -95,7 +95,7 @@ fn acl_changes<'a>(planner: &mut ApplyPlanner<'a>) -> (Vec<&'a Acl>, Vec<&'a Acl
         return Default::default();
     };
     let created: Vec<&Acl> = declared.difference(current).collect();
-    check_principals(planner, &created);
+    reject_mistakes(planner, &created);
     let deleted =
         current.difference(declared).filter(|acl| planner.prune_or_keep(SpecSection::Acls, acl_text(acl)));
     (created, deleted.collect())
@@ -125,16 +125,11 @@ fn member_changes(planner: &mut ApplyPlanner<'_>) -> (GroupMembers, GroupMembers
     (lacking(declared, current), removed)
 }
 
-/// Rejects principals such as `user:al`. Brokers accept them, so existing ACLs may have them and are not checked.
-fn check_principals(planner: &mut ApplyPlanner<'_>, created: &[&Acl]) {
-    for principal in created.iter().map(|acl| &acl.principal).collect::<BTreeSet<_>>() {
-        let is_misspelled =
-            |kind: &&str| principal.kind() != *kind && principal.kind().eq_ignore_ascii_case(kind);
-        if let Some(kind) = ["User", "Group"].into_iter().find(is_misspelled) {
-            planner.plan.problems.push(format!(
-                "the principal {principal} matches no client, because its type is case-sensitive: write {kind}:{}",
-                principal.name()
-            ));
-        }
-    }
+/// Existing ACLs pass, so that a file that was once applied does not keep a node from starting.
+fn reject_mistakes(planner: &mut ApplyPlanner<'_>, created: &[&Acl]) {
+    let mistakes: BTreeSet<&String> =
+        created.iter().filter_map(|acl| planner.spec.acl_mistakes.get(*acl)).collect();
+    let problems =
+        mistakes.iter().map(|mistake| format!("{mistake}. If you mean exactly this, add `literal: true`"));
+    planner.plan.problems.extend(problems);
 }

@@ -45,11 +45,12 @@ fn acl(random: &mut Random) -> Value {
     let operations = ["read", "write", "all", "alter", "create-tokens"];
     json!({
         "principal": format!("User:{}", random.pick(&["a", "*", "CN=a, O=b"])),
-        "host": random.pick(&["*", "*", "192.0.2.0/24"]),
+        "host": random.pick(&["*", "*", "192.0.2.0/24", "name"]),
         random.pick(&["allow", "deny"]): [random.pick(&operations), random.pick(&operations)],
         random.pick(&["topics", "groups", "transactional_ids", "delegation_tokens", "users"]): [random.pick(&NAMES)],
         "cluster": random.one_in(3),
-        "literal": random.one_in(3),
+        "literal": true,
+        "prefixed": random.one_in(3),
     })
 }
 

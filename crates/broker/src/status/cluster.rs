@@ -15,7 +15,7 @@ use chronik_replica::MemberState;
 use chronik_status::{
     BrokerStatus, ClusterStatus, FollowerLag, FollowerTotal, LagReport, LinkNotice, MetadataRole,
     MetadataStatus, Mode, ObserverStatus, PARTITIONS_MAX, PartitionLag, PartitionStatus, PeerState,
-    PeerStatus, TopicSummary, Totals, VoterStatus,
+    PeerStatus, Problem, TopicSummary, Totals, VoterStatus, mistaken_acls,
 };
 
 use super::StatusReporter;
@@ -165,7 +165,7 @@ impl StatusReporter {
             id_conflicts: conflicts.map(|conflict| conflict.problem).collect(),
             apply_error: self.apply_error.lock().clone(),
             link_notices,
-            security_problems: self.differing_settings.lock().clone(),
+            security_problems: self.security_problems(&image),
             totals: survey.totals,
             partitions: survey.bad,
             partitions_left_out: survey.omitted,
@@ -174,6 +174,12 @@ impl StatusReporter {
         };
         self.replace_former_addresses(&mut status);
         status.with_problems()
+    }
+
+    fn security_problems(&self, image: &Image) -> Vec<Problem> {
+        let mistaken = image.security().acls().mistaken();
+        let notice = mistaken.first().and_then(|acl| Some(mistaken_acls(mistaken.len(), &acl.mistake()?)));
+        self.differing_settings.lock().iter().cloned().chain(notice).collect()
     }
 
     /// Replaces each address from before the cluster was copied or moved with the one that this node dials, or leaves

@@ -255,9 +255,7 @@ fn a_change_states_its_effect() {
     expect(&node, "cluster alter --set log.retention.hours=1", 0, "set log.retention.minutes with --node 1");
     assert!(!stderr(&node.admin(&["cluster", "alter", "--set", "log.retention.ms=1d"])).contains("warning"));
     let denied = |principal| stderr(&node.admin(&["acl", "deny", principal, "read", "--topic", "t"]));
-    assert!(
-        denied("user:al").contains("did you mean User:al?") && !denied("User:al").contains("did you mean")
-    );
+    assert!(denied("user:al").contains("write User:al") && !denied("User:al").contains("write User:"));
 }
 
 #[test]

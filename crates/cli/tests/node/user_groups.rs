@@ -234,12 +234,11 @@ fn groups_are_validated_limited_and_authorized() {
         "Group:opps has no local members",
     );
     assert_has(&site.admin(&node, "acl list --principal group:opps"), "deny  Group:opps");
-    for (words, expected) in [
-        ("acl deny Groups:ops all --cluster", "did you mean Group:ops?"),
-        ("user group add ops al@EXAMPLE.COM", "looks like a Kerberos principal"),
-    ] {
-        assert_has(&stderr(&site.run(&node, "admin", words, "")), expected);
-    }
+    assert_has(&site.fails(&node, "admin", "acl deny Groups:ops all --cluster", ""), "write Group:ops");
+    assert_has(
+        &stderr(&site.run(&node, "admin", "user group add ops al@EXAMPLE.COM", "")),
+        "looks like a Kerberos principal",
+    );
     assert_has(
         &site.admin(&node, "acl explain al@EXAMPLE.COM read orders"),
         "looks like a Kerberos principal",
@@ -484,4 +483,42 @@ fn a_token_without_its_groups_claim_escapes_no_denial() {
         assert_eq!(read.status, expected, "{flags:?}");
         assert_eq!(read.body.contains("sasl.oauthbearer.allow.missing.groups"), expected == 403);
     }
+}
+
+#[test]
+fn a_rule_that_cannot_match_is_rejected_unless_it_is_literal() {
+    let site = Site::new();
+    let (node, admin) = (site.start(&["--ephemeral"]), basic("admin"));
+    let cluster = get(&node, &admin, "/v1/cluster/status").json();
+    let path = format!("/v3/clusters/{}/acls", cluster["cluster_id"].as_str().unwrap());
+    let form_headers = format!("{admin}Content-Type: application/x-www-form-urlencoded\r\n");
+    for (is_literal, flag, field) in [(false, "", ""), (true, " --literal", "&literal=literal")] {
+        assert!(!site.admin(&node, "acl list").contains("pii"));
+        let command = format!("acl deny Group:a read --topic *.pii{flag}");
+        let file = format!(
+            "acls: [{{principal: 'Group:b', deny: [read], topics: ['*.pii'], literal: {is_literal}}}]"
+        );
+        let body = json!({
+            "resource_type": "TOPIC", "resource_name": "*.pii", "pattern_type": "LITERAL", "principal": "Group:c",
+            "operation": "READ", "permission": "DENY", "literal": is_literal,
+        });
+        let form =
+            format!("principal=Group:d&permission=deny&operation=Read&kind=topic&resource=*.pii{field}");
+        let outputs = [site.run(&node, "admin", &command, ""), site.run(&node, "admin", "apply -", &file)]
+            .map(|output| (output.status.success(), stdout(&output) + &stderr(&output)));
+        let responses = [
+            send(&node, "POST", &admin, &path, &body),
+            node.send("POST", "/console/access/rules", &form_headers, &form),
+        ]
+        .map(|response| (response.status < 400, response.body));
+        for (is_created, text) in outputs.into_iter().chain(responses) {
+            assert_eq!((is_created, text.contains("common prefix")), (is_literal, !is_literal), "{text}");
+        }
+    }
+    assert_has(&site.admin(&node, "cluster status --check"), "4 ACLs may never match");
+    assert_has(&stderr(&site.run(&node, "admin", "acl list", "")), "deny Group:c Read Topic:*.pii: ");
+    let exported = site.admin(&node, "export");
+    site.admin(&node, "acl remove --topic *.pii");
+    assert!(!site.admin(&node, "cluster status").contains("ACL"));
+    assert!(site.run(&node, "admin", "apply -", &exported).status.success(), "{exported}");
 }

@@ -31,6 +31,8 @@ struct AclSpec {
     operation: Option<String>,
     /// `ALLOW` or `DENY`.
     permission: Option<String>,
+    /// Creates the ACL even if it cannot match what it seems to name.
+    literal: bool,
 }
 
 /// A batch of ACLs.
@@ -138,20 +140,27 @@ impl AclSpec {
     /// Converts to an ACL. All fields except the host are required.
     fn acl(&self) -> Result<AclBinding, ApiError> {
         let missing = |name: &'static str| move || error(400, 400, format!("{name} is missing"));
-        Ok(AclBinding {
+        let acl = AclBinding {
             permission: self.permission()?.ok_or_else(missing("permission"))?,
             principal: self.principal.clone().ok_or_else(missing("principal"))?,
             operation: self.operation()?.ok_or_else(missing("operation"))?,
             kind: self.kind()?.ok_or_else(missing("resource_type"))?,
             pattern: self.pattern()?.ok_or_else(missing("resource_name"))?,
             host: self.host.clone().unwrap_or_else(|| "*".to_owned()),
-        })
+        };
+        match acl.mistake().filter(|_| !self.literal) {
+            Some(mistake) => {
+                Err(error(400, 400, format!("{mistake}. If you mean exactly this, add \"literal\": true")))
+            }
+            None => Ok(acl),
+        }
     }
 
     /// Returns whether a field is present but empty, as with an unset variable in a script.
     fn has_gaps(&self) -> bool {
-        let Self { resource_type, resource_name, pattern_type, principal, host, operation, permission } =
-            self;
+        let Self {
+            resource_type, resource_name, pattern_type, principal, host, operation, permission, ..
+        } = self;
         [resource_type, resource_name, pattern_type, principal, host, operation, permission]
             .into_iter()
             .any(|text| text.as_deref() == Some(""))
