@@ -85,7 +85,7 @@ fn print(args: &ConfigArgs, settings: &Settings) {
         })
         .map(|(setting, value, source)| SettingRow {
             name: setting.name.to_owned(),
-            value: value.map(ToString::to_string),
+            value: value.map(|value| value.redacted()),
             source: source.to_string(),
             default: setting.default,
             flag: if setting.has_flag() { format!("--{}", setting.flag()) } else { String::new() },
@@ -94,7 +94,7 @@ fn print(args: &ConfigArgs, settings: &Settings) {
         .filter(|row| !args.changed || row.source != "default")
         .chain(settings.of_listeners().map(|(name, layer)| SettingRow {
             name,
-            value: Some(layer.value.to_string()),
+            value: Some(layer.value.redacted()),
             source: layer.source.to_string(),
             default: None,
             flag: String::new(),

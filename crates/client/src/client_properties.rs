@@ -86,11 +86,17 @@ impl ClientProperties {
 
     /// Returns whether `name` is safe to print. The rest of a wrapped password also parses as a property.
     pub fn is_printable_name(&self, name: &str) -> bool {
+        /// Nearly every property of Kafka's clients has one of these.
+        const PROPERTY_WORDS: &str = "api auth auto batch bootstrap broker buffer bytes class classes client compression \
+            config connections consumer deserializer enable fetch group https id isolation level max metadata metric \
+            metrics ms partition partitioner producer protocol providers queue request sasl schema security serializer \
+            servers socket ssl sso topic";
         let has_value = self.0.get(name).is_some_and(|property| !property.value.trim_matches('=').is_empty());
         let is_dotted =
             name.contains('.') && name.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '.' | '_' | '-'));
         let is_security = name.starts_with("ssl.") || name.starts_with("sasl.");
-        (is_dotted && (has_value || is_security))
+        let has_known_word = name.split('.').any(|word| PROPERTY_WORDS.split(' ').any(|known| known == word));
+        (is_dotted && has_known_word && (has_value || is_security))
             || ["acks", "debug", "partitioner", "retries"].contains(&name)
     }
 

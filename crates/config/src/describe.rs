@@ -250,13 +250,13 @@ fn describe_node_setting(setting: &Setting, settings: &Settings) -> DescribedSet
         .iter()
         .map(|layer| Synonym {
             name: setting.name,
-            value: layer.value.to_string(),
+            value: layer.value.redacted(),
             source: ConfigSource::from(&layer.source),
         })
         .collect();
     DescribedSetting {
         name: setting.name,
-        value: settings.get(setting.name).filter(|_| !is_sensitive).map(ToString::to_string),
+        value: settings.get(setting.name).filter(|_| !is_sensitive).map(|value| value.redacted()),
         read_only: setting.change == UpdateMode::AtStart,
         is_sensitive,
         source: ConfigSource::from(settings.source(setting.name)),

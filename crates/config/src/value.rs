@@ -48,6 +48,21 @@ impl fmt::Debug for Password {
     }
 }
 
+impl Value {
+    /// Returns the value for listings: as it is displayed, but without the user and password of a URL.
+    pub fn redacted(&self) -> String {
+        let text = self.to_string();
+        let url =
+            text.split_once("://").filter(|(scheme, _)| scheme.to_ascii_lowercase().starts_with("http"));
+        match url.and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once('@')?.1))) {
+            Some((scheme, address)) if matches!(self, Self::Text(_)) => {
+                format!("{scheme}://{HIDDEN}@{address}")
+            }
+            _ => text,
+        }
+    }
+}
+
 impl fmt::Display for Value {
     /// Kafka's form: plain numbers, lists with commas.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

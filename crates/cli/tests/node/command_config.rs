@@ -149,3 +149,15 @@ fn a_tilde_is_the_home_directory_unless_data_is_already_there() {
         stdout(&kept).contains(" ~/x ") && stderr(&kept).contains("is used instead of the home directory")
     );
 }
+
+#[test]
+fn the_password_in_a_url_setting_is_not_listed() {
+    let listed = stdout(&run(&["config", "--json", "--otlp-endpoint", "http://a:hunter2@127.0.0.1:1"]));
+    // Without OAUTHBEARER, the node does not use this URL.
+    let node =
+        Node::start(&["--ephemeral", "--sasl-oauthbearer-jwks-endpoint-url", "http://a:hunter2@127.0.0.1:1"]);
+    let described = stdout(&node.admin(&["cluster", "configs", "--node", "1", "--json"]));
+    for text in [listed, described] {
+        assert!(text.contains("http://[hidden]@127.0.0.1:1") && !text.contains("hunter2"), "{text}");
+    }
+}

@@ -101,6 +101,7 @@ fn a_node_rejects_files_classes_and_providers() {
         ("sasl.oauthbearer.token=t\nschema.registry.url=file:///no/hunter2", "URLs such as"),
         ("sasl.oauthbearer.token=t\nsasl.password=hunter2", "sasl.password: it has no effect"),
         ("sasl.oauthbearer.token=t\nhunter2", "a malformed property"),
+        ("sasl.oauthbearer.token=t\nmy.hunter2=c", "a malformed property"),
         ("security.protocol=hunter2", "security.protocol: use PLAINTEXT"),
     ] {
         let error = rejection(&format!("{oauth}\n{text}"));
