@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use chronik_access::{Principal, parse_local_group, parse_member, parse_new_member};
 use chronik_client::AccessApi;
-use chronik_status::{UserGroupChanges, UserGroupOutcome};
+use chronik_status::{AclExplainRequest, UserGroupChanges, UserGroupOutcome};
 use clap::{Args, Subcommand};
 
 use crate::connect::ConnectArgs;
@@ -134,6 +134,7 @@ pub async fn run(cluster: &ConnectArgs, args: &UserGroupArgs) -> anyhow::Result<
         UserGroupCommand::Remove { group, users } => return remove(cluster, &api, group, users).await,
         UserGroupCommand::Delete { group } => {
             cluster.name_cluster(None)?;
+            warn_of_lockout(cluster, group, None).await;
             print(cluster, &[api.delete_user_group(group).await?]);
         }
     }
@@ -150,6 +151,7 @@ async fn remove(
     cluster.name_cluster(None)?;
     let remove = users.iter().map(Principal::to_string).collect();
     let changes = UserGroupChanges { remove, ..UserGroupChanges::default() };
+    warn_of_lockout(cluster, group, Some(&changes.remove)).await;
     let groups = if group == ALL_GROUPS {
         let all = api.user_groups(None).await?.into_iter();
         let theirs = all.filter(|one| one.members.iter().any(|member| changes.remove.contains(member)));
@@ -180,6 +182,28 @@ async fn remove(
         code = ExitCode::FAILURE;
     }
     Ok(code)
+}
+
+/// Warns if the caller is about to leave the group that lets it administer the cluster. `None` removes all members.
+async fn warn_of_lockout(cluster: &ConnectArgs, group: &str, removed: Option<&[String]>) {
+    let Some(api) = hint_api(cluster) else { return };
+    let Ok(user) = api.own_principal().await else { return };
+    if removed.is_some_and(|removed| !removed.contains(&user)) {
+        return;
+    }
+    let (operation, resource_type) = ("Alter".to_owned(), "Cluster".to_owned());
+    let request = AclExplainRequest { user, operation, resource_type, ..AclExplainRequest::default() };
+    if let Ok(decision) = api.explain(&request).await
+        && let Some(deciding) = decision.group.filter(|deciding| group == ALL_GROUPS || deciding == group)
+        && decision.allowed
+        && !decision.claimed_groups.contains(&deciding)
+    {
+        output::warning(&output::printable(&format!(
+            "without the group {deciding}, {} can lose Alter on the cluster, and with it the permission to undo this: \
+             another administrator, or admin.password.file, can restore it",
+            request.user
+        )));
+    }
 }
 
 fn print(cluster: &ConnectArgs, outcomes: &[UserGroupOutcome]) {

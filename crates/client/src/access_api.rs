@@ -86,6 +86,18 @@ impl AccessApi {
         self.send(Method::POST, "/v1/acls/explain", Some(json!(request))).await
     }
 
+    /// Returns this client's principal, as the cluster sees it.
+    ///
+    /// # Errors
+    /// The request fails.
+    pub async fn own_principal(&self) -> Result<String, HttpError> {
+        #[derive(serde::Deserialize)]
+        struct OwnIdentity {
+            principal: String,
+        }
+        Ok(self.send::<OwnIdentity>(Method::GET, "/v1/identity", None).await?.principal)
+    }
+
     /// Sends a request to the first node that can handle it.
     async fn send<T: DeserializeOwned>(
         &self,

@@ -522,3 +522,22 @@ fn a_rule_that_cannot_match_is_rejected_unless_it_is_literal() {
     assert!(!site.admin(&node, "cluster status").contains("ACL"));
     assert!(site.run(&node, "admin", "apply -", &exported).status.success(), "{exported}");
 }
+
+#[test]
+fn leaving_the_group_of_administrators_warns_of_a_lockout() {
+    let site = Site::new();
+    let node = site.start(&["--ephemeral"]);
+    site.admin(&node, "acl allow Group:ops all --cluster");
+    site.admin(&node, "user group add staff alice");
+    for (words, warns) in [
+        ("remove ops bob", false),
+        ("remove staff alice", false),
+        ("remove * alice", true),
+        ("delete ops", true),
+    ] {
+        site.admin(&node, "user group add ops alice bob");
+        let output = site.run(&node, "alice", &format!("user group {words}"), "");
+        let has_warned = stderr(&output).contains("User:alice can lose Alter on the cluster");
+        assert_eq!((output.status.success(), has_warned), (true, warns), "{words}");
+    }
+}
