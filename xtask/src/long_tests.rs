@@ -31,7 +31,7 @@ pub const ROUTE_COST: &str = "crates/cli/tests/bounds::http::routes_have_bounded
 
 /// The client suites of [`Step::Clients`], [`Step::Frameworks`] and [`Step::InstallSuites`].
 const HTTP_SUITES: &[&str] = &["python-schemathesis"];
-const FRAMEWORK_SUITES: &[&str] = &["java-connect", "java-flink", "node-confluent"];
+const FRAMEWORK_SUITES: &[&str] = &["java-connect", "java-flink", "node-confluent", "python-keycloak"];
 const INSTALL_SUITES: &[&str] =
     &["install-chart", "install-image", "install-npm", "install-packages", "install-wheel"];
 
@@ -116,7 +116,7 @@ enum Step {
     RouteCost,
     /// Schemathesis, on the HTTP API (needs Python).
     Clients,
-    /// Kafka Connect, Flink, and Confluent's client for Node.js (needs Java, Maven, Node.js and a C++ compiler).
+    /// Kafka Connect, Flink, Keycloak, and Confluent's client for Node.js (needs Java, Maven, Python, Node.js and a C++ compiler).
     Frameworks,
     /// The packages, images, chart, wheel and npm package, made from the debug binary (needs `.ci/install`).
     InstallSuites,
