@@ -82,9 +82,12 @@ fn a_running_cluster_gets_inter_broker_authentication_in_two_rolling_restarts() 
     let acls = ["--authorizer-class-name", "acl", "--allow-everyone-if-no-acl-found=true"];
     let with_secret = [&acls[..], &["--cluster-secret-file", &secret]].concat();
     let optional = [&with_secret[..], &["--cluster-secret-required=false"]].concat();
-    // After a restart, partitions are not on their preferred leader for a while.
+    // After a restart, partitions are not on their preferred leader for a while. The ACL settings differ during the
+    // first round.
     let is_in_sync = |status: &Value| {
-        let is_expected = |problem: &Value| problem["kind"] == "not-led-by-preferred";
+        let is_expected = |problem: &Value| {
+            problem["kind"] == "not-led-by-preferred" || problem["advice"] == "align-settings"
+        };
         status["brokers"].as_array().is_some_and(|brokers| brokers.len() == 3)
             && status["problems"].as_array().is_some_and(|problems| problems.iter().all(is_expected))
     };
