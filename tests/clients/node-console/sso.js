@@ -352,7 +352,7 @@ test('chronik login works with the restrictions of other providers of single sig
   const chronik = (/** @type {string[]} */ ...args) => run([...args, '--profile', 'strict'], { home, input: 'x\n' })
   assert.match((await chronik('login', '-b', broker)).err, /pass --client-secret-file/)
   const { out, err } = await chronik('login', '-b', broker, '--client-secret-file', path.join(home, 'password'))
-  assert.match(err + out, /sso.cli.offline.access[^]*logged in as User:sso\/carol/)
+  assert.match(err + out, /sso.cli.offline.access.*logged in as User:sso\/carol/s)
   assert.ok(!(await run(['profile', 'describe', 'strict'], { home })).out.includes(PASSWORD))
 
   const file = path.join(home, 'chronik/profiles/strict.properties')
