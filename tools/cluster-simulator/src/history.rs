@@ -135,8 +135,9 @@ impl History {
             let first = offsets.start.max(self.partition(partition).deleted_to);
             let found = entries.iter().map(|(offset, ..)| *offset).filter(|offset| *offset >= first);
             ensure!(
-                found.eq(first..offsets.end),
-                "{partition}: node {node} skips records within {offsets:?}"
+                found.clone().eq(first..offsets.end),
+                "{partition}: node {node} skips records within {offsets:?}, and returns {:?}",
+                found.collect::<Vec<_>>()
             );
         }
         for &(offset, entry, is_visible) in entries {
