@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use chronik_base::NodeId;
 use chronik_log::AppendError;
+use chronik_records::BatchHeader;
 use chronik_replica::{
     Append, FollowerAction, FollowerError, FollowerState, StreamId, SubscriptionRequest, SubscriptionResponse,
 };
@@ -21,6 +22,8 @@ pub(crate) enum FollowError {
     Log(#[from] AppendError),
     #[error("the stream of epoch {0} contains records of a later leader epoch: resubscribing")]
     LaterEpoch(i32),
+    #[error("the leader's local log now starts at {0}, after the end of this one: resubscribing")]
+    Overtaken(i64),
 }
 
 impl Partition {
@@ -175,6 +178,10 @@ impl Partition {
         let (taken, _) = self.change_locked(self.lock_for_log(), wakers, |state, _| {
             let ReplicaRole::Follower(follower) = &mut state.role else { return Ok(()) };
             follower.on_append(append)?;
+            if append.base_offset < append.log_start && self.would_keep_gap(&batches, append.log_start) {
+                follower.on_disconnected();
+                return Err(FollowError::Overtaken(append.log_start));
+            }
             // Large batches are sent from files. If the leader is replaced and truncates its log before they are sent,
             // those ranges may hold its successor's records. Appended after records that only the old leader had, they
             // would hide the divergence from every later leader.
@@ -193,6 +200,15 @@ impl Partition {
             self.follow_log_start(&mut state.role)
         });
         taken
+    }
+
+    /// Returns whether the leader's local retention has deleted the records between a tiered log and `batches`. Such a
+    /// log does not follow the leader's start, so its readers would skip them, although the remote log has them.
+    #[cold]
+    fn would_keep_gap(&self, batches: &[u8], leader_start: i64) -> bool {
+        let (tiering, end) = (self.settings().tiering, self.log.log_end_offset());
+        (self.tier().is_some() || tiering.is_enabled && !tiering.is_compacted)
+            && BatchHeader::parse(batches).is_ok_and(|first| end < first.base_offset.min(leader_start))
     }
 
     /// Returns how far this replica follows its leader's local log start. A leader may lack uploaded records only because
