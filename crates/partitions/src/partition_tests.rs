@@ -441,6 +441,26 @@ fn a_follower_rejects_records_of_a_later_epoch_from_a_deposed_leader() {
 }
 
 #[test]
+fn a_tiered_follower_accepts_no_gap_below_its_leaders_local_start() {
+    for is_tiered in [true, false] {
+        let mut world = World::new();
+        world.happen(&Event::Metadata { leader: 2, is_new_epoch: true, both_in_sync: true });
+        world.stream += 1;
+        let (partition, stream, mut wakers) = (world.partition.clone(), world.stream(), Wakers::default());
+        partition.set_remote(is_tiered.then(|| chronik_meta::RemoteLog { end: 5, ..Default::default() }));
+        partition.subscribe(stream, true).unwrap();
+        let response = SubscriptionResponse::Stream { high_watermark: 0, log_start: 0 };
+        partition.on_subscription_response(stream, response, &mut wakers).unwrap();
+        let (epoch, mut records) = (partition.leader_epoch(), batch().to_vec());
+        chronik_records::set_position(&mut records, 5, epoch);
+        let append = Append { epoch, stream, base_offset: 0, end_offset: 6, high_watermark: 6, log_start: 5 };
+        let appended = partition.append_from_leader(&append, records.into(), &mut wakers);
+        let expected = if is_tiered { (false, 0) } else { (true, 6) };
+        assert_eq!((appended.is_ok(), partition.log.log_end_offset()), expected);
+    }
+}
+
+#[test]
 fn a_lagging_follower_writes_committed_records_directly_to_its_segment() {
     let mut world = World::new();
     world.happen(&Event::Metadata { leader: 2, is_new_epoch: true, both_in_sync: false });
