@@ -28,7 +28,11 @@ impl RepeatableResponse for OffsetCommitResponse {
 pub(crate) fn is_loading_or_moved(code: i16) -> bool {
     matches!(
         ErrorCode::from_code(code),
-        Some(ErrorCode::CoordinatorLoadInProgress | ErrorCode::NotCoordinator)
+        Some(
+            ErrorCode::CoordinatorLoadInProgress
+                | ErrorCode::NotCoordinator
+                | ErrorCode::CoordinatorNotAvailable
+        )
     )
 }
 

@@ -420,7 +420,11 @@ async fn a_failed_time_lookup_is_not_the_end() {
 
 #[tokio::test]
 async fn an_offset_fetch_waits_for_its_coordinator() {
-    let rejections = vec![ErrorCode::CoordinatorLoadInProgress, ErrorCode::NotCoordinator];
+    let rejections = vec![
+        ErrorCode::CoordinatorLoadInProgress,
+        ErrorCode::NotCoordinator,
+        ErrorCode::CoordinatorNotAvailable,
+    ];
     let (broker, options) = start(FakeBroker { rejections, ..FakeBroker::default() }).await;
     let client = Client::connect(options).await.unwrap();
     assert!(client.committed_offsets("g").await.unwrap().is_empty());
