@@ -240,7 +240,8 @@ impl LinkSyncer {
                 .filter(|(_, linked)| linked.state == MirrorState::Mirroring)
                 .collect();
             let reports = self.reporter.collect(&image, &topics).await;
-            if reports.failures.is_empty() || !retry.wait().await {
+            let is_complete = reports.failures.is_empty() && !has_starting_mirror(&topics, &reports);
+            if is_complete || !retry.wait().await {
                 break (offset_bounds(&topics, &reports), reports.failures);
             }
         };
@@ -366,6 +367,18 @@ fn offset_bounds(
     bounds
 }
 
+/// Returns whether the leader of a partition has neither reached the source yet nor failed to.
+fn has_starting_mirror(topics: &[MirrorTopic<'_>], reports: &MirrorReports) -> bool {
+    topics.iter().any(|(topic, linked)| {
+        topic.partitions.iter().any(|(index, partition)| {
+            let report = reports.get(topic.id, index);
+            partition.leader >= 0
+                && !linked.stopped.contains_key(&index)
+                && report.is_none_or(|report| report.source_end.is_none() && report.problem.is_none())
+        })
+    })
+}
+
 fn is_worth_recording((_, linked): MirrorTopic<'_>, caught_up_ms: Timestamp) -> bool {
     let step_ms = (linked.source.delete_retention_ms.unwrap_or(i64::MAX) / 4)
         .clamp(CAUGHT_UP_STEP_MIN_MS, CAUGHT_UP_STEP_MAX_MS);
@@ -399,6 +412,16 @@ mod tests {
         let bounds = offset_bounds(&[orders(&linked_image())], &reports);
         assert_eq!(bounds, BTreeMap::from([(TopicPartition::new("orders", 0), 0..=5)]));
         assert!(offset_bounds(&[orders(&stopped_image(MirrorStopCause::Recreated))], &reports).is_empty());
+    }
+
+    #[test]
+    fn a_mirror_is_starting_until_it_reaches_the_source_or_fails() {
+        let failed = MirrorReport { problem: Some("denied".to_owned()), ..MirrorReport::default() };
+        for (second, expected) in [(MirrorReport::default(), true), (failed, false), (caught_up(0), false)] {
+            let reports = reports([caught_up(5), second]);
+            assert_eq!(has_starting_mirror(&[orders(&linked_image())], &reports), expected);
+        }
+        assert!(has_starting_mirror(&[orders(&linked_image())], &reports([caught_up(5)])));
     }
 
     #[test]

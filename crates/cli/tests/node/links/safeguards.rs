@@ -96,6 +96,18 @@ fn hidden_groups_need_consent_if_offsets_are_not_synced() {
 }
 
 #[test]
+fn an_explicit_sync_waits_for_the_mirrors_that_it_creates() {
+    let clusters = Clusters::new();
+    let Clusters { source, target } = &clusters;
+    link_without_periodic_syncs(&clusters, "--topics *");
+    for topic in ["a", "b", "c"] {
+        source.ok(&format!("topic create {topic} -p 20"));
+        source.ok(&format!("group reset-offsets billing --topic {topic} --to-offset 0 --execute"));
+        target.ok("link sync old");
+    }
+}
+
+#[test]
 fn a_rebalancing_group_blocks_the_promotion() {
     let Clusters { source, target } = &Clusters::new().linked();
     let assert_blocked = |cause: &str| {
