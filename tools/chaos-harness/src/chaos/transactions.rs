@@ -105,6 +105,7 @@ impl Transactions {
 
     /// Stops the workloads and compares their ledgers with what consumers receive.
     pub fn settle(&mut self, cluster: &Cluster, within: Duration, summary: &mut Summary) -> Result<()> {
+        self.java.iter().for_each(Java::drain);
         let (ledger, failures) = self.producers.finish();
         let clients = cluster.clients();
         let transfers = history::read_all(&clients, &[BANK], within)?;

@@ -29,6 +29,8 @@ pub struct Java {
 #[derive(Default)]
 struct State {
     stop: AtomicBool,
+    /// Set when the process is no longer killed.
+    is_draining: AtomicBool,
     /// Set when the process no longer needs to finish its work.
     is_abandoned: AtomicBool,
     starts: AtomicUsize,
@@ -79,6 +81,11 @@ impl Java {
         self.state.starts.load(Ordering::Relaxed)
     }
 
+    /// Stops killing the process, so that it can finish its work however long it needs to start.
+    pub fn drain(&self) {
+        self.state.is_draining.store(true, Ordering::SeqCst);
+    }
+
     /// Stops the process and returns its failure, if any.
     pub fn finish(&mut self) -> Option<String> {
         self.state.stop.store(true, Ordering::SeqCst);
@@ -101,7 +108,7 @@ fn watch(mut process: Child, stays: Duration, state: &State) -> Result<()> {
     while !state.stop.load(Ordering::SeqCst) {
         let ended = process.try_wait().context("waiting for java")?;
         ensure!(ended.is_none(), "the Java processors exited unexpectedly: {ended:?}");
-        if started.elapsed() > stays {
+        if started.elapsed() > stays && !state.is_draining.load(Ordering::SeqCst) {
             process.kill().context("killing java")?;
             return process.wait().map(drop).context("waiting for java");
         }
