@@ -552,7 +552,8 @@ impl BatchAppender<'_> {
         records: &Bytes,
         slot: usize,
     ) -> PartitionProduceResponse {
-        match self.links.forwarder().forward(partition, records, self.timeout_ms, self.time) {
+        let principal = || self.connection.limited_principal();
+        match self.links.forwarder().forward(partition, records, self.timeout_ms, self.time, &principal) {
             Ok(write) => {
                 self.forwarded.push((slot, write));
                 PartitionProduceResponse { index: partition.index, ..PartitionProduceResponse::default() }

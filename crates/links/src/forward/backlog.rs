@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_base::sync::Mutex;
 use chronik_base::{ErrorCode, Timestamp};
-use chronik_log::PartitionKey;
+use chronik_log::{PartitionKey, PrincipalLookup};
 use chronik_partitions::Partition;
 use chronik_records::BatchHeader;
 use tokio::sync::{Notify, oneshot};
@@ -77,10 +77,11 @@ impl ForwardBacklog {
         header: BatchHeader,
         deadline_ms: u64,
         wall_ms: Timestamp,
+        principal: PrincipalLookup<'_>,
     ) -> Result<ForwardedWrite, ForwardError> {
         let (key, committed_before) = (partition.key(), partition.high_watermark());
         let queue = self.queues.get(&key).map(|(_, queue)| queue);
-        let duplicate = match partition.local_log().check_forwarded(&header, wall_ms) {
+        let duplicate = match partition.local_log().check_forwarded(&header, wall_ms, principal) {
             Ok(duplicate) => duplicate,
             Err(_) if queue.is_some_and(|queue| queue.has_predecessor(&header)) => None,
             Err(error) => return Err(ForwardError::new(error.error_code(), error.to_string())),

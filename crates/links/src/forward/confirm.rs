@@ -35,8 +35,11 @@ impl ExpectedBatch {
             return false;
         }
         let offset = self.header.base_offset;
-        let known =
-            partition.local_log().check_forwarded(&self.header, context.node.wall_ms()).ok().flatten();
+        let known = partition
+            .local_log()
+            .check_forwarded(&self.header, context.node.wall_ms(), &|| None)
+            .ok()
+            .flatten();
         if known == Some(offset) {
             return true;
         }

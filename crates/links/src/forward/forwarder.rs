@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_base::sync::Mutex;
 use chronik_base::{BoxFuture, ErrorCode, TopicId, Uuid};
+use chronik_log::PrincipalLookup;
 use chronik_meta::Image;
 use chronik_partitions::{AppendTime, Partition};
 use chronik_records::BatchHeader;
@@ -106,6 +107,7 @@ impl Forwarder {
         records: &Bytes,
         timeout_ms: i32,
         time: AppendTime,
+        principal: PrincipalLookup<'_>,
     ) -> Result<ForwardedWrite, ForwardError> {
         let header = BatchHeader::parse(records)
             .map_err(|error| ForwardError::new(ErrorCode::CorruptMessage, error.to_string()))?;
@@ -116,8 +118,8 @@ impl Forwarder {
         let records = Bytes::copy_from_slice(records);
         let shared = self.by_link.lock().entry(link).or_default().clone();
         let mut backlog = shared.backlog.lock();
-        let write =
-            backlog.add(partition, records, header, time.now_ms + wait_limit_ms(timeout_ms), time.wall_ms)?;
+        let deadline_ms = time.now_ms + wait_limit_ms(timeout_ms);
+        let write = backlog.add(partition, records, header, deadline_ms, time.wall_ms, principal)?;
         let has_task = std::mem::replace(&mut backlog.has_task, true);
         drop(backlog);
         if has_task {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_records::BatchHeader;
 
-use super::PartitionLog;
+use super::{PartitionLog, PrincipalLookup};
 use crate::error::AppendError;
 use crate::producers::SequenceVerdict;
 
@@ -42,17 +42,26 @@ impl PartitionLog {
         if is_new_epoch && state.epochs.entries().len() >= MIRRORED_EPOCHS_MAX {
             return Err(AppendError::TooManyEpochs { limit: MIRRORED_EPOCHS_MAX });
         }
-        // Only this cluster's coordinators are exempt for having no sequence.
-        self.check_producer_limit(&state, &BatchHeader { base_sequence: 0, ..*header }, &|| None)?;
-        self.push(&mut state, header, batch, now_ms, false)
+        let owner = self.admit_mirrored_producer(&mut state, header)?;
+        self.push(&mut state, header, batch, now_ms, false)?;
+        if owner.is_some() && state.producers.contains(header.producer_id) {
+            self.assign_producer(&mut state, header.producer_id, &|| owner.clone());
+        }
+        Ok(())
     }
 
     /// Checks a client's batch that the link's source is to append. Returns its base offset if the log already has it.
+    /// A new producer id counts for `principal` once the batch is mirrored.
     ///
     /// # Errors
     /// The batch could overtake another of its producer, is outdated, or would exceed the limit on producers.
-    pub fn check_forwarded(&self, header: &BatchHeader, now_ms: i64) -> Result<Option<i64>, AppendError> {
-        let state = self.lock();
+    pub fn check_forwarded(
+        &self,
+        header: &BatchHeader,
+        now_ms: i64,
+        principal: PrincipalLookup<'_>,
+    ) -> Result<Option<i64>, AppendError> {
+        let mut state = self.lock();
         let led_since_ms = state.led_since.map(|(since_ms, _)| since_ms);
         let expire_ms = self.shared.options.producer_id_expiration_ms;
         match state.producers.judge_forwarded(
@@ -62,7 +71,11 @@ impl PartitionLog {
             now_ms,
             expire_ms,
         )? {
-            SequenceVerdict::Append => self.check_producer_limit(&state, header, &|| None).map(|()| None),
+            SequenceVerdict::Append => {
+                self.check_producer_limit(&state, header, principal)?;
+                state.expect_producer(header, principal);
+                Ok(None)
+            }
             SequenceVerdict::Duplicate { base_offset, .. } => Ok(Some(base_offset)),
         }
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use chronik_base::{Clock, ErrorCode};
 use chronik_log::{LogManager, PartitionLog, PartitionOptions};
+use chronik_records::BatchHeader;
 use chronik_simulated_disk::{Crash, SimulatedDisk};
 
 use crate::common::*;
@@ -102,4 +103,47 @@ fn a_principal_leaves_producer_ids_for_others_until_its_own_expire_or_are_delete
     let kept = first.producers().len();
     assert!(kept <= 32);
     assert_eq!(add_producers(&first, Some("alice"), 800..1_000), 100 - kept);
+}
+
+#[test]
+fn producer_ids_without_an_owner_lock_no_principal_out() {
+    for (is_replicated, restarts) in [(true, false), (false, false), (true, true)] {
+        let disk = SimulatedDisk::new(1);
+        let (mut manager, [mut led, other]) = open(&disk);
+        for id in 0..300 {
+            if is_replicated {
+                let batch =
+                    [&other.log_end_offset().to_be_bytes()[..], &idempotent(id, 0, 0, 1)[8..]].concat();
+                other.append_follower(batch.into()).unwrap();
+            } else {
+                other.append_marker(id, 0, false, 0, 1, 0, RealClock.wall_ms()).unwrap();
+            }
+        }
+        if restarts {
+            manager.close().unwrap();
+            (manager, [led, _]) = open(&disk);
+        }
+        manager.set_max_producer_ids(200, 50);
+        assert_eq!(manager.stats().producer_ids, 300);
+        assert_eq!(add_producers(&led, Some("alice"), 0..200), 50);
+        assert_eq!(add_producers(&led, Some("bob"), 200..400), 38);
+        assert_eq!(add_producers(&led, None, 400..600), 0);
+        manager.set_max_producer_ids(200, 100);
+        assert_eq!(add_producers(&led, Some("carol"), 600..800), 0);
+    }
+}
+
+#[test]
+fn a_forwarded_producer_counts_for_its_principal_and_leaves_room_for_the_mirror() {
+    let (manager, [log, _]) = open(&SimulatedDisk::new(1));
+    manager.set_max_producer_ids(200, 50);
+    let mirror = |id: &i64, forwarded_by: Option<&str>| {
+        let (batch, now_ms, end) = (idempotent(*id, 0, 0, 1), RealClock.wall_ms(), log.log_end_offset());
+        let header = BatchHeader::parse(&batch).unwrap().with_position(end, 0);
+        forwarded_by.is_none_or(|name| log.check_forwarded(&header, now_ms, &|| Some(name.into())).is_ok())
+            && log.append_mirrored(&header, &batch, end, now_ms).is_ok()
+    };
+    assert_eq!((0..200).take_while(|id| mirror(id, Some("alice"))).count(), 100);
+    assert_eq!((200..400).take_while(|id| mirror(id, None)).count(), 50);
+    assert_eq!((400..600).take_while(|id| mirror(id, Some("bob"))).count(), 25);
 }

@@ -1,6 +1,6 @@
 //! The state of a partition's local log, for other crates.
 
-use chronik_log::{AppendError, DamagedRange, PartitionLog, ProducerInfo};
+use chronik_log::{AppendError, DamagedRange, PartitionLog, PrincipalLookup, ProducerInfo};
 use chronik_records::BatchHeader;
 
 use super::state::Partition;
@@ -84,8 +84,13 @@ impl LocalLogView<'_> {
     }
 
     /// See [`PartitionLog::check_forwarded`].
-    pub fn check_forwarded(&self, header: &BatchHeader, now_ms: i64) -> Result<Option<i64>, AppendError> {
-        self.0.check_forwarded(header, now_ms)
+    pub fn check_forwarded(
+        &self,
+        header: &BatchHeader,
+        now_ms: i64,
+        principal: PrincipalLookup<'_>,
+    ) -> Result<Option<i64>, AppendError> {
+        self.0.check_forwarded(header, now_ms, principal)
     }
 
     /// See [`PartitionLog::is_damaged`].
