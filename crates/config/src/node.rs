@@ -571,6 +571,9 @@ node_settings! {
     max_transactional_ids_per_node: usize = "max.transactional.ids.per.node", ValueType::int_from(1), None, Some("500000"), Running, Transactions;
     /// The maximum number of partitions in open transactions, across all transactional ids that one node coordinates.
     max_transaction_partitions_per_node: usize = "max.transaction.partitions.per.node", ValueType::int_from(1), None, Some("500000"), Running, Transactions;
+    /// The maximum number of producer ids that the transactions coordinated by the node leave in partitions, with or
+    /// without records. Each counts once per partition, for `producer.id.expiration.ms`.
+    max_transaction_producer_ids_per_node: usize = "max.transaction.producer.ids.per.node", ValueType::int_from(1), None, Some("5000000"), Running, Transactions;
     /// How often the node checks for expired transactional ids.
     transaction_remove_expired_interval_ms: u64 = "transaction.remove.expired.transaction.cleanup.interval.ms", ValueType::int_from(1), Millis, Some("1h"), AtStart, Transactions;
     /// The number of partitions with which the transaction state topic is created.

@@ -175,7 +175,7 @@ families! {
 
 families! {
     COORDINATOR_SECTION, "Coordinator limits",
-    "The resources are `groups`, `offsets`, `members`, `group_bytes`, `transactional_ids` and `transaction_partitions`.";
+    "The resources are `groups`, `offsets`, `members`, `group_bytes`, `transactional_ids`, `transaction_partitions` and `transaction_producer_ids`.";
     COORDINATOR_USAGE = gauge "chronik_coordinator_usage" ["resource"], "How much of a resource the group and transaction coordinators of this node hold";
     COORDINATOR_LIMIT = gauge "chronik_coordinator_limit" ["resource"], "The limit of a resource: `max.groups.per.node` and the related settings";
     COORDINATOR_REJECTIONS = counter "chronik_coordinator_rejections" ["resource"], "Requests rejected with POLICY_VIOLATION because they would have exceeded the limit";

@@ -29,17 +29,20 @@ pub enum CoordinatorResource {
     TransactionalIds,
     /// Partitions in open transactions.
     TransactionPartitions,
+    /// Producer ids that transactions have left in partitions, once for each partition.
+    TransactionProducerIds,
 }
 
 impl CoordinatorResource {
     /// All resources.
-    pub const ALL: [CoordinatorResource; 6] = [
+    pub const ALL: [CoordinatorResource; 7] = [
         CoordinatorResource::Groups,
         CoordinatorResource::Offsets,
         CoordinatorResource::Members,
         CoordinatorResource::GroupBytes,
         CoordinatorResource::TransactionalIds,
         CoordinatorResource::TransactionPartitions,
+        CoordinatorResource::TransactionProducerIds,
     ];
 }
 
@@ -237,9 +240,13 @@ impl UsageAccount {
         }
     }
 
-    /// Charges two resources until the result is dropped, even if that exceeds their limits.
-    pub(crate) fn charge(&self, resources: [CoordinatorResource; 2], amounts: [usize; 2]) -> Charge {
-        let mut charge = Charge { account: self.clone(), resources, amounts: [0; 2] };
+    /// Charges resources until the result is dropped, even if that exceeds their limits.
+    pub(crate) fn charge<const N: usize>(
+        &self,
+        resources: [CoordinatorResource; N],
+        amounts: [usize; N],
+    ) -> Charge<N> {
+        let mut charge = Charge { account: self.clone(), resources, amounts: [0; N] };
         charge.set(amounts);
         charge
     }
@@ -255,24 +262,24 @@ impl OwnedUsage {
     }
 }
 
-/// The share of two resources that one piece of state holds.
+/// The share of `N` resources that one piece of state holds.
 #[derive(Debug)]
-pub(crate) struct Charge {
+pub(crate) struct Charge<const N: usize = 2> {
     account: UsageAccount,
-    resources: [CoordinatorResource; 2],
-    amounts: [usize; 2],
+    resources: [CoordinatorResource; N],
+    amounts: [usize; N],
 }
 
-impl Charge {
+impl<const N: usize> Charge<N> {
     pub(crate) fn account(&self) -> &UsageAccount {
         &self.account
     }
 
-    pub(crate) fn amounts(&self) -> [usize; 2] {
+    pub(crate) fn amounts(&self) -> [usize; N] {
         self.amounts
     }
 
-    pub(crate) fn set(&mut self, amounts: [usize; 2]) {
+    pub(crate) fn set(&mut self, amounts: [usize; N]) {
         if amounts == self.amounts {
             return;
         }
@@ -293,8 +300,8 @@ impl Charge {
     }
 }
 
-impl Drop for Charge {
+impl<const N: usize> Drop for Charge<N> {
     fn drop(&mut self) {
-        self.set([0; 2]);
+        self.set([0; N]);
     }
 }

@@ -34,6 +34,9 @@ fn names(resource: CoordinatorResource) -> ResourceLabels {
             "max.transaction.partitions.per.node",
             "abort long-running transactions",
         ),
+        CoordinatorResource::TransactionProducerIds => {
+            ("transaction_producer_ids", "max.transaction.producer.ids.per.node", "reuse transactional ids")
+        }
     };
     ResourceLabels { label, setting, remedy }
 }
@@ -56,6 +59,7 @@ impl CoordinatorLimits {
                 CoordinatorResource::GroupBytes => config.max_group_bytes_per_node,
                 CoordinatorResource::TransactionalIds => config.max_transactional_ids_per_node,
                 CoordinatorResource::TransactionPartitions => config.max_transaction_partitions_per_node,
+                CoordinatorResource::TransactionProducerIds => config.max_transaction_producer_ids_per_node,
             };
             self.shared.set_max(resource, max);
         }

@@ -60,6 +60,7 @@ impl TransactionalIds {
         let config = TransactionConfig {
             max_timeout_ms: config.transaction_max_timeout_ms,
             expiration_ms: i64::from(config.transactional_id_expiration_ms),
+            producer_id_expiration_ms: config.producer_id_expiration_ms,
             expiry_interval_ms: config.transaction_remove_expired_interval_ms,
             limits: groups.kind.limits.shared.clone(),
             ..TransactionConfig::default()

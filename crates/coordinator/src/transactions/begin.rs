@@ -30,7 +30,7 @@ impl TransactionCoordinator {
         if !self.transactions.contains_key(id) {
             let account = UsageAccount::new(&self.config.limits);
             if let Err(error) =
-                self.admit(id, &account, source, (CoordinatorResource::TransactionalIds, weight(id)))
+                self.admit(id, &account, source, &[(CoordinatorResource::TransactionalIds, weight(id))])
             {
                 return reject(error);
             }

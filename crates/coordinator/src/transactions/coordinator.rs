@@ -20,6 +20,8 @@ pub struct TransactionConfig {
     pub max_timeout_ms: i32,
     /// `transactional.id.expiration.ms`: how long an id is retained after its last transaction.
     pub expiration_ms: i64,
+    /// `producer.id.expiration.ms`: how long a partition keeps the id of an idle producer.
+    pub producer_id_expiration_ms: i64,
     /// `transaction.remove.expired.transaction.cleanup.interval.ms`: the interval between scans for expired ids.
     pub expiry_interval_ms: u64,
     /// How long a request waits for the previous transaction to end. It is then rejected with
@@ -35,6 +37,7 @@ impl Default for TransactionConfig {
         Self {
             max_timeout_ms: 900_000,
             expiration_ms: 7 * 24 * 60 * 60 * 1_000,
+            producer_id_expiration_ms: 24 * 60 * 60 * 1_000,
             expiry_interval_ms: 3_600_000,
             max_wait_ms: 500,
             limits: ResourceLimits::default(),
@@ -341,9 +344,9 @@ impl TransactionCoordinator {
         id: &Arc<str>,
         account: &UsageAccount,
         source: &RequestSource,
-        growth: (CoordinatorResource, usize),
+        growth: &[(CoordinatorResource, usize)],
     ) -> Result<(), ErrorCode> {
-        account.admit(id, source, &[growth]).map_err(|exceeded| {
+        account.admit(id, source, growth).map_err(|exceeded| {
             self.actions.push(TransactionAction::LimitExceeded(exceeded));
             LimitExceeded::ERROR
         })

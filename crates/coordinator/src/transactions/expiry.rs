@@ -28,6 +28,8 @@ impl TransactionCoordinator {
         if self.next_expiry <= now {
             self.next_expiry = now.saturating_add(self.config.expiry_interval_ms.max(1));
             self.expire();
+            let oldest = self.now.wall_ms.saturating_sub(self.config.producer_id_expiration_ms);
+            self.transactions.values_mut().for_each(|transaction| transaction.used_partitions.expire(oldest));
         }
     }
 

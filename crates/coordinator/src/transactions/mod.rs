@@ -38,6 +38,7 @@ mod list;
 mod partitions;
 mod record;
 mod transaction;
+mod used_partitions;
 
 pub use coordinator::{TransactionConfig, TransactionCoordinator};
 pub use event::{

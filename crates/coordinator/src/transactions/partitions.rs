@@ -7,6 +7,7 @@ use chronik_base::ErrorCode;
 use super::coordinator::{RequestOutcome, TransactionChange, TransactionCoordinator};
 use super::event::{AddPartitionsRequest, TransactionAction, TransactionResponse};
 use super::record::{TransactionState, TransactionValue};
+use super::used_partitions::UsedPartition;
 use crate::correlation::RequestId;
 use crate::limits::{CoordinatorResource, RequestSource};
 
@@ -61,12 +62,21 @@ impl TransactionCoordinator {
             return Ok(());
         }
         let new = request.partitions.iter().filter(|partition| !value.partitions.contains(partition));
-        let count = new.collect::<BTreeSet<_>>().len();
+        let new: BTreeSet<_> =
+            new.map(|partition| UsedPartition::new(request.producer.id, partition)).collect();
         let id = &request.transactional_id;
-        let Some(account) = self.transactions.get(id).map(|known| known.account().clone()) else {
-            return Ok(());
-        };
-        self.admit(id, &account, source, (CoordinatorResource::TransactionPartitions, count))
+        let Some(known) = self.transactions.get(id) else { return Ok(()) };
+        let unused = new.iter().filter(|partition| !known.used_partitions.contains(**partition)).count();
+        let growth = [
+            (CoordinatorResource::TransactionPartitions, new.len()),
+            (CoordinatorResource::TransactionProducerIds, unused),
+        ];
+        let account = known.account().clone();
+        self.admit(id, &account, source, &growth)?;
+        if let Some(known) = self.transactions.get_mut(id) {
+            known.used_partitions.add(new, self.now.wall_ms);
+        }
+        Ok(())
     }
 
     /// Merges the partitions into a write of the same producer that has not been returned to the caller yet. Returns

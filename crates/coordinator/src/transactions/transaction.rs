@@ -7,6 +7,7 @@ use chronik_base::TopicPartition;
 use super::NO_PRODUCER_EPOCH;
 use super::event::{EndingId, TransactionRequest};
 use super::record::TransactionValue;
+use super::used_partitions::UsedPartitions;
 use crate::correlation::RequestId;
 use crate::limits::{Charge, CoordinatorResource, RequestSource, UsageAccount};
 
@@ -41,6 +42,7 @@ pub(super) struct Transaction {
     pub(super) waiting: VecDeque<WaitingRequest>,
     /// When the transaction times out, on the monotonic clock.
     pub(super) deadline: Option<u64>,
+    pub(super) used_partitions: UsedPartitions,
     charge: Charge,
 }
 
@@ -55,6 +57,7 @@ impl Transaction {
             ending: None,
             waiting: VecDeque::new(),
             deadline: None,
+            used_partitions: UsedPartitions::new(account),
         }
     }
 

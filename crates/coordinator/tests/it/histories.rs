@@ -528,7 +528,7 @@ impl World {
             Vec::<&RequestId>::new(),
             "every request got a response"
         );
-        assert_eq!(CoordinatorResource::ALL.map(|resource| self.limits.used(resource)), [0; 6]);
+        assert_eq!(CoordinatorResource::ALL.map(|resource| self.limits.used(resource)), [0; 7]);
     }
 }
 

@@ -100,7 +100,7 @@ fn names_and_metadata_count_as_bytes() {
         assert_eq!(limits.used(CoordinatorResource::GroupBytes), 5);
     }
     delete(&mut h, "g");
-    assert_eq!(CoordinatorResource::ALL.map(|resource| limits.used(resource)), [0; 6]);
+    assert_eq!(CoordinatorResource::ALL.map(|resource| limits.used(resource)), [0; 7]);
 }
 
 #[test]
@@ -161,11 +161,11 @@ fn stored_state_above_the_limits_loads_and_is_served() {
     let mut h = Harness::loading(config(&limits));
     writes(&actions)[0].1.iter().for_each(|record| h.coordinator.load_record(record.clone()));
     h.coordinator.loaded(h.now);
-    assert_eq!(CoordinatorResource::ALL.map(|resource| limits.used(resource)), [1, 2, 0, 9, 0, 0]);
+    assert_eq!(CoordinatorResource::ALL.map(|resource| limits.used(resource)), [1, 2, 0, 9, 0, 0, 0]);
     assert_eq!(fetch(&mut h), 5);
     assert_eq!(errors(&mut h, None, offsets(GROUP, &[1, 2], "next")), [ErrorCode::None, REJECTED]);
     h.coordinator.resign();
-    assert_eq!(CoordinatorResource::ALL.map(|resource| limits.used(resource)), [0; 6]);
+    assert_eq!(CoordinatorResource::ALL.map(|resource| limits.used(resource)), [0; 7]);
 }
 
 #[test]
@@ -197,10 +197,10 @@ fn a_principal_is_charged_for_its_whole_group_until_the_coordinator_resigns() {
     let mut h = Harness::with(config(&limits));
     h.stable_group(2);
     let owned = || CoordinatorResource::ALL.map(|resource| limits.used_by("alice", resource));
-    assert_eq!(owned(), [0; 6]);
+    assert_eq!(owned(), [0; 7]);
     h.send_from(RequestSource::Principal("alice".into()), GroupRequest::JoinGroup(consumer_join(2)));
     assert_eq!(owned(), CoordinatorResource::ALL.map(|resource| limits.used(resource)));
     assert_eq!(limits.used_by("alice", CoordinatorResource::Members), 3);
     h.coordinator.resign();
-    assert_eq!(owned(), [0; 6]);
+    assert_eq!(owned(), [0; 7]);
 }

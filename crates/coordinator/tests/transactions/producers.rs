@@ -155,3 +155,19 @@ fn partitions_in_open_transactions_are_limited() {
     assert_eq!(limits.used(CoordinatorResource::TransactionPartitions), 0);
     assert_eq!(h.add(next, &[2, 3]), Ok(()));
 }
+
+#[test]
+fn the_producer_ids_that_markers_leave_are_limited_until_they_expire() {
+    let limits = ResourceLimits::default();
+    limits.set_max(CoordinatorResource::TransactionProducerIds, 2);
+    let mut h = Harness::with(TransactionConfig { limits: limits.clone(), ..Default::default() });
+    let mut producer = h.init();
+    for partitions in [&[0, 1][..], &[1]] {
+        assert_eq!(h.add(producer, partitions), Ok(()));
+        producer = h.end(producer, false).unwrap();
+        assert_eq!(h.add(producer, &[2]), Err(ErrorCode::PolicyViolation));
+        h.pass(13 * 3_600_000);
+    }
+    assert_eq!(limits.used(CoordinatorResource::TransactionProducerIds), 1);
+    assert_eq!(h.add(producer, &[1, 2]), Ok(()));
+}

@@ -205,7 +205,7 @@ fn limits_reject_a_member_and_release_their_charges() {
     group.set_topic("t", 1_000);
     limits.set_max(CoordinatorResource::GroupBytes, 100_000);
     assert_eq!(group.beat("a", 0, &[]), Err(ErrorCode::PolicyViolation));
-    assert_eq!(CoordinatorResource::ALL.map(|resource| limits.used(resource)), [0; 6]);
+    assert_eq!(CoordinatorResource::ALL.map(|resource| limits.used(resource)), [0; 7]);
     limits.set_max(CoordinatorResource::GroupBytes, 1_000_000);
     group.beat("a", 0, &[]).unwrap();
     assert_eq!(group.beat("b", 0, &[]), Err(ErrorCode::GroupMaxSizeReached));
