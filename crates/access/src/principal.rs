@@ -1,6 +1,8 @@
 //! Principals.
 
+use std::cmp::Ordering;
 use std::fmt;
+use std::hash::{Hash, Hasher};
 use std::str::FromStr;
 
 /// The principal type of users.
@@ -10,10 +12,12 @@ pub(crate) const USER: &str = "User";
 pub(crate) const GROUP: &str = "Group";
 
 /// A client identity, as named in ACLs: `User:alice`.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Clone, Debug, Eq)]
 pub struct Principal {
     kind: String,
     name: String,
+    /// Not part of the identity: comparisons ignore it.
+    display_name: Option<Box<str>>,
 }
 
 /// A string that is not a valid principal.
@@ -31,12 +35,12 @@ impl std::error::Error for PrincipalProblem {}
 impl Principal {
     /// Returns the principal `User:<name>`.
     pub fn user(name: impl Into<String>) -> Self {
-        Self { kind: USER.to_owned(), name: name.into() }
+        Self { kind: USER.to_owned(), name: name.into(), display_name: None }
     }
 
     /// Returns the principal `Group:<name>`, which in an ACL matches the group's members.
     pub fn group(name: impl Into<String>) -> Self {
-        Self { kind: GROUP.to_owned(), name: name.into() }
+        Self { kind: GROUP.to_owned(), name: name.into(), display_name: None }
     }
 
     /// Returns whether the type is `Group`.
@@ -59,9 +63,50 @@ impl Principal {
         &self.name
     }
 
+    /// Attaches the readable name from a token. Users may choose it, so it is only ever shown.
+    #[must_use]
+    pub fn with_display_name(self, name: Option<&str>) -> Self {
+        Self { display_name: name.map(Box::from), ..self }
+    }
+
+    /// Returns the readable name of a user whose name is an opaque id.
+    pub fn display_name(&self) -> Option<&str> {
+        self.display_name.as_deref()
+    }
+
+    fn identity(&self) -> (&str, &str) {
+        (&self.kind, &self.name)
+    }
+
     /// Returns true for `User:*`, which in an ACL matches all principals.
     pub fn is_wildcard(&self) -> bool {
         self.kind == USER && self.name == "*"
+    }
+}
+
+impl PartialEq for Principal {
+    #[inline]
+    fn eq(&self, other: &Self) -> bool {
+        self.identity() == other.identity()
+    }
+}
+
+impl Ord for Principal {
+    #[inline]
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.identity().cmp(&other.identity())
+    }
+}
+
+impl PartialOrd for Principal {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Hash for Principal {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.identity().hash(state);
     }
 }
 
@@ -71,7 +116,7 @@ impl FromStr for Principal {
     fn from_str(text: &str) -> Result<Self, PrincipalProblem> {
         match text.split_once(':') {
             Some((kind, name)) if !kind.is_empty() => {
-                Ok(Self { kind: kind.to_owned(), name: name.to_owned() })
+                Ok(Self { kind: kind.to_owned(), name: name.to_owned(), display_name: None })
             }
             _ => Err(PrincipalProblem(text.to_owned())),
         }

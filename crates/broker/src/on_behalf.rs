@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use chronik_access::{DenialCause, GroupNames, Operation, Principal, ResourceKind};
-use chronik_base::{BoxFuture, Chunk, KafkaApi, NodeId, Transport};
-use chronik_context::node_calls::{FORWARD_REQUEST, FORWARD_WITH_GROUPS};
+use chronik_base::{BoxFuture, CallError, Chunk, KafkaApi, NodeId, Transport};
+use chronik_context::node_calls::{FORWARD_REQUEST, FORWARD_WITH_GROUPS, FORWARD_WITH_NAME, unknown_kind};
 use chronik_meta::USER_GROUP_LEVEL;
 use chronik_partitions::join_chunks;
 use chronik_protocol::ApiKey;
@@ -72,6 +72,30 @@ impl OnBehalf {
         self.parts.quotas.charge_read(&self.admitted.principal, client_id, bytes)
     }
 
+    /// Calls another node. One of an earlier version gets the request without the client's readable name.
+    fn forward(
+        &self,
+        node: NodeId,
+        kind: u8,
+        payload: Bytes,
+        limit: Duration,
+    ) -> BoxFuture<Result<Bytes, CallError>> {
+        let Some(name) = self.admitted.principal.display_name() else {
+            return self.parts.peers.call(node, kind, payload, limit);
+        };
+        let (peers, named) = (self.parts.peers.clone(), with_name(name, kind, &payload));
+        let unnamed = named.slice(named.len() - payload.len()..);
+        let call = peers.call(node, FORWARD_WITH_NAME, named, limit);
+        Box::pin(async move {
+            match call.await {
+                Err(CallError::Refused { problem, .. }) if problem == unknown_kind(FORWARD_WITH_NAME) => {
+                    peers.call(node, kind, unnamed, limit).await
+                }
+                result => result,
+            }
+        })
+    }
+
     /// Returns the most bytes that `consumer_byte_rate` allows in one response.
     pub fn read_bytes_max(&self, client_id: &str) -> usize {
         self.parts.quotas.read_bytes_max(&self.admitted.principal, client_id)
@@ -94,7 +118,7 @@ impl KafkaApi for OnBehalf {
             });
         };
         let (kind, payload) = encode(&self.admitted, &request);
-        let call = self.parts.peers.call(node, kind, payload, limit);
+        let call = self.forward(node, kind, payload, limit);
         let level = self.parts.metadata.image().level();
         let remedy = match kind == FORWARD_WITH_GROUPS && level < USER_GROUP_LEVEL {
             true => "; a token with groups needs an upgraded node: finish the rolling upgrade",
@@ -104,7 +128,7 @@ impl KafkaApi for OnBehalf {
     }
 }
 
-/// Handles another node's [`FORWARD_REQUEST`] or [`FORWARD_WITH_GROUPS`] call.
+/// Handles another node's [`FORWARD_REQUEST`], [`FORWARD_WITH_GROUPS`] or [`FORWARD_WITH_NAME`] call.
 pub(crate) fn handle_peer_call(
     parts: &Arc<Parts>,
     kind: u8,
@@ -145,14 +169,25 @@ fn encode(client: &AdmittedClient, request: &[u8]) -> (u8, Bytes) {
     (kind, payload.freeze())
 }
 
+/// Returns the payload of a [`FORWARD_WITH_NAME`] call that wraps another.
+fn with_name(name: &str, kind: u8, payload: &[u8]) -> Bytes {
+    let length = u32::try_from(name.len()).unwrap_or(u32::MAX).to_be_bytes();
+    [&length[..], name.as_bytes(), &[kind], payload].concat().into()
+}
+
 fn decode(kind: u8, mut payload: Bytes) -> Option<(ConnectionContext, Bytes)> {
-    let is_checked = payload.try_get_u8().ok()? != 0;
     let text = |payload: &mut Bytes| {
         let length = usize::try_from(payload.try_get_u32().ok()?).ok()?;
         let bytes = (length <= payload.len()).then(|| payload.split_to(length))?;
         String::from_utf8(bytes.into()).ok()
     };
-    let (peer, principal) = (text(&mut payload)?.parse().ok()?, text(&mut payload)?.parse().ok()?);
+    let (name, kind) = match kind {
+        FORWARD_WITH_NAME => (Some(text(&mut payload)?), payload.try_get_u8().ok()?),
+        _ => (None, kind),
+    };
+    let is_checked = payload.try_get_u8().ok()? != 0;
+    let peer = text(&mut payload)?.parse().ok()?;
+    let principal = text(&mut payload)?.parse::<Principal>().ok()?.with_display_name(name.as_deref());
     let count = if kind == FORWARD_WITH_GROUPS { payload.try_get_u32().ok()? } else { 0 };
     let groups = match (kind, count) {
         (FORWARD_WITH_GROUPS, 0) => GroupNames::UNKNOWN,
@@ -221,6 +256,13 @@ mod tests {
             let is_known = principal != Principal::anonymous();
             let principal = Arc::new(principal);
             let client = AdmittedClient { principal, groups, peer, path: "/", is_checked: true };
+            let (inner, unnamed) = encode(&client, b"request");
+            let (named, _) = decode(FORWARD_WITH_NAME, with_name("Alice", inner, &unnamed)).unwrap();
+            assert_eq!(
+                named.principal().display_name(),
+                (*client.principal != Principal::anonymous()).then_some("Alice")
+            );
+            assert_eq!((&named.principal(), &named.claimed_groups()), (&client.principal, &client.groups));
             let (kind, payload) = encode(&client, b"request");
             for cut in 0..payload.len() - b"request".len() {
                 assert!(decode(kind, payload.slice(..cut)).is_none(), "{cut}");

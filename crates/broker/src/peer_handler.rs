@@ -7,9 +7,9 @@ use bytes::Bytes;
 use chronik_base::{BoxFuture, NodeId};
 use chronik_context::node_calls::{
     APPEND_AUDIT, APPEND_SHARED, BALANCE, BESIDE_BROKER, CHECK_TRUNCATIONS, CLUSTER_LINKS, DESCRIBE_QUORUM,
-    FORWARD_REQUEST, FORWARD_WITH_GROUPS, GET_END_OFFSETS, GET_LAG_HISTORY, GET_LOG_POSITIONS, GET_PRODUCERS,
-    JOIN_TRANSACTION, PAUSE_SHARE_MEMBER, READ_FOR_REPAIR, READ_SHARED, REMOTE_STORAGE, REPORT_QUEUES,
-    SHARE_STATE, SYNC_OFFSETS, WRITE_MARKERS,
+    FORWARD_REQUEST, FORWARD_WITH_GROUPS, FORWARD_WITH_NAME, GET_END_OFFSETS, GET_LAG_HISTORY,
+    GET_LOG_POSITIONS, GET_PRODUCERS, JOIN_TRANSACTION, PAUSE_SHARE_MEMBER, READ_FOR_REPAIR, READ_SHARED,
+    REMOTE_STORAGE, REPORT_QUEUES, SHARE_STATE, SYNC_OFFSETS, WRITE_MARKERS, unknown_kind,
 };
 use chronik_partitions::{FIRST_REPLICATION_KIND, carries_records};
 use chronik_peer::{InboundLink, PeerEvent, PeerHandler, PeerInfo};
@@ -59,7 +59,9 @@ impl PeerHandler for BrokerPeerHandler {
             APPEND_AUDIT => Box::pin(audit_topic::append_of_node(parts.replicas.clone(), payload)),
             JOIN_TRANSACTION => p24_add_partitions_to_txn::handle_peer_call(&parts.transactions, payload),
             WRITE_MARKERS => p27_write_txn_markers::handle_peer_call(&parts.replicas, &parts.groups, payload),
-            FORWARD_REQUEST | FORWARD_WITH_GROUPS => on_behalf::handle_peer_call(&parts, kind, payload),
+            FORWARD_REQUEST | FORWARD_WITH_GROUPS | FORWARD_WITH_NAME => {
+                on_behalf::handle_peer_call(&parts, kind, payload)
+            }
             READ_SHARED => Box::pin(shared_topic::read_for_node(parts.replicas.clone(), payload)),
             APPEND_SHARED => Box::pin(shared_topic::append_for_node(parts.replicas.clone(), payload)),
             READ_FOR_REPAIR | GET_PRODUCERS | GET_LOG_POSITIONS | CHECK_TRUNCATIONS => {
@@ -76,7 +78,7 @@ impl PeerHandler for BrokerPeerHandler {
                 Some(responses) => responses(payload),
                 None => at_once(Err("the node is starting".to_owned())),
             },
-            _ => at_once(Err(format!("calls of kind {kind} are not known here"))),
+            _ => at_once(Err(unknown_kind(kind))),
         }
     }
 

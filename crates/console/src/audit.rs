@@ -117,12 +117,20 @@ impl<'a> AuditFilter<'a> {
         let contains = |field: &str, text: &str| text.is_empty() || field.to_lowercase().contains(text);
         let (change, error) =
             (entry.change.as_deref().unwrap_or_default(), entry.error.as_deref().unwrap_or_default());
-        let searched =
-            [change, error, &entry.resource, &entry.api, &entry.operation, &entry.principal, &entry.host];
+        let searched = [
+            change,
+            error,
+            &entry.resource,
+            &entry.api,
+            &entry.operation,
+            &entry.principal,
+            &entry.display_name,
+            &entry.host,
+        ];
         self.resource_type.is_none_or(|kind| kind == entry.resource_type)
             && self.outcome.is_none_or(|outcome| outcome == entry.outcome)
             && self.resource.is_none_or(|resource| concerns(entry, resource))
-            && contains(&entry.principal, &self.principal)
+            && (contains(&entry.principal, &self.principal) || contains(&entry.display_name, &self.principal))
             && searched.iter().any(|field| contains(field, &self.text))
     }
 }
@@ -221,7 +229,11 @@ fn row(topic: &str, query: &Form, row: &AuditRow) -> Markup {
     html! {
         tr {
             th scope="row" { a href={ "/console/topics/" (in_path(topic)) "/records/" (row.partition) "/" (row.offset) } { (time_of(row.timestamp)) } }
-            td data-label="Principal" { a href=(link(query, "principal", &entry.principal)) { (wrapping(&entry.principal)) } small { (entry.host) } }
+            td data-label="Principal" {
+                a href=(link(query, "principal", &entry.principal)) { (wrapping(&entry.principal)) }
+                @if !entry.display_name.is_empty() { small { (wrapping(&entry.display_name)) } }
+                small { (entry.host) }
+            }
             td data-label="Request" { (entry.api) small { (entry.operation) ", node " (entry.node) } }
             td data-label="Resource" {
                 @if !entry.resource.is_empty() { a href=(link(query, "resource", &entry.resource)) { (wrapping(&entry.resource)) } }
@@ -263,6 +275,7 @@ mod tests {
     fn filters_select_entries() {
         let entry = |kind: &str, resource: &str, change: &str| AuditFields {
             principal: "User:Alice".to_owned(),
+            display_name: "Ally".to_owned(),
             resource_type: kind.to_owned(),
             resource: resource.to_owned(),
             outcome: "done".to_owned(),
@@ -278,6 +291,7 @@ mod tests {
             let query = Form::of_query(query);
             entries.each_ref().map(|entry| u8::from(AuditFilter::of(&query).matches(entry)))
         };
+        assert_eq!(matching("principal=ally"), [1, 1, 1]);
         assert_eq!(matching("resource=&principal=alice&outcome=done"), [1, 1, 1]);
         assert_eq!(matching("resource=orders"), [1, 0, 1]);
         assert_eq!(matching("resource=orders*&type=Topic"), [1, 1, 0]);

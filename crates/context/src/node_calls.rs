@@ -50,3 +50,10 @@ pub const CLUSTER_LINKS: u8 = 67;
 pub const SYNC_OFFSETS: u8 = 68;
 /// [`FORWARD_REQUEST`] for a client whose token names groups.
 pub const FORWARD_WITH_GROUPS: u8 = 69;
+/// Wraps [`FORWARD_REQUEST`] or [`FORWARD_WITH_GROUPS`] for a client whose token has a readable name.
+pub const FORWARD_WITH_NAME: u8 = 70;
+
+/// Returns the error for a call of an unknown kind. Later versions recognize this text.
+pub fn unknown_kind(kind: u8) -> String {
+    format!("calls of kind {kind} are not known here")
+}

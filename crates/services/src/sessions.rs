@@ -73,6 +73,7 @@ struct SessionCall {
 #[serde(default)]
 struct SessionResponse {
     user: Option<String>,
+    display_name: Option<String>,
     groups: Vec<String>,
     are_groups_unknown: bool,
     password_listener: Option<String>,
@@ -109,10 +110,10 @@ impl HttpSessions {
     /// Returns the user of a valid session. A session whose node does not respond is not valid.
     pub(crate) async fn user(&self, broker: &Broker, id: &str) -> Option<SessionUser> {
         let Some(node) = self.other_node(id) else { return self.own_user(id) };
-        let SessionResponse { user, groups, are_groups_unknown, password_listener, .. } =
+        let SessionResponse { user, display_name, groups, are_groups_unknown, password_listener, .. } =
             call(broker, node, id, false).await.ok()?;
         Some(SessionUser {
-            principal: Principal::user(user?),
+            principal: Principal::user(user?).with_display_name(display_name.as_deref()),
             groups: if are_groups_unknown { GroupNames::UNKNOWN } else { groups.into_iter().collect() },
             password_listener,
         })
@@ -137,6 +138,7 @@ impl HttpSessions {
             true => SessionResponse { logout_url: self.end_own(&id), ..SessionResponse::default() },
             false => self.own_user(&id).map_or_else(SessionResponse::default, |user| SessionResponse {
                 user: Some(user.principal.name().to_owned()),
+                display_name: user.principal.display_name().map(str::to_owned),
                 groups: user.groups.iter().map(str::to_owned).collect(),
                 are_groups_unknown: user.groups.are_unknown(),
                 password_listener: user.password_listener,

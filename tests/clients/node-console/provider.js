@@ -84,10 +84,10 @@ async function startProvider(consoleOrigin) {
       enabledJWA: { idTokenSigningAlgValues: ['RS256', 'HS256'] },
       cookies: { keys: ['test'] },
       pkce: { required: () => true },
-      claims: { profile: ['groups'], email: ['email'] },
+      claims: { profile: ['groups', 'name'], email: ['email'] },
       conformIdTokenClaims: false,
       ttl: { IdToken: () => control.idTokenSeconds, AccessToken: 60, DeviceCode: 600, Grant: 600, Interaction: 600, RefreshToken: 600, Session: 600 },
-      findAccount: (/** @type {unknown} */ _, /** @type {string} */ sub) => ({ accountId: sub, claims: () => ({ sub, groups: control.groups[sub] }) }),
+      findAccount: (/** @type {unknown} */ _, /** @type {string} */ sub) => ({ accountId: sub, claims: () => ({ sub, name: sub.toUpperCase(), groups: control.groups[sub] }) }),
       renderError: (/** @type {{ body: string }} */ ctx, /** @type {unknown} */ error) => { ctx.body = page(JSON.stringify(error)) },
       features: {
         devInteractions: { enabled: false },

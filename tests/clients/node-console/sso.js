@@ -185,6 +185,8 @@ test('the groups of single sign-on hold for forwarded requests, and the audit lo
     for (let at = 0; at < 9; at++) assert.equal(await produce(topic, Math.floor(at / 3)), isAllowed, `${topic} ${at}`)
   }
   await eventually(async () => (await admin('consume', 'audit')).split('\n').some((line) => /User:sso\/carol/.test(line) && /shop-salaries/.test(line)))
+  const entries = (await admin('consume', 'audit')).split('\n').filter((line) => line.includes('"principal":"User:sso/carol"'))
+  assert.deepEqual(new Set(entries.map((line) => JSON.parse(line).display_name)), new Set(['CAROL']))
 })
 
 test('single sign-on rejects a user who removes the scope of the groups', async (context) => {

@@ -13,6 +13,8 @@ pub const SSO_PREFIX: &str = "sso/";
 /// The longest name of a user of single sign-on, in bytes: OpenID Connect's limit for `sub`.
 const NAME_BYTES_MAX: usize = 255;
 
+const DISPLAY_NAME_CLAIMS: [&str; 4] = ["preferred_username", "email", "upn", "name"];
+
 /// The most groups in a token, and the most bytes in their names. Sessions and forwarded requests hold them.
 const GROUPS_MAX: usize = 2_000;
 const GROUP_BYTES_MAX: usize = 64 << 10;
@@ -25,7 +27,18 @@ impl BearerRules {
     pub fn identify(&self, claims: &Claims) -> Result<(Principal, GroupNames), BearerProblem> {
         let groups = self.groups_claim.as_deref().map(|claim| groups(claims, claim)).transpose()?;
         let groups = groups.filter(|groups| !(groups.are_unknown() && self.allows_missing_groups));
-        Ok((self.principal(claims)?, groups.unwrap_or_default()))
+        let principal = self.principal(claims)?.with_display_name(self.display_name(claims));
+        Ok((principal, groups.unwrap_or_default()))
+    }
+
+    /// Returns the first usable readable name, unless it is the principal's name anyway.
+    fn display_name<'a>(&self, claims: &'a Claims) -> Option<&'a str> {
+        let text = |claim: &str| claims.get(claim).and_then(Value::as_str);
+        let is_usable = |name: &&str| {
+            !name.trim().is_empty() && name.len() <= NAME_BYTES_MAX && !name.contains(char::is_control)
+        };
+        let name = DISPLAY_NAME_CLAIMS.into_iter().filter_map(text).find(is_usable);
+        name.filter(|name| Some(*name) != text(&self.principal_claim))
     }
 
     fn principal(&self, claims: &Claims) -> Result<Principal, BearerProblem> {

@@ -27,6 +27,8 @@ pub(super) struct AuditFields {
     pub(super) id: String,
     pub(super) node: i32,
     pub(super) principal: String,
+    #[serde(default)]
+    pub(super) display_name: String,
     pub(super) host: String,
     pub(super) api: String,
     pub(super) operation: String,

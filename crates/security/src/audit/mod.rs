@@ -70,7 +70,13 @@ impl Audit {
     /// Returns this node as the origin, for changes that it makes itself.
     pub fn by_node(&self) -> AuditOrigin {
         let host = self.node.address.ip().to_canonical().to_string();
-        AuditOrigin { principal: format!("Node:{}", self.node.id), host, connection: None, api: "node" }
+        AuditOrigin {
+            principal: format!("Node:{}", self.node.id),
+            display_name: None,
+            host,
+            connection: None,
+            api: "node",
+        }
     }
 
     /// Records the applied and rejected changes of one request.
@@ -144,6 +150,7 @@ impl Audit {
                     target: TARGET,
                     suppressed = (suppressed > 0).then_some(suppressed),
                     principal = &*by.principal,
+                    display_name = by.display_name.as_deref(),
                     host = %by.host,
                     api,
                     operation = operation.name(),

@@ -11,6 +11,8 @@ use super::change::shortened;
 pub struct AuditOrigin {
     /// For example `User:alice`.
     pub(super) principal: String,
+    /// The readable name in the client's token.
+    pub(super) display_name: Option<String>,
     /// The address, in the form that ACLs use.
     pub(super) host: String,
     /// The id of the Kafka connection. Only its repeated requests are deduplicated: an HTTP request has none.
@@ -22,7 +24,8 @@ pub struct AuditOrigin {
 impl AuditOrigin {
     /// Describes a request to `api`. `connection` is the id of its Kafka connection, if it has one.
     pub fn new(principal: &Principal, peer: IpAddr, connection: Option<u64>, api: &'static str) -> Self {
+        let display_name = principal.display_name().map(str::to_owned);
         let principal = shortened(principal.to_string());
-        Self { principal, host: peer.to_canonical().to_string(), connection, api }
+        Self { principal, display_name, host: peer.to_canonical().to_string(), connection, api }
     }
 }

@@ -15,6 +15,8 @@ pub(crate) struct AuditRecord<'a> {
     time: String,
     node: NodeId,
     principal: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    display_name: Option<&'a str>,
     host: &'a str,
     api: &'a str,
     operation: &'a str,
@@ -34,6 +36,7 @@ impl<'a> AuditRecord<'a> {
             time: iso(time),
             node,
             principal: &by.principal,
+            display_name: by.display_name.as_deref(),
             host: &by.host,
             api: by.api,
             operation: change.operation.name(),
@@ -61,6 +64,7 @@ mod tests {
     fn the_fields_are_those_of_the_documentation() {
         let by = AuditOrigin {
             principal: "User:alice".to_owned(),
+            display_name: None,
             host: "10.0.0.7".to_owned(),
             connection: Some(1),
             api: "CreateTopics",

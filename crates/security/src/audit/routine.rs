@@ -23,7 +23,7 @@ pub(super) struct Routine {
 impl Routine {
     /// Returns whether this occurrence should be audited.
     pub(super) fn should_record(&mut self, by: &AuditOrigin, change: &AuditEntry, now_ms: u64) -> bool {
-        let AuditOrigin { principal, host, connection: Some(connection), api } = by else { return true };
+        let AuditOrigin { principal, host, connection: Some(connection), api, .. } = by else { return true };
         let AuditEntry { operation, kind, resource, .. } = change;
         let outcome = change.outcome();
         // Groups often have the same name as the topic that they consume.
@@ -53,6 +53,7 @@ mod tests {
         let connection = Some(connection);
         AuditOrigin {
             principal: "User:a".to_owned(),
+            display_name: None,
             host: "::1".to_owned(),
             connection,
             api: "OffsetCommit",
