@@ -16,7 +16,7 @@ use chronik_coordination::producers::ProducerIdAllocator;
 use chronik_coordination::shares::ShareGroups;
 use chronik_coordination::transactions::{TransactionalIds, Transactions};
 use chronik_links::source::SourceConnector;
-use chronik_links::{LinkContext, Links};
+use chronik_links::{LinkContext, Links, SourceCache};
 use chronik_log::disk::Disk;
 use chronik_log::{DirOwner, FoundDirs, RecoverySummary};
 use chronik_meta::Image;
@@ -235,7 +235,11 @@ impl Broker {
                     metadata: metadata.clone(),
                     replicas: replicas.clone(),
                     peers: peers.clone(),
-                    sources: link_connector.into(),
+                    sources: SourceCache::new(
+                        link_connector,
+                        node.clone(),
+                        settings.fixed.link_config_dir.clone(),
+                    ),
                     broker: Box::new(LinkAdapter(parts.clone())),
                 }),
                 shares: ShareGroups::new(groups.clone(), Box::new(dead_letters), peers.clone()),

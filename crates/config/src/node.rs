@@ -291,6 +291,9 @@ node_settings! {
     /// The file with the password of the super user `User:admin`, which exists as long as this is set. Use it to
     /// bootstrap the first administrator, or to regain access when all other credentials are lost.
     admin_password_file: Option<String> = "admin.password.file", ValueType::Text, None, None, AtStart, Security;
+    /// The directory with client properties files for cluster links (`--source-config-on-nodes`), which keep the
+    /// credentials out of the metadata. The files are reloaded when they change.
+    link_config_dir: Option<PathBuf> = "link.config.dir", ValueType::Text, None, None, AtStart, Security;
     /// A file whose first line is the shared secret for inter-broker authentication. Nodes prove knowledge of the
     /// secret without sending it. A secret on the second line is also accepted, for rotation without downtime. The file
     /// is reloaded when it changes. See `docs/guides/inter-broker-authentication.md`.

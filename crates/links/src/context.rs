@@ -1,17 +1,14 @@
 //! What all components of this crate share.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use chronik_base::Uuid;
-use chronik_base::sync::Mutex;
 use chronik_context::{Metadata, Node, NodeSettings};
-use chronik_meta::{Image, Link, LinkCommand, LinkSettings, LinkedTopic, MetaError, Topic};
+use chronik_meta::{LinkCommand, LinkSettings, LinkedTopic, MetaError, Topic};
 use chronik_partitions::Replicas;
 use chronik_peer::Peers;
 
 use crate::broker_api::LinkBroker;
-use crate::source::{Source, SourceConnector, SourceResult};
+use crate::source::SourceCache;
 
 /// A link's topic in a metadata image.
 pub(crate) type MirrorTopic<'a> = (&'a Arc<Topic>, &'a Arc<LinkedTopic>);
@@ -38,53 +35,6 @@ impl LinkContext {
     /// Commits one command.
     pub(crate) async fn commit(&self, command: LinkCommand) -> Result<(), MetaError> {
         self.metadata.commit(vec![command.into()]).await.pop().ok_or(MetaError::Closed)?.map(drop)
-    }
-}
-
-/// One client for each link's source.
-pub struct SourceCache {
-    connector: SourceConnector,
-    by_link: Mutex<BTreeMap<Uuid, (Arc<LinkSettings>, Source)>>,
-}
-
-impl From<SourceConnector> for SourceCache {
-    fn from(connector: SourceConnector) -> Self {
-        Self { connector, by_link: Mutex::default() }
-    }
-}
-
-impl SourceCache {
-    /// Returns the client for a link's servers and properties.
-    pub(crate) fn of(&self, link: &Link) -> SourceResult<Source> {
-        let cached = self.by_link.lock().get(&link.id).cloned();
-        let source = match cached {
-            Some((settings, source)) if Arc::ptr_eq(&settings, &link.settings) => return Ok(source),
-            Some((settings, source)) if has_same_connection(&settings, &link.settings) => source,
-            _ => self.uncached(&link.name, &link.settings, Some(&link.source_cluster_id))?,
-        };
-        self.by_link.lock().insert(link.id, (link.settings.clone(), source.clone()));
-        Ok(source)
-    }
-
-    /// Returns a client for settings that are not committed yet.
-    pub(crate) fn uncached(
-        &self,
-        link: &str,
-        settings: &LinkSettings,
-        cluster_id: Option<&str>,
-    ) -> SourceResult<Source> {
-        let properties = settings.properties.expose().clone();
-        self.connector.source(link, &settings.bootstrap_servers.join(","), properties, cluster_id)
-    }
-
-    /// Returns the bytes that a link's current client has received.
-    pub(crate) fn received_bytes(&self, link: Uuid) -> u64 {
-        self.by_link.lock().get(&link).map_or(0, |(_, source)| source.received_bytes())
-    }
-
-    /// Drops the connections and the secrets of deleted links.
-    pub(crate) fn follow(&self, image: &Image) {
-        self.by_link.lock().retain(|id, _| image.link_by_id(id).is_some());
     }
 }
 

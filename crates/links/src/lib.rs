@@ -36,10 +36,11 @@ mod sync;
 mod testing;
 
 pub use broker_api::{LinkBroker, SchemaSync, SchemaSyncMode};
-pub use context::{LinkContext, SourceCache};
+pub use context::LinkContext;
 pub use error::{LinkError, LinkErrorKind};
 pub use forward::{ForwardAck, ForwardError, ForwardedWrite, Forwarder};
 pub use links::Links;
 pub use mirror::{MirrorFetch, MirrorResponse, MirrorSession, MirrorTarget};
 pub use monitoring::LINK_METRICS;
 pub use offset_calls::{GroupSyncBatch, GroupSyncOutcome, GroupSyncResults, PlannedCommit, PlannedGroup};
+pub use source::SourceCache;

@@ -33,6 +33,7 @@ pub struct LinkChanges {
     /// The source's addresses, `HOST:PORT[,HOST:PORT...]`. A new address needs `properties` too, if the link has any.
     pub bootstrap_servers: Option<String>,
     /// Replaces all client properties. Keys and certificates are inline, as PEM. They are never returned.
+    /// Alternatively, `source.config.file` alone names a properties file in `link.config.dir` of every node.
     pub properties: Option<LinkSecrets>,
     /// The topics to mirror, where `*` stands for any text. Existing mirror topics stay, whether they match or not.
     pub topics: Option<Vec<String>>,
@@ -67,6 +68,11 @@ pub struct LinkChanges {
 #[serde(transparent)]
 pub struct LinkSecrets(pub BTreeMap<String, String>);
 
+impl LinkSecrets {
+    /// The property that names a file on the nodes, which has the others.
+    pub const FILE: &str = "source.config.file";
+}
+
 impl fmt::Debug for LinkSecrets {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str("[hidden]")
@@ -96,6 +102,8 @@ pub struct LinkDescription {
     pub source_cluster_id: String,
     /// The source's addresses, separated by commas.
     pub bootstrap_servers: String,
+    /// The file in `link.config.dir` that has the client properties, unless the cluster stores them.
+    pub source_config_file: Option<String>,
     /// The patterns of the topics to mirror.
     pub topics: Vec<String>,
     /// The exceptions to `topics`.

@@ -88,6 +88,7 @@ fn settings(link: &LinkDescription) -> String {
         }),
         Some(if link.forward_writes { "writes are forwarded" } else { "mirrors are read-only" }.to_owned()),
         link.throttle_bytes_per_second.map(|rate| format!("throttled to {}/s", bytes(rate))),
+        link.source_config_file.as_ref().map(|name| format!("properties in {name}")),
     ];
     let title =
         format!("link {} from cluster {} at {}", link.name, link.source_cluster_id, link.bootstrap_servers);

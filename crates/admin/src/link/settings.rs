@@ -21,6 +21,10 @@ pub struct LinkSettingArgs {
     /// content of the files that they name
     #[arg(long, value_name = "FILE", value_parser = NonEmptyStringValueParser::new())]
     source_config: Option<String>,
+    /// Like --source-config, but every node reads this file from its link.config.dir, and the cluster stores only the
+    /// name. Its bootstrap.servers must list the addresses of --from
+    #[arg(long, value_name = "NAME.properties", conflicts_with = "source_config")]
+    source_config_on_nodes: Option<String>,
     /// Exceptions to --topics; '' for none
     #[arg(long, value_name = "PATTERN[,...]", value_delimiter = ',', value_parser = topic_pattern_or_empty)]
     exclude_topics: Option<Vec<String>>,
@@ -67,7 +71,10 @@ impl LinkSettingArgs {
         };
         Ok(LinkChanges {
             bootstrap_servers: servers.map(|servers| source_servers(&properties, servers)).transpose()?,
-            properties: inline(&file, &properties)?,
+            properties: match &self.source_config_on_nodes {
+                Some(name) => Some(LinkSecrets([(LinkSecrets::FILE.to_owned(), name.clone())].into())),
+                None => inline(&file, &properties)?,
+            },
             topics,
             exclude_topics: self.exclude_topics.as_deref().map(trimmed),
             groups: self.groups.as_deref().map(trimmed),

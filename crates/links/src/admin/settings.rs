@@ -26,7 +26,7 @@ pub(super) fn changed(
         None if has_new_server && !old.properties.expose().is_empty() => {
             return Err(invalid(
                 "stored credentials are not sent to a new address: \
-                 give the properties again (--source-config)"
+                 give the properties again (--source-config or --source-config-on-nodes)"
                     .into(),
             ));
         }

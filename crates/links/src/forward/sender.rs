@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use chronik_base::{BoxFuture, LogLimiter, NodeId, Uuid};
 use chronik_log::PartitionKey;
-use chronik_meta::{Link, LinkSettings};
+use chronik_meta::Link;
 use chronik_partitions::{Partition, WriteSource};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
@@ -26,9 +26,6 @@ const TICK_MS: u64 = 50;
 /// How long the connections outlive the last batch.
 const IDLE_MS: u64 = 60_000;
 
-/// A connection, and the settings with which it was opened.
-type ForwardConnection = (Arc<LinkSettings>, SourceConnection);
-
 enum ForwardEvent {
     Metadata(SourceResult<SourceMetadata>),
     Produced(Box<ForwardResponse>),
@@ -37,7 +34,7 @@ enum ForwardEvent {
 
 struct ForwardResponse {
     broker: NodeId,
-    connection: Option<ForwardConnection>,
+    connection: Option<SourceConnection>,
     verdicts: Vec<(OutboundBatch, SourceVerdict)>,
     error: Option<SourceError>,
 }
@@ -55,7 +52,7 @@ pub(super) struct ForwardSender {
     lookup_at_ms: u64,
     tick_at_ms: u64,
     last_busy_ms: u64,
-    idle_connections: BTreeMap<NodeId, ForwardConnection>,
+    idle_connections: BTreeMap<NodeId, SourceConnection>,
     busy_brokers: BTreeSet<NodeId>,
     log_line: LogLimiter,
 }
@@ -297,22 +294,22 @@ async fn connect(
     context: &LinkContext,
     link: &Link,
     broker: NodeId,
-    idle: Option<ForwardConnection>,
+    idle: Option<SourceConnection>,
 ) -> SourceResult<SourceConnection> {
-    if let Some((settings, mut connection)) = idle
-        && Arc::ptr_eq(&settings, &link.settings)
-        && connection.is_usable()
+    let source = context.sources.of(link)?;
+    if let Some(mut connection) = idle
+        && source.can_reuse(&mut connection)
     {
         return Ok(connection);
     }
-    context.sources.of(link)?.connect(broker).await
+    source.connect(broker).await
 }
 
 async fn produce(
     context: Arc<LinkContext>,
     link: Arc<Link>,
     broker: NodeId,
-    idle: Option<ForwardConnection>,
+    idle: Option<SourceConnection>,
     batches: Vec<OutboundBatch>,
 ) -> ForwardEvent {
     let (connection, (verdicts, error)) = match connect(&context, &link, broker, idle).await {
@@ -322,7 +319,7 @@ async fn produce(
                 Ok(response) => verdicts(&batches, &response),
                 Err(error) => (vec![SourceVerdict::of(&error, -1); batches.len()], Some(error)),
             };
-            (Some((link.settings.clone(), connection)), outcome)
+            (Some(connection), outcome)
         }
         Err(error) => {
             // The broker stays busy, so that its other partitions do not dial it in turn.

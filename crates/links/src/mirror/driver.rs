@@ -76,10 +76,7 @@ impl MirrorDriver {
         let mut assigned = LinkAssignment::of(image, link, node.id, origin);
         (self.unsealed, self.seal_ms) = (mem::take(&mut assigned.sealing), 0);
         self.scheduler.assign(assigned);
-        Some(Arc::new(MirrorExecutor {
-            context: self.context.clone(),
-            source: self.context.sources.of(link),
-        }))
+        Some(Arc::new(MirrorExecutor { context: self.context.clone(), link: link.clone() }))
     }
 
     fn on_event(&mut self, event: MirrorEvent) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use chronik_base::{ErrorCode, TopicPartition};
 use chronik_log::PartitionKey;
-use chronik_meta::{Command, LinkCommand, MirrorStop};
+use chronik_meta::{Command, Link, LinkCommand, MirrorStop};
 use chronik_protocol::messages::fetch::FetchRequest;
 
 use super::job::{MirrorCommit, MirrorEvent, MirrorJob, MirrorTicket, ValidationQuery};
@@ -21,8 +21,7 @@ use crate::source::{
 
 pub(super) struct MirrorExecutor {
     pub(super) context: Arc<LinkContext>,
-    /// An error if this node cannot use the link's properties.
-    pub(super) source: SourceResult<Source>,
+    pub(super) link: Arc<Link>,
 }
 
 /// The responses of one source broker.
@@ -54,6 +53,11 @@ impl ValidationResponses {
 }
 
 impl MirrorExecutor {
+    /// Fails if this node cannot use the link's properties.
+    fn source(&self) -> SourceResult<Source> {
+        self.context.sources.of(&self.link)
+    }
+
     pub(super) async fn run(self: Arc<Self>, job: MirrorJob) -> MirrorEvent {
         // Boxing keeps the task of a fetch small.
         match job {
@@ -78,20 +82,21 @@ impl MirrorExecutor {
     }
 
     async fn metadata(&self, topics: Vec<Arc<str>>) -> Result<Arc<SourceMetadata>, MirrorSetback> {
-        let source = self.source.clone()?;
+        let source = self.source()?;
         let names: Vec<&str> = topics.iter().map(|name| &**name).collect();
         Ok(Arc::new(source.metadata(Some(names.as_slice())).await?))
     }
 
     async fn fetch(&self, fetch: &mut LaneFetch) -> Result<MirrorResponse, MirrorSetback> {
+        let source = self.source()?;
         let mut connection = match fetch.client.connection.take() {
             Some(mut connection) => {
-                if !connection.is_usable() {
+                if !source.can_reuse(&mut connection) {
                     return Err(MirrorSetback::Revalidate);
                 }
                 connection
             }
-            None => self.source.clone()?.connect(fetch.lane.broker).await?,
+            None => source.connect(fetch.lane.broker).await?,
         };
         let version_max = if fetch.lane.has_topic_ids { i16::MAX } else { BY_NAME_VERSION_MAX };
         let version = connection.version::<FetchRequest>(version_max)?;
@@ -103,7 +108,6 @@ impl MirrorExecutor {
         let topics = checked.unidentified_topics();
         if !topics.is_empty() {
             // This broker has served the records, so it knows of a deletion before them. Another may not.
-            let source = self.source.clone()?;
             let metadata = Box::pin(source.metadata_from(&mut connection, &topics)).await?;
             checked.check_topic_ids(&metadata);
         }
@@ -122,7 +126,7 @@ impl MirrorExecutor {
     ) -> MirrorEvent {
         let sent_ms = self.context.node.now_ms();
         let names = Vec::from_iter(partitions.iter().map(|(_, name)| name.clone()));
-        let mut found = match &self.source {
+        let mut found = match &self.source() {
             Ok(source) => source.offsets(&metadata, &names, OffsetBound::End).await,
             Err(_) => ByPartition::default(),
         };
@@ -133,7 +137,7 @@ impl MirrorExecutor {
     async fn validate(&self, metadata: Arc<SourceMetadata>, queries: Vec<ValidationQuery>) -> MirrorEvent {
         let sent_ms = self.context.node.now_ms();
         let mut responses = ValidationResponses::default();
-        if let Ok(source) = &self.source {
+        if let Ok(source) = &self.source() {
             let names: Vec<TopicPartition> = queries.iter().map(|query| query.name.clone()).collect();
             let epochs: Vec<(TopicPartition, i32)> = queries
                 .iter()

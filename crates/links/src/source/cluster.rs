@@ -87,6 +87,11 @@ impl Source {
         self.0.dialer.received_bytes.load(Ordering::Relaxed)
     }
 
+    /// Returns whether a connection is usable, and has this client's credentials.
+    pub(crate) fn can_reuse(&self, connection: &mut SourceConnection) -> bool {
+        connection.is_from(&self.0.dialer) && connection.is_usable()
+    }
+
     /// Returns how to reach the source's schema registry, if the link has `schema.registry.url`.
     pub fn registry(&self) -> Option<&SourceRegistry> {
         self.0.registry.as_ref()

@@ -74,6 +74,11 @@ impl SourceConnection {
         !self.is_broken && self.inner.is_usable()
     }
 
+    /// Returns whether `dialer` opened this connection. They then share their counter.
+    pub(super) fn is_from(&self, dialer: &SourceDialer) -> bool {
+        Arc::ptr_eq(&self.received_bytes, &dialer.received_bytes)
+    }
+
     pub(super) fn age(&self) -> Duration {
         self.opened_at.elapsed()
     }

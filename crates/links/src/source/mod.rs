@@ -5,8 +5,10 @@
 
 mod access;
 mod batches;
+mod cache;
 mod cluster;
 mod commits;
+mod config_file;
 mod configs;
 mod connection;
 mod connector;
@@ -20,9 +22,11 @@ mod permissions;
 mod tests;
 
 pub use access::SourceListing;
+pub use cache::SourceCache;
 pub use chronik_client::SourceRegistry;
 pub use cluster::Source;
 pub use commits::SourceCommit;
+pub(crate) use config_file::config_file_name;
 pub use configs::{SourceConfig, SourceConfigOrigin};
 pub use connection::SourceConnection;
 pub use connector::SourceConnector;

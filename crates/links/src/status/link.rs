@@ -32,6 +32,7 @@ pub(crate) fn describe(image: &Image, link: &Link) -> LinkDescription {
         created_ms: link.created,
         source_cluster_id: crate::source::printable(&link.source_cluster_id),
         bootstrap_servers: settings.bootstrap_servers.join(","),
+        source_config_file: crate::source::config_file_name(settings).map(crate::source::printable),
         topics: settings.topics.include.clone(),
         exclude_topics: settings.topics.exclude.clone(),
         groups: settings.groups.include.clone(),

@@ -112,6 +112,47 @@ fn credentials_are_rotated_and_never_shown() {
 }
 
 #[test]
+fn a_file_on_the_nodes_keeps_credentials_out_of_the_metadata_and_is_reloaded() {
+    let source = Secured::start(&[]);
+    create_alice(&source);
+    admin(&source, "acl allow User:alice read,describe-configs --topic orders");
+    admin(&source, "topic create orders");
+    source_config(&source, "alice", "marked-secret-of-alice");
+    let directory = format!("--link-config-dir={}", source.file("").display());
+    let mut target = standalone(&[&directory]);
+    let create = |from: &str, name: &str| {
+        format!("link create old --topics orders --from {from} --source-config-on-nodes {name}")
+    };
+    let address = &source.node.bootstrap;
+    for (from, name, expected) in [
+        (address, "../client.properties", "without a directory"),
+        (address, "alice.pw", "write NAME.properties"),
+        (address, "other.properties", "every node needs this file"),
+        (&target.address(1), "client.properties", "sent only to its bootstrap.servers"),
+    ] {
+        assert_contains(&target.fails(&create(from, name)), expected);
+    }
+    target.ok(&create(address, "client.properties"));
+    let mirror = |target: &Fleet, value: &str| {
+        admin(&source, &format!("produce orders --file {}", file(&source, "value", value)));
+        wait_until(value, || stdout(&target.attempt("consume orders")).contains(value));
+    };
+    mirror(&target, "with the first password");
+    source_config(&source, "admin", ADMIN);
+    admin(&source, "acl remove --principal User:alice");
+    mirror(&target, "with the second password");
+
+    fs::remove_file(source.file("client.properties")).unwrap();
+    start(&mut target, &[&directory]);
+    wait_until("the file is missed", || stdout(&target.attempt("link status old")).contains("cannot read"));
+    source_config(&source, "admin", ADMIN);
+    mirror(&target, "with the restored file");
+    target.nodes.clear();
+    let stored = content(&target.data_dir(1).join("meta"));
+    assert!(stored.contains("client.properties") && !stored.contains("marked-secret"));
+}
+
+#[test]
 fn viewing_needs_describe_and_changing_needs_alter_on_the_cluster() {
     let source = standalone(&[]);
     let mut target = Secured::start(&[]);
