@@ -13,6 +13,8 @@ use crate::page::{prose, whole};
 
 /// A form with more fields is not offered again: its values came from a page, and were not typed.
 const OFFERED_FIELDS_MAX: usize = 100;
+/// A longer target is dropped: by default, nginx rejects a response with more than 4 KiB of headers.
+const NEXT_BYTES_MAX: usize = 2_048;
 
 /// Redirects unauthenticated users to the login page, and renders other errors as a page.
 pub(crate) fn refuse(error: &ApiError, uri: &Uri) -> Response {
@@ -21,6 +23,7 @@ pub(crate) fn refuse(error: &ApiError, uri: &Uri) -> Response {
     }
     let wanted = uri.path_and_query().map_or("", |wanted| wanted.as_str());
     let next: String = form_urlencoded::byte_serialize(wanted.as_bytes()).collect();
+    let next = if next.len() <= NEXT_BYTES_MAX { next.as_str() } else { "" };
     Redirect::to(&format!("/console/sign-in?next={next}")).into_response()
 }
 
