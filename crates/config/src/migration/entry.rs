@@ -28,6 +28,17 @@ impl KafkaEntry {
         self.value.split(',').map(str::trim).filter(|part| !part.is_empty()).collect()
     }
 
+    pub(super) fn line(&self) -> Option<usize> {
+        match self.source {
+            SettingSource::File { line, .. } => Some(line),
+            _ => None,
+        }
+    }
+
+    pub(super) fn may_be_secret(&self) -> bool {
+        ["password", "secret", "key", "token", "jaas.config"].iter().any(|end| self.name.ends_with(end))
+    }
+
     pub(super) fn is_variable(&self) -> bool {
         matches!(self.source, SettingSource::KafkaVariable(_))
     }

@@ -29,7 +29,15 @@ use translation::Translation;
 
 /// Applies `entries`, which are in order of precedence, and writes the report into `settings`.
 pub(crate) fn translate(settings: &mut Settings, entries: Vec<KafkaEntry>, read_file: Option<ReadFile>) {
-    let mut translation = Translation { settings, pending: Vec::new(), read_file, stray_lines: Vec::new() };
+    let secrets = entries.iter().filter(|entry| entry.may_be_secret());
+    let lines_after_secrets = secrets.filter_map(KafkaEntry::line).map(|line| line + 1).collect();
+    let mut translation = Translation {
+        settings,
+        pending: Vec::new(),
+        read_file,
+        stray_lines: Vec::new(),
+        lines_after_secrets,
+    };
     let in_file = entries.iter().find(|entry| !entry.is_variable()).map(|entry| entry.source.clone());
     let mut first = std::collections::BTreeMap::<String, KafkaEntry>::new();
     for entry in entries {

@@ -260,6 +260,14 @@ impl Translation<'_> {
                 entry,
                 "unknown setting, which secures nothing in Chronik: check that it is not needed",
             );
+        } else if !entry.may_be_secret()
+            && entry.line().is_some_and(|line| self.lines_after_secrets.contains(&line))
+        {
+            let unnamed =
+                KafkaEntry { name: String::new(), value: String::new(), source: entry.source.clone() };
+            let why =
+                format!("{} sets no known setting. It is not shown, as it follows a secret.", entry.source);
+            self.no_effect(&unnamed, &why);
         } else {
             self.no_effect(entry, "It is not a broker setting of Apache Kafka 4 or Chronik.");
         }

@@ -21,6 +21,8 @@ pub(super) struct Translation<'a> {
     pub(super) read_file: Option<ReadFile>,
     /// The lines that set nothing. They may be parts of a secret.
     pub(super) stray_lines: Vec<KafkaEntry>,
+    /// The numbers of the lines that directly follow a secret, and may be its wrapped rest.
+    pub(super) lines_after_secrets: std::collections::BTreeSet<usize>,
 }
 
 impl Translation<'_> {
