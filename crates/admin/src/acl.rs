@@ -225,7 +225,7 @@ impl From<&AclBinding> for AclRow {
             operation: acl.operation.name().to_owned(),
             resource: acl.resource(),
             host: acl.host.clone(),
-            notice: acl.mistake(),
+            notice: acl.stored_mistake(),
         }
     }
 }
@@ -273,7 +273,7 @@ async fn list(
 ) -> anyhow::Result<ExitCode> {
     let done = client.acls(&filters(principal, resources)).await?;
     for acl in &done {
-        if let Some(mistake) = acl.mistake() {
+        if let Some(mistake) = acl.stored_mistake() {
             let AclRow { permission, principal, operation, resource, .. } = acl.into();
             output::warning(&output::printable(&format!(
                 "{permission} {principal} {operation} {resource}: {mistake}"

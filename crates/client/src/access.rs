@@ -71,9 +71,17 @@ impl AclBinding {
 
     /// See [`Acl::mistake`]. Returns `None` for an ACL that a broker rejects.
     pub fn mistake(&self) -> Option<String> {
+        self.parsed().filter(|acl| acl.check().is_ok())?.mistake()
+    }
+
+    /// See [`Acl::mistake`]. Earlier versions have stored ACLs that a broker rejects now.
+    pub fn stored_mistake(&self) -> Option<String> {
+        self.parsed()?.mistake()
+    }
+
+    fn parsed(&self) -> Option<Acl> {
         let Self { permission, principal, operation, kind, pattern, host } = self.clone();
-        let acl = Acl { kind, pattern, principal: principal.parse().ok()?, host, operation, permission };
-        acl.check().ok().and(acl.mistake())
+        Some(Acl { kind, pattern, principal: principal.parse().ok()?, host, operation, permission })
     }
 
     /// Returns a filter that matches only this ACL.

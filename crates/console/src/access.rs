@@ -162,7 +162,7 @@ pub(crate) fn acl_table(acls: &[AclBinding], may_alter: bool) -> Markup {
                             th scope="row" { (wrapping(&acl.principal)) }
                             td { @if acl.permission == Permission::Allow { span.good { "Allow" } } @else { span.failing { "Deny" } } }
                             td { (acl.operation) }
-                            td { (wrapping(acl.resource())) @if let Some(mistake) = acl.mistake() { p.hint { (mistake) } } }
+                            td { (wrapping(acl.resource())) @if let Some(mistake) = acl.stored_mistake() { p.hint { (mistake) } } }
                             td { (acl.host) }
                             @if may_alter { td.row-end { (removal_of(acl)) } }
                         }
