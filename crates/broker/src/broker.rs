@@ -400,6 +400,11 @@ impl Broker {
         self.parts.access.authenticator().count(is_accepted);
     }
 
+    /// Returns the current settings with their sources, including those of single listeners.
+    pub fn settings(&self) -> chronik_config::Settings {
+        self.parts.settings.now().settings.clone()
+    }
+
     /// Returns the settings as of startup.
     pub fn startup_config(&self) -> &NodeConfig {
         &self.parts.settings.fixed
@@ -570,8 +575,8 @@ impl Broker {
     }
 
     /// Sets the security settings in which the nodes differ, for the status.
-    pub fn set_differing_settings(&self, problems: Vec<chronik_status::Problem>) {
-        *self.parts.status.differing_settings.lock() = problems;
+    pub fn set_setting_comparison(&self, comparison: chronik_status::SettingComparison) {
+        *self.parts.status.setting_comparison.lock() = Some(comparison);
     }
 
     /// Returns whether [`ClusterStatus::apply_error`] is set.

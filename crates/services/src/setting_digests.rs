@@ -11,17 +11,24 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use chronik_auth::Secret;
-use chronik_base::{NodeId, Transport};
+use chronik_base::{CallError, NodeId, Transport};
 use chronik_broker::{BESIDE_BROKER, Broker};
-use chronik_config::{NodeConfig, SecurityMode};
-use chronik_status::{SettingDigests, differing_settings};
+use chronik_config::{NodeConfig, SecurityMode, Settings};
+use chronik_meta::Image;
+use chronik_status::{NodeRun, SettingComparison, SettingDigests};
 use serde_json::{Value, json};
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, JoinSet};
 
 /// The only byte of a [`BESIDE_BROKER`] call for a node's [`SettingDigests`], which the response has as JSON.
 pub(crate) const DIGESTS_CALL: u8 = 0xFD;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// Parts of the errors with which earlier versions reject that call. Most take it for one of search.
+const UNKNOWN_CALL: [&str; 2] = ["version", "calls of kind"];
+/// The compared settings that a listener can override.
+const OF_LISTENERS: [&str; 3] =
+    ["ssl.principal.mapping.rules", "sasl.kerberos.principal.to.local.rules", "sasl.kerberos.default.realm"];
+
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns the settings that decide a client's principal, groups and permissions. Paths and the URLs of keys may differ.
@@ -67,65 +74,83 @@ fn compared(config: &NodeConfig) -> Vec<(&'static str, Value)> {
     values
 }
 
-fn digests(config: &NodeConfig) -> SettingDigests {
-    let digest = |(name, value): (&str, Value)| {
-        (name.to_owned(), BASE64_STANDARD.encode(Secret::from(value.to_string()).key_for(name)))
+fn digests(settings: &Settings) -> SettingDigests {
+    let digest = |name: String, value: &Value| {
+        let digest = BASE64_STANDARD.encode(Secret::from(value.to_string()).key_for(&name));
+        (name, digest)
     };
-    compared(config).into_iter().map(digest).collect()
+    let of_node = compared(&NodeConfig::from_settings(settings));
+    let mut digests: SettingDigests =
+        of_node.iter().map(|(name, value)| digest((*name).to_owned(), value)).collect();
+    for listener in settings.listeners() {
+        let Some(title) = listener.name.as_deref().map(str::to_lowercase) else { continue };
+        let values = compared(&settings.config_of(listener));
+        for own @ (name, value) in values.iter().filter(|(name, _)| OF_LISTENERS.contains(name)) {
+            // An inherited value that differs is reported once, for the node.
+            let value = if of_node.contains(own) { &Value::Null } else { value };
+            digests.extend([digest(format!("listener.name.{title}.{name}"), value)]);
+        }
+    }
+    digests
 }
 
 /// Responds to another node's [`DIGESTS_CALL`].
 pub(crate) fn response(broker: &Broker) -> Bytes {
-    json!(digests(broker.startup_config())).to_string().into()
+    json!(digests(&broker.settings())).to_string().into()
 }
 
 /// Keeps the comparison in the status current, until the task is aborted.
 pub(crate) fn spawn(broker: Arc<Broker>) -> JoinHandle<()> {
+    let (own_id, own, mut known) = (broker.node_id(), digests(&broker.settings()), BTreeMap::new());
+    broker.set_setting_comparison(SettingComparison::new((own_id, &own), &known));
     tokio::spawn(async move {
-        let (own_id, own) = (broker.node_id(), digests(broker.startup_config()));
-        let mut known: BTreeMap<(NodeId, i64), SettingDigests> = BTreeMap::new();
         loop {
-            let active = other_brokers(&broker);
-            let mut has_changed = known.keys().any(|key| !active.contains(key));
-            known.retain(|key, _| active.contains(key));
-            for (node, epoch) in active {
-                if !known.contains_key(&(node, epoch))
-                    && let Some(digests) = request(&broker, node).await
-                {
-                    known.insert((node, epoch), digests);
-                    has_changed = true;
-                }
+            let serving = other_brokers(&broker.quorum().image(), own_id);
+            known.retain(|run, _| serving.contains(run));
+            let missing = serving.iter().filter(|run| !known.contains_key(*run));
+            let requests: JoinSet<_> = missing.map(|run| request(broker.clone(), *run)).collect();
+            known.extend(requests.join_all().await.into_iter().flatten());
+            broker.set_setting_comparison(SettingComparison::new((own_id, &own), &known));
+            if known.len() < serving.len() {
+                tokio::time::sleep(RETRY_INTERVAL).await;
+            } else {
+                broker.quorum().wait_for(move |image| other_brokers(image, own_id) != serving).await;
             }
-            if has_changed {
-                let all = known.iter().map(|((node, _), digests)| (*node, digests)).chain([(own_id, &own)]);
-                broker.set_differing_settings(differing_settings(&all.collect()));
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
         }
     })
 }
 
-/// Returns the other unfenced brokers, with their epochs.
-fn other_brokers(broker: &Broker) -> BTreeSet<(NodeId, i64)> {
-    let image = broker.quorum().image();
-    image
-        .brokers()
-        .filter(|one| !one.fenced && one.id != broker.node_id())
-        .map(|one| (one.id, one.epoch))
-        .collect()
+/// Returns the other unfenced brokers.
+fn other_brokers(image: &Image, own_id: NodeId) -> BTreeSet<NodeRun> {
+    image.brokers().filter(|one| !one.fenced && one.id != own_id).map(|one| (one.id, one.epoch)).collect()
 }
 
-/// Fails while the node is unreachable, or has a version without this call.
-async fn request(broker: &Broker, node: NodeId) -> Option<SettingDigests> {
-    let call = broker.peers().call(node, BESIDE_BROKER, Bytes::from_static(&[DIGESTS_CALL]), CALL_TIMEOUT);
-    serde_json::from_slice(&call.await.ok()?).ok()
+/// Fails while the node is unreachable or starting. A version without this call has no digests.
+async fn request(broker: Arc<Broker>, run @ (node, _): NodeRun) -> Option<(NodeRun, SettingDigests)> {
+    match broker.peers().call(node, BESIDE_BROKER, Bytes::from_static(&[DIGESTS_CALL]), CALL_TIMEOUT).await {
+        Ok(response) => Some((run, serde_json::from_slice(&response).ok()?)),
+        Err(CallError::Refused { problem, .. }) if UNKNOWN_CALL.iter().any(|part| problem.contains(part)) => {
+            Some((run, SettingDigests::new()))
+        }
+        Err(_) => None,
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use chronik_config::Settings;
-
     use super::*;
+
+    #[test]
+    fn a_listeners_own_rules_are_compared() {
+        const RULES: &str = "listener.name.inner.ssl.principal.mapping.rules";
+        let of = |more: &str| {
+            let file = Some(("node.toml".to_owned(), format!("listeners = 'INNER://:9092'\n{more}")));
+            digests(&Settings::load(&chronik_config::Sources { file, ..Default::default() }).unwrap())
+        };
+        let (inherited, mut own) = (of(""), of(&format!("'{RULES}' = 'RULE:^CN=(.*)$/$1/'")));
+        own.retain(|name, digest| inherited[name] != *digest);
+        assert_eq!(Vec::from_iter(own.keys()), [RULES]);
+    }
 
     #[test]
     fn secrets_and_the_order_of_lists_do_not_enter_a_digest() {
@@ -135,7 +160,7 @@ mod tests {
                 ("sso.client.secret", secret),
                 ("delegation.token.secret.key", secret),
             ];
-            digests(&NodeConfig::from_settings(&Settings::from_pairs(&pairs).unwrap()))
+            digests(&Settings::from_pairs(&pairs).unwrap())
         };
         let first = of("User:a;User:b", "one");
         assert_eq!(first, of("User:b; User:a", "other"));

@@ -53,7 +53,7 @@ pub use remote::{
     RestoredRecords, TopicRestoreRequest, TopicRestoreResponse, VerifyPosition, VerifyRequest,
     VerifyResponse,
 };
-pub use security::{SettingDigests, differing_settings, mistaken_acls};
+pub use security::{NodeRun, SettingComparison, SettingDigests, mistaken_acls};
 pub use stop::StopCheck;
 pub use storage::{ConflictingLog, DAMAGED_MAX, DamagedLog, LogDirStatus, StorageStatus};
 pub use text::{bytes, count, duration, names};

@@ -1,7 +1,7 @@
 //! Problems with which a Deny may not apply.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_base::NodeId;
 
@@ -11,9 +11,58 @@ use crate::text::{count, nodes};
 /// The digest of each security setting of a node, by name.
 pub type SettingDigests = BTreeMap<String, String>;
 
+/// A node and its broker epoch. Settings change only with a restart, which changes the epoch.
+pub type NodeRun = (NodeId, i64);
+
+/// The result of comparing this node's security settings with those of the others.
+#[derive(Debug)]
+pub struct SettingComparison {
+    responded: BTreeSet<NodeRun>,
+    problems: Vec<Problem>,
+}
+
+impl SettingComparison {
+    /// Compares the digests. A node of an earlier version has none.
+    pub fn new(own: (NodeId, &SettingDigests), others: &BTreeMap<NodeRun, SettingDigests>) -> Self {
+        let all: BTreeMap<_, _> =
+            others.iter().map(|((node, _), digests)| (*node, digests)).chain([own]).collect();
+        let earlier: Vec<NodeId> =
+            all.iter().filter(|(_, digests)| digests.is_empty()).map(|(node, _)| *node).collect();
+        let mut problems = differing_settings(&all);
+        problems.extend(not_compared(
+            &earlier,
+            Severity::Notice,
+            "earlier versions do not report them: finish the rolling upgrade",
+        ));
+        Self { responded: others.keys().copied().collect(), problems }
+    }
+
+    /// Returns the problems, given the other nodes that serve clients now.
+    pub fn problems(&self, serving: impl Iterator<Item = NodeRun>) -> Vec<Problem> {
+        let pending: Vec<NodeId> =
+            serving.filter(|run| !self.responded.contains(run)).map(|(node, _)| node).collect();
+        let pending = not_compared(
+            &pending,
+            Severity::AtRisk,
+            "if this persists, check the connections between the nodes",
+        );
+        self.problems.iter().cloned().chain(pending).collect()
+    }
+}
+
+fn not_compared(ids: &[NodeId], severity: Severity, action: &str) -> Option<Problem> {
+    (!ids.is_empty()).then(|| Problem {
+        severity,
+        kind: ProblemKind::NotReady,
+        what: format!("the security settings of {} are not compared yet", nodes(ids)),
+        action: action.to_owned(),
+        advice: Advice::Inspect,
+    })
+}
+
 /// Returns the problems of nodes whose settings differ from those of most. A setting that a node's version does not
 /// report is not compared with it.
-pub fn differing_settings(digests: &BTreeMap<NodeId, &SettingDigests>) -> Vec<Problem> {
+fn differing_settings(digests: &BTreeMap<NodeId, &SettingDigests>) -> Vec<Problem> {
     let mut by_setting: BTreeMap<&str, BTreeMap<&str, Vec<NodeId>>> = BTreeMap::new();
     for (node, own) in digests {
         for (name, digest) in *own {
@@ -62,6 +111,18 @@ pub fn mistaken_acls(total: usize, first: &str) -> Problem {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_restarted_node_is_not_healthy_until_it_is_compared() {
+        let own = SettingDigests::from([("a".into(), "x".into())]);
+        let found = |digests: &SettingDigests, epoch| {
+            let comparison = SettingComparison::new((1, &own), &[((2, 7), digests.clone())].into());
+            comparison.problems([(2, epoch)].into_iter()).first().map(|problem| problem.severity)
+        };
+        assert_eq!(found(&own, 7), None);
+        assert_eq!(found(&own, 8), Some(Severity::AtRisk));
+        assert_eq!(found(&SettingDigests::new(), 7), Some(Severity::Notice));
+    }
 
     #[test]
     fn the_minority_is_named_with_its_settings() {

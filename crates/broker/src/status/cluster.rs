@@ -179,7 +179,12 @@ impl StatusReporter {
     fn security_problems(&self, image: &Image) -> Vec<Problem> {
         let mistaken = image.security().acls().mistaken();
         let notice = mistaken.first().and_then(|acl| Some(mistaken_acls(mistaken.len(), &acl.mistake()?)));
-        self.differing_settings.lock().iter().cloned().chain(notice).collect()
+        let serving = image
+            .brokers()
+            .filter(|one| !one.fenced && one.id != self.node.id)
+            .map(|one| (one.id, one.epoch));
+        let compared = self.setting_comparison.lock().as_ref().map(|comparison| comparison.problems(serving));
+        compared.into_iter().flatten().chain(notice).collect()
     }
 
     /// Replaces each address from before the cluster was copied or moved with the one that this node dials, or leaves

@@ -12,7 +12,9 @@ use chronik_context::{Metadata, Node, NodeSettings};
 use chronik_log::{LogDir, StorageState};
 use chronik_partitions::Replicas;
 use chronik_peer::Peers;
-use chronik_status::{ConflictingLog, DAMAGED_MAX, DamagedLog, LogDirStatus, Problem, StorageStatus};
+use chronik_status::{
+    ConflictingLog, DAMAGED_MAX, DamagedLog, LogDirStatus, SettingComparison, StorageStatus,
+};
 use chronik_tiering::RemoteStorage;
 
 const STALLED: &str = "the disk has not responded within log.dir.io.timeout.ms";
@@ -31,8 +33,8 @@ pub(crate) struct StatusReporter {
     follower_problems: Mutex<BTreeMap<String, (String, u64)>>,
     /// Why the node cannot apply the resources that its settings declare.
     pub(crate) apply_error: Mutex<Option<String>>,
-    /// The security settings in which the nodes differ.
-    pub(crate) differing_settings: Mutex<Vec<Problem>>,
+    /// `None` for a broker that runs without the services that compare settings.
+    pub(crate) setting_comparison: Mutex<Option<SettingComparison>>,
 }
 
 impl StatusReporter {
@@ -53,7 +55,7 @@ impl StatusReporter {
             peers,
             follower_problems: Mutex::default(),
             apply_error: Mutex::default(),
-            differing_settings: Mutex::default(),
+            setting_comparison: Mutex::default(),
         }
     }
 
