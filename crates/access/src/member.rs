@@ -85,8 +85,16 @@ pub fn parse_new_member(text: &str) -> Result<Principal, String> {
             "{text:.100} has a comma: pass the users separately, or if that is one name, write User:{text:.100}"
         ));
     }
+    if has_wildcard(name) {
+        return Err(format!("{text:.100} is not a pattern: add each user"));
+    }
     check_visible("user", name)?;
     Ok(user)
+}
+
+/// Returns whether a name has a star, other than that in the subject of a wildcard certificate.
+pub(crate) fn has_wildcard(name: &str) -> bool {
+    name.matches('*').count() > name.matches("CN=*.").count()
 }
 
 /// Validates the name of a group that gets members, beyond [`parse_local_group`].
@@ -120,6 +128,7 @@ mod tests {
     fn likely_mistakes_can_be_removed_but_not_added() {
         for (text, problem) in [
             ("al,bo", "pass the users separately"),
+            ("sso/*", "not a pattern"),
             ("al ", "spaces at its ends"),
             ("User: al", "spaces at its ends"),
             ("a\u{202e}l", "U+202E"),

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use crate::acl::{Acl, Permission};
 use crate::host::Cidr;
-use crate::member::check_visible;
+use crate::member::{check_visible, has_wildcard};
 use crate::operation::Operation;
 use crate::principal::{GROUP, Principal, USER};
 use crate::resource::{Pattern, ResourceKind};
@@ -49,6 +49,8 @@ fn in_resource(kind: ResourceKind, pattern: &Pattern) -> Option<String> {
             ),
         };
         format!("is not a pattern, because ACLs match only whole names and prefixes: {remedy}")
+    } else if is_prefix && name == "." {
+        "is a prefix, not the regular expression .*: for all names, use the literal *".to_owned()
     } else if name.contains(',') && kind != ResourceKind::User {
         "is one name, not a list: pass each name separately".to_owned()
     } else if kind == ResourceKind::Topic && (name.len() > TOPIC_CHARS_MAX || !name.chars().all(is_of_topic))
@@ -64,11 +66,13 @@ fn in_resource(kind: ResourceKind, pattern: &Pattern) -> Option<String> {
 
 fn in_principal(principal: &Principal) -> Option<String> {
     let (kind, name) = (principal.kind(), principal.name());
-    // The subject of a wildcard certificate has a star.
-    let has_wildcard = name.matches('*').count() > name.matches("CN=*.").count();
     // A certificate's subject has commas, and a provider's group may.
     let is_list = match principal.is_group() {
-        true => name.contains("Group:") || name.contains("User:"),
+        true => {
+            name.contains("Group:")
+                || name.contains("User:")
+                || name.contains([',', ';']) && !name.contains(['=', ' '])
+        }
         false => name.contains([',', ';']) && !name.contains('='),
     };
     let problem = if kind != USER && kind != GROUP {
@@ -78,8 +82,10 @@ fn in_principal(principal: &Principal) -> Option<String> {
         )
     } else if name.is_empty() {
         "has no name: name one, or write User:* for everyone".to_owned()
-    } else if has_wildcard && !principal.is_wildcard() {
+    } else if has_wildcard(name) && !principal.is_wildcard() {
         "is not a pattern: write User:* for everyone, or name each user or group".to_owned()
+    } else if name.starts_with("User:") || name.starts_with("Group:") {
+        format!("has two types: write {name:.100}")
     } else if is_list {
         "is one name, not a list: create an ACL for each".to_owned()
     } else {
@@ -99,10 +105,13 @@ fn in_spelling(what: &str, name: &str) -> Option<String> {
 }
 
 fn in_host(host: &str) -> Option<String> {
-    let is_valid = host == "*" || host.parse::<IpAddr>().is_ok() || Cidr::parse(host).is_ok();
+    let is_valid = match host.parse::<IpAddr>() {
+        Ok(address) => !address.is_unspecified(),
+        Err(_) => host == "*" || Cidr::parse(host).is_ok(),
+    };
     (!is_valid).then(|| {
         format!(
-            "the host {} matches no client: use one IP address, a CIDR range such as 10.0.0.0/8, or *",
+            "the host {} matches no client: use one IP address, a CIDR range such as 10.0.0.0/8, or * for all",
             quoted(host)
         )
     })
@@ -151,6 +160,7 @@ mod tests {
             check(&Acl { kind, pattern: Pattern::Literal(name.to_owned()), ..deny() }, expected);
         }
         check(&Acl { pattern: Pattern::Prefixed("*".to_owned()), ..deny() }, "the literal *");
+        check(&Acl { pattern: Pattern::from_shorthand(".*"), ..deny() }, "the literal *");
         let write = Acl { kind: Group, operation: Operation::Write, ..deny() };
         check(&write, "Group has no operation Write");
         check(&Acl { permission: Permission::Allow, ..write }, "valid");
@@ -170,6 +180,10 @@ mod tests {
             ("User:a;User:b", "*", "not a list"),
             ("User: al", "*", "space at one end"),
             ("Group:ops\u{200b}", "*", "U+200B"),
+            ("Group:a,b", "*", "not a list"),
+            ("Group:CN=a,O=b", "0.0.0.0/0", "valid"),
+            ("User:Group:a", "*", "write Group:a"),
+            ("User:al", "0.0.0.0", "matches no client"),
             ("User:al", "localhost", "IP address"),
             ("User:al", "10.0.*", "CIDR range"),
         ] {

@@ -6,6 +6,7 @@ use chronik_access::{
     CLUSTER_NAME, Operation, Pattern, Permission, Principal, ResourceKind, check_group_name,
 };
 use chronik_client::{AclBinding, AclBindingFilter, BatchOutcome, Client, HttpError};
+use chronik_status::{AclExplainRequest, DecidingRule};
 use clap::{Args, Subcommand};
 use serde::Serialize;
 
@@ -201,7 +202,22 @@ async fn create(args: &AclArgs, rule: &AclRuleArgs, permission: Permission) -> a
              tokens that claim it"
         ));
     }
+    if !principal.is_group() && !created.done.is_empty() {
+        principal.kerberos_note().iter().for_each(|note| output::note(note));
+        if permission == Permission::Deny && is_super_user(&args.cluster, &principal).await {
+            output::warning(&format!(
+                "{principal} is a super user, to whom no Deny applies: see super.users and admin.password.file"
+            ));
+        }
+    }
     Ok(print(args, created))
+}
+
+async fn is_super_user(cluster: &ConnectArgs, user: &Principal) -> bool {
+    let Some(api) = hint_api(cluster) else { return false };
+    let (user, operation, resource_type) = (user.to_string(), "Describe".to_owned(), "Cluster".to_owned());
+    let request = AclExplainRequest { user, operation, resource_type, ..AclExplainRequest::default() };
+    api.explain(&request).await.is_ok_and(|decision| decision.rule == DecidingRule::SuperUser)
 }
 
 /// An ACL as printed.
@@ -276,7 +292,7 @@ async fn list(
         if let Some(mistake) = acl.stored_mistake() {
             let AclRow { permission, principal, operation, resource, .. } = acl.into();
             output::warning(&output::printable(&format!(
-                "{permission} {principal} {operation} {resource}: {mistake}"
+                "{permission} {principal} {operation} {resource}: {mistake}. `chronik acl remove --literal` takes the exact name"
             )));
         }
     }

@@ -233,6 +233,10 @@ fn groups_are_validated_limited_and_authorized() {
         &stderr(&site.run(&node, "admin", "acl deny Group:opps all --cluster", "")),
         "Group:opps has no local members",
     );
+    for (user, expected) in [("admin", "no Deny applies"), ("al@EXAMPLE.COM", "a Kerberos principal")] {
+        let denied = site.run(&node, "admin", &format!("acl deny User:{user} read --topic other"), "");
+        assert_has(&stderr(&denied), expected);
+    }
     assert_has(&site.admin(&node, "acl list --principal group:opps"), "deny  Group:opps");
     assert_has(&site.fails(&node, "admin", "acl deny Groups:ops all --cluster", ""), "write Group:ops");
     assert_has(
