@@ -20,12 +20,14 @@ pub(super) fn check(
     claims: &Claims,
     rules: &BearerRules,
 ) -> Result<(), BearerProblem> {
-    let text = |name: &'static str| Some((name, claims.get(name)?.as_str()?));
+    let text = |name: &'static str| {
+        Some((name, claims.get(name).filter(|value| !value.is_null())?.as_str().unwrap_or_default()))
+    };
     let is_own = |client: &str| rules.audiences.iter().any(|own| own == client);
     let parties: Vec<_> = PARTY_CLAIMS.into_iter().filter_map(text).collect();
     if let Some((claim, client)) = parties.iter().find(|(_, client)| !is_own(client)) {
         return Err(BearerProblem::new(format!(
-            "the token was issued to the client {} ({claim}), expected {:?}",
+            "the token was issued to the client {} ({claim}), expected {:?}; an application's token must not have that audience",
             shown(client),
             rules.audiences
         )));
@@ -80,6 +82,7 @@ mod tests {
                 "client \"wiki\" (azp)",
             ),
             ("JWT", json!({"aud": ["cli", "project"], "azp": "project"}), "client \"project\" (azp)"),
+            ("JWT", json!({"aud": "cli", "azp": ["wiki"]}), "(azp)"),
             ("JWT", json!({"aud": "cli", "cid": "wiki"}), "(cid)"),
             ("JWT", json!({"aud": "cli", "azp": "cli", "typ": "Bearer"}), "type \"Bearer\""),
             ("JWT", json!({"aud": "cli", "token_use": "access"}), "type \"access\""),

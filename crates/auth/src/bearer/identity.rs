@@ -67,6 +67,13 @@ fn is_true(value: &Value) -> bool {
     *value == true || *value == "true"
 }
 
+/// Returns whether a claim is a list within one string. Splitting it could grant a part of one name.
+fn is_joined(claim: &Value) -> bool {
+    claim
+        .as_str()
+        .is_some_and(|text| text.starts_with('[') || text.contains([',', ';']) && !text.contains('='))
+}
+
 /// Without the claim, the groups are unknown: a user can often have it omitted, by not requesting a scope.
 fn groups(claims: &Claims, claim: &str) -> Result<GroupNames, BearerProblem> {
     let is_elsewhere = claims.get("_claim_names").is_some_and(|names| names.get(claim).is_some());
@@ -81,7 +88,8 @@ fn groups(claims: &Claims, claim: &str) -> Result<GroupNames, BearerProblem> {
         let outer = claims.get(path.next()?)?;
         path.try_fold(outer, |value, name| value.get(name))
     };
-    let Some(value) = claims.get(claim).or_else(nested).filter(|value| !value.is_null()) else {
+    let Some(value) = claims.get(claim).or_else(nested).filter(|value| !value.is_null() && !is_joined(value))
+    else {
         return Ok(GroupNames::UNKNOWN);
     };
     let names = texts(Some(value), claim)?;
@@ -175,6 +183,16 @@ mod tests {
         for (verified, is_valid) in [(json!(true), true), (json!("true"), true), (json!(false), false)] {
             let claims = json!({"email": "a@example.com", "email_verified": verified});
             assert_eq!(identify("email", None, claims).is_ok(), is_valid);
+        }
+    }
+
+    #[test]
+    fn a_list_within_one_string_is_not_taken_for_a_name() {
+        for (text, is_name) in
+            [("a,b", false), ("a; b", false), ("[\"a\"]", false), ("Domain Users", true), ("CN=a,O=b", true)]
+        {
+            let found = groups(json!({"groups": text}).as_object().unwrap(), "groups").unwrap();
+            assert_eq!((found.contains(text), found.are_unknown()), (is_name, !is_name), "{text}");
         }
     }
 }
