@@ -49,16 +49,30 @@ impl fmt::Debug for Password {
 }
 
 impl Value {
-    /// Returns the value for listings: as it is displayed, but without the user and password of a URL.
+    /// Returns the value for listings: as it is displayed, but without the user, password and query of an address.
     pub fn redacted(&self) -> String {
-        let text = self.to_string();
-        let url =
-            text.split_once("://").filter(|(scheme, _)| scheme.to_ascii_lowercase().starts_with("http"));
-        match url.and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once('@')?.1))) {
-            Some((scheme, address)) if matches!(self, Self::Text(_)) => {
-                format!("{scheme}://{HIDDEN}@{address}")
+        let Self::Text(text) = self else { return self.to_string() };
+        let has_port = |address: &str| {
+            let server = address.split('/').next().and_then(|server| server.rsplit_once(':'));
+            server.is_some_and(|(host, port)| !host.contains(';') && port.parse::<u16>().is_ok())
+        };
+        let (scheme, rest) = match text.split_once("://") {
+            Some((scheme, rest)) if scheme.to_ascii_lowercase().starts_with("http") => {
+                (format!("{scheme}://"), rest)
             }
-            _ => text,
+            None if text
+                .rsplit_once('@')
+                .is_some_and(|(user, address)| user.contains(':') && has_port(address)) =>
+            {
+                (String::new(), text.as_str())
+            }
+            _ => return text.clone(),
+        };
+        let rest =
+            rest.rsplit_once('@').map_or(rest.to_owned(), |(_, address)| format!("{HIDDEN}@{address}"));
+        match rest.split_once('?') {
+            Some((path, _)) => format!("{scheme}{path}?{HIDDEN}"),
+            None => scheme + &rest,
         }
     }
 }
@@ -543,5 +557,16 @@ mod tests {
     fn numbers_with_a_fraction_print_as_javas() {
         assert_eq!(Value::Double(0.5).to_string(), "0.5");
         assert_eq!(Value::Double(1.0).to_string(), "1.0");
+    }
+
+    #[test]
+    fn credentials_in_an_address_are_redacted() {
+        let redacted = |text: &str| Value::Text(text.to_owned()).redacted();
+        for text in ["u:secret@host:4317", "https://u:a?secret@host/", "http://host/?token=secret"] {
+            assert!(!redacted(text).contains("secret") && redacted(text).contains("host"), "{text}");
+        }
+        for text in ["User:a@b;User:1", "kafka/host@REALM", "http://host/a"] {
+            assert_eq!(redacted(text), text);
+        }
     }
 }

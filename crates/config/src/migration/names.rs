@@ -260,14 +260,18 @@ impl Translation<'_> {
                 entry,
                 "unknown setting, which secures nothing in Chronik: check that it is not needed",
             );
-        } else if !entry.may_be_secret()
-            && entry.line().is_some_and(|line| self.lines_after_secrets.contains(&line))
+        } else if let Some(line) = entry.line().filter(|line| self.lines_after_secrets.contains(line))
+            && !entry.may_be_secret()
         {
-            let unnamed =
-                KafkaEntry { name: String::new(), value: String::new(), source: entry.source.clone() };
-            let why =
-                format!("{} sets no known setting. It is not shown, as it follows a secret.", entry.source);
-            self.no_effect(&unnamed, &why);
+            let hidden = KafkaEntry {
+                name: format!("line {line}"),
+                value: String::new(),
+                source: entry.source.clone(),
+            };
+            self.no_effect(
+                &hidden,
+                "It sets no known setting, and is not shown because it follows a secret.",
+            );
         } else {
             self.no_effect(entry, "It is not a broker setting of Apache Kafka 4 or Chronik.");
         }

@@ -443,7 +443,10 @@ fn a_wrapped_secret_is_never_shown() {
     }
     let import = KafkaImport::new(&file("ssl.keystore.password=\nmy.hunter2=x\nmy.plugin=y\n"));
     let shown = format!("{:?} {:?}", import.report, import.toml);
-    assert!(!shown.contains("hunter2") && shown.contains("my.plugin"), "{shown}");
+    assert!(
+        !shown.contains("hunter2") && shown.contains("my.plugin") && shown.contains("\"line 2\""),
+        "{shown}"
+    );
     rejected(&file("listeners=PLAINTEXT://:9092\nlistners=x"), "did you mean listeners?");
 }
 
