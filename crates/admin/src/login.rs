@@ -119,7 +119,12 @@ async fn device_flow(login: &mut StoredLogin, settings: &LoginSettings) -> anyho
     client.scopes.extend(is_offline.then(|| OFFLINE_ACCESS.to_owned()));
     match approval(&provider, client).await {
         // Providers have no common error code for this.
-        Err(error) if is_offline && error.to_string().to_lowercase().contains("offline") => {
+        Err(error)
+            if is_offline
+                && ["offline", "invalid_scope"]
+                    .iter()
+                    .any(|word| error.to_string().to_lowercase().contains(word)) =>
+        {
             output::note(
                 "the provider denies you offline_access, so the login starts again without it; \
                  sso.cli.offline.access = false on the nodes skips the first attempt",

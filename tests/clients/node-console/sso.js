@@ -335,6 +335,7 @@ test('chronik login works with the restrictions of other providers of single sig
   const { provider, broker, home } = await setUp(context)
   let [device, generation, hasIdToken] = [new URLSearchParams(), 0, true]
   const rejection = (/** @type {string} */ error, error_description = '') => ({ error, error_description })
+  let denial = rejection('not_allowed', 'Offline tokens are not allowed')
   provider.script = (form) => {
     if (form.get('client_secret') !== PASSWORD) return rejection('invalid_client')
     if (!form.has('grant_type')) {
@@ -347,7 +348,7 @@ test('chronik login works with the restrictions of other providers of single sig
     const isValid = isRenewal ? form.get('refresh_token') === `r${generation}` : challenge === device.get('code_challenge')
     if (!isValid) return rejection('invalid_grant')
     const scope = (isRenewal ? form : device).get('scope') ?? ''
-    if (scope.includes('offline_access')) return rejection('not_allowed', 'Offline tokens are not allowed')
+    if (scope.includes('offline_access')) return denial
     const id_token = provider.issue({ sub: 'carol', aud: 'cli', groups: scope.includes('profile') ? ['shop', 'interns'] : ['shop'] })
     return { access_token: 'a', token_type: 'Bearer', refresh_token: `r${++generation}`, ...hasIdToken && { id_token } }
   }
@@ -355,6 +356,8 @@ test('chronik login works with the restrictions of other providers of single sig
   assert.match((await chronik('login', '-b', broker)).err, /pass --client-secret-file/)
   const { out, err } = await chronik('login', '-b', broker, '--client-secret-file', path.join(home, 'password'))
   assert.match(err + out, /sso.cli.offline.access.*logged in as User:sso\/carol/s)
+  denial = rejection('invalid_scope')
+  assert.match((await chronik('login', '-b', broker)).out, /logged in/)
   assert.ok(!(await run(['profile', 'describe', 'strict'], { home })).out.includes(PASSWORD))
 
   const file = path.join(home, 'chronik/profiles/strict.properties')
