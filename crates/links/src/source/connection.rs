@@ -24,7 +24,8 @@ const CLUSTER_ID_BYTES_MAX: usize = 255;
 const CHECK_ADDRESS: &str = "check that the broker is running, and that every node can reach its address";
 const CHECK_PROTOCOL: &str = "check the port, and that security.protocol matches the source's listener";
 const CHECK_TLS: &str = "check security.protocol, the trust store and the client certificate of the link";
-const CHECK_CREDENTIALS: &str = "correct the link's properties (--source-config)";
+const CHECK_CREDENTIALS: &str =
+    "correct the link's properties (--source-config) or, if it has one, its file on every node";
 
 /// Maps a bootstrap address to a cluster in this process.
 pub(super) type SourceResolver = Arc<dyn Fn(&str) -> Option<Arc<dyn KafkaApi>> + Send + Sync>;

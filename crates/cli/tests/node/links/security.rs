@@ -132,6 +132,9 @@ fn a_file_on_the_nodes_keeps_credentials_out_of_the_metadata_and_is_reloaded() {
     ] {
         assert_contains(&target.fails(&create(from, name)), expected);
     }
+    source_config(&source, "alice", "marked-secret-with-a-typo");
+    assert_contains(&target.fails(&create(address, "client.properties")), "its file on every node");
+    source_config(&source, "alice", "marked-secret-of-alice");
     target.ok(&create(address, "client.properties"));
     let mirror = |target: &Fleet, value: &str| {
         admin(&source, &format!("produce orders --file {}", file(&source, "value", value)));
