@@ -84,6 +84,9 @@ fn digests(settings: &Settings) -> SettingDigests {
         of_node.iter().map(|(name, value)| digest((*name).to_owned(), value)).collect();
     for listener in settings.listeners() {
         let Some(title) = listener.name.as_deref().map(str::to_lowercase) else { continue };
+        let uses_sasl = json!(listener.protocol.map(|protocol| protocol.uses_sasl()));
+        digests
+            .extend([digest(format!("listener.security.protocol.map ({})", listener.title()), &uses_sasl)]);
         let values = compared(&settings.config_of(listener));
         for own @ (name, value) in values.iter().filter(|(name, _)| OF_LISTENERS.contains(name)) {
             // An inherited value that differs is reported once, for the node.
@@ -141,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_listeners_own_rules_are_compared() {
+    fn a_listeners_protocol_and_own_rules_are_compared() {
         const RULES: &str = "listener.name.inner.ssl.principal.mapping.rules";
         let of = |more: &str| {
             let file = Some(("node.toml".to_owned(), format!("listeners = 'INNER://:9092'\n{more}")));
@@ -150,6 +153,11 @@ mod tests {
         let (inherited, mut own) = (of(""), of(&format!("'{RULES}' = 'RULE:^CN=(.*)$/$1/'")));
         own.retain(|name, digest| inherited[name] != *digest);
         assert_eq!(Vec::from_iter(own.keys()), [RULES]);
+        let with = |protocol| {
+            of(&format!("'listener.security.protocol.map' = 'INNER:{protocol}'\n'super.users' = 'User:a'"))
+        };
+        let name = "listener.security.protocol.map (INNER)";
+        assert_ne!(with("PLAINTEXT")[name], with("SASL_PLAINTEXT")[name]);
     }
 
     #[test]

@@ -54,7 +54,10 @@ fn not_compared(ids: &[NodeId], severity: Severity, action: &str) -> Option<Prob
     (!ids.is_empty()).then(|| Problem {
         severity,
         kind: ProblemKind::NotReady,
-        what: format!("the security settings of {} are not compared yet", nodes(ids)),
+        what: format!(
+            "the security settings of {} are not compared yet, so a Deny may not apply there",
+            nodes(ids)
+        ),
         action: action.to_owned(),
         advice: Advice::Inspect,
     })
