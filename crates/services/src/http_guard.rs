@@ -111,8 +111,11 @@ impl Guard for HttpGuard {
                 } else if let Some(token) = negotiate_token(&header) {
                     enabled.check(Mechanism::Gssapi)?;
                     let checked = broker.check_ticket(peer.ip(), listener.as_deref(), token).await;
-                    let (principal, expires_ms) =
-                        checked.map_err(|reason| enabled.with_challenge(unknown(&reason)))?;
+                    let (principal, expires_ms) = checked.map_err(|reason| {
+                        enabled.with_challenge(unknown(&format!(
+                            "{reason}; curl needs --service-name with sasl.kerberos.service.name"
+                        )))
+                    })?;
                     let credential = VerifiedCredential::Until(expires_ms);
                     authenticated = Some(Authenticated {
                         principal: Arc::new(principal),
