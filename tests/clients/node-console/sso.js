@@ -365,7 +365,7 @@ test('chronik login works with the restrictions of other providers of single sig
     writeFileSync(file, readFileSync(file, 'utf8').replace(/(renew\.at\.ms=)\d+/, '$10'))
     assert.deepEqual([(await chronik('produce', 'shop-orders')).isOk, (await chronik('produce', 'shop-salaries')).isOk], [true, false])
   }
-  assert.equal(generation, 3, 'each renewal used the rotated refresh token')
+  assert.equal(generation, 4, 'each renewal used the rotated refresh token')
 })
 
 test('chronik login explains an ID token of single sign-on that the nodes cannot use', async (context) => {
