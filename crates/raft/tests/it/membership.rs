@@ -21,7 +21,7 @@ async fn voters_are_added_and_the_first_ones_may_go() {
     let leader = cluster.leader().await;
     cluster.nodes[&leader].remove_voter(leader).await.expect("removed");
     let next = cluster.leader_but(leader).await;
-    assert_eq!(cluster.nodes[&next].status().voters.len(), 2);
+    cluster.voters(next, 2).await;
     assert!(!cluster.nodes[&next].status().voters.contains_key(&leader));
     cluster.kill(leader);
     cluster.write(vec![ids(1)]).await;
@@ -57,10 +57,10 @@ async fn invalid_changes_are_rejected_with_a_reason() {
     assert_eq!(node.remove_voter(1).await, Err(ChangeError::LastVoter(1)));
     assert_eq!(node.remove_voter(5).await, Err(ChangeError::NotAVoter { node: 5, voters: vec![1] }));
     node.add_learner(4, "nowhere:1".to_owned()).await.expect("it may come later");
-    assert_eq!(node.status().learners, [(4, "nowhere:1".to_owned())].into());
+    eventually("it is a learner", || node.status().learners == [(4, "nowhere:1".to_owned())].into()).await;
     cluster.write(vec![ids(1)]).await;
     node.remove_voter(4).await.expect("a learner can be forgotten");
-    assert!(node.status().learners.is_empty());
+    eventually("it is forgotten", || node.status().learners.is_empty()).await;
     cluster.start(2).await;
     assert_eq!(
         cluster.nodes[&2].add_learner(3, String::new()).await,
