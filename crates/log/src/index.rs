@@ -3,6 +3,7 @@
 //! Each entry has its own checksum, so corruption is detected on use and the index is rebuilt.
 
 use std::io::{self, IoSlice};
+use std::ops::Range;
 
 use chronik_base::Capacity;
 use chronik_records::{BatchHeader, HEADER_SIZE};
@@ -142,6 +143,29 @@ impl<'a> SegmentIndex<'a> {
     /// Returns the entry from which to search for the first batch with a timestamp of at least `timestamp`.
     pub(crate) fn by_timestamp(&self, timestamp: i64) -> Result<Option<IndexEntry>, IndexFault> {
         self.search(|e| e.max_timestamp_before, -1, timestamp.min(TIME_MAX).saturating_sub(1))
+    }
+
+    /// Returns the position within `bytes` of `log` from which to scan for what a lookup has `found`. It is their start,
+    /// or that of a verified entry.
+    pub(crate) fn confirmed_position(
+        &self,
+        mut found: Option<IndexEntry>,
+        log: &dyn DiskFile,
+        bytes: Range<u64>,
+    ) -> Result<u64, IndexFault> {
+        // No batch confirms an entry at the end or past it, and a stale one would hide records.
+        if let Some(outer) = found.filter(|entry| entry.position >= bytes.end) {
+            found = self.by_position(bytes.end.saturating_sub(1))?;
+            if found.is_some_and(|inner| {
+                inner.offset > outer.offset || inner.max_timestamp_before > outer.max_timestamp_before
+            }) {
+                return Err(IndexFault::Bad);
+            }
+        }
+        match found.filter(|entry| bytes.contains(&entry.position)) {
+            Some(entry) => confirm(log, &entry).map(|()| entry.position),
+            None => Ok(bytes.start),
+        }
     }
 
     /// Returns the final entry of a sealed segment's index.

@@ -160,7 +160,7 @@ impl PartitionLog {
         let path = self.segment_path(last.base);
         let file = self.segment_file(last.base, OpenMode::Read).map_err(LogError::io("open", &path))?;
         let from = self.floor(&last, &*file, |index| index.by_offset(end - 1))?;
-        let mut scanner = Scanner::new(&*file, if from < last.size { from } else { 0 }, last.size);
+        let mut scanner = Scanner::new(&*file, from, last.size);
         let mut reached = last.base;
         while let Some((_, header)) = scanner.next_header().map_err(|f| f.into_error(&path))? {
             reached = header.next_offset();

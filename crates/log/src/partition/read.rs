@@ -252,10 +252,9 @@ impl PartitionLog {
         let file =
             self.file_for_read(mode, segment.base, FileKind::Log).map_err(LogError::io("open", &path))?;
         let floor = |offset| {
-            let position = self.look_up(mode, segment, |index| {
-                confirmed_position(segment, &file, index.by_offset(offset)?.filter(|e| e.position >= begin))
-            });
-            position.map(|position| position.max(begin))
+            self.look_up(mode, segment, |index| {
+                index.confirmed_position(index.by_offset(offset)?, &file, begin..segment.size)
+            })
         };
         let start = match hint {
             // An earlier read ended at this position.
@@ -334,7 +333,7 @@ impl PartitionLog {
         file: &dyn DiskFile,
         lookup: impl Fn(&SegmentIndex<'_>) -> Result<Option<IndexEntry>, IndexFault>,
     ) -> Result<u64, LogError> {
-        self.with_index(segment, |index| confirmed_position(segment, file, lookup(index)?))
+        self.with_index(segment, |index| index.confirmed_position(lookup(index)?, file, 0..segment.size))
     }
 
     /// Runs a lookup on a stored segment's index. Only a blocking read may rebuild the index.
@@ -437,20 +436,6 @@ impl PartitionLog {
 fn take_small(small: &mut BytesMut, chunks: &mut Vec<Chunk>) {
     if !small.is_empty() {
         chunks.push(Chunk::Bytes(std::mem::take(small).freeze()));
-    }
-}
-
-/// Returns the position of an index entry after verifying it against the segment, or the segment's start.
-fn confirmed_position(
-    segment: &StoredSegment,
-    file: &dyn DiskFile,
-    entry: Option<IndexEntry>,
-) -> Result<u64, IndexFault> {
-    match entry {
-        Some(entry) if entry.position < segment.size => index::confirm(file, &entry).map(|()| entry.position),
-        // The segment's end.
-        Some(_) => Ok(segment.size),
-        None => Ok(0),
     }
 }
 

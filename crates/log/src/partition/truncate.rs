@@ -121,9 +121,12 @@ impl PartitionLog {
     fn leaves_no_segment(&self, end: i64) -> Result<bool, LogError> {
         self.ensure_listed_locked()?;
         let state = self.lock();
-        let first = state.sealed.first().map_or(state.stored.segment, |s| s.base);
+        // An expired segment counts as removed: a power loss may have restored an incomplete file.
+        let log_start = self.log_start_offset();
+        let first = (0..).map_while(|i| state.stored_sealed(i)).find(|segment| segment.end > log_start);
+        let first = first.map_or(state.stored.segment, |segment| segment.base);
         // Or such a truncation failed while removing the files.
-        Ok(end < first.min(self.log_start_offset()) || (state.reset_offset.is_some() && state.end == end))
+        Ok(end < first.min(log_start) || (state.reset_offset.is_some() && state.end == end))
     }
 
     /// Finds the truncation point that removes everything at or above `end`. The whole log must be written.

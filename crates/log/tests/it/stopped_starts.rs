@@ -444,3 +444,47 @@ fn without_a_checkpoint_no_journal_file_is_read_that_a_power_loss_had_brought_ba
     node.flush();
     assert_eq!(batches(&start(&without_checkpoint(&disk))).len(), 3);
 }
+
+/// Indexes are not fsynced, so a power loss may restore the entries of truncated batches.
+#[test]
+fn stale_index_entries_past_the_end_of_a_segment_hide_no_records() {
+    let disk = new_disk();
+    let node = start(&disk);
+    append(&node, 30, 200_000);
+    node.manager.checkpoint().unwrap();
+    let stale = read_file(&disk, &first_segment(&disk).with_extension("index"), 1 << 20).unwrap();
+    node.logs[0].truncate_to(0).unwrap();
+    append(&node, 30, SMALL);
+    node.manager.checkpoint().unwrap();
+    let expected = batches(&node);
+    let disk = disk.crash(Crash::Kill);
+    replace_file(&disk, &first_segment(&disk).with_extension("index"), &stale, true).unwrap();
+    let node = start(&disk);
+    for offset in (0..30).rev() {
+        let plan = node.logs[0].read(offset, 1, 30, true).unwrap();
+        assert!(concatenate(&plan.chunks) == expected[offset as usize], "offset {offset}");
+    }
+}
+
+/// Retention does not fsync its removals, and drops the batches that a segment has not received yet.
+#[test]
+fn a_truncation_does_not_read_an_expired_segment_that_a_power_loss_restored() {
+    let disk = new_disk();
+    let node = start(&disk);
+    append(&node, 4, 300_000);
+    node.logs[0].set_options(topic(PartitionOptions {
+        segment_bytes: 1 << 20,
+        retention_ms: -1,
+        ..PartitionOptions::default()
+    }));
+    append(&node, 1, SMALL);
+    node.logs[0].delete_records(4).unwrap();
+    node.manager.checkpoint().unwrap();
+    let disk = disk.crash(Crash::Kill);
+    replace_file(&disk, &first_segment(&disk), &[0; 1_000], true).unwrap();
+    let node = start(&disk);
+    node.logs[0].truncate_to(3).unwrap();
+    assert_eq!((node.logs[0].log_start_offset(), node.logs[0].log_end_offset()), (3, 3));
+    append(&node, 1, SMALL);
+    outlives_power_losses(&disk, &node);
+}
