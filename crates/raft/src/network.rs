@@ -20,6 +20,7 @@ use openraft::{BasicNode, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 
 use crate::blocking_work::blocking;
 use crate::messages::{PreVote, PreVoteResponse, RaftMessage, SnapshotPiece, kind};
+use crate::reversion::adoptable;
 use crate::storage::RaftLogShared;
 use crate::types::{Snapshot, SnapshotImage, TypeConfig, Vote, node_id};
 
@@ -110,9 +111,13 @@ impl RaftNetworkV2<TypeConfig> for RaftLink {
         // A voter that was restored from an old copy can elect a leader that has heard of a commit, but lacks the entry.
         // Followers would apply that leader's own entries up to the same index, although they are not committed.
         rpc.leader_commit = rpc.leader_commit.filter(|id| self.log.has(*id));
-        self.call(kind::APPEND, rpc.encode(), APPEND_TIMEOUT.max(option.hard_ttl()))
-            .await
-            .map_err(unreachable)
+        let response = self.call(kind::APPEND, rpc.encode(), APPEND_TIMEOUT.max(option.hard_ttl())).await;
+        Ok(match response.map_err(unreachable)? {
+            AppendEntriesResponse::HigherVote(vote) => {
+                AppendEntriesResponse::HigherVote(adoptable(vote, rpc.vote, self.target))
+            }
+            response => response,
+        })
     }
 
     async fn vote(
@@ -120,14 +125,18 @@ impl RaftNetworkV2<TypeConfig> for RaftLink {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        let checked = |response: VoteResponse<TypeConfig>| {
+            let vote = adoptable(response.vote, rpc.vote, self.target);
+            VoteResponse::new(vote, response.last_log_id, response.vote_granted)
+        };
         if rpc.leadership_transfer {
             match self.call(kind::TRANSFER_VOTE, rpc.encode(), option.hard_ttl()).await {
                 // Earlier versions know only the plain request.
                 Err(CallError::Refused { .. }) => {}
-                response => return response.map_err(unreachable),
+                response => return response.map(checked).map_err(unreachable),
             }
         }
-        self.call(kind::VOTE, rpc.encode(), option.hard_ttl()).await.map_err(unreachable)
+        self.call(kind::VOTE, rpc.encode(), option.hard_ttl()).await.map(checked).map_err(unreachable)
     }
 
     /// The message has no term, as in earlier versions. A candidate with an old term learns that from the vote.
@@ -183,7 +192,7 @@ impl RaftNetworkV2<TypeConfig> for RaftLink {
             let response = response.map_err(|error| StreamingError::Unreachable(Unreachable::new(&error)))?;
             position = end;
             if response.vote > vote || position == bytes.len() {
-                return Ok(response);
+                return Ok(SnapshotResponse { vote: adoptable(response.vote, vote, self.target) });
             }
         }
     }

@@ -1,7 +1,7 @@
 //! Recognises messages from another history. Raft itself assumes that there is only one, which is no longer true
 //! after a restore from snapshots or an offline recovery.
 
-use crate::types::LogId;
+use crate::types::{LogId, Vote};
 
 /// The low bits of a term count elections. The high bits are its *era*, which only an offline recovery raises.
 /// Every Raft message and the stored vote carry a term, so both carry the era, and nodes of two eras never talk.
@@ -31,6 +31,19 @@ pub(crate) fn contradicts(committed: LogId, own: Option<LogId>, theirs: LogId) -
     theirs.leader_id > committed.leader_id || own.is_some_and(|own| own != theirs)
 }
 
+/// Returns the vote to adopt when `responder` responds with `theirs` to a request with `sent`.
+///
+/// A restored node may learn that it campaigned in a later term. With that vote, openraft would not step down, or would
+/// lead that term without its entries. The node takes only the term, as if it had voted for the responder.
+pub(crate) fn adoptable(theirs: Vote, sent: Vote, responder: u64) -> Vote {
+    let (later, own) = (theirs.leader_id, sent.leader_id);
+    if later.node_id == own.node_id && later.term > own.term {
+        Vote::new(later.term, responder)
+    } else {
+        theirs
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -50,6 +63,17 @@ mod tests {
             (None, id(2, 11), true),
         ] {
             assert_eq!(contradicts(id(3, 10), own, theirs), expected, "{own:?} {theirs}");
+        }
+    }
+
+    #[test]
+    fn a_node_does_not_resume_a_term_that_it_has_forgotten() {
+        let sent = Vote::new_committed(5, 1);
+        for forgotten in [Vote::new(6, 1), Vote::new_committed(6, 1)] {
+            assert_eq!(adoptable(forgotten, sent, 2), Vote::new(6, 2));
+        }
+        for other in [sent, Vote::new(4, 1), Vote::new_committed(6, 3)] {
+            assert_eq!(adoptable(other, sent, 2), other);
         }
     }
 
