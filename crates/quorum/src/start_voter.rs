@@ -56,6 +56,35 @@ impl VoterStartup {
             self.watch_listed().await;
         }
         self.authority.change(|state| state.standing.quorum = Some(FormationPhase::Formed));
+        self.await_log().await;
+    }
+
+    /// Repeats the admission of a node that has a vote, but no log and no leader. The leader that admitted it may have
+    /// failed before it committed that.
+    async fn await_log(&self) {
+        let (context, raft) = (&self.context, &self.raft);
+        let mut formation = Formation::new(context.me(), context.cluster_id, &self.authority.listed);
+        while raft.voters().is_empty() {
+            sleep(context.timing.session).await;
+            if raft.leader().is_some() || !raft.voters().is_empty() {
+                continue;
+            }
+            let responses = self.probe_all(self.known()).await;
+            let done = match formation.on_probes(context.now(), &responses) {
+                FormationStep::RequestAdmission(nodes) => {
+                    self.request_admission(nodes).await.map(|()| formation.on_admitted(context.now()))
+                }
+                FormationStep::Register(leader) => self.register(leader).await,
+                _ => Ok(()),
+            };
+            context.problems.set_waiting(done.err());
+        }
+        context.problems.set_waiting(None);
+    }
+
+    async fn register(&self, leader: NodeId) -> Result<(), String> {
+        let registered = self.submitter.submit_to(leader, self.context.register_command()).await;
+        registered.map(drop).map_err(|error| error.to_string())
     }
 
     fn take_part(&self) {
@@ -64,6 +93,12 @@ impl VoterStartup {
 
     fn listed(&self) -> impl Iterator<Item = NodeId> {
         self.authority.listed.iter().map(|(node, _)| *node)
+    }
+
+    /// Returns the listed nodes, and those of the metadata that this node has discarded.
+    fn known(&self) -> impl Iterator<Item = NodeId> {
+        let former = self.authority.former_nodes.iter().map(|(node, _)| *node);
+        BTreeSet::from_iter(self.listed().chain(former)).into_iter()
     }
 
     async fn rejoin(&self) {
@@ -107,11 +142,9 @@ impl VoterStartup {
         if self.has_min_term {
             self.take_part();
         }
-        let known: BTreeSet<NodeId> =
-            self.listed().chain(self.authority.former_nodes.iter().map(|(node, _)| *node)).collect();
         for round in 0.. {
             let mut turns = context.turns.subscribe();
-            let responses = self.probe_all(known.iter().copied()).await;
+            let responses = self.probe_all(self.known()).await;
             if self.raft.is_initialized() {
                 return;
             }
@@ -137,8 +170,8 @@ impl VoterStartup {
                     Err(why) => self.wait(round, why),
                 },
                 FormationStep::Register(leader) => {
-                    if let Err(error) = self.submitter.submit_to(leader, context.register_command()).await {
-                        self.wait(round, error.to_string());
+                    if let Err(why) = self.register(leader).await {
+                        self.wait(round, why);
                     }
                 }
                 FormationStep::Wait(why) => self.wait(round, why),
