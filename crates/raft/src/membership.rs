@@ -8,7 +8,7 @@ use openraft::{BasicNode, ChangeMembers};
 
 use crate::error::{ChangeError, WriteError};
 use crate::node::RaftNode;
-use crate::types::{node_id, raft_id};
+use crate::types::{Metrics, node_id, raft_id};
 use crate::writer;
 
 fn nodes(addresses: &BTreeMap<NodeId, String>) -> BTreeMap<u64, BasicNode> {
@@ -93,7 +93,13 @@ impl RaftNode {
         let changed =
             tokio::time::timeout(timeout, Box::pin(core.raft.change_membership(change, false))).await;
         match changed.map_err(|_| WriteError::TimedOut { waited_ms: timeout.as_millis() as u64 })? {
-            Ok(_) => Ok(()),
+            Ok(response) => {
+                // openraft responds before it publishes its metrics, from which the status and the next change are made.
+                let is_published =
+                    |metrics: &Metrics| *metrics.membership_config.log_id() >= Some(response.log_id);
+                drop(core.raft.wait(Some(timeout)).metrics(is_published, "membership change").await);
+                Ok(())
+            }
             Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) => {
                 Err(WriteError::NotLeader { leader: forward.leader_id.map(node_id) }.into())
             }

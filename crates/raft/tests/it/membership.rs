@@ -57,10 +57,10 @@ async fn invalid_changes_are_rejected_with_a_reason() {
     assert_eq!(node.remove_voter(1).await, Err(ChangeError::LastVoter(1)));
     assert_eq!(node.remove_voter(5).await, Err(ChangeError::NotAVoter { node: 5, voters: vec![1] }));
     node.add_learner(4, "nowhere:1".to_owned()).await.expect("it may come later");
-    eventually("it is a learner", || node.status().learners == [(4, "nowhere:1".to_owned())].into()).await;
+    assert_eq!(node.status().learners, [(4, "nowhere:1".to_owned())].into());
     cluster.write(vec![ids(1)]).await;
     node.remove_voter(4).await.expect("a learner can be forgotten");
-    eventually("it is forgotten", || node.status().learners.is_empty()).await;
+    assert!(node.status().learners.is_empty());
     cluster.start(2).await;
     assert_eq!(
         cluster.nodes[&2].add_learner(3, String::new()).await,

@@ -234,11 +234,6 @@ impl Cluster {
             || leader.status().followers.iter().any(|other| other.node == node && other.lag == 0);
         eventually("it has caught up", has_caught_up).await;
         leader.promote(&[(node, address.to_owned())].into()).await.expect("it votes");
-        let is_reported = || {
-            let status = leader.status();
-            !status.changing && status.voters.get(&node).is_some_and(|stored| stored == address)
-        };
-        eventually("the status has the voter", is_reported).await;
     }
 
     /// Waits until a node knows this number of voters, and no change of them is under way.
