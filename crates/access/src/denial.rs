@@ -35,7 +35,7 @@ impl DenialCause {
             }
             Self::UnknownGroups => {
                 "the token lacks its groups claim, so every Deny for a group applies: have the provider send the \
-                 claim, or see sasl.oauthbearer.allow.missing.groups and sso.allow.missing.groups"
+                 claim as an array, or see sasl.oauthbearer.allow.missing.groups and sso.allow.missing.groups"
             }
         }
     }

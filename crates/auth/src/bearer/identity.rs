@@ -26,7 +26,9 @@ impl BearerRules {
     /// The token has no usable name, or its groups are incomplete or too many.
     pub fn identify(&self, claims: &Claims) -> Result<(Principal, GroupNames), BearerProblem> {
         let groups = self.groups_claim.as_deref().map(|claim| groups(claims, claim)).transpose()?;
-        let groups = groups.filter(|groups| !(groups.are_unknown() && self.allows_missing_groups));
+        // A user can often have the claim omitted, by not requesting a scope.
+        let groups =
+            groups.and_then(|found| found.or((!self.allows_missing_groups).then_some(GroupNames::UNKNOWN)));
         let principal = self.principal(claims)?.with_display_name(self.display_name(claims));
         Ok((principal, groups.unwrap_or_default()))
     }
@@ -74,8 +76,8 @@ fn is_joined(claim: &Value) -> bool {
         .is_some_and(|text| text.starts_with('[') || text.contains([',', ';']) && !text.contains('='))
 }
 
-/// Without the claim, the groups are unknown: a user can often have it omitted, by not requesting a scope.
-fn groups(claims: &Claims, claim: &str) -> Result<GroupNames, BearerProblem> {
+/// Returns the groups in `claim`, or `None` if it is absent.
+fn groups(claims: &Claims, claim: &str) -> Result<Option<GroupNames>, BearerProblem> {
     let is_elsewhere = claims.get("_claim_names").is_some_and(|names| names.get(claim).is_some());
     if is_elsewhere || claim == "groups" && claims.get("hasgroups").is_some_and(is_true) {
         return Err(BearerProblem::new(format!(
@@ -88,10 +90,12 @@ fn groups(claims: &Claims, claim: &str) -> Result<GroupNames, BearerProblem> {
         let outer = claims.get(path.next()?)?;
         path.try_fold(outer, |value, name| value.get(name))
     };
-    let Some(value) = claims.get(claim).or_else(nested).filter(|value| !value.is_null() && !is_joined(value))
-    else {
-        return Ok(GroupNames::UNKNOWN);
+    let Some(value) = claims.get(claim).or_else(nested).filter(|value| !value.is_null()) else {
+        return Ok(None);
     };
+    if is_joined(value) {
+        return Ok(Some(GroupNames::UNKNOWN));
+    }
     let names = texts(Some(value), claim)?;
     let bytes: usize = names.iter().map(String::len).sum();
     if names.len() > GROUPS_MAX || bytes > GROUP_BYTES_MAX {
@@ -101,7 +105,7 @@ fn groups(claims: &Claims, claim: &str) -> Result<GroupNames, BearerProblem> {
             names.len()
         )));
     }
-    Ok(names.into_iter().collect())
+    Ok(Some(names.into_iter().collect()))
 }
 
 #[cfg(test)]
@@ -143,12 +147,13 @@ mod tests {
 
     #[test]
     fn groups_are_unknown_without_their_claim() {
-        let claims = json!({"sub": "a", "empty": [], "null": null});
+        let claims = json!({"sub": "a", "empty": [], "null": null, "joined": "a,b"});
         for (claim, allows_missing_groups, expected) in [
             (Some("absent"), false, GroupNames::UNKNOWN),
             (Some("null"), false, GroupNames::UNKNOWN),
             (Some("empty"), false, GroupNames::default()),
             (Some("absent"), true, GroupNames::default()),
+            (Some("joined"), true, GroupNames::UNKNOWN),
             (None, false, GroupNames::default()),
         ] {
             let rules = BearerRules {
@@ -191,7 +196,7 @@ mod tests {
         for (text, is_name) in
             [("a,b", false), ("a; b", false), ("[\"a\"]", false), ("Domain Users", true), ("CN=a,O=b", true)]
         {
-            let found = groups(json!({"groups": text}).as_object().unwrap(), "groups").unwrap();
+            let found = groups(json!({"groups": text}).as_object().unwrap(), "groups").unwrap().unwrap();
             assert_eq!((found.contains(text), found.are_unknown()), (is_name, !is_name), "{text}");
         }
     }

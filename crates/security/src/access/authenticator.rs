@@ -532,14 +532,14 @@ impl Authenticator {
         if principal.name().starts_with(SSO_PREFIX) {
             return Err(
                 "the token lacks the claim of sso.groups.claim, so a Deny for a group could be missed: have the provider \
-                 send it, or set sso.allow.missing.groups = true if it is omitted only for users without groups",
+                 send it as an array, or set sso.allow.missing.groups = true if it is omitted only for users without groups",
             );
         }
         if let Some(suppressed) = self.unknown_groups_line.allow(self.node.now_ms()) {
             tracing::warn!(
                 suppressed,
                 principal = ?principal.to_string(),
-                remedy = "have the provider send the claim, or set sasl.oauthbearer.allow.missing.groups = true",
+                remedy = "have the provider send the claim as an array, or set sasl.oauthbearer.allow.missing.groups = true",
                 "a token lacks its groups claim, so every Deny for a group applies"
             );
         }
