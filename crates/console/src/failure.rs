@@ -109,3 +109,17 @@ fn error_page(error: &ApiError, below: &Markup) -> Response {
     *response.status_mut() = status;
     response
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_login_redirect_drops_a_target_that_a_proxy_would_reject() {
+        let error = ApiError::new(StatusCode::UNAUTHORIZED, "unauthenticated", "Log in.");
+        for (query, next) in [("a".to_owned(), "%2Fconsole%3Fa"), ("&".repeat(700), "")] {
+            let response = refuse(&error, &format!("/console?{query}").parse().unwrap());
+            assert_eq!(response.headers()["location"], format!("/console/sign-in?next={next}"));
+        }
+    }
+}
