@@ -203,7 +203,8 @@ node_settings! {
     max_user_group_memberships: usize = "max.user.group.memberships", ValueType::int_from(1), None, Some("100000"), Running, Limits;
     /// The maximum number of idempotent and transactional producer ids that the node tracks, each counted once per
     /// partition that it has written to. At the limit, a batch from a producer that is new to its partition gets
-    /// POLICY_VIOLATION.
+    /// POLICY_VIOLATION. Ids that were replicated or loaded at startup always leave room for authenticated producers, so
+    /// the total can be higher.
     max_producer_ids_per_node: u64 = "max.producer.ids.per.node", ValueType::long_from(1), None, Some("5000000"), Running, Limits;
     /// The percentage of a node's limits on groups, offsets, members, transactions and producer ids that one
     /// authenticated principal may use, of what the others leave. Beyond it, that principal gets POLICY_VIOLATION for
