@@ -56,20 +56,21 @@ impl VoterStartup {
             self.watch_listed().await;
         }
         self.authority.change(|state| state.standing.quorum = Some(FormationPhase::Formed));
-        self.await_log().await;
+        self.complete_admission().await;
     }
 
-    /// Repeats the admission of a node that has a vote, but no log and no leader. The leader that admitted it may have
-    /// failed before it committed that.
-    async fn await_log(&self) {
+    /// Repeats the admission if the leader that began it has failed, and the next one sends this node nothing.
+    async fn complete_admission(&self) {
         let (context, raft) = (&self.context, &self.raft);
         let mut formation = Formation::new(context.me(), context.cluster_id, &self.authority.listed);
-        while raft.voters().is_empty() {
-            sleep(context.timing.session).await;
-            if raft.leader().is_some() || !raft.voters().is_empty() {
+        while !self.is_admitted() {
+            sleep(REJOIN_PAUSE).await;
+            if raft.leader().is_some() || self.is_admitted() {
                 continue;
             }
-            let responses = self.probe_all(self.known()).await;
+            sleep(POLL_INTERVAL).await;
+            let mut responses = self.probe_all(self.known()).await;
+            responses.retain(|_, probed| probed.view.voters.iter().all(|(node, _)| *node != context.me()));
             let done = match formation.on_probes(context.now(), &responses) {
                 FormationStep::RequestAdmission(nodes) => {
                     self.request_admission(nodes).await.map(|()| formation.on_admitted(context.now()))
@@ -80,6 +81,15 @@ impl VoterStartup {
             context.problems.set_waiting(done.err());
         }
         context.problems.set_waiting(None);
+    }
+
+    /// A vote without a log is no admission. A node with `min_term` gets the log even while its admission removes it.
+    fn is_admitted(&self) -> bool {
+        let status = self.raft.status();
+        if !self.has_min_term {
+            return !status.voters.is_empty();
+        }
+        status.voters.contains_key(&status.node) && !status.changing && self.context.broker_epoch().is_some()
     }
 
     async fn register(&self, leader: NodeId) -> Result<(), String> {
