@@ -80,12 +80,7 @@ pub fn suite(built: Result<PathBuf>) -> Vec<Outcome> {
         ("group mutants", GROUP_SIMULATOR, with("--mutants", MUTANT_SEEDS), false),
         ("quorum simulation", QUORUM_SIMULATOR, seeds(1, usual), false),
         ("quorum simulation, tiny", QUORUM_SIMULATOR, seeds(usual + 1, TINY_QUORUM_SEEDS), true),
-        // It restores a voter from before the first metadata epoch, which few seeds do.
-        ("quorum simulation, restore", QUORUM_SIMULATOR, seeds(1_798_869_796, 1), false),
-        // A restored leader learns of its own later campaign.
-        ("quorum simulation, old vote", QUORUM_SIMULATOR, seeds(1_798_890_544, 1), false),
-        // A leader fails between its first heartbeat to a learner and the commit of that learner.
-        ("quorum simulation, learner", QUORUM_SIMULATOR, seeds(1_798_890_192, 1), false),
+        ("quorum simulation, rare cases", QUORUM_SIMULATOR, vec!["--rare".to_owned()], false),
         ("quorum mutants", QUORUM_SIMULATOR, with("--mutants", MUTANT_SEEDS), false),
     ] {
         if simulator == CLUSTER_SIMULATOR && !cfg!(target_os = "linux") {

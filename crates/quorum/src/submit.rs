@@ -173,7 +173,7 @@ impl Submitter {
         attempt: &mut Attempt,
     ) -> Result<Option<Results>, MetaError> {
         let mut turns = self.context.turns.subscribe();
-        let leader = self.authority.leader();
+        let (generation, leader) = (self.authority.caller().generation, self.authority.leader());
         attempt.is_in_flight = leader.is_some();
         let response = match leader {
             Some(leader) if leader == self.context.me() => {
@@ -205,7 +205,14 @@ impl Submitter {
         match response {
             Submitted::Done { offset, results } => {
                 self.context.applied(offset).await;
-                Ok(Some(results))
+                // Across a promotion, this node may have reached that offset in another history than the leader's.
+                if self.authority.read(|state| state.is_settled() && state.standing.generation == generation)
+                {
+                    return Ok(Some(results));
+                }
+                attempt.may_be_done = true;
+                sleep(RETRY).await;
+                Ok(None)
             }
             Submitted::NotLeader(hint) => {
                 attempt.is_in_flight = false;

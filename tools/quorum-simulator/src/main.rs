@@ -21,7 +21,21 @@ use parking_lot::Mutex;
 
 use crate::checker::Outcome;
 
-const USAGE: &str = "usage: chronik-quorum-simulator [--from SEED] [--seeds COUNT] [--mutants | --mutant NAME] | --seed SEED [--trace]";
+const USAGE: &str = "usage: chronik-quorum-simulator [--from SEED] [--seeds COUNT] [--mutants | --mutant NAME] | --seed SEED [--trace] | --rare";
+
+/// Seeds that reach what few others do. A change to the quorum's timing may change what they reach.
+const RARE_SEEDS: [u64; 6] = [
+    // A voter is restored from before the first metadata epoch.
+    1_798_869_796,
+    // A restored leader learns of its own later campaign.
+    1_798_890_544,
+    // A leader fails while it admits an empty node, and one that has discarded its metadata.
+    1_798_890_192,
+    8_555,
+    // A promotion discards a change for which a follower is waiting.
+    7_150,
+    8_650,
+];
 
 /// One in this many seeds is run twice, and must produce the same trace.
 const REPEAT_EVERY: u64 = 50;
@@ -37,6 +51,7 @@ struct Options {
     seeds: u64,
     mutants: Vec<Mutant>,
     trace: bool,
+    rare: bool,
 }
 
 fn parse(mut args: impl Iterator<Item = String>) -> Option<Options> {
@@ -47,6 +62,7 @@ fn parse(mut args: impl Iterator<Item = String>) -> Option<Options> {
             "--seeds" => options.seeds = args.next()?.parse().ok()?,
             "--seed" => (options.from, options.seeds) = (args.next()?.parse().ok()?, 1),
             "--trace" => options.trace = true,
+            "--rare" => (options.rare, options.seeds) = (true, RARE_SEEDS.len() as u64),
             "--mutants" => options.mutants = Mutant::ALL.to_vec(),
             "--mutant" => {
                 let name = args.next()?;
@@ -81,7 +97,8 @@ fn run_all(options: &Options, mutant: Option<Mutant>) -> Vec<(u64, Outcome)> {
             && index < options.seeds
             && !is_found.load(Ordering::Relaxed)
         {
-            let seed = options.from.wrapping_add(index);
+            let rare = RARE_SEEDS.get(index as usize).filter(|_| options.rare);
+            let seed = rare.copied().unwrap_or(options.from.wrapping_add(index));
             let mut outcome = run_seed(seed, mutant);
             if cfg!(simulation)
                 && mutant.is_none()
@@ -140,7 +157,7 @@ fn main() -> ExitCode {
         println!(
             "{} seeds from {} on in {seconds:.1} s: {failed} failed; {} acknowledgements, {} discarded histories",
             options.seeds,
-            options.from,
+            outcomes.first().map_or(options.from, |(seed, _)| *seed),
             sum(|outcome| outcome.acknowledged),
             sum(|outcome| outcome.discarded),
         );
