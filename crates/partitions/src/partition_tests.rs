@@ -441,6 +441,29 @@ fn a_follower_rejects_records_of_a_later_epoch_from_a_deposed_leader() {
 }
 
 #[test]
+fn an_empty_follower_that_ends_within_a_batch_restarts_at_that_batch() {
+    let mut world = World::new();
+    world.partition.log.reset_to(7).unwrap();
+    world.happen(&Event::Metadata { leader: 2, is_new_epoch: true, both_in_sync: false });
+    let partition = world.partition.clone();
+    let mut subscribe = || {
+        world.stream += 1;
+        let (stream, response) =
+            (world.stream(), SubscriptionResponse::Stream { high_watermark: 8, log_start: 0 });
+        partition.subscribe(stream, true).unwrap();
+        (stream, partition.on_subscription_response(stream, response, &mut Wakers::default()).unwrap())
+    };
+    let mut builder = BatchBuilder::new(BatchOptions::default());
+    (0..2).for_each(|_| builder.append(1_000, None, Some(b"value"), &[]).unwrap());
+    let (epoch, mut records) = (partition.leader_epoch(), builder.finish().unwrap().to_vec());
+    chronik_records::set_position(&mut records, 6, epoch);
+    let stream = subscribe().0;
+    let append = Append { epoch, stream, base_offset: 7, end_offset: 8, high_watermark: 8, log_start: 0 };
+    partition.append_from_leader(&append, records.into(), &mut Wakers::default()).unwrap_err();
+    assert_eq!(subscribe().1, FollowerAction::ResetTo(6));
+}
+
+#[test]
 fn a_tiered_follower_accepts_no_gap_below_its_leaders_local_start() {
     for is_tiered in [true, false] {
         let mut world = World::new();

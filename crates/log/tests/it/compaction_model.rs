@@ -306,6 +306,10 @@ impl History {
             }
             if !bytes.is_empty() {
                 // As the broker does it.
+                let base = Batch::parse(&bytes).unwrap().header().base_offset;
+                if log.size() == 0 && base < log.log_end_offset() {
+                    log.reset_to(base).unwrap();
+                }
                 let is_history = plan.next_offset < self.high_watermark;
                 log.append_sent(bytes, self.epoch, is_history).unwrap();
             }
@@ -599,7 +603,8 @@ fn tombstones(batch: &Bytes) -> usize {
 
 #[test]
 fn compaction_keeps_what_it_must() {
-    for seed in 1..=15 {
+    // In the last, a new leader has a batch that spans the offset to which a replica was reset.
+    for seed in (1..=15).chain([1_798_895_950]) {
         run(seed, None);
     }
 }

@@ -107,7 +107,11 @@ impl Partition {
             let ReplicaRole::Follower(follower) = &mut state.role else {
                 return Err(FollowerError::StaleStream { found: stream });
             };
+            let spanning_batch = state.spanning_batch.take().filter(|_| self.log.size() == 0);
             let response = match response {
+                SubscriptionResponse::Stream { log_start, .. } if spanning_batch.is_some() => {
+                    SubscriptionResponse::Reset { log_start: spanning_batch.unwrap_or(log_start) }
+                }
                 SubscriptionResponse::Stream { log_start, .. } if self.is_unconfirmed(log_start) => {
                     SubscriptionResponse::Reset { log_start }
                 }
@@ -194,6 +198,9 @@ impl Partition {
                 if matches!(error, AppendError::LaterEpoch { .. }) {
                     state.doubted_epoch = Some(append.epoch);
                     return Err(FollowError::LaterEpoch(append.epoch));
+                }
+                if let AppendError::NotContiguous { found, .. } = error {
+                    state.spanning_batch = Some(found);
                 }
                 return Err(error.into());
             }

@@ -31,6 +31,9 @@ pub(crate) struct RoleState {
     /// A leader epoch whose stream delivered records of a later epoch, which were rejected. If the leader grants
     /// another stream, it is still the leader and they are accepted: a former voter assigned such epochs.
     pub(crate) doubted_epoch: Option<i32>,
+    /// The base offset of the leader's batch within which this empty log ends. The log was reset to the start offset of
+    /// an earlier leader, which had compacted that batch away.
+    pub(crate) spanning_batch: Option<i64>,
     /// The log end offset when the log was opened, while the metadata relies on it and no other leader has confirmed it.
     /// See [`Leader::on_truncation_request`].
     pub(crate) unconfirmed_end: Option<i64>,
