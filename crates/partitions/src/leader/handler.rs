@@ -318,6 +318,7 @@ fn respond(
     if subscription.flushed_end == 0 && !may_discard() {
         return None;
     }
+    // A follower of an earlier version does not restart by itself if its log ends within a batch.
     let may_end_in_batch =
         subscription.log_end == start && (1..partition.log.log_end_offset()).contains(&start);
     let first = if may_end_in_batch && !chronik_base::mutant::is_planted("CopyStartsInBatch") {

@@ -199,7 +199,9 @@ impl Partition {
                     state.doubted_epoch = Some(append.epoch);
                     return Err(FollowError::LaterEpoch(append.epoch));
                 }
-                if let AppendError::NotContiguous { found, .. } = error {
+                if let AppendError::NotContiguous { found, .. } = error
+                    && !chronik_base::mutant::is_planted("CopyStartsInBatch")
+                {
                     state.spanning_batch = Some(found);
                 }
                 return Err(error.into());
