@@ -3,6 +3,7 @@
 
 mod config_resource;
 mod features;
+mod new_partitions;
 mod promote;
 mod user_groups;
 
@@ -36,6 +37,14 @@ pub(crate) struct Administration {
     metadata: Arc<Metadata>,
     peers: Peers,
     links: OnceLock<Arc<Links>>,
+}
+
+/// A command that creates a topic or adds partitions.
+#[derive(Clone)]
+pub(crate) struct NewPartitions {
+    pub(crate) command: Command,
+    /// Whether the client chose the replicas.
+    pub(crate) is_manual: bool,
 }
 
 /// The timeout of requests that specify none: wait as long as the quorum takes.
@@ -112,14 +121,7 @@ impl Administration {
         timeout_ms: i32,
     ) -> Vec<Result<(), RequestError>> {
         let commands = planned.iter().filter_map(|plan| plan.as_ref().ok()).cloned().collect();
-        let mut results = self.commit_within(commands, timeout_ms).await.into_iter();
-        let settled = planned.into_iter().map(|plan| {
-            plan.and_then(|_| match results.next() {
-                Some(result) => result.map(|_| ()).map_err(RequestError::from),
-                None => Err(MetaError::Closed.into()),
-            })
-        });
-        settled.collect()
+        outcomes(planned, self.commit_within(commands, timeout_ms).await)
     }
 
     /// [`Self::commit_planned`] for ACLs, quotas and SCRAM credentials. Each takes kilobytes of memory on every
@@ -191,11 +193,11 @@ impl Administration {
                 break;
             }
             promised += count;
-            commands.push(command);
+            commands.push(NewPartitions { command, is_manual: false });
             planned.push(name);
         }
-        let done =
-            planned.iter().zip(self.metadata.commit(commands).await).filter(|(_, result)| result.is_ok());
+        let results = self.commit_new_partitions(commands, NO_TIMEOUT).await;
+        let done = planned.iter().zip(results).filter(|(_, result)| result.is_ok());
         let what = "auto-created with the defaults";
         done.map(|(name, _)| AuditEntry::new(Operation::Create, ResourceKind::Topic, name, 0, what)).collect()
     }
@@ -225,4 +227,19 @@ impl Administration {
         };
         Some((command, count))
     }
+}
+
+/// Returns one outcome per plan, given the results of those that were not rejected.
+pub(crate) fn outcomes<T>(
+    planned: Vec<Result<T, RequestError>>,
+    results: Results,
+) -> Vec<Result<(), RequestError>> {
+    let mut results = results.into_iter();
+    let settled = planned.into_iter().map(|plan| {
+        plan.and_then(|_| match results.next() {
+            Some(result) => result.map(|_| ()).map_err(RequestError::from),
+            None => Err(MetaError::Closed.into()),
+        })
+    });
+    settled.collect()
 }

@@ -36,8 +36,7 @@ use chronik_security::quotas::QuotaManager;
 
 use super::alter_settings::format_setting;
 use super::recorded::{AuditExtractor, unless_checked_only};
-use crate::administration::Administration;
-use crate::administration::check_remote_storage;
+use crate::administration::{Administration, NewPartitions, check_remote_storage};
 use crate::call::Call;
 use crate::outcome::Outcome;
 
@@ -111,6 +110,7 @@ pub(crate) fn handle(
 /// A validated topic to create.
 struct TopicPlan {
     assignments: Assignments,
+    is_manual: bool,
     configs: Configs,
     /// The configs as the client wrote them, for the response.
     written: BTreeMap<Str, Str>,
@@ -210,7 +210,7 @@ fn plan(
         check_room(image, promised, assignments.len(), dynamic.config.max_partitions_per_node)?;
         assignments
     };
-    Ok(TopicPlan { assignments, configs, written })
+    Ok(TopicPlan { assignments, is_manual: !topic.assignments.is_empty(), configs, written })
 }
 
 /// Returns the topic's configs in stored form, and as the client wrote them.
@@ -284,10 +284,11 @@ async fn create(
         if let Ok(plan) = plan {
             let id = random::uuid();
             ids.push(id);
-            commands.push(plan.command(name, id, created));
+            commands
+                .push(NewPartitions { command: plan.command(name, id, created), is_manual: plan.is_manual });
         }
     }
-    let mut done = ids.into_iter().zip(administration.commit_within(commands, timeout_ms).await);
+    let mut done = ids.into_iter().zip(administration.commit_new_partitions(commands, timeout_ms).await);
     let outcomes = planned.into_iter().map(|(name, plan)| match plan {
         Err(refusal) => build_response(requester.now(), administration, name, Err(refusal), Uuid::ZERO),
         Ok(plan) => match done.next() {

@@ -28,7 +28,7 @@ use chronik_security::audit::AuditEntry;
 use chronik_security::quotas::QuotaManager;
 
 use super::recorded::{AuditExtractor, unless_checked_only};
-use crate::administration::Administration;
+use crate::administration::{Administration, NewPartitions, outcomes};
 use crate::call::Call;
 use crate::outcome::Outcome;
 
@@ -55,19 +55,20 @@ pub(crate) fn handle(
     let (administration, image) = (administration.clone(), administration.image());
     let limit = administration.settings().config.max_partitions_per_node;
     let planned = plan_all(call, &image, quotas, &request, limit);
-    let (names, plans): (Vec<Str>, Vec<Result<Command, RequestError>>) = planned.into_iter().unzip();
+    let (names, plans): (Vec<Str>, Vec<_>) = planned.into_iter().unzip();
     let timeout_ms = request.timeout_ms;
     if request.validate_only || plans.iter().all(Result::is_err) {
-        let checked = plans.into_iter().map(|plan| plan.and_then(|command| Ok(image.check(&command)?)));
+        let checked = plans.into_iter().map(|plan| plan.and_then(|plan| Ok(image.check(&plan.command)?)));
         return call.ready(&build_response(names, checked.collect()));
     }
     call.spawn(async move {
-        let outcomes = administration.commit_planned(plans, timeout_ms).await;
-        build_response(names, outcomes)
+        let accepted = plans.iter().flatten().cloned().collect();
+        let results = administration.commit_new_partitions(accepted, timeout_ms).await;
+        build_response(names, outcomes(plans, results))
     })
 }
 
-type PlannedPartitions = Vec<(Str, Result<Command, RequestError>)>;
+type PlannedPartitions = Vec<(Str, Result<NewPartitions, RequestError>)>;
 
 fn plan_all(
     call: &Call<'_>,
@@ -101,6 +102,7 @@ fn plan_all(
         if let Ok(Command::CreatePartitions { assignments, .. }) = &plan {
             promised += assignments.len();
         }
+        let plan = plan.map(|command| NewPartitions { command, is_manual: topic.assignments.is_some() });
         planned.push((topic.name.clone(), plan));
     }
     planned

@@ -6,6 +6,7 @@ use chronik_client::{Client, ClientOptions, To};
 use chronik_node_launcher::{free_ports, poll};
 use chronik_protocol::Str;
 use chronik_protocol::messages::create_acls::{AclCreation, CreateAclsRequest};
+use chronik_protocol::messages::create_partitions::{CreatePartitionsRequest, CreatePartitionsTopic};
 use chronik_protocol::messages::create_topics::{CreatableTopic, CreateTopicsRequest};
 use chronik_protocol::messages::delete_acls::{DeleteAclsFilter, DeleteAclsRequest};
 use chronik_protocol::messages::incremental_alter_configs::{
@@ -290,4 +291,44 @@ async fn a_restarted_node_delays_metadata_responses_while_it_waits_for_its_clust
     let client = Client::connect(options).await.unwrap();
     client.topic("orders", false).await.unwrap();
     assert!(started.elapsed() >= Duration::from_secs(3));
+}
+
+/// Requests are in flight throughout, so some are assigned to the broker before it is fenced, and committed afterwards.
+#[tokio::test]
+async fn automatic_assignments_succeed_while_a_broker_is_fenced() {
+    let directory = TempDir::new().unwrap();
+    let mut nodes = three_nodes(&directory);
+    let status = wait_for_status(&nodes[0], "three healthy nodes", is_healthy);
+    let leader = status["metadata"]["leader"].as_i64().unwrap() as i32;
+    let bootstrap = nodes[leader as usize - 1].bootstrap.clone();
+    let (progress, mut created) = tokio::sync::mpsc::unbounded_channel();
+    let mut clients = tokio::task::JoinSet::new();
+    for number in 0..16 {
+        let options = ClientOptions { bootstrap: bootstrap.clone(), ..ClientOptions::default() };
+        let progress = progress.clone();
+        clients.spawn(async move {
+            let client = Client::connect(options).await.unwrap();
+            for round in 0..6 {
+                let name = Str::from(format!("orders-{number}-{round}"));
+                let topic = CreatableTopic {
+                    name: name.clone(),
+                    num_partitions: 3,
+                    replication_factor: 1,
+                    ..CreatableTopic::default()
+                };
+                let create = CreateTopicsRequest { topics: vec![topic], ..CreateTopicsRequest::default() };
+                let result = &client.send(To::Broker(leader), &create).await.unwrap().topics[0];
+                assert_eq!(result.error_code, 0, "{:?}", result.error_message);
+                progress.send(()).unwrap();
+                let topics = vec![CreatePartitionsTopic { name, count: 6, assignments: None }];
+                let grow = CreatePartitionsRequest { topics, ..CreatePartitionsRequest::default() };
+                let result = &client.send(To::Broker(leader), &grow).await.unwrap().results[0];
+                assert_eq!(result.error_code, 0, "{:?}", result.error_message);
+            }
+        });
+    }
+    drop(progress);
+    created.recv().await;
+    drop(nodes.remove(leader as usize % 3));
+    clients.join_all().await;
 }
