@@ -10,6 +10,7 @@ use anyhow::{Context, Result, bail};
 use chronik_node_launcher::{self as launch, Node, chronik, output};
 use rdkafka::ClientConfig;
 use serde_json::Value;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -31,6 +32,8 @@ pub struct Cluster {
     /// The object store, in a tiered run.
     pub bucket: Option<Bucket>,
     console: Console,
+    /// The numbers of the paused nodes. A command that bootstraps from one waits for 30 s, and so prolongs the pause.
+    pub paused: BTreeSet<usize>,
 }
 
 /// Runs `chronik` admin commands from any thread.
@@ -78,7 +81,7 @@ impl Cluster {
         let nodes = (1..).zip(&addresses).map(node).collect::<Result<_>>()?;
         let console =
             Console { binary: binary.to_owned(), bootstrap: addresses.join(","), secured, has_tuned_clients };
-        Ok(Self { nodes, disks: Vec::new(), network, mode, bucket, console })
+        Ok(Self { nodes, disks: Vec::new(), network, mode, bucket, console, paused: BTreeSet::new() })
     }
 
     /// Mounts a separate file system for each node. Fails if this machine does not allow it.
@@ -185,7 +188,9 @@ impl Cluster {
 
     /// Runs `chronik` with these arguments against the cluster.
     pub fn command(&self, arguments: &[&str]) -> Result<String> {
-        self.console.command(arguments)
+        let running = (1..=self.nodes.len()).filter(|number| !self.paused.contains(number));
+        let bootstrap = running.map(|number| self.network.address(number)).collect::<Vec<_>>().join(",");
+        Console { bootstrap, ..self.console.clone() }.command(arguments)
     }
 
     /// Returns a digest per node and partition of the topic. `flags` narrow it down. The nodes must have exited.

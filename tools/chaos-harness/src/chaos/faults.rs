@@ -206,7 +206,10 @@ impl Fault {
         let network = cluster.network;
         match self.kind {
             FaultKind::Kill => cluster.node(self.node)?.kill(),
-            FaultKind::Pause => cluster.node(self.node)?.signal(Signal::STOP),
+            FaultKind::Pause => {
+                cluster.paused.insert(self.node);
+                cluster.node(self.node)?.signal(Signal::STOP)
+            }
             FaultKind::CutOneWay => network.cut(self.node, self.other),
             FaultKind::Cut => network.cut(self.node, self.other).and(network.cut(self.other, self.node)),
             FaultKind::Isolate => self.links(cluster).try_for_each(|(from, to)| network.cut(from, to)),
@@ -239,7 +242,10 @@ impl Fault {
         let network = cluster.network;
         match self.kind {
             FaultKind::Kill | FaultKind::Wipe | FaultKind::Term => cluster.node(self.node)?.spawn(),
-            FaultKind::Pause => cluster.node(self.node)?.signal(Signal::CONT),
+            FaultKind::Pause => {
+                cluster.paused.remove(&self.node);
+                cluster.node(self.node)?.signal(Signal::CONT)
+            }
             FaultKind::CutOneWay => network.join(self.node, self.other),
             FaultKind::Cut => network.join(self.node, self.other).and(network.join(self.other, self.node)),
             FaultKind::Isolate => self.links(cluster).try_for_each(|(from, to)| network.join(from, to)),
