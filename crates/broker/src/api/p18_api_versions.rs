@@ -4,7 +4,7 @@
 //! - With `telemetry.enabled=false`, the two APIs for client metrics are omitted.
 //! - The client's software name and version are stored with its connection.
 //! - From version 5, a client may name the cluster and node that it expects: both or neither, else `INVALID_REQUEST`. A
-//!   mismatch gets `REBOOTSTRAP_REQUIRED` (KIP-1242).
+//!   mismatch gets `REBOOTSTRAP_REQUIRED` (KIP-1242). An empty node that has no cluster id yet compares only its node id.
 //! - The features (KIP-584) are those of `chronik_meta::FEATURES`. A feature with minimum level 0 is omitted before
 //!   version 4, because older clients cannot parse it.
 
@@ -40,8 +40,10 @@ pub(crate) fn handle(
     if !is_valid {
         return call.ready(&refused(ErrorCode::InvalidRequest));
     }
+    let is_other_cluster =
+        |named: &str| !image.cluster_id().is_zero() && named != image.cluster_id().to_string();
     if let Some(named) = &request.cluster_id
-        && (**named != *image.cluster_id().to_string() || request.node_id != node.id)
+        && (is_other_cluster(named) || request.node_id != node.id)
     {
         tracing::debug!(client = %call.requester.connection().peer, expected_node = request.node_id, expected_cluster = %named, node = node.id, cluster = %image.cluster_id(), "client expects a different node or cluster; requesting rebootstrap");
         return call.ready(&refused(ErrorCode::RebootstrapRequired));

@@ -5,6 +5,7 @@ use std::path::Path;
 use chronik_access::RequiredPermission;
 use chronik_base::ErrorCode;
 use chronik_broker::{HttpRequester, Outcome};
+use chronik_protocol::messages::api_versions::ApiVersionsRequest;
 use chronik_protocol::messages::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
 use chronik_protocol::messages::create_acls::CreateAclsRequest;
 use chronik_protocol::messages::sasl_authenticate::SaslAuthenticateRequest;
@@ -17,6 +18,23 @@ use crate::common::{TestBroker, connection};
 async fn start(directory: &Path, settings: &[(&str, &str)]) -> TestBroker {
     let mode = QuorumMode::Observer { sources: vec![2] };
     TestBroker::start_with(directory, settings, |options| options.membership.mode = mode).await
+}
+
+/// A rebootstrap closes the client's connections to all nodes, and can stall the Java share consumer.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_rebootstraps_only_for_another_node_id() {
+    let directory = tempfile::tempdir().unwrap();
+    let broker = start(directory.path(), &[]).await;
+    for (node_id, error) in [(1, 0), (2, ErrorCode::RebootstrapRequired.code())] {
+        let request = ApiVersionsRequest {
+            client_software_name: "test".into(),
+            client_software_version: "1".into(),
+            cluster_id: Some("MkU3OEVBNTcwNTJENDM2Qg".into()),
+            node_id,
+        };
+        assert_eq!(broker.send(5, &request).await.error_code, error, "node {node_id}");
+    }
+    broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
