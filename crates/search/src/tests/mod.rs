@@ -49,7 +49,8 @@ impl Node {
             dir: dir.path().join("search"),
             memory: 32 << 20,
             max_response_bytes: 32 << 20,
-            timeout_ms: 30_000,
+            // A busy machine must not make a result partial. Tests of the timeout set their own.
+            timeout_ms: 600_000,
             max_decompressed: 1 << 20,
         };
         change(&mut options);
