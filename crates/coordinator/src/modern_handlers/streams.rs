@@ -54,6 +54,8 @@ impl GroupCoordinator {
             return Ok(ModernResponse::StreamsHeartbeat(Box::new(response), Vec::new()));
         }
         if let (Some(topology), Some(encoded)) = (&request.topology, topology) {
+            // As in Kafka, an instance id that is in use is reported first.
+            group.check_claim(claim, None)?;
             group.put_topology(ctx, topology.epoch, encoded)?;
         }
         group.refresh(ctx);

@@ -179,6 +179,19 @@ fn the_topology_changes_only_while_the_group_is_empty() {
 }
 
 #[test]
+fn an_instance_id_in_use_is_reported_before_a_changed_topology() {
+    let (mut group, mut changed) = (LoggedGroup::new(1), topology());
+    changed.subtopologies.remove(0);
+    let mut join = |id, topology| {
+        let mut member = StreamsMember::new(id, topology);
+        member.0.instance_id = Some("i".into());
+        member.beat(&mut group)
+    };
+    join("a", topology()).unwrap();
+    assert_eq!(join("b", changed), Err(ErrorCode::UnreleasedInstanceId));
+}
+
+#[test]
 fn a_missing_source_topic_gets_kafkas_heartbeat_interval() {
     let mut group = LoggedGroup::new(1);
     group.cluster.settings.heartbeat_interval_ms = 1_000;
