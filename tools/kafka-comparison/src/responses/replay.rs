@@ -56,7 +56,17 @@ impl Replayer {
     }
 
     /// Sends the requests to both servers. Stops at the first difference, after which their states may diverge.
+    ///
+    /// On a busy machine, Kafka may not finish its background work in time. The history is then sent once more.
     pub async fn replay(&mut self, history: &[&RequestTemplate]) -> Result<Replayed> {
+        let replayed = self.replay_once(history).await?;
+        match (&replayed.found, history[..replayed.sent].last()) {
+            (Some(found), Some(last)) if !(last.is_final)(&found.kafka) => self.replay_once(history).await,
+            _ => Ok(replayed),
+        }
+    }
+
+    async fn replay_once(&mut self, history: &[&RequestTemplate]) -> Result<Replayed> {
         self.histories += 1;
         for server in [&mut self.kafka, &mut self.chronik] {
             // The process id lets successive runs use the same servers.

@@ -32,6 +32,17 @@ impl Context<'_> {
         self.earlier_of_member().filter(is_join).last()
     }
 
+    /// Returns whether this heartbeat confirms a revocation, and Chronik assigns more tasks than Kafka does, by at
+    /// most the number that was revoked.
+    fn regains_revoked_tasks(&self) -> bool {
+        let assignments = self.earlier_of_member().filter_map(|exchange| active_tasks(&exchange.response));
+        let [.., before, kept] = assignments.collect::<Vec<_>>()[..] else { return false };
+        let kafka = active_tasks(&self.kafka.response).unwrap_or(kept);
+        active_tasks(&self.kafka.request) == Some(kept)
+            && active_tasks(&self.chronik.response)
+                .is_some_and(|chronik| kafka < chronik && chronik - kafka + kept <= before)
+    }
+
     /// Returns whether Chronik's response has the higher number in this field.
     fn has_higher(&self, field: &str) -> bool {
         number(&self.chronik.response, field) > number(&self.kafka.response, field)
@@ -51,6 +62,12 @@ impl Context<'_> {
 /// Returns the number in the first line with this field.
 fn number(lines: &[Line], field: &str) -> Option<i64> {
     lines.iter().find(|line| line.field == field)?.value.parse().ok()
+}
+
+/// Returns the number of active tasks in a Streams heartbeat or its response, if it lists any.
+fn active_tasks(lines: &[Line]) -> Option<usize> {
+    let lists = lines.iter().filter(|line| line.list == "active_tasks" && line.field == "partitions");
+    lists.map(|line| line.value.split(',').count()).reduce(|sum, count| sum + count)
 }
 
 /// Returns the number of records that a ShareFetch response has acquired.
@@ -95,6 +112,17 @@ pub(super) static DIVERGING: &[Departure] = &[
                     && number(&context.chronik.response, "member_epoch") == sent
                     && number(&context.kafka.response, "member_epoch") == sent.map(|epoch| epoch + 1)
             },
+        }],
+    },
+    Departure {
+        what: "Streams member whose revoked tasks return to it",
+        why: "Kafka assigns them one heartbeat later",
+        rules: &[Rule {
+            apis: &[ApiKey::StreamsGroupHeartbeat],
+            paths: &["active_tasks", "partitions_by_user_endpoint*"],
+            kafka: &[ANYTHING],
+            chronik: &[ANYTHING],
+            when: |context| context.regains_revoked_tasks(),
         }],
     },
     Departure {

@@ -332,6 +332,14 @@ pub(super) static DEPARTURES: &[Departure] = &[
                 chronik: &["ILLEGAL_GENERATION", "GROUP_ID_NOT_FOUND"],
                 when: |context| context.names_rejected_group(),
             },
+            // That empty group is a classic one, so no share group can have its id.
+            Rule {
+                apis: &[ApiKey::ShareGroupHeartbeat, ApiKey::AlterShareGroupOffsets],
+                paths: &[""],
+                kafka: &["GROUP_ID_NOT_FOUND"],
+                chronik: &["NONE"],
+                when: |context| context.names_rejected_group(),
+            },
             Rule {
                 apis: &[ApiKey::JoinGroup],
                 paths: &[""],
