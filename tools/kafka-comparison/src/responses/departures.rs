@@ -53,12 +53,16 @@ pub struct Context<'a> {
 
 impl Departure {
     fn all() -> impl Iterator<Item = &'static Self> {
-        table::DEPARTURES.iter().chain(groups::DEPARTURES).chain(groups::DIVERGING).chain([&ASSIGNOR_CHOICE])
+        table::DEPARTURES.iter().chain(groups::DEPARTURES).chain(Self::diverging()).chain([&ASSIGNOR_CHOICE])
+    }
+
+    fn diverging() -> impl Iterator<Item = &'static Self> {
+        table::DIVERGING.iter().chain(groups::DIVERGING)
     }
 
     /// Returns whether the servers' states differ after this departure.
     pub fn diverges(&self) -> bool {
-        groups::DIVERGING.iter().any(|departure| departure.what == self.what)
+        Self::diverging().any(|departure| departure.what == self.what)
     }
 
     /// Returns the departure that explains a difference, if any.

@@ -160,6 +160,25 @@ pub(super) static DIVERGING: &[Departure] = &[
         }],
     },
     Departure {
+        what: "Members that name different assignors",
+        why: "After a tie, Kafka may raise the epoch once more",
+        rules: &[Rule {
+            apis: &[ApiKey::ConsumerGroupHeartbeat],
+            paths: &[""],
+            kafka: &["member_epoch: a number", "heartbeat_interval_ms: a number"],
+            chronik: &["member_epoch: a number", "heartbeat_interval_ms: a number"],
+            when: |context| {
+                let is_named = |assignor| {
+                    let mut accepted = context.earlier.iter().filter(|one| one.returns("error_code", "NONE"));
+                    accepted.any(|exchange| exchange.requests("server_assignor", assignor))
+                };
+                let epoch = |exchange: &Exchange| number(&exchange.response, "member_epoch");
+                ["\"range\"", "\"uniform\""].into_iter().all(is_named)
+                    && epoch(context.kafka) == epoch(context.chronik).map(|epoch| epoch + 1)
+            },
+        }],
+    },
+    Departure {
         what: "Dynamic member joins again with an instance id",
         why: "Kafka replaces the member, and withholds the partitions that it had",
         rules: &[Rule {

@@ -5,6 +5,7 @@ use chronik_records::Compression;
 
 use super::{ANY_ERROR, ANYTHING, Departure, NOTHING, Rule, has_error, only_with_error};
 use crate::requests::Flaw;
+use crate::template::Exchange;
 
 pub(super) static DEPARTURES: &[Departure] = &[
     Departure {
@@ -555,3 +556,25 @@ pub(super) static DEPARTURES: &[Departure] = &[
         }],
     },
 ];
+
+/// The departures after which the servers' transactions differ, so that the history ends.
+pub(super) static DIVERGING: &[Departure] = &[Departure {
+    what: "Transactional Produce with invalid `acks`",
+    why: "Kafka begins the transaction before it rejects the request",
+    rules: &[Rule {
+        apis: &[ApiKey::ListTransactions, ApiKey::DescribeTransactions],
+        paths: &["transaction_states*"],
+        kafka: &[ANYTHING],
+        chronik: &[ANYTHING],
+        when: |context| {
+            let ongoing = |exchange: &Exchange| {
+                exchange.response.iter().filter(|line| line.value == "\"Ongoing\"").count()
+            };
+            ongoing(context.kafka) > ongoing(context.chronik)
+                && context.earlier.iter().any(|exchange| {
+                    exchange.returns("error_code", "INVALID_REQUIRED_ACKS")
+                        && !exchange.requests("transactional_id", "None")
+                })
+        },
+    }],
+}];
