@@ -335,7 +335,7 @@ pub(super) static DEPARTURES: &[Departure] = &[
             },
             // That empty group is a classic one, so no share group can have its id.
             Rule {
-                apis: &[ApiKey::ShareGroupHeartbeat, ApiKey::AlterShareGroupOffsets],
+                apis: &[ApiKey::ShareGroupHeartbeat],
                 paths: &[""],
                 kafka: &["GROUP_ID_NOT_FOUND"],
                 chronik: &["NONE"],
