@@ -5,15 +5,13 @@ use crate::client_suites::ClientSuite;
 use crate::outcome::Outcome;
 use crate::progress::Activity;
 use crate::test_build::TestBuild;
-use crate::{link_benchmark, maven, shell, toolchains};
+use crate::{link_benchmark, maven, shell};
 use anyhow::{Context, Result, ensure};
 use chronik_node_launcher::free_ports;
 use std::path::{Path, PathBuf};
 
 const NAME: &str = "links";
 const VERSIONS: [&str; 4] = ["2.1.1", "2.8.2", "3.9.1", KAFKA_VERSION];
-/// The suites whose toolchains and installed clients the test uses.
-const CLIENT_SUITES: [&str; 3] = ["go-franz", "java", "python-confluent"];
 
 /// These shorten the waits for internal topics, groups, compaction and elections.
 const KAFKA_SETTINGS: [&str; 7] = [
@@ -60,20 +58,6 @@ pub fn run(args: &Args) -> Result<()> {
     let outcome = outcome(args, &broker);
     ensure!(outcome.failed + outcome.skipped == 0, "the link test did not pass; its output is above");
     Ok(())
-}
-
-/// Runs the test for `cargo xtask test`, unless one of its clients is excluded or cannot be installed.
-pub fn suite(suites: &[ClientSuite], broker: &Path) -> Outcome {
-    if suites.iter().any(|suite| suite.is_skipped && CLIENT_SUITES.contains(&suite.name.as_str())) {
-        return Outcome::all_skipped(NAME, "one of its clients is excluded; run without --without");
-    }
-    let download = || {
-        KafkaDistribution::fetch(None).err().map(|error| format!("Apache Kafka is unavailable: {error:#}"))
-    };
-    match CLIENT_SUITES.into_iter().find_map(toolchains::missing_for_suite).or_else(download) {
-        Some(missing) => Outcome::all_skipped(NAME, &missing),
-        None => outcome(&Args::default(), broker),
-    }
 }
 
 /// Runs all cases with each version of Kafka.

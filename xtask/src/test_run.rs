@@ -9,7 +9,7 @@ use crate::client_suites::{self, ClientSuite};
 use crate::outcome::{self, Outcome};
 use crate::rust_tests::RustTests;
 use crate::test_build::TestBuild;
-use crate::{demo, fallbacks, guard, link_test, long_tests, shell, simulate, toolchains};
+use crate::{demo, fallbacks, guard, long_tests, shell, simulate, toolchains};
 use anyhow::{Result, bail};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -114,12 +114,7 @@ fn run_suites(args: &Args) -> Result<Vec<Outcome>> {
     let broker = if args.release { release_broker()? } else { build.broker()? };
     Ok(std::thread::scope(|scope| {
         let simulators = scope.spawn(simulate::build_in_background);
-        let clients = scope.spawn(|| {
-            let mut outcomes = client_suites::run_all(&suites, &broker);
-            // It runs after the client suites, whose installs it reuses.
-            outcomes.push(link_test::suite(&suites, &broker));
-            outcomes
-        });
+        let clients = scope.spawn(|| client_suites::run_all(&suites, &broker));
         let mut outcomes = own_suites(args, &build);
         outcomes.extend(simulate::suite(shell::joined(simulators)));
         outcomes.extend(shell::joined(clients));
