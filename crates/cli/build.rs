@@ -1,4 +1,5 @@
 //! Describes the build for `chronik version`. The commit is the variable `SOURCE_COMMIT`, or else the checkout's `HEAD`.
+//! Also selects how a debug build is linked.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -21,11 +22,18 @@ fn main() {
     println!("cargo::rustc-env=BUILD_COMMIT={commit}");
     println!("cargo::rustc-env=BUILD_TARGET={}", std::env::var("TARGET").unwrap_or_default());
     println!("cargo::rustc-env=BUILD_PROFILE={}", profile());
+    // Unoptimised code has 650,000 relocations. They would take half of a command's startup, and tests run thousands.
+    if is("PROFILE", "debug") && is("CARGO_CFG_TARGET_OS", "linux") && is("CARGO_CFG_TARGET_ENV", "gnu") {
+        println!("cargo::rustc-link-arg-bins=-no-pie");
+    }
+}
+
+fn is(variable: &str, value: &str) -> bool {
+    std::env::var(variable).is_ok_and(|given| given == value)
 }
 
 /// Returns `debug` for any build that is not fit for measurements, and otherwise the name of cargo's profile.
 fn profile() -> String {
-    let is = |name: &str, value: &str| std::env::var(name).is_ok_and(|given| given == value);
     if is("PROFILE", "debug") || is("OPT_LEVEL", "0") {
         return "debug".to_owned();
     }
