@@ -1,5 +1,7 @@
 //! Reads the user and its groups from the claims of a verified token.
 
+use std::collections::HashSet;
+
 use chronik_access::{GroupNames, Principal};
 use serde_json::Value;
 
@@ -71,9 +73,20 @@ fn is_true(value: &Value) -> bool {
 
 /// Returns whether a claim is a list within one string. Splitting it could grant a part of one name.
 fn is_joined(claim: &Value) -> bool {
-    claim
-        .as_str()
-        .is_some_and(|text| text.starts_with('[') || text.contains([',', ';']) && !text.contains('='))
+    claim.as_str().is_some_and(|text| {
+        text.starts_with('[')
+            || text.contains(|c: char| c == ';' || c == '|' || c.is_control())
+            || text.contains(',') && !is_one_distinguished_name(text)
+    })
+}
+
+/// Returns whether `text` is one LDAP name. Several differ from it by an attribute that returns after another one.
+fn is_one_distinguished_name(text: &str) -> bool {
+    let text = text.replace("\\,", "").to_ascii_lowercase();
+    let attributes = text.split(',').map(|part| Some(part.split_once('=')?.0.trim()));
+    let Some(mut attributes) = attributes.collect::<Option<Vec<_>>>() else { return false };
+    attributes.dedup();
+    attributes.iter().collect::<HashSet<_>>().len() == attributes.len()
 }
 
 /// Returns the groups in `claim`, or `None` if it is absent.
@@ -193,9 +206,20 @@ mod tests {
 
     #[test]
     fn a_list_within_one_string_is_not_taken_for_a_name() {
-        for (text, is_name) in
-            [("a,b", false), ("a; b", false), ("[\"a\"]", false), ("Domain Users", true), ("CN=a,O=b", true)]
-        {
+        let names = ["Domain Users", "CN=a,O=b", "CN=a, CN=Users, DC=b, DC=c", "CN=Sales\\, EU,O=b"];
+        let lists = [
+            "a,b",
+            "a; b",
+            "a|b",
+            "a\nb",
+            "[\"a\"]",
+            "role=a,b",
+            "CN=a,O=x;CN=b,O=x",
+            "CN=a,O=x,CN=b,O=y",
+            "CN=a,O=x, ou=b,o=x",
+        ];
+        for text in names.into_iter().chain(lists) {
+            let is_name = names.contains(&text);
             let found = groups(json!({"groups": text}).as_object().unwrap(), "groups").unwrap().unwrap();
             assert_eq!((found.contains(text), found.are_unknown()), (is_name, !is_name), "{text}");
         }
