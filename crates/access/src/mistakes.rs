@@ -40,7 +40,9 @@ fn in_resource(kind: ResourceKind, pattern: &Pattern) -> Option<String> {
     }
     let is_of_topic = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
     let is_of_user = name.starts_with("User:") || is_prefix && "User:".starts_with(name);
-    let problem = if let Some((before, after)) = name.split_once(['*', '?', '^']) {
+    // Providers put `|` into the names of users.
+    let is_of_pattern = |c: char| "*?^".contains(c) || "|[".contains(c) && kind != ResourceKind::User;
+    let problem = if let Some((before, after)) = name.split_once(is_of_pattern) {
         let remedy = match (before, after) {
             ("" | ".", "") => "for all names, use the literal *".to_owned(),
             ("" | ".", _) => "list the names, or give them a common prefix".to_owned(),
@@ -56,6 +58,8 @@ fn in_resource(kind: ResourceKind, pattern: &Pattern) -> Option<String> {
     } else if kind == ResourceKind::Topic && (name.len() > TOPIC_CHARS_MAX || !name.chars().all(is_of_topic))
     {
         format!("matches no topic: use up to {TOPIC_CHARS_MAX} ASCII letters, digits, '.', '_' and '-'")
+    } else if kind == ResourceKind::Topic && !is_prefix && [".", ".."].contains(&name) {
+        "matches no topic, because that name is reserved: for all names, use the literal *".to_owned()
     } else if kind == ResourceKind::User && !is_of_user {
         format!("matches no user: write User:{name:.100}")
     } else {
@@ -106,7 +110,7 @@ fn in_spelling(what: &str, name: &str) -> Option<String> {
 
 fn in_host(host: &str) -> Option<String> {
     let is_valid = match host.parse::<IpAddr>() {
-        Ok(address) => !address.is_unspecified(),
+        Ok(address) => !address.is_unspecified() && !address.is_multicast(),
         Err(_) => host == "*" || Cidr::parse(host).is_ok(),
     };
     (!is_valid).then(|| {
@@ -151,6 +155,10 @@ mod tests {
             (Topic, "a".repeat(9_000).as_str(), "matches no topic"),
             (Group, "a b/c", "valid"),
             (Group, "a,b", "not a list"),
+            (Group, "app-[0-9]+", "the prefix app- "),
+            (TransactionalId, "a|b", "list the names"),
+            (User, "User:auth0|7", "valid"),
+            (Topic, "..", "matches no topic"),
             (Group, "a\r", "control character"),
             (TransactionalId, "tx-*", "PREFIXED"),
             (DelegationToken, "a?", "not a pattern"),
@@ -184,6 +192,7 @@ mod tests {
             ("Group:CN=a,O=b", "0.0.0.0/0", "valid"),
             ("User:Group:a", "*", "write Group:a"),
             ("User:al", "0.0.0.0", "matches no client"),
+            ("User:al", "224.0.0.1", "matches no client"),
             ("User:al", "localhost", "IP address"),
             ("User:al", "10.0.*", "CIDR range"),
         ] {
