@@ -400,10 +400,10 @@ pub(super) static DEPARTURES: &[Departure] = &[
         }],
     },
     Departure {
-        what: "Streams member sends an epoch from before it joined again",
+        what: "Member sends an epoch from before it joined again",
         why: "Kafka accepts it as the previous epoch",
         rules: &[Rule {
-            apis: &[ApiKey::StreamsGroupHeartbeat],
+            apis: &[ApiKey::ConsumerGroupHeartbeat, ApiKey::StreamsGroupHeartbeat],
             paths: &[""],
             kafka: &["NONE"],
             chronik: &["FENCED_MEMBER_EPOCH"],
