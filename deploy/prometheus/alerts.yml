@@ -81,6 +81,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot apply its declared resources"
           description: "The node serves, but declared topics, ACLs or schemas may be missing. Run `chronik cluster status` to see the cause."
+      - alert: ChronikSecuritySettingsDiffer
+        expr: chronik_security_settings_differ == 1
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} reports that the nodes have different security settings"
+          description: "A Deny may not apply on every node. Run `chronik cluster status` to see the settings and the nodes."
       - alert: ChronikUncleanable
         expr: chronik_log_uncleanable_partitions > 0
         for: 15m

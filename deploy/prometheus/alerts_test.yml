@@ -195,6 +195,21 @@ tests:
               summary: "a cannot apply its declared resources"
               description: "The node serves, but declared topics, ACLs or schemas may be missing. Run `chronik cluster status` to see the cause."
 
+  - name: security settings that stay different, and a rolling restart that changes them
+    interval: 1m
+    input_series:
+      - {series: 'chronik_security_settings_differ{instance="a"}', values: '1x20'}
+      - {series: 'chronik_security_settings_differ{instance="b"}', values: '1x10 0x9'}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: ChronikSecuritySettingsDiffer, exp_alerts: []}
+      - eval_time: 16m
+        alertname: ChronikSecuritySettingsDiffer
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: a}
+            exp_annotations:
+              summary: "a reports that the nodes have different security settings"
+              description: "A Deny may not apply on every node. Run `chronik cluster status` to see the settings and the nodes."
+
   - name: a certificate that was not renewed
     interval: 30s
     input_series:

@@ -579,6 +579,12 @@ impl Broker {
         *self.parts.status.setting_comparison.lock() = Some(comparison);
     }
 
+    /// Returns whether the nodes are known to differ in a security setting.
+    pub fn has_different_settings(&self) -> bool {
+        let comparison = self.parts.status.setting_comparison.lock();
+        comparison.as_ref().is_some_and(|comparison| comparison.differences().next().is_some())
+    }
+
     /// Returns whether [`ClusterStatus::apply_error`] is set.
     pub fn has_apply_error(&self) -> bool {
         self.parts.status.apply_error.lock().is_some()

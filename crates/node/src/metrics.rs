@@ -19,6 +19,11 @@ static APPLY_FAILING: Family = Family::gauge(
     "1 while the node cannot apply the resources of apply.file or container.topics",
     &[],
 );
+static SETTINGS_DIFFER: Family = Family::gauge(
+    "chronik_security_settings_differ",
+    "1 while the running brokers differ in a security setting that must agree",
+    &[],
+);
 static CONNECTIONS: Family = Family::gauge("chronik_connections", "Open connections", &[]);
 static QUEUED: Family = Family::gauge(
     "chronik_queued_request_bytes",
@@ -57,6 +62,7 @@ const NODE_SECTION: Section = Section {
         &BUILD,
         &READY,
         &APPLY_FAILING,
+        &SETTINGS_DIFFER,
         &CONNECTIONS,
         &QUEUED,
         &QUEUED_LIMIT,
@@ -83,6 +89,7 @@ pub fn node_metric_sections() -> Vec<Section> {
 pub(crate) struct NodeMetrics<'a> {
     pub(crate) is_ready: bool,
     pub(crate) is_apply_failing: bool,
+    pub(crate) has_different_settings: bool,
     pub(crate) connections: usize,
     pub(crate) queued_bytes: usize,
     pub(crate) queued_bytes_max: usize,
@@ -97,6 +104,7 @@ impl NodeMetrics<'_> {
         page.lines(&BUILD, [([env!("CARGO_PKG_VERSION")], 1.0)]);
         page.value(&READY, u8::from(self.is_ready));
         page.value(&APPLY_FAILING, u8::from(self.is_apply_failing));
+        page.value(&SETTINGS_DIFFER, u8::from(self.has_different_settings));
         page.value(&CONNECTIONS, self.connections);
         page.value(&QUEUED, self.queued_bytes);
         page.value(&QUEUED_LIMIT, self.queued_bytes_max);

@@ -45,6 +45,7 @@ impl NodeStatus for NodeStatusSource {
         let node = NodeMetrics {
             is_ready: self.broker.not_ready().is_none(),
             is_apply_failing: self.broker.has_apply_error(),
+            has_different_settings: self.broker.has_different_settings(),
             connections: self.registry.count(),
             queued_bytes: self.memory.held(),
             queued_bytes_max: self.memory.limit(),

@@ -107,13 +107,20 @@ pub(crate) fn spawn(broker: Arc<Broker>) -> JoinHandle<()> {
     let (own_id, own, mut known) = (broker.node_id(), digests(&broker.settings()), BTreeMap::new());
     broker.set_setting_comparison(SettingComparison::new((own_id, &own), &known));
     tokio::spawn(async move {
+        let mut logged = Vec::new();
         loop {
             let serving = other_brokers(&broker.quorum().image(), own_id);
             known.retain(|run, _| serving.contains(run));
             let missing = serving.iter().filter(|run| !known.contains_key(*run));
             let requests: JoinSet<_> = missing.map(|run| request(broker.clone(), *run)).collect();
             known.extend(requests.join_all().await.into_iter().flatten());
-            broker.set_setting_comparison(SettingComparison::new((own_id, &own), &known));
+            let comparison = SettingComparison::new((own_id, &own), &known);
+            let differences = Vec::from_iter(comparison.differences().map(str::to_owned));
+            broker.set_setting_comparison(comparison);
+            for problem in differences.iter().filter(|problem| !logged.contains(*problem)) {
+                tracing::warn!(%problem, "nodes have different security settings; give all the same values");
+            }
+            logged = differences;
             if known.len() < serving.len() {
                 tokio::time::sleep(RETRY_INTERVAL).await;
             } else {

@@ -37,6 +37,12 @@ impl SettingComparison {
         Self { responded: others.keys().copied().collect(), problems }
     }
 
+    /// Describes each set of settings that differs, with its nodes.
+    pub fn differences(&self) -> impl Iterator<Item = &str> {
+        let differing = self.problems.iter().filter(|problem| problem.advice == Advice::AlignSettings);
+        differing.map(|problem| problem.what.as_str())
+    }
+
     /// Returns the problems, given the other nodes that serve clients now.
     pub fn problems(&self, serving: impl Iterator<Item = NodeRun>) -> Vec<Problem> {
         let pending: Vec<NodeId> =

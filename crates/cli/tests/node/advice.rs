@@ -97,6 +97,10 @@ fn start_voters(advice: Advice) {
 }
 
 fn align_settings(advice: Advice) {
+    let has_gauge = |fleet: &Fleet, value: u8| {
+        let line = format!("\nchronik_security_settings_differ {value}");
+        fleet.nodes.values().all(|node| node.http("GET", "/metrics").contains(&line))
+    };
     let mut fleet = Fleet::running(3, 3);
     for id in 1..=3 {
         fleet.stop(id);
@@ -109,9 +113,14 @@ fn align_settings(advice: Advice) {
                 status.contains("on node 3 differ from those on nodes 1 and 2")
                     && status.contains("sasl.oauthbearer.groups.claim.name")
             });
+            let warning =
+                fleet.nodes.get_mut(&3).unwrap().expect_log("nodes have different security settings");
+            assert!(warning.contains("sasl.oauthbearer.groups.claim.name"), "{warning}");
+            wait_until("the metric shows the difference", || has_gauge(&fleet, 1));
         }
     }
     fleet.wait_healthy();
+    wait_until("the metric shows no difference", || has_gauge(&fleet, 0));
 }
 
 fn promote(advice: Advice) {
