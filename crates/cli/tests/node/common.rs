@@ -89,10 +89,10 @@ impl Node {
         self.node.pid().unwrap()
     }
 
-    /// Returns the process's resident memory, in KiB.
+    /// Returns the process's resident memory in KiB, without the pages of its code, whose number the kernel chooses.
     pub fn resident_kib(&self) -> u64 {
         let memory = std::fs::read_to_string(format!("/proc/{}/status", self.pid())).unwrap();
-        let resident = memory.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
+        let resident = memory.lines().find_map(|line| line.strip_prefix("RssAnon:")).unwrap();
         resident.trim().trim_end_matches(" kB").parse().unwrap()
     }
 

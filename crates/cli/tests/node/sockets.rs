@@ -141,7 +141,7 @@ fn a_client_that_reads_no_responses_stalls_no_other_client() {
     assert!(sent < 64 << 20, "{sent} bytes of requests were accepted");
     still_serves(&node);
     let resident = node.resident_kib();
-    assert!(resident < 100 << 10, "{resident} KiB");
+    assert!(resident < 16 << 10, "{resident} KiB");
 }
 
 #[test]
