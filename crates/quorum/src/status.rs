@@ -6,6 +6,7 @@ use chronik_meta::{MetaOffset, SessionStatus};
 use crate::components::QuorumComponents;
 use crate::context::ProblemCategory;
 use crate::message::QuorumRole;
+use crate::state::promotion::Promotion;
 
 /// The state of the metadata, as one node sees it.
 #[derive(Clone, Debug, PartialEq)]
@@ -162,11 +163,17 @@ impl QuorumComponents {
         if let Some(problem) = problem.or(refused) {
             return Some(problem);
         }
+        // Read before the image, which is replaced before this turns false.
+        let is_superseded = self.authority.read(Promotion::is_superseded);
         let image = self.context.image();
         let own = image
             .broker(self.context.me())
             .filter(|broker| broker.incarnation == self.context.registration.incarnation);
         match own {
+            // The new voter may have fenced this node, or may not know its registration.
+            Some(_) if is_superseded => Some(
+                "another node was promoted to voter, and this node does not have its metadata yet".to_owned(),
+            ),
             Some(broker) if !broker.fenced => None,
             // If it cannot reach a voter, it serves the metadata that it has.
             _ if waiting.is_some() => waiting,

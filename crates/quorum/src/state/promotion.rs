@@ -44,7 +44,12 @@ impl Promotion {
     /// Whether this node's metadata may be sent to other nodes. False while it has yet to discard changes that only a
     /// previous voter committed, or to raise the epochs.
     pub(crate) fn is_settled(&self) -> bool {
-        !self.is_taking_over && (!self.observes() || self.standing.data == self.standing.generation)
+        !self.is_taking_over && !self.is_superseded()
+    }
+
+    /// Whether this observer's metadata is that of a previous voter.
+    pub(crate) fn is_superseded(&self) -> bool {
+        self.observes() && self.standing.data != self.standing.generation
     }
 
     /// Makes this follower the voter. [`Promotion::on_taken_over`] completes that, or else the next start.

@@ -73,6 +73,22 @@ async fn a_partitioned_voter_steps_down_too() {
     net.close().await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replaced_voter_is_not_ready_with_its_own_metadata() {
+    let net = Net::new();
+    let one = net.start(1, QuorumMode::Single).await;
+    let two = net.start(2, observer(&[1])).await;
+    all_ready(&[&one, &two]).await;
+    net.lose_calls(1, 2, kind::FETCH_METADATA);
+    two.promote().await.unwrap();
+    until("it steps down", || one.status().role == QuorumRole::Observer).await;
+    assert!(one.not_ready().is_some_and(|reason| reason.contains("promoted")), "{:?}", one.not_ready());
+    net.heal();
+    all_ready(&[&one]).await;
+    done(&one, vec![topic("new", 1, &[&[1]])]).await;
+    net.close().await;
+}
+
 /// The first of a thousand producer ids that a node is given.
 async fn producer_ids(node: &Quorum) -> i64 {
     match node.commit(vec![Command::AllocateProducerIds { count: 1_000 }]).await.remove(0) {
