@@ -210,6 +210,21 @@ tests:
               summary: "a reports that the nodes have different security settings"
               description: "A Deny may not apply on every node. Run `chronik cluster status` to see the settings and the nodes."
 
+  - name: quarantined logs, until they are discarded
+    interval: 1m
+    input_series:
+      - {series: 'chronik_log_quarantine_entries{instance="a",reason="stray"}', values: '2x5 0x5'}
+      - {series: 'chronik_log_quarantine_entries{instance="a",reason="truncated"}', values: '1x11'}
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: ChronikQuarantinedLogs
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: a, reason: stray}
+            exp_annotations:
+              summary: "a has quarantined 2 logs that the metadata has lost"
+              description: "They may be the only copy. Run `chronik quarantine list` on that node."
+      - {eval_time: 8m, alertname: ChronikQuarantinedLogs, exp_alerts: []}
+
   - name: a certificate that was not renewed
     interval: 30s
     input_series:

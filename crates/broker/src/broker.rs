@@ -10,7 +10,9 @@ use chronik_access::{GroupNames, Operation, Principal, RequiredPermission};
 use chronik_auth::{Bearers, Mechanism, SaslServer, SaslStep, Secret};
 use chronik_base::{BoxFuture, Clock, NodeId, SchemaLookup};
 use chronik_config::{FeaturesUpgrade, NodeConfig, Settings};
-use chronik_context::{BorrowingFuture, Metadata, MetadataOptions, Node, NodeSettings, QuorumMembership};
+use chronik_context::{
+    BorrowingFuture, ImageOrigin, Metadata, MetadataOptions, Node, NodeSettings, QuorumMembership,
+};
 use chronik_coordination::groups::{ConsumerGroups, Groups};
 use chronik_coordination::producers::ProducerIdAllocator;
 use chronik_coordination::shares::ShareGroups;
@@ -681,15 +683,15 @@ impl Parts {
     /// Subscribes the components to the metadata. They have applied the current image when this returns.
     fn follow_metadata(self: &Arc<Self>) {
         let parts = Arc::downgrade(self);
-        self.metadata.follow(Box::new(move |before, after| {
+        self.metadata.follow(Box::new(move |before, after, origin| {
             if let Some(parts) = parts.upgrade() {
-                parts.follow(before, after);
+                parts.follow(before, after, origin);
             }
         }));
     }
 
     /// Applies the change from one metadata image to the next to all components.
-    fn follow(&self, before: &Image, after: &Arc<Image>) {
+    fn follow(&self, before: &Image, after: &Arc<Image>, origin: ImageOrigin) {
         let own = |image: &Image| image.broker_configs(self.node.id).cloned();
         if **before.default_broker_configs() != **after.default_broker_configs() || own(before) != own(after)
         {
@@ -710,7 +712,7 @@ impl Parts {
         self.groups.follow(after, &changes);
         // First, so that a new leader knows where its remote log ends.
         self.replicas.follow_remote_logs(before, after);
-        self.replicas.follow(after, &changes);
+        self.replicas.follow(before, after, origin, &changes);
         self.links.follow(before, after);
     }
 }

@@ -5,6 +5,7 @@ mod config;
 mod health;
 mod log;
 mod offline_cluster;
+mod quarantine;
 #[cfg(test)]
 mod reference;
 mod resources;
@@ -56,6 +57,8 @@ enum TopLevelCommand {
     Admin(Box<AdminCommand>),
     /// Inspect the data directory of a stopped node: dump, verify, digest
     Log(log::LogArgs),
+    /// List, dump, recover and discard the records that a node has taken out of service
+    Quarantine(quarantine::QuarantineArgs),
     /// Show every setting's effective value and source
     #[command(after_help = config::EXAMPLES)]
     Config(config::ConfigArgs),
@@ -87,6 +90,7 @@ fn main() -> ExitCode {
         }
         TopLevelCommand::Admin(command) => command.run(&offline_cluster::COMMANDS),
         TopLevelCommand::Log(args) => log::run(&args),
+        TopLevelCommand::Quarantine(args) => quarantine::run(&args),
         TopLevelCommand::Config(args) => config::run(&args, &action_matches),
         TopLevelCommand::Health(args) => health::run(&args, &action_matches),
         TopLevelCommand::Version(args) => version::run(&args),

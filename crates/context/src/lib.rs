@@ -16,8 +16,8 @@ pub mod topic_names;
 
 pub use future::BorrowingFuture;
 pub use metadata::{
-    Follow, INTERNAL_LISTENER, KAFKA_LISTENER, Metadata, MetadataOptions, NAMED_LISTENER, QuorumMembership,
-    endpoint_name,
+    Follow, INTERNAL_LISTENER, ImageOrigin, KAFKA_LISTENER, Metadata, MetadataOptions, NAMED_LISTENER,
+    QuorumMembership, endpoint_name,
 };
 pub use node::Node;
 pub use settings::{NodeSettings, SchemaRequirement, SettingsSnapshot, TopicSettings};

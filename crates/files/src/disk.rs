@@ -106,6 +106,12 @@ pub trait Disk: Send + Sync + 'static {
     fn set_modified_ms(&self, path: &Path, ms: i64) -> io::Result<()>;
     /// Returns the free space that the file system reports, in bytes.
     fn free_bytes(&self, path: &Path) -> io::Result<u64>;
+
+    /// Gives an fsynced file a second name, which must not exist. Without hard links, that is an fsynced copy.
+    fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
+        copy_file(&*self.open(from, OpenMode::Read)?, &*self.open(to, OpenMode::Create)?)
+    }
+
     /// Returns the number of free inodes, or `None` if the file system has no limit or does not report it.
     fn free_inodes(&self, _path: &Path) -> Option<u64> {
         None
@@ -212,6 +218,15 @@ impl Disk for OsDisk {
         Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
     }
 
+    fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
+        match fs::hard_link(from, to) {
+            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
+                copy_file(&*self.open(from, OpenMode::Read)?, &*self.open(to, OpenMode::Create)?)
+            }
+            linked => linked,
+        }
+    }
+
     fn free_inodes(&self, path: &Path) -> Option<u64> {
         rustix::fs::statvfs(path).ok().filter(|stat| stat.f_files > 0).map(|stat| stat.f_favail)
     }
@@ -232,6 +247,18 @@ impl Disk for OsDisk {
 
     fn created_ns(&self, path: &Path) -> Option<u128> {
         Some(fs::metadata(path).ok()?.created().ok()?.duration_since(UNIX_EPOCH).ok()?.as_nanos())
+    }
+}
+
+fn copy_file(from: &dyn DiskFile, to: &dyn DiskFile) -> io::Result<()> {
+    let (mut piece, mut position) = (vec![0; 256 << 10], 0);
+    loop {
+        let read = from.read_at(&mut piece, position)?;
+        if read == 0 {
+            return to.sync_data();
+        }
+        to.write_all_at(piece.get(..read).unwrap_or_default(), position)?;
+        position += read as u64;
     }
 }
 

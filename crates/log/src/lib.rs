@@ -10,6 +10,7 @@
 //! - `storage`: whether the disk is writable, full or failed
 //! - `policy`: when and how appends reach the disk
 //! - `queue`: entries waiting to be written
+//! - `quarantine`: records that are out of service
 //! - `partition`: one log
 //! - `journal`: writes and flushes the queue
 //! - `housekeeping`: owns the logs; checkpoints, retention and compaction
@@ -44,6 +45,7 @@ mod partition;
 mod policy;
 mod pool;
 mod producers;
+mod quarantine;
 mod queue;
 mod recovery;
 mod requests;
@@ -71,5 +73,6 @@ pub use producers::guards::VerificationGuard;
 
 pub use producers::transactions::TransactionError;
 pub use producers::{ProducerInfo, SequenceError};
+pub use quarantine::{KnownTopic, QuarantineEntry, QuarantineReason};
 pub use storage::{Shortage, StorageState};
 pub use summary::{LogStats, RecoverySummary};

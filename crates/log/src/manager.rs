@@ -1,5 +1,6 @@
 //! The entry point to a node's storage.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -17,6 +18,7 @@ use crate::layout::DataDir;
 use crate::listener::LogListener;
 use crate::options::{LogOptions, PartitionOptions};
 use crate::partition::PartitionLog;
+use crate::quarantine::{self, KnownTopic, QuarantineEntry};
 use crate::recovery;
 use crate::storage::{Shortage, StorageState};
 use crate::summary::{LogStats, RecoverySummary};
@@ -53,6 +55,7 @@ impl LogManager {
         listener: Arc<dyn LogListener>,
     ) -> Result<(Arc<Self>, RecoverySummary), LogError> {
         let (house, summary) = recovery::open(&dir, disk, clock, options, listener.clone())?;
+        quarantine::remove_unfinished(&*house.shared.disk, dir.path());
         let scrubber = Arc::new(Scrubber::new(&house, listener.clone()));
         for partition in house.partitions.all() {
             partition.count_producers(&mut partition.lock());
@@ -113,6 +116,32 @@ impl LogManager {
             self.house.shared.requests.request_checkpoint();
         }
         deleted
+    }
+
+    /// Durably saves a log that takes no more appends in the quarantine, and returns the entry's path. The caller then
+    /// deletes the partition. With hard links, this needs no space for the records. Blocks on disk I/O.
+    ///
+    /// # Errors
+    /// The disk rejects writes. The log is unchanged.
+    pub fn quarantine(
+        &self,
+        log: &Arc<PartitionLog>,
+        topic: Option<KnownTopic>,
+    ) -> Result<PathBuf, LogError> {
+        log.check_responsive()?;
+        if !self.flush_and_wait() {
+            return Err(StorageFault::Unwritten.into());
+        }
+        self.house.checkpoint_one(log)?;
+        log.quarantine_segments(topic)
+    }
+
+    /// Returns the entries of this directory's quarantine. Blocks on disk I/O.
+    ///
+    /// # Errors
+    /// It cannot be listed.
+    pub fn quarantined(&self) -> Result<Vec<QuarantineEntry>, LogError> {
+        QuarantineEntry::list(&*self.house.shared.disk, &self.house.shared.root)
     }
 
     /// See [`LogDirs::delete_orphans`](crate::LogDirs::delete_orphans).

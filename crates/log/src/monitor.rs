@@ -125,6 +125,11 @@ impl Disk for MonitoredDisk {
         self.disk.remove_dir_all(path)
     }
 
+    fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
+        // This may copy a whole segment, so no duration is too long.
+        self.disk.link(from, to)
+    }
+
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
         self.monitor.small.run(|| self.disk.create_dir_all(path))
     }

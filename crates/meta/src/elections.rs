@@ -26,13 +26,24 @@ pub(crate) struct ElectionRules<'a> {
     excluded: Option<NodeId>,
 }
 
+fn allows_unclean(topic: &Topic, defaults: &Configs) -> bool {
+    setting(topic, defaults, UNCLEAN).is_some_and(|text| text.trim() == "true")
+}
+
+impl Image {
+    /// Returns whether `unclean.leader.election.enable` is on for a topic.
+    pub fn allows_unclean_elections(&self, topic: &Topic) -> bool {
+        allows_unclean(topic, self.default_broker_configs())
+    }
+}
+
 impl<'a> ElectionRules<'a> {
     pub(crate) fn new(
         brokers: &'a OrderedMap<NodeId, Arc<Broker>>,
         defaults: &Configs,
         topic: &Topic,
     ) -> Self {
-        let unclean = setting(topic, defaults, UNCLEAN).is_some_and(|text| text.trim() == "true");
+        let unclean = allows_unclean(topic, defaults);
         Self { brokers, min_in_sync: min_in_sync(topic, defaults), unclean, excluded: None }
     }
 

@@ -70,6 +70,13 @@ impl Image {
         }
     }
 
+    /// Returns whether this image is known to follow from the one at `position`. Unlike [`Lineage::Contained`], it is
+    /// false for a position that is older than the epochs that the image keeps.
+    pub fn follows_from(&self, position: HistoryPosition) -> bool {
+        self.epochs.first().is_some_and(|oldest| oldest.start <= position.epoch_start)
+            && self.lineage_of(position) == Lineage::Contained
+    }
+
     /// Returns the same metadata under another cluster id, for a copy that must be distinguishable from the original.
     #[must_use]
     pub fn with_cluster_id(&self, cluster_id: Uuid) -> Self {
@@ -139,5 +146,7 @@ mod tests {
         assert_eq!(image.epochs.len(), EPOCHS_MAX);
         assert_eq!(Image::decode(&image.encode()).unwrap(), image);
         assert_eq!(image.lineage_of(history("ab").position().unwrap()), Lineage::Contained);
+        assert!(!image.follows_from(history("ab").position().unwrap()));
+        assert!(image.follows_from(history(&"ab".repeat(EPOCHS_MAX - 1)).position().unwrap()));
     }
 }

@@ -53,6 +53,7 @@ pub use delayed::stages::{STAGES, Stages};
 pub use delayed::wakers::Wakers;
 pub use hosting::moves::Moves;
 pub use hosting::open_log::OpenLog;
+pub use hosting::quarantine::QuarantinedLogs;
 pub use hosting::roles::TopicWatcher;
 pub use leader::balancing::Balancing;
 pub use mirror::appends::MirrorWriteError;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_base::NodeId;
 use chronik_context::node_calls::{CHECK_TRUNCATIONS, GET_LOG_POSITIONS, GET_PRODUCERS, READ_FOR_REPAIR};
-use chronik_context::{Metadata, Node, NodeSettings, SettingsSnapshot};
+use chronik_context::{ImageOrigin, Metadata, Node, NodeSettings, SettingsSnapshot};
 use chronik_log::{Absence, AppendError, LogError, PartitionKey, ProducerInfo};
 use chronik_meta::{Image, TopicChange};
 use chronik_metrics::MetricsPage;
@@ -24,6 +24,7 @@ use crate::hosting::download::Downloads;
 use crate::hosting::log_events::EventTargets;
 use crate::hosting::moves::Moves;
 use crate::hosting::open_log::OpenLog;
+use crate::hosting::quarantine::{Quarantine, QuarantinedLogs};
 use crate::hosting::reconcile::Hosting;
 use crate::hosting::roles::{Roles, TopicWatcher};
 use crate::hosting::yielding::Yielding;
@@ -68,6 +69,7 @@ pub struct Replicas {
     roles: Arc<Roles>,
     absent: Arc<AbsentReplicas>,
     moves: Arc<Moves>,
+    quarantine: Arc<Quarantine>,
     hosting: Arc<Hosting>,
     committed: CommittedReader,
     mirror_writer: MirrorWriter,
@@ -114,8 +116,9 @@ impl Replicas {
         let roles = Roles::new(&context, &lost, &subscriptions, &yielding, &isr, &timeouts, &downloads);
         let absent = AbsentReplicas::new(&context, &lost);
         let moves = Moves::new(&context, &subscriptions, &events);
-        let hosting = Hosting::new(&context, &lost, &roles, &absent, &moves, is_replaying);
-        let truncations = Truncations::new(&context, &lost, &subscriptions, &roles);
+        let quarantine = Quarantine::open(&context, &lost, &absent);
+        let hosting = Hosting::new(&context, &lost, &roles, &absent, &moves, &quarantine, is_replaying);
+        let truncations = Truncations::new(&context, &lost, &subscriptions, &roles, &quarantine);
         let follower = FollowerHandler::new(&context, &subscriptions, &truncations);
         let targets = Arc::new(EventTargets {
             context: context.clone(),
@@ -144,6 +147,7 @@ impl Replicas {
             roles,
             absent,
             moves,
+            quarantine,
             hosting,
             committed,
             mirror_writer,
@@ -170,6 +174,7 @@ impl Replicas {
             }
         }));
         runtime.spawn(Moves::run(Arc::downgrade(&self.moves)));
+        runtime.spawn(Quarantine::run(Arc::downgrade(&self.quarantine)));
         runtime.spawn(Self::keep_checkpointing(Arc::downgrade(self)));
         if self.context.metadata.quorum().is_repairing() {
             runtime.spawn(self.hosting.clone().distrust_diverged());
@@ -180,10 +185,9 @@ impl Replicas {
         }
     }
 
-    /// Starts the tasks that let the broker be unfenced and remove stray logs. Call it once the first image is applied.
+    /// Starts the task that lets the broker be unfenced. Call it once the first image is applied.
     pub fn finish_startup(&self) {
         self.context.runtime.spawn(self.eligibility.clone().become_ready());
-        self.context.runtime.spawn(self.hosting.clone().remove_strays());
     }
 
     /// Returns the cluster's topics, with their local replicas.
@@ -252,9 +256,9 @@ impl Replicas {
         }
     }
 
-    /// Applies the metadata changes that lead to `image`.
-    pub fn follow(&self, image: &Image, changes: &[TopicChange]) {
-        self.hosting.follow(image, changes);
+    /// Applies the metadata changes that lead from `before` to `after`.
+    pub fn follow(&self, before: &Image, after: &Image, origin: ImageOrigin, changes: &[TopicChange]) {
+        self.hosting.follow(before, after, origin, changes);
     }
 
     /// Gives the local replicas the changed states of their remote logs.
@@ -335,6 +339,11 @@ impl Replicas {
         self.lost.loss_report()
     }
 
+    /// Returns the logs and records that are out of service until an operator discards them.
+    pub fn quarantined(&self) -> Vec<QuarantinedLogs> {
+        self.quarantine.quarantined()
+    }
+
     /// Returns the markers of the lost journal files that may have held the only copy of records.
     pub fn lost_journals(&self) -> Vec<PathBuf> {
         self.eligibility.lost_journals()
@@ -384,6 +393,7 @@ impl Replicas {
         if let Err(error) = self.lost.checkpoint_high_watermarks(&self.context) {
             tracing::warn!(%error, "failed to checkpoint the high watermarks");
         }
+        self.quarantine.close();
         let closed = self.context.storage.dirs.close();
         self.eligibility.close(closed.is_ok());
         closed

@@ -20,6 +20,7 @@ mod lag;
 mod links;
 mod problem;
 mod promote;
+mod quarantine;
 mod remote;
 mod security;
 mod stop;
@@ -47,6 +48,7 @@ pub use links::{
 };
 pub use problem::{Advice, Problem, ProblemKind, Severity};
 pub use promote::{PromoteRequest, PromoteResponse, Refusal};
+pub use quarantine::{QUARANTINED_TOPICS_MAX, QuarantineStatus};
 pub use remote::{
     DamagedObject, DeletedTopicStatus, DetachResponse, PurgeResponse, RecoveryPointStatus, RemoteNodeStatus,
     RemoteNotice, RemoteStatus, RemoteUsage, RestoreRequest, RestoreResponse, RestoredPartition,

@@ -67,6 +67,8 @@ pub enum Advice {
     EnableRepair,
     /// Give all nodes the same security settings.
     AlignSettings,
+    /// Recover quarantined records, and discard them.
+    RecoverOrDiscard,
     /// Check a node's log, disk or network: the cause is unknown.
     #[default]
     #[serde(other)]
@@ -77,7 +79,7 @@ pub enum Advice {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Severity {
-    /// Requests are failing, or may escape a Deny.
+    /// Requests are failing or may escape a Deny, or acknowledged records may be missing.
     Failing,
     /// Requests succeed, but another failure would make them fail.
     AtRisk,

@@ -5,6 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::problem::{Advice, Problem, ProblemKind, Severity};
+use crate::quarantine::QuarantineStatus;
 use crate::remote::RemoteNotice;
 use crate::text::count;
 
@@ -32,6 +33,9 @@ pub struct StorageStatus {
     /// The path of the report of committed records that the node has discarded; absent if there is none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub loss_report: Option<String>,
+    /// The records that are out of service until an operator discards them, by log directory and reason.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub quarantine: Vec<QuarantineStatus>,
     /// The log directories, if there are several.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub directories: Vec<LogDirStatus>,
@@ -93,6 +97,7 @@ impl StorageStatus {
     pub(crate) fn damage(&self, node: NodeId) -> Vec<Problem> {
         let mut problems: Vec<Problem> = self.damaged.iter().map(|log| log.problem(node)).collect();
         problems.extend(self.conflicts.iter().map(|log| log.problem(node)));
+        problems.extend(self.quarantine.iter().map(|logs| logs.problem(node)));
         problems.extend(self.lost_journals.iter().map(|marker| Problem {
             severity: Severity::Failing,
             kind: ProblemKind::NotReady,

@@ -40,6 +40,8 @@ pub struct Machine {
     /// The contents of `node.toml`.
     pub directory_id: Cell<Uuid>,
     pub cluster_id: Cell<Option<Uuid>>,
+    /// The contents of `assignments.txt` at its last start.
+    pub assignments_at_start: RefCell<String>,
     plan: &'static Plan,
     settings: Settings,
     pub bucket: RefCell<Bucket>,
@@ -70,6 +72,7 @@ impl Machine {
             clock_skew_ms: Arc::default(),
             directory_id: random::uuid().into(),
             cluster_id: Cell::default(),
+            assignments_at_start: RefCell::default(),
             plan,
             settings,
             bucket: bucket.into(),
@@ -105,6 +108,10 @@ impl Machine {
             return;
         }
         note(format_args!("node {} starts", self.host));
+        let first = &self.volumes[0];
+        let recorded = Host::on(Arc::new(first.contents())).read_raw(&first.root.join("assignments.txt"));
+        let recorded = recorded.ok().flatten().unwrap_or_default();
+        self.assignments_at_start.replace(String::from_utf8_lossy(&recorded).into_owned());
         let run: &NodeRun = Box::leak(Box::new(NodeRun {
             process: Process::start(self.host),
             incarnation: random::uuid(),

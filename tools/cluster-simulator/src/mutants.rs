@@ -18,6 +18,7 @@ pub const MUTANTS: &[(&str, Focus)] = &[
     ("TrustUncleanShutdown", Only(LastReplica)),
     ("FailedDiskUnreported", Only(FaultyDisk)),
     ("FeedKeepsPartition", Only(Elections)),
+    ("StrayErased", Only(LostMetadata)),
     ("ObjectsKept", Only(Elections)),
     ("CacheKept", Only(TurnOff)),
     ("UnownedLogKept", Only(HungDisk)),

@@ -46,6 +46,8 @@ pub enum Episode {
     LostDisk,
     /// A node's disks return to an older state.
     RestoredDisk,
+    /// Two of three voters return to a state without a topic.
+    LostMetadata,
     /// The last in-sync replica loses its page cache, and starts first.
     LastReplica,
     /// A topic or another cluster is restored from the bucket, or a read replica follows it.

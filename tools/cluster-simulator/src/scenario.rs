@@ -11,7 +11,7 @@ use crate::host::time::{now_ms, sleep_ms};
 use crate::host::trace::{self, OrFail, note};
 use crate::host::{chance, executor, random, system, within};
 use crate::plan::{Episode, Plan};
-use crate::world::{World, eventually};
+use crate::world::World;
 use crate::{clients, faults};
 
 /// Runs a seed on a thread that has no hash keys yet, and returns its summary. A violation ends the process.
@@ -52,14 +52,7 @@ pub fn run(seed: u64, only: Option<Episode>, is_traced: bool) -> String {
 }
 
 async fn form_cluster(world: &'static World) {
-    for machine in &world.machines[..world.plan.voters as usize] {
-        machine.start().await;
-    }
-    let id = async || {
-        Some(world.image().cluster_id()).filter(|id| !id.is_zero()).ok_or("no cluster has formed".to_owned())
-    };
-    let id = eventually(30_000, id).await;
-    world.machines.iter().for_each(|machine| machine.cluster_id.set(Some(id)));
+    world.form().await;
     wait_until_healthy(world).await;
     let mut client = SimulatedClient::new(world);
     for &topic in &world.plan.topics {

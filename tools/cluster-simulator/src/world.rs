@@ -97,6 +97,25 @@ impl World {
         }))
     }
 
+    /// Starts the voters, and waits until they have formed a cluster.
+    pub async fn form(&'static self) {
+        for machine in &self.machines[..self.plan.voters as usize] {
+            machine.start().await;
+        }
+        let id = async || {
+            Some(self.image().cluster_id())
+                .filter(|id| !id.is_zero())
+                .ok_or("no cluster has formed".to_owned())
+        };
+        let id = eventually(30_000, id).await;
+        self.machines.iter().for_each(|machine| machine.cluster_id.set(Some(id)));
+    }
+
+    /// Lets [`World::image`] go back in time.
+    pub fn forget_image(&self) {
+        self.newest_image.take();
+    }
+
     pub fn machine(&self, node: NodeId) -> &Machine {
         &self.machines[node as usize - 1]
     }

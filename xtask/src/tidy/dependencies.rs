@@ -379,6 +379,8 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         &[
             "chronik-admin",
             "chronik-base",
+            // Produces quarantined records, which only `log` can read.
+            "chronik-client",
             "chronik-config",
             "chronik-log",
             "chronik-meta",

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use chronik_base::NodeId;
 use chronik_context::metric_families as families;
+use chronik_log::QuarantineReason;
 use chronik_meta::Image;
 use chronik_metrics::{Family, MetricsPage};
 use chronik_partitions::Partition;
@@ -35,6 +36,12 @@ impl StatusReporter {
             &families::LOG_DAMAGED,
             hosted.filter(|partition| partition.local_log().is_damaged()).count(),
         );
+        let quarantined = self.replicas.quarantined();
+        let entries = [QuarantineReason::Stray, QuarantineReason::Truncated].map(|reason| {
+            let of_reason = quarantined.iter().filter(|logs| logs.reason == reason);
+            ([reason.name()], of_reason.map(|logs| logs.entries).sum::<u64>() as f64)
+        });
+        page.lines(&families::LOG_QUARANTINED, entries);
         write_series(&led, &image, most, page);
         write_followers(self, &led, most, page);
         write_peers(self, page);

@@ -13,7 +13,8 @@ use chronik_log::{LogDir, StorageState};
 use chronik_partitions::Replicas;
 use chronik_peer::Peers;
 use chronik_status::{
-    ConflictingLog, DAMAGED_MAX, DamagedLog, LogDirStatus, SettingComparison, StorageStatus,
+    ConflictingLog, DAMAGED_MAX, DamagedLog, LogDirStatus, QUARANTINED_TOPICS_MAX, QuarantineStatus,
+    SettingComparison, StorageStatus,
 };
 use chronik_tiering::RemoteStorage;
 
@@ -100,6 +101,7 @@ impl StatusReporter {
                 .map(|path| path.display().to_string())
                 .collect(),
             loss_report: self.replicas.loss_report().map(|path| path.display().to_string()),
+            quarantine: self.replicas.quarantined().into_iter().map(quarantine_status).collect(),
             remote_notices: self.remote_storage.notices(),
             remote_problem: self.remote_storage.problem(),
             ..StorageStatus::default()
@@ -159,6 +161,18 @@ impl StatusReporter {
         if problems.get(address).is_none_or(|(known, _)| *known != problem) {
             problems.insert(address.to_owned(), (problem, self.node.now_ms()));
         }
+    }
+}
+
+fn quarantine_status(logs: chronik_partitions::QuarantinedLogs) -> QuarantineStatus {
+    QuarantineStatus {
+        directory: std::path::absolute(&logs.dir).unwrap_or(logs.dir).display().to_string(),
+        is_truncated: logs.reason == chronik_log::QuarantineReason::Truncated,
+        entries: logs.entries,
+        bytes: logs.bytes,
+        topics_omitted: logs.topics.len().saturating_sub(QUARANTINED_TOPICS_MAX) as u64,
+        topics: logs.topics.into_iter().take(QUARANTINED_TOPICS_MAX).collect(),
+        pending: logs.pending,
     }
 }
 

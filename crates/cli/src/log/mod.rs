@@ -14,7 +14,7 @@ use chronik_records::{Batch, DEFAULT_MAX_DECOMPRESSED_BYTES};
 use clap::{Args, Subcommand};
 use serde::Serialize;
 
-use topics::{StoredPartition, StoredTopics};
+pub use topics::{StoredPartition, StoredTopics};
 
 const EXAMPLES: &str = "The node must be stopped. Nothing is written: log recovery runs in memory only.
 
@@ -88,7 +88,12 @@ impl OffsetRangeArgs {
 
 /// Runs the command.
 pub fn run(args: &LogArgs) -> ExitCode {
-    match look(args) {
+    exit_code(look(args))
+}
+
+/// Prints an error. A reader that closes the pipe is none.
+pub fn exit_code(outcome: anyhow::Result<ExitCode>) -> ExitCode {
+    match outcome {
         Ok(code) => code,
         Err(error) if is_broken_pipe(&error) => ExitCode::SUCCESS,
         Err(error) => {
@@ -160,9 +165,9 @@ fn dump(
     for partition in partitions {
         let visit = |batch: &Batch<'_>| {
             let dumped = if records {
-                dump_records(args, &mut out, partition, batch, offsets)
+                dump_records(args.json, &mut out, partition, batch, offsets)
             } else {
-                dump_batch(args, &mut out, partition, batch)
+                dump_batch(args.json, &mut out, partition, batch)
             };
             dumped.map_or_else(ControlFlow::Break, ControlFlow::Continue)
         };
@@ -182,8 +187,9 @@ fn dump(
     Ok(code)
 }
 
-fn dump_batch(
-    args: &LogArgs,
+/// Prints the header of a batch.
+pub fn dump_batch(
+    is_json: bool,
     out: &mut impl Write,
     partition: &StoredPartition,
     batch: &Batch<'_>,
@@ -205,7 +211,7 @@ fn dump_batch(
         control: header.attributes.is_control(),
         crc: format!("{:08x}", header.crc),
     };
-    if args.json {
+    if is_json {
         serde_json::to_writer(&mut *out, &dumped)?;
         writeln!(out)?;
         return Ok(());
@@ -221,8 +227,9 @@ fn dump_batch(
     Ok(())
 }
 
-fn dump_records(
-    args: &LogArgs,
+/// Prints the records of a batch that are within `offsets`.
+pub fn dump_records(
+    is_json: bool,
     out: &mut impl Write,
     partition: &StoredPartition,
     batch: &Batch<'_>,
@@ -233,7 +240,7 @@ fn dump_records(
         if !offsets.contains(&record.offset) {
             continue;
         }
-        if args.json {
+        if is_json {
             serde_json::to_writer(
                 &mut *out,
                 &record_as_json(&partition.topic, partition.key.partition, &record, None, None),

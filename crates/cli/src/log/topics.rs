@@ -91,6 +91,11 @@ impl StoredTopics {
         Ok(found)
     }
 
+    /// Returns the name of the topic with this id.
+    pub fn name(&self, id: Uuid) -> Option<String> {
+        self.0.iter().find(|(_, known)| **known == id).map(|(name, _)| name.clone())
+    }
+
     fn id(&self, topic: &str) -> anyhow::Result<Uuid> {
         if let Some(id) = self.0.get(topic) {
             return Ok(*id);

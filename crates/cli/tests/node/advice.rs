@@ -7,6 +7,7 @@ use chronik_status::{Advice, Problem};
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 
 use crate::fleet::{Fleet, wait_until};
+use crate::quarantine::recover_a_lost_topic;
 use crate::scaling::{grow_beside_a_standalone_node, keep_one_of_two_clusters};
 
 /// Declares one test for each kind of advice. The `match` makes a kind without a case a compile error.
@@ -42,6 +43,7 @@ cases! {
     RestoreOrDelete => restore_or_delete,
     EnableRepair => enable_repair,
     AlignSettings => align_settings,
+    RecoverOrDiscard => recover_a_lost_topic,
     ;
     Inspect: "it has no step to execute",
 }
@@ -64,7 +66,7 @@ pub fn advised(fleet: &Fleet, advice: Advice) -> String {
 }
 
 /// The commands in an advice, without `chronik`.
-fn commands(action: &str) -> Vec<&str> {
+pub fn commands(action: &str) -> Vec<&str> {
     action.split('`').filter_map(|part| part.strip_prefix("chronik ")).collect()
 }
 

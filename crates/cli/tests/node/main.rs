@@ -37,6 +37,7 @@ mod offline_log;
 mod overload;
 mod profiles;
 mod proxy_protocol;
+mod quarantine;
 mod record_formats;
 mod recovery;
 mod rest;

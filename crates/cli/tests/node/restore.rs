@@ -15,6 +15,7 @@ use serde_json::Value;
 
 use crate::common::{run, stderr, stdout};
 use crate::fleet::{Fleet, wait_until};
+use crate::quarantine::{discard, entries};
 use crate::runbook::Runbook;
 
 /// `tests/clients/python-docs` runs the first.
@@ -305,6 +306,7 @@ fn the_latest_snapshot_that_starts_late_discards_its_history_and_reports_it() {
 
     book.back_to("raft-cluster");
     start_nodes(&mut book, &mut fleet, &[3]);
+    discard(&fleet, 3, "topic-3");
     let reports = finish_restore(book, &fleet);
     for lost in [
         "topic topic-3 (id ",
@@ -450,6 +452,8 @@ fn only_the_truncation_of_committed_records_is_reported() {
         "action=truncated topic=unclean partition=0 first_offset=1 last_committed_offset=2 last_offset=2 leader=3\n"
     );
     assert_eq!(file(&fleet, 3, "lost-records.txt"), "");
+    assert!(entries(&fleet, 2).iter().any(|entry| entry["topic"] == "unclean" && entry["expires"] == false));
+    wait_until("the notice", || fleet.ok("cluster status").contains("node 2 has quarantined records of"));
     let is_noted = || fleet.ok("cluster status --check").contains("node 2 has discarded committed records");
     fleet.wait_healthy();
     assert!(is_noted());

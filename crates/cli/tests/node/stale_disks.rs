@@ -8,6 +8,7 @@ use serde_json::Value;
 use crate::common::{run, stdout};
 use crate::disk_faults::partition;
 use crate::fleet::{Fleet, wait_until};
+use crate::quarantine::entries;
 use crate::restore::{file, power_off, records, wait_for_nodes};
 use crate::stored_formats::copy;
 
@@ -23,7 +24,7 @@ fn cluster(voters: u16, nodes: u16, min_isr: u16, flags: &[&str]) -> Fleet {
 }
 
 /// Copies a node's directory. That of a running node is what a power loss can leave of it with `flush=os`.
-fn snapshot(fleet: &Fleet, id: u16) {
+pub fn snapshot(fleet: &Fleet, id: u16) {
     let signal = |signal| fleet.nodes.get(&id).map(|node| node.signal(signal));
     signal(Signal::STOP);
     copy(&fleet.data_dir(id), &fleet.data_dir(id).with_extension("copy"));
@@ -37,7 +38,7 @@ fn restore_files(fleet: &Fleet, id: u16) {
 }
 
 /// Restores the copy as a volume snapshot would, which preserves the creation time of the journal's directory.
-fn restore(fleet: &Fleet, id: u16) {
+pub fn restore(fleet: &Fleet, id: u16) {
     let (journal, kept) = (fleet.data_dir(id).join("journal"), fleet.data_dir(id).with_extension("journal"));
     fs::rename(&journal, &kept).unwrap();
     fs::read_dir(&kept).unwrap().for_each(|file| fs::remove_file(file.unwrap().path()).unwrap());
@@ -245,6 +246,7 @@ fn records_that_may_be_committed_are_saved_before_they_are_truncated() {
     let saved = stdout(&run(&["log", "dump", "--truncated", "--records", "--data-dir", &dir]));
     assert!(saved.starts_with("orders-0 1: ") && saved.ends_with("value \"new\"\n"), "{saved}");
     assert_eq!(saved.lines().count(), 1);
+    assert_eq!(Vec::from_iter(entries(&fleet, 3).iter().map(|entry| &entry["expires"])), [false]);
 
     // An earlier copy that is corrupt is reported, and does not hide this one.
     let copy = fs::read_dir(fleet.data_dir(3).join("truncated")).unwrap().next().unwrap().unwrap().path();

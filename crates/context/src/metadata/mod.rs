@@ -55,7 +55,16 @@ pub struct QuorumMembership {
 }
 
 /// Applies the change from one metadata image to the next.
-pub type Follow = Box<dyn Fn(&Image, &Arc<Image>) + Send + Sync>;
+pub type Follow = Box<dyn Fn(&Image, &Arc<Image>, ImageOrigin) + Send + Sync>;
+
+/// How an image came about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ImageOrigin {
+    /// Commands were applied to the previous one.
+    Commands,
+    /// It is another node's, and may be older than the previous one or of another history.
+    Snapshot,
+}
 
 /// The cluster metadata, read by all components and changed through [`Metadata::commit`].
 pub struct Metadata {
@@ -91,14 +100,14 @@ fn epoch_of_other_process(change: &ImageChange<'_>, node: NodeId, incarnation: U
 }
 
 impl AppliedImage {
-    /// Applies the image that `after` returns, unless the node is already past it and `is_other` is false. `after` is
+    /// Applies the image that `after` returns, unless the node is already past it and it is no snapshot. `after` is
     /// called while no other image can be applied.
-    fn advance_to(&self, after: impl FnOnce() -> Arc<Image>, is_other: bool) {
+    fn advance_to(&self, after: impl FnOnce() -> Arc<Image>, origin: ImageOrigin) {
         let Some(follow) = self.follow.get() else { return };
         let mut image = self.image.lock();
         let after = after();
-        if is_other || after.offset() > image.offset() {
-            chronik_tasks::panics::fatal(|| follow(&image, &after));
+        if origin == ImageOrigin::Snapshot || after.offset() > image.offset() {
+            chronik_tasks::panics::fatal(|| follow(&image, &after, origin));
             *image = after;
         }
     }
@@ -157,7 +166,9 @@ impl Metadata {
                 if let Some(epoch) = epoch_of_other_process(&change, node_id, incarnation) {
                     follower.previous_broker_epoch.fetch_max(epoch, Ordering::AcqRel);
                 }
-                follower.advance_to(|| change.after.clone(), change.commands.is_empty());
+                let origin =
+                    if change.commands.is_empty() { ImageOrigin::Snapshot } else { ImageOrigin::Commands };
+                follower.advance_to(|| change.after.clone(), origin);
             }),
             on_restart: options.membership.on_restart,
         })
@@ -178,11 +189,11 @@ impl Metadata {
     pub fn follow(&self, follow: Follow) {
         let data_format = self.data_format.clone();
         data_format.follow(&self.image());
-        let _ = self.followed.follow.set(Box::new(move |before, after| {
+        let _ = self.followed.follow.set(Box::new(move |before, after, origin| {
             data_format.follow(after);
-            follow(before, after);
+            follow(before, after, origin);
         }));
-        self.followed.advance_to(|| self.image(), false);
+        self.followed.advance_to(|| self.image(), ImageOrigin::Commands);
     }
 
     /// Locks the applied image. No other image is applied while the guard is held.
@@ -304,18 +315,18 @@ mod tests {
     #[test]
     fn an_image_of_another_voter_is_not_replaced_by_the_one_before() {
         let followed = AppliedImage::default();
-        assert!(followed.follow.set(Box::new(|_, _| {})).is_ok());
+        assert!(followed.follow.set(Box::new(|_, _, _| {})).is_ok());
         let (own, others) = (Arc::new(image(3, &[1])), Arc::new(image(2, &[])));
         assert!(own.offset() > others.offset());
         let (followed, others) = (&followed, &others);
         std::thread::scope(|scope| {
             let first = || {
                 // The other image arrives concurrently.
-                scope.spawn(move || followed.advance_to(|| others.clone(), true));
+                scope.spawn(move || followed.advance_to(|| others.clone(), ImageOrigin::Snapshot));
                 std::thread::sleep(Duration::from_millis(50));
                 own.clone()
             };
-            followed.advance_to(first, false);
+            followed.advance_to(first, ImageOrigin::Commands);
         });
         assert_eq!(*followed.image.lock(), *others);
     }

@@ -173,6 +173,24 @@ impl LogDirs {
         all
     }
 
+    /// Returns the authoritative log of a partition, unless it is new or [absent](LogDirs::absence).
+    pub fn partition(&self, key: &PartitionKey) -> Option<Arc<PartitionLog>> {
+        let home = self.placement.as_ref().map_or(FIRST, |placement| placement.lock().table.home(key));
+        self.manager(home)?.partition(key)
+    }
+
+    /// Returns whether the partition has no log, and neither a crash nor a directory that returns can bring one back.
+    pub fn is_gone(&self, key: &PartitionKey) -> bool {
+        let may_have = |id| {
+            let table = self.placement.as_ref().map(Mutex::lock);
+            table.is_some_and(|held| held.table.home(key) == id || held.table.is_disposable(*key, id))
+        };
+        self.dirs.iter().all(|dir| match dir.manager() {
+            Some(manager) => manager.is_gone(key),
+            None => !dir.id.is_none_or(may_have),
+        })
+    }
+
     /// Returns the partitions that are placed in a directory, but have no log that can be opened.
     pub fn absent(&self) -> Vec<PartitionKey> {
         let Some(placement) = self.placement.as_ref().map(Mutex::lock) else { return Vec::new() };

@@ -9,6 +9,7 @@ pub(crate) mod epochs;
 mod manifest;
 mod mirror;
 mod producer_ids;
+mod quarantine;
 mod read;
 mod rebuild;
 mod record;
@@ -25,7 +26,6 @@ mod tail;
 mod times;
 mod transactions;
 mod truncate;
-mod truncated;
 mod verify;
 
 use std::any::Any;

@@ -23,6 +23,7 @@ mod mirrors;
 mod mixed_load;
 mod newer;
 mod producer_limit;
+mod quarantine;
 mod quick_truncation;
 mod races;
 mod replica;

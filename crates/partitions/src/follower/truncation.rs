@@ -18,15 +18,14 @@ use super::comparison::first_difference;
 use super::producer_transfer::{LeaderProducers, fetch_producers};
 use crate::context::{ReplicaContext, state_of};
 use crate::dir_threads::DirThreads;
+use crate::hosting::quarantine::Quarantine;
 use crate::hosting::roles::Roles;
 use crate::partition::state::Partition;
-use crate::recovery::lost::{Loss, LostRecords};
+use crate::recovery::assignments::describe;
+use crate::recovery::lost::{Loss, LostRecords, is_across_histories};
 use crate::subscriptions::Subscriptions;
 use crate::wire;
 
-/// Discarding a metadata history, as a promotion or a recovery of the quorum does, raises leader epochs by 10,000 or more.
-/// That history may have used some of those.
-const FORCED_EPOCH_GAP: i32 = 5_000;
 /// A leader that freezes during the call delays the partitions' next roles by this long.
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The maximum number of concurrent truncations per log directory. They share fsyncs.
@@ -58,6 +57,7 @@ pub(crate) struct Truncations {
     lost: Arc<LostRecords>,
     subscriptions: Arc<Subscriptions>,
     roles: Arc<Roles>,
+    quarantine: Arc<Quarantine>,
     threads: DirThreads,
     log_line: LogLimiter,
 }
@@ -68,12 +68,14 @@ impl Truncations {
         lost: &Arc<LostRecords>,
         subscriptions: &Arc<Subscriptions>,
         roles: &Arc<Roles>,
+        quarantine: &Arc<Quarantine>,
     ) -> Arc<Self> {
         Arc::new(Self {
             context: context.clone(),
             lost: lost.clone(),
             subscriptions: subscriptions.clone(),
             roles: roles.clone(),
+            quarantine: quarantine.clone(),
             threads: DirThreads::new(THREADS_MAX),
             log_line: LogLimiter::with_burst(20),
         })
@@ -84,11 +86,8 @@ impl Truncations {
         let mut checked = Vec::new();
         for truncation in truncations {
             let (partition, offset) = (&truncation.partition, truncation.divergence_point());
-            let epochs_ahead =
-                partition.log.latest_epoch().map(|own| partition.leader_epoch().saturating_sub(own));
             let has_other_history = self.lost.is_suspect(partition.key())
-                || (offset.is_some()
-                    && epochs_ahead.is_some_and(|ahead| !(0..FORCED_EPOCH_GAP).contains(&ahead)));
+                || (offset.is_some() && is_across_histories(&partition.log, partition.leader_epoch()));
             if partition.log.offline().is_some() {
                 self.start_truncation(truncation, TruncationVerdict::Truncate, None);
             } else if has_other_history {
@@ -222,6 +221,8 @@ impl Truncations {
     /// Saves a copy of the records from `offset` on, if they may be committed. Blocks on disk I/O.
     fn preserve(&self, truncation: &Truncation, verdict: TruncationVerdict, offset: i64) {
         let Truncation { partition, leader, .. } = truncation;
+        let (image, is_committed) =
+            (self.context.metadata.image(), self.lost.committed(&partition.log) > offset);
         let is_needed = match verdict {
             TruncationVerdict::Retry | TruncationVerdict::HandOver => false,
             TruncationVerdict::Unconfirmed => true,
@@ -229,15 +230,29 @@ impl Truncations {
             TruncationVerdict::Conflict => partition.role.lock().conflict.replace(offset).is_none(),
             // While this replica was away, the leader may have copied its log from one that went back in time.
             TruncationVerdict::Truncate => {
-                self.lost.committed(&partition.log) > offset
-                    || state_of(&self.context.metadata.image(), partition.key())
+                is_committed
+                    || state_of(&image, partition.key())
                         .is_some_and(|state| !state.isr.contains(&self.context.node.id))
             }
         };
         if !is_needed {
             return;
         }
-        let saved = partition.log.save_copy_from(offset);
+        // After a crash, a replica does not know about the last seconds of commits.
+        let may_be_only_copy = is_committed
+            || verdict == TruncationVerdict::Unconfirmed
+            || self.lost.is_suspect(partition.key())
+            || is_across_histories(&partition.log, partition.leader_epoch());
+        // A topic that allows unclean elections has accepted this loss, and could fill the quarantine.
+        let topic = image.topic_by_id(&partition.key().topic_id);
+        let saved = match topic.filter(|topic| may_be_only_copy && !image.allows_unclean_elections(topic)) {
+            Some(topic) => {
+                let saved = partition.log.quarantine_from(offset, Some(describe(topic)));
+                self.quarantine.on_entry_added();
+                saved
+            }
+            None => partition.log.save_copy_from(offset),
+        };
         let Some(suppressed) = self.log_line.allow(self.context.node.now_ms()) else { return };
         let (topic, partition) = (&partition.topic, partition.index);
         if verdict == TruncationVerdict::Conflict {
@@ -248,7 +263,7 @@ impl Truncations {
                 tracing::warn!(%topic, partition, leader, offset, %error, suppressed, "failed to save a copy of the records that the leader lacks");
             }
             Ok(path) if verdict == TruncationVerdict::Unconfirmed => {
-                tracing::warn!(%topic, partition, leader, offset, path = %path.display(), suppressed, "truncating records that a restarted leader lacks; they may have been committed if its disk was restored from a snapshot. `chronik log dump --truncated` prints them");
+                tracing::warn!(%topic, partition, leader, offset, path = %path.display(), suppressed, "truncating records that a restarted leader lacks; they may have been committed if its disk was restored from a snapshot. `chronik quarantine list` shows them");
             }
             Ok(path) => {
                 tracing::info!(%topic, partition, leader, offset, path = %path.display(), suppressed, "saved a copy of the records that the leader lacks");

@@ -5,6 +5,7 @@ pub(crate) mod download;
 pub(crate) mod log_events;
 pub(crate) mod moves;
 pub(crate) mod open_log;
+pub(crate) mod quarantine;
 pub(crate) mod reconcile;
 pub(crate) mod roles;
 pub(crate) mod yielding;

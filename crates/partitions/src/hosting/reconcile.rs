@@ -5,25 +5,25 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use chronik_base::{ErrorCode, TopicId, mutant};
-use chronik_context::TopicSettings;
 use chronik_context::topic_names::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, is_internal};
+use chronik_context::{ImageOrigin, TopicSettings};
 use chronik_log::{DirChoice, LogError, PartitionKey, StorageFault};
 use chronik_meta::{Image, TopicChange};
 use chronik_protocol::Str;
 
 use super::absent::AbsentReplicas;
 use super::moves::Moves;
+use super::quarantine::{Quarantine, Removal};
 use super::roles::Roles;
 use crate::context::ReplicaContext;
 use crate::delayed::wakers::Wakers;
 use crate::partition::link::LinkStage;
 use crate::partition::state::Partition;
 use crate::partition::tiers::WriteSource;
+use crate::recovery::assignments::is_assigned;
 use crate::recovery::lost::LostRecords;
 use crate::topics::Topic;
 
-/// How long to wait for up-to-date metadata before removing stray logs.
-const STRAY_WAIT: Duration = Duration::from_secs(3600);
 /// The retry interval for partitions that failed to open.
 const OPEN_RETRY: Duration = Duration::from_secs(1);
 /// The backoff after a disk failure.
@@ -41,6 +41,9 @@ pub(crate) struct Hosting {
     roles: Arc<Roles>,
     absent: Arc<AbsentReplicas>,
     moves: Arc<Moves>,
+    quarantine: Arc<Quarantine>,
+    /// Set until the image has this process's registration, which shows that it is up to date.
+    may_have_strays: AtomicBool,
     /// Set while the metadata is replayed from the beginning alongside existing logs. An old image must not delete a
     /// log that the current one assigns here, so no replica is opened before the image has this process's registration.
     awaits_registration: AtomicBool,
@@ -53,6 +56,7 @@ impl Hosting {
         roles: &Arc<Roles>,
         absent: &Arc<AbsentReplicas>,
         moves: &Arc<Moves>,
+        quarantine: &Arc<Quarantine>,
         is_replaying: bool,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -61,6 +65,8 @@ impl Hosting {
             roles: roles.clone(),
             absent: absent.clone(),
             moves: moves.clone(),
+            quarantine: quarantine.clone(),
+            may_have_strays: true.into(),
             awaits_registration: is_replaying.into(),
         })
     }
@@ -74,32 +80,47 @@ impl Hosting {
         }
     }
 
-    /// Applies the metadata changes that lead to `image`.
-    pub(crate) fn follow(self: &Arc<Self>, image: &Image, changes: &[TopicChange]) {
-        let everything;
-        let changes = if self.awaits_registration.load(Ordering::Acquire) {
-            if !self.roles.role_context(image).is_registered {
-                return;
-            }
+    /// Applies the metadata changes that lead from `before` to `image`.
+    pub(crate) fn follow(
+        self: &Arc<Self>,
+        before: &Image,
+        image: &Image,
+        origin: ImageOrigin,
+        changes: &[TopicChange],
+    ) {
+        let is_registered = self.roles.role_context(image).is_registered;
+        if !self.awaits_registration.load(Ordering::Acquire) {
+            self.apply(image, changes, Removal::new(before, image, origin));
+        } else if is_registered {
             self.awaits_registration.store(false, Ordering::Release);
-            everything = Image::changed_partitions(&Image::default(), image);
-            &everything
-        } else {
-            changes
-        };
+            self.apply(
+                image,
+                &Image::changed_partitions(&Image::default(), image),
+                Removal::of_strays(image),
+            );
+        }
+        if is_registered && self.may_have_strays.swap(false, Ordering::AcqRel) {
+            self.remove_strays(image);
+        }
+        if before.epoch_id() != image.epoch_id() {
+            self.quarantine.on_assignments_changed();
+        }
+    }
+
+    fn apply(self: &Arc<Self>, image: &Image, changes: &[TopicChange], removal: Removal<'_>) {
         let mut internal_changed = false;
         for change in changes {
             internal_changed |=
                 change.before.iter().chain(&change.after).any(|topic| is_internal(&topic.name));
             let Some(topic) = &change.after else {
-                self.drop_topic(change.id);
+                self.drop_topic(change.id, removal);
                 continue;
             };
             self.context.counters.isr_changed(self.context.node.id, change);
             if change.configs_changed() {
                 self.apply_settings(image, topic);
             }
-            let missing = self.host(image, topic, &change.partitions);
+            let missing = self.host(image, topic, &change.partitions, removal);
             if let Some((index, error)) = missing.iter().find(|(_, error)| !is_deleting(error)) {
                 tracing::error!(topic = %topic.name, partition = index, partitions = missing.len(), %error, "failed to open partition; retrying");
             }
@@ -145,7 +166,7 @@ impl Hosting {
                 // A log whose placement could not be written exists without an owner.
                 let keys = missing.iter().map(|&partition| PartitionKey { topic_id: topic, partition });
                 keys.filter(|key| this.is_stray(&image, key) && !mutant::is_planted("UnownedLogKept"))
-                    .for_each(|key| this.absent.forget_log(&key));
+                    .for_each(|key| this.quarantine.remove_log(key, Removal::of_strays(&image)));
                 let Some(state) = image.topic_by_id(&topic) else { return };
                 this.reopen(&image, state, &missing);
             });
@@ -154,7 +175,7 @@ impl Hosting {
 
     /// Opens partitions without a metadata change. The caller holds the applied image still.
     pub(crate) fn reopen(self: &Arc<Self>, image: &Image, topic: &chronik_meta::Topic, indexes: &[i32]) {
-        let missing = self.host(image, topic, indexes);
+        let missing = self.host(image, topic, indexes, Removal::of_strays(image));
         if is_internal(&topic.name) && missing.len() < indexes.len() {
             self.roles.notify_internal_topic_changed();
         }
@@ -170,6 +191,7 @@ impl Hosting {
         image: &Image,
         topic: &chronik_meta::Topic,
         changed: &[i32],
+        removal: Removal<'_>,
     ) -> Vec<(i32, LogError)> {
         let known = self.context.topics.by_id(topic.id);
         let name = known.as_ref().map_or_else(|| Str::from(&*topic.name), |known| known.name.clone());
@@ -187,7 +209,7 @@ impl Hosting {
             let key = PartitionKey { topic_id: topic.id, partition: index };
             if !state.replicas.contains(&self.context.node.id) {
                 if self.absent.remove(&key) {
-                    self.absent.forget_log(&key);
+                    self.quarantine.remove_log(key, removal);
                 }
                 left.extend(place.take());
                 continue;
@@ -196,8 +218,13 @@ impl Hosting {
                 roles.push((partition.clone(), state));
                 continue;
             }
+            self.quarantine.on_assignments_changed();
             if let Some(absence) = self.context.storage.dirs.absence(&key) {
                 self.absent.note(key, absence);
+                continue;
+            }
+            if self.quarantine.is_pending(&key) {
+                missing.push((index, StorageFault::Deleting.into()));
                 continue;
             }
             let settings = shared.clone().unwrap_or_else(|| self.settings_of(image, topic));
@@ -240,21 +267,22 @@ impl Hosting {
         }
         for partition in left {
             partition.on_deleted(ErrorCode::NotLeaderOrFollower, &mut wakers);
-            self.absent.forget_log(&partition.key());
+            self.quarantine.remove_log(partition.key(), removal);
         }
         wakers.wake_all();
         missing
     }
 
-    fn drop_topic(&self, id: TopicId) {
+    fn drop_topic(&self, id: TopicId, removal: Removal<'_>) {
         self.context.storage.dirs.delete_orphans(&|key| key.topic_id == id);
         let Some(topic) = self.context.topics.remove(id) else { return };
-        self.absent.of_topic(id).iter().for_each(|key| self.absent.forget_log(key));
+        self.absent.of_topic(id).into_iter().for_each(|key| self.quarantine.remove_log(key, removal));
         self.moves.preferred.lock().retain(|key, _| key.topic_id != id);
         let mut wakers = Wakers::default();
         for partition in topic.partitions() {
-            self.absent.forget_log(&partition.key());
+            // First, so that a log that is quarantined takes no more appends.
             partition.on_deleted(ErrorCode::UnknownTopicOrPartition, &mut wakers);
+            self.quarantine.remove_log(partition.key(), removal);
         }
         wakers.wake_all();
         for watcher in self.roles.watchers() {
@@ -263,28 +291,17 @@ impl Hosting {
     }
 
     fn is_stray(&self, image: &Image, key: &PartitionKey) -> bool {
-        let partition =
-            image.topic_by_id(&key.topic_id).and_then(|topic| topic.partitions.get(key.partition));
-        !partition.is_some_and(|partition| partition.replicas.contains(&self.context.node.id))
+        !is_assigned(image, *key, self.context.node.id)
     }
 
-    /// Removes stray logs, whose topic is gone or has no replica here because the node stopped during a deletion or
-    /// missed it. First waits until the metadata is known to be up to date.
-    pub(crate) async fn remove_strays(self: Arc<Self>) {
-        if self.context.metadata.quorum().wait_ready(STRAY_WAIT).await.is_err() {
-            return;
+    /// Removes stray logs, whose topic is gone or has no replica here. The node may have stopped during a deletion or
+    /// missed it, or the metadata may have lost the replica.
+    fn remove_strays(&self, image: &Image) {
+        let (dirs, is_stray) = (&self.context.storage.dirs, |key: &PartitionKey| self.is_stray(image, key));
+        dirs.delete_orphans(&is_stray);
+        for key in dirs.partitions().iter().map(|log| log.key()).chain(dirs.absent()).filter(is_stray) {
+            self.quarantine.remove_log(key, Removal::of_strays(image));
         }
-        let work = chronik_tasks::spawn_blocking(move || {
-            let _applied_image = self.context.metadata.lock_applied_image();
-            let image = self.context.metadata.image();
-            let is_stray = |key: &PartitionKey| self.is_stray(&image, key);
-            let dirs = &self.context.storage.dirs;
-            dirs.delete_orphans(&is_stray);
-            for key in dirs.partitions().iter().map(|log| log.key()).chain(dirs.absent()).filter(is_stray) {
-                self.absent.forget_log(&key);
-            }
-        });
-        let _ = work.await;
     }
 
     /// Gives the local replicas the changed states of their remote logs.

@@ -29,6 +29,15 @@ const REPORT_BYTES: u64 = 8 << 20;
 /// The maximum number of log lines in five seconds. The report has every entry.
 const LOGGED: u64 = 20;
 
+/// Discarding a metadata history, as a promotion or a recovery of the quorum does, raises leader epochs by 10,000 or more.
+/// That history may have used some of those.
+const FORCED_EPOCH_GAP: i32 = 5_000;
+
+/// Returns whether a metadata history was discarded between the log's latest epoch and `leader_epoch`.
+pub(crate) fn is_across_histories(log: &PartitionLog, leader_epoch: i32) -> bool {
+    log.latest_epoch().is_some_and(|own| !(0..FORCED_EPOCH_GAP).contains(&leader_epoch.saturating_sub(own)))
+}
+
 /// The checkpointed state of a replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct WatermarkEntry {

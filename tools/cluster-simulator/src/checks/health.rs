@@ -5,6 +5,7 @@ use chronik_broker::Broker;
 use chronik_records::BatchOptions;
 use chronik_status::Severity;
 
+use crate::checks::quarantine::discard_strays;
 use crate::clients::connection::{Destination, SimulatedClient};
 use crate::clients::producer::PendingBatch;
 use crate::host::disk::Volume;
@@ -28,6 +29,7 @@ pub async fn wait_until_healthy(world: &'static World) {
     eventually(90_000, async || {
         for machine in &world.machines {
             machine.start().await;
+            discard_strays(world, machine);
         }
         let image = world.image();
         for machine in &world.machines {

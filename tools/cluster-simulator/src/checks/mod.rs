@@ -5,4 +5,5 @@ pub mod contents;
 pub mod deletion;
 pub mod health;
 pub mod links;
+pub mod quarantine;
 pub mod replicas;

@@ -5,6 +5,7 @@ mod data_loss;
 mod idle;
 mod leadership;
 mod link;
+mod lost_metadata;
 mod node;
 mod operator;
 
@@ -46,6 +47,7 @@ pub async fn run(world: &'static World, episode: Episode) {
         Episode::DamagedReplicas => data_loss::damage_replicas(world).await,
         Episode::LostDisk => data_loss::lose_disk(world).await,
         Episode::RestoredDisk => data_loss::restore_disk(world).await,
+        Episode::LostMetadata => lost_metadata::run(world).await,
         Episode::Restore if chance(25) => backups::follow(world).await,
         Episode::Restore => backups::restore(world).await,
         Episode::Ownership if chance(33) => backups::copy_cluster(world).await,

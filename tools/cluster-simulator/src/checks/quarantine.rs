@@ -1,0 +1,39 @@
+//! A node quarantines a log only if it cannot know that the log was deleted.
+
+use chronik_log::{QuarantineEntry, QuarantineReason};
+use chronik_simulated_disk::SimulatedDisk;
+
+use crate::host::trace::{OrFail, ensure, note};
+use crate::machine::Machine;
+use crate::world::World;
+
+/// Returns a node's quarantined logs, with their disks.
+pub fn strays(machine: &Machine) -> Vec<(SimulatedDisk, QuarantineEntry)> {
+    let mut found = Vec::new();
+    for volume in &machine.volumes {
+        let disk = volume.contents();
+        let entries = QuarantineEntry::list(&disk, &volume.root).or_fail("cannot list the quarantine");
+        let strays = entries.into_iter().filter(|entry| entry.reason == QuarantineReason::Stray);
+        found.extend(strays.map(|entry| (disk.clone(), entry)));
+    }
+    found
+}
+
+/// Discards a node's quarantined logs as an operator would. The metadata has lost nothing, so each needs another cause.
+pub fn discard_strays(world: &World, machine: &Machine) {
+    for (disk, entry) in strays(machine) {
+        let (topic, index) = (entry.key.topic_id.to_string(), entry.key.partition.to_string());
+        let is_recorded =
+            |line: &str| line.starts_with(&topic) && line.split(' ').skip(6).any(|one| one == index);
+        ensure!(
+            world.plan.victim == Some(machine.id)
+                || world.plan.is_unfinalized
+                || !machine.assignments_at_start.borrow().lines().any(is_recorded),
+            "node {} has quarantined a log whose deletion it could prove: {entry:?}",
+            machine.id
+        );
+        note(format_args!("discarding {entry:?} on node {}", machine.id));
+        // A full disk may have no room for that yet.
+        let _ = entry.discard(&disk);
+    }
+}
