@@ -237,6 +237,11 @@ impl Replicas {
         &self.feed_source.balancing
     }
 
+    /// Returns the replication throttle in bytes per second, if it is delaying followers.
+    pub fn limiting_throttle(&self) -> Option<u64> {
+        self.feed_source.throttle.limiting_rate(self.context.node.now_ms())
+    }
+
     /// Responds to a call from another node.
     ///
     /// # Errors

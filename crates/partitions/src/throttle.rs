@@ -9,6 +9,8 @@ pub(crate) struct ReplicationThrottle {
     bytes_per_second: AtomicU64,
     tokens: AtomicI64,
     filled_ms: AtomicU64,
+    /// Until when the last wait counts as current.
+    limits_until_ms: AtomicU64,
 }
 
 impl ReplicationThrottle {
@@ -18,6 +20,7 @@ impl ReplicationThrottle {
             bytes_per_second: AtomicU64::new(bytes_per_second),
             tokens: AtomicI64::new(0),
             filled_ms: AtomicU64::new(0),
+            limits_until_ms: AtomicU64::new(0),
         }
     }
 
@@ -43,8 +46,16 @@ impl ReplicationThrottle {
         if have > 0 {
             return None;
         }
+        // A sender retries within a second.
+        self.limits_until_ms.store(now_ms + 3_000, Ordering::Relaxed);
         let missing_ms = have.unsigned_abs().saturating_add(1).saturating_mul(1_000) / bytes_per_second;
         Some(Duration::from_millis(missing_ms.clamp(5, 1_000)))
+    }
+
+    /// Returns the rate, if it has delayed a sender in the last seconds.
+    pub(crate) fn limiting_rate(&self, now_ms: u64) -> Option<u64> {
+        let rate = self.bytes_per_second.load(Ordering::Relaxed);
+        (rate > 0 && now_ms < self.limits_until_ms.load(Ordering::Relaxed)).then_some(rate)
     }
 
     /// Charges sent bytes.
@@ -63,10 +74,12 @@ mod tests {
     fn throttles_above_the_rate_and_no_longer_than_needed() {
         let throttle = ReplicationThrottle::new(1_000_000);
         assert_eq!(throttle.wait(10_000), None, "a full second's worth is there at first");
+        assert_eq!(throttle.limiting_rate(10_000), None);
         throttle.spend(1_500_000);
         let wait = throttle.wait(10_000).unwrap();
         assert!((Duration::from_millis(495)..=Duration::from_millis(505)).contains(&wait), "{wait:?}");
         assert_eq!(throttle.wait(10_502), None);
+        assert_eq!([11_000, 14_000].map(|now_ms| throttle.limiting_rate(now_ms)), [Some(1_000_000), None]);
     }
 
     #[test]

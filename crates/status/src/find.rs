@@ -430,16 +430,21 @@ impl ClusterStatus {
             }
         }
         let problem = |((id, is_offline), number): ((NodeId, bool), u64)| {
+            let totals = || self.followers.iter().filter(|f| f.id == id);
+            let throttled = totals().find(|f| f.unthrottle.is_some());
             let cause = match is_offline {
                 true => Some("a log directory is offline"),
-                false => self.followers.iter().filter(|f| f.id == id).find_map(|f| f.cause.as_deref()),
+                false => throttled.into_iter().chain(totals()).find_map(|f| f.cause.as_deref()),
             };
             let (advice, action) = if is_offline {
                 (Advice::RepairDisk, restore_directory(&[id]))
             } else if cause.is_some_and(|cause| cause.contains("disk takes no writes")) {
                 (Advice::RepairDisk, format!("it catches up once the disk of node {id} accepts writes"))
             } else {
-                (Advice::WaitForReplicas, wait_for_replicas(&[id]))
+                let lift = throttled.and_then(|f| f.unthrottle.as_ref());
+                let lift =
+                    lift.map(|command| format!("unless the throttle is intended, run `{command}`; then "));
+                (Advice::WaitForReplicas, lift.unwrap_or_default() + &wait_for_replicas(&[id]))
             };
             let cause = cause.map(|cause| format!(" ({cause})")).unwrap_or_default();
             Problem {

@@ -48,6 +48,9 @@ pub struct FollowerTotal {
     pub last_ack_ms: Option<u64>,
     /// The cause of the lag, if the leader knows it: `connection refused`, `not subscribed`, `disk full`, …
     pub cause: Option<String>,
+    /// The command that lifts the leader's replication throttle, if that delays the follower.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unthrottle: Option<String>,
 }
 
 /// A partition and its followers.

@@ -250,6 +250,7 @@ fn a_node_joins_while_another_lags() {
         lag_ms_max: 45_000,
         last_ack_ms: Some(250),
         cause: Some("disk is slow".to_owned()),
+        unthrottle: None,
     };
     leader.partitions = (0..2)
         .map(|index| PartitionStatus {
@@ -334,6 +335,7 @@ fn report(leader: NodeId, follower: NodeId, records: u64) -> LagReport {
             lag_ms_max: records / 10,
             last_ack_ms: Some(40),
             cause: None,
+            unthrottle: None,
         }],
         partitions: vec![PartitionLag {
             topic: "orders".to_owned(),

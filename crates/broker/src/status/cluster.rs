@@ -261,16 +261,23 @@ impl StatusReporter {
         let now_ms = self.node.now_ms();
         let mut report = LagReport { node_id: self.node.id, ..LagReport::default() };
         let mut totals: BTreeMap<NodeId, FollowerTotal> = BTreeMap::new();
-        let mut listed = Vec::new();
+        let (mut listed, throttle) = (Vec::new(), self.limiting_throttle());
         for found in self.replicas.topics().all() {
             if topic.is_some_and(|requested| *found.name != *requested) {
                 continue;
             }
             for partition in found.partitions().filter(|partition| partition.is_leader()) {
                 report.leads += 1;
-                let followers = followers(partition, now_ms);
-                for follower in &followers {
-                    add(totals.entry(follower.id).or_default(), follower, self.node.id);
+                let mut followers = followers(partition, now_ms);
+                for follower in &mut followers {
+                    let total = totals.entry(follower.id).or_default();
+                    if let Some(throttle) = &throttle
+                        && follower.cause.as_deref() == Some(CATCHING_UP)
+                    {
+                        follower.cause = Some(format!("{CATCHING_UP}, {}", throttle.description));
+                        total.unthrottle = Some(throttle.remedy.clone());
+                    }
+                    add(total, follower, self.node.id);
                 }
                 let is_behind =
                     followers.iter().any(|follower| follower.lag_records > 0 || !follower.in_sync);
@@ -424,6 +431,8 @@ fn record_bytes(log: LocalLogView<'_>) -> f64 {
     log.size() as f64 / records as f64
 }
 
+const CATCHING_UP: &str = "catching up";
+
 /// Returns why a follower is lagging, as far as its leader knows.
 fn cause(state: MemberState, records: u64, in_sync: bool) -> Option<&'static str> {
     match state {
@@ -431,7 +440,7 @@ fn cause(state: MemberState, records: u64, in_sync: bool) -> Option<&'static str
         MemberState::Disconnected => Some("disconnected"),
         MemberState::Refused => Some("connection refused"),
         MemberState::Unable => Some("its disk takes no writes"),
-        MemberState::CatchingUp if !in_sync => Some("catching up"),
+        MemberState::CatchingUp if !in_sync => Some(CATCHING_UP),
         MemberState::CatchingUp | MemberState::CaughtUp if !in_sync && records == 0 => {
             Some("caught up, waiting to join the ISR")
         }

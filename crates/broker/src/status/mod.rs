@@ -3,6 +3,7 @@
 mod cluster;
 mod metrics;
 mod rolling;
+mod throttle;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

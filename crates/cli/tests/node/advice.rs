@@ -270,12 +270,21 @@ fn wait_for_replicas(advice: Advice) {
     fleet.topic_on("orders", "1,2");
     fleet.crash(2);
     fleet.fill_and_throttle("orders");
+    // Kafka's tool sets this one, and leaves it unless it is run again.
+    fleet.ok("cluster alter --node 1 --set leader.replication.throttled.rate=1000");
     fleet.start(2);
-    let action = advised(&fleet, advice);
-    let [lag, wait] = commands(&action)[..] else { panic!("{action}") };
-    assert!(fleet.ok(lag).contains("orders-0"));
-    fleet.unthrottle();
-    fleet.ok(wait);
+    let mut action = String::new();
+    for setting in ["leader.replication.throttled.rate", "replication.throttle.bytes.per.sec"] {
+        wait_until("the throttle is named", || {
+            action = advised(&fleet, advice);
+            action.contains(setting)
+        });
+        let [lift, lag, _] = commands(&action)[..] else { panic!("{action}") };
+        assert!(fleet.ok(lag).contains("orders-0"));
+        assert!(fleet.fails("cluster status --check").contains(&format!("/s by {setting} on node 1")));
+        fleet.ok(lift);
+    }
+    fleet.ok(commands(&action)[2]);
 }
 
 fn watch_and_cancel(advice: Advice) {
