@@ -58,7 +58,7 @@ use std::process::ExitCode;
 pub use arg_parsers::{number as parse_number, wait as parse_wait};
 use clap::Subcommand;
 pub use cluster::{ForgetDirArgs, NewIdArgs, OfflineCommands, RecoverArgs};
-pub use connect::ConnectArgs;
+pub use connect::{ConnectArgs, error_text};
 pub use consume::as_json as record_as_json;
 pub use home::expand as expand_home;
 pub use kafka_tools::run_by_program_name;

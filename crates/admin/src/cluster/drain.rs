@@ -7,13 +7,14 @@ use chronik_base::NodeId;
 use chronik_client::{Client, ClientError, To};
 use chronik_placement::{PlanError, listed, set_cordoned};
 use chronik_protocol::messages::unregister_broker::UnregisterBrokerRequest;
+use chronik_status::Advice;
 use clap::Args;
 
 use super::status::poll;
 use super::voters::{self, REPLACE};
 use crate::connect::ConnectArgs;
 use crate::reassignment::{self, MoveArgs};
-use crate::{arg_parsers, output};
+use crate::{arg_parsers, cluster_view, output};
 
 /// How long a node that was just stopped may take to be fenced.
 const FENCE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -59,6 +60,9 @@ pub async fn run(connect: &ConnectArgs, args: &DrainArgs) -> anyhow::Result<Exit
         moves = reassignment::read(&client, None).await?.drain(node)?;
     }
     let code = reassignment::execute_plan(connect, &client, &moves, &args.moves).await?;
+    if !cluster.down.contains(&node) {
+        warn_of_quarantine(connect, node).await?;
+    }
     if args.unregister && !args.moves.dry_run && code == ExitCode::SUCCESS {
         unregister(&client, node).await?;
         if !connect.json {
@@ -66,6 +70,18 @@ pub async fn run(connect: &ConnectArgs, args: &DrainArgs) -> anyhow::Result<Exit
         }
     }
     Ok(code)
+}
+
+/// Warns of records that no reassignment moves, before the node's disk is given up.
+async fn warn_of_quarantine(connect: &ConnectArgs, node: NodeId) -> anyhow::Result<()> {
+    // A cluster may not serve its status, or not to this principal.
+    let view = cluster_view::gather(&connect.security()?, &connect.servers()?, connect.http_limit()).await;
+    for problem in view.iter().flat_map(|view| &view.status.problems) {
+        if problem.advice == Advice::RecoverOrDiscard && problem.what.starts_with(&format!("node {node} ")) {
+            output::warning(&format!("{}, which a drain does not move: {}", problem.what, problem.action));
+        }
+    }
+    Ok(())
 }
 
 /// Rejects `--unregister` for a voter or a running node, before anything is moved.

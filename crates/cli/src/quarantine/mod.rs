@@ -13,7 +13,7 @@ use anyhow::{Context, ensure};
 use chronik_admin::output;
 use chronik_client::timestamp::now_ms;
 use chronik_log::disk::OsDisk;
-use chronik_log::{KnownTopic, QuarantineEntry, QuarantineReason};
+use chronik_log::{FoundDirs, KnownTopic, QuarantineEntry, QuarantineReason};
 use chronik_status::{bytes, count, duration, names};
 use clap::{Args, Subcommand};
 use serde::Serialize;
@@ -100,6 +100,13 @@ fn read_entries(dirs: &[PathBuf]) -> anyhow::Result<Vec<QuarantineEntry>> {
             dir.display()
         );
         all.extend(QuarantineEntry::list(&OsDisk, &dir)?);
+        // They are not read, because this directory may be a copy.
+        let others = FoundDirs::last_paths(&dir).unwrap_or_default();
+        if others.len() >= dirs.len() {
+            let flags =
+                String::from_iter(others.iter().map(|path| format!(" --data-dir {}", path.display())));
+            output::warning(&format!("the node has further log directories; to cover them all, add{flags}"));
+        }
     }
     // A copy that expires has no description, but its topic still exists.
     let first = dirs.first().filter(|_| all.iter().any(|entry| entry.topic.is_none()));

@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 use std::process::ExitCode;
 
-use anyhow::{Context, anyhow, bail, ensure};
+use anyhow::{Context, bail, ensure};
 use chronik_admin::{ConnectArgs, output};
 use chronik_base::ErrorCode;
 use chronik_client::{Client, LATEST, NewTopic};
@@ -22,6 +22,9 @@ use super::transactions::{Outcome, Transactions};
 
 /// The uncompressed size up to which records share a batch: half of Kafka's default `max.message.bytes`.
 const BATCH_BYTES: usize = 512 << 10;
+
+/// The topics that the cluster creates with configs of its own, and that clients must not write.
+const SYSTEM_TOPICS: [&str; 3] = ["__consumer_offsets", "__transaction_state", "_schemas"];
 
 /// Arguments of `chronik quarantine recover`.
 #[derive(Args)]
@@ -81,8 +84,11 @@ pub fn run(args: &RecoverArgs, entries: &[QuarantineEntry]) -> anyhow::Result<Ex
     let (client, producer) = runtime.block_on(async {
         let client = args.connect.connect().await?;
         args.connect.name_cluster(client.metadata(Some(&[]), false).await?.cluster_id.as_deref())?;
+        let producer = client
+            .producer_id()
+            .await
+            .with_context(|| format!("cannot write to topic {topic}, which needs the operation Write"))?;
         prepare_topic(&client, &topic, entries, record_bytes_max).await?;
-        let producer = client.producer_id().await?;
         anyhow::Ok((client, producer))
     })?;
     let mut results = Vec::new();
@@ -120,10 +126,13 @@ fn target_name(args: &RecoverArgs, entries: &[QuarantineEntry]) -> anyhow::Resul
         );
     }
     let original = entries.iter().find_map(|entry| Some(entry.topic.as_ref()?.name.clone()));
-    args.to
-        .clone()
-        .or(original)
-        .ok_or_else(|| anyhow!("the name of the topic is unknown: choose one with --to"))
+    let name =
+        args.to.clone().or(original).context("the name of the topic is unknown: choose one with --to")?;
+    ensure!(
+        !SYSTEM_TOPICS.contains(&name.as_str()),
+        "only the cluster writes topic {name}: to inspect these records, choose an ordinary topic with --to"
+    );
+    Ok(name)
 }
 
 fn survey(entry: &QuarantineEntry) -> anyhow::Result<Survey> {
@@ -321,7 +330,7 @@ fn report(args: &RecoverArgs, results: &[RecoveredEntry]) -> ExitCode {
         return ExitCode::FAILURE;
     }
     output::note(
-        "the entries stay until you run `chronik quarantine discard`; other nodes may have further partitions",
+        "the entries stay until you run `chronik quarantine discard`; other nodes and log directories may have further partitions",
     );
     ExitCode::SUCCESS
 }

@@ -8,7 +8,7 @@ use chronik_status::Advice;
 use serde_json::Value;
 
 use crate::advice::{advised, commands};
-use crate::common::{run, stderr, stdout};
+use crate::common::{Node, run, stderr, stdout};
 use crate::fleet::{Fleet, wait_until};
 use crate::restore::{file, power_off, records, use_coordinators, wait_for_nodes, with_client};
 use crate::stale_disks::{restore, snapshot};
@@ -16,8 +16,9 @@ use crate::stored_formats::copy;
 
 fn quarantine(fleet: &Fleet, id: u16, words: &str) -> Output {
     let (dir, servers) = (fleet.data_dir(id).display().to_string(), fleet.servers());
-    let mut words = Vec::from_iter(["quarantine", "--data-dir", &dir].into_iter().chain(words.split(' ')));
-    if words[3] == "recover" {
+    let mut words =
+        Vec::from_iter(["quarantine"].into_iter().chain(words.split(' ')).chain(["--data-dir", &dir]));
+    if words[1] == "recover" {
         words.extend(["-b", &servers]);
     }
     run(&words)
@@ -74,6 +75,8 @@ pub fn recover_a_lost_topic(advice: Advice) {
     assert!(status.contains("node 3 has quarantined 1 log of orders"), "{status}");
     let metrics = fleet.nodes[&3].send("GET", "/metrics", "", "").body;
     assert!(metrics.contains("chronik_log_quarantine_entries{reason=\"stray\"} 1"));
+    assert!(stderr(&fleet.attempt("cluster drain 3 --dry-run")).contains("which a drain does not move"));
+    assert!(!stderr(&fleet.attempt("cluster drain 2 --dry-run")).contains("quarantine"));
     fleet.stop(3);
     fleet.start(3);
     assert_eq!(advised(&fleet, advice), action);
@@ -161,6 +164,8 @@ fn a_partial_recovery_says_so() {
         fails(&quarantine(&fleet, 1, "recover payments __consumer_offsets")).contains("different topics")
     );
 
+    assert!(fails(&quarantine(&fleet, 1, "recover __transaction_state")).contains("only the cluster writes"));
+
     // The last marker is torn.
     let entry = entries(&fleet, 1).into_iter().find(|entry| entry["topic"] == "payments").unwrap();
     let segment = format!("{}/{:020}.log", entry["path"].as_str().unwrap(), 0);
@@ -225,21 +230,36 @@ fn a_replaced_voter_keeps_the_topic_that_only_it_had() {
     fleet.launch("standalone", 2, &[&join]);
     wait_for_nodes(&fleet, 1);
     fleet.ok("topic create deleted -p 1 -r 2");
+    fleet.ok("topic create lossy -p 1 -r 2 --config unclean.leader.election.enable=true");
     fleet.produce("deleted", "record\n");
     wait_until_recorded(&fleet, 1, "deleted");
     fleet.crash(2);
     fleet.ok("topic create late -p 1 -r 1");
     fleet.produce("late", "only copy\n");
+    fleet.produce("lossy", "only copy\n");
     fleet.nodes.clear();
     fleet.launch("standalone", 2, &[&join, "--http-writes=on"]);
     wait_until("the promotion", || {
         fleet.attempt("cluster promote --voters-are-gone --unclean").status.success()
     });
     fleet.ok("topic delete deleted");
+    fleet.produce("lossy", "other\n");
     fleet.launch("standalone", 1, &[]);
     advised(&fleet, Advice::RecoverOrDiscard);
-    assert_eq!(Vec::from_iter(entries(&fleet, 1).iter().map(|entry| entry["topic"].clone())), ["late"]);
     wait_for_nodes(&fleet, 1);
+    let kept = entries(&fleet, 1).into_iter().map(|entry| format!("{} {}", entry["topic"], entry["reason"]));
+    assert_eq!(Vec::from_iter(kept), [r#""late" "stray""#, r#""lossy" "truncated""#]);
     succeeds(&quarantine(&fleet, 1, "recover late"));
     assert_eq!(records(&fleet, "late"), ["only copy"]);
+}
+
+#[test]
+fn a_log_directory_that_is_not_covered_is_named() {
+    let mut fleet = Fleet::new(1);
+    let other = fleet.data_dir(2).display().to_string();
+    let dirs = format!("{},{other}", fleet.data_dir(1).display());
+    let node = Node::start(&["--log-dirs", &dirs]);
+    fleet.nodes.insert(1, node);
+    assert!(stderr(&quarantine(&fleet, 1, "list")).contains(&format!("add --data-dir {other}")));
+    assert!(!stderr(&quarantine(&fleet, 1, &format!("list --data-dir {other}"))).contains("warning"));
 }

@@ -148,6 +148,15 @@ impl From<DataDir> for FoundDirs {
 }
 
 impl FoundDirs {
+    /// Returns where a node last found the log directories after `first`. Takes no lock.
+    ///
+    /// # Errors
+    /// Their table is unreadable.
+    pub fn last_paths(first: &Path) -> Result<Vec<PathBuf>, DirError> {
+        let dirs = DirTable::read(&OsDisk, first)?.map(|table| table.dirs).unwrap_or_default();
+        Ok(dirs.into_iter().map(|dir| dir.path).collect())
+    }
+
     /// Checks the configured paths, the first included, before anything is written to them.
     ///
     /// # Errors

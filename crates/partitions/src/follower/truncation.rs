@@ -239,13 +239,14 @@ impl Truncations {
             return;
         }
         // After a crash, a replica does not know about the last seconds of commits.
-        let may_be_only_copy = is_committed
-            || verdict == TruncationVerdict::Unconfirmed
-            || self.lost.is_suspect(partition.key())
+        let has_other_history = self.lost.is_suspect(partition.key())
             || is_across_histories(&partition.log, partition.leader_epoch());
-        // A topic that allows unclean elections has accepted this loss, and could fill the quarantine.
+        let may_be_committed = is_committed || verdict == TruncationVerdict::Unconfirmed;
+        // A topic that allows unclean elections has accepted their losses, which could fill the quarantine.
         let topic = image.topic_by_id(&partition.key().topic_id);
-        let saved = match topic.filter(|topic| may_be_only_copy && !image.allows_unclean_elections(topic)) {
+        let topic = topic
+            .filter(|topic| has_other_history || may_be_committed && !image.allows_unclean_elections(topic));
+        let saved = match topic {
             Some(topic) => {
                 let saved = partition.log.quarantine_from(offset, Some(describe(topic)));
                 self.quarantine.on_entry_added();
