@@ -292,6 +292,10 @@ fn the_latest_snapshot_that_starts_late_discards_its_history_and_reports_it() {
     }
     let mut book = staggered_backups(&mut fleet);
     start_nodes(&mut book, &mut fleet, &[2, 1]);
+    // Until they have yielded their partitions, the restored metadata still shows leaders.
+    wait_until("both are ready", || {
+        fleet.nodes.values().all(|node| node.send("GET", "/health/ready", "", "").status == 200)
+    });
     wait_until("two nodes serve", || {
         // If node 1 was the eligible one, it has found that it lacks records.
         fleet.attempt(
