@@ -365,6 +365,13 @@ impl<'a> Replay<'a> {
             self.truncate(&partition, TruncationPoint { end: d.end_offset, segment, position })?;
             self.rolled_back = true;
         }
+        if d.end_offset == end && self.shortened.contains(&d.key) {
+            // A truncation of a whole unspilled segment names that segment, but its checkpoint ends in the one before.
+            let mut state = partition.lock();
+            if state.active.position == 0 && state.stored.segment <= d.active_base {
+                (state.active.segment, state.active.position) = (d.active_base, d.active_position);
+            }
+        }
         if d.end_offset > end {
             let what = format!("the log continues at offset {} but ended at {end}", d.end_offset);
             self.misses(&partition, at, &what);

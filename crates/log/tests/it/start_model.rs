@@ -406,3 +406,41 @@ fn a_start_that_goes_wrong_loses_nothing() {
 fn starts_of_many_seeds() {
     println!("{} starts were stopped in turn", sum_of_seeds(seeds(), run));
 }
+
+/// The truncation's entry names the segment that its first batch began, but a restart continues in the one before.
+#[test]
+fn a_lost_checkpoint_loses_no_direct_batch_that_followed_the_truncation_of_a_whole_segment() {
+    let open = |disk: &SimulatedDisk| {
+        let (node, summary) = Node::start(disk).unwrap();
+        let options =
+            PartitionOptions { segment_bytes: 8_000, retention_ms: -1, ..PartitionOptions::default() };
+        let log = node.manager.create_partition(key(0), topic(options)).unwrap();
+        (node, log, summary)
+    };
+    let at = |offset, size| {
+        let mut bytes = batch(1, size, 0).to_vec();
+        chronik_records::set_position(&mut bytes, offset, 0);
+        Bytes::from(bytes)
+    };
+    let disk = SimulatedDisk::new(0);
+    let (node, log, _) = open(&disk);
+    for offset in 0..2 {
+        log.append_sent(at(offset, SMALL), 0, false).unwrap();
+    }
+    log.truncate_to(1).unwrap();
+    let disk = disk.crash(Crash::KillUnflushed);
+    drop((node, log));
+
+    let (mut node, log, _) = open(&disk);
+    log.append_sent(at(1, 700), 0, true).unwrap();
+    node.logs.push(log);
+    node.flush();
+    let expected = read_all(&node.logs[0], 1 << 20);
+    let disk = disk.crash(Crash::KillUnflushed);
+    drop(node);
+
+    disk.remove(Path::new("/data/checkpoint")).unwrap();
+    let (_node, log, summary) = open(&disk);
+    assert_eq!((log.log_end_offset(), summary.cut), (2, Vec::new()));
+    assert_eq!(read_all(&log, 1 << 20), expected);
+}
