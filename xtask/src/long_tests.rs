@@ -42,7 +42,7 @@ const LOG_SEEDS: u64 = 300;
 /// Number of seeds for the quorum simulation.
 const QUORUM_SEEDS: u64 = 3_000;
 /// Number of seeds for the tiered storage simulation.
-const TIERED_SEEDS: u64 = 100;
+const TIERED_SEEDS: u64 = 300;
 
 /// The tests with `#[ignore]` that [`Step::Ignored`] omits.
 const IGNORED_ELSEWHERE: [&str; 8] = [
@@ -98,7 +98,7 @@ enum Step {
     Properties,
     /// The log's crash, compaction, transaction, truncation and startup models, with new seeds.
     LogModels,
-    /// `cargo xtask simulate --mutants`: the cluster simulation must catch each known bug.
+    /// `cargo xtask simulate --mutants`: the simulations must catch each known bug.
     Mutants,
     /// `cargo xtask simulate`, with 20 minutes of new seeds.
     Simulation,
@@ -265,7 +265,9 @@ impl Step {
             Self::QuorumSimulation => {
                 xtask(&["simulate", "--quorum", "--from", seed_text, "--seeds", &QUORUM_SEEDS.to_string()])
             }
-            Self::TieredSimulation => tiered_simulation(name, seed),
+            Self::TieredSimulation => {
+                xtask(&["simulate", "--tiering", "--from", seed_text, "--seeds", &TIERED_SEEDS.to_string()])
+            }
             Self::Ignored => {
                 RustTests { name, without: &IGNORED_ELSEWHERE, ignored: true, ..RustTests::default() }
                     .run(&TestBuild::run()?)
@@ -313,28 +315,6 @@ impl Step {
 /// Returns false for a package that does not use proptest. A new seed would only repeat its tests.
 fn may_have_property_tests(package: &Path) -> bool {
     std::fs::read_to_string(package.join("Cargo.toml")).map_or(true, |manifest| manifest.contains("proptest"))
-}
-
-/// Runs the tiered storage simulation with one seed after another, until one fails.
-fn tiered_simulation(name: &str, first_seed: u64) -> Result<Outcome> {
-    let mut build = TestBuild::run()?;
-    build.tests.retain(|binary| binary.name == "crates/remote");
-    let mut total = Outcome::default();
-    for seed in first_seed..first_seed + TIERED_SEEDS {
-        let variables = vec![("CHRONIK_REMOTE_SEED", seed.to_string().into())];
-        let tests = RustTests {
-            name,
-            only: &["histories::"],
-            without: &["mutants"],
-            variables,
-            ..RustTests::default()
-        };
-        total.merge(tests.run(&build)?);
-        if total.failed > 0 {
-            break;
-        }
-    }
-    Ok(total)
 }
 
 /// Builds the release artifacts, and runs the suites of tests/install with them.

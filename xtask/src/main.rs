@@ -26,6 +26,7 @@ mod link_benchmark;
 mod link_test;
 mod long_tests;
 mod maven;
+mod mutants;
 mod outcome;
 mod progress;
 mod response_compare;

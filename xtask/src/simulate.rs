@@ -1,30 +1,34 @@
-//! Runs the deterministic cluster simulations: many seeds, one seed, or the mutants that they must detect.
+//! Runs the deterministic simulations: many seeds, one seed, or the mutants that they must catch.
 
+use crate::mutants::{self, Mutant};
 use crate::outcome::Outcome;
 use crate::progress::{self, Activity};
 use crate::shell;
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-const CLUSTER_SIMULATOR: &str = "chronik-cluster-simulator";
-const GROUP_SIMULATOR: &str = "chronik-group-simulator";
-const QUORUM_SIMULATOR: &str = "chronik-quorum-simulator";
-
-/// These take about three minutes on two cores.
-const CLUSTER_SEEDS: u64 = 70;
-/// Each mutant of the cluster must be detected within this many seeds.
-const CLUSTER_MUTANT_SEEDS: u64 = 150;
+/// Each simulator, with the number of seeds in CI, and the number within which it must catch each mutant.
+const SIMULATORS: [(&str, u64, u64); 4] =
+    [("cluster", 100, 200), ("group", 1_000, 4_000), ("quorum", 2_000, 3_000), ("tiering", 60, 200)];
 const WAKEUP_SEEDS: u64 = 10;
-const GROUP_SEEDS: u64 = 1_000;
-const QUORUM_SEEDS: u64 = 2_000;
-/// The test suite runs this many of the quorum seeds with tiny capacities, which trigger snapshots and log purges.
-const TINY_QUORUM_SEEDS: u64 = 700;
-/// Each mutant of the groups and the quorum must be detected within this many seeds.
-const MUTANT_SEEDS: u64 = 2_000;
+
+/// Seeds of the quorum that reach what few others do. A change to its timing may change what they reach.
+const RARE_QUORUM_SEEDS: [u64; 6] = [
+    // A voter is restored from before the first metadata epoch.
+    1_798_869_796,
+    // A restored leader learns of its own later campaign.
+    1_798_890_544,
+    // A leader fails while it admits an empty node, and one that has discarded its metadata.
+    1_798_890_192,
+    8_555,
+    // A promotion discards a change for which a follower is waiting.
+    7_150,
+    8_650,
+];
 
 #[derive(clap::Args)]
-#[command(group = clap::ArgGroup::new("simulation").args(["quorum", "groups", "wakeups", "episode"]))]
+#[command(group = clap::ArgGroup::new("simulation").args(["quorum", "groups", "tiering", "wakeups", "episode"]))]
 pub struct Args {
     /// Simulates only the metadata quorum, with operator actions as faults.
     #[arg(long)]
@@ -32,17 +36,20 @@ pub struct Args {
     /// Simulates only the protocols of consumer, share and Streams groups.
     #[arg(long)]
     groups: bool,
+    /// Simulates only tiered storage of one partition.
+    #[arg(long)]
+    tiering: bool,
     /// Explores the interleavings of the log's threads with shuttle.
     #[arg(long)]
     wakeups: bool,
     /// Gives the cluster only this kind of episode, such as hung-disk. A wrong name lists them all.
     #[arg(long)]
     episode: Option<String>,
-    /// Number of seeds; with --mutants, the number within which each mutant must be detected (default: as in CI).
+    /// Number of seeds; with mutants, the number within which each must be caught (default: as in CI).
     #[arg(long)]
     seeds: Option<u64>,
     /// Runs seeds for this long, instead of a number of them.
-    #[arg(long, conflicts_with_all = ["quorum", "groups", "seeds", "seed", "mutants", "mutant"])]
+    #[arg(long, conflicts_with_all = ["seeds", "seed", "mutants", "mutant"])]
     minutes: Option<u32>,
     /// The first seed.
     #[arg(long, default_value_t = 1)]
@@ -53,12 +60,25 @@ pub struct Args {
     /// Prints the seed's history.
     #[arg(long, requires = "seed")]
     trace: bool,
-    /// Injects known bugs one at a time, and checks that each is detected.
-    #[arg(long)]
+    /// Prints how many seeds reach each mark, and fails if none reaches a required one.
+    #[arg(long, conflicts_with_all = ["seed", "mutants", "mutant"])]
+    reach: bool,
+    /// Checks that the simulations catch each known bug in tools/mutants.
+    #[arg(long, conflicts_with = "simulation")]
     mutants: bool,
-    /// Injects one known bug, by name.
-    #[arg(long, conflicts_with = "mutants")]
-    mutant: Option<String>,
+    /// Checks one known bug, or runs --seed with it. Can be repeated.
+    #[arg(long, conflicts_with_all = ["mutants", "simulation"])]
+    mutant: Vec<String>,
+}
+
+fn program(simulator: &str) -> String {
+    format!("chronik-{simulator}-simulator")
+}
+
+/// Returns a simulator's number of seeds in CI, and for a mutant.
+fn seed_counts(simulator: &str) -> Result<(u64, u64)> {
+    let found = SIMULATORS.iter().find(|(name, ..)| *name == simulator);
+    found.map(|found| (found.1, found.2)).with_context(|| format!("there is no simulator named {simulator}"))
 }
 
 /// Runs the simulations for `cargo xtask test`, with fixed seeds. `built` is the result of their build.
@@ -67,43 +87,33 @@ pub fn suite(built: Result<PathBuf>) -> Vec<Outcome> {
         Ok(built) => built,
         Err(error) => return vec![Outcome::of("simulations", || Err(error))],
     };
-    let seeds = |from: u64, count: u64| {
-        vec!["--from".to_owned(), from.to_string(), "--seeds".to_owned(), count.to_string()]
-    };
-    let with = |flag: &str, count| [vec![flag.to_owned()], seeds(1, count)].concat();
-    let usual = QUORUM_SEEDS - TINY_QUORUM_SEEDS;
-    let mut outcomes = Vec::new();
-    for (name, simulator, args, is_tiny) in [
-        ("cluster simulation", CLUSTER_SIMULATOR, seeds(1, CLUSTER_SEEDS), false),
-        ("thread wake-ups", CLUSTER_SIMULATOR, with("--wakeups", WAKEUP_SEEDS), false),
-        ("group simulation", GROUP_SIMULATOR, seeds(1, GROUP_SEEDS), false),
-        ("group mutants", GROUP_SIMULATOR, with("--mutants", MUTANT_SEEDS), false),
-        ("quorum simulation", QUORUM_SIMULATOR, seeds(1, usual), false),
-        ("quorum simulation, tiny", QUORUM_SIMULATOR, seeds(usual + 1, TINY_QUORUM_SEEDS), true),
-        ("quorum simulation, rare cases", QUORUM_SIMULATOR, vec!["--rare".to_owned()], false),
-        ("quorum mutants", QUORUM_SIMULATOR, with("--mutants", MUTANT_SEEDS), false),
-    ] {
-        if simulator == CLUSTER_SIMULATOR && !cfg!(target_os = "linux") {
-            outcomes.push(Outcome::all_skipped(name, "the cluster simulation needs Linux"));
-            continue;
+    let rare = RARE_QUORUM_SEEDS.map(|seed| format!("--seed={seed}")).join(" ");
+    let usual = SIMULATORS
+        .map(|(name, seeds, _)| (format!("{name} simulation"), name, format!("--reach --seeds={seeds}")));
+    let others = [
+        ("thread wake-ups".to_owned(), "cluster", format!("--wakeups --seeds={WAKEUP_SEEDS}")),
+        ("quorum simulation, rare cases".to_owned(), "quorum", format!("--usual-capacities {rare}")),
+    ];
+    let run = |(name, simulator, flags): (String, &str, String)| match simulator {
+        "cluster" if !cfg!(target_os = "linux") => {
+            Outcome::all_skipped(&name, "the cluster simulation needs Linux")
         }
-        outcomes.push(Outcome::of(name, || simulation(name, &built.join(simulator), &args, is_tiny)));
-    }
-    outcomes
+        _ => Outcome::of(&name, || simulation(&name, &built.join(program(simulator)), &flags)),
+    };
+    usual.into_iter().chain(others).map(run).collect()
 }
 
-fn simulation(name: &str, simulator: &Path, args: &[String], is_tiny: bool) -> Result<Outcome> {
+fn simulation(name: &str, simulator: &Path, flags: &str) -> Result<Outcome> {
     let _activity = Activity::start(name);
     // Client suites may still be running, and have real timeouts.
-    let mut command = shell::niced(Command::new(simulator).args(args), 10);
-    command.envs(is_tiny.then_some(("TINY_CAPACITIES", "1")));
+    let mut command = shell::niced(Command::new(simulator).args(flags.split(' ')), 10);
     let mut printed = Vec::new();
     let status = shell::lines(&mut command, |line| printed.push(line.to_owned()))?;
+    // The counts of the marks are indented.
+    printed.retain(|line| !line.starts_with(' '));
     let seeds = printed.iter().map(|line| passed_seeds(line)).sum();
-    let mutants_caught = printed.iter().filter(|line| line.starts_with("ok ")).count() as u64;
     let mut outcome = Outcome {
-        // Each mutant is a test, and so is a whole run of seeds.
-        passed: mutants_caught + u64::from(seeds > 0 && status.success()),
+        passed: u64::from(seeds > 0 && status.success()),
         seeds,
         note: if seeds > 0 { format!("{seeds} seeds") } else { String::new() },
         ..Outcome::default()
@@ -116,28 +126,27 @@ fn simulation(name: &str, simulator: &Path, args: &[String], is_tiny: bool) -> R
 
 /// Builds the simulators with the CPU time that nothing else needs, and returns their directory.
 pub fn build_in_background() -> Result<PathBuf> {
-    let built = build(&mut shell::niced(&build_command()?, 19))?;
+    let built = build(&shell::root()?, "simulators", 19)?;
     shell::note(format_args!("{} ok   build of the simulators", progress::clock()));
     Ok(built)
 }
 
-fn build(command: &mut Command) -> Result<PathBuf> {
+/// The flags seed tokio and openraft and enable the scheduler's hooks, so the build has its own target directory.
+fn build(workspace: &Path, directory: &str, niceness: u8) -> Result<PathBuf> {
     let _activity = Activity::start("building the simulators");
-    let status = shell::lines(command, |line| shell::note(line))?;
-    ensure!(status.success(), "the simulators do not build; the errors are above");
-    Ok(shell::target_dir()?.join("simulators/simulation"))
-}
-
-/// The flags seed tokio and openraft and enable the mutants, so the build has its own target directory.
-fn build_command() -> Result<Command> {
-    let target = shell::target_dir()?.join("simulators");
-    let mut cargo = shell::cargo()?;
+    let (target, mut cargo) = (shell::target_dir()?.join(directory), shell::cargo()?);
     cargo
-        .args(["build", "--quiet", "--profile", "simulation"])
-        .args(["-p", CLUSTER_SIMULATOR, "-p", QUORUM_SIMULATOR, "-p", GROUP_SIMULATOR, "--target-dir"])
+        .current_dir(workspace)
+        .args(["build", "--quiet", "--profile", "simulation", "--target-dir"])
         .arg(&target);
-    cargo.env_remove("CARGO_ENCODED_RUSTFLAGS").env("RUSTFLAGS", "--cfg simulation --cfg tokio_unstable");
-    Ok(cargo)
+    cargo.args(SIMULATORS.map(|(name, ..)| format!("--package={}", program(name))));
+    let lints = if workspace == shell::root()? { "" } else { " --cap-lints allow" };
+    cargo
+        .env_remove("CARGO_ENCODED_RUSTFLAGS")
+        .env("RUSTFLAGS", format!("--cfg simulation --cfg tokio_unstable{lints}"));
+    let status = shell::lines(&mut shell::niced(&cargo, niceness), |line| shell::note(line))?;
+    ensure!(status.success(), "the simulators do not build; the errors are above");
+    Ok(target.join("simulation"))
 }
 
 /// Returns the number of seeds that passed, if `line` is the summary of a run.
@@ -155,32 +164,95 @@ fn passed_seeds(line: &str) -> u64 {
 
 /// Builds the simulators, and runs one.
 pub fn run(args: &Args) -> Result<()> {
-    let (simulator, seeds) = match args {
-        Args { groups: true, mutants: true, .. } => (GROUP_SIMULATOR, MUTANT_SEEDS),
-        Args { groups: true, .. } => (GROUP_SIMULATOR, GROUP_SEEDS),
-        Args { quorum: true, mutants: true, .. } => (QUORUM_SIMULATOR, MUTANT_SEEDS),
-        Args { quorum: true, .. } => (QUORUM_SIMULATOR, QUORUM_SEEDS),
-        Args { wakeups: true, .. } => (CLUSTER_SIMULATOR, WAKEUP_SEEDS),
-        Args { mutants: true, .. } => (CLUSTER_SIMULATOR, CLUSTER_MUTANT_SEEDS),
-        _ => (CLUSTER_SIMULATOR, CLUSTER_SEEDS),
-    };
+    if args.mutants || !args.mutant.is_empty() {
+        return run_mutants(args);
+    }
+    let chosen = [("group", args.groups), ("quorum", args.quorum), ("tiering", args.tiering)];
+    let simulator = chosen.into_iter().find_map(|(name, is_set)| is_set.then_some(name)).unwrap_or("cluster");
+    let seeds = args.seeds.unwrap_or(if args.wakeups { WAKEUP_SEEDS } else { seed_counts(simulator)?.0 });
     shell::step("building the simulators");
-    let (mut command, from) =
-        (Command::new(build(&mut build_command()?)?.join(simulator)), args.from.to_string());
+    let mut command = Command::new(build(&shell::root()?, "simulators", 0)?.join(program(simulator)));
     match (args.seed, args.minutes) {
-        (Some(seed), _) => command.args(["--seed", &seed.to_string()]),
-        (_, Some(minutes)) => command.args(["--from", &from, "--minutes", &minutes.to_string()]),
-        _ => command.args(["--from", &from, "--seeds", &args.seeds.unwrap_or(seeds).to_string()]),
+        (Some(seed), _) => command.arg(format!("--seed={seed}")),
+        (_, Some(minutes)) => command.args([format!("--from={}", args.from), format!("--minutes={minutes}")]),
+        _ => command.args([format!("--from={}", args.from), format!("--seeds={seeds}")]),
     };
-    for (flag, is_set) in [("--trace", args.trace), ("--mutants", args.mutants), ("--wakeups", args.wakeups)]
-    {
+    for (flag, is_set) in [("--trace", args.trace), ("--reach", args.reach), ("--wakeups", args.wakeups)] {
         command.args(is_set.then_some(flag));
     }
-    for (flag, value) in [("--mutant", &args.mutant), ("--episode", &args.episode)] {
-        command.args(value.iter().flat_map(|value| [flag, value]));
-    }
+    command.args(args.episode.iter().map(|episode| format!("--episode={episode}")));
     shell::step("simulating");
     shell::run(&mut command)
+}
+
+fn run_mutants(args: &Args) -> Result<()> {
+    let mut mutants = mutants::load(&shell::root()?)?;
+    for name in &args.mutant {
+        ensure!(
+            mutants.iter().any(|mutant| mutant.name == *name),
+            "tools/mutants has no mutant named {name}"
+        );
+    }
+    mutants.retain(|mutant| args.mutants || args.mutant.contains(&mutant.name));
+    shell::step("building the simulators with the mutants");
+    let copy = shell::target_dir()?.join("mutants/workspace");
+    mutants::update_copy(&copy)?;
+    let built = build(&copy, "mutants", 0)?;
+    shell::step("simulating");
+    let mut missed = 0;
+    for mutant in &mutants {
+        let Mutant { name, simulator, flags, .. } = mutant;
+        let command = |planted: &str| {
+            let mut command = Command::new(built.join(program(simulator)));
+            command.args(flags).env(mutants::SWITCH, planted);
+            command
+        };
+        if let Some(seed) = args.seed {
+            shell::run(command(name).arg(format!("--seed={seed}")).args(args.trace.then_some("--trace")))?;
+            continue;
+        }
+        let seeds = args.seeds.unwrap_or(seed_counts(simulator)?.1);
+        match catch(name, args.from..args.from.saturating_add(seeds), command)? {
+            Some((seed, violation)) => {
+                shell::line(format_args!("ok   {name}: caught by seed {seed}: {violation}"))
+            }
+            None => {
+                shell::line(format_args!("MISSED {name}: no failure in {seeds} seeds"));
+                missed += 1;
+            }
+        }
+    }
+    ensure!(missed == 0, "{missed} of {} mutants are not caught", mutants.len());
+    Ok(())
+}
+
+/// Returns a seed that fails with the mutant and passes without it, and its violation.
+fn catch(
+    mutant: &str,
+    mut seeds: std::ops::Range<u64>,
+    command: impl Fn(&str) -> Command,
+) -> Result<Option<(u64, String)>> {
+    while !seeds.is_empty() {
+        let flags = [format!("--from={}", seeds.start), format!("--seeds={}", seeds.end - seeds.start)];
+        let output = command(mutant).arg("--first-failure").args(flags).output()?;
+        ensure!(output.stderr.is_empty(), "{mutant}: {}", String::from_utf8_lossy(&output.stderr));
+        let Some((seed, violation)) =
+            String::from_utf8_lossy(&output.stdout).lines().filter_map(failure).min()
+        else {
+            break;
+        };
+        if command("").arg(format!("--seed={seed}")).output()?.status.success() {
+            return Ok(Some((seed, violation)));
+        }
+        seeds.start = seed + 1;
+    }
+    Ok(None)
+}
+
+/// Returns the seed and the violation, if `line` reports one.
+fn failure(line: &str) -> Option<(u64, String)> {
+    let (seed, violation) = line.strip_prefix("seed ")?.split_once(" FAILED: ")?;
+    Some((seed.parse().ok()?, violation.to_owned()))
 }
 
 #[cfg(test)]
@@ -189,12 +261,8 @@ mod tests {
 
     #[test]
     fn passed_seeds_are_read_from_the_summary() {
-        assert_eq!(passed_seeds("ok   reusing an epoch: caught by 6 of 7 seeds in 0.0 s"), 0);
-        assert_eq!(
-            passed_seeds("5000 seeds from 1 on in 21.8 s: 2 failed; 7 acknowledgements, 9 reads"),
-            4_998
-        );
-        assert_eq!(passed_seeds("       first by seed 3: t1-0: n3 leads in epoch 5"), 0);
+        assert_eq!(passed_seeds("5000 seeds from 1 on in 21.8 s: 2 failed; 229.36 per second"), 4_998);
         assert_eq!(passed_seeds("seed 7 FAILED: t1-0"), 0);
+        assert_eq!(failure("seed 7 FAILED: t1-0"), Some((7, "t1-0".to_owned())));
     }
 }

@@ -11,7 +11,7 @@ mod sources;
 mod words;
 
 use crate::crate_graph::Metadata;
-use crate::shell;
+use crate::{mutants, shell};
 use anyhow::{Result, bail};
 
 /// A rule and its violations.
@@ -75,6 +75,7 @@ pub fn run() -> Result<()> {
             rule: "crates that handle input or I/O have no explicit panics",
             violations: files.panics(),
         },
+        Finding { rule: "every mutant applies", violations: mutants::check(&root) },
         Finding { rule: "hand-written files stay below 800 lines", violations: files.too_long() },
         Finding {
             rule: "every API file's header lists the supported versions",

@@ -12,7 +12,6 @@ mod ids;
 mod invariant;
 mod lag;
 mod log_limit;
-pub mod mutant;
 mod names;
 mod principal_usage;
 pub mod random;

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use chronik_base::{ErrorCode, TopicId, TopicPartition, mutant};
+use chronik_base::{ErrorCode, TopicId, TopicPartition};
 
 use crate::context::GroupContext;
 use crate::coordinator::GroupCoordinator;
@@ -82,7 +82,7 @@ impl GroupCoordinator {
         self.create_group(&request.group_id)?;
         let group = self.groups.get_mut(&request.group_id).filter(|group| !group.is_dead());
         let (ctx, group) = (&mut self.ctx, group.ok_or(ErrorCode::CoordinatorNotAvailable)?);
-        if group.is_local() && !mutant::is_planted("LinkOverwritesGroup") {
+        if group.is_local() {
             let ahead = request.commits.iter().filter(|(key, commit)| {
                 committed(group, key).is_none_or(|local| local.offset < commit.source_offset)
             });

@@ -9,7 +9,7 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use chronik_base::{Capacity, Uuid, mutant};
+use chronik_base::{Capacity, Uuid};
 use chronik_files::Steps;
 
 use crate::disk::{Disk, DiskFile, OpenMode};
@@ -245,9 +245,6 @@ impl CheckpointDecoder<'_> {
                 first: self.i64()?,
                 marker: self.i64()?,
             });
-        }
-        if mutant::is_planted("AbortedForgotten") {
-            aborted = AbortedIndex::default();
         }
         Some(PartitionTransactions::restore(forgotten_to, ended, aborted))
     }

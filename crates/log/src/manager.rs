@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use chronik_base::Clock;
 use chronik_base::sync::Mutex;
 use chronik_base::thread::{self, JoinHandle};
-use chronik_base::{Clock, mutant};
 
 use crate::disk::Disk;
 use crate::error::LogError;
@@ -109,9 +109,6 @@ impl LogManager {
     pub fn delete_partition(&self, key: &PartitionKey) -> bool {
         let deleted = self.house.delete_partition(key);
         if deleted {
-            if mutant::is_planted("DeletionBlocks") {
-                let _ = self.checkpoint();
-            }
             self.house.shared.queue.kick();
             self.house.shared.requests.request_checkpoint();
         }

@@ -10,7 +10,7 @@
 
 use std::sync::Arc;
 
-use chronik_base::{NodeId, mutant};
+use chronik_base::NodeId;
 
 use crate::configs::{Configs, UNCLEAN};
 use crate::image::{Broker, ElectionCounts, Image, Topic, min_in_sync, setting};
@@ -94,7 +94,7 @@ impl<'a> ElectionRules<'a> {
     /// Elects a leader: an in-sync replica, else an eligible one, else (if allowed) any that is alive. If no
     /// replica can lead, the partition has no leader and the ISR stays.
     pub(crate) fn elect(&self, partition: &mut Partition, tally: &mut ElectionCounts) {
-        self.elect_from(partition, self.unclean || mutant::is_planted("ElectOutsideIsr"), tally);
+        self.elect_from(partition, self.unclean, tally);
     }
 
     /// Like `elect`, with `unclean` instead of the setting.
@@ -241,8 +241,7 @@ pub(crate) fn lead(partition: &mut Partition, leader: NodeId, tally: &mut Electi
         return;
     }
     partition.leader = leader;
-    partition.leader_epoch =
-        partition.leader_epoch.saturating_add(if mutant::is_planted("ReuseEpoch") { 0 } else { 1 });
+    partition.leader_epoch = partition.leader_epoch.saturating_add(1);
     tally.elections += u64::from(leader != -1);
 }
 

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use chronik_base::sync::Mutex;
 use chronik_base::{CallError, NodeId, Uuid};
 use chronik_meta::{Image, MetaHandle, MetaOffset};
-use chronik_raft::{Mutant, RaftNode, era_of};
+use chronik_raft::{RaftNode, era_of};
 use chronik_tasks::block_in_place;
 
 use crate::address::registered_at;
@@ -292,10 +292,7 @@ impl Authority {
     /// Records that `node` is in `term`. A voter of an earlier era has been replaced by a recovery.
     pub(crate) fn observe_term(&self, node: NodeId, cluster_id: Uuid, term: u64) {
         let is_replaced = |raft: &RaftNode| raft.is_initialized() && era_of(term) > era_of(raft.term());
-        if cluster_id == self.context.cluster()
-            && self.raft().is_some_and(is_replaced)
-            && !Mutant::NoEras.is_planted()
-        {
+        if cluster_id == self.context.cluster() && self.raft().is_some_and(is_replaced) {
             // The term may be a candidate's. Every log of the era has an entry of the recovery.
             let era_start = term - chronik_raft::term_in_era(term);
             self.diverge(

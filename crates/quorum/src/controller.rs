@@ -77,7 +77,7 @@ impl Controller {
         let Command::RegisterBroker { id, incarnation, directory, endpoints, .. } = command else {
             return false;
         };
-        if self.authority.raft().is_none() || chronik_base::mutant::is_planted("AbsentBrokerStaysInSync") {
+        if self.authority.raft().is_none() {
             return false;
         }
         let image = self.context.image();

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use chronik_base::{NodeId, mutant};
+use chronik_base::NodeId;
 use chronik_raft::RaftNode;
 
 use crate::address::registered_at;
@@ -70,9 +70,7 @@ impl QuorumComponents {
         let is_ours = caller.cluster_id == self.context.image().cluster_id();
         if is_ours {
             // A caller that is ahead is judged once this node has applied as much. That must not cost it its session.
-            let is_urgent = kind == kind::HEARTBEAT
-                && claim.position.offset > self.context.image().offset()
-                && !mutant::is_planted("HeartbeatAwaitsApply");
+            let is_urgent = kind == kind::HEARTBEAT && claim.position.offset > self.context.image().offset();
             let verdict = tokio::select! {
                 biased;
                 verdict = self.judge(from, &claim) => verdict,

@@ -63,7 +63,7 @@ mod voters;
 mod wire;
 
 pub use chronik_files::Host;
-pub use chronik_raft::{Mutant, Timing as RaftTiming};
+pub use chronik_raft::Timing as RaftTiming;
 pub use counters::QuorumCounters;
 pub use data_dir::QuorumDataDir;
 pub use error::QuorumError;

@@ -2,7 +2,6 @@
 
 use chronik_base::{NodeId, Uuid};
 use chronik_meta::{HistoryPosition, Image, Lineage};
-use chronik_raft::Mutant;
 
 /// A caller's description of its metadata history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,7 +41,7 @@ impl HistoryClaim {
 
     /// Compares the claim of `from` with an image of `generation`.
     pub(crate) fn judge(&self, from: NodeId, image: &Image, generation: u64) -> HistoryComparison {
-        if generation != self.generation || Mutant::NoLineageCheck.is_planted() {
+        if generation != self.generation {
             return HistoryComparison::Consistent;
         }
         let is_later = |epoch: i64| u64::try_from(epoch).is_ok_and(|epoch| epoch > self.position.offset);

@@ -19,7 +19,6 @@ use crate::blocking_work::blocking;
 use crate::leadership::Leadership;
 use crate::machine::{MachineShared, Raft};
 use crate::messages::{PreVote, PreVoteResponse, RaftMessage, SnapshotPiece, kind};
-use crate::mutant::Mutant;
 use crate::network::RaftLinks;
 use crate::options::Timing;
 use crate::reversion::{contradicts, era_of};
@@ -203,9 +202,7 @@ impl Core {
     fn check_era(&self, from: NodeId, vote: &Vote) -> Result<(), String> {
         let (own, theirs) =
             (era_of(self.with_metrics(|metrics| metrics.current_term)), era_of(vote.leader_id.term));
-        if Mutant::NoEras.is_planted() {
-            Ok(())
-        } else if theirs < own {
+        if theirs < own {
             Err(format!("node {from} belongs to a quorum that `chronik cluster recover` has replaced"))
         } else if theirs > own && self.log.last().is_some() {
             Err(self.diverge(vote.leader_id.term))

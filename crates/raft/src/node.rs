@@ -18,7 +18,6 @@ use crate::driver::{Driver, replace_leader};
 use crate::error::{RaftStartError, WriteError};
 use crate::leadership::Leadership;
 use crate::machine::{Machine, Raft};
-use crate::mutant::Mutant;
 use crate::network::{Network, RaftLinks};
 use crate::options::{RaftOptions, Timing};
 use crate::status::RaftStatus;
@@ -212,9 +211,6 @@ impl RaftNode {
         let core = self.core();
         if let Some(error) = writer::obstacle(core) {
             return Err(error);
-        }
-        if Mutant::NoReadBarrier.is_planted() {
-            return Ok(self.image().offset());
         }
         let timeout = core.timing.write_timeout;
         // Boxed, or the types of its callers get too deep for the compiler.

@@ -10,7 +10,6 @@
 //! - `recovery_point`, `bundle`, `restore`: what another cluster needs to take over the logs
 //! - `verify`: checks the objects
 //! - `format`, `names`, `manifests`, `segments`: the objects and their keys
-//! - `mutant`: deliberate bugs, for the simulation
 
 mod bundle;
 mod cache;
@@ -20,7 +19,6 @@ mod error;
 mod format;
 mod leases;
 mod manifests;
-mod mutant;
 mod names;
 mod plan;
 mod reader;
@@ -29,9 +27,6 @@ mod restore;
 #[cfg(test)]
 mod scale_tests;
 mod segments;
-#[cfg(test)]
-#[path = "../tests/simulation/mod.rs"]
-mod simulation;
 mod sweep;
 mod verify;
 mod writer;

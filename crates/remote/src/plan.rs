@@ -4,7 +4,6 @@ use chronik_base::Capacity;
 use chronik_meta::{RemoteLog, RemoteLogKind};
 
 use crate::format::Extent;
-use crate::mutant::Mutant;
 
 /// A snapshot is rewritten once it has this many small segments, and one more for each [`BYTES_PER_SPARE`].
 const SPARE_SEGMENTS: u64 = 16;
@@ -176,8 +175,7 @@ pub fn next_step(
         if policy.has_expired(remote.max_timestamp, local.pending_bytes, wall_ms) {
             return moved(remote.end, remote.end);
         }
-        let first_bytes = if Mutant::RetentionOneSegmentTooFar.is_planted() { 0 } else { remote.first_bytes };
-        let later_bytes = remote.bytes.saturating_sub(first_bytes).saturating_add(local.pending_bytes);
+        let later_bytes = remote.bytes.saturating_sub(remote.first_bytes).saturating_add(local.pending_bytes);
         if remote.start < remote.first_end && policy.has_expired(remote.first_timestamp, later_bytes, wall_ms)
         {
             return moved(remote.first_end, remote.end);
@@ -225,7 +223,7 @@ fn is_outdated(policy: &TieringPolicy, remote: &RemoteLog, local: &LocalLog) -> 
     let deleted = if local.start > 0 { remote.first_bytes } else { 0 };
     let needed = local.bytes / policy.segment_bytes.max(1);
     let tolerated = if local.bytes > SMALL_SNAPSHOT_BYTES.get() as u64 { local.bytes / 2 } else { 0 };
-    (local.contradicts && !Mutant::ContradictionIgnored.is_planted())
+    local.contradicts
         || remote.inherited_end > 0
         || remote.bytes.saturating_sub(deleted).saturating_sub(tolerated) > local.bytes
         || (local.requested == Some(RequestedChange::Erase)

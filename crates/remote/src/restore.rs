@@ -11,7 +11,6 @@ use crate::bundle::BundledTail;
 use crate::draft::ManifestDraft;
 use crate::error::RemoteError;
 use crate::format::{self, AbortedRange, Extent, Manifest};
-use crate::mutant::Mutant;
 use crate::names::PartitionPrefix;
 use crate::recovery_point::PartitionCut;
 use crate::{manifests, segments};
@@ -255,9 +254,7 @@ impl InheritedLog {
         manifest.epochs.truncate(end);
         let open =
             cut.open.iter().map(|&(producer_id, first)| AbortedRange { producer_id, first, marker: end });
-        if !Mutant::OpenTransactionsKept.is_planted() {
-            manifest.aborted.extend(open.filter(|transaction| transaction.first < end));
-        }
+        manifest.aborted.extend(open.filter(|transaction| transaction.first < end));
         let before = RemoteLog { kind: remote.kind, recovery_offset: next_offset, ..RemoteLog::default() };
         inherited.log = manifest.committed_after(&before, source.cluster);
         inherited.contents = Some((source, manifest, found.parts));

@@ -11,7 +11,6 @@ use chronik_store::ObjectStore;
 use crate::error::RemoteError;
 use crate::format::Manifest;
 use crate::manifests;
-use crate::mutant::Mutant;
 use crate::names::PartitionPrefix;
 
 /// The number of keys that are listed, checked or deleted at once.
@@ -48,17 +47,16 @@ pub async fn sweep(
             Err(error) => return Err(error),
         }
     }
-    let highest = if Mutant::SweepAboveCommitted.is_planted() { u64::MAX } else { oldest };
     // The previous manifest stays for readers whose metadata lags.
     let kept = [oldest, manifest.previous].map(|number| prefix.manifest(number));
     loop {
         let mut keys = store.list(prefix.directory(), after, page_keys(store)).await?;
         after = keys
             .last()
-            .filter(|last| keys.len() == page_keys(store) && prefix.number_of(last) <= Some(highest))
+            .filter(|last| keys.len() == page_keys(store) && prefix.number_of(last) <= Some(oldest))
             .cloned();
         keys.retain(|key| {
-            !kept.contains(key) && prefix.number_of(key).is_some_and(|number| number <= highest)
+            !kept.contains(key) && prefix.number_of(key).is_some_and(|number| number <= oldest)
         });
         let garbage = unlisted(store, prefix, &manifest, keys).await?;
         deleted += delete_all(store, Vec::from_iter(garbage)).await?;
@@ -77,7 +75,7 @@ async fn delete_removed(
 ) -> Result<(u64, u64), RemoteError> {
     let (Manifest { previous, extents: mut unvisited, .. }, mut deleted) =
         (manifests::load(store, prefix, swept).await?, 0);
-    unvisited.retain(|extent| extent.origin.is_none() || Mutant::InheritedObjectsDeleted.is_planted());
+    unvisited.retain(|extent| extent.origin.is_none());
     while !unvisited.is_empty() {
         let some = unvisited.split_off(unvisited.len().saturating_sub(KEYS_MAX.get()));
         let keys = Vec::from_iter(some.iter().map(|extent| prefix.extent(extent)));
@@ -105,7 +103,7 @@ async fn unlisted(
         left.remove(&(Some(extent.base), prefix.extent(&extent)));
         let first = left.range((Some(extent.base), String::new())..).next();
         let may_list = first.is_some_and(|(base, _)| *base < Some(extent.end));
-        if may_list && extent.is_page() && extent.origin.is_none() && !Mutant::SweepSkipsPages.is_planted() {
+        if may_list && extent.is_page() && extent.origin.is_none() {
             unvisited.extend(manifests::load_page(store, prefix, &extent).await?);
         }
     }

@@ -11,7 +11,6 @@ use crate::draft::ManifestDraft;
 use crate::error::RemoteError;
 use crate::format::{self, Manifest};
 use crate::manifests;
-use crate::mutant::Mutant;
 use crate::names::PartitionPrefix;
 use crate::plan::{LocalLog, Step, TieringPolicy, upload_start};
 use crate::segments::LocalBatches;
@@ -82,7 +81,7 @@ impl RemoteWriter {
         let mut manifest = draft.manifest;
         while let Some(found) = self.create(&manifest).await? {
             let is_own = found.writer == self.incarnation && found.leader_epoch == self.leader_epoch;
-            if (is_own || Mutant::EarlierManifestAdopted.is_planted()) && found.previous == before.manifest {
+            if is_own && found.previous == before.manifest {
                 // An earlier attempt got this far.
                 manifest = found;
                 break;
@@ -189,9 +188,7 @@ async fn rewrite(
         let read =
             partition.read(from, local.stable, policy.segment_bytes).await.map_err(RemoteError::Local)?;
         // Otherwise the copy could have a value, but not the tombstone that deleted it.
-        if *compaction.get_or_insert(read.compaction) != read.compaction
-            && !Mutant::CompactionDuringRewriteIgnored.is_planted()
-        {
+        if *compaction.get_or_insert(read.compaction) != read.compaction {
             return Err(RemoteError::Local("the log was compacted during its upload".to_owned()));
         }
         draft.manifest.cleaned_end = read.compaction.0;

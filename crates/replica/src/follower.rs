@@ -1,6 +1,6 @@
 //! The follower of a partition: subscribing, receiving batches and acknowledging them.
 
-use chronik_base::{NodeId, mutant};
+use chronik_base::NodeId;
 
 use crate::subscription::{
     EpochLog, StreamId, SubscriptionRefusal, SubscriptionRequest, SubscriptionResponse,
@@ -210,10 +210,6 @@ impl Follower {
             return Err(FollowerError::StaleStream { found: stream });
         }
         match response {
-            _ if mutant::is_planted("TruncateToHighWatermark") && self.high_watermark() < self.log_end => {
-                self.on_disconnected();
-                return Ok(FollowerAction::TruncateTo(self.high_watermark()));
-            }
             SubscriptionResponse::Stream { high_watermark, log_start } => {
                 self.state = FollowerState::Streaming;
                 self.learn(high_watermark, log_start);
@@ -246,11 +242,10 @@ impl Follower {
     /// # Errors
     /// [`FollowerError`]. After a gap, the follower is idle and must subscribe again.
     pub fn on_append(&mut self, append: &Append) -> Result<(), FollowerError> {
-        let is_checked = !mutant::is_planted("AppendEpochUnchecked");
-        if is_checked && append.epoch != self.epoch {
+        if append.epoch != self.epoch {
             return Err(FollowerError::Fenced { found: append.epoch, current: self.epoch });
         }
-        if (is_checked && self.stream != Some(append.stream)) || self.state != FollowerState::Streaming {
+        if self.stream != Some(append.stream) || self.state != FollowerState::Streaming {
             return Err(FollowerError::StaleStream { found: append.stream });
         }
         if append.base_offset != self.log_end || append.end_offset < append.base_offset {
@@ -259,9 +254,6 @@ impl Follower {
             return Err(FollowerError::Gap { found: append.base_offset, expected });
         }
         self.log_end = append.end_offset;
-        if mutant::is_planted("AckBeforeFlush") {
-            self.flushed = self.log_end;
-        }
         self.learn(append.high_watermark, append.log_start);
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! The leader of a partition. Tracks the offsets that the in-sync replicas hold, and derives the high watermark from
 //! them.
 
-use chronik_base::{NodeId, invariant, mutant};
+use chronik_base::{NodeId, invariant};
 
 use crate::acks::{AckQueue, AckTimeout};
 use crate::member::FollowerTracker;
@@ -373,15 +373,10 @@ impl<T> Leader<T> {
         now_ms: u64,
         to: impl FnMut(T),
     ) -> Result<WatermarkProgress, LeaderError> {
-        if !mutant::is_planted("AckEpochUnchecked") {
-            self.check_epoch(epoch)?;
-        }
-        if mutant::is_planted("RemovedMemberCounts") && !self.waits_for(follower) {
-            self.followers.iter_mut().for_each(|member| member.on_flushed(end_offset, now_ms));
-        }
+        self.check_epoch(epoch)?;
         let (log_end, lag_ms) = (self.appended, self.lag_time_max_ms);
         let member = self.member(follower)?;
-        if member.stream != Some(stream) && !mutant::is_planted("AckEpochUnchecked") {
+        if member.stream != Some(stream) {
             let current = member.stream;
             return Err(LeaderError::StaleStream { node: follower, found: stream, current });
         }
@@ -395,11 +390,7 @@ impl<T> Leader<T> {
     /// delete.
     pub fn copied_from(&mut self, now_ms: u64) -> i64 {
         let mut from = i64::MAX;
-        for member in self
-            .followers
-            .iter_mut()
-            .filter(|member| member.gets_tombstones && !mutant::is_planted("ForgetCopies"))
-        {
+        for member in self.followers.iter_mut().filter(|member| member.gets_tombstones) {
             if member.is_copy_grace_expired(now_ms) {
                 member.gets_tombstones = false;
             } else {
@@ -417,7 +408,7 @@ impl<T> Leader<T> {
             member.node == follower
                 && (member.counts() || member.gets_tombstones && log_end >= member.flushed)
         });
-        if has_seen_them || mutant::is_planted("KeepStaleCopy") { i64::MIN } else { forgotten_to }
+        if has_seen_them { i64::MIN } else { forgotten_to }
     }
 
     /// Returns true if `follower` is a replica and `stream` is its active stream.
@@ -532,9 +523,7 @@ impl<T> Leader<T> {
         self.appended = self.appended.min(end_offset.max(self.flushed));
         let log_end = self.appended;
         // The records may have been queued before the election. The high watermark and the followers must reach this offset.
-        if !mutant::is_planted("EpochStartsPastEnd") {
-            self.epoch_start = self.epoch_start.min(log_end);
-        }
+        self.epoch_start = self.epoch_start.min(log_end);
         self.followers.iter_mut().for_each(|member| member.on_truncated(log_end));
     }
 
@@ -560,7 +549,7 @@ impl<T> Leader<T> {
     }
 
     pub(crate) fn check_epoch(&self, epoch: i32) -> Result<(), LeaderError> {
-        if epoch != self.epoch && !mutant::is_planted("FetchEpochUnchecked") {
+        if epoch != self.epoch {
             return Err(LeaderError::Fenced { found: epoch, current: self.epoch });
         }
         Ok(())
@@ -601,9 +590,7 @@ impl<T> Leader<T> {
 
     fn advance(&mut self) -> bool {
         let mut everywhere = self.flushed;
-        for member in
-            self.followers.iter().filter(|member| member.counts() && !mutant::is_planted("LeaderAlone"))
-        {
+        for member in self.followers.iter().filter(|member| member.counts()) {
             everywhere = everywhere.min(member.flushed);
         }
         // The high watermark never decreases: a replica catches up to it before joining the ISR.

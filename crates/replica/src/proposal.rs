@@ -5,7 +5,7 @@
 //! longer be accepted: either it was rejected and no other copy of it is in flight, or its partition epoch is
 //! superseded. A removal takes effect only after the quorum has committed it.
 
-use chronik_base::{NodeId, mutant};
+use chronik_base::NodeId;
 
 use crate::leader::Leader;
 use crate::member::FollowerTracker;
@@ -71,7 +71,7 @@ impl<T> Leader<T> {
         isr.push((self.node, -1));
         let members = self.followers.iter().filter(|&member| belongs_in_isr(member));
         isr.extend(members.map(|member| (member.node, member.broker_epoch())));
-        for member in self.followers.iter_mut().filter(|_| !mutant::is_planted("ForgetProposal")) {
+        for member in &mut self.followers {
             member.maybe_in_isr |= !member.in_isr && isr.iter().any(|(node, _)| *node == member.node);
         }
         self.proposals.in_flight = true;

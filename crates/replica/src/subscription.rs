@@ -1,6 +1,6 @@
 //! Reconciles a follower's log with the leader's, using leader epochs (KIP-101, KIP-279) and never the high watermark.
 
-use chronik_base::{NodeId, mutant};
+use chronik_base::NodeId;
 
 /// Identifies one stream to one follower of one partition. A node's later stream always compares greater than an
 /// earlier one, even across restarts, because each registration increases the broker epoch.
@@ -125,7 +125,7 @@ pub fn respond_to_subscription<L: EpochLog + ?Sized>(
     leader: LeaderLog<'_, L>,
 ) -> SubscriptionResponse {
     let (found, current) = (request.epoch, leader.epoch);
-    if found < current && !mutant::is_planted("FetchEpochUnchecked") {
+    if found < current {
         return SubscriptionResponse::Refused(SubscriptionRefusal::StaleEpoch { found, current });
     }
     if found > current {
@@ -148,7 +148,6 @@ pub fn respond_to_subscription<L: EpochLog + ?Sized>(
         return if request.log_end <= log_end { stream } else { SubscriptionResponse::Reset { log_start } };
     }
     match log.end_of_epoch(request.last_epoch) {
-        _ if mutant::is_planted("NoTruncation") => stream,
         Some((epoch, end_offset)) if epoch == request.last_epoch && request.log_end <= end_offset => stream,
         Some((epoch, end_offset)) => SubscriptionResponse::Diverged { epoch, end_offset, log_start },
         // All of the leader's records from those epochs are below its log start, so the logs share nothing.

@@ -4,7 +4,7 @@
 //! follower learns of a commit only afterwards. So the log of a restarted node is *unconfirmed* until the node has followed
 //! another leader, and a longer log takes precedence over it wherever that costs no record.
 
-use chronik_base::{NodeId, mutant};
+use chronik_base::NodeId;
 
 use crate::leader::Leader;
 
@@ -68,9 +68,7 @@ impl<T> Leader<T> {
             return TruncationVerdict::Retry;
         };
         let is_unconfirmed = unconfirmed_end.is_some_and(|end| end <= request.offset);
-        if (!is_unconfirmed && request.evidence != CommitEvidence::Committed)
-            || mutant::is_planted("TrustRestoredDisk")
-        {
+        if !is_unconfirmed && request.evidence != CommitEvidence::Committed {
             return TruncationVerdict::Truncate;
         }
         let has_committed_others = self.high_watermark > request.offset;

@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::{NodeId, Timestamp, mutant, random};
+use chronik_base::{NodeId, Timestamp, random};
 use chronik_log::PartitionKey;
 use chronik_remote::{PartitionPrefix, RecoveryPoint, RemoteError};
 use chronik_store::StoreError;
@@ -79,11 +79,10 @@ fn judge(own: DirectoryOrigin, peers: &PeerViews) -> Result<Option<DirectoryOrig
     let is_confirmed =
         2 * agreeing > 1 + peers.len() || views().any(|(_, view)| view.sees_probe && view.is_verified);
     match views().find(|(_, view)| !view.sees_probe && (view.is_verified || !is_confirmed)) {
-        Some((node, _)) if !mutant::is_planted("StoresNotCompared") => Err(format!(
+        Some((node, _)) => Err(format!(
             "this node's object store is not that of node {node}: give every node the same remote.storage.url and \
              endpoint, and for file:// one shared file system"
         )),
-        Some(_) => Ok(Some(own)),
         None => {
             let origins = peers
                 .iter()
@@ -124,7 +123,7 @@ impl OwnershipCheck<'_> {
         // A bucket that is younger than its latest point is itself a copy, which no cluster has used yet.
         let is_unused = latest.as_ref().is_some_and(|point| store.created_ms > Some(point.time_ms));
         match origin {
-            _ if is_unused || mutant::is_planted("CopyOwnsBucket") => {}
+            _ if is_unused => {}
             DirectoryOrigin::Copy => return Err(IS_COPY.to_owned()),
             DirectoryOrigin::Unrecorded(created_ms) => {
                 let is_copy =

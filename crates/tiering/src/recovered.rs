@@ -5,7 +5,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use chronik_base::{Uuid, mutant};
+use chronik_base::Uuid;
 use chronik_config::{Settings, TopicConfig};
 use chronik_context::Node;
 use chronik_context::topic_names::is_tiered;
@@ -65,9 +65,7 @@ pub(crate) async fn adopt_uploads(
             dir.path.join(FILE).display()
         )
     })?;
-    if !mutant::is_planted("MissedUploadsIgnored") {
-        amend_recovered(&dir, |_| image).map_err(|error| error.to_string())?;
-    }
+    amend_recovered(&dir, |_| image).map_err(|error| error.to_string())?;
     write(&dir, &RecoveryMarker { offset, point: Some(point) }).map(|()| Some(point))
 }
 

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use chronik_base::sync::Mutex;
-use chronik_base::{Timestamp, Uuid, mutant, random};
+use chronik_base::{Timestamp, Uuid, random};
 use chronik_context::{BorrowingFuture, Metadata, Node, NodeSettings};
 use chronik_meta::Lineage;
 use chronik_remote::{DiskCache, RecoveryPoint, RemoteError, RemoteReader};
@@ -249,11 +249,7 @@ impl TieredStore {
     /// Evicts deleted topics from the read cache. This repeats, because a read may complete after the deletion.
     pub(crate) async fn clean_cache(reader: RemoteReader, weak: Weak<TieringContext>) {
         while let Some(image) = weak.upgrade().map(|context| context.metadata.image()) {
-            reader
-                .evict_topics(move |topic| {
-                    image.topic_by_id(topic).is_none() && !mutant::is_planted("CacheKept")
-                })
-                .await;
+            reader.evict_topics(move |topic| image.topic_by_id(topic).is_none()).await;
             tokio::time::sleep(CLEAN_INTERVAL).await;
         }
     }

@@ -1,6 +1,6 @@
 //! One seed, from empty disks to empty disks.
 
-use chronik_base::{Capacity, Random};
+use chronik_base::Capacity;
 
 use crate::checks::health::wait_until_healthy;
 use crate::checks::{contents, deletion, replicas};
@@ -8,17 +8,14 @@ use crate::clients::admin::create_topic;
 use crate::clients::connection::SimulatedClient;
 use crate::host::tasks::{join_all, spawn};
 use crate::host::time::{now_ms, sleep_ms};
-use crate::host::trace::{self, OrFail, note};
-use crate::host::{chance, executor, random, system, within};
+use crate::host::trace::{OrFail, note};
+use crate::host::{chance, executor, within};
 use crate::plan::{Episode, Plan};
 use crate::world::World;
 use crate::{clients, faults};
 
-/// Runs a seed on a thread that has no hash keys yet, and returns its summary. A violation ends the process.
-pub fn run(seed: u64, only: Option<Episode>, is_traced: bool) -> String {
-    system::seed_entropy(seed);
-    trace::start(is_traced);
-    random(|random| *random = Random::new(seed));
+/// Runs the seed, and returns its summary. A violation ends the process.
+pub fn run(only: Option<Episode>) -> String {
     let world = World::new(Plan::pick(only));
     note(format_args!("{:?}", world.plan));
     executor::run(async move {
@@ -43,12 +40,7 @@ pub fn run(seed: u64, only: Option<Episode>, is_traced: bool) -> String {
             deletion::check_churn(world).await;
         }
     });
-    format!(
-        "{} records in {} s, trace {:08x}",
-        world.history.borrow().committed_count(),
-        now_ms() / 1_000,
-        trace::digest()
-    )
+    format!("{} records in {} s", world.history.borrow().committed_count(), now_ms() / 1_000,)
 }
 
 async fn form_cluster(world: &'static World) {

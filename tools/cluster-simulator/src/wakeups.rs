@@ -16,7 +16,6 @@ use chronik_records::{BatchBuilder, BatchOptions};
 use chronik_simulated_disk::SimulatedDisk;
 use shuttle::scheduler::{PctScheduler, RandomScheduler};
 
-use crate::host::system::seed_entropy;
 use crate::host::trace::{OrFail, fail};
 
 /// The interleavings of one seed, for each of two strategies.
@@ -153,7 +152,6 @@ fn open_use_and_close() {
 
 /// Like [`crate::scenario::run`].
 pub fn run(seed: u64) -> String {
-    seed_entropy(seed);
     scheduler::install(&Shuttle);
     std::panic::set_hook(Box::new(|panic| fail(panic)));
     let mut config = shuttle::Config::new();

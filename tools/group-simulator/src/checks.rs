@@ -59,9 +59,7 @@ impl GroupWorld {
     pub(crate) fn on_assigned(&mut self, member: usize) {
         self.reads += 1;
         let process = &self.members[member];
-        self.trace.line(self.now * 1000, || {
-            format!("m{member} has {:?}, standby {:?}", process.owned, process.standby)
-        });
+        self.note(|| format!("m{member} has {:?}, standby {:?}", process.owned, process.standby));
         self.check_owners();
     }
 

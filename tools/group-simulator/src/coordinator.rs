@@ -9,17 +9,13 @@ use chronik_coordinator::{
     Action, CoordinatorConfig, Event, GroupCoordinator, GroupRecord, GroupRequest, GroupResponse, GroupState,
     MetadataView, ModernOperation, ModernRequest, ModernResponse, Now, RequestId, ResolvedRegex, WriteToken,
 };
-use chronik_protocol::payload_version;
+use chronik_simulation_host::reach::reach;
 
 use crate::distributions::Distributions;
 use crate::metadata::{GROUP, TOPICS, topic_named};
-use crate::mutant::GroupMutant;
 use crate::world::{GroupCaller, GroupWorld, GroupWorldEvent};
 
 const WRITE_TIMEOUT_MS: u64 = 300;
-/// The key versions of a consumer's current assignment and of a Streams member.
-const CURRENT_ASSIGNMENT_KEY: i16 = 8;
-const STREAMS_MEMBER_KEY: i16 = 19;
 
 /// The group's partition of `__consumer_offsets`, as its current leader has it.
 #[derive(Default)]
@@ -108,12 +104,13 @@ impl GroupWorld {
         let mut machine =
             GroupCoordinator::new(CoordinatorConfig { min_session_timeout_ms: 1, ..Default::default() });
         machine.handle(Now::default(), Event::MetadataChanged(Arc::new(self.metadata.clone())));
-        for record in self.log.batches.iter().flatten().filter(|record| !self.is_skipped_by_mutant(record)) {
+        for record in self.log.batches.iter().flatten() {
             machine.load_record(record.clone());
         }
         let actions = machine.loaded(self.clock());
         let state = machine.group_states().next();
         self.note(|| format!("c{epoch} has loaded {state:?}"));
+        reach(format_args!("a coordinator loads {state:?}"));
         self.coordinators[epoch].machine = Some(machine);
         self.perform(epoch, actions);
         self.check_after_loading();
@@ -137,6 +134,7 @@ impl GroupWorld {
             let types = before.zip(machine.group_states().next()).map(|((from, _), (to, _))| (from, to));
             if let Some((from, to)) = types.filter(|(from, to)| from != to) {
                 self.note(|| format!("c{epoch} migrates the group from {from:?} to {to:?}"));
+                reach(format_args!("a group migrates from {from:?} to {to:?}"));
             }
             self.perform(epoch, actions);
         }
@@ -146,19 +144,17 @@ impl GroupWorld {
         for epoch in 0..self.coordinators.len() {
             let deadline =
                 self.coordinators[epoch].machine.as_ref().and_then(GroupCoordinator::next_deadline);
-            if deadline.is_some_and(|at| at <= self.now) && !self.has(GroupMutant::SessionsNeverExpire) {
+            if deadline.is_some_and(|at| at <= self.now) {
                 self.notify(epoch, Event::Tick);
             }
         }
     }
 
     pub(crate) fn send_metadata(&mut self) {
-        if !self.has(GroupMutant::AddedPartitionsIgnored) {
-            self.notify(self.coordinator_epoch(), Event::MetadataChanged(Arc::new(self.metadata.clone())));
-        }
+        self.notify(self.coordinator_epoch(), Event::MetadataChanged(Arc::new(self.metadata.clone())));
     }
 
-    pub(crate) fn on_request(&mut self, epoch: usize, caller: GroupCaller, mut request: GroupRequest) {
+    pub(crate) fn on_request(&mut self, epoch: usize, caller: GroupCaller, request: GroupRequest) {
         if !self.arrives_in_order(caller) {
             return;
         }
@@ -170,7 +166,6 @@ impl GroupWorld {
         if let (GroupCaller::Member(member, _), GroupRequest::JoinGroup(_)) = (caller, &request) {
             self.note_classic_join(member);
         }
-        self.apply_mutant(&mut request);
         let id = RequestId(self.next_number());
         self.coordinators[epoch].waiting.insert(id, (caller, request.clone()));
         self.notify(epoch, Event::Request { id, request, source: Default::default() });
@@ -252,14 +247,9 @@ impl GroupWorld {
     fn append(&mut self, epoch: usize, token: WriteToken, records: Vec<GroupRecord>) {
         self.note(|| format!("c{epoch} writes {token:?} {records:?}"));
         let written = |result| GroupWorldEvent::Written(epoch, token, result);
-        let is_early = self.has(GroupMutant::AssignBeforeDurable)
-            && matches!(records.first(), Some(GroupRecord::Modern { .. }));
         let mut length = usize::MAX;
         if self.now < self.log.failing_until || self.misfortune(10) {
             self.after(0, written(Err(ErrorCode::NotEnoughReplicas)));
-        } else if is_early {
-            self.after(0, written(Ok(())));
-            length = self.replicate(epoch, records);
         } else {
             self.after(WRITE_TIMEOUT_MS, written(Err(ErrorCode::RequestTimedOut)));
             length = self.replicate(epoch, records);
@@ -294,55 +284,6 @@ impl GroupWorld {
         if self.coordinators[epoch].writes.remove(&token).is_some() {
             self.note(|| format!("c{epoch} {token:?} {result:?}"));
             self.notify(epoch, Event::Persisted { token, result });
-        }
-    }
-
-    // Mutants.
-
-    fn is_skipped_by_mutant(&self, record: &GroupRecord) -> bool {
-        let GroupRecord::Modern { key, value } = record else { return false };
-        match payload_version(key) {
-            Ok(CURRENT_ASSIGNMENT_KEY) => self.has(GroupMutant::AssignmentsNotLoaded),
-            Ok(STREAMS_MEMBER_KEY) => value.is_none() && self.has(GroupMutant::DepartedMemberReloaded),
-            _ => false,
-        }
-    }
-
-    fn apply_mutant(&mut self, request: &mut GroupRequest) {
-        let operation = match request {
-            GroupRequest::Modern(request) => &mut request.operation,
-            GroupRequest::OffsetCommit(commit) if self.has(GroupMutant::CommitterUnchecked) => {
-                let known = self.known_members().unwrap_or_default();
-                if let Some((id, epoch)) =
-                    known.first_key_value().filter(|_| !known.contains_key(&*commit.member_id))
-                {
-                    (commit.member_id, commit.generation) = (id.as_str().into(), *epoch);
-                }
-                return;
-            }
-            _ => return,
-        };
-        match operation {
-            ModernOperation::ConsumerHeartbeat(_, heartbeat, _)
-                if self.has(GroupMutant::RevocationAssumed) =>
-            {
-                heartbeat.topic_partitions = Some(Vec::new());
-            }
-            ModernOperation::StreamsHeartbeat(_, heartbeat) => {
-                if self.has(GroupMutant::ActiveClosureAssumed) {
-                    heartbeat.active_tasks.iter_mut().for_each(Vec::clear);
-                } else if self.has(GroupMutant::StandbyClosureAssumed) {
-                    heartbeat.standby_tasks.iter_mut().for_each(Vec::clear);
-                } else if self.has(GroupMutant::ProcessIgnored) {
-                    heartbeat.process_id = Some(heartbeat.member_id.clone());
-                }
-            }
-            ModernOperation::ShareState(call)
-                if !call.is_open && self.has(GroupMutant::StateEpochUnchecked) =>
-            {
-                call.state.state_epoch = self.shares.last_state_epoch(call);
-            }
-            _ => {}
         }
     }
 }

@@ -16,7 +16,6 @@ use crate::coordinator::modern;
 use crate::distributions::Distributions;
 use crate::member::REQUEST_TIMEOUT_MS;
 use crate::metadata::{GROUP, GroupPartition, topic_id, topic_with};
-use crate::mutant::GroupMutant;
 use crate::records::{RecordHistory, RecordLock};
 use crate::world::{GroupCaller, GroupWorld, GroupWorldEvent};
 
@@ -114,13 +113,6 @@ impl SharedTopics {
             },
         };
         Self { rules, logs: BTreeMap::new(), leaders: Vec::new() }
-    }
-
-    /// Returns the highest state epoch that any leader of the call's partition has.
-    pub(crate) fn last_state_epoch(&self, call: &ShareStateCall) -> i32 {
-        let partition = (topic_with(call.topic_id), call.partition);
-        let leaders = self.leaders.iter().filter(|leader| leader.partition == partition);
-        leaders.filter_map(|leader| Some(leader.opened.as_ref()?.state.state_epoch)).max().unwrap_or(0)
     }
 }
 
@@ -288,12 +280,7 @@ impl GroupWorld {
         }
         match result.map(|response| *response) {
             Ok(ModernResponse::ShareState(result)) if self.shares.leaders[leader].opened.is_none() => {
-                let mut state = result.state;
-                if self.has(GroupMutant::IncompleteForgotten) {
-                    state.pending.clear();
-                } else if self.has(GroupMutant::DeliveryCountsReset) {
-                    state.pending.iter_mut().for_each(|range| range.delivery_count = 0);
-                }
+                let state = result.state;
                 let machine = SharePartition::new(
                     self.shares.rules,
                     state.end_offset.max(0),
@@ -360,8 +347,6 @@ impl GroupWorld {
         call: &ShareCall,
     ) -> Result<DeferredShareReply, ErrorCode> {
         let (now, number) = (self.now, self.next_number());
-        let (confirms_early, trusts_sender) =
-            (self.has(GroupMutant::ConfirmBeforeStored), self.has(GroupMutant::HolderUnchecked));
         let led = &mut self.shares.leaders[leader];
         let opened = led.opened.as_mut().ok_or(ErrorCode::NotLeaderOrFollower)?;
         let log = self.shares.logs.get_mut(&led.partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
@@ -378,12 +363,8 @@ impl GroupWorld {
         };
         match *call {
             ShareCall::Acknowledge(range) => {
-                let holder = log.records[range.first as usize].holder(load, now);
-                let sender = holder
-                    .filter(|_| trusts_sender && range.action == AcknowledgeType::Release)
-                    .unwrap_or(member);
-                machine.acknowledge(&self.members[sender].id, &[range], now).map_err(|error| error.code)?;
-                reply.revision = if confirms_early { 0 } else { machine.revision() };
+                machine.acknowledge(&self.members[member].id, &[range], now).map_err(|error| error.code)?;
+                reply.revision = machine.revision();
                 reply.acknowledged = Some(range);
                 self.update_records(leader, range.first, range.last, |record| {
                     record.on_acknowledged(range.action, lock)

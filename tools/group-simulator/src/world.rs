@@ -6,14 +6,13 @@ use chronik_base::{ErrorCode, Random};
 use chronik_coordinator::{
     ComputedAssignment, GroupRequest, GroupResponse, GroupSettings, GroupType, WriteToken,
 };
+use chronik_simulation_host::{time, trace};
 
 use crate::coordinator::{CoordinatorProcess, OffsetsLog};
 use crate::distributions::Distributions;
 use crate::member::MemberProcess;
 use crate::metadata::{GroupPartition, HEARTBEAT_MS, SESSION_MS, SimulatedMetadata};
-use crate::mutant::GroupMutant;
 use crate::shares::{ShareCall, ShareReply, SharedTopics};
-use crate::trace::Trace;
 
 const FAULTS_END_MS: u64 = 8_000;
 /// How long the group may take to settle after that.
@@ -58,7 +57,6 @@ pub(crate) enum GroupWorldEvent {
 pub(crate) struct GroupWorld {
     pub(crate) now: u64,
     pub(crate) random: Random,
-    pub(crate) trace: Trace,
     pub(crate) group_type: GroupType,
     /// Of 1,000 starting members, how many use the classic protocol.
     pub(crate) classic_share: u64,
@@ -71,11 +69,9 @@ pub(crate) struct GroupWorld {
     pub(crate) shares: SharedTopics,
     /// The highest offsets whose commit was acknowledged.
     pub(crate) offsets: BTreeMap<GroupPartition, i64>,
-    pub(crate) violation: Option<String>,
     pub(crate) acknowledged: u64,
     pub(crate) reads: u64,
     pub(crate) failovers: u64,
-    mutant: Option<GroupMutant>,
     events: BTreeMap<(u64, u64), GroupWorldEvent>,
     numbers: u64,
     /// Of 1,000 messages, how many are lost, and how many are delayed.
@@ -85,12 +81,10 @@ pub(crate) struct GroupWorld {
 }
 
 impl GroupWorld {
-    pub(crate) fn new(seed: u64, mutant: Option<GroupMutant>, trace: bool) -> Self {
+    pub(crate) fn new(seed: u64) -> Self {
         let mut random = Random::new(seed);
-        // The fixed seeds and the mutants were checked with histories that start at the second number.
-        random.u64();
         let types = [GroupType::Consumer, GroupType::Consumer, GroupType::Share, GroupType::Streams];
-        let group_type = mutant.map_or(types[(seed % 4) as usize], GroupMutant::group_type);
+        let group_type = types[(seed % 4) as usize];
         let is_migrating = group_type == GroupType::Consumer && seed % 4 == 1;
         let settings = GroupSettings {
             session_timeout_ms: SESSION_MS,
@@ -105,7 +99,6 @@ impl GroupWorld {
         let most = if group_type == GroupType::Share { 2 } else { 6 };
         Self {
             now: 0,
-            trace: Trace::new(trace),
             group_type,
             classic_share: if is_migrating { random.between(400, 850) } else { 0 },
             metadata: SimulatedMetadata { partitions: [random.between(1, most) as i32, second, 0], settings },
@@ -114,11 +107,9 @@ impl GroupWorld {
             members: Vec::new(),
             shares: SharedTopics::new(&mut random),
             offsets: BTreeMap::new(),
-            violation: None,
             acknowledged: 0,
             reads: 0,
             failovers: 0,
-            mutant,
             events: BTreeMap::new(),
             numbers: 0,
             loss: random.below(4) * 20,
@@ -138,9 +129,11 @@ impl GroupWorld {
         }
         self.within(1_000, GroupWorldEvent::Fault);
         self.after(FAULTS_END_MS, GroupWorldEvent::CheckSettled);
-        while self.violation.is_none() && self.settled_checks < SETTLED_CHECKS {
+        while self.settled_checks < SETTLED_CHECKS {
             let Some(((at, _), event)) = self.events.pop_first() else { return };
             self.now = at;
+            time::advance(at * 1_000);
+            trace::record(&self.numbers.to_le_bytes());
             self.tick_coordinators();
             self.handle(event);
         }
@@ -201,10 +194,6 @@ impl GroupWorld {
         }
     }
 
-    pub(crate) fn has(&self, mutant: GroupMutant) -> bool {
-        self.mutant == Some(mutant)
-    }
-
     pub(crate) fn has_faults(&self) -> bool {
         self.now < FAULTS_END_MS
     }
@@ -214,13 +203,14 @@ impl GroupWorld {
         self.has_faults() && self.random.per_mille(of_1000)
     }
 
-    pub(crate) fn fail(&mut self, text: String) {
-        self.trace.line(self.now * 1000, || format!("VIOLATION {text}"));
-        self.violation.get_or_insert(text);
+    pub(crate) fn fail(&self, text: String) {
+        trace::fail(text)
     }
 
-    pub(crate) fn note(&mut self, line: impl FnOnce() -> String) {
-        self.trace.line(self.now * 1000, line);
+    pub(crate) fn note(&self, line: impl FnOnce() -> String) {
+        if trace::is_printed() {
+            trace::note(line());
+        }
     }
 
     /// Returns a number that is higher than all earlier ones.

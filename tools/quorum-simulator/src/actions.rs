@@ -3,6 +3,7 @@
 use chronik_base::Clock;
 use chronik_quorum::{RecoveryOptions, read_metadata, recover, set_cluster_id};
 use chronik_simulated_disk::Crash;
+use chronik_simulation_host::trace::fail;
 
 use crate::checker::Licence;
 use crate::scenario::Cluster;
@@ -84,7 +85,7 @@ impl Cluster {
         leader().into_iter().for_each(|leader| self.world.kill(leader, Crash::Kill));
         sleep_ms(FAILOVER_MS).await;
         if leader().is_none() {
-            self.world.state().checker.fail(format!("there is no leader {FAILOVER_MS} ms after a kill"));
+            fail(format_args!("there is no leader {FAILOVER_MS} ms after a kill"));
         }
     }
 
@@ -181,10 +182,7 @@ impl Cluster {
         for copy in &copies {
             if let Some(id) = cluster_id {
                 if let Err(error) = set_cluster_id(&world.data_dir(*copy), id) {
-                    return world
-                        .state()
-                        .checker
-                        .fail(format!("failed to assign a new cluster id to a copy: {error}"));
+                    fail(format_args!("failed to assign a new cluster id to a copy: {error}"));
                 }
                 world.with(*copy, |copy| copy.volume.cluster_id = Some(id));
             }
@@ -196,8 +194,7 @@ impl Cluster {
         let deadline = world.now() + 30_000;
         while let Err(why) = self.agreement(&copies, &copies).await {
             if world.now() > deadline {
-                world.state().checker.fail(format!("the copy does not converge: {why}"));
-                break;
+                fail(format_args!("the copy does not converge: {why}"));
             }
             sleep_ms(200).await;
         }
@@ -226,7 +223,7 @@ impl Cluster {
             |quorum: chronik_quorum::Quorum| quorum.broker_epoch() == epoch && quorum.not_ready().is_none();
         if world.with(copy, |copy| copy.process.is_some()) || !self.quorum(original).is_some_and(is_unchanged)
         {
-            world.state().checker.fail(format!("a second process with the id {node} was not rejected"));
+            fail(format_args!("a second process with the id {node} was not rejected"));
         }
         world.kill(copy, Crash::PowerLoss);
     }
@@ -320,7 +317,7 @@ impl Cluster {
         let licence = Licence::Takeover(image.next_producer_id() + 1);
         world.state().checker.allow_loss(licence, |topic| image.topic_by_id(topic).is_some());
         if let Err(why) = quorum.promote().await {
-            return world.state().checker.fail(format!("failed to promote a follower: {why}"));
+            fail(format_args!("failed to promote a follower: {why}"));
         }
         self.observers.retain(|other| *other != machine);
         self.observers.push(std::mem::replace(&mut self.voters[0], machine));
@@ -349,7 +346,7 @@ impl Cluster {
             recover(&data_dir, RecoveryOptions { node, now_ms: world.wall_ms(), epoch_id: world.uuid() })
         });
         if let Err(error) = recovered {
-            world.state().checker.fail(format!("failed to recover node {node}: {error}"));
+            fail(format_args!("failed to recover node {node}: {error}"));
         }
         self.set_peers(&lost);
         world.start(survivor);

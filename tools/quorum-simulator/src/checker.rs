@@ -5,24 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use chronik_base::{NodeId, Uuid};
 use chronik_identity::Process;
 use chronik_meta::{Image, MetaOffset};
-
-/// The result of a seed.
-#[derive(Clone, Debug, Default)]
-pub struct Outcome {
-    /// The first invariant that was violated.
-    pub violation: Option<String>,
-    /// A hash of every frame and its time.
-    pub trace: u32,
-    pub acknowledged: u64,
-    /// How often a node discarded its metadata.
-    pub discarded: u64,
-}
-
-impl Outcome {
-    pub fn failed(why: &str) -> Self {
-        Self { violation: Some(why.to_owned()), ..Self::default() }
-    }
-}
+use chronik_simulation_host::trace::{fail, record};
 
 /// The data loss that an operator action permits until the cluster has converged again.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -38,7 +21,7 @@ pub enum Licence {
 
 #[derive(Default)]
 pub struct Checker {
-    pub outcome: Outcome,
+    pub acknowledged: u64,
     pub licence: Licence,
     /// Whether clients are paused.
     pub is_quiet: bool,
@@ -54,11 +37,6 @@ pub struct Checker {
 }
 
 impl Checker {
-    pub fn fail(&mut self, why: String) {
-        tracing::error!("{why}");
-        self.outcome.violation.get_or_insert(why);
-    }
-
     pub fn required(&self) -> Vec<Uuid> {
         self.required.clone()
     }
@@ -73,18 +51,17 @@ impl Checker {
     pub fn on_image(&mut self, node: NodeId, image: &Image) {
         let (cluster, offset) = (image.cluster_id(), image.offset());
         if !cluster.is_zero() && *self.cluster_id.get_or_insert(cluster) != cluster {
-            self.fail(format!("node {node} is in a second cluster"));
+            fail(format_args!("node {node} is in a second cluster"));
         }
         let hash = crc32c::crc32c(&image.encode());
         if self.licence == Licence::None && *self.history.entry(offset).or_insert(hash) != hash {
-            self.fail(format!("node {node} has a different image at offset {offset} than an earlier node"));
+            fail(format_args!("node {node} has a different image at offset {offset} than an earlier node"));
         }
     }
 
     /// Checks that no frame from another cluster or a replaced incarnation is delivered.
     pub fn on_frame(
         &mut self,
-        now_ms: u64,
         sender: &Process,
         (to, cluster): (NodeId, Uuid),
         is_stale: bool,
@@ -92,19 +69,17 @@ impl Checker {
         payload: &[u8],
     ) {
         let from = sender.node_id;
-        tracing::trace!("{now_ms:>6} ms: kind {kind} from {from} to {to}");
-        let head = [&now_ms.to_le_bytes()[..], &from.to_le_bytes(), &to.to_le_bytes(), &[kind]].concat();
-        self.outcome.trace = crc32c::crc32c_append(crc32c::crc32c_append(self.outcome.trace, &head), payload);
+        record(&[&from.to_le_bytes()[..], &to.to_le_bytes(), &[kind], payload].concat());
         if !cluster.is_zero() && !sender.cluster_id.is_zero() && cluster != sender.cluster_id {
-            self.fail(format!("node {to} accepted a frame from node {from} of another cluster"));
+            fail(format_args!("node {to} accepted a frame from node {from} of another cluster"));
         }
         if is_stale {
-            self.fail(format!("node {to} accepted a frame from a replaced incarnation of node {from}"));
+            fail(format_args!("node {to} accepted a frame from a replaced incarnation of node {from}"));
         }
     }
 
     pub fn on_acknowledged(&mut self, node: NodeId, topic: Uuid, image: &Image) {
-        self.outcome.acknowledged += 1;
+        self.acknowledged += 1;
         let must_survive = match self.licence {
             Licence::None => true,
             Licence::Restore => return,
@@ -113,7 +88,7 @@ impl Checker {
         if image.topic_by_id(&topic).is_some() && must_survive {
             self.required.push(topic);
         } else if self.licence == Licence::None {
-            self.fail(format!("node {node} acknowledges a topic that it doesn't have"));
+            fail(format_args!("node {node} acknowledges a topic that it doesn't have"));
         }
     }
 
@@ -121,7 +96,7 @@ impl Checker {
     pub fn on_read(&mut self, node: NodeId, image: &Image, before: &[Uuid]) {
         let is_missing = |topic: &Uuid| image.topic_by_id(topic).is_none() && self.required.contains(topic);
         if self.licence == Licence::None && before.iter().any(is_missing) {
-            self.fail(format!("node {node} has caught up, and lacks an acknowledged topic"));
+            fail(format_args!("node {node} has caught up, and lacks an acknowledged topic"));
         }
     }
 
@@ -130,10 +105,10 @@ impl Checker {
     pub fn on_converged(&mut self, image: &Image, before: &[Uuid]) {
         let lost = before.iter().filter(|topic| image.topic_by_id(topic).is_none()).count();
         if lost > 0 {
-            self.fail(format!("{lost} acknowledged topics are lost, with the licence {:?}", self.licence));
+            fail(format_args!("{lost} acknowledged topics are lost, with the licence {:?}", self.licence));
         }
         if self.of_copies.iter().any(|topic| image.topic_by_id(topic).is_some()) {
-            self.fail("a topic that was created in a copy is in the original".to_owned());
+            fail("a topic that was created in a copy is in the original");
         }
         if std::mem::take(&mut self.licence) != Licence::None {
             self.history.clear();

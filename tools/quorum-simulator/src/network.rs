@@ -6,8 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_base::{BoxFuture, CallError, NodeId, Transport, Uuid};
 use chronik_identity::{AdmissionControl, AdmissionDecision, Conflict, PeerConnectionId};
-use chronik_quorum::{ConnectionEvent, Mutant};
+use chronik_quorum::ConnectionEvent;
 use chronik_simulated_disk::Crash;
+use chronik_simulation_host::trace::fail;
 
 use crate::world::{MachineId, Role, State, World, sleep_ms};
 
@@ -155,7 +156,7 @@ impl State {
             return;
         };
         if self.checker.is_rehearsal && self.machines[from].is_copy != self.machines[to].is_copy {
-            return self.checker.fail(format!(
+            fail(format_args!(
                 "a rehearsal and its original are connected: machine {from} dials machine {to}"
             ));
         }
@@ -187,7 +188,6 @@ impl State {
                     self.network.evict(&evict);
                     continue;
                 }
-                _ if Mutant::NoAdmissionControl.is_planted() => continue,
                 AdmissionDecision::Wait => {}
                 AdmissionDecision::Reject { conflict, .. } => {
                     self.network.waiting.remove(&(dialler, theirs.incarnation));
@@ -304,7 +304,7 @@ impl World {
                 receiver.identity.cluster_id,
                 receiver.replaced.contains(&sender.incarnation),
             );
-            state.checker.on_frame(self.now(), &sender, (key.1, cluster), is_stale, kind, &payload);
+            state.checker.on_frame(&sender, (key.1, cluster), is_stale, kind, &payload);
             (quorum.ok_or_else(disconnected)?, sender)
         };
         // The receiver continues if the caller gives up.

@@ -8,6 +8,8 @@ use chronik_identity::{AddressBook, AddressConfig, AdmissionControl};
 use chronik_meta::{Command, Endpoint, Image, feature_endpoints};
 use chronik_quorum::{Quorum, QuorumDataDir, QuorumMode, QuorumOptions, RegistrationOptions, Restart};
 use chronik_simulated_disk::Crash;
+use chronik_simulation_host::reach::reach;
+use chronik_simulation_host::trace::fail;
 use tokio::task::JoinSet;
 
 use crate::network::Socket;
@@ -149,7 +151,7 @@ impl World {
             Err(error) => {
                 let mut state = self.state();
                 if state.process(incarnation).is_some() {
-                    state.checker.fail(format!("node {node} failed to start: {error}"));
+                    fail(format_args!("node {node} failed to start: {error}"));
                 }
                 return;
             }
@@ -165,7 +167,7 @@ impl World {
         }
         let repair = async {
             quorum.must_distrust_replicas().await;
-            self.state().checker.outcome.discarded += 1;
+            reach("a node discards its metadata");
             quorum.replicas_distrusted();
         };
         tokio::join!(repair, self.use_quorum(incarnation, node, &quorum));

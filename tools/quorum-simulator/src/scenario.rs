@@ -8,8 +8,8 @@ use chronik_base::NodeId;
 use chronik_meta::Image;
 use chronik_quorum::Quorum;
 use chronik_simulated_disk::Crash;
+use chronik_simulation_host::trace::fail;
 
-use crate::checker::Outcome;
 use crate::world::{MachineId, Role, World, sleep_ms};
 
 const EPISODES: usize = 2;
@@ -26,22 +26,16 @@ pub struct Cluster {
     pub is_standalone: bool,
 }
 
-pub async fn run(seed: u64) -> Outcome {
+/// Runs a seed, and returns its summary.
+pub async fn run(seed: u64) -> String {
     let world = World::new(seed);
-    let network = tokio::spawn(world.clone().run_network());
+    tokio::spawn(world.clone().run_network());
     let mut cluster = Cluster::start(&world).await;
     for _ in 0..EPISODES {
-        if world.state().checker.outcome.violation.is_none() {
-            cluster.act().await;
-            cluster.converge().await;
-        }
+        cluster.act().await;
+        cluster.converge().await;
     }
-    network.abort();
-    let machines = world.state().machines.len();
-    (0..machines).for_each(|machine| world.kill(machine, Crash::Kill));
-    // Lets the quorums close, which frees them.
-    sleep_ms(100).await;
-    world.state().checker.outcome.clone()
+    format!("{} acknowledgements", world.state().checker.acknowledged)
 }
 
 impl Cluster {
@@ -194,9 +188,9 @@ impl Cluster {
                 Ok(image) => break (image, required),
                 Err(why) if world.now() >= deadline => {
                     for quorum in self.members().into_iter().filter_map(|machine| self.quorum(machine)) {
-                        tracing::info!("{:?}", quorum.status());
+                        world.log(format_args!("{:?}", quorum.status()));
                     }
-                    return world.state().checker.fail(format!("the cluster does not converge: {why}"));
+                    fail(format_args!("the cluster does not converge: {why}"));
                 }
                 Err(_) => {}
             }

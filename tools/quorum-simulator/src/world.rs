@@ -126,7 +126,7 @@ impl World {
     }
 
     pub fn log(&self, event: std::fmt::Arguments<'_>) {
-        tracing::info!("{:>6} ms: {event}", self.now());
+        chronik_simulation_host::trace::note(event);
     }
 
     fn next(&self) -> u64 {

@@ -80,9 +80,6 @@ impl StatusReporter {
 
     /// Returns the state of this node's disk and logs.
     fn storage(&self) -> StorageStatus {
-        if chronik_base::mutant::is_planted("FailedDiskUnreported") {
-            return StorageStatus::default();
-        }
         let remedy = match self.replicas.storage().state() {
             StorageState::Writable => None,
             StorageState::Full => Some(self.replicas.storage().shortage().remedy().to_owned()),

@@ -5,8 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use chronik_base::{Capacity, ErrorCode, mutant};
-use chronik_context::topic_names::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use chronik_base::{Capacity, ErrorCode};
 use chronik_coordinator::{Now, RequestId, RequestSource, TransactionalWrite, WriteToken};
 use chronik_log::VerificationGuard;
 use chronik_partitions::{Acks, ProduceCompletion, ProduceWait};
@@ -222,17 +221,13 @@ impl<K: CoordinatorHooks> Shard<K> {
                 Err(error) => self.complain(coordinators, &error),
             }
         }
-        if wait.finish_submitting()
-            || (mutant::is_planted("DecideBeforeDurable") && self.partition.topic == TRANSACTIONS_TOPIC)
-        {
+        if wait.finish_submitting() {
             return WriteStart::Ended(outcome(&wait, count));
         }
         let (shard, weak) = (self.clone(), Arc::downgrade(coordinators));
         coordinators.runtime.spawn(async move {
             ProduceCompletion(wait.clone()).await;
-            let ignores_errors =
-                mutant::is_planted("CommitAtDeposed") && shard.partition.topic == OFFSETS_TOPIC;
-            let result = if ignores_errors { Ok(()) } else { outcome(&wait, count) };
+            let result = outcome(&wait, count);
             if let Some(coordinators) = weak.upgrade() {
                 shard.handle_event(&coordinators, K::persisted(token, result));
             }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_base::{Chunk, ErrorCode, NodeId, mutant};
+use chronik_base::{Chunk, ErrorCode, NodeId};
 use chronik_coordinator::share_partition::{DeliveryRange, RecordAcquisition};
 use chronik_log::PartitionKey;
 use chronik_partitions::{FetchWait, WatermarkAdvanced};
@@ -128,7 +128,7 @@ impl ShareFetch {
 
     /// Returns whether the member has closed its session or its connection.
     fn is_abandoned(&self) -> bool {
-        self.session.is_closed() || (self.connection.is_closed() && !mutant::is_planted("ClosedPollDelivers"))
+        self.session.is_closed() || self.connection.is_closed()
     }
 
     fn revert(&mut self) {
@@ -167,7 +167,7 @@ impl ShareFetch {
                 () = WatermarkAdvanced(wait.clone()) => {}
                 () = tokio::time::sleep_until(started + self.limits.max_wait.max(floor)) => break,
                 () = tokio::time::sleep(retry_in), if retry_in < Duration::MAX => {}
-                () = self.connection.closed(), if !mutant::is_planted("ClosedPollDelivers") => break,
+                () = self.connection.closed() => break,
                 () = node.closing() => break,
             }
         }

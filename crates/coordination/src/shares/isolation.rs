@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::{NodeId, Transport, mutant, random};
+use chronik_base::{NodeId, Transport, random};
 use chronik_context::node_calls::PAUSE_SHARE_MEMBER;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
@@ -50,7 +50,7 @@ impl ShareGroups {
     /// Pauses a member that has acquired a last delivery. Returns whether the record may be delivered.
     pub(super) async fn isolate(self: &Arc<Self>, session: &ShareSession) -> bool {
         let (node, id, started) = (self.groups.node.id, random::u64(), Instant::now());
-        while !mutant::is_planted("MemberNotPaused") {
+        loop {
             let held = self.call_all(session, id, false).await;
             if self.is_paused(session, node) || session.is_closed() {
                 self.call_all(session, id, true).await;

@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::{ErrorCode, NodeId, TopicPartition, Transport, mutant};
+use chronik_base::{ErrorCode, NodeId, TopicPartition, Transport};
 use chronik_context::BorrowingFuture;
 use chronik_context::node_calls::WRITE_MARKERS;
 use chronik_context::text::{arc, text};
@@ -219,9 +219,6 @@ pub fn write_markers<'a>(
             let waiter = wait.waiter(slot);
             let topic = replicas.topics().by_name(&partition.topic).ok_or(ErrorCode::UnknownTopicOrPartition);
             match topic.and_then(|topic| topic.led(partition.partition).cloned()) {
-                _ if mutant::is_planted("PartitionOmitted") && marker.commit && slot == 1 => {
-                    waiter.settle_now(ErrorCode::None)
-                }
                 Ok(found) => {
                     // An error is reported through the waiter.
                     if let Ok(Some(_)) = found.append_marker(marker, waiter, time) {
@@ -243,7 +240,7 @@ pub fn write_markers<'a>(
             let ended = Event::TransactionEnded {
                 producer_id: marker.producer_id,
                 next_epoch: marker.next_epoch(),
-                is_committed: marker.commit || mutant::is_planted("OffsetsOfAborted"),
+                is_committed: marker.commit,
             };
             groups.transaction_ended(partition, ended);
         }

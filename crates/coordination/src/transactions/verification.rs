@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::{ErrorCode, TopicPartition, Transport, mutant};
+use chronik_base::{ErrorCode, TopicPartition, Transport};
 use chronik_context::BorrowingFuture;
 use chronik_context::node_calls::JOIN_TRANSACTION;
 use chronik_context::text::{arc, text};
@@ -142,9 +142,6 @@ impl Transactions {
         for pending in appends {
             match joined {
                 Ok(()) => pending.append(self, Some(guard)),
-                Err(ErrorCode::InvalidProducerEpoch) if mutant::is_planted("FencedAtCoordinatorOnly") => {
-                    pending.append(self, Some(guard))
-                }
                 Err(error) => pending.refuse(guard, error),
             }
         }

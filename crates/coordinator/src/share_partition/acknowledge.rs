@@ -1,6 +1,6 @@
 //! Ends deliveries: acknowledgements, expired locks, retries and dead letters.
 
-use chronik_base::{ErrorCode, Random, mutant};
+use chronik_base::{ErrorCode, Random};
 
 use super::pages::{StoredRange, StoredState};
 use super::rules::{
@@ -102,7 +102,6 @@ impl SharePartition {
         self.complete(range);
         *match cause {
             _ if is_written => &mut self.totals.dead_lettered,
-            _ if mutant::is_planted("DropNotCounted") => return,
             DeadLetterCause::Rejected => &mut self.totals.rejected,
             DeadLetterCause::DeliveryLimit => &mut self.totals.delivery_limit,
         } += range.count();

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chronik_base::{Timestamp, mutant};
+use chronik_base::Timestamp;
 
 use super::pages::{StoredRange, StoredState};
 use super::rules::DeliveryRange;
@@ -55,9 +55,6 @@ impl RecordAcquisition {
     /// Returns the records of the current partition, and starts on the next.
     pub fn finish_partition(&mut self) -> Vec<DeliveryRange> {
         (self.cursor, self.is_stopped, self.excludes_unread) = (0, false, false);
-        if mutant::is_planted("LimitPerPartition") {
-            (self.count, self.response_max, self.is_last) = (0, i64::MAX, false);
-        }
         std::mem::take(&mut self.acquired)
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_base::{Capacity, Timestamp, mutant};
+use chronik_base::{Capacity, Timestamp};
 use chronik_protocol::messages::share_group_records::SharePage;
 
 /// The maximum number of ranges in a page.
@@ -287,7 +287,7 @@ fn decode(mut bytes: &[u8]) -> Option<Vec<StoredRange>> {
         };
         if range.state == StoredState::Delayed {
             due_ms ^= get()?.cast_signed();
-            range.due_ms = if mutant::is_planted("DueTimeForgotten") { 0 } else { due_ms };
+            range.due_ms = due_ms;
         }
         ranges.push(range);
     }

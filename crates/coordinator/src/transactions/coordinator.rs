@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use chronik_base::{ErrorCode, Timestamp, TopicPartition, mutant};
+use chronik_base::{ErrorCode, Timestamp, TopicPartition};
 
 use super::event::{EndingId, TransactionAction, TransactionEvent, TransactionRequest, TransactionResponse};
 use super::record::{TransactionRecord, TransactionState, TransactionValue};
@@ -275,11 +275,7 @@ impl TransactionCoordinator {
             TransactionRequest::List(filter) => RequestOutcome::Respond(self.list(filter)),
         };
         match step {
-            RequestOutcome::Respond(response)
-                if response.is_final() && !mutant::is_planted("StaleCoordinatorResponds") =>
-            {
-                self.confirm(waiting.id, response)
-            }
+            RequestOutcome::Respond(response) if response.is_final() => self.confirm(waiting.id, response),
             RequestOutcome::Respond(response) => self.reply(waiting.id, response),
             RequestOutcome::Writing => {}
             RequestOutcome::NeedsProducerId => {
@@ -472,10 +468,7 @@ impl TransactionCoordinator {
             self.next_ending += 1;
             self.endings.insert(ending, id.clone());
             let partitions: Vec<_> = value.partitions.iter().cloned().collect();
-            let mut marker = value.marker();
-            if mutant::is_planted("TimeoutAbortsCommit") {
-                marker.commit &= self.now.wall_ms - value.started_ms < value.timeout_ms.into();
-            }
+            let marker = value.marker();
             transaction.ending = Some((ending, value.partitions.clone()));
             if partitions.is_empty() {
                 return self.marked(ending, &[]);

@@ -1,6 +1,6 @@
 //! EndTxn: the decision to commit or to abort.
 
-use chronik_base::{ErrorCode, Timestamp, mutant};
+use chronik_base::{ErrorCode, Timestamp};
 
 use super::coordinator::{RequestOutcome, TransactionCoordinator};
 use super::event::{EndRequest, Marker, ProducerIdAndEpoch, TransactionResponse};
@@ -87,7 +87,7 @@ impl TransactionCoordinator {
 /// | CompleteCommit | rejected | executed | same response | rejected |
 fn classify_end(value: &TransactionValue, request: &EndRequest, is_changing: bool) -> EndTxnVerdict {
     let producer = request.producer;
-    let is_current = producer == value.producer() || mutant::is_planted("OldEndTaken");
+    let is_current = producer == value.producer();
     // The epoch was bumped by the end of this producer's transaction. If the last transaction instead ended without a
     // bump, by a client that keeps its epoch, that client has fenced this one.
     let next_epoch = value.client_version >= 2 && producer.epoch.checked_add(1) == Some(value.producer_epoch);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_access::{Operation, ResourceKind};
-use chronik_base::{Timestamp, TopicPartition, Uuid, mutant};
+use chronik_base::{Timestamp, TopicPartition, Uuid};
 use chronik_meta::{Image, Link, LinkCommand, MirrorState, MirrorTransition};
 use chronik_status::{CUTOVER_TIMEOUT_MAX_MS, LinkSyncStatus};
 use tokio::time::{Instant, sleep};
@@ -91,9 +91,6 @@ async fn advance(
     }
     let topics = topics_in(&image, link.id, state);
     let reports = syncer.reporter.collect(&image, &topics).await;
-    if mutant::is_planted("PromoteSkipsDrain") {
-        return start_sealing(context, &topics, &reports).await.map(|()| DrainStep::Seal);
-    }
     let source = context.sources.of(link).map_err(|error| error.to_string())?;
     let names: Vec<&str> = topics.iter().map(|(topic, _)| &*topic.name).collect();
     let metadata = source.metadata(Some(&names)).await.map_err(|error| error.to_string())?;

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_base::{Timestamp, mutant};
+use chronik_base::Timestamp;
 use chronik_log::{ReadError, ReadRequest};
 use chronik_partitions::Partition;
 use chronik_records::{Batch, BatchHeader, DEFAULT_MAX_DECOMPRESSED_BYTES, Record, TimestampType};
@@ -28,9 +28,6 @@ pub(super) struct ExpectedBatch {
 impl ExpectedBatch {
     /// Returns whether the batch is committed here, once that is decided.
     pub(super) async fn await_commit(self, context: &LinkContext, partition: &Arc<Partition>) -> bool {
-        if mutant::is_planted("ForwardAcksEarly") {
-            return true;
-        }
         if !partition.wait_until_mirrored(self.header.next_offset()).await {
             return false;
         }

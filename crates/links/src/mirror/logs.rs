@@ -3,10 +3,9 @@
 use std::mem;
 use std::sync::Arc;
 
-use chronik_base::mutant;
 use chronik_log::{PartitionKey, ReadRequest};
 use chronik_meta::MirrorEnd;
-use chronik_partitions::{MirrorPosition, MirrorWriteError, Partition, Replicas, WriteSource};
+use chronik_partitions::{MirrorPosition, MirrorWriteError, Partition, Replicas};
 use chronik_records::BatchHeader;
 
 use super::job::MirrorLogs;
@@ -57,7 +56,7 @@ impl HostedMirrorLogs {
         let Some(position) = position_of(&partition) else { return false };
         let open = partition.open_transactions(MirrorEnd::ABORTED_MAX);
         let mut problem = None;
-        if !open.is_empty() && !mutant::is_planted("FailoverKeepsTransactions") {
+        if !open.is_empty() {
             // First, because the markers may be committed and reported at once.
             progress.lock().note_aborted(open);
             self.has_written = true;
@@ -71,11 +70,7 @@ impl HostedMirrorLogs {
 
 /// Returns the position that decides whether a partition is sealed.
 pub(super) fn position_of(partition: &Partition) -> Option<MirrorPosition> {
-    let mut position = partition.mirror_position()?;
-    if mutant::is_planted("FailoverKeepsTransactions") && partition.write_source() == WriteSource::Sealing {
-        position.sealed_end = Some(position.log_end).filter(|end| *end == position.high_watermark);
-    }
-    Some(position)
+    partition.mirror_position()
 }
 
 fn hosted(replicas: &Replicas, key: PartitionKey) -> Option<Arc<Partition>> {

@@ -4,7 +4,6 @@
 //! reuses both after a restore from a backup, so the mirror's last batch is also fetched again and compared.
 //! A low high watermark alone is normal after an election.
 
-use chronik_base::mutant;
 use chronik_meta::MirrorStopCause;
 use chronik_partitions::{MirrorPosition, SourceBatchError, SourceBatchFault};
 use chronik_records::BatchHeader;
@@ -94,12 +93,12 @@ impl MirrorValidation {
         let log_end = self.position.log_end;
         if found.start > log_end {
             // A first copy begins wherever the source does.
-            if (log_end == 0 && !self.was_caught_up) || mutant::is_planted("LinkSkipsRetentionGap") {
+            if log_end == 0 && !self.was_caught_up {
                 return Ok(None);
             }
             return Err(MirrorSetback::Stop((MirrorStopCause::RetentionOvertook, Some(found.start))));
         }
-        if log_end == 0 || mutant::is_planted("LinkSkipsEpochCheck") {
+        if log_end == 0 {
             return Ok(None);
         }
         self.judge_end(found)

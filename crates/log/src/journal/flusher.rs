@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use chronik_base::invariant;
 use chronik_base::sync::{Condvar, Mutex, MutexGuard};
-use chronik_base::{invariant, mutant};
 
 use super::Journal;
 use super::bulk::{BulkFlushes, FlushPoint};
@@ -240,7 +240,7 @@ impl FlushCoordinator {
         state.unflushed.since_ms.get_or_insert(now_ms);
         state.written = state.written.max(sequence);
         state.waits &= !wakes;
-        wakes |= self.is_due(state) && !mutant::is_planted("LostWakeup");
+        wakes |= self.is_due(state);
         self.wake_waiters(held);
         if wakes {
             self.wake.notify_one();

@@ -3,8 +3,6 @@
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
-use chronik_base::mutant;
-
 use super::Journal;
 
 const TICK_MS: u64 = 100;
@@ -25,7 +23,7 @@ impl Journal {
     /// Runs one tick. Does no I/O.
     fn check_disk(&self, timeout_ms: u64) {
         let monitor = &self.shared.monitor;
-        monitor.tick(if mutant::is_planted("HungDiskUnnoticed") { 0 } else { TICK_MS });
+        monitor.tick(TICK_MS);
         let (waiting_ms, is_stalled) = (monitor.waiting_ms(), monitor.exceeds(timeout_ms));
         let is_congested = is_stalled || (waiting_ms >= CONGESTED_AFTER_MS && self.is_over_any_limit());
         let delays_others = self.shared.options.has_other_dirs && waiting_ms >= ISOLATED_AFTER_MS;

@@ -32,7 +32,6 @@ use std::any::Any;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
-use chronik_base::mutant;
 use chronik_base::sync::{Mutex, MutexGuard};
 
 use crate::error::LogError;
@@ -221,9 +220,6 @@ impl PartitionLog {
         let mut state = self.lock();
         let end = state.end;
         state.epochs.note(epoch, end);
-        if mutant::is_planted("LoseProducerState") {
-            state.producers.expire(i64::MAX, 0);
-        }
         // The very first epoch has no previous leader that clients could have sent batches to.
         state.led_since = (epoch > 0).then(|| (self.shared.clock.wall_ms(), end));
     }

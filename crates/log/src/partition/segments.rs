@@ -4,8 +4,6 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use chronik_base::mutant;
-
 use super::cached::ReadMode;
 use super::read::ATTEMPTS;
 use super::{LogState, PartitionLog};
@@ -168,9 +166,6 @@ impl PartitionLog {
         }
         found.sort_by_key(|s| s.base);
         let mut lost = self.find_lost_segments(&mut found, active, &names)?;
-        if mutant::is_planted("LostSegmentSkipped") {
-            lost.drain(..).for_each(|base| found.retain(|segment| segment.base != base));
-        }
         let start = self.log_start_offset();
         let is_dir_missing = names.is_empty() && !self.shared.disk.exists(&dir).map_err(io)?;
         let mut state = self.lock();

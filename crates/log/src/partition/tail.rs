@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use chronik_base::{Capacity, ErrorCode, invariant, mutant};
+use chronik_base::{Capacity, ErrorCode, invariant};
 
 use super::state::TailBatch;
 use super::{LogState, PartitionLog, StoredEnd};
@@ -169,9 +169,6 @@ impl PartitionLog {
         state.stored = spilled.stored;
         state.sealed.extend(spilled.sealed);
         state.spilled += batches.len();
-        if memory >= most && mutant::is_planted("SpillSkipsRest") {
-            state.spilled = state.tail.len();
-        }
         for segment in spilled.touched {
             state.note_dirty_segment(segment);
         }

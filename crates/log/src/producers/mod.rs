@@ -11,7 +11,7 @@ mod verdict;
 
 use std::collections::BTreeMap;
 
-use chronik_base::{ErrorCode, mutant};
+use chronik_base::ErrorCode;
 use chronik_records::BatchHeader;
 
 use table::ProducerTable;
@@ -325,7 +325,6 @@ impl PartitionProducers {
             return fits(0);
         }
         if batch.attributes.is_transactional()
-            && !mutant::is_planted("SequenceOfAborted")
             && let Some(ended) = known.ended_at(batch.base_sequence)
             && self.transactions.aborted.may_have(batch.producer_id, ended.last_offset)
         {

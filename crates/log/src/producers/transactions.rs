@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
-use chronik_base::{Capacity, ErrorCode, mutant};
+use chronik_base::{Capacity, ErrorCode};
 use chronik_records::{Batch, BatchHeader, EndTransaction, NO_PRODUCER_ID};
 
 use super::aborted::{Aborted, AbortedIndex};
@@ -211,11 +211,7 @@ impl PartitionTransactions {
     /// Drops history that is obsolete at this high watermark, given that the log is stored up to `stored`. Returns the
     /// first unstable offset.
     pub(crate) fn settle(&mut self, high_watermark: i64, stored: i64) -> Unstable {
-        while self
-            .unsettled
-            .front()
-            .is_some_and(|(marker, _)| *marker < high_watermark || mutant::is_planted("StableBeforeMarker"))
-        {
+        while self.unsettled.front().is_some_and(|(marker, _)| *marker < high_watermark) {
             self.unsettled.pop_front();
         }
         // The next checkpoint records the log's state at that offset or later.
@@ -363,9 +359,7 @@ impl PartitionProducers {
         // From version 2 on, each transaction has its own epoch, and its marker has the next one.
         let has_own_epoch = of.transaction_version >= 2;
         let last_epoch = if has_own_epoch { found.saturating_sub(1) } else { found };
-        self.transactions
-            .guards
-            .remove(producer_id, if mutant::is_planted("MarkerStopsNext") { found } else { last_epoch });
+        self.transactions.guards.remove(producer_id, last_epoch);
         if has_own_epoch {
             // For an unknown producer, record that the marker's epoch is new. Otherwise the marker would invalidate the
             // next transaction's guard.
@@ -380,10 +374,7 @@ impl PartitionProducers {
             return Err(TransactionError::OldCoordinator { producer_id, current, found });
         }
         known.coordinator_epoch = found;
-        if mutant::is_planted("NothingToEnd") && known.transaction.is_none() {
-            return Ok(false);
-        }
-        Ok(!has_own_epoch || of.producer_epoch > known.epoch || mutant::is_planted("MarkerTwice"))
+        Ok(!has_own_epoch || of.producer_epoch > known.epoch)
     }
 
     /// Advances the log start offset to `start`. A transaction with no records left is over even without a marker, as

@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use chronik_base::LogLimiter;
 use chronik_base::sync::Mutex;
-use chronik_base::{LogLimiter, mutant};
 use chronik_context::ImageOrigin;
 use chronik_log::{
     Absence, KnownTopic, LogDir, LogError, PartitionKey, QuarantineReason, StorageFault, StorageState,
@@ -167,7 +167,7 @@ impl Quarantine {
 
     fn may_erase(&self, key: PartitionKey, Removal { before, after, is_continuous }: Removal<'_>) -> bool {
         let (node, dirs) = (self.context.node.id, &self.context.storage.dirs);
-        if is_continuous && is_assigned(before, key, node) || mutant::is_planted("StrayErased") {
+        if is_continuous && is_assigned(before, key, node) {
             return true;
         }
         let log = dirs.partition(&key);

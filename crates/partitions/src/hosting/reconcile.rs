@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use chronik_base::{ErrorCode, TopicId, mutant};
+use chronik_base::{ErrorCode, TopicId};
 use chronik_context::topic_names::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, is_internal};
 use chronik_context::{ImageOrigin, TopicSettings};
 use chronik_log::{DirChoice, LogError, PartitionKey, StorageFault};
@@ -165,7 +165,7 @@ impl Hosting {
                 let missing: Vec<i32> = missing.into_iter().map(|(index, _)| index).collect();
                 // A log whose placement could not be written exists without an owner.
                 let keys = missing.iter().map(|&partition| PartitionKey { topic_id: topic, partition });
-                keys.filter(|key| this.is_stray(&image, key) && !mutant::is_planted("UnownedLogKept"))
+                keys.filter(|key| this.is_stray(&image, key))
                     .for_each(|key| this.quarantine.remove_log(key, Removal::of_strays(&image)));
                 let Some(state) = image.topic_by_id(&topic) else { return };
                 this.reopen(&image, state, &missing);

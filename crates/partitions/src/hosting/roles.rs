@@ -3,7 +3,6 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use chronik_base::mutant;
 use chronik_base::sync::RwLock;
 use chronik_context::topic_names::is_internal;
 use chronik_log::AppendError;
@@ -124,7 +123,7 @@ impl Roles {
 
     /// Schedules a tick, because a lower `min.insync.replicas` may commit records of an idle partition.
     pub(crate) fn settings_changed(&self, partition: &Arc<Partition>) {
-        if partition.is_leader() && !mutant::is_planted("MinIsrAwaitsWrite") {
+        if partition.is_leader() {
             self.timeouts.add(partition);
         }
     }

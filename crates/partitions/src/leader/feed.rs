@@ -11,7 +11,7 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use chronik_base::sync::Mutex;
-use chronik_base::{Capacity, Chunk, LogLimiter, NodeId, mutant};
+use chronik_base::{Capacity, Chunk, LogLimiter, NodeId};
 use chronik_log::{PartitionKey, ReadError, ReadRequest};
 use chronik_peer::{BulkSource, InboundLink, OutFrame};
 use chronik_replica::StreamId;
@@ -278,7 +278,7 @@ impl Feed {
         let log_start = partition.log.log_start_offset();
         let end = partition.log.written_offset();
         // Check this after reading the offsets: a successor's offsets do not apply to records from this leader.
-        if partition.led_epoch() != Some(one.epoch) && !mutant::is_planted("FetchEpochUnchecked") {
+        if partition.led_epoch() != Some(one.epoch) {
             return FeedTurn::Ended;
         }
         if one.next >= end {
@@ -434,9 +434,7 @@ impl FollowerFeed for Feed {
     }
 
     fn forget(&self, key: PartitionKey) {
-        if !mutant::is_planted("FeedKeepsPartition") {
-            self.state.lock().followed.remove(&key);
-        }
+        self.state.lock().followed.remove(&key);
     }
 
     fn end_stream(&self, key: PartitionKey) {

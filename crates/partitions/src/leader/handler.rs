@@ -321,11 +321,7 @@ fn respond(
     // A follower of an earlier version does not restart by itself if its log ends within a batch.
     let may_end_in_batch =
         subscription.log_end == start && (1..partition.log.log_end_offset()).contains(&start);
-    let first = if may_end_in_batch && !chronik_base::mutant::is_planted("CopyStartsInBatch") {
-        first_offset(partition)?
-    } else {
-        start
-    };
+    let first = if may_end_in_batch { first_offset(partition)? } else { start };
     match partition.handle_subscription(follower, first, subscription, now_ms, wakers) {
         SubscriptionResponse::Reset { .. } if !may_discard() => None,
         SubscriptionResponse::Reset { .. } | SubscriptionResponse::Diverged { .. } if start > 0 => Some(

@@ -4,8 +4,8 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use chronik_base::LogLimiter;
 use chronik_base::sync::Mutex;
-use chronik_base::{LogLimiter, mutant};
 use chronik_replica::{WaitCause, WaitingOn};
 use tokio::sync::Notify;
 
@@ -84,9 +84,7 @@ impl TimeoutSweeper {
             if ticked.is_replicated {
                 self.isr.consider(&partition);
                 // The tick, or the subscription or ISR change that led to it, may have advanced the high watermark.
-                if !mutant::is_planted("IdleFollowersBehind") {
-                    self.propagator.moved(&partition);
-                }
+                self.propagator.moved(&partition);
             }
             if ticked.needs_write {
                 self.context.storage.write();

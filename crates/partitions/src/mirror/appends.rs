@@ -1,6 +1,5 @@
 //! Changes the log of a mirror partition, under its role's lock.
 
-use chronik_base::mutant;
 use chronik_log::{AppendError, StorageFault};
 use chronik_replica::Leader;
 
@@ -68,9 +67,6 @@ impl Partition {
                 return Err(AppendError::Storage(StorageFault::TimedOut).into());
             }
             let (mut end, mut last_epoch) = (batches.log_end, self.last_source_epoch().unwrap_or(0));
-            if mutant::is_planted("LinkRestampsEpochs") {
-                last_epoch = epoch;
-            }
             for batch in &batches.batches {
                 // Replication and search need an epoch on every batch, and one that never decreases.
                 last_epoch = last_epoch.max(batch.header().partition_leader_epoch);

@@ -199,9 +199,7 @@ impl Partition {
                     state.doubted_epoch = Some(append.epoch);
                     return Err(FollowError::LaterEpoch(append.epoch));
                 }
-                if let AppendError::NotContiguous { found, .. } = error
-                    && !chronik_base::mutant::is_planted("CopyStartsInBatch")
-                {
+                if let AppendError::NotContiguous { found, .. } = error {
                     state.spanning_batch = Some(found);
                 }
                 return Err(error.into());
@@ -224,9 +222,7 @@ impl Partition {
     /// it is a new replica, so each one applies local retention by itself. Corrupt records are not worth keeping.
     #[cold]
     fn followed_start_max(&self) -> i64 {
-        let tier = self
-            .tier()
-            .filter(|_| !self.log.is_damaged() && !chronik_base::mutant::is_planted("LocalStartFollowed"));
+        let tier = self.tier().filter(|_| !self.log.is_damaged());
         tier.map_or(i64::MAX, |tier| tier.start.max(tier.recovery_offset))
     }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chronik_base::{ErrorCode, NodeId, mutant};
+use chronik_base::{ErrorCode, NodeId};
 use chronik_replica::{
     CommitEvidence, FollowerLagReport, IsrProposal, Leader, LeaderError, LeaderLog, ProposalFailure,
     StreamId, StreamStart, SubscriptionRefusal, SubscriptionRequest, SubscriptionResponse, TruncationRequest,
@@ -78,9 +78,7 @@ impl Partition {
                 return response;
             }
             // A full disk may still roll back records from before the election, and this follower would keep them.
-            if subscription.log_end.min(leader.epoch_start()) > self.log.written_offset()
-                && !mutant::is_planted("FollowerKeepsRejected")
-            {
+            if subscription.log_end.min(leader.epoch_start()) > self.log.written_offset() {
                 return SubscriptionResponse::Refused(SubscriptionRefusal::NotLeader);
             }
             let start = StreamStart {

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::sync::Mutex;
-use chronik_base::{NodeId, Transport, Uuid, mutant};
+use chronik_base::{NodeId, Transport, Uuid};
 use chronik_config::Flush;
 use chronik_context::node_calls::GET_LOG_POSITIONS;
 use chronik_log::{PartitionKey, RecoverySummary};
@@ -129,8 +129,6 @@ impl Eligibility {
         }
         let keys = electable_with_others(&image, id);
         if !keys.is_empty()
-            && !mutant::is_planted("TrustRestoredDisk")
-            && !mutant::is_planted("TrustUncleanShutdown")
             && let Some(reason) = self.why_incomplete(&keys).await
         {
             // The next process would not find the same evidence.

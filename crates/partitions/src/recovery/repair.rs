@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::sync::Mutex;
-use chronik_base::{CallError, NodeId, Transport, mutant};
+use chronik_base::{CallError, NodeId, Transport};
 use chronik_context::node_calls::READ_FOR_REPAIR;
 use chronik_log::{DamagedRange, LogError, PartitionKey, Patch};
 use chronik_tasks::spawn_blocking;
@@ -90,9 +90,6 @@ impl Repairs {
 
     /// Tries each other replica for each corrupt range.
     async fn repair(&self, partition: &Arc<Partition>) {
-        if mutant::is_planted("DamageReplacesLog") {
-            return partition.log.take_offline("it is damaged");
-        }
         let key = partition.key();
         let mut others: Vec<NodeId> = {
             let image = self.context.metadata.image();

@@ -6,7 +6,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_base::{NodeId, Uuid};
-use chronik_raft::Mutant;
 
 use crate::message::{ProbeResponse, QuorumRole};
 
@@ -130,8 +129,7 @@ impl Formation {
         }
         let missing: Vec<_> =
             self.listed.iter().filter(|node| **node != self.node && !responses.contains_key(node)).collect();
-        let is_enough = Mutant::MajorityBootstraps.is_planted() && 2 * missing.len() < self.listed.len();
-        if !missing.is_empty() && !is_enough {
+        if !missing.is_empty() {
             return FormationStep::Wait(format!(
                 "a new cluster starts only when all {} nodes in `peers` are running, because any of \
                  them may have data; still missing: {missing:?}",

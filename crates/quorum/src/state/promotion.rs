@@ -4,7 +4,6 @@
 //! that returns learns of it, steps down, and follows.
 
 use chronik_base::NodeId;
-use chronik_raft::Mutant;
 
 use crate::generation::VoterState;
 use crate::message::{LeaderView, QuorumRole};
@@ -76,7 +75,7 @@ impl Promotion {
         if !has_metadata {
             return Err("this node has no copy of the metadata yet".to_owned());
         }
-        self.standing.generation += u64::from(!Mutant::NoGeneration.is_planted());
+        self.standing.generation += 1;
         (self.standing.voter, self.standing.decides) = (None, Some(true));
         (self.role, self.is_taking_over) = (QuorumRole::Voter, true);
         Ok(())

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use chronik_base::NodeId;
 use chronik_meta::{Image, SessionStatus};
-use chronik_raft::{Mutant, RaftStatus};
+use chronik_raft::RaftStatus;
 
 use crate::address::{address_of, registered_at};
 
@@ -37,7 +37,7 @@ pub(crate) fn admit(status: &RaftStatus, image: &Image, node: NodeId) -> VoterAd
     // With two voters every committed entry is on both, and an empty node cannot win against the other one.
     let is_partner =
         is_voter && status.voters.len() == 2 && !status.changing && status.voters.contains_key(&status.node);
-    if is_partner || (is_voter && Mutant::EmptyVoterVotes.is_planted()) {
+    if is_partner {
         return VoterAdmission::Admit;
     }
     if !status.serving {

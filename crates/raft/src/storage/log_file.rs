@@ -18,7 +18,6 @@ use super::format::{HEAD, check_crc, check_head, head, put_crc};
 use super::frame::{self, RaftLogRecord};
 use crate::codec::{ByteReader, put_optional_log_id};
 use crate::error::RaftStartError;
-use crate::mutant::Mutant;
 use crate::types::{Entry, LogId};
 
 const NAME: &[u8; 8] = b"CHRONQLG";
@@ -320,7 +319,7 @@ impl LogFile {
                     segment.allocated = segment.length;
                     return Err(error);
                 }
-                if self.durable && !Mutant::NoFlush.is_planted() {
+                if self.durable {
                     file.sync_data().map_err(flush_failed)?;
                 }
                 if end > segment.allocated {

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use chronik_base::{Capacity, TopicId, mutant};
+use chronik_base::{Capacity, TopicId};
 use chronik_meta::{Command, Image, RemoteLog};
 use chronik_remote::{PartitionPrefix, RecoveryPoint, RemoteError, delete_topic, stored_topics, sweep};
 use tokio::sync::{Mutex, MutexGuard};
@@ -77,7 +77,6 @@ impl Collector {
             else {
                 continue;
             };
-            let delay_ms = if mutant::is_planted("NoGracePeriod") { 0 } else { delay_ms };
             let delay_ms = if self.state.is_held() { u64::MAX } else { delay_ms };
             let wait_ms = if backoff_ms > 0 {
                 backoff_ms
@@ -164,9 +163,7 @@ impl Collector {
         expired.retain(|id| image.topic_by_id(id).is_none());
         let mut deleted = 0;
         for &topic in &expired {
-            if !mutant::is_planted("ObjectsKept") {
-                deleted += delete_topic(&*objects, cluster, topic).await.map_err(text)?;
-            }
+            deleted += delete_topic(&*objects, cluster, topic).await.map_err(text)?;
         }
         forget(&self.context, |topic, _| expired.contains(topic)).await?;
         swept.retain(|(topic, _), _| !is_purge && horizon.image.topic_by_id(topic).is_some());

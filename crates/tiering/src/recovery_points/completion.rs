@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use chronik_base::{NodeId, TopicId, Uuid, mutant};
+use chronik_base::{NodeId, TopicId, Uuid};
 use chronik_config::{FeaturesUpgrade, topic_settings};
 use chronik_context::topic_names::is_tiered;
 use chronik_meta::{Image, MetaError, REMOTE_LOG_LEVEL, RemoteLog, RemoteLogKind};
@@ -231,13 +231,7 @@ fn final_cut(report: Option<PartitionCut>, before: Option<&PartitionCut>, log: &
         if cut.end < log.uploaded_end() {
             (cut.end, cut.open) = (log.uploaded_end(), Vec::new());
         }
-        PartitionCut {
-            start: cut.start.max(log.start),
-            tail: None,
-            last: false,
-            incomplete: !mutant::is_planted("OfflineCutComplete"),
-            ..cut
-        }
+        PartitionCut { start: cut.start.max(log.start), tail: None, last: false, incomplete: true, ..cut }
     });
     let needed = log.uploaded_end().max(cut.start) + 1..=cut.end;
     cut.tail = cut.tail.or(before.and_then(|before| before.tail).filter(|tail| needed.contains(&tail.end())));

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use chronik_base::{TopicId, Uuid, mutant};
+use chronik_base::{TopicId, Uuid};
 use chronik_context::topic_names::{OFFSETS_TOPIC, is_tiered};
 use chronik_meta::{ImportedPartition, ImportedTopic, RemoteLog, Topic};
 use chronik_remote::{InheritedLog, PartitionCut, PartitionPrefix, RecoveryPoint, RestoreOptions};
@@ -42,10 +42,7 @@ impl Inheritance {
         let mut tasks = Vec::new();
         for topic in topics {
             for (index, cut) in (0..).zip(point.cuts.get(&topic.id).into_iter().flatten()) {
-                let (this, topic, mut cut) = (self.clone(), topic.clone(), cut.clone());
-                if mutant::is_planted("OpenTransactionsRestored") {
-                    cut.open.clear();
-                }
+                let (this, topic, cut) = (self.clone(), topic.clone(), cut.clone());
                 let source = (point.image.cluster_id(), source_log(point, &topic, index));
                 tasks.push(async move {
                     let inherited = this.partition(&topic, index, source, &cut).await;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_base::{Uuid, mutant};
+use chronik_base::Uuid;
 use chronik_context::topic_names::{SCHEMAS_TOPIC, is_internal, is_tiered};
 use chronik_meta::{Command, Image, ImportedPartition, ImportedTopic, RemoteLog, RemoteLogKind, Topic};
 use chronik_remote::{PartitionCut, RecoveryPoint};
@@ -36,9 +36,7 @@ fn mirror_of(source: RemoteLog, cut: &PartitionCut, number: u64, reads_bundles: 
         (log.version, log.end, log.max_timestamp) =
             (number.saturating_add(1), tail.end(), log.max_timestamp.max(tail.max_timestamp()));
     }
-    if !mutant::is_planted("MirrorPassesCut") {
-        log.end = log.end.min(cut.stable());
-    }
+    log.end = log.end.min(cut.stable());
     log
 }
 

@@ -3,7 +3,6 @@
 //! A replica that was created while the topic was tiered has only the later records. If it led without the remote log,
 //! the others would delete their earlier ones.
 
-use chronik_base::mutant;
 use chronik_config::TopicConfig;
 use chronik_log::PartitionKey;
 use chronik_meta::{RemoteLog, RemoteLogKind};
@@ -47,7 +46,7 @@ pub(super) async fn needed_from(
         && !policy.is_compacted
         && remote.kind == RemoteLogKind::Tier
         && remote.start < remote.end;
-    if !is_ending || mutant::is_planted("TurnOffIgnoresReplicas") {
+    if !is_ending {
         return None;
     }
     let replicas =

@@ -5,7 +5,6 @@
 
 use std::collections::HashSet;
 
-use chronik_base::mutant;
 use chronik_records::{BatchHeader, FilterError, FilteredBatch, delete_later, empty_batch};
 
 use super::round::{CleanedBatch, Round};
@@ -18,7 +17,7 @@ pub(super) struct OngoingTransactions(HashSet<i64>);
 impl OngoingTransactions {
     /// Records a data batch.
     pub(super) fn batch(&mut self, header: &BatchHeader) {
-        if header.attributes.is_transactional() && !mutant::is_planted("MarkerCompacted") {
+        if header.attributes.is_transactional() {
             self.0.insert(header.producer_id);
         }
     }
