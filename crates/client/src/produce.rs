@@ -43,8 +43,8 @@ impl Client {
     }
 
     /// Appends one batch (from [`chronik_records::BatchBuilder`]) to a partition and waits for the acknowledgement:
-    /// `acks` is 1 for the leader, -1 for all in-sync replicas, 0 for none. Retries transient errors that guarantee
-    /// nothing was appended. Does not retry after a broken connection, because the batch may be in the log.
+    /// `acks` is 1 for the leader, -1 for all in-sync replicas, 0 for none. Retries after a change of the leader,
+    /// which can duplicate a batch without a producer id. Does not retry after a broken connection.
     ///
     /// # Errors
     /// Fails if the batch is not acknowledged.

@@ -17,6 +17,9 @@ use crate::topic_describe;
 /// A batch is sent when its records have this many bytes: 512 KiB, below the default limit of every broker.
 const BATCH_BYTES: usize = 512 << 10;
 
+/// Without a metadata quorum there may be no producer id, although the leaders accept writes.
+const PRODUCER_ID_WAIT: std::time::Duration = std::time::Duration::from_secs(2);
+
 /// The maximum encoding overhead of a record and of a header.
 const AROUND_RECORD: usize = 64;
 const AROUND_HEADER: usize = 10;
@@ -43,6 +46,10 @@ pub struct RecordAccumulator<'a> {
     limit: Option<(usize, &'static str)>,
     waiting: BTreeMap<i32, PartitionBatch>,
     timestamps: TimestampCheck,
+    /// The producer id and epoch, with which a new leader recognizes a batch that its predecessor had appended.
+    producer: Option<(i64, i16)>,
+    /// The next sequence of each partition.
+    sequences: BTreeMap<i32, i32>,
 }
 
 /// A batch and the input lines or files that it contains.
@@ -63,6 +70,12 @@ impl<'a> RecordAccumulator<'a> {
     ) -> anyhow::Result<Self> {
         let (acks, compression) = (args.acks()?, args.compression()?);
         let limit = topic_describe::largest_batch(client, &args.topic).await;
+        let producer = match acks {
+            -1 => {
+                tokio::time::timeout(PRODUCER_ID_WAIT, client.producer_id()).await.ok().and_then(Result::ok)
+            }
+            _ => None,
+        };
         Ok(Self {
             args,
             client,
@@ -73,6 +86,8 @@ impl<'a> RecordAccumulator<'a> {
             limit,
             waiting: BTreeMap::new(),
             timestamps: TimestampCheck::Unread,
+            producer,
+            sequences: BTreeMap::new(),
         })
     }
 
@@ -102,7 +117,11 @@ impl<'a> RecordAccumulator<'a> {
         // Sending may have advanced the round-robin partition.
         let partition = self.partition_for(record).with_context(source)?;
         let batch = self.waiting.entry(partition).or_insert_with(|| {
-            let options = BatchOptions { encoding: self.compression.into(), ..BatchOptions::default() };
+            let mut options = BatchOptions { encoding: self.compression.into(), ..BatchOptions::default() };
+            if let Some(producer) = self.producer {
+                (options.producer_id, options.producer_epoch) = producer;
+                options.base_sequence = self.sequences.get(&partition).copied().unwrap_or(0);
+            }
             PartitionBatch {
                 records: BatchBuilder::new(options),
                 first_line: line,
@@ -169,6 +188,8 @@ impl<'a> RecordAccumulator<'a> {
             match self.client.produce(topic, partition, bytes, self.acks, self.args.cluster.timeout()).await {
                 Ok(appended) => {
                     sent.records += count;
+                    let sequence = self.sequences.entry(partition).or_default();
+                    *sequence = sequence.wrapping_add(i32::try_from(count)?) & i32::MAX;
                     if let Some(base_offset) = appended.base_offset {
                         let next = base_offset.saturating_add(i64::try_from(count)?);
                         sent.next_offsets.insert(partition, next);

@@ -229,7 +229,7 @@ fn an_open_transaction_is_found_in_its_partition() {
     producer.begin_transaction().unwrap();
     producer.send(BaseRecord::<(), _>::to("t").payload("b")).unwrap();
     producer.flush(timeout).unwrap();
-    assert_eq!(column(&node, "topic producers t", "transaction_start_offset"), json!([1]));
+    assert_eq!(column(&node, "topic producers t", "transaction_start_offset"), json!([null, 1]));
 }
 
 #[test]

@@ -88,6 +88,8 @@ fn an_idempotent_producer_moves_without_duplicates() {
 #[test]
 fn a_colliding_producer_id_loses_no_write() {
     let clusters = Clusters::new();
+    // The source has given its first id to `chronik produce`.
+    new_producer_id(&clusters.target);
     let id = new_producer_id(&clusters.target);
     send(&clusters.source, id, 0, "theirs").unwrap();
     let mut clusters = clusters.linked();
