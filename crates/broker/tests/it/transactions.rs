@@ -347,7 +347,11 @@ async fn a_late_verification_does_not_open_a_later_transaction() {
     let about_second = coordinator.next_call("the verification of the second write").await;
     about_first.joined(ErrorCode::None);
     let refused = soon("the response to the first write", first).await.unwrap();
-    assert_eq!(refused, ErrorCode::InvalidTxnState, "its transaction is over");
+    assert_eq!(
+        refused,
+        ErrorCode::NotEnoughReplicas,
+        "only its retry shows whether the marker was a repeated one"
+    );
     about_second.joined(ErrorCode::TransactionAbortable);
     let refused = soon("the response to the second write", second).await.unwrap();
     assert_eq!(refused, ErrorCode::TransactionAbortable, "the coordinator knows nothing of it");

@@ -109,7 +109,10 @@ impl Guards {
         let producer_id = batch.producer_id;
         let known = self.by_producer.get(&(producer_id, batch.producer_epoch));
         let Some(known) = known.filter(|known| Some(known.guard) == guard) else {
-            return Err(TransactionError::NotOpen { producer_id, epoch: batch.producer_epoch });
+            return Err(match guard {
+                Some(_) => TransactionError::Overtaken { producer_id },
+                None => TransactionError::NotOpen { producer_id, epoch: batch.producer_epoch },
+            });
         };
         let (expected, found) = (known.lowest_sequence, batch.base_sequence);
         if found > expected {

@@ -34,6 +34,15 @@ pub enum TransactionError {
         /// The batch's epoch.
         epoch: i16,
     },
+    /// A marker arrived during the batch's verification. It may repeat that of an earlier transaction, so only another
+    /// verification can decide.
+    #[error(
+        "a transaction marker for producer {producer_id} arrived while the batch was being verified; retry"
+    )]
+    Overtaken {
+        /// The producer.
+        producer_id: i64,
+    },
     /// The producer has an open transaction, and the batch is not transactional.
     #[error("producer {producer_id} sent a non-transactional batch while it has an open transaction")]
     Outside {
@@ -63,6 +72,8 @@ impl TransactionError {
     pub fn error_code(self) -> ErrorCode {
         match self {
             TransactionError::NotOpen { .. } | TransactionError::Outside { .. } => ErrorCode::InvalidTxnState,
+            // Every client retries this.
+            TransactionError::Overtaken { .. } => ErrorCode::NotEnoughReplicas,
             TransactionError::OldCoordinator { .. } => ErrorCode::TransactionCoordinatorFenced,
             TransactionError::Sequence(error) => error.error_code(),
         }

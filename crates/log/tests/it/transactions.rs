@@ -101,7 +101,7 @@ fn a_transaction_begins_only_with_a_guard_that_no_marker_has_passed() {
         assert_eq!(log.begin_verification(1, 0, 1, 2), guard, "one verification per transaction");
         // The coordinator verified the batch, and then ended the transaction.
         log.append_marker(1, 0, false, 0, 1, 0, 1_000).unwrap().unwrap();
-        assert_eq!(code(log.append_transactional(batch(), 0, 0, guard)), ErrorCode::InvalidTxnState);
+        assert_eq!(code(log.append_transactional(batch(), 0, 0, guard)), ErrorCode::NotEnoughReplicas);
         assert_eq!(end(log, 1, 1, false).unwrap(), Some(1));
         assert_eq!(code(log.append_transactional(batch(), 0, 0, guard)), ErrorCode::InvalidProducerEpoch);
         // A late batch of an earlier transaction does not affect the next one.
