@@ -15,7 +15,7 @@ pub struct PartitionKey {
 
 impl PartitionKey {
     /// Parses the displayed form, which names the partition's directory.
-    pub(crate) fn parse(name: &str) -> Option<Self> {
+    pub fn parse(name: &str) -> Option<Self> {
         let (topic, partition) = name.split_once('-')?;
         Some(Self { topic_id: TopicId::from_hex(topic)?, partition: partition.parse().ok()? })
     }

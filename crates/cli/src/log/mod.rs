@@ -1,90 +1,22 @@
-//! `chronik log`: inspects the data directory of a stopped node.
+//! `chronik log`: inspects and repairs the data directory of a stopped node.
 
+mod args;
+mod repair;
 mod topics;
 
 use std::io::Write;
 use std::ops::{ControlFlow, Range};
-use std::path::PathBuf;
 use std::process::ExitCode;
 
-use chronik_admin::{output, parse_number, record_as_json};
+use chronik_admin::{output, record_as_json};
 use chronik_log::RecoverySummary;
 use chronik_log::offline::{Digest, OfflineLogs, Verified};
 use chronik_records::{Batch, DEFAULT_MAX_DECOMPRESSED_BYTES};
-use clap::{Args, Subcommand};
 use serde::Serialize;
 
+pub use args::LogArgs;
+use args::LogCommand;
 pub use topics::{StoredPartition, StoredTopics};
-
-const EXAMPLES: &str = "The node must be stopped. Nothing is written: log recovery runs in memory only.
-
-Examples:
-  chronik log verify --data-dir ./chronik-data
-  chronik log digest --data-dir ./chronik-data --topic orders
-  chronik log dump --data-dir ./chronik-data --topic orders --partition 0 --from 1200
-  chronik log dump --data-dir ./chronik-data --topic orders --partition 0 --records --json";
-
-/// Arguments of `chronik log`.
-#[derive(Args)]
-#[command(after_help = EXAMPLES)]
-pub struct LogArgs {
-    /// The data directory, or the first of log.dirs
-    #[arg(long, value_name = "DIR", default_value = "./chronik-data", global = true)]
-    data_dir: PathBuf,
-    /// The node's other log directories [default: where the node last found them]
-    #[arg(long, value_name = "DIR,...", value_delimiter = ',', global = true)]
-    other_dirs: Vec<PathBuf>,
-    /// The topic name or id [default: all topics]
-    #[arg(long, value_name = "TOPIC", global = true)]
-    topic: Option<String>,
-    /// The partition [default: all partitions]
-    #[arg(long, short, value_name = "N", global = true, value_parser = parse_number::<i32>)]
-    partition: Option<i32>,
-    /// Print JSON
-    #[arg(long, global = true)]
-    json: bool,
-    #[command(subcommand)]
-    action: LogCommand,
-}
-
-#[derive(Subcommand)]
-enum LogCommand {
-    /// Print record batches, or the records in them
-    Dump {
-        /// Print individual records
-        #[arg(long)]
-        records: bool,
-        /// Print the copies that the replica saved of records that it truncated, instead of its log
-        #[arg(long)]
-        truncated: bool,
-        #[command(flatten)]
-        offsets: OffsetRangeArgs,
-    },
-    /// Check every CRC, every length and every record
-    Verify,
-    /// Print a digest of each partition's batches, which is the same on every replica. With --from or --to, only
-    /// batches entirely within that range are included
-    Digest {
-        #[command(flatten)]
-        offsets: OffsetRangeArgs,
-    },
-}
-
-#[derive(Args)]
-struct OffsetRangeArgs {
-    /// Start offset (inclusive)
-    #[arg(long, value_name = "OFFSET", default_value = "0", value_parser = parse_number::<i64>)]
-    from: i64,
-    /// End offset (exclusive)
-    #[arg(long, value_name = "OFFSET", default_value_t = i64::MAX, hide_default_value = true, value_parser = parse_number::<i64>)]
-    to: i64,
-}
-
-impl OffsetRangeArgs {
-    fn range(&self) -> Range<i64> {
-        self.from..self.to
-    }
-}
 
 /// Runs the command.
 pub fn run(args: &LogArgs) -> ExitCode {
@@ -104,6 +36,9 @@ pub fn exit_code(outcome: anyhow::Result<ExitCode>) -> ExitCode {
 }
 
 fn look(args: &LogArgs) -> anyhow::Result<ExitCode> {
+    if let LogCommand::AcceptLoss { journal: true, consent } = &args.action {
+        return repair::accept_lost_journals(args, consent);
+    }
     let (logs, recovery) = OfflineLogs::open_all(&args.data_dir, &args.other_dirs)?;
     if args.other_dirs.is_empty()
         && let [_, others @ ..] = &logs.paths()[..]
@@ -118,14 +53,18 @@ fn look(args: &LogArgs) -> anyhow::Result<ExitCode> {
     logs.offline_dirs.iter().for_each(|problem| output::error(problem));
     let topics = StoredTopics::read(&args.data_dir)?;
     let partitions = topics.select(&logs, args.topic.as_deref(), args.partition)?;
+    let is_complete = logs.offline_dirs.is_empty();
     let code = match &args.action {
+        LogCommand::Restore { backup, consent } => repair::restore(args, consent, logs, &partitions, backup),
+        LogCommand::AcceptLoss { consent, .. } => repair::accept_loss(args, consent, logs, &partitions),
+        LogCommand::Rebuild { consent } => repair::rebuild(args, consent, logs, &partitions),
         LogCommand::Dump { records, truncated, offsets } => {
             dump(args, &logs, &partitions, *records, *truncated, &offsets.range())
         }
         LogCommand::Verify => verify(args, &logs, &recovery, &partitions),
         LogCommand::Digest { offsets } => digest(args, &logs, &partitions, &offsets.range()),
     }?;
-    Ok(if logs.offline_dirs.is_empty() { code } else { ExitCode::FAILURE })
+    Ok(if is_complete { code } else { ExitCode::FAILURE })
 }
 
 /// Returns true if the reader closed the pipe.

@@ -9,8 +9,8 @@ use chronik_log::PartitionKey;
 use chronik_log::offline::OfflineLogs;
 use chronik_meta::{IdentityRole, MetaStore, NodeIdentity, StoreOptions};
 
-/// The ids of the topics, by name.
-pub struct StoredTopics(BTreeMap<String, Uuid>);
+/// The ids of the topics by name, and the metadata.
+pub struct StoredTopics(BTreeMap<String, Uuid>, std::sync::Arc<chronik_meta::Image>);
 
 /// A partition that has a log, with the name of its topic.
 pub struct StoredPartition {
@@ -18,6 +18,8 @@ pub struct StoredPartition {
     pub topic: String,
     /// The partition.
     pub key: PartitionKey,
+    /// Its number of replicas, or 0 if that is unknown.
+    pub replicas: usize,
 }
 
 /// Copies a flat directory. Returns `None` if it does not exist.
@@ -47,7 +49,7 @@ impl StoredTopics {
             None => data_dir.join("raft").exists(),
         };
         let Some(copy) = copy(&data_dir.join(if is_voter { "raft" } else { "meta" }))? else {
-            return Ok(Self(BTreeMap::new()));
+            return Ok(Self(BTreeMap::new(), Default::default()));
         };
         let image = if is_voter {
             std::sync::Arc::new(chronik_raft::read_stored(&Default::default(), copy.path())?.committed)
@@ -55,7 +57,7 @@ impl StoredTopics {
             let options = StoreOptions { flush: false, ..StoreOptions::default() };
             MetaStore::open(copy.path(), options)?.0.image().clone()
         };
-        Ok(Self(image.topics().map(|topic| (topic.name.to_string(), topic.id)).collect()))
+        Ok(Self(image.topics().map(|topic| (topic.name.to_string(), topic.id)).collect(), image.clone()))
     }
 
     /// Selects the partitions of `topic` (a name or an id), or of every topic. With `partition`, selects only that
@@ -78,6 +80,11 @@ impl StoredTopics {
                 StoredPartition {
                     topic: topic.map_or_else(|| key.topic_id.to_string(), |name| (*name).clone()),
                     key,
+                    replicas: self
+                        .1
+                        .topic_by_id(&key.topic_id)
+                        .and_then(|topic| topic.partitions.get(key.partition))
+                        .map_or(0, |state| state.replicas.len()),
                 }
             })
             .collect();

@@ -32,6 +32,7 @@ mod kraft_properties;
 mod links;
 mod listeners;
 mod log_dirs;
+mod log_repairs;
 mod memory_limit;
 mod offline_log;
 mod overload;

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::common::{Node, data_dir, run, stderr, stdout};
 
-fn log(action: &[&str], data: &str) -> std::process::Output {
+pub fn log(action: &[&str], data: &str) -> std::process::Output {
     run(&[&["log"], action, &["--data-dir", data]].concat())
 }
 
@@ -29,7 +29,7 @@ fn files(folder: &Path, found: &mut BTreeMap<String, Vec<u8>>) {
     }
 }
 
-fn snapshot(data: &str) -> BTreeMap<String, Vec<u8>> {
+pub fn snapshot(data: &str) -> BTreeMap<String, Vec<u8>> {
     let mut found = BTreeMap::new();
     files(Path::new(data), &mut found);
     found

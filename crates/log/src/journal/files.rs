@@ -11,7 +11,7 @@ use crate::entry::{FILE_HEADER, JournalFileHeader, decode_file_header, encode_fi
 /// and may be outdated or torn.
 const NEWEST: &str = "journal.newest";
 /// That file, once recovery has found its journal file missing.
-const LOST: &str = "journal.lost";
+pub(crate) const LOST_JOURNAL: &str = "journal.lost";
 
 /// Parses the file number from a journal file name.
 pub(crate) fn parse_journal_name(name: &str) -> Option<u64> {
@@ -69,11 +69,11 @@ impl Journal {
             }
             if header == [0; FILE_HEADER] {
                 tracing::error!(path = %path.display(), "a journal file is missing or empty, so the logs may lack their last records");
-                disk.rename(&root.join(NEWEST), &root.join(LOST))?;
+                disk.rename(&root.join(NEWEST), &root.join(LOST_JOURNAL))?;
                 disk.sync_dir(root)?;
             }
         }
-        Ok(disk.exists(&root.join(LOST))?.then(|| root.join(LOST)))
+        Ok(disk.exists(&root.join(LOST_JOURNAL))?.then(|| root.join(LOST_JOURNAL)))
     }
 
     /// Releases the journal files that recovery no longer needs, by removing them or keeping some for recycling.

@@ -23,7 +23,7 @@ use crate::listener::{LogListener, LogProgress};
 use crate::partition::LogShared;
 use crate::pool::IoPool;
 use crate::storage::NodeStorage;
-pub(crate) use files::parse_journal_name;
+pub(crate) use files::{LOST_JOURNAL, parse_journal_name};
 use flusher::FlushCoordinator;
 use pressure::Backpressure;
 use spares::Spares;

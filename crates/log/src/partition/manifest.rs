@@ -23,7 +23,7 @@ const MANIFEST_BYTES_MAX: u64 = 256 << 20;
 const UNKNOWN_SIZE: u64 = 1;
 
 /// An operator replaces the manifest with this text to accept the files as they are. An empty one may be an accident.
-const ACCEPT_LOSS: &[u8] = b"accept-loss";
+pub(crate) const ACCEPT_LOSS: &[u8] = b"accept-loss";
 
 /// The result of comparing a manifest with the files.
 struct ManifestFindings {

@@ -49,6 +49,7 @@ pub use cached::{LoadedRead, ReadOutcome, ReadRequest};
 pub(crate) use compact::{CleanableRange, CleanerProgress};
 pub use damage::DamagedRange;
 pub(crate) use damage::RANGES_MAX;
+pub(crate) use manifest::ACCEPT_LOSS;
 pub use producer_ids::PrincipalLookup;
 pub use read::ReadPlan;
 pub use repair::Patch;

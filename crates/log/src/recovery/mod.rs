@@ -235,7 +235,7 @@ impl MismatchedSegment {
                 log.tidy()?;
             }
             RecoveryAction::Offline => log.take_offline(&format!(
-                "{} {SHORT_SEGMENT} up to offset {end}; write a backup over it with `dd conv=notrunc`, which keeps later records, or delete the topic",
+                "{} {SHORT_SEGMENT} up to offset {end}; restore it from a backup with `chronik log restore`, accept the loss with `chronik log rebuild`, or delete the topic",
                 log.segment_path(self.segment).display()
             )),
         }

@@ -539,7 +539,7 @@ fn a_backup_that_is_written_over_a_short_last_segment_keeps_the_journalled_recor
     stored.manager.kick();
     until("flushed", || stored.log.flushed_offset() == 64);
     let stored = stored.restart(Crash::Kill);
-    assert!(stored.log.offline().unwrap().contains("conv=notrunc"));
+    assert!(stored.log.offline().unwrap().contains("chronik log restore"));
     stored.manager.close().unwrap();
     stored.disk.open(&path, OpenMode::Write).unwrap().write_all_at(&backup, 0).unwrap();
     assert_eq!(read_all(&stored.restart(Crash::Kill).log, 1).len(), BATCHES as usize + 2);

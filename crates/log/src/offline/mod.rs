@@ -1,4 +1,6 @@
-//! Read-only inspection of a stopped node's data directory. Recovery runs in memory and changes no files.
+//! Inspection of a stopped node's data directory. Recovery runs in memory, so only an applied [`FileRepair`] changes files.
+
+mod repair;
 
 use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
@@ -6,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_base::{Chunk, Clock, ManualClock};
+use chronik_base::{Chunk, ManualClock};
 use chronik_records::{Batch, BatchHeader, DEFAULT_MAX_DECOMPRESSED_BYTES, RecordsError};
 
 use crate::directories::{DirError, FoundDirs};
@@ -23,6 +25,8 @@ use crate::recovery;
 use crate::segment::Scanner;
 use crate::storage::StorageState;
 use crate::summary::RecoverySummary;
+
+pub use repair::{FileRepair, LostJournal, RestoredSegment};
 
 /// Bytes read at a time.
 const READ_BYTES: usize = 1 << 20;
@@ -56,6 +60,14 @@ pub enum OfflineError {
     /// A partition can't be read.
     #[error(transparent)]
     Read(#[from] ReadError),
+    /// A file cannot be restored from this backup.
+    #[error("{path} is no backup of this log: {why}")]
+    Backup {
+        /// The backup.
+        path: PathBuf,
+        /// What does not fit.
+        why: String,
+    },
     /// There is no such partition.
     #[error("the data directory has no log for partition {0}")]
     NoPartition(PartitionKey),
@@ -129,13 +141,10 @@ impl OfflineLogs {
         let found = FoundDirs::look(DataDir::look(path)?, others)?;
         let mut absent = found.listed();
         let (readable, offline_dirs) = found.into_readable();
-        let clock: Arc<dyn Clock> = Arc::new(ManualClock::new(0));
         let (mut logs, mut dirs) = (BTreeMap::new(), Vec::new());
         let mut total: Option<RecoverySummary> = None;
         for (dir, is_authoritative) in readable {
-            let disk = Arc::new(OverlayDisk::default());
-            let (house, mut summary) =
-                recovery::open(&dir, disk, clock.clone(), LogOptions::default(), Arc::new(NoopListener))?;
+            let (house, mut summary) = recover(&dir, Arc::new(OverlayDisk::default()))?;
             let found = house.partitions.all().into_iter().map(|log| (log.key(), log));
             logs.extend(found.filter(|(key, _)| is_authoritative(*key)));
             summary.offline.retain(|(key, _)| is_authoritative(*key));
@@ -147,6 +156,17 @@ impl OfflineLogs {
         }
         absent.retain(|key| !logs.contains_key(key));
         Ok((Self { logs, dirs, offline_dirs, absent }, total.unwrap_or_default()))
+    }
+
+    /// Recovers one log directory of another disk, which it changes.
+    ///
+    /// # Errors
+    /// The directory cannot be read or written.
+    pub fn recover_on(disk: Arc<dyn Disk>, path: &Path) -> Result<Self, OfflineError> {
+        let dir = DataDir::unlocked(path);
+        let (house, _) = recover(&dir, disk)?;
+        let logs = house.partitions.all().into_iter().map(|log| (log.key(), log)).collect();
+        Ok(Self { logs, dirs: vec![(house, dir)], offline_dirs: Vec::new(), absent: Vec::new() })
     }
 
     /// Returns the paths of the directories that were read.
@@ -322,6 +342,10 @@ impl OfflineLogs {
         digest.digest = format!("{crc:08x}{fnv:016x}");
         Ok(digest)
     }
+}
+
+fn recover(dir: &DataDir, disk: Arc<dyn Disk>) -> Result<(Arc<Housekeeping>, RecoverySummary), LogError> {
+    recovery::open(dir, disk, Arc::new(ManualClock::new(0)), LogOptions::default(), Arc::new(NoopListener))
 }
 
 /// Decodes and counts the records of a batch.

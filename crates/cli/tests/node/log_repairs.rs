@@ -1,0 +1,170 @@
+//! `chronik log restore`, `accept-loss` and `rebuild`.
+
+use std::fs;
+use std::path::PathBuf;
+
+use chronik_node_launcher::Signal;
+use tempfile::TempDir;
+
+use crate::common::{Node, data_dir, stderr, stdout};
+use crate::fleet::wait_until;
+use crate::log_dirs::ok;
+use crate::offline_log::{log, snapshot};
+
+/// A stopped node whose topic `orders` has the segments 0, 2 and 4, each with two batches of one record.
+struct StoppedNode {
+    data: String,
+    partition: PathBuf,
+    dir: TempDir,
+}
+
+fn produce(node: &Node, value: usize) {
+    assert!(node.admin_with_input(&["produce", "orders"], format!("{value:0400}\n")).status.success());
+}
+
+impl StoppedNode {
+    fn new() -> Self {
+        let dir = TempDir::new().unwrap();
+        let data = data_dir(&dir);
+        let mut node = Node::start(&["--data-dir", &data]);
+        ok(&node, "topic create orders -p 1 --config segment.bytes=1024");
+        (0..6).for_each(|value| produce(&node, value));
+        node.signal(Signal::TERM);
+        node.wait();
+        let partition = fs::read_dir(format!("{data}/partitions")).unwrap().next().unwrap().unwrap().path();
+        Self { data, partition, dir }
+    }
+
+    fn segment(&self, base: i64) -> PathBuf {
+        self.partition.join(format!("{base:020}.log"))
+    }
+
+    fn back_up(&self, base: i64) -> String {
+        let backup = self.dir.path().join(format!("{base:020}.log"));
+        fs::copy(self.segment(base), &backup).unwrap();
+        backup.display().to_string()
+    }
+
+    fn shorten(&self, base: i64, bytes: u64) {
+        fs::File::options().write(true).open(self.segment(base)).unwrap().set_len(bytes).unwrap();
+    }
+
+    /// Returns the command's output. It must change the files only if it succeeds, and is no dry run.
+    fn run(&self, words: &str, code: i32) -> String {
+        let before = snapshot(&self.data);
+        let output = log(&Vec::from_iter(words.split(' ')), &self.data);
+        let printed = stdout(&output) + &stderr(&output);
+        assert_eq!(output.status.code(), Some(code), "{words}: {printed}");
+        assert_eq!(
+            snapshot(&self.data) != before,
+            code == 0 && !words.contains("--dry-run"),
+            "{words}: {printed}"
+        );
+        printed
+    }
+
+    fn assert_serves(&self, expected: &[usize]) {
+        assert!(log(&["verify"], &self.data).status.success());
+        let node = Node::start(&["--data-dir", &self.data]);
+        ok(&node, "cluster status --wait");
+        assert_eq!(
+            Vec::from_iter(ok(&node, "consume orders").lines().map(|line| line.parse::<usize>().unwrap())),
+            expected
+        );
+    }
+}
+
+#[test]
+fn lost_segments_are_accepted_only_after_their_offsets_are_shown() {
+    let node = StoppedNode::new();
+    assert!(node.run("accept-loss --yes", 1).contains("no sealed segment is missing"));
+    fs::remove_file(node.segment(0)).unwrap();
+    node.shorten(2, 600);
+    let printed = node.run("accept-loss", 1);
+    for expected in ["LOST: orders-0: offsets 0 to 1;", "LOST: orders-0: offsets 3 to 3;", "--yes"] {
+        assert!(printed.contains(expected), "{printed}");
+    }
+    node.run("accept-loss --dry-run --json", 0);
+    assert!(!node.run("accept-loss --topic orders --yes", 0).contains("still damaged"));
+    node.assert_serves(&[2, 4, 5]);
+}
+
+#[test]
+fn a_backup_is_checked_before_it_restores_a_segment() {
+    let node = StoppedNode::new();
+    let [sealed, last] = [2, 4].map(|base| node.back_up(base));
+    fs::remove_file(node.segment(2)).unwrap();
+    node.shorten(4, 10);
+    assert!(node.run(&format!("restore {last}"), 1).contains("--topic and --partition"));
+    let restore = |backup: &str, code| node.run(&format!("restore {backup} --topic orders"), code);
+    let other = last.replace("4.log", "0.log");
+    fs::copy(&last, &other).unwrap();
+    assert!(restore(&other, 1).contains("its offsets 4 to 5 do not fit"));
+    fs::write(&other, &fs::read(node.segment(0)).unwrap()[..600]).unwrap();
+    assert!(restore(&other, 1).contains("is corrupt at byte"));
+    // Another cluster's segment has the same offsets.
+    let foreign = StoppedNode::new();
+    assert!(restore(&foreign.back_up(0), 1).contains("LOST: orders-0: intact records within offsets 0 to 1"));
+
+    assert!(restore(&last, 0).contains("still damaged"));
+    assert!(!restore(&sealed, 0).contains("still damaged"));
+    node.assert_serves(&[0, 1, 2, 3, 4, 5]);
+}
+
+#[test]
+fn a_rebuild_shows_the_records_that_it_loses_and_brings_back() {
+    let stopped = StoppedNode::new();
+    assert!(stopped.run("rebuild", 1).contains("no log is offline"));
+    let mut node = Node::start(&["--data-dir", &stopped.data]);
+    ok(&node, "topic trim orders --to-offset 1");
+    node.signal(Signal::TERM);
+    node.wait();
+    stopped.shorten(4, 600);
+    let printed = stopped.run("rebuild", 1);
+    for expected in
+        ["orders-0 comes back online", "LOST: orders-0: offsets 5 to 5,", "the removal of offsets 0 to 0"]
+    {
+        assert!(printed.contains(expected), "{printed}");
+    }
+    stopped.run("rebuild --yes", 0);
+    stopped.assert_serves(&[0, 1, 2, 3, 4]);
+}
+
+#[test]
+fn the_command_in_the_status_accepts_a_lost_journal_on_a_running_node() {
+    let stopped = StoppedNode::new();
+    assert!(stopped.run("accept-loss --journal", 1).contains("no record of a lost journal"));
+    let mut node = Node::start(&["--data-dir", &stopped.data]);
+    produce(&node, 6);
+    node.signal(Signal::KILL);
+    node.wait();
+    fs::read_dir(format!("{}/journal", stopped.data))
+        .unwrap()
+        .for_each(|file| fs::remove_file(file.unwrap().path()).unwrap());
+    let node = Node::start(&["--data-dir", &stopped.data]);
+    let status = stdout(&node.admin(&["cluster", "status"]));
+    assert!(
+        status.contains(&format!("`chronik log accept-loss --journal --data-dir {}`", stopped.data)),
+        "{status}"
+    );
+    assert!(stdout(&log(&["accept-loss", "--journal"], &stopped.data)).contains("LOST: "));
+    assert!(log(&["accept-loss", "--journal", "--yes"], &stopped.data).status.success());
+    wait_until("the status is healthy", || node.admin(&["cluster", "status", "--check"]).status.success());
+}
+
+#[test]
+fn the_produce_command_is_idempotent_unless_it_waits_for_fewer_replicas() {
+    let stopped = StoppedNode::new();
+    let mut node = Node::start(&["--data-dir", &stopped.data]);
+    for acks in ["all", "1"] {
+        let lines = format!("{:0600}\n", 0).repeat(2);
+        assert!(node.admin_with_input(&["produce", "orders", "--acks", acks], lines).status.success());
+    }
+    node.signal(Signal::TERM);
+    node.wait();
+    let dumped = stdout(&log(&["dump", "--from", "6"], &stopped.data));
+    let sequences = Vec::from_iter(
+        dumped.lines().map(|line| line.split_once(" sequence ").map(|(_, sequence)| sequence)),
+    );
+    assert_eq!(sequences, [Some("0"), Some("1"), None, None]);
+}
