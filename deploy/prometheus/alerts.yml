@@ -89,10 +89,10 @@ groups:
           summary: "{{ $labels.instance }} reports that the nodes have different security settings"
           description: "A Deny may not apply on every node. Run `chronik cluster status` to see the settings and the nodes."
       - alert: ChronikQuarantinedLogs
-        expr: chronik_log_quarantine_entries{reason="stray"} > 0
+        expr: chronik_log_quarantine_entries{reason=~"stray|committed"} > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} has quarantined {{ $value }} logs that the metadata has lost"
+          summary: "{{ $labels.instance }} has quarantined {{ $value }} logs with records that the cluster has lost"
           description: "They may be the only copy. Run `chronik quarantine list` on that node."
       - alert: ChronikUncleanable
         expr: chronik_log_uncleanable_partitions > 0

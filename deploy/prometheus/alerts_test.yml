@@ -221,7 +221,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, instance: a, reason: stray}
             exp_annotations:
-              summary: "a has quarantined 2 logs that the metadata has lost"
+              summary: "a has quarantined 2 logs with records that the cluster has lost"
               description: "They may be the only copy. Run `chronik quarantine list` on that node."
       - {eval_time: 8m, alertname: ChronikQuarantinedLogs, exp_alerts: []}
 

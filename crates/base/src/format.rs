@@ -6,4 +6,4 @@
 ///
 /// Any change that an earlier build cannot read (a new kind of entry, command or field) needs a new version, and must
 /// stay off until the upgrade is finalized. See `CONTRIBUTING.md`.
-pub const DATA_FORMAT_VERSION: u32 = 6;
+pub const DATA_FORMAT_VERSION: u32 = 7;

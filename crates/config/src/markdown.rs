@@ -9,9 +9,12 @@ use crate::node;
 use crate::setting::{Chapter, Unit, UpdateMode, ValueType};
 use crate::topic;
 
-/// Topic settings that the metadata quorum uses to elect leaders. Its decisions must be the same on every
-/// node.
-const DECIDED_BY_QUORUM: [&str; 2] = ["min.insync.replicas", "unclean.leader.election.enable"];
+/// Topic settings that the metadata quorum uses to elect leaders, and what it uses without a topic's override or a
+/// dynamic cluster-wide default. Its decisions must be the same on every node.
+const DECIDED_BY_QUORUM: [(&str, &str); 2] = [
+    ("min.insync.replicas", "or else the lowest value of all brokers"),
+    ("unclean.leader.election.enable", "not a single node's file"),
+];
 
 /// Renders `docs/reference/settings.md`.
 pub fn render_markdown() -> String {
@@ -23,10 +26,10 @@ pub fn render_markdown() -> String {
             let mut doc = setting.doc.trim().to_owned();
             if let Some(topic) = setting.topic_setting {
                 doc = format!("Default for the topic setting `{topic}`.");
-                if DECIDED_BY_QUORUM.contains(&topic) {
-                    doc.push_str(
-                        " Leader elections use the topic's override or the dynamic cluster-wide \
-                         default, not a single node's file.",
+                if let Some((_, otherwise)) = DECIDED_BY_QUORUM.iter().find(|(name, _)| *name == topic) {
+                    let _ = write!(
+                        doc,
+                        " Leader elections use the topic's override or the dynamic cluster-wide default, {otherwise}."
                     );
                 }
             }

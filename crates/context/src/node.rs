@@ -5,7 +5,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use chronik_base::sync::Mutex;
 use chronik_base::{Clock, NodeId, Timestamp, Uuid};
+use chronik_identity::{DiskEvidence, DiskVerdict};
 use chronik_quorum::Host;
 use tokio::sync::Notify;
 
@@ -21,6 +23,7 @@ pub struct Node {
     pub data_path: PathBuf,
     /// The file system.
     pub host: Host,
+    disk: Mutex<DiskEvidence>,
     clock: Arc<dyn Clock>,
     is_closing: AtomicBool,
     closed: Notify,
@@ -37,7 +40,14 @@ impl Node {
         clock: Arc<dyn Clock>,
     ) -> Self {
         let (is_closing, closed) = (AtomicBool::new(false), Notify::new());
-        Self { id, incarnation, address, data_path, host, clock, is_closing, closed }
+        Self { id, incarnation, address, data_path, host, disk: Mutex::default(), clock, is_closing, closed }
+    }
+
+    /// Adds to what is known about the node's disks, and returns the verdict on all of it.
+    pub fn judge_disk(&self, add: impl FnOnce(&mut DiskEvidence)) -> DiskVerdict {
+        let mut evidence = self.disk.lock();
+        add(&mut evidence);
+        evidence.verdict()
     }
 
     /// Returns the monotonic time since the node started, for timeouts.

@@ -43,12 +43,13 @@ pub struct AddressBook {
     record: AddressRecord,
     /// The addresses and epochs in the last image.
     registered: BTreeMap<NodeId, (String, i64)>,
+    has_detected_relocation: bool,
 }
 
 impl AddressBook {
     /// Creates the book from the node's settings and its persisted record.
     pub fn new(configured: AddressConfig, record: AddressRecord) -> Self {
-        Self { configured, record, registered: BTreeMap::new() }
+        Self { configured, record, ..Self::default() }
     }
 
     /// Updates the book with all registrations of the current image and the nodes whose registered process is connected
@@ -70,6 +71,7 @@ impl AddressBook {
         let is_detected = has_others && self.detects_relocation(own_epoch.is_some());
         if is_detected {
             self.record.mark_relocated();
+            self.has_detected_relocation = true;
         }
         if is_detected || own_epoch.is_some() {
             self.record.configured = self.configured.peers.clone();
@@ -130,6 +132,11 @@ impl AddressBook {
     /// Whether the cluster was found to be copied or moved as a whole, at this start or an earlier one.
     pub fn is_relocated(&self) -> bool {
         self.record.relocation.is_some()
+    }
+
+    /// Whether that was found at this start.
+    pub fn is_newly_relocated(&self) -> bool {
+        self.has_detected_relocation && self.is_relocated()
     }
 
     /// Whether a stored address of `node` is former. The address may come from the image, from Raft's

@@ -2,11 +2,13 @@
 //!
 //! A process is identified by its cluster id, node id, directory id and incarnation. [`AdmissionControl`] admits one
 //! process per node id. The [`AddressBook`] keeps a restored copy of a cluster away from the addresses of the original.
-//! `chronik-peer` executes their decisions, and the simulation drives the same code.
+//! `chronik-peer` executes their decisions, and the simulation drives the same code. A [`DiskVerdict`] says whether a data
+//! directory is a copy, or older than it was.
 
 mod address_book;
 mod address_record;
 mod admission;
+mod disk;
 
 use chronik_base::{NodeId, Uuid};
 
@@ -14,6 +16,9 @@ pub use address_book::{AddressBook, AddressConfig};
 pub use address_record::AddressRecord;
 pub use admission::{
     AdmissionControl, AdmissionDecision, Conflict, ConflictKind, Mismatch, PeerConnectionId,
+};
+pub use disk::{
+    DirectoryOrigin, DiskEvidence, DiskGap, DiskVerdict, HistoryComparison, HistoryEvidence, PlaceEvidence,
 };
 
 /// A running process of a node, as identified by its hello.

@@ -107,6 +107,17 @@ impl LogError {
         }
     }
 
+    /// Returns whether a retry may succeed, because the disk failed the operation but the data is not known to be lost.
+    pub fn is_transient(&self) -> bool {
+        match self {
+            LogError::Io { source, .. } => !matches!(
+                source.kind(),
+                io::ErrorKind::NotFound | io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof
+            ),
+            _ => matches!(self, LogError::Storage(_)),
+        }
+    }
+
     /// Returns whether the disk was full.
     pub fn is_full(&self) -> bool {
         matches!(self, LogError::Io { source, .. } if crate::disk::is_full(source))

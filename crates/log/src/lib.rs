@@ -64,6 +64,7 @@ pub use ids::PartitionKey;
 pub use layout::{DataDir, LayoutError};
 pub use listener::{LogListener, LogProgress};
 pub use manager::LogManager;
+pub use monitor::DiskPauses;
 pub use options::{CleanupPolicy, FlushHeuristic, FlushMode, LogOptions, PartitionOptions, TimestampType};
 pub use partition::{
     AbortedTransaction, DamagedRange, LoadedRead, LogAppendInfo, PartitionLog, Patch, PrincipalLookup,

@@ -197,6 +197,11 @@ impl LogManager {
         self.house.storage.is_full().then(|| self.house.storage.shortage().0)
     }
 
+    /// Returns the recent pauses of the disk, if it has had several.
+    pub fn pauses(&self) -> Option<crate::monitor::DiskPauses> {
+        self.house.shared.monitor.pauses()
+    }
+
     /// Returns statistics since startup.
     pub fn stats(&self) -> LogStats {
         let c = &self.house.shared.counters;

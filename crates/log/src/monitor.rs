@@ -3,6 +3,7 @@
 //! Operations only count themselves. A periodic [`DiskMonitor::tick`] supplies the time, so a process that was paused
 //! does not blame its disk.
 
+use std::collections::VecDeque;
 use std::fs::File;
 use std::io::{self, IoSlice};
 use std::path::Path;
@@ -50,12 +51,38 @@ impl PendingIo {
     }
 }
 
+/// A shorter operation is no pause.
+const PAUSE_MS: u64 = 1_000;
+/// How long a pause is remembered.
+const PAUSES_WINDOW_MS: u64 = 60_000;
+/// Several pauses are reported once they have taken this long together.
+const REPORTED_PAUSES_MS: u64 = 4_000;
+
+/// The recent times at which a disk stopped responding, each for less than its timeout.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DiskPauses {
+    /// Their number within the last minute.
+    pub count: u64,
+    /// The duration of the longest.
+    pub longest_ms: u64,
+}
+
+#[derive(Default)]
+struct PauseHistory {
+    now_ms: u64,
+    /// The age of the oldest operation at the last tick.
+    age_ms: u64,
+    /// When each pause ended, and its duration.
+    ended: VecDeque<(u64, u64)>,
+}
+
 /// The responsiveness of one log directory.
 #[derive(Default)]
 pub(crate) struct DiskMonitor {
     small: PendingIo,
     /// Fsyncs of segments, and removals.
     bulk: PendingIo,
+    pauses: Mutex<PauseHistory>,
     /// See [`StorageState::Stalled`](crate::StorageState::Stalled).
     pub(crate) is_stalled: AtomicBool,
     /// Whether an operation takes so long that the disk may be hung.
@@ -71,6 +98,24 @@ impl DiskMonitor {
     pub(crate) fn tick(&self, elapsed_ms: u64) {
         self.small.tick(elapsed_ms);
         self.bulk.tick(elapsed_ms);
+        let (history, age_ms) = (&mut *self.pauses.lock(), self.small.age_ms.load(SeqCst));
+        history.now_ms += elapsed_ms;
+        let before_ms = std::mem::replace(&mut history.age_ms, age_ms);
+        // A stall is reported by itself, and its partitions fail over.
+        if age_ms < before_ms && before_ms >= PAUSE_MS && !self.is_stalled.load(SeqCst) {
+            history.ended.push_back((history.now_ms, before_ms));
+        }
+        history.ended.retain(|(at_ms, _)| history.now_ms - at_ms < PAUSES_WINDOW_MS);
+    }
+
+    /// Returns the recent pauses, if they are more than an accident.
+    pub(crate) fn pauses(&self) -> Option<DiskPauses> {
+        let history = self.pauses.lock();
+        let running = Some(history.age_ms).filter(|ms| *ms >= PAUSE_MS && !self.is_stalled.load(SeqCst));
+        let durations = history.ended.iter().map(|(_, ms)| *ms).chain(running);
+        let (count, total_ms) = (durations.clone().count() as u64, durations.clone().sum::<u64>());
+        let longest_ms = durations.max().filter(|_| count > 1 && total_ms >= REPORTED_PAUSES_MS)?;
+        Some(DiskPauses { count, longest_ms })
     }
 
     /// Returns for how long the oldest operation has been in progress, at least.
@@ -235,6 +280,27 @@ mod tests {
             file.sync_data().is_ok()
         });
         assert_eq!(results, [true, false, false]);
+    }
+
+    #[test]
+    fn repeated_pauses_are_reported_for_a_minute_but_stalls_are_not() {
+        let monitor = DiskMonitor::default();
+        let ticks = |count| (0..count).for_each(|_| monitor.tick(100));
+        let pause = |count, is_stall| {
+            monitor.small.run(|| ticks(count));
+            monitor.is_stalled.store(is_stall, SeqCst);
+            ticks(1);
+            monitor.is_stalled.store(false, SeqCst);
+        };
+        (0..20).for_each(|_| pause(9, false));
+        (0..2).for_each(|_| pause(60, true));
+        pause(46, false);
+        assert_eq!(monitor.pauses(), None);
+        pause(31, false);
+        ticks(500);
+        assert_eq!(monitor.pauses(), Some(DiskPauses { count: 2, longest_ms: 4_500 }));
+        ticks(100);
+        assert_eq!(monitor.pauses(), None);
     }
 
     #[test]

@@ -30,18 +30,24 @@ pub(crate) const BATCHES: &str = ".log";
 pub enum QuarantineReason {
     /// The metadata no longer has the replica, and does not show its deletion.
     Stray,
-    /// A follower truncated records that were committed, or may have been if its leader went back in time.
+    /// The leader lacks committed records, and no operator has accepted their loss.
+    Committed,
+    /// A follower truncated records that an unclean election gave up, or that were committed if its leader went back in time.
     Truncated,
     /// A follower truncated records without such a sign, or its topic allows their loss. The entry expires.
     Diverged,
 }
 
 impl QuarantineReason {
+    /// The reasons of the entries that only an operator removes.
+    pub const PERMANENT: [Self; 3] = [Self::Stray, Self::Committed, Self::Truncated];
+
     /// Returns the name in descriptions and in output.
     pub fn name(self) -> &'static str {
         match self {
             Self::Stray => "stray",
             Self::Truncated => "truncated",
+            Self::Committed => "committed",
             Self::Diverged => "diverged",
         }
     }
@@ -123,9 +129,8 @@ impl QuarantineEntry {
     fn read_description(&mut self, text: &str) {
         let fields: BTreeMap<&str, &str> = text.lines().filter_map(|line| line.split_once(' ')).collect();
         let number = |name| fields.get(name).and_then(|value| value.parse::<i64>().ok());
-        if fields.get("reason") == Some(&QuarantineReason::Truncated.name()) {
-            self.reason = QuarantineReason::Truncated;
-        }
+        let is_named = |reason: &QuarantineReason| fields.get("reason") == Some(&reason.name());
+        self.reason = QuarantineReason::PERMANENT.into_iter().find(is_named).unwrap_or(self.reason);
         let partitions = number("partitions").and_then(|count| i32::try_from(count).ok());
         self.topic = fields
             .get("topic")

@@ -201,12 +201,9 @@ impl Image {
         match command {
             Command::SetClusterId { id } => self.cluster_id = *id,
             Command::RegisterBroker { id, rack, endpoints, incarnation, directory } => {
-                return self.register(&RegistrationFields {
-                    id: *id,
-                    rack,
-                    endpoints,
-                    incarnation: *incarnation,
-                    directory: *directory,
+                let (id, incarnation, directory) = (*id, *incarnation, *directory);
+                return self.change_brokers(|image| {
+                    image.register(&RegistrationFields { id, rack, endpoints, incarnation, directory })
                 });
             }
             Command::UnfenceBroker { id, .. } => self.unfence(*id),
@@ -252,11 +249,13 @@ impl Image {
                 let mut configs =
                     self.broker_configs.get(id).map(|configs| (**configs).clone()).unwrap_or_default();
                 change_configs(&mut configs, changes);
-                if configs.is_empty() {
-                    self.broker_configs.remove(id);
-                } else {
-                    self.broker_configs.insert(*id, Arc::new(configs));
-                }
+                self.change_brokers(|image| {
+                    if configs.is_empty() {
+                        image.broker_configs.remove(id);
+                    } else {
+                        image.broker_configs.insert(*id, Arc::new(configs));
+                    }
+                });
             }
             Command::AlterResourceConfigs { kind, name, changes } => {
                 self.resource_configs.alter(*kind, name, changes)

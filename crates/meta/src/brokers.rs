@@ -7,6 +7,7 @@ use chronik_base::{NodeId, TopicId, Uuid};
 use crate::command::{ReplicaFault, Reply};
 use crate::error::MetaError;
 use crate::image::{Broker, Endpoint, Image, Topic};
+use crate::offline_replicas::{OFFLINE, UNHEALTHY, listed_in};
 
 /// The fields of a registration command.
 pub(crate) struct RegistrationFields<'a> {
@@ -69,7 +70,8 @@ impl Image {
             directory: new.directory,
             fenced: !legacy,
             in_shutdown: false,
-            offline_replicas: crate::offline_replicas::listed_in(new.endpoints),
+            offline_replicas: listed_in(new.endpoints, OFFLINE),
+            unhealthy_replicas: listed_in(new.endpoints, UNHEALTHY),
         };
         let broker = match known {
             Some(known) if known.incarnation == new.incarnation && !legacy => Broker {

@@ -14,6 +14,7 @@ use chronik_base::NodeId;
 
 use crate::configs::{Configs, UNCLEAN};
 use crate::image::{Broker, ElectionCounts, Image, Topic, min_in_sync, setting};
+use crate::level::UNCLEAN_EPOCH_LEVEL;
 use crate::ordered::OrderedMap;
 use crate::partition::Partition;
 
@@ -22,6 +23,7 @@ pub(crate) struct ElectionRules<'a> {
     brokers: &'a OrderedMap<NodeId, Arc<Broker>>,
     min_in_sync: usize,
     unclean: bool,
+    records_unclean: bool,
     /// A broker that counts as fenced, because its replica is unusable.
     excluded: Option<NodeId>,
 }
@@ -38,15 +40,6 @@ impl Image {
 }
 
 impl<'a> ElectionRules<'a> {
-    pub(crate) fn new(
-        brokers: &'a OrderedMap<NodeId, Arc<Broker>>,
-        defaults: &Configs,
-        topic: &Topic,
-    ) -> Self {
-        let unclean = allows_unclean(topic, defaults);
-        Self { brokers, min_in_sync: min_in_sync(topic, defaults), unclean, excluded: None }
-    }
-
     /// Returns the rules for a partition whose replica on `broker` is unusable.
     pub(crate) fn without(&self, broker: NodeId) -> Self {
         Self { excluded: Some(broker), ..*self }
@@ -111,6 +104,9 @@ impl<'a> ElectionRules<'a> {
             partition.isr = Box::new([leader]);
             partition.eligible_leaders = Box::default();
             lead(partition, leader, tally);
+            if self.records_unclean {
+                partition.unclean_epoch = partition.leader_epoch;
+            }
         } else {
             lead(partition, -1, tally);
         }
@@ -265,7 +261,33 @@ impl Image {
     }
 
     pub(crate) fn rules(&self, topic: &Topic) -> ElectionRules<'_> {
-        ElectionRules::new(&self.brokers, &self.default_broker_configs, topic)
+        self.rules_with(topic, self.lowest_static_min_in_sync())
+    }
+
+    fn rules_with(&self, topic: &Topic, static_min_in_sync: usize) -> ElectionRules<'_> {
+        let (brokers, defaults) = (&self.brokers, &self.default_broker_configs);
+        let min_in_sync = min_in_sync(topic, defaults, static_min_in_sync);
+        ElectionRules {
+            brokers,
+            min_in_sync,
+            unclean: allows_unclean(topic, defaults),
+            records_unclean: self.level() >= UNCLEAN_EPOCH_LEVEL,
+            excluded: None,
+        }
+    }
+
+    /// Changes the brokers or their configs. If one then commits with fewer replicas, eligible leaders would fall behind.
+    pub(crate) fn change_brokers<T>(&mut self, change: impl FnOnce(&mut Self) -> T) -> T {
+        let before = self.lowest_static_min_in_sync();
+        let result = change(self);
+        if self.lowest_static_min_in_sync() < before {
+            self.change_partitions(
+                |_| true,
+                |partition| !partition.eligible_leaders.is_empty(),
+                |rules, partition, tally| rules.reconsider(partition, tally),
+            );
+        }
+        result
     }
 
     /// Changes every affected partition of the topics for which `concerned` is true.
@@ -276,9 +298,9 @@ impl Image {
         change: impl Fn(&ElectionRules<'_>, &mut Partition, &mut ElectionCounts),
     ) {
         let mut tally = self.tally;
-        let mut changed = Vec::new();
+        let (mut changed, static_min_in_sync) = (Vec::new(), self.lowest_static_min_in_sync());
         for topic in self.topics().filter(|topic| topic_concerned(topic)) {
-            let rules = self.rules(topic);
+            let rules = self.rules_with(topic, static_min_in_sync);
             let next = topic.partitions.map_some(|partition| {
                 if !concerned(partition) {
                     return None;

@@ -11,7 +11,7 @@ use crate::config_resources::ResourceConfigs;
 use crate::configs::{Configs, MIN_IN_SYNC};
 use crate::delegation_token::DelegationToken;
 use crate::history::MetaOffset;
-use crate::level::FeatureLevel;
+use crate::level::{FeatureLevel, STATIC_MIN_IN_SYNC_LEVEL};
 use crate::links::LinkTables;
 use crate::ordered::OrderedMap;
 use crate::partition::Partition;
@@ -82,6 +82,8 @@ pub struct Broker {
     pub in_shutdown: bool,
     /// The replicas in its offline log directories, by topic and partition. Derived from the endpoints.
     pub offline_replicas: BTreeSet<(TopicId, i32)>,
+    /// The replicas that it lists because their disk fails reads or rejects writes.
+    pub unhealthy_replicas: BTreeSet<(TopicId, i32)>,
 }
 
 impl Broker {
@@ -164,8 +166,9 @@ pub(crate) fn setting<'a>(topic: &'a Topic, defaults: &'a Configs, name: &str) -
     topic.configs.get(name).or_else(|| defaults.get(name)).map(String::as_str)
 }
 
-pub(crate) fn min_in_sync(topic: &Topic, defaults: &Configs) -> usize {
-    setting(topic, defaults, MIN_IN_SYNC).and_then(|text| text.trim().parse().ok()).unwrap_or(1).max(1)
+/// Returns `min.insync.replicas` of the topic, else the dynamic cluster-wide default, else `otherwise`.
+pub(crate) fn min_in_sync(topic: &Topic, defaults: &Configs, otherwise: usize) -> usize {
+    setting(topic, defaults, MIN_IN_SYNC).map_or(otherwise, |text| text.trim().parse().unwrap_or(1)).max(1)
 }
 
 impl Image {
@@ -248,10 +251,22 @@ impl Image {
         own.unwrap_or(1).max(self.min_in_sync(topic))
     }
 
-    /// Returns the `min.insync.replicas` of elections: the topic's value, else the dynamic cluster-wide default, else 1.
+    /// Returns the `min.insync.replicas` that no node can lower: the topic's value, else the dynamic cluster-wide default, else 1.
     /// A leader must use at least this value for the high watermark: see [`Partition::needed_in_sync`].
     pub fn min_in_sync(&self, topic: &Topic) -> usize {
-        min_in_sync(topic, &self.default_broker_configs)
+        min_in_sync(topic, &self.default_broker_configs, 1)
+    }
+
+    /// Returns the `min.insync.replicas` that every broker enforces for a topic without a dynamic value.
+    pub(crate) fn lowest_static_min_in_sync(&self) -> usize {
+        let of_broker = |broker: &Arc<Broker>| {
+            let registered = broker.endpoint(MIN_IN_SYNC).map_or(1, |endpoint| usize::from(endpoint.port));
+            let dynamic = self.broker_configs(broker.id).and_then(|configs| configs.get(MIN_IN_SYNC));
+            // A leader may learn of an ISR before it applies a higher dynamic value.
+            dynamic.map_or(registered, |text| registered.min(text.trim().parse().unwrap_or(1)))
+        };
+        let brokers = self.brokers().filter(|broker| broker.endpoint(CONTROLLER_ONLY).is_none());
+        brokers.map(of_broker).min().filter(|_| self.level() >= STATIC_MIN_IN_SYNC_LEVEL).unwrap_or(1)
     }
 
     /// Returns the leader election counts.

@@ -14,6 +14,7 @@ use crate::history::{get_epoch, put_epoch};
 use crate::image::{Broker, ElectionCounts, Image, Topic};
 use crate::level::FeatureLevel;
 use crate::links_codec::{get_link_tables, put_link_tables};
+use crate::offline_replicas::{OFFLINE, UNHEALTHY, listed_in};
 use crate::partition::Partition;
 use crate::partitions::Partitions;
 use crate::remote_log::{get_remote_log, put_remote_log};
@@ -194,8 +195,10 @@ fn get_broker(input: &mut MetaDecoder<'_>, version: u8) -> Result<Broker, CodecE
         fenced: false,
         in_shutdown: false,
         offline_replicas: Default::default(),
+        unhealthy_replicas: Default::default(),
     };
-    broker.offline_replicas = crate::offline_replicas::listed_in(&broker.endpoints);
+    broker.offline_replicas = listed_in(&broker.endpoints, OFFLINE);
+    broker.unhealthy_replicas = listed_in(&broker.endpoints, UNHEALTHY);
     if version > 0 {
         broker.directory = input.uuid("a directory's id")?;
         broker.fenced = input.flag("a flag")?;
@@ -227,6 +230,8 @@ fn get_topic(input: &mut MetaDecoder<'_>) -> Result<Topic, CodecError> {
 /// Set in a partition's first byte if all replicas are in sync, the first one leads, and all other fields are
 /// empty. Nearly all partitions are like that.
 const PLAIN: u8 = 1;
+/// Set if the epoch of an unclean election follows the other fields.
+const HAS_UNCLEAN_EPOCH: u8 = 2;
 
 fn is_plain(partition: &Partition) -> bool {
     partition.isr == partition.replicas
@@ -238,7 +243,7 @@ fn is_plain(partition: &Partition) -> bool {
 
 fn put_partition(out: &mut MetaEncoder, partition: &Partition) {
     let plain = is_plain(partition);
-    out.u8(u8::from(plain));
+    out.u8(u8::from(plain) | if partition.unclean_epoch == 0 { 0 } else { HAS_UNCLEAN_EPOCH });
     out.signed(i64::from(partition.leader_epoch));
     out.signed(i64::from(partition.partition_epoch));
     out.nodes(&partition.replicas);
@@ -249,23 +254,29 @@ fn put_partition(out: &mut MetaEncoder, partition: &Partition) {
         out.nodes(&partition.adding);
         out.nodes(&partition.removing);
     }
+    if partition.unclean_epoch != 0 {
+        out.signed(i64::from(partition.unclean_epoch));
+    }
 }
 
 fn get_partition(input: &mut MetaDecoder<'_>) -> Result<Partition, CodecError> {
     let form = input.u8("a partition")?;
-    if form > PLAIN {
+    if form > PLAIN | HAS_UNCLEAN_EPOCH {
         return Err(CodecError::Malformed("a partition"));
     }
     let leader_epoch = input.number("a leader epoch")?;
     let partition_epoch = input.number("a partition epoch")?;
     let replicas = input.nodes("replicas")?;
     let mut partition = Partition { leader_epoch, partition_epoch, ..Partition::new(&replicas) };
-    if form != PLAIN {
+    if form & PLAIN == 0 {
         partition.leader = input.number("a leader")?;
         partition.isr = input.nodes("an ISR")?.into();
         partition.eligible_leaders = input.nodes("eligible leaders")?.into();
         partition.adding = input.nodes("added replicas")?.into();
         partition.removing = input.nodes("removed replicas")?.into();
+    }
+    if form & HAS_UNCLEAN_EPOCH != 0 {
+        partition.unclean_epoch = input.number("a leader epoch")?;
     }
     Ok(partition)
 }

@@ -7,11 +7,17 @@
 /// A level of the metadata or of another feature. Metadata level 1 is the first release; 2 adds ACLs, credentials and
 /// quotas; 3 adds features and delegation tokens; 4 adds the history epochs; 5 adds the configs of groups and client
 /// metrics, yielding single partitions, and remote logs; 6 adds cluster links and user groups, and enables bundles and
-/// merged segments in the object store.
+/// merged segments in the object store; 7 lets elections use the `min.insync.replicas` of the nodes' files, and records each partition's last unclean election.
 pub type FeatureLevel = u16;
 
 /// The level of this build.
-pub const LEVEL: FeatureLevel = 6;
+pub const LEVEL: FeatureLevel = 7;
+
+/// The level from which elections use the brokers' own `min.insync.replicas`.
+pub(crate) const STATIC_MIN_IN_SYNC_LEVEL: FeatureLevel = 7;
+
+/// The level from which each partition records its last unclean election.
+pub const UNCLEAN_EPOCH_LEVEL: FeatureLevel = 7;
 
 /// The level that uploads to tiered storage require.
 pub const REMOTE_LOG_LEVEL: FeatureLevel = 5;

@@ -75,7 +75,7 @@ pub use history::MetaOffset;
 pub use identity::{FORMAT, IdentityError, IdentityRole, NodeIdentity};
 pub use image::{Broker, ElectionCounts, Endpoint, Image, Topic};
 pub use imported_topic::{ImportedPartition, ImportedTopic};
-pub use level::{FeatureLevel, LEVEL, LINK_LEVEL, REMOTE_LOG_LEVEL, USER_GROUP_LEVEL};
+pub use level::{FeatureLevel, LEVEL, LINK_LEVEL, REMOTE_LOG_LEVEL, UNCLEAN_EPOCH_LEVEL, USER_GROUP_LEVEL};
 pub use lineage::{HistoryPosition, Lineage};
 pub use links::{Link, LinkProperties, LinkSettings, NamePatterns, glob_matches};
 pub use links_command::{LinkCommand, MirrorTransition, NewLinkedPartition, NewLinkedTopic};

@@ -1,6 +1,7 @@
-//! The replicas that a live broker cannot serve, because their log directory is offline.
+//! The replicas that a live broker cannot serve, because their log directory is offline, and those that should not
+//! lead, because their disk fails reads or rejects writes.
 //!
-//! The broker lists them in an endpoint of its registration, which earlier versions store and ignore. Applying a
+//! The broker lists them in endpoints of its registration, which earlier versions store and ignore. Applying a
 //! command must therefore never depend on them.
 
 use std::collections::BTreeSet;
@@ -11,32 +12,40 @@ use crate::command::{Command, PartitionChange, ReplicaFault};
 use crate::error::MetaError;
 use crate::image::{Broker, Endpoint, Image};
 
-/// The listener name of the endpoint. Its host is a list of `TOPIC:PARTITION`, separated by spaces.
-const LISTENER: &str = "offline-replicas";
-/// Keeps the registration below 1 MiB.
+/// The listener names of the endpoints. Their host is a list of `TOPIC:PARTITION`, separated by spaces.
+pub(crate) const OFFLINE: &str = "offline-replicas";
+pub(crate) const UNHEALTHY: &str = "unhealthy-replicas";
+/// The most replicas in both lists together, which keeps the registration below 1 MiB.
 const LISTED_MAX: usize = 25_000;
 
-pub(crate) fn listed_in(endpoints: &[Endpoint]) -> BTreeSet<(TopicId, i32)> {
+pub(crate) fn listed_in(endpoints: &[Endpoint], listener: &str) -> BTreeSet<(TopicId, i32)> {
     let replica = |word: &str| {
         let (topic, partition) = word.split_once(':')?;
         Some((topic.parse().ok()?, partition.parse().ok()?))
     };
-    let lists = endpoints.iter().filter(|endpoint| endpoint.listener == LISTENER);
+    let lists = endpoints.iter().filter(|endpoint| endpoint.listener == listener);
     lists.flat_map(|endpoint| endpoint.host.split(' ')).filter_map(replica).collect()
 }
 
 impl Broker {
-    /// Returns the command by which this broker lists its offline replicas, or `None` if it already does.
-    pub fn list_offline(&self, replicas: &BTreeSet<(TopicId, i32)>) -> Option<Command> {
-        let listed = replicas.iter().take(LISTED_MAX);
-        if listed.clone().eq(&self.offline_replicas) {
+    /// Returns the command by which this broker lists its offline and its unhealthy replicas, or `None` if it already does.
+    pub fn list_replicas(
+        &self,
+        offline: &BTreeSet<(TopicId, i32)>,
+        unhealthy: &BTreeSet<(TopicId, i32)>,
+    ) -> Option<Command> {
+        let unhealthy = unhealthy.iter().take(LISTED_MAX.saturating_sub(offline.len()));
+        let offline = offline.iter().take(LISTED_MAX);
+        if offline.clone().eq(&self.offline_replicas) && unhealthy.clone().eq(&self.unhealthy_replicas) {
             return None;
         }
-        let host =
-            listed.map(|(topic, partition)| format!("{topic}:{partition}")).collect::<Vec<_>>().join(" ");
         let mut endpoints = self.endpoints.clone();
-        endpoints.retain(|endpoint| endpoint.listener != LISTENER);
-        endpoints.push(Endpoint { listener: LISTENER.to_owned(), host, port: 0 });
+        endpoints.retain(|endpoint| ![OFFLINE, UNHEALTHY].contains(&&*endpoint.listener));
+        for (listener, listed) in [(OFFLINE, offline), (UNHEALTHY, unhealthy)] {
+            let host =
+                Vec::from_iter(listed.map(|(topic, partition)| format!("{topic}:{partition}"))).join(" ");
+            endpoints.push(Endpoint { listener: listener.to_owned(), host, port: 0 });
+        }
         let Self { id, incarnation, directory, .. } = *self;
         Some(Command::RegisterBroker { id, rack: self.rack.clone(), endpoints, incarnation, directory })
     }
@@ -46,6 +55,11 @@ impl Image {
     /// Returns whether `node` lists its replica of a partition as offline.
     pub fn is_offline_replica(&self, node: NodeId, topic: TopicId, partition: i32) -> bool {
         self.broker(node).is_some_and(|broker| broker.offline_replicas.contains(&(topic, partition)))
+    }
+
+    /// Returns whether `node` lists its replica of a partition as one that should not lead while another can.
+    pub fn is_unhealthy_replica(&self, node: NodeId, topic: TopicId, partition: i32) -> bool {
+        self.broker(node).is_some_and(|broker| broker.unhealthy_replicas.contains(&(topic, partition)))
     }
 
     /// Returns the commands of an unclean election that passes over offline replicas. They must be submitted together,

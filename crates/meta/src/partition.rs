@@ -9,6 +9,8 @@ pub struct Partition {
     pub leader: NodeId,
     /// Raised with each new leader.
     pub leader_epoch: i32,
+    /// The leader epoch of the last unclean election; 0 if there was none, or only below metadata level 7.
+    pub unclean_epoch: i32,
     /// Raised with each change of these fields.
     pub partition_epoch: i32,
     /// The replicas, preferred leader first.
@@ -31,6 +33,7 @@ impl Partition {
         Self {
             leader: replicas.first().copied().unwrap_or(-1),
             leader_epoch: 0,
+            unclean_epoch: 0,
             partition_epoch: 0,
             replicas: replicas.into(),
             isr: replicas.into(),

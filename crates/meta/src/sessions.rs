@@ -141,6 +141,11 @@ impl BrokerSessions {
         })
     }
 
+    /// Handles such a request from another address. That process may be a copy, so it must wait until the session has expired.
+    pub fn on_moved(&mut self, broker: &Broker, now_ms: u64) {
+        self.session(broker, now_ms).has_restarted = true;
+    }
+
     /// Handles a lost connection. That does not prove the broker dead, but its next heartbeat must arrive within half a
     /// session. A broker in controlled shutdown counts as stopped.
     pub fn on_disconnected(&mut self, node: NodeId, now_ms: u64) {
@@ -174,8 +179,16 @@ impl BrokerSessions {
         }
         self.sessions.retain(|id, _| image.broker(*id).is_some());
         let mut commands = Vec::new();
+        let has_absent = image.brokers().filter(|broker| !broker.fenced).any(|broker| {
+            let session = self.session(broker, now_ms);
+            !session.has_restarted && session.last_seen_ms.is_none()
+        });
         for broker in image.brokers() {
             let session = self.session(broker, now_ms);
+            if session.has_restarted && has_absent {
+                // See `on_restarted`.
+                continue;
+            }
             let stopped = broker.in_shutdown && !session.connected;
             let dead = session.refused || stopped || session.deadline_ms <= now_ms;
             if dead && !broker.fenced && session.should_send(true, now_ms, timeout_ms) {

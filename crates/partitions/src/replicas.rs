@@ -111,10 +111,10 @@ impl Replicas {
         let leader = LeaderHandler::new(&context, &feed_source, &isr, &timeouts, &propagator);
         let repairs = Repairs::new(&context);
         let subscriptions = Subscriptions::new(&context, &lost);
-        let yielding = Yielding::new(&context, &subscriptions, &repairs);
+        let absent = AbsentReplicas::new(&context, &lost);
+        let yielding = Yielding::new(&context, &subscriptions, &repairs, &absent);
         let downloads = Downloads::new(&context, &reader);
         let roles = Roles::new(&context, &lost, &subscriptions, &yielding, &isr, &timeouts, &downloads);
-        let absent = AbsentReplicas::new(&context, &lost);
         let moves = Moves::new(&context, &subscriptions, &events);
         let quarantine = Quarantine::open(&context, &lost, &absent);
         let hosting = Hosting::new(&context, &lost, &roles, &absent, &moves, &quarantine, is_replaying);

@@ -119,6 +119,7 @@ impl PeerRoutes {
         }
         *published = hidden;
         drop(published);
+        self.is_newly_relocated.store(book.is_newly_relocated(), Ordering::Release);
         self.is_relocated.store(book.is_relocated(), Ordering::Release);
         let routes = book.routes(known).into_iter();
         peers.set_addresses(routes.map(|(node, address)| (node, address.unwrap_or_default())).collect());

@@ -119,6 +119,11 @@ impl Peers {
         self.shared.routes.hidden()
     }
 
+    /// Whether this process has found that the cluster was copied or moved as a whole.
+    pub fn is_newly_relocated(&self) -> bool {
+        self.shared.routes.is_newly_relocated.load(std::sync::atomic::Ordering::Acquire)
+    }
+
     /// Whether this stored inter-broker address of `node` is a former one.
     pub fn is_former_address(&self, node: NodeId, address: &str) -> bool {
         self.shared.routes.is_former(node, address)

@@ -17,6 +17,7 @@ pub(crate) struct PeerRoutes {
     /// [`AddressBook::hidden`], for requests of clients.
     pub(crate) hidden: Mutex<Vec<NodeId>>,
     pub(crate) is_relocated: AtomicBool,
+    pub(crate) is_newly_relocated: AtomicBool,
 }
 
 #[derive(Default)]

@@ -84,10 +84,12 @@ impl Controller {
         let restarted = image.broker(*id).filter(|known| {
             !known.fenced && known.directory == *directory && known.incarnation != *incarnation
         });
-        // A process at another address may be a copy, and waits for the session to expire.
-        let restarted = restarted.filter(|known| address_of(&known.endpoints) == address_of(endpoints));
         restarted.is_some_and(|broker| {
             self.while_leading(&image, |leading| {
+                if address_of(&broker.endpoints) != address_of(endpoints) {
+                    leading.sessions.on_moved(broker, self.context.now());
+                    return true;
+                }
                 leading.sessions.on_restarted(&image, broker, self.context.now())
             }) != Some(true)
         })

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use chronik_base::NodeId;
+use chronik_identity::HistoryComparison;
 use chronik_raft::RaftNode;
 
 use crate::address::registered_at;
@@ -12,7 +13,7 @@ use crate::components::QuorumComponents;
 use crate::context::ProblemCategory;
 use crate::guard;
 use crate::join::{Invitation, JoinRequest};
-use crate::lineage::{HistoryClaim, HistoryComparison};
+use crate::lineage::HistoryClaim;
 use crate::message::{
     self, CheckedRequest, CheckedResponse, HeartbeatMessage, MetadataFetch, ProbeResponse, QuorumRole,
     RequestOrigin, Submit, Submitted, VoterChange, kind,

@@ -76,7 +76,7 @@ pub use options::{
     ConnectionEvent, OnChange, OnRestart, QuorumMode, QuorumOptions, QuorumTiming, RegistrationOptions,
     Restart,
 };
-pub use plan::{is_cordoned, is_dir_cordoned, is_in_maintenance};
+pub use plan::{is_cordoned, is_dir_cordoned, is_in_maintenance, prefers_another};
 pub use quorum::Quorum;
 pub use repair::LOSS_REPORT;
 pub use status::{ObserverFetchStatus, QuorumStatus, RaftNumbers, VoterReplicationStatus};

@@ -1,6 +1,7 @@
 //! Checks whether a caller's metadata belongs to this node's history.
 
 use chronik_base::{NodeId, Uuid};
+use chronik_identity::{DiskEvidence, HistoryComparison, HistoryEvidence};
 use chronik_meta::{HistoryPosition, Image, Lineage};
 
 /// A caller's description of its metadata history.
@@ -11,17 +12,6 @@ pub(crate) struct HistoryClaim {
     pub(crate) generation: u64,
     /// The caller's directory id, if its own metadata has it registered; otherwise zero.
     pub(crate) directory: Uuid,
-}
-
-/// The result of comparing a claim with an image.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum HistoryComparison {
-    Consistent,
-    /// The caller is ahead. That is a conflict only if this node has every committed change.
-    Ahead,
-    Conflict,
-    /// Another data directory has taken the caller's node id since (KIP-853). Its votes and its log no longer count.
-    Replaced,
 }
 
 impl HistoryClaim {
@@ -47,14 +37,13 @@ impl HistoryClaim {
         let is_later = |epoch: i64| u64::try_from(epoch).is_ok_and(|epoch| epoch > self.position.offset);
         let successor =
             image.broker(from).filter(|broker| broker.directory != self.directory && is_later(broker.epoch));
-        match image.lineage_of(self.position) {
-            Lineage::Diverged => HistoryComparison::Conflict,
-            Lineage::Ahead => HistoryComparison::Ahead,
-            Lineage::Contained if successor.is_some() && !self.directory.is_zero() => {
-                HistoryComparison::Replaced
-            }
-            Lineage::Contained => HistoryComparison::Consistent,
-        }
+        let lineage = image.lineage_of(self.position);
+        let history = HistoryEvidence {
+            has_diverged: lineage == Lineage::Diverged,
+            is_ahead: lineage == Lineage::Ahead,
+            has_successor: successor.is_some() && !self.directory.is_zero(),
+        };
+        DiskEvidence { history, ..DiskEvidence::default() }.verdict().history
     }
 }
 

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use chronik_base::NodeId;
+use chronik_base::{NodeId, TopicId};
 use chronik_meta::{Command, Image, Partition, Topic};
 
 /// The maximum number of partitions changed per submission. More would delay later submissions.
@@ -45,7 +45,7 @@ fn broker_setting<'a>(image: &'a Image, node: NodeId, name: &str) -> &'a str {
 /// Returns the next preferred leader elections, at most [`PARTITIONS_MAX`].
 pub(crate) fn preferred_leaders(image: &Image) -> Vec<Command> {
     let each = |topic: &Topic, index: i32, partition: &Partition| {
-        prefers_another(image, partition).then_some(Command::ElectLeader {
+        prefers_another(image, (topic.id, index), partition).then_some(Command::ElectLeader {
             topic: topic.id,
             partition: index,
             unclean: false,
@@ -55,7 +55,7 @@ pub(crate) fn preferred_leaders(image: &Image) -> Vec<Command> {
 }
 
 /// Whether a partition's preferred replica could lead, but another one does.
-pub(crate) fn prefers_another(image: &Image, partition: &Partition) -> bool {
+pub fn prefers_another(image: &Image, (topic, index): (TopicId, i32), partition: &Partition) -> bool {
     // During a reassignment, the first replica may soon be removed.
     partition.replicas.first().is_some_and(|preferred| {
         partition.leader != -1
@@ -64,6 +64,7 @@ pub(crate) fn prefers_another(image: &Image, partition: &Partition) -> bool {
             && partition.isr.contains(preferred)
             && image.broker(*preferred).is_some_and(|broker| broker.may_lead())
             && !is_in_maintenance(image, *preferred)
+            && !image.is_unhealthy_replica(*preferred, topic, index)
     })
 }
 

@@ -35,9 +35,10 @@ impl ControllerSignals {
                 Command::CreateTopic { .. } | Command::CreatePartitions { .. } => PARTITIONS,
                 Command::AlterPartition(AlterPartition { topic, partition, .. })
                 | Command::Reassign { topic, partition, .. } => {
-                    let topic = image.topic_by_id(topic);
+                    let (key, topic) = ((*topic, *partition), image.topic_by_id(topic));
                     let partition = topic.and_then(|topic| topic.partitions.get(*partition));
-                    let could = partition.is_some_and(|partition| plan::prefers_another(image, partition));
+                    let could =
+                        partition.is_some_and(|partition| plan::prefers_another(image, key, partition));
                     if could { LEADERSHIPS } else { 0 }
                 }
                 _ => 0,

@@ -16,8 +16,9 @@ pub const QUARANTINED_TOPICS_MAX: usize = 20;
 pub struct QuarantineStatus {
     /// The absolute path of the log directory.
     pub directory: String,
-    /// True for records that a follower truncated. False for whole logs that the metadata neither has nor deleted.
-    pub is_truncated: bool,
+    /// `stray` for whole logs that the metadata neither has nor deleted, `committed` for committed records that the
+    /// leader lacks, and `truncated` for records that an unclean election gave up, or that may have been committed.
+    pub reason: String,
     /// The number of entries.
     pub entries: u64,
     /// Their size in bytes.
@@ -36,18 +37,29 @@ impl QuarantineStatus {
         let (topics, logs) = (names(&self.topics, self.topics_omitted), count(self.entries, "log", "logs"));
         let (kind, size) = (ProblemKind::NotReady, bytes(self.bytes));
         if let Some(cause) = &self.pending {
+            let (what, action) = match &*self.reason {
+                "stray" => (format!("{logs} of {topics}"), ""),
+                _ => (
+                    format!("records of {topics} that the leader lacks, and stays out of sync"),
+                    ": the copies may take a quarter of the free space (docs/guides/quarantine.md#space)",
+                ),
+            };
             return Problem {
                 severity: Severity::Failing,
                 kind,
-                what: format!("node {node} has yet to quarantine {logs} of {topics}: {cause}"),
-                action: "the node keeps them and retries; if this lasts, repair its disk or free space"
-                    .to_owned(),
+                what: format!("node {node} has yet to quarantine {what}: {cause}"),
+                action: format!(
+                    "the node keeps them and retries; if this lasts, repair its disk or free space{action}"
+                ),
                 advice: Advice::Inspect,
             };
         }
-        let (severity, what) = match self.is_truncated {
-            true => (Severity::Notice, format!("records of {topics} ({size}) that the leader lacks")),
-            false => (Severity::Failing, format!("{logs} of {topics} ({size}) that the metadata has lost")),
+        let (severity, what) = match &*self.reason {
+            "truncated" => (Severity::Notice, format!("records of {topics} ({size}) that the leader lacks")),
+            "committed" => {
+                (Severity::Failing, format!("committed records of {topics} ({size}) that the leader lacks"))
+            }
+            _ => (Severity::Failing, format!("{logs} of {topics} ({size}) that the metadata has lost")),
         };
         let dir = quoted(&self.directory);
         Problem {
@@ -65,7 +77,7 @@ impl QuarantineStatus {
 }
 
 /// Quotes a path for a shell, if necessary.
-fn quoted(path: &str) -> String {
+pub(crate) fn quoted(path: &str) -> String {
     match path.chars().all(|one| one.is_alphanumeric() || "/._-".contains(one)) {
         true => path.to_owned(),
         false => format!("'{}'", path.replace('\'', "'\\''")),

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::problem::{Advice, Problem, ProblemKind, Severity};
 use crate::quarantine::QuarantineStatus;
+use crate::quarantine::quoted;
 use crate::remote::RemoteNotice;
 use crate::text::count;
 
@@ -39,6 +40,9 @@ pub struct StorageStatus {
     /// The log directories, if there are several.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub directories: Vec<LogDirStatus>,
+    /// The disks that have repeatedly stopped responding within the last minute.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub pausing: Vec<PausingDisk>,
     /// Why tiered storage is failing on the node; absent if it works or is not used.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub remote_problem: Option<String>,
@@ -57,6 +61,18 @@ pub struct ConflictingLog {
     pub partition: i32,
     /// The first offset at which the logs differ.
     pub offset: i64,
+}
+
+/// A disk whose pauses are too short for `log.dir.io.timeout.ms`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct PausingDisk {
+    /// The absolute path of its log directory.
+    pub path: String,
+    /// The number of pauses within the last minute.
+    pub pauses: u64,
+    /// The duration of the longest, in milliseconds.
+    pub longest_ms: u64,
 }
 
 /// One of several log directories.
@@ -105,7 +121,10 @@ impl StorageStatus {
                 "node {node} has lost a journal file; partitions without another in-sync replica may lack their \
                  last records, and reuse those offsets"
             ),
-            action: format!("check those partitions and their consumers' offsets, then delete {marker}"),
+            action: format!(
+                "check those partitions and their consumers' offsets. Then run `chronik log accept-loss --journal --data-dir {}` on that node",
+                quoted(marker.rsplit_once('/').map_or(".", |(dir, _)| dir))
+            ),
             advice: Advice::Inspect,
         }));
         problems.extend(self.loss_report.as_ref().map(|report| Problem {
@@ -127,6 +146,19 @@ impl StorageStatus {
                 advice: Advice::RepairDisk,
             }));
         }
+        problems.extend(self.pausing.iter().map(|PausingDisk { path, pauses, longest_ms }| Problem {
+            severity: Severity::AtRisk,
+            kind: ProblemKind::NotReady,
+            what: format!(
+                "the disk of {path} on node {node} has paused {pauses} times in the last minute, for up to {longest_ms} ms; \
+                 acks=all writes to its replicas wait for it"
+            ),
+            action: format!(
+                "check the kernel log, and the volume's load and limits. Until it is repaired, stop node {node} or move its \
+                 replicas (docs/guides/disks.md#stalled-disk). This clears a minute after the pauses"
+            ),
+            advice: Advice::RepairDisk,
+        }));
         problems.extend(self.remote_problem.as_ref().map(|problem| Problem {
             severity: Severity::AtRisk,
             kind: ProblemKind::NotReady,

@@ -5,13 +5,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_base::{NodeId, Transport};
 use chronik_context::node_calls::REMOTE_STORAGE;
+use chronik_identity::DirectoryOrigin;
 use chronik_remote::{BundledTail, PartitionCut, RequestedChange};
 use chronik_status::TopicRestoreRequest;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::context::{TICK, TieringContext};
-use crate::origin::DirectoryOrigin;
 
 /// The timeout of a call that makes at most one request to the object store.
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(3);

@@ -1,24 +1,11 @@
-//! Distinguishes a data directory from its copies, by recording where it was when its node last used the store.
+//! Records where the data directory was when its node last used the store, which helps to distinguish it from its copies.
 
-use chronik_base::{Timestamp, Uuid};
+use chronik_base::Uuid;
 use chronik_context::Node;
+use chronik_identity::PlaceEvidence;
 use serde::{Deserialize, Serialize};
 
 const FILE: &str = "storage-owner.json";
-
-/// How a data directory relates to the one that last used the store. The lowest value among the nodes decides.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) enum DirectoryOrigin {
-    /// It is the same, so its lock excludes any other user.
-    Original,
-    /// Its files were copied to another path, address or machine.
-    Copy,
-    /// It was moved or restored in place, its volume was cloned, or the machine has rebooted.
-    Uncertain,
-    /// It has no recorded place for this cluster id: it is new, or version 0.2.0 was the last to run on it. The value
-    /// is its creation time, or 0 if that is unknown.
-    Unrecorded(Timestamp),
-}
 
 /// The contents of the file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,7 +17,7 @@ pub(crate) struct DirectoryPlace {
     host: String,
     port: u16,
     boot_id: String,
-    /// Whether the node has found the original running.
+    /// Whether the node has found that it is a copy.
     pub(crate) is_copy: bool,
 }
 
@@ -61,37 +48,35 @@ impl DirectoryPlace {
         Self { cluster: cluster.to_string(), ..self.clone() }
     }
 
-    /// Returns a record that makes this place [`DirectoryOrigin::Uncertain`].
-    pub(crate) fn before_reboot(self) -> Self {
-        Self { boot_id: "unknown".to_owned(), ..self }
-    }
-
-    pub(crate) fn origin(&self, recorded: &Self) -> DirectoryOrigin {
-        let is_recreated =
-            self.created_ns.zip(recorded.created_ns).is_some_and(|(now, before)| now != before);
-        let has_moved =
-            (&self.path, &self.host, &self.boot_id) != (&recorded.path, &recorded.host, &recorded.boot_id);
-        if self.cluster != recorded.cluster {
-            DirectoryOrigin::Unrecorded(
-                self.created_ns.and_then(|ns| (ns / 1_000_000).try_into().ok()).unwrap_or(0),
-            )
-        } else if recorded.is_copy || (is_recreated && (has_moved || self.port != recorded.port)) {
-            DirectoryOrigin::Copy
-        } else if is_recreated || has_moved {
-            DirectoryOrigin::Uncertain
-        } else {
-            DirectoryOrigin::Original
-        }
+    /// Notes how this place differs from the recorded one.
+    pub(crate) fn compare(&self, recorded: &Self, evidence: &mut PlaceEvidence) {
+        let created_ms = self.created_ns.and_then(|ns| (ns / 1_000_000).try_into().ok()).unwrap_or(0);
+        *evidence = PlaceEvidence {
+            unrecorded_since: (self.cluster != recorded.cluster).then_some(created_ms),
+            is_known_copy: recorded.is_copy,
+            is_recreated: self.created_ns.zip(recorded.created_ns).is_some_and(|(now, before)| now != before),
+            has_moved: (&self.path, &self.host, &self.boot_id)
+                != (&recorded.path, &recorded.host, &recorded.boot_id),
+            has_other_port: self.port != recorded.port,
+            ..*evidence
+        };
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::DirectoryOrigin::*;
+    use chronik_identity::DirectoryOrigin::*;
+    use chronik_identity::DiskEvidence;
+
     use super::*;
 
     #[test]
     fn origins() {
+        let origin = |present: &DirectoryPlace, recorded| {
+            let mut evidence = DiskEvidence::default();
+            present.compare(&recorded, &mut evidence.place);
+            evidence.verdict().origin
+        };
         let same = || DirectoryPlace { created_ns: Some(1), ..DirectoryPlace::default() };
         let (recreated, other) = (|| DirectoryPlace { created_ns: Some(2), ..same() }, || "other".to_owned());
         let table = [
@@ -105,8 +90,8 @@ mod tests {
             (DirectoryPlace { cluster: other(), path: other(), ..recreated() }, Unrecorded(0)),
         ];
         for (present, expected) in table {
-            assert_eq!(present.origin(&same()), expected, "{present:?}");
+            assert_eq!(origin(&present, same()), expected, "{present:?}");
         }
-        assert_eq!(same().origin(&DirectoryPlace { is_copy: true, ..same() }), Copy);
+        assert_eq!(origin(&same(), DirectoryPlace { is_copy: true, ..same() }), Copy);
     }
 }

@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::{NodeId, Timestamp, random};
+use chronik_identity::DirectoryOrigin;
 use chronik_log::PartitionKey;
 use chronik_remote::{PartitionPrefix, RecoveryPoint, RemoteError};
 use chronik_store::StoreError;
 
 use crate::calls::{CALL_TIMEOUT, RemoteStorageCall, StoreView, call_peer};
 use crate::context::{TICK, TieringContext, concurrently};
-use crate::origin::DirectoryOrigin;
 use crate::recovered::lost_topics;
 use crate::store::TieredStore;
 
@@ -124,7 +124,13 @@ impl OwnershipCheck<'_> {
         let is_unused = latest.as_ref().is_some_and(|point| store.created_ms > Some(point.time_ms));
         match origin {
             _ if is_unused => {}
-            DirectoryOrigin::Copy => return Err(IS_COPY.to_owned()),
+            DirectoryOrigin::Copy => {
+                if context.peers.is_newly_relocated() {
+                    // The next start would not find that again.
+                    store.record_place(context, true);
+                }
+                return Err(IS_COPY.to_owned());
+            }
             DirectoryOrigin::Unrecorded(created_ms) => {
                 let is_copy =
                     latest.map_or(Some(false), |point| self.was_written_elsewhere(&point, created_ms));
@@ -238,7 +244,7 @@ impl OwnershipCheck<'_> {
         }
         views.sort_by_key(|(node, _)| *node);
         match (
-            judge(self.store.origin(image.cluster_id()), &views)?,
+            judge(self.store.origin(context, image.cluster_id()), &views)?,
             views.into_iter().find_map(|(_, view)| view.err()),
         ) {
             (None, Some(error)) if context.node.now_ms() > SILENCE_MS => {
@@ -308,7 +314,7 @@ async fn view_of(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::origin::DirectoryOrigin::{Copy, Original, Unrecorded};
+    use chronik_identity::DirectoryOrigin::{Copy, Original, Unrecorded};
 
     #[test]
     fn the_store_is_that_of_the_verified_nodes_or_of_a_majority() {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use chronik_base::sync::Mutex;
 use chronik_base::{Timestamp, Uuid, random};
 use chronik_context::{BorrowingFuture, Metadata, Node, NodeSettings};
+use chronik_identity::DirectoryOrigin;
 use chronik_meta::Lineage;
 use chronik_remote::{DiskCache, RecoveryPoint, RemoteError, RemoteReader};
 use chronik_store::{ObjectStore, ProbeError, StoreError, StoreOptions};
@@ -14,7 +15,7 @@ use tokio::sync::Notify;
 
 use crate::context::TieringContext;
 use crate::counted_store::CountedStore;
-use crate::origin::{DirectoryOrigin, DirectoryPlace};
+use crate::origin::DirectoryPlace;
 use crate::recovered::adopt_uploads;
 
 /// How long the start waits for the probe. An unavailable store must not stop local traffic.
@@ -74,8 +75,12 @@ impl TieredStore {
                 virtual_hosted: config.remote_storage_virtual_hosted,
             };
             let objects = objects.map_or_else(|| chronik_store::open(&options), Ok)?;
-            let is_copy =
-                |cluster| place.in_cluster(cluster).origin(&recorded_place) == DirectoryOrigin::Copy;
+            let is_copy = |cluster| {
+                let verdict = node.judge_disk(|evidence| {
+                    place.in_cluster(cluster).compare(&recorded_place, &mut evidence.place)
+                });
+                verdict.origin == DirectoryOrigin::Copy
+            };
             let recovered_point = match is_read_replica {
                 true => None,
                 false => adopt_uploads(node, &settings.now().settings, &objects, is_copy).await?,
@@ -151,8 +156,13 @@ impl TieredStore {
         }
     }
 
-    pub(crate) fn origin(&self, cluster: Uuid) -> DirectoryOrigin {
-        self.place.in_cluster(cluster).origin(&self.recorded_place.lock())
+    pub(crate) fn origin(&self, context: &TieringContext, cluster: Uuid) -> DirectoryOrigin {
+        let (place, recorded) = (self.place.in_cluster(cluster), self.recorded_place.lock().clone());
+        let verdict = context.node.judge_disk(|evidence| {
+            place.compare(&recorded, &mut evidence.place);
+            evidence.place.is_relocated = context.peers.is_newly_relocated();
+        });
+        verdict.origin
     }
 
     /// Records that the data directory is the original, or a copy. A hung disk delays only the file.
@@ -160,6 +170,7 @@ impl TieredStore {
         let (mut place, node) =
             (self.place.in_cluster(context.metadata.image().cluster_id()), context.node.clone());
         place.is_copy = is_copy;
+        node.judge_disk(|evidence| evidence.place.is_claimed = false);
         if std::mem::replace(&mut *self.recorded_place.lock(), place.clone()) != place {
             chronik_tasks::spawn_blocking(move || place.write(&node));
         }
@@ -168,8 +179,7 @@ impl TieredStore {
     /// Makes a copy of the data directory the original, unless that still runs or the bucket has a later state.
     pub(crate) async fn claim(&self, context: &TieringContext) -> Result<(), String> {
         if !self.is_read_replica && !self.is_writable() {
-            *self.recorded_place.lock() =
-                self.place.in_cluster(context.metadata.image().cluster_id()).before_reboot();
+            context.node.judge_disk(|evidence| evidence.place.is_claimed = true);
             self.needs_check.notify_one();
             // A check that is running may still fail.
             for _ in 0..CHECK_POLLS / 10 {

@@ -69,7 +69,17 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         ],
     ),
     ("chronik-raft", &["chronik-base", "chronik-tasks", "chronik-files", "chronik-meta"]),
-    ("chronik-quorum", &["chronik-base", "chronik-files", "chronik-meta", "chronik-raft", "chronik-tasks"]),
+    (
+        "chronik-quorum",
+        &[
+            "chronik-base",
+            "chronik-files",
+            "chronik-identity",
+            "chronik-meta",
+            "chronik-raft",
+            "chronik-tasks",
+        ],
+    ),
     (
         "chronik-quorum-simulator",
         &[
@@ -106,6 +116,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         &[
             "chronik-base",
             "chronik-config",
+            "chronik-identity",
             "chronik-log",
             "chronik-meta",
             "chronik-metrics",
@@ -124,6 +135,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "chronik-base",
             "chronik-config",
             "chronik-context",
+            "chronik-identity",
             "chronik-log",
             "chronik-meta",
             "chronik-metrics",
@@ -142,6 +154,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "chronik-base",
             "chronik-config",
             "chronik-context",
+            "chronik-identity",
             "chronik-log",
             "chronik-meta",
             "chronik-metrics",

@@ -134,6 +134,7 @@ const LOG: DependencyTable = &[
             "journal",
             "layout",
             "listener",
+            "monitor",
             "options",
             "partition",
             "quarantine",
@@ -167,6 +168,7 @@ const LOG: DependencyTable = &[
             "error",
             "housekeeping",
             "ids",
+            "journal",
             "layout",
             "listener",
             "options",
@@ -176,6 +178,7 @@ const LOG: DependencyTable = &[
             "segment",
             "storage",
             "summary",
+            "swap",
         ],
     ),
 ];

@@ -138,9 +138,14 @@ fn plan(image: &Image, name: &str, index: i32, unclean: bool) -> Result<Command,
     if let Some(&preferred) = partition.replicas.first()
         && !unclean
         && ![preferred, -1].contains(&partition.leader)
-        && is_in_maintenance(image, preferred)
+        && let Some(obstacle) =
+            is_in_maintenance(image, preferred).then_some("is in maintenance mode").or_else(|| {
+                image
+                    .is_unhealthy_replica(preferred, topic.id, index)
+                    .then_some("cannot read or write its replica")
+            })
     {
-        let message = format!("The preferred leader, broker {preferred}, is in maintenance mode.");
+        let message = format!("The preferred leader, broker {preferred}, {obstacle}.");
         return Err(RequestError::new(ErrorCode::PreferredLeaderNotAvailable, message));
     }
     Ok(Command::ElectLeader { topic: topic.id, partition: index, unclean })

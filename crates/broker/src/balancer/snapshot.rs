@@ -71,6 +71,8 @@ pub(super) fn snapshot(image: &Image, observed: &Observed) -> BalanceSnapshot {
             target_disks: usage.map(|usage| usage.target_disks.clone()).unwrap_or_default(),
         }
     });
+    // No move may elect an unhealthy replica, but a full disk must be relieved.
+    let has_full_disk = |id: &NodeId| observed.usages.get(id).is_some_and(|usage| usage.rejects_writes);
     let mut partitions = Vec::with_capacity(image.partition_count());
     for topic in image.topics() {
         for (index, partition) in topic.partitions.iter() {
@@ -85,7 +87,11 @@ pub(super) fn snapshot(image: &Image, observed: &Observed) -> BalanceSnapshot {
                 isr: partition.isr.to_vec(),
                 leader: (partition.leader >= 0).then_some(partition.leader),
                 is_own_move: observed.own_moves.contains(&key),
-                is_cooling_down: observed.cooling_down.contains(&key),
+                is_cooling_down: observed.cooling_down.contains(&key)
+                    || partition
+                        .isr
+                        .iter()
+                        .any(|id| !has_full_disk(id) && image.is_unhealthy_replica(*id, topic.id, index)),
                 bytes: totals.bytes,
                 bytes_in: totals.bytes_in.unwrap_or(0),
                 bytes_out: totals.bytes_out,

@@ -10,7 +10,7 @@ use chronik_context::{INTERNAL_LISTENER, KAFKA_LISTENER};
 use chronik_meta::{Image, Partition as Decided, Topic};
 use chronik_partitions::{LocalLogView, Partition};
 use chronik_peer::DialState as Link;
-use chronik_quorum::{QuorumRole, QuorumStatus, is_cordoned, is_in_maintenance};
+use chronik_quorum::{QuorumRole, QuorumStatus, is_cordoned, is_in_maintenance, prefers_another};
 use chronik_replica::MemberState;
 use chronik_status::{
     BrokerStatus, ClusterStatus, FollowerLag, FollowerTotal, LagReport, LinkNotice, MetadataRole,
@@ -43,7 +43,7 @@ fn survey(image: &Image) -> Survey {
     for topic in image.topics() {
         survey.totals.topics += 1;
         for (index, partition) in topic.partitions.iter() {
-            survey.count(image, partition);
+            survey.count(image, (topic.id, index), partition);
             let min_in_sync = image.enforced_min_in_sync(topic, partition.leader);
             if is_well(partition, min_in_sync) {
                 continue;
@@ -91,19 +91,12 @@ fn rank(state: &PartitionStatus) -> u8 {
 }
 
 impl Survey {
-    fn count(&mut self, image: &Image, partition: &Decided) {
+    fn count(&mut self, image: &Image, key: (chronik_base::TopicId, i32), partition: &Decided) {
         self.totals.partitions += 1;
         let preferred = partition.replicas.first().copied();
         self.totals.not_led_by_preferred +=
             u64::from(partition.leader >= 0 && preferred != Some(partition.leader));
-        let can_lead = |id: NodeId| {
-            partition.isr.contains(&id)
-                && image.broker(id).is_some_and(|broker| broker.may_lead())
-                && !is_in_maintenance(image, id)
-        };
-        let is_electable = partition.leader >= 0
-            && !partition.is_reassigned()
-            && preferred.is_some_and(|id| id != partition.leader && can_lead(id));
+        let is_electable = prefers_another(image, key, partition);
         *self.totals.preferred_leader_electable.get_or_insert(0) += u64::from(is_electable);
         let replication_factor = partition.target().count() as u64;
         for id in partition.replicas.iter() {

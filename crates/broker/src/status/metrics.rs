@@ -37,7 +37,7 @@ impl StatusReporter {
             hosted.filter(|partition| partition.local_log().is_damaged()).count(),
         );
         let quarantined = self.replicas.quarantined();
-        let entries = [QuarantineReason::Stray, QuarantineReason::Truncated].map(|reason| {
+        let entries = QuarantineReason::PERMANENT.map(|reason| {
             let of_reason = quarantined.iter().filter(|logs| logs.reason == reason);
             ([reason.name()], of_reason.map(|logs| logs.entries).sum::<u64>() as f64)
         });

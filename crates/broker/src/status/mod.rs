@@ -91,13 +91,9 @@ impl StatusReporter {
         let mut status = StorageStatus {
             remedy,
             directories,
+            pausing: dirs.iter().filter_map(pausing_disk).collect(),
             lost_replicas: self.replicas.absent_keys(chronik_log::Absence::Lost).len() as u64,
-            lost_journals: self
-                .replicas
-                .lost_journals()
-                .iter()
-                .map(|path| path.display().to_string())
-                .collect(),
+            lost_journals: self.replicas.lost_journals().iter().map(|path| absolute(path)).collect(),
             loss_report: self.replicas.loss_report().map(|path| path.display().to_string()),
             quarantine: self.replicas.quarantined().into_iter().map(quarantine_status).collect(),
             remote_notices: self.remote_storage.notices(),
@@ -164,14 +160,23 @@ impl StatusReporter {
 
 fn quarantine_status(logs: chronik_partitions::QuarantinedLogs) -> QuarantineStatus {
     QuarantineStatus {
-        directory: std::path::absolute(&logs.dir).unwrap_or(logs.dir).display().to_string(),
-        is_truncated: logs.reason == chronik_log::QuarantineReason::Truncated,
+        directory: absolute(&logs.dir),
+        reason: logs.reason.name().to_owned(),
         entries: logs.entries,
         bytes: logs.bytes,
         topics_omitted: logs.topics.len().saturating_sub(QUARANTINED_TOPICS_MAX) as u64,
         topics: logs.topics.into_iter().take(QUARANTINED_TOPICS_MAX).collect(),
         pending: logs.pending,
     }
+}
+
+fn pausing_disk(dir: &LogDir) -> Option<chronik_status::PausingDisk> {
+    let chronik_log::DiskPauses { count, longest_ms } = dir.manager()?.pauses()?;
+    Some(chronik_status::PausingDisk { path: absolute(dir.path()), pauses: count, longest_ms })
+}
+
+fn absolute(path: &std::path::Path) -> String {
+    std::path::absolute(path).as_deref().unwrap_or(path).display().to_string()
 }
 
 fn dir_status(dir: &LogDir) -> LogDirStatus {

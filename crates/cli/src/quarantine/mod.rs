@@ -174,7 +174,7 @@ fn dump(entries: &[QuarantineEntry], records: bool, is_json: bool) -> anyhow::Re
     let mut out = std::io::BufWriter::new(std::io::stdout().lock());
     let mut code = ExitCode::SUCCESS;
     for entry in entries {
-        let partition = StoredPartition { topic: entry.topic_name(), key: entry.key };
+        let partition = StoredPartition { topic: entry.topic_name(), key: entry.key, replicas: 0 };
         let offsets = entry.start_offset..i64::MAX;
         let walked = entry.walk(&OsDisk, &mut |batch| {
             let dumped = match batch {

@@ -38,6 +38,11 @@ impl Fleet {
         fleet
     }
 
+    /// Gives all nodes new addresses for their next start.
+    pub fn change_addresses(&mut self) {
+        self.first_port = free_ports(6).unwrap();
+    }
+
     pub fn address(&self, id: u16) -> String {
         format!("127.0.0.1:{}", self.first_port + id - 1)
     }

@@ -250,6 +250,13 @@ fn staggered_backups(fleet: &mut Fleet) -> Runbook {
 /// The last steps of a restore. Returns the reports of each node.
 fn finish_restore(mut book: Runbook, fleet: &Fleet) -> Vec<String> {
     wait_for_nodes(fleet, 3);
+    for id in 1..=3 {
+        let committed = entries(fleet, id).into_iter().filter(|entry| entry["reason"] == "committed");
+        let topics = std::collections::BTreeSet::from_iter(
+            committed.map(|entry| entry["topic"].as_str().unwrap().to_owned()),
+        );
+        topics.iter().for_each(|topic| discard(fleet, id, topic));
+    }
     book.run("cluster status --wait");
     let mut reports = Vec::new();
     on_each(&mut book, &[1, 2, 3], "lost-", |book, id| reports.push(on_node(book, fleet, id).run("lost-")));

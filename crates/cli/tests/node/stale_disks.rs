@@ -327,3 +327,79 @@ fn an_older_copy_of_a_second_log_directory_ends_eligibility() {
     fleet.start_with(2, &[&dirs]);
     fleet.nodes.get_mut(&2).unwrap().expect_log("a log directory is older than the node's last run");
 }
+
+/// After an unclean election of another topic, the leader of `orders` has a restored log, and has committed another record.
+fn unrelated_unclean_election(flags: &[&str]) -> Fleet {
+    let fleet = cluster(1, 4, 1, flags);
+    fleet.topic_on("spare", "4,2");
+    let mut fleet = last_replica_crashes(fleet);
+    restore(&fleet, 2);
+    start(&mut fleet, &[4]);
+    wait_until("the election", || fleet.attempt("topic elect spare --unclean").status.success());
+    fleet.ok("topic delete spare");
+    stop(&mut fleet, 4);
+    start(&mut fleet, &[2]);
+    fleet.produce("orders", "other\n");
+    // Node 1 copies the restored log, and has no reason to doubt its own.
+    fleet.ok("topic reassign orders --replicas 0=1,2,3");
+    wait_until("node 1 leads", || {
+        fleet.attempt("topic elect orders");
+        partition(&fleet.servers(), "orders")["leader"] == 1
+    });
+    fleet
+}
+
+#[test]
+fn an_unclean_election_permits_no_truncation_in_another_partition() {
+    let mut fleet = unrelated_unclean_election(&[]);
+    start(&mut fleet, &[3]);
+    wait_until("the logs conflict", || {
+        fleet.status().to_string().contains("node 3 has committed records of orders-0 from offset 1 on")
+    });
+}
+
+#[test]
+fn before_an_upgrade_is_finalized_such_records_are_truncated_only_once_they_are_quarantined() {
+    let mut fleet = unrelated_unclean_election(&["--features-upgrade=manual"]);
+    let obstacle = fleet.data_dir(3).join("quarantine");
+    fs::write(&obstacle, "").unwrap();
+    start(&mut fleet, &[3]);
+    let status = || stdout(&fleet.attempt("cluster status"));
+    wait_until("the replica keeps its log", || {
+        status().contains("node 3 has yet to quarantine records of orders")
+    });
+    fs::remove_file(obstacle).unwrap();
+    wait_until("it is in sync", || partition(&fleet.servers(), "orders")["isr"][2].is_number());
+    wait_until("the entry is reported", || {
+        status().contains("node 3 has quarantined committed records of orders")
+    });
+    let dir = fleet.data_dir(3).display().to_string();
+    assert!(
+        stdout(&run(&["quarantine", "dump", "orders", "--records", "--data-dir", &dir]))
+            .ends_with("value \"new\"\n")
+    );
+}
+
+#[test]
+fn nodes_that_return_at_new_addresses_after_a_power_loss_do_not_wait_for_an_absent_one() {
+    let mut fleet = cluster(3, 3, 1, &[]);
+    power_off(&mut fleet);
+    fleet.change_addresses();
+    start(&mut fleet, &[1, 2]);
+    wait_until("they are in sync", || {
+        partition(&fleet.servers(), "orders")["isr"] == serde_json::json!([1, 2])
+    });
+}
+
+#[test]
+fn the_minimum_in_every_node_file_keeps_a_replica_eligible() {
+    let mut fleet = Fleet::new(1);
+    let flags = ["--min-insync-replicas=2"];
+    (1..=3).for_each(|id| fleet.start_with(id, &flags));
+    wait_for_nodes(&fleet, 1);
+    fleet.topic_on("orders", "2,3");
+    fleet.produce("orders", "old\n");
+    [3, 2].into_iter().for_each(|id| fleet.crash(id));
+    fleet.start_with(3, &flags);
+    wait_for_leader(&fleet, Some(3));
+}

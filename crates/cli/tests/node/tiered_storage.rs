@@ -65,3 +65,28 @@ fn history_survives_a_move_a_crash_and_the_loss_of_the_only_replica() {
     fleet.produce("events", &lines(200..210));
     assert_eq!(fleet.ok("consume events"), lines(0..210));
 }
+
+#[test]
+fn volumes_at_new_addresses_do_not_take_the_bucket_until_they_claim_it() {
+    let bucket = tempfile::tempdir().unwrap();
+    let url = format!("--remote-storage-url=file://{}", bucket.path().display());
+    let mut original = Fleet::new(2);
+    (1..=2).for_each(|id| original.start_with(id, &[&url]));
+    original.wait_healthy();
+    original.ok("topic create events --config remote.storage.enable=true");
+    original.produce("events", &lines(0..10));
+    original.ok("storage sync");
+    crate::restore::power_off(&mut original);
+    // Like a clone of a volume, a renamed directory keeps its creation time.
+    let mut clone = Fleet::new(2);
+    (1..=2).for_each(|id| std::fs::rename(original.data_dir(id), clone.data_dir(id)).unwrap());
+    for _ in 0..2 {
+        crate::restore::power_off(&mut clone);
+        (1..=2).for_each(|id| clone.start_with(id, &[&url]));
+        wait_until("the status names the copy", || {
+            clone.status().to_string().contains("chronik storage claim")
+        });
+    }
+    clone.ok("storage claim");
+    wait_until("it uploads", || clone.attempt("storage sync").status.success());
+}

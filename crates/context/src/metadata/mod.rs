@@ -87,9 +87,16 @@ struct AppliedImage {
     previous_broker_epoch: AtomicI64,
 }
 
+/// The metadata level of the first version that records each of its runs in the data directory.
+const RECORDS_RUNS_LEVEL: u16 = 6;
+
 /// Returns the latest broker epoch in which, according to `change`, another process may have served as `node`.
 fn epoch_of_other_process(change: &ImageChange<'_>, node: NodeId, incarnation: Uuid) -> Option<i64> {
-    let broker = change.after.broker(node)?;
+    // Version 0.2.0 does not record its runs, so a rollback to it would look like a restore.
+    let broker = change
+        .after
+        .broker(node)
+        .filter(|broker| broker.supports(chronik_meta::METADATA_LEVEL) >= RECORDS_RUNS_LEVEL)?;
     let unfenced = change.commands.iter().filter_map(|command| match command {
         Command::UnfenceBroker { id, epoch } if *id == node => Some(*epoch),
         _ => None,
@@ -211,9 +218,7 @@ impl Metadata {
     /// was replaced, it may lack any feature or ACL.
     pub fn is_loaded(&self) -> bool {
         if !self.is_loaded.load(Ordering::Acquire) {
-            // The earliest registrations have no directory.
-            let directory = self.image().broker(self.node_id).map(|own| own.directory);
-            if !directory.is_some_and(|id| id == self.directory || id.is_zero()) {
+            if self.image().broker(self.node_id).is_none_or(|own| own.directory != self.directory) {
                 return false;
             }
             self.is_loaded.store(true, Ordering::Release);
@@ -311,6 +316,28 @@ impl Metadata {
 mod tests {
     use super::*;
     use crate::testing::image;
+
+    #[test]
+    fn only_a_version_that_records_its_runs_can_show_that_a_disk_has_missed_one() {
+        let epoch_of = |port| {
+            let (own, mut after) = (Uuid([1; 16]), Image::default());
+            let endpoints = vec![chronik_meta::Endpoint {
+                listener: "metadata-level".to_owned(),
+                host: String::new(),
+                port,
+            }];
+            after.apply(&Command::RegisterBroker {
+                id: 1,
+                rack: None,
+                endpoints,
+                incarnation: own,
+                directory: own,
+            });
+            let change = ImageChange { before: &Arc::default(), after: &Arc::new(after), commands: &[] };
+            epoch_of_other_process(&change, 1, Uuid([2; 16]))
+        };
+        assert_eq!([5, 6].map(epoch_of), [None, Some(1)]);
+    }
 
     #[test]
     fn an_image_of_another_voter_is_not_replaced_by_the_one_before() {

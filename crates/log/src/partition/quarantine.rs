@@ -23,8 +23,8 @@ impl PartitionLog {
     /// Durably saves a copy of the written batches from `offset` on, and returns its path. Blocks on disk I/O.
     ///
     /// # Errors
-    /// All copies together would exceed a quarter of the free space, or this one cannot be written. If the log cannot be read to its end,
-    /// the batches before the fault are saved.
+    /// All copies together would exceed a quarter of the free space, or this one cannot be written. If the log is corrupt, the
+    /// batches before the damage are saved.
     pub fn save_copy_from(&self, offset: i64) -> Result<PathBuf, LogError> {
         let (disk, root) = (&*self.shared.disk, &self.shared.root);
         let entry = self.entry_from(offset, None);
@@ -41,6 +41,9 @@ impl PartitionLog {
             disk.remove(&unfinished)?;
             let file = disk.open(&unfinished, OpenMode::Create)?;
             let read = self.copy_batches(first, &*file)?;
+            if read.as_ref().is_err_and(LogError::is_transient) {
+                return disk.remove(&unfinished).map(|()| read);
+            }
             disk::flush(&*file)?;
             disk.rename(&unfinished, &path)?;
             disk.sync_dir(&dir).map(|()| read)
@@ -53,8 +56,14 @@ impl PartitionLog {
     ///
     /// # Errors
     /// As there.
-    pub fn quarantine_from(&self, offset: i64, topic: Option<KnownTopic>) -> Result<PathBuf, LogError> {
-        let (entry, saved) = (self.entry_from(offset, topic), self.save_copy_from(offset));
+    pub fn quarantine_from(
+        &self,
+        offset: i64,
+        topic: Option<KnownTopic>,
+        reason: QuarantineReason,
+    ) -> Result<PathBuf, LogError> {
+        let (entry, saved) =
+            (QuarantineEntry { reason, ..self.entry_from(offset, topic) }, self.save_copy_from(offset));
         let copy = entry.copy_path();
         if saved.is_ok() || self.shared.disk.exists(&copy).unwrap_or(false) {
             entry.create(&*self.shared.disk, &[(log_name(entry.start_offset), copy)])?;
@@ -68,7 +77,7 @@ impl PartitionLog {
             path: QuarantineEntry::path_in(&self.shared.root, self.key, start_offset, epoch.into()),
             key: self.key,
             topic,
-            reason: QuarantineReason::Truncated,
+            reason: QuarantineReason::Diverged,
             time_ms: self.shared.clock.wall_ms(),
             start_offset,
             end_offset: Some(self.written_offset()),

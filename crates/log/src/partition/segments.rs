@@ -190,6 +190,11 @@ impl PartitionLog {
         Ok(())
     }
 
+    /// Returns the log directory.
+    pub(crate) fn root(&self) -> &std::path::Path {
+        &self.shared.root
+    }
+
     /// Recomputes the log's size.
     pub(crate) fn recount(&self, state: &LogState) {
         let waiting: u64 = state.tail.iter().skip(state.spilled).map(|b| u64::from(b.size)).sum();

@@ -113,7 +113,7 @@ fn only_the_copies_of_committed_records_outlive_a_week_and_their_partition() {
     manager.checkpoint().unwrap();
     log.save_copy_from(10).unwrap();
     // A truncation that fails is repeated.
-    (0..2).for_each(|_| _ = log.quarantine_from(56, orders()).unwrap());
+    (0..2).for_each(|_| _ = log.quarantine_from(56, orders(), QuarantineReason::Truncated).unwrap());
     let listed = || {
         let entries = manager.quarantined().unwrap();
         let mut listed =

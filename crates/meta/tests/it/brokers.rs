@@ -354,3 +354,57 @@ fn a_broker_in_use_is_not_forgotten() {
         "no epoch is used twice, also of one that was forgotten"
     );
 }
+
+#[test]
+fn the_lowest_static_minimum_counts_from_level_7() {
+    let register = |cluster: &mut Cluster, id: i32, minimum| {
+        let own = cluster.image.broker(id).map_or(Uuid([9; 16]), |known| known.directory);
+        let incarnation = cluster.image.broker(id).map_or(own, |known| known.incarnation);
+        let endpoints = chronik_meta::feature_endpoints().chain([Endpoint::min_in_sync(minimum)]).collect();
+        cluster
+            .run(Command::RegisterBroker { id, rack: None, endpoints, incarnation, directory: own })
+            .unwrap();
+    };
+    let shrunk = |level, minimums: [i32; 3]| {
+        let mut cluster = Cluster::with_topic(3, &[1, 2], &[]);
+        (1..).zip(minimums).for_each(|(id, minimum)| register(&mut cluster, id, minimum));
+        cluster
+            .run(Command::UpdateFeatures { levels: vec![(chronik_meta::METADATA_LEVEL.to_owned(), level)] })
+            .unwrap();
+        cluster.fence(2);
+        cluster
+    };
+    let eligible = |cluster: &Cluster| cluster.state().3;
+    assert_eq!(eligible(&shrunk(6, [2, 2, 2])), [0; 0]);
+    assert_eq!(eligible(&shrunk(7, [2, 2, 1])), [0; 0]);
+    // Each of these lets a leader commit alone.
+    let lowerings: [&dyn Fn(&mut Cluster); 3] = [
+        &|cluster| register(cluster, 4, 1),
+        &|cluster| cluster.set_default("min.insync.replicas", Some("1")),
+        &|cluster| {
+            let changes = vec![("min.insync.replicas".to_owned(), Some("1".to_owned()))];
+            cluster.run(Command::AlterBrokerConfigs { broker: Some(1), changes }).unwrap();
+        },
+    ];
+    for lower in lowerings {
+        let mut cluster = shrunk(7, [3, 2, 2]);
+        assert_eq!(eligible(&cluster), [2]);
+        lower(&mut cluster);
+        assert_eq!(eligible(&cluster), [0; 0]);
+    }
+}
+
+#[test]
+fn an_unclean_election_is_recorded_from_level_7() {
+    for (level, recorded) in [(6, 0), (7, 2)] {
+        let mut cluster = Cluster::with_topic(2, &[1, 2], &[]);
+        cluster.image.apply(&Command::UpdateFeatures {
+            levels: vec![(chronik_meta::METADATA_LEVEL.to_owned(), level)],
+        });
+        [2, 1].into_iter().for_each(|id| cluster.fence(id));
+        cluster.unfence(2);
+        cluster.elect(true).unwrap();
+        assert_eq!(cluster.partition().unclean_epoch, recorded);
+        assert_eq!(chronik_meta::Image::decode(&cluster.image.encode()).unwrap(), cluster.image);
+    }
+}

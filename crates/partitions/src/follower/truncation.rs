@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use chronik_base::{CallError, LogLimiter, NodeId, Transport};
 use chronik_context::node_calls::CHECK_TRUNCATIONS;
-use chronik_log::PartitionKey;
+use chronik_log::{LogError, PartitionKey, PartitionLog, QuarantineReason};
+use chronik_meta::UNCLEAN_EPOCH_LEVEL;
 use chronik_replica::{
     CommitEvidence, FollowerAction, SubscriptionResponse, TruncationRequest, TruncationVerdict,
 };
@@ -21,7 +22,6 @@ use crate::dir_threads::DirThreads;
 use crate::hosting::quarantine::Quarantine;
 use crate::hosting::roles::Roles;
 use crate::partition::state::Partition;
-use crate::recovery::assignments::describe;
 use crate::recovery::lost::{Loss, LostRecords, is_across_histories};
 use crate::subscriptions::Subscriptions;
 use crate::wire;
@@ -49,6 +49,11 @@ impl Truncation {
         };
         Some(offset.max(log_start))
     }
+}
+
+/// Returns whether an unclean election has accepted the loss of a log's last records.
+fn was_given_up(state: &chronik_meta::Partition, log: &PartitionLog) -> bool {
+    state.unclean_epoch > log.latest_epoch().unwrap_or(0)
 }
 
 /// What the truncations of all partitions share.
@@ -89,7 +94,9 @@ impl Truncations {
             let has_other_history = self.lost.is_suspect(partition.key())
                 || (offset.is_some() && is_across_histories(&partition.log, partition.leader_epoch()));
             if partition.log.offline().is_some() {
-                self.start_truncation(truncation, TruncationVerdict::Truncate, None);
+                // What is still readable may be the only copy, if the leader has gone back in time.
+                let committed = offset.filter(|offset| self.lost.committed(&partition.log) > *offset);
+                self.start_truncation(truncation, TruncationVerdict::Truncate, committed);
             } else if has_other_history {
                 tokio::spawn(self.clone().check_by_comparison(truncation));
             } else if let Some(request) = offset.and_then(|offset| self.request_for(partition, offset)) {
@@ -169,11 +176,15 @@ impl Truncations {
 
     /// Returns `None` if the log has no records from `offset` on.
     fn request_for(&self, partition: &Partition, offset: i64) -> Option<TruncationRequest> {
-        let (key, log, image) = (partition.key(), &partition.log, self.context.metadata.image());
-        let first = offset.max(log.log_start_offset());
-        // The metadata counts unclean elections only for the whole cluster. One ends every other replica's eligibility.
-        let is_clean = state_of(&image, key)?.is_electable(self.context.node.id)
-            || image.tally().unclean == self.lost.unclean_elections(key);
+        let (log, image) = (&partition.log, self.context.metadata.image());
+        let (first, state) = (offset.max(log.log_start_offset()), state_of(&image, partition.key())?);
+        let is_clean = match image.level() {
+            UNCLEAN_EPOCH_LEVEL.. => !was_given_up(state, log),
+            // Unclean elections are only counted, for the whole cluster.
+            _ => image.tally().unclean == self.lost.unclean_elections(partition.key()),
+        };
+        // An unclean election ends every other replica's eligibility.
+        let is_clean = is_clean || state.is_electable(self.context.node.id);
         let evidence = match self.lost.committed(log) > first {
             true if is_clean => CommitEvidence::Committed,
             true => CommitEvidence::MaybeGivenUp,
@@ -204,10 +215,8 @@ impl Truncations {
             let permit = this.threads.of(&partition.log).acquire_owned().await;
             chronik_tasks::spawn_blocking(move || {
                 let partition = &truncation.partition;
-                if let Some(offset) = offset {
-                    this.preserve(&truncation, verdict, offset);
-                }
-                let is_done = truncates && this.truncate(&truncation, producers);
+                let is_preserved = offset.is_none_or(|offset| this.preserve(&truncation, verdict, offset));
+                let is_done = truncates && is_preserved && this.truncate(&truncation, producers);
                 this.roles.finish_truncation(partition);
                 match is_done {
                     true => this.subscriptions.enqueue(partition.key()),
@@ -218,8 +227,9 @@ impl Truncations {
         });
     }
 
-    /// Saves a copy of the records from `offset` on, if they may be committed. Blocks on disk I/O.
-    fn preserve(&self, truncation: &Truncation, verdict: TruncationVerdict, offset: i64) {
+    /// Saves a copy of the records from `offset` on, if they may be committed. Returns whether the log may give them up.
+    /// Blocks on disk I/O.
+    fn preserve(&self, truncation: &Truncation, verdict: TruncationVerdict, offset: i64) -> bool {
         let Truncation { partition, leader, .. } = truncation;
         let (image, is_committed) =
             (self.context.metadata.image(), self.lost.committed(&partition.log) > offset);
@@ -236,7 +246,7 @@ impl Truncations {
             }
         };
         if !is_needed {
-            return;
+            return true;
         }
         // After a crash, a replica does not know about the last seconds of commits.
         let has_other_history = self.lost.is_suspect(partition.key())
@@ -246,15 +256,23 @@ impl Truncations {
         let topic = image.topic_by_id(&partition.key().topic_id);
         let topic = topic
             .filter(|topic| has_other_history || may_be_committed && !image.allows_unclean_elections(topic));
+        let is_accepted =
+            state_of(&image, partition.key()).is_some_and(|state| was_given_up(state, &partition.log));
+        let reason = if is_committed && !is_accepted {
+            QuarantineReason::Committed
+        } else {
+            QuarantineReason::Truncated
+        };
         let saved = match topic {
-            Some(topic) => {
-                let saved = partition.log.quarantine_from(offset, Some(describe(topic)));
-                self.quarantine.on_entry_added();
-                saved
-            }
+            Some(topic) => self.quarantine.save_from(&partition.log, offset, topic, reason),
             None => partition.log.save_copy_from(offset),
         };
-        let Some(suppressed) = self.log_line.allow(self.context.node.now_ms()) else { return };
+        let must_keep = topic.is_some() && saved.as_ref().is_err_and(LogError::is_transient);
+        if must_keep {
+            // The next check of a conflict tries again.
+            partition.role.lock().conflict = None;
+        }
+        let Some(suppressed) = self.log_line.allow(self.context.node.now_ms()) else { return !must_keep };
         let (topic, partition) = (&partition.topic, partition.index);
         if verdict == TruncationVerdict::Conflict {
             tracing::error!(%topic, partition, leader, offset, suppressed, "the leader lacks committed records, and may have committed others; this replica keeps its log and stays out of sync (docs/guides/backup-and-restore.md#conflicting-logs)");
@@ -270,6 +288,7 @@ impl Truncations {
                 tracing::info!(%topic, partition, leader, offset, path = %path.display(), suppressed, "saved a copy of the records that the leader lacks");
             }
         }
+        !must_keep
     }
 
     /// Returns whether it succeeded. Blocks on disk I/O.

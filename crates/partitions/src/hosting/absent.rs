@@ -4,7 +4,8 @@
 //! is created again, empty, but only once the metadata has recorded the loss: it could otherwise lead, and make the other
 //! replicas truncate their logs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use chronik_log::{Absence, LogDir, PartitionKey, StorageState};
 use chronik_meta::{Image, ReplicaFault};
 use tokio::sync::Notify;
 
-use crate::context::ReplicaContext;
+use crate::context::{ReplicaContext, state_of};
 use crate::elections::yield_partitions;
 use crate::recovery::lost::LostRecords;
 
@@ -28,6 +29,8 @@ pub(crate) struct AbsentReplicas {
     context: Arc<ReplicaContext>,
     lost: Arc<LostRecords>,
     replicas: Mutex<BTreeMap<PartitionKey, Absence>>,
+    /// Whether a disk or a log has ever been unusable. Until then, no replica needs to be inspected.
+    has_faults: AtomicBool,
     changed: Arc<Notify>,
 }
 
@@ -37,6 +40,7 @@ impl AbsentReplicas {
             context: context.clone(),
             lost: lost.clone(),
             replicas: Mutex::default(),
+            has_faults: AtomicBool::new(false),
             changed: Arc::default(),
         })
     }
@@ -44,6 +48,12 @@ impl AbsentReplicas {
     /// Adds a replica, or notes that its metadata has changed.
     pub(crate) fn note(&self, key: PartitionKey, absence: Absence) {
         self.replicas.lock().insert(key, absence);
+        self.changed.notify_one();
+    }
+
+    /// Notes that a disk or a log has become unusable, or usable again.
+    pub(crate) fn on_health_changed(&self) {
+        self.has_faults.store(true, Ordering::Release);
         self.changed.notify_one();
     }
 
@@ -64,7 +74,7 @@ impl AbsentReplicas {
         reopen: impl Fn(&Image, &chronik_meta::Topic, &[i32]) + Clone + Send + 'static,
     ) {
         while let Some(this) = weak.upgrade() {
-            let is_done = this.list_offline().await
+            let is_done = this.list_replicas().await
                 & this.yield_offline().await
                 & this.recreate_lost(reopen.clone()).await;
             let changed = this.changed.clone();
@@ -91,8 +101,22 @@ impl AbsentReplicas {
         all.iter().filter(|(_, absence)| **absence == wanted).map(|(key, _)| *key).collect()
     }
 
-    /// Lists the replicas in missing and failed directories in the metadata. Returns false if it must be retried.
-    async fn list_offline(&self) -> bool {
+    /// Returns the replicas that another one should relieve of the leadership.
+    fn unhealthy(&self) -> BTreeSet<(TopicId, i32)> {
+        let (storage, image, mut unhealthy) =
+            (&self.context.storage, self.context.metadata.image(), BTreeSet::new());
+        for partition in self.context.topics.all().iter().flat_map(|topic| topic.partitions()) {
+            let is_shared =
+                || state_of(&image, partition.key()).is_some_and(|state| state.replicas.len() > 1);
+            if (partition.log.read_failure().is_some() || !storage.can_write(partition)) && is_shared() {
+                unhealthy.insert((partition.key().topic_id, partition.index));
+            }
+        }
+        unhealthy
+    }
+
+    /// Lists the offline and the unhealthy replicas in the metadata. Returns false if it must be retried.
+    async fn list_replicas(&self) -> bool {
         let mut keys = self.absent_keys(Absence::Offline);
         let has_failed = |dir: &LogDir| matches!(dir.state(), StorageState::Poisoned(_));
         if self.context.storage.dirs.all().iter().any(has_failed) {
@@ -107,9 +131,11 @@ impl AbsentReplicas {
         let own = image
             .broker(self.context.node.id)
             .filter(|broker| broker.incarnation == self.context.node.incarnation);
-        let Some(broker) = own else { return keys.is_empty() };
+        let unhealthy =
+            if self.has_faults.load(Ordering::Acquire) { self.unhealthy() } else { BTreeSet::new() };
+        let Some(broker) = own else { return keys.is_empty() && unhealthy.is_empty() };
         let offline = keys.iter().map(|key| (key.topic_id, key.partition)).collect();
-        let Some(command) = broker.list_offline(&offline) else { return true };
+        let Some(command) = broker.list_replicas(&offline, &unhealthy) else { return true };
         self.context.metadata.commit(vec![command]).await.iter().all(Result::is_ok)
     }
 

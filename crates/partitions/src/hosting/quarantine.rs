@@ -11,9 +11,10 @@ use chronik_base::LogLimiter;
 use chronik_base::sync::Mutex;
 use chronik_context::ImageOrigin;
 use chronik_log::{
-    Absence, KnownTopic, LogDir, LogError, PartitionKey, QuarantineReason, StorageFault, StorageState,
+    Absence, KnownTopic, LogDir, LogError, PartitionKey, PartitionLog, QuarantineReason, StorageFault,
+    StorageState,
 };
-use chronik_meta::Image;
+use chronik_meta::{Image, Topic};
 use tokio::sync::Notify;
 
 use super::absent::AbsentReplicas;
@@ -78,6 +79,8 @@ struct PendingLog {
 #[derive(Default)]
 struct QuarantineState {
     pending: BTreeMap<PartitionKey, PendingLog>,
+    /// The logs that cannot be truncated, because their records cannot be saved: each one's topic, and the error.
+    unsaved: BTreeMap<PartitionKey, (String, String)>,
     /// The entries that do not expire, as last listed.
     listed: Vec<QuarantinedLogs>,
 }
@@ -133,10 +136,25 @@ impl Quarantine {
         self.changed.notify_one();
     }
 
-    /// Notes that a follower has quarantined the records that it truncates.
-    pub(crate) fn on_entry_added(&self) {
+    /// Quarantines a log's records from `offset` on. After a [transient](LogError::is_transient) error, the log must keep
+    /// them. Blocks on disk I/O.
+    pub(crate) fn save_from(
+        &self,
+        log: &PartitionLog,
+        offset: i64,
+        topic: &Topic,
+        reason: QuarantineReason,
+    ) -> Result<PathBuf, LogError> {
+        let saved = log.quarantine_from(offset, Some(describe(topic)), reason);
+        match saved.as_ref().err().filter(|error| error.is_transient()) {
+            Some(error) => {
+                self.state.lock().unsaved.insert(log.key(), (topic.name.to_string(), error.to_string()))
+            }
+            None => self.state.lock().unsaved.remove(&log.key()),
+        };
         self.has_unlisted.store(true, Ordering::Release);
         self.changed.notify_one();
+        saved
     }
 
     /// Returns whether the partition's log waits to be quarantined. It must be neither opened nor erased.
@@ -185,7 +203,21 @@ impl Quarantine {
 
     /// Returns what is out of service, apart from the entries that expire.
     pub(crate) fn quarantined(&self) -> Vec<QuarantinedLogs> {
-        let state = self.state.lock();
+        let (image, node) = (self.context.metadata.image(), self.context.node.id);
+        let mut state = self.state.lock();
+        // The replica may have been elected or removed instead.
+        state.unsaved.retain(|key, _| {
+            state_of(&image, *key)
+                .is_some_and(|state| state.replicas.contains(&node) && !state.isr.contains(&node))
+        });
+        let unsaved = state.unsaved.values().next().map(|(_, error)| QuarantinedLogs {
+            dir: self.context.node.data_path.clone(),
+            reason: QuarantineReason::Truncated,
+            entries: state.unsaved.len() as u64,
+            bytes: 0,
+            topics: state.unsaved.values().map(|(topic, _)| topic.clone()).collect(),
+            pending: Some(error.clone()),
+        });
         let name = |(key, log): (&PartitionKey, &PendingLog)| {
             log.topic.as_ref().map_or_else(|| key.topic_id.to_string(), |topic| topic.name.clone())
         };
@@ -198,7 +230,7 @@ impl Quarantine {
             topics: state.pending.iter().map(name).collect(),
             pending: Some(error.unwrap_or_else(|| "in progress".to_owned())),
         });
-        state.listed.iter().cloned().chain(pending).collect()
+        state.listed.iter().cloned().chain(pending).chain(unsaved).collect()
     }
 
     /// Keeps the record up to date, and quarantines the pending logs. Runs until the node stops.
@@ -329,5 +361,5 @@ fn summarize(dir: &LogDir) -> Option<Vec<QuarantinedLogs>> {
             pending: None,
         })
     };
-    Some([QuarantineReason::Stray, QuarantineReason::Truncated].into_iter().filter_map(of_reason).collect())
+    Some(QuarantineReason::PERMANENT.into_iter().filter_map(of_reason).collect())
 }

@@ -10,6 +10,7 @@ use chronik_log::{LogDir, PartitionKey, StorageState};
 use chronik_meta::{Image, ReplicaFault};
 use chronik_quorum::{is_cordoned, is_in_maintenance};
 
+use super::absent::AbsentReplicas;
 use crate::context::ReplicaContext;
 use crate::delayed::wakers::Wakers;
 use crate::elections::{yield_leaderships, yield_partitions};
@@ -29,6 +30,7 @@ pub(crate) struct Yielding {
     context: Arc<ReplicaContext>,
     subscriptions: Arc<Subscriptions>,
     repairs: Arc<Repairs>,
+    absent: Arc<AbsentReplicas>,
     /// The log directories that have a task that yields their leaderships.
     yielding_dirs: Mutex<BTreeSet<usize>>,
     /// The same for damaged logs.
@@ -40,11 +42,13 @@ impl Yielding {
         context: &Arc<ReplicaContext>,
         subscriptions: &Arc<Subscriptions>,
         repairs: &Arc<Repairs>,
+        absent: &Arc<AbsentReplicas>,
     ) -> Arc<Self> {
         Arc::new(Self {
             context: context.clone(),
             subscriptions: subscriptions.clone(),
             repairs: repairs.clone(),
+            absent: absent.clone(),
             yielding_dirs: Mutex::default(),
             yielding_logs: Mutex::default(),
         })
@@ -109,6 +113,7 @@ impl Yielding {
         }
         let mut has_yielded = false;
         while let Some(this) = weak.upgrade() {
+            this.absent.on_health_changed();
             let why = {
                 let mut yielding = this.yielding_dirs.lock();
                 match this.context.storage.dirs.all().get(at).map(LogDir::state) {
@@ -117,6 +122,7 @@ impl Yielding {
                     Some(StorageState::Poisoned(_)) => "the disk has failed",
                     Some(StorageState::Writable) | None => {
                         yielding.remove(&at);
+                        this.absent.on_health_changed();
                         break;
                     }
                 }
@@ -206,7 +212,9 @@ impl Yielding {
             }
             let mut has_yielded = false;
             while let Some(this) = weak.upgrade() {
-                let Some(partition) = this.still_unusable(key) else { break };
+                let unusable = this.still_unusable(key);
+                this.absent.on_health_changed();
+                let Some(partition) = unusable else { break };
                 let yields = this.yield_unusable(partition).await;
                 has_yielded |= yields;
                 drop(this);

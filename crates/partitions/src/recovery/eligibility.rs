@@ -15,6 +15,7 @@ use chronik_base::sync::Mutex;
 use chronik_base::{NodeId, Transport, Uuid};
 use chronik_config::Flush;
 use chronik_context::node_calls::GET_LOG_POSITIONS;
+use chronik_identity::DiskGap;
 use chronik_log::{PartitionKey, RecoverySummary};
 use chronik_meta::{Command, Image, Partition, PartitionChange, ReplicaFault};
 use chronik_quorum::Host;
@@ -40,8 +41,6 @@ pub(crate) struct Eligibility {
     previous: LastRun,
     /// This run's [`LastRun::created`].
     created: BTreeMap<Uuid, u128>,
-    /// What the disks show of a loss.
-    evidence: Option<&'static str>,
     /// See [`Eligibility::lost_journals`].
     lost_journals: Mutex<Vec<PathBuf>>,
     /// Whether the metadata no longer relies on records that the previous process may have lost.
@@ -61,21 +60,20 @@ impl Eligibility {
         let previous =
             found.unwrap_or(LastRun { broker_epoch: i64::MAX, is_incomplete, ..LastRun::default() });
         let created = log.creation_times();
-        let is_copy =
-            created.iter().any(|(dir, now)| previous.created.get(dir).is_some_and(|then| then != now));
-        let evidence = [
-            (previous.is_incomplete, "the last shutdown was unclean, and may have lost acknowledged records"),
-            (is_copy, "the files are a copy of a node that had not shut down"),
-            (file.has_older_dir(&previous), "a log directory is older than the node's last run"),
-            (!recovery.lost_journals.is_empty(), "a journal file is lost"),
-        ];
+        let has_older_directory = file.has_older_dir(&previous);
+        node.judge_disk(|evidence| {
+            evidence.was_incomplete = previous.is_incomplete;
+            evidence.is_copy_of_running_node =
+                created.iter().any(|(dir, now)| previous.created.get(dir).is_some_and(|then| then != now));
+            evidence.has_older_directory = has_older_directory;
+            evidence.has_lost_journal = !recovery.lost_journals.is_empty();
+        });
         Self {
             context: context.clone(),
             lost: lost.clone(),
             file: Arc::new(file),
             previous,
             created,
-            evidence: evidence.into_iter().find_map(|(holds, reason)| holds.then_some(reason)),
             lost_journals: Mutex::new(recovery.lost_journals.clone()),
             is_checked: AtomicBool::new(false),
         }
@@ -129,13 +127,13 @@ impl Eligibility {
         }
         let keys = electable_with_others(&image, id);
         if !keys.is_empty()
-            && let Some(reason) = self.why_incomplete(&keys).await
+            && let Some(gap) = self.find_gap(&keys).await
         {
             // The next process would not find the same evidence.
             run.is_incomplete = true;
             run.recovering.extend(&keys);
             self.persist(&run).await;
-            self.give_up_eligibility(&keys, reason).await;
+            self.give_up_eligibility(&keys, gap.reason()).await;
         }
         self.is_checked.store(true, Ordering::Release);
         run.is_incomplete = self.context.settings.fixed.flush == Flush::Os;
@@ -171,15 +169,20 @@ impl Eligibility {
         }
     }
 
-    async fn why_incomplete(&self, keys: &[PartitionKey]) -> Option<&'static str> {
-        let (id, previous) = (self.context.node.id, &self.previous);
-        if self.evidence.is_some() {
-            return self.evidence;
+    /// Adds the evidence of the metadata and, if that shows no gap, of the other replicas.
+    async fn find_gap(&self, keys: &[PartitionKey]) -> Option<DiskGap> {
+        let node = &self.context.node;
+        let has_missed_run = self.context.metadata.previous_broker_epoch() > self.previous.broker_epoch;
+        if let Some(gap) = node.judge_disk(|evidence| evidence.has_missed_run = has_missed_run).gap {
+            return Some(gap);
         }
-        if self.context.metadata.previous_broker_epoch() > previous.broker_epoch {
-            return Some("the data directory is older than the node's last run");
-        }
-        // A volume snapshot of a running node looks like a crash.
+        let lacks_records = self.lacks_committed_records(keys).await;
+        node.judge_disk(|evidence| evidence.lacks_committed_records = lacks_records).gap
+    }
+
+    /// This is the only sign of a volume snapshot of a running node, which otherwise looks like a crash.
+    async fn lacks_committed_records(&self, keys: &[PartitionKey]) -> bool {
+        let id = self.context.node.id;
         let positions = self.positions(replicas_of(&self.context.metadata.image(), keys)).await;
         let mut lacking = Vec::new();
         for ((key, _), other) in &positions {
@@ -188,16 +191,13 @@ impl Eligibility {
             }
         }
         if lacking.is_empty() {
-            return None;
+            return false;
         }
         // The others may have ended this node's eligibility, and continued without it.
         self.wait_for_registration().await;
         let image = self.context.metadata.image();
         let is_relied_on = |key| state_of(&image, key).is_some_and(|state| state.is_electable(id));
-        lacking
-            .into_iter()
-            .any(is_relied_on)
-            .then_some("other replicas have committed records that this node has lost")
+        lacking.into_iter().any(is_relied_on)
     }
 
     async fn give_up_eligibility(&self, keys: &[PartitionKey], reason: &str) {

@@ -106,6 +106,7 @@ mod tests {
             fenced: false,
             in_shutdown: false,
             offline_replicas: Default::default(),
+            unhealthy_replicas: Default::default(),
         }
     }
 

@@ -244,7 +244,11 @@ impl Participant {
     async fn store_view(&self, key: String) -> Result<Option<StoreView>, String> {
         let Ok(store) = self.state.uploader().map(|uploader| &uploader.store) else { return Ok(None) };
         let (sees_probe, cluster) = (store.has(key).await?, self.context.metadata.image().cluster_id());
-        Ok(Some(StoreView { sees_probe, is_verified: store.is_writable(), origin: store.origin(cluster) }))
+        Ok(Some(StoreView {
+            sees_probe,
+            is_verified: store.is_writable(),
+            origin: store.origin(&self.context, cluster),
+        }))
     }
 
     async fn log_ends(&self, topics: &[[u8; 16]]) -> Result<LogEnds, String> {
