@@ -65,6 +65,11 @@ pub struct PartitionHistory {
 }
 
 impl PartitionHistory {
+    /// Notes that the records below `offset` were stable while the high watermark was at most `high_watermark`.
+    pub fn on_stable(&mut self, offset: i64, high_watermark: i64) {
+        self.stable_offsets.entry(offset).or_insert(high_watermark.max(self.high_watermark).max(offset));
+    }
+
     pub fn end(&self) -> i64 {
         self.committed.last_key_value().map_or(0, |(offset, _)| offset + 1)
     }

@@ -12,13 +12,15 @@ use chronik_broker::{
 use chronik_config::{Settings, TopicConfig};
 use chronik_files::Host;
 use chronik_log::{DataDir, FoundDirs};
-use chronik_meta::{Endpoint, feature_endpoints};
+use chronik_meta::{Endpoint, FeatureLevel, feature_endpoints};
 use chronik_peer::{Hello, PeerSettings, Peers, PeersOptions};
 use chronik_quorum::{QuorumDataDir, RecoveryOptions};
 use chronik_quorum::{QuorumMode, RegistrationOptions, Restart};
 use chronik_simulated_disk::Crash;
 use tokio::sync::{Notify, mpsc};
 
+use crate::checks::disks::{check_recovered_logs, fsynced_offsets};
+use crate::host::chance;
 use crate::host::disk::{Mounts, Volume};
 use crate::host::executor::Process;
 use crate::host::network::{self, Interface, address_of};
@@ -35,6 +37,8 @@ pub struct Machine {
     pub host: NodeId,
     /// Whether its next start follows `chronik cluster recover`.
     pub recovers: Cell<bool>,
+    /// The metadata level of the earlier version like which it registers.
+    pub old_level: Cell<Option<FeatureLevel>>,
     pub volumes: Vec<Arc<Volume>>,
     pub clock_skew_ms: Arc<AtomicI64>,
     /// The contents of `node.toml`.
@@ -68,6 +72,7 @@ impl Machine {
             id: host % network::HOSTS_PER_CLUSTER,
             host,
             recovers: Cell::default(),
+            old_level: plan.old_node.filter(|(node, _)| *node == host).map(|(_, level)| level).into(),
             volumes,
             clock_skew_ms: Arc::default(),
             directory_id: random::uuid().into(),
@@ -150,6 +155,9 @@ impl Machine {
             }
         };
         run.broker.replace(Some(broker.clone()));
+        if self.plan.fsyncs && self.plan.victim != Some(self.id) && chance(50) {
+            check_recovered_logs(self, run.process.enter(|| fsynced_offsets(&broker)));
+        }
         if broker.replicas().storage().log_dirs().iter().any(|dir| dir.manager().is_none())
             && self.has_faulty_disk()
         {
@@ -213,13 +221,19 @@ impl Machine {
             port: address.port(),
         };
         let mut endpoints = vec![endpoint(KAFKA_LISTENER), endpoint(INTERNAL_LISTENER)];
-        endpoints.extend(feature_endpoints());
+        endpoints.extend(feature_endpoints().filter_map(|feature| match self.old_level.get() {
+            Some(port) if feature.listener == "metadata-level" => Some(Endpoint { port, ..feature }),
+            // The other features came with level 5.
+            Some(..5) => None,
+            _ => Some(feature),
+        }));
         endpoints.extend(log_dirs.paths().iter().map(|path| Endpoint::log_dir(&path.to_string_lossy())));
         endpoints.push(Endpoint::min_in_sync(
             TopicConfig::resolve(&Default::default(), &settings).min_insync_replicas,
         ));
         let voters = Vec::from_iter((1..=self.plan.voters).map(|id| (id, address_of(id).to_string())));
         let mode = match node_id <= self.plan.voters {
+            true if self.plan.is_standalone => QuorumMode::Single,
             true => QuorumMode::Raft { voters: voters.clone() },
             false => QuorumMode::Observer { sources: (1..=self.plan.voters).collect() },
         };
@@ -243,8 +257,8 @@ impl Machine {
                     incarnation,
                     directory,
                 },
-                replicate_everything: false,
-                is_bound: true,
+                replicate_everything: self.plan.is_standalone && node_id == 1,
+                is_bound: !self.plan.is_standalone || self.plan.nodes > 1,
                 on_restart: Box::new(move |how| drop(on_restart.send(how))),
             },
             peers: Peers::start_on(Some(Box::new(Interface(self.host))), peers),

@@ -3,6 +3,8 @@
 use std::fmt;
 
 use chronik_base::NodeId;
+use chronik_meta::FeatureLevel;
+use chronik_records::Compression;
 use clap::ValueEnum;
 
 use crate::host::{chance, pick, within};
@@ -22,6 +24,10 @@ pub enum Episode {
     FaultyDisk,
     /// One disk that hangs.
     HungDisk,
+    /// One disk pauses again and again, each time for less than its timeout.
+    PausingDisk,
+    /// A preferred leader cannot read its log.
+    UnreadableLeader,
     /// A leader or coordinator keeps serving, unaware of its successor.
     DeposedLeader,
     /// The transaction coordinator misses its own replacement, or that of the partition leaders.
@@ -58,6 +64,8 @@ pub enum Episode {
     TurnOff,
     /// The workers of a queue crash, vanish and choke on poison, sometimes during a storm.
     Queue,
+    /// The upgrade is not finalized, and one node may have an earlier version until it is restarted during a storm.
+    Upgrade,
     /// A link mirrors another cluster and is promoted or fails over, with faults on both sides.
     Link,
 }
@@ -65,6 +73,23 @@ pub enum Episode {
 impl Episode {
     fn uses_bucket(&self) -> bool {
         matches!(self, Self::Restore | Self::Ownership | Self::TurnOff)
+    }
+
+    /// Returns whether it works with a standalone leader and this many nodes in all.
+    fn suits_standalone(self, nodes: NodeId) -> bool {
+        use Episode::*;
+        matches!(self, Storm | Blackout)
+            || nodes > 1
+                && matches!(
+                    self,
+                    FaultyNode
+                        | FaultyDisk
+                        | DeposedLeader
+                        | Elections
+                        | LaggingFollower
+                        | LateMarkers
+                        | Queue
+                )
     }
 
     fn destroys_data(self) -> bool {
@@ -159,8 +184,16 @@ pub struct Plan {
     pub deletion_delay_ms: u64,
     /// False for `flush=os`.
     pub fsyncs: bool,
-    /// Whether the cluster starts with data format 3 and `features.upgrade=manual`.
+    /// Whether the cluster starts with data format 3, and with `features.upgrade=manual` or an old node.
     pub is_unfinalized: bool,
+    /// A voter that at first registers like an earlier version, and that version's metadata level.
+    pub old_node: Option<(NodeId, FeatureLevel)>,
+    /// Whether one idempotent producer pipelines its requests, which have several partitions.
+    pub is_pipelined: bool,
+    /// The codec of half of the batches.
+    pub compression: Compression,
+    /// Whether node 1 is the only voter, and the others follow it.
+    pub is_standalone: bool,
     /// The only node that may lose data. With one, `min.insync.replicas` is 2, so another has every committed record.
     pub victim: Option<NodeId>,
     pub settings: Configs,
@@ -169,15 +202,24 @@ pub struct Plan {
 impl Plan {
     /// With `only`, all episodes are of that kind.
     pub fn pick(only: Option<Episode>) -> Self {
-        let any = || if chance(35) { Episode::Storm } else { pick(Episode::value_variants()) };
+        let standalone_nodes = pick(&[1, 3, 3]);
+        let is_standalone =
+            chance(12) && only.is_none_or(|episode| episode.suits_standalone(standalone_nodes));
+        let mut kinds = Episode::value_variants().to_vec();
+        kinds.retain(|episode| !is_standalone || episode.suits_standalone(standalone_nodes));
+        let any = || if chance(35) { Episode::Storm } else { pick(&kinds) };
         let episodes = Vec::from_iter((0..3).map(|_| only.unwrap_or_else(any)));
-        let nodes = pick(&[3, 3, 4, 5]);
-        let has_victim = episodes.iter().any(|episode| episode.destroys_data()) || chance(15);
+        let nodes = if is_standalone { standalone_nodes } else { pick(&[3, 3, 4, 5]) };
+        let upgrades = episodes.contains(&Episode::Upgrade);
+        let has_victim = episodes.iter().any(|episode| episode.destroys_data())
+            || chance(15) && !is_standalone && !upgrades;
         let (uses_bucket, restores) =
             (episodes.iter().any(Episode::uses_bucket), episodes.contains(&Episode::Restore));
         let has_link = episodes.contains(&Episode::Link);
+        let needs_features =
+            episodes.iter().any(|episode| matches!(episode, Episode::Queue | Episode::UnreadableLeader));
         let is_unfinalized =
-            !has_victim && !has_link && !uses_bucket && !episodes.contains(&Episode::Queue) && chance(20);
+            !has_victim && !has_link && !uses_bucket && !needs_features && (upgrades || chance(15));
         let is_tiered = uses_bucket || (!is_unfinalized && chance(if has_link { 50 } else { 25 }));
         let topics = [
             (Topic::Events, true),
@@ -193,10 +235,27 @@ impl Plan {
             (Topic::Lossy, !has_victim && chance(20)),
         ];
         let mut groups = vec![GroupKind::Classic, GroupKind::Consumer, GroupKind::Streams, GroupKind::Share];
-        groups.retain(|kind| chance(35) && (!is_unfinalized || *kind == GroupKind::Classic));
+        groups.retain(|_| chance(35));
         let mut plan = Self {
             nodes,
-            voters: if nodes == 5 && chance(40) { 5 } else { 3 },
+            voters: if is_standalone {
+                1
+            } else if nodes == 5 && chance(40) {
+                5
+            } else {
+                3
+            },
+            is_standalone,
+            old_node: (is_unfinalized && !is_standalone && chance(60))
+                .then(|| (pick(&[1, 2, 3]), pick(&[3, 5, 6]))),
+            is_pipelined: chance(40),
+            compression: pick(&[
+                Compression::None,
+                Compression::Gzip,
+                Compression::Snappy,
+                Compression::Lz4,
+                Compression::Zstd,
+            ]),
             directories: if is_unfinalized { 1 } else { pick(&[1, 1, 2, 2, 3]) },
             topics: topics.into_iter().filter_map(|(topic, exists)| exists.then_some(topic)).collect(),
             groups,
@@ -217,6 +276,10 @@ impl Plan {
         plan
     }
 
+    pub fn finalizes_manually(&self) -> bool {
+        self.settings.iter().any(|(name, _)| *name == "features.upgrade")
+    }
+
     pub fn partitions(&self) -> Vec<PartitionId> {
         self.topics.iter().flat_map(|topic| topic.partitions()).collect()
     }
@@ -224,7 +287,7 @@ impl Plan {
     /// The intervals are short and the segments small, so that all background work happens within a seed.
     fn pick_settings(&self) -> Configs {
         let numbers = [
-            ("min.insync.replicas", if self.victim.is_some() { 2 } else { pick(&[1, 2]) }),
+            ("min.insync.replicas", if self.victim.is_some() { 2 } else { pick(&[1, 2, 2]) }),
             ("log.dir.io.timeout.ms", IO_TIMEOUT_MS),
             ("replica.lag.time.max.ms", REPLICA_LAG_MS),
             ("leader.imbalance.check.interval.seconds", pick(&[3, 300])),
@@ -251,7 +314,7 @@ impl Plan {
         ];
         let texts = [
             ("flush", "os", !self.fsyncs),
-            ("features.upgrade", "manual", self.is_unfinalized),
+            ("features.upgrade", "manual", self.is_unfinalized && (self.old_node.is_none() || chance(30))),
             ("fetch.verify.crcs", "true", self.victim.is_some()),
             ("remote.storage.url", STORE_URL, self.is_tiered),
         ];

@@ -9,7 +9,7 @@ use crate::clients::connection::SimulatedClient;
 use crate::host::tasks::{join_all, spawn};
 use crate::host::time::{now_ms, sleep_ms};
 use crate::host::trace::{OrFail, note};
-use crate::host::{chance, executor, within};
+use crate::host::{chance, executor, reach, within};
 use crate::plan::{Episode, Plan};
 use crate::world::World;
 use crate::{clients, faults};
@@ -18,6 +18,9 @@ use crate::{clients, faults};
 pub fn run(only: Option<Episode>) -> String {
     let world = World::new(Plan::pick(only));
     note(format_args!("{:?}", world.plan));
+    if world.plan.is_standalone {
+        reach(format_args!("standalone with {} followers", world.plan.nodes - 1));
+    }
     executor::run(async move {
         form_cluster(world).await;
         spawn(replicas::watch(world));
@@ -29,6 +32,7 @@ pub fn run(only: Option<Episode>) -> String {
             faults::run(world, episode).await;
             wait_until_healthy(world).await;
         }
+        faults::upgrade::complete(world).await;
         note("the clients stop");
         world.is_ending.set(true);
         join_all(clients).await;

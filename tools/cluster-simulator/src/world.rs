@@ -50,7 +50,8 @@ impl World {
         bucket: Bucket,
         settings: &[(&'static str, &str)],
     ) -> &'static Self {
-        let mut plan = Plan { nodes, voters: nodes, ..self.plan.clone() };
+        let mut plan =
+            Plan { nodes, voters: nodes, is_standalone: false, old_node: None, ..self.plan.clone() };
         plan.settings.retain(|(name, _)| *name != "min.insync.replicas");
         plan.settings.extend(settings.iter().map(|(name, value)| (*name, (*value).to_owned())));
         self.other_clusters.update(|count| count + 1);
@@ -89,7 +90,7 @@ impl World {
             history: RefCell::default(),
             is_ending: Cell::default(),
             is_idle: Cell::default(),
-            is_unfinalized: plan.is_unfinalized.into(),
+            is_unfinalized: plan.finalizes_manually().into(),
             restored: Cell::default(),
             has_clock_jumped: Cell::default(),
             other_clusters: Cell::default(),
@@ -122,6 +123,11 @@ impl World {
 
     pub fn nodes(&self) -> Vec<NodeId> {
         (1..=self.plan.nodes).collect()
+    }
+
+    /// Returns a node without which the metadata quorum still works.
+    pub fn dispensable_node(&self) -> NodeId {
+        pick(&self.nodes()[usize::from(self.plan.is_standalone)..])
     }
 
     pub fn any_node(&self) -> NodeId {

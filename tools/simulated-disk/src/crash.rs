@@ -36,6 +36,27 @@ impl SimulatedDisk {
         self.contents.lock().is_journaled = true;
     }
 
+    /// Returns a disk with only what this one has flushed: the worst outcome of a power loss. It has no faults.
+    pub fn flushed_copy(&self) -> Self {
+        let contents = self.contents.lock();
+        let mut names = contents.flushed_names.clone();
+        names.retain(|path, _| path.ancestors().skip(1).all(|dir| contents.flushed_names.contains_key(dir)));
+        let inode = |entry: &Entry| {
+            let Entry::File(id) = entry else { return None };
+            let bytes = &contents.inodes.get(id)?.flushed;
+            Some((*id, Inode { now: bytes.clone(), flushed: bytes.clone(), ..Inode::default() }))
+        };
+        let next = Contents {
+            inodes: names.values().filter_map(inode).collect(),
+            flushed_names: names.clone(),
+            names,
+            next_inode: contents.next_inode,
+            is_journaled: contents.is_journaled,
+            ..Contents::default()
+        };
+        Self { contents: Arc::new(Mutex::new(next)) }
+    }
+
     /// Returns a snapshot of the disk as such a crash would leave it. This disk continues to work.
     pub fn copy(&self, how: Crash) -> Self {
         let mut contents = self.contents.lock();

@@ -16,6 +16,7 @@ pub(crate) const VIOLATION: &str = "violation: ";
 
 thread_local! {
     static DIGEST: Cell<u32> = const { Cell::new(0) };
+    static IS_MUTED: Cell<bool> = const { Cell::new(false) };
     static IS_PRINTED: Cell<bool> = const { Cell::new(false) };
 }
 
@@ -34,8 +35,18 @@ pub(crate) fn start(is_printed: bool) {
     IS_PRINTED.set(is_printed);
     let lines = tracing_subscriber::fmt::layer().without_time().with_ansi(false).with_target(false);
     let filter = Targets::new().with_target("chronik", Level::INFO);
-    tracing_subscriber::registry().with(lines.with_writer(|| NodeLog)).with(LogMarks).with(filter).init();
+    let unmuted = tracing_subscriber::filter::dynamic_filter_fn(|_, _| !IS_MUTED.get());
+    let layers = lines.with_writer(|| NodeLog).and_then(LogMarks).with_filter(unmuted);
+    tracing_subscriber::registry().with(layers).with(filter).init();
     std::panic::set_hook(Box::new(|panic| fail_here(panic)));
+}
+
+/// Runs product code whose logs are not part of the history.
+pub fn muted<T>(work: impl FnOnce() -> T) -> T {
+    IS_MUTED.set(true);
+    let result = work();
+    IS_MUTED.set(false);
+    result
 }
 
 struct NodeLog;

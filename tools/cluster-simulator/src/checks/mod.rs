@@ -3,6 +3,7 @@
 pub mod backups;
 pub mod contents;
 pub mod deletion;
+pub mod disks;
 pub mod health;
 pub mod links;
 pub mod quarantine;

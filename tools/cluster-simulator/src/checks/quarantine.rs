@@ -7,21 +7,24 @@ use crate::host::trace::{OrFail, ensure, note};
 use crate::machine::Machine;
 use crate::world::World;
 
-/// Returns a node's quarantined logs, with their disks.
-pub fn strays(machine: &Machine) -> Vec<(SimulatedDisk, QuarantineEntry)> {
+/// Returns a node's entries with one reason, and their disks.
+pub fn entries(machine: &Machine, reason: QuarantineReason) -> Vec<(SimulatedDisk, QuarantineEntry)> {
     let mut found = Vec::new();
     for volume in &machine.volumes {
         let disk = volume.contents();
         let entries = QuarantineEntry::list(&disk, &volume.root).or_fail("cannot list the quarantine");
-        let strays = entries.into_iter().filter(|entry| entry.reason == QuarantineReason::Stray);
-        found.extend(strays.map(|entry| (disk.clone(), entry)));
+        found.extend(
+            entries.into_iter().filter(|entry| entry.reason == reason).map(|entry| (disk.clone(), entry)),
+        );
     }
     found
 }
 
 /// Discards a node's quarantined logs as an operator would. The metadata has lost nothing, so each needs another cause.
 pub fn discard_strays(world: &World, machine: &Machine) {
-    for (disk, entry) in strays(machine) {
+    let truncated = entries(machine, QuarantineReason::Committed).pop().map(|(_, entry)| entry);
+    ensure!(truncated.is_none(), "node {} has truncated committed records: {truncated:?}", machine.id);
+    for (disk, entry) in entries(machine, QuarantineReason::Stray) {
         let (topic, index) = (entry.key.topic_id.to_string(), entry.key.partition.to_string());
         let is_recorded =
             |line: &str| line.starts_with(&topic) && line.split(' ').skip(6).any(|one| one == index);

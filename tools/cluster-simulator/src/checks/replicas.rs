@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::host::pick;
+use super::disks::check_committed_records;
+use crate::host::{chance, pick, reach};
 use chronik_base::NodeId;
 use chronik_log::{PartitionKey, PartitionLog};
 use chronik_meta::Image;
@@ -58,7 +59,7 @@ pub async fn check_all_committed(world: &World, partition: PartitionId) {
 }
 
 /// A restarted node checks its disks before it is unfenced.
-fn is_trusted(world: &World, image: &Image, node: NodeId) -> bool {
+pub fn is_trusted(world: &World, image: &Image, node: NodeId) -> bool {
     let running = world.machine(node).serving().zip(image.broker(node));
     running.is_some_and(|((run, _), broker)| run.incarnation == broker.incarnation && !broker.fenced)
         && world.restored.get() != Some(node)
@@ -70,6 +71,9 @@ pub async fn watch(world: &'static World) {
     while !world.is_ending.get() {
         sleep_ms(20).await;
         check_durability(world, pick(&Topic::Events.partitions()));
+        if chance(1) {
+            check_committed_records(world, world.machine(world.any_node()));
+        }
         for partition in
             Topic::Ledger.partitions().into_iter().filter(|_| world.plan.topics.contains(&Topic::Ledger))
         {
@@ -91,6 +95,10 @@ pub async fn watch(world: &'static World) {
                 note(format_args!(
                     "{name}: leader {leader} in {leader_epoch}, ISR {isr:?} {eligible_leaders:?} of {replicas:?}"
                 ));
+                let old = before.partition(&topic.name, index);
+                if old.is_some_and(|old| old.eligible_leaders.contains(leader)) {
+                    reach("an eligible leader is elected");
+                }
                 let key = PartitionKey { topic_id: topic.id, partition: index };
                 let first = *leaders.entry((key, *leader_epoch)).or_insert(*leader);
                 ensure!(first == *leader, "{name}: nodes {first} and {leader} lead in epoch {leader_epoch}");
@@ -100,6 +108,9 @@ pub async fn watch(world: &'static World) {
             !world.is_unfinalized.get() || image.data_format() <= 3,
             "the data format rose before the upgrade was finalized"
         );
+        for level in world.machines.iter().filter_map(|machine| machine.old_level.get()) {
+            ensure!(image.data_format() <= level.into(), "the data format rose above a node's level {level}");
+        }
         let partitions =
             world.plan.partitions().into_iter().filter(|partition| partition.topic != Topic::Lossy);
         partitions.for_each(|partition| check_durability(world, partition));

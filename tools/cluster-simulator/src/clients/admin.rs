@@ -3,6 +3,7 @@
 use chronik_base::NodeId;
 use chronik_protocol::messages::alter_partition_reassignments::*;
 use chronik_protocol::messages::alter_replica_log_dirs::*;
+use chronik_protocol::messages::create_partitions::*;
 use chronik_protocol::messages::create_topics::*;
 use chronik_protocol::messages::delete_records::*;
 use chronik_protocol::messages::delete_topics::DeleteTopicsRequest;
@@ -29,10 +30,18 @@ pub async fn create_topic(
     let config =
         |(name, value): (&str, String)| CreatableTopicConfig { name: name.into(), value: Some(value.into()) };
     let (num_partitions, configs) = (partitions as i32, configs.into_iter().map(config).collect());
+    let replication_factor = client.world.plan.nodes.min(3) as i16;
     let topics =
-        vec![message!(CreatableTopic { name: name.into(), num_partitions, replication_factor: 3, configs })];
+        vec![message!(CreatableTopic { name: name.into(), num_partitions, replication_factor, configs })];
     let request = message!(CreateTopicsRequest { topics, timeout_ms: 2_000 });
     client.send(AnyNode, (7, &request), |got| check(got.topics[0].error_code)).await
+}
+
+pub async fn add_partitions(client: &mut SimulatedClient, name: &str, count: i32) -> Reply {
+    note(format_args!("growing {name} to {count} partitions"));
+    let topics = vec![CreatePartitionsTopic { name: name.into(), count, assignments: None }];
+    let request = message!(CreatePartitionsRequest { topics, timeout_ms: 2_000 });
+    client.send(AnyNode, (3, &request), |got| check(got.results[0].error_code)).await
 }
 
 pub async fn delete_topic(client: &mut SimulatedClient, name: &str) -> Reply {
@@ -103,8 +112,12 @@ pub async fn move_replica(
 pub async fn finalize_upgrade(client: &mut SimulatedClient) -> Reply {
     note("finalizing the upgrade");
     client.world.is_unfinalized.set(false);
-    let (feature, max_version_level) = (chronik_meta::METADATA_LEVEL.into(), chronik_meta::LEVEL as i16);
-    let feature_updates = vec![message!(FeatureUpdate { feature, max_version_level })];
+    let image = client.world.image();
+    let pending = chronik_meta::FEATURES.iter().filter(|feature| image.feature(feature.name) < feature.usual);
+    let update = |feature: &chronik_meta::Feature| {
+        message!(FeatureUpdate { feature: feature.name.into(), max_version_level: feature.usual as i16 })
+    };
+    let feature_updates = pending.map(update).collect();
     let request = message!(UpdateFeaturesRequest { feature_updates, timeout_ms: 2_000 });
     client.send(AnyNode, (1, &request), |got| check(got.error_code)).await
 }

@@ -1,6 +1,6 @@
 //! A client's connections, and its cache of leaders and coordinators.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
@@ -8,13 +8,13 @@ use chronik_base::{Chunk, ErrorCode, NodeId};
 use chronik_broker::{Broker, ConnectionContext, Outcome};
 use chronik_protocol::messages::find_coordinator::FindCoordinatorRequest;
 use chronik_protocol::messages::metadata::{MetadataRequest, MetadataRequestTopic};
-use chronik_protocol::{Decode, Reader, Request, request_frame};
+use chronik_protocol::{ApiKey, Decode, Reader, Request, request_frame};
 
 use crate::host::network::{CLIENTS, address_of, arrival_us};
 use crate::host::tasks::spawn;
 use crate::host::time::{after_ms, now_us, sleep_ms, sleep_until, timeout};
 use crate::host::trace::{self, OrFail, ensure, fail};
-use crate::host::{chance, within};
+use crate::host::{chance, reach, within};
 use crate::plan::PartitionId;
 use crate::world::World;
 
@@ -60,6 +60,7 @@ pub fn is_retriable(error: ErrorCode) -> bool {
             | OffsetNotAvailable
             | NotController
             | FencedLeaderEpoch
+            | UnknownLeaderEpoch
     )
 }
 
@@ -84,6 +85,7 @@ pub struct SimulatedClient {
     /// Older metadata is ignored (KIP-320).
     leader_epochs: BTreeMap<PartitionId, i32>,
     connections: BTreeMap<NodeId, Arc<ConnectionContext>>,
+    sent_types: BTreeSet<i16>,
 }
 
 impl SimulatedClient {
@@ -93,10 +95,10 @@ impl SimulatedClient {
             node: -1,
             timeouts: 0,
             routes: BTreeMap::new(),
-
             bootstrap: None,
             leader_epochs: BTreeMap::new(),
             connections: BTreeMap::new(),
+            sent_types: BTreeSet::new(),
         }
     }
 
@@ -147,7 +149,7 @@ impl SimulatedClient {
         }
     }
 
-    async fn look_up(&mut self, to: Destination) -> Reply<NodeId> {
+    pub async fn look_up(&mut self, to: Destination) -> Reply<NodeId> {
         let any = self.bootstrap.unwrap_or_else(|| self.world.any_node());
         match to {
             Destination::AnyNode => Ok(any),
@@ -186,44 +188,73 @@ impl SimulatedClient {
     }
 
     async fn exchange<R: Request>(&mut self, node: NodeId, version: i16, request: &R) -> Reply<R::Response> {
+        self.pipeline(node, version, std::slice::from_ref(request))
+            .await
+            .map(|mut responses| responses.remove(0))
+    }
+
+    /// Sends requests on one connection, without waiting for a response in between.
+    pub async fn pipeline<R: Request>(
+        &mut self,
+        node: NodeId,
+        version: i16,
+        requests: &[R],
+    ) -> Reply<Vec<R::Response>> {
         self.node = node;
         let connection = self.connect(node);
         self.connections.remove(&node);
-        let frame = concat(&request_frame(version, 1, None, request)).split_off(4);
-        let (machine, context) = (self.world.machine(node), connection.clone());
+        let frame = |request| concat(&request_frame(version, 1, None, request)).split_off(4);
+        let (machine, context, frames) =
+            (self.world.machine(node), connection.clone(), requests.iter().map(frame).collect());
         let delivery = spawn(async move {
             sleep_until(arrival_us(CLIENTS, machine.host)).await;
             let (run, broker) = machine.serving()?;
-            let response = run.call(R::KEY.name(), serve(broker, context, frame)).await?;
+            let responses = run.call(R::KEY.name(), serve(broker, context, frames)).await?;
             sleep_until(arrival_us(machine.host, CLIENTS)).await;
-            Some(response)
+            Some(responses)
         });
-        let Some(Ok(Some(mut response))) = timeout(REQUEST_TIMEOUT_MS, delivery).await else {
+        let Some(Ok(Some(responses))) = timeout(REQUEST_TIMEOUT_MS, delivery).await else {
             self.timeouts += 1;
             return Err(ErrorCode::NetworkException);
         };
         self.connections.insert(node, connection);
-        trace::record(&response);
-        let body = response.split_off(8 + usize::from(R::KEY.is_flexible(version)));
-        Ok(R::Response::decode(&mut Reader::new(body), version).or_fail("malformed response"))
+        if self.sent_types.insert(R::KEY.code()) {
+            reach(format_args!("request {}", R::KEY.name()));
+        }
+        let decode = |mut response: Bytes| {
+            trace::record(&response);
+            let has_tags = R::KEY.is_flexible(version) && R::KEY != ApiKey::ApiVersions;
+            R::Response::decode(&mut Reader::new(response.split_off(8 + usize::from(has_tags))), version)
+                .or_fail("malformed response")
+        };
+        Ok(responses.into_iter().map(decode).collect())
     }
 }
 
-async fn serve(broker: Arc<Broker>, connection: Arc<ConnectionContext>, frame: Bytes) -> Bytes {
+/// Like a connection, it handles all frames of a read before it waits for the first response.
+async fn serve(broker: Arc<Broker>, connection: Arc<ConnectionContext>, frames: Vec<Bytes>) -> Vec<Bytes> {
     while broker.pressured() {
         broker.pressure_relieved().await;
     }
-    let mut outcome = broker.handle(&connection, frame);
-    loop {
-        broker.end_of_read();
-        match outcome {
-            Outcome::Ready(response) => return concat(&response.chunks),
-            Outcome::Pending(response) => return concat(&response.await.chunks),
-            Outcome::Deferred(next) => outcome = next.await,
-            Outcome::NoResponse => fail("a request has no response"),
-            Outcome::Close(reason) => fail(format_args!("a valid request closes the connection: {reason}")),
+    let (mut outcomes, mut responses) = (Vec::new(), Vec::new());
+    for frame in frames {
+        let mut outcome = broker.handle(&connection, frame);
+        while let Outcome::Deferred(next) = outcome {
+            broker.end_of_read();
+            outcome = next.await;
         }
+        outcomes.push(outcome);
     }
+    broker.end_of_read();
+    for outcome in outcomes {
+        responses.push(match outcome {
+            Outcome::Ready(response) => concat(&response.chunks),
+            Outcome::Pending(response) => concat(&response.await.chunks),
+            Outcome::Deferred(_) | Outcome::NoResponse => fail("a request has no response"),
+            Outcome::Close(reason) => fail(format_args!("a valid request closes the connection: {reason}")),
+        });
+    }
+    responses
 }
 
 pub fn concat(chunks: &[Chunk]) -> Bytes {

@@ -7,7 +7,7 @@ use chronik_records::{AbortedTransactions, Batch, Batches, EndTransaction};
 
 use super::connection::{Destination, Reply, SimulatedClient, check, concat, message};
 use crate::history::{FetchedEntries, LogEntry, RecordId};
-use crate::host::time::sleep_ms;
+use crate::host::time::{sleep_ms, wall_ms};
 use crate::host::trace::{OrFail, ensure};
 use crate::host::{chance, pick, within};
 use crate::plan::{PartitionId, Topic};
@@ -76,6 +76,11 @@ pub async fn fetch_unchecked(
         check(data.error_code).map(|()| data)
     };
     let data = client.send(Destination::Node(node), (12, &request), read).await?;
+    Ok(entries_in(data, node, offset, is_committed))
+}
+
+/// Returns the entries from `offset` on.
+pub fn entries_in(data: PartitionData, node: NodeId, offset: i64, is_committed: bool) -> FetchedEntries {
     let PartitionData { high_watermark, last_stable_offset, .. } = data;
     let mut fetched =
         message!(FetchedEntries { node, offsets: offset..offset, high_watermark, last_stable_offset });
@@ -89,17 +94,27 @@ pub async fn fetch_unchecked(
         fetched.epochs.resize(fetched.entries.len(), batch.header().partition_leader_epoch);
         fetched.offsets.end = batch.header().next_offset();
     }
-    Ok(fetched)
+    fetched
 }
 
 pub async fn list_offset(client: &mut SimulatedClient, partition: PartitionId, timestamp: i64) -> Reply<i64> {
+    list_isolated_offset(client, partition, timestamp, false).await
+}
+
+async fn list_isolated_offset(
+    client: &mut SimulatedClient,
+    partition: PartitionId,
+    timestamp: i64,
+    is_committed: bool,
+) -> Reply<i64> {
     let partitions = vec![message!(ListOffsetsPartition { partition_index: partition.index, timestamp })];
     let topics = vec![message!(ListOffsetsTopic { name: partition.topic.name().into(), partitions })];
     let read = |response: ListOffsetsResponse| {
         let found = &response.topics[0].partitions[0];
         check(found.error_code).map(|()| found.offset)
     };
-    let request = message!(ListOffsetsRequest { replica_id: -1, topics });
+    let request =
+        message!(ListOffsetsRequest { replica_id: -1, isolation_level: is_committed.into(), topics });
     let offset = client.send(Destination::Leader(partition), (7, &request), read).await?;
     if timestamp == EARLIEST {
         client.world.history.borrow_mut().on_log_start(partition, offset, client.node);
@@ -123,7 +138,27 @@ pub async fn run(world: &'static World, partition: PartitionId) {
         if partition.topic == Topic::Events && chance(10) {
             check_time_lookup(&mut client, partition, offset).await;
         }
+        if partition.topic == Topic::Ledger && chance(30) {
+            check_stable_lookup(&mut client, partition).await;
+        }
         sleep_ms(within(0..250)).await;
+    }
+}
+
+/// With `read_committed`, neither the latest offset nor a lookup by time may lead past an open transaction.
+async fn check_stable_lookup(client: &mut SimulatedClient, partition: PartitionId) {
+    let (world, timestamp) = (client.world, pick(&[LATEST, wall_ms() - within(0..100) as i64]));
+    let Ok(found @ 0..) = list_isolated_offset(client, partition, timestamp, true).await else { return };
+    // The response has no high watermark. The log ends are at least as high, unless the leader has crashed.
+    let end_of =
+        |node| world.inspect_log(node, world.key_of(partition), chronik_log::PartitionLog::log_end_offset);
+    if end_of(client.node).is_some() {
+        let end = world.nodes().into_iter().filter_map(end_of).max().unwrap_or(0);
+        world
+            .history
+            .borrow_mut()
+            .partition(partition)
+            .on_stable(found + i64::from(timestamp != LATEST), end);
     }
 }
 

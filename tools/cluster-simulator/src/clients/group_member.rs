@@ -6,6 +6,7 @@ use chronik_protocol::Str;
 use chronik_protocol::messages::consumer_group_heartbeat::{ConsumerGroupHeartbeatRequest, TopicPartitions};
 use chronik_protocol::messages::heartbeat::HeartbeatRequest;
 use chronik_protocol::messages::join_group::*;
+use chronik_protocol::messages::leave_group::LeaveGroupRequest;
 use chronik_protocol::messages::streams_group_heartbeat::{
     StreamsGroupHeartbeatRequest, Subtopology, TaskIds, Topology,
 };
@@ -15,7 +16,7 @@ use super::connection::{Destination, Reply, SimulatedClient, check, is_retriable
 use super::offsets::Committer;
 use crate::host::time::sleep_ms;
 use crate::host::trace::ensure;
-use crate::host::within;
+use crate::host::{chance, reach, within};
 use crate::plan::{GroupKind, PartitionId, Topic};
 use crate::world::{World, eventually};
 
@@ -52,12 +53,53 @@ pub async fn run(world: &'static World, kind: GroupKind) {
     .await;
 }
 
+/// A request that needs a feature has succeeded.
+pub fn check_enabled(world: &World, feature: &str) {
+    let is_enabled = || world.image().feature(feature) > 0;
+    // The node may have crashed before another learned of the change.
+    ensure!(is_enabled() || !world.is_unfinalized.get(), "a request succeeds before {feature} is enabled");
+}
+
 impl GroupClient {
     async fn run(&mut self) {
         while !self.client.world.is_ending.get() {
-            let _ = self.poll().await;
+            if self.poll().await.is_ok() && chance(10) {
+                let _ = self.commit_stale().await;
+            }
             sleep_ms(within(200..1_000)).await;
         }
+    }
+
+    /// Commits in an earlier generation, or after leaving. Both must be rejected.
+    async fn commit_stale(&mut self) -> Reply {
+        let (id, mut epoch) = (self.id.clone(), self.epoch);
+        if self.kind == GroupKind::Classic && epoch > 1 && chance(50) {
+            epoch -= 1;
+        } else {
+            self.leave().await?;
+        }
+        reach("a stale member commits");
+        self.committer.commit_stale(&mut self.client, id, epoch).await;
+        Ok(())
+    }
+
+    async fn leave(&mut self) -> Reply {
+        (self.epoch, self.assigned) = (-1, Vec::new());
+        let result = match self.kind {
+            GroupKind::Classic => {
+                let request = message!(LeaveGroupRequest {
+                    group_id: self.group.into(),
+                    member_id: std::mem::take(&mut self.id)
+                });
+                self.client
+                    .send(Destination::Group(self.group), (2, &request), |got| check(got.error_code))
+                    .await
+            }
+            GroupKind::Streams => self.streams_heartbeat().await,
+            _ => self.consumer_heartbeat().await,
+        };
+        (self.epoch, self.assigned) = (0, Vec::new());
+        result
     }
 
     /// A member must notice a rebalance while the other waits for it.
@@ -85,7 +127,8 @@ impl GroupClient {
                     | IllegalGeneration
                     | MemberIdRequired
             );
-            ensure!(must_join, "a member of group {} is rejected with {error:?}", self.group);
+            let is_gated = error == UnsupportedVersion && self.client.world.plan.is_unfinalized;
+            ensure!(must_join || is_gated, "a member of group {} is rejected with {error:?}", self.group);
             (self.epoch, self.assigned) = (0, Vec::new());
             if self.kind == GroupKind::Classic && error == UnknownMemberId {
                 self.id = Str::default();
@@ -146,6 +189,7 @@ impl GroupClient {
         };
         let to = Destination::Group(self.group);
         let response = self.client.send(to, (1, &request), |got| check(got.error_code).map(|()| got)).await?;
+        check_enabled(self.client.world, "group.version");
         self.epoch = response.member_epoch;
         if let Some(assignment) = response.assignment {
             self.assigned =
@@ -174,6 +218,7 @@ impl GroupClient {
         };
         let to = Destination::Group(self.group);
         let response = self.client.send(to, (0, &request), |got| check(got.error_code).map(|()| got)).await?;
+        check_enabled(self.client.world, "streams.version");
         self.epoch = response.member_epoch;
         if let Some(tasks) = response.active_tasks {
             self.assigned = tasks.into_iter().flat_map(|tasks| tasks.partitions).collect();

@@ -75,6 +75,18 @@ impl Committer {
         Self { group, index, next: 0, acknowledged: -1, in_doubt: Vec::new() }
     }
 
+    /// Commits as a member that the group no longer has in this epoch.
+    pub async fn commit_stale(&self, client: &mut SimulatedClient, member_id: Str, epoch: i32) {
+        let partition = PartitionId { topic: Topic::Events, index: self.index };
+        let request = OffsetCommitRequest {
+            member_id,
+            generation_id_or_member_epoch: epoch,
+            ..commit_request(self.group, partition, 0)
+        };
+        let result = client.send(Destination::Group(self.group), (9, &request), commit_result).await;
+        ensure!(result.is_err(), "node {} accepts the commit of a stale member: {request:?}", client.node);
+    }
+
     pub async fn commit(&mut self, client: &mut SimulatedClient, member_id: Str, epoch: i32) -> Reply {
         self.next += 1;
         let partition = PartitionId { topic: Topic::Events, index: self.index };

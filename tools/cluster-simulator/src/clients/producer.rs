@@ -27,9 +27,12 @@ impl PendingBatch {
     pub fn new(
         world: &World,
         partition: PartitionId,
-        options: BatchOptions,
+        mut options: BatchOptions,
         transaction: Option<TransactionId>,
     ) -> Self {
+        if partition.topic < Topic::SourceEvents && chance(50) {
+            options.encoding = world.plan.compression.into();
+        }
         let (mut builder, mut history) = (BatchBuilder::new(options), world.history.borrow_mut());
         let records = history.records.len()..history.records.len() + within(1..4) as usize;
         for id in records.clone() {
@@ -74,7 +77,7 @@ impl PendingBatch {
         }
     }
 
-    fn on_acknowledged(&self, client: &SimulatedClient, (base_offset, log_start): (i64, i64)) {
+    pub fn on_acknowledged(&self, client: &SimulatedClient, (base_offset, log_start): (i64, i64)) {
         client.world.history.borrow_mut().on_log_start(self.partition, log_start, client.node);
         for (id, offset) in self.records.clone().zip(base_offset..).filter(|_| self.request.acks == -1) {
             client.world.history.borrow_mut().on_committed(
@@ -94,7 +97,7 @@ fn offsets(response: ProduceResponse) -> Reply<(i64, i64)> {
     check(partition.error_code).map(|()| (partition.base_offset, partition.log_start_offset))
 }
 
-async fn pause(world: &World, ms_max: u64) {
+pub async fn pause(world: &World, ms_max: u64) {
     sleep_ms(within(0..ms_max)).await;
     while world.is_idle.get() {
         sleep_ms(100).await;

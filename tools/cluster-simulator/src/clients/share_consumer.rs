@@ -1,4 +1,5 @@
-//! A share consumer. It must get every record, and none again once its acknowledgement is confirmed.
+//! A share consumer. It must get every record, and none again once its acknowledgement is confirmed. It reads the
+//! ledger with `read_committed`.
 
 use std::collections::BTreeSet;
 
@@ -8,21 +9,22 @@ use chronik_protocol::messages::share_group_heartbeat::ShareGroupHeartbeatReques
 use chronik_records::Batches;
 
 use super::admin::{GROUP_RESOURCE, set_config};
-use super::connection::{Destination, Reply, SimulatedClient, check, concat};
+use super::connection::{Destination, Reply, SimulatedClient, check, concat, message};
 use super::consumer::entries_of;
+use super::group_member::check_enabled;
+use crate::history::LogEntry;
 use crate::host::time::sleep_ms;
 use crate::host::trace::{OrFail, ensure};
-use crate::host::{chance, within};
+use crate::host::{chance, reach, within};
 use crate::plan::{PartitionId, Topic};
 use crate::world::{World, eventually};
 
 const GROUP: &str = "queue";
-const QUEUE: PartitionId = PartitionId { topic: Topic::Events, index: 1 };
 const ACCEPT: i8 = 1;
 const RELEASE: i8 = 2;
 
-#[derive(Default)]
 struct QueueWorker {
+    queue: PartitionId,
     topic_id: Uuid,
     member_epoch: i32,
     /// The leader and the next epoch.
@@ -32,17 +34,30 @@ struct QueueWorker {
     accepted: BTreeSet<i64>,
 }
 
-pub async fn run(world: &'static World) {
-    let mut client = SimulatedClient::new(world);
-    for config in [("share.auto.offset.reset", "earliest"), ("share.delivery.count.limit", "25")] {
-        eventually(200_000, async || {
+pub async fn run(world: &'static World, topic: Topic) {
+    let (mut client, queue) = (SimulatedClient::new(world), PartitionId { topic, index: 1 });
+    let isolation =
+        ("share.isolation.level", if topic == Topic::Ledger { "read_committed" } else { "read_uncommitted" });
+    for config in [("share.auto.offset.reset", "earliest"), ("share.delivery.count.limit", "25"), isolation] {
+        // An upgrade may be finalized only at the end.
+        eventually(600_000, async || {
             set_config(&mut client, (GROUP_RESOURCE, GROUP), config)
                 .await
                 .map_err(|error| format!("{config:?}: {error:?}"))
         })
         .await;
     }
-    let mut worker = QueueWorker { topic_id: world.key_of(QUEUE).topic_id, ..QueueWorker::default() };
+    // A leader must know the isolation level before it delivers anything.
+    wait_for_metadata(world).await;
+    let mut worker = QueueWorker {
+        queue,
+        topic_id: world.key_of(queue).topic_id,
+        member_epoch: 0,
+        session: None,
+        acquired: Vec::new(),
+        delivered: BTreeSet::new(),
+        accepted: BTreeSet::new(),
+    };
     while !world.is_ending.get() {
         let _ = worker.poll(&mut client).await;
         sleep_ms(within(0..500)).await;
@@ -50,13 +65,33 @@ pub async fn run(world: &'static World) {
     eventually(60_000, async || {
         let result = worker.poll(&mut client).await;
         let mut history = world.history.borrow_mut();
-        let queue = history.partition(QUEUE);
+        let (deleted_to, committed) =
+            (history.partition(queue).deleted_to, history.partition(queue).committed.clone());
         // A leader with old metadata may have started the group at the end of the log.
-        let first = worker.delivered.first().map_or(0, |first| queue.deleted_to.max(*first));
-        let missing = (first..queue.end()).find(|offset| !worker.delivered.contains(offset));
-        missing.map_or(Ok(()), |offset| Err(format!("{QUEUE}: offset {offset} is not delivered: {result:?}")))
+        let first = worker.delivered.first().map_or(0, |first| deleted_to.max(*first));
+        let is_visible = |offset: &i64| match committed.get(offset) {
+            Some(LogEntry::Record(id)) => history.records[*id]
+                .transaction
+                .is_none_or(|id| history.transactions[id].outcome == Some(true)),
+            _ => topic == Topic::Events,
+        };
+        let missing = (first..committed.last_key_value().map_or(0, |(last, _)| last + 1))
+            .filter(is_visible)
+            .find(|offset| !worker.delivered.contains(offset));
+        missing.map_or(Ok(()), |offset| Err(format!("{queue}: offset {offset} is not delivered: {result:?}")))
     })
     .await;
+}
+
+async fn wait_for_metadata(world: &World) {
+    let offset = world.image().offset();
+    while world
+        .machines
+        .iter()
+        .any(|machine| machine.inspect(|broker| broker.quorum().image().offset()) < Some(offset))
+    {
+        sleep_ms(200).await;
+    }
 }
 
 impl QueueWorker {
@@ -65,19 +100,56 @@ impl QueueWorker {
             group_id: GROUP.into(),
             member_id: "worker".into(),
             member_epoch: std::mem::take(&mut self.member_epoch),
-            subscribed_topic_names: Some(vec![QUEUE.topic.name().into()]),
+            subscribed_topic_names: Some(vec![self.queue.topic.name().into()]),
             ..Default::default()
         };
         let epoch = client.send(Destination::Group(GROUP), (1, &request), |got| {
             check(got.error_code).map(|()| got.member_epoch)
         });
         self.member_epoch = epoch.await?;
+        check_enabled(client.world, "share.version");
         self.fetch(client).await
     }
 
+    async fn accept(
+        &mut self,
+        client: &mut SimulatedClient,
+        to: Destination,
+        share_session_epoch: i32,
+    ) -> Reply {
+        use chronik_protocol::messages::share_acknowledge::*;
+        let acquired = std::mem::take(&mut self.acquired);
+        let batch = |&offset| AcknowledgementBatch {
+            first_offset: offset,
+            last_offset: offset,
+            acknowledge_types: vec![ACCEPT],
+        };
+        let partition = AcknowledgePartition {
+            partition_index: self.queue.index,
+            acknowledgement_batches: acquired.iter().map(batch).collect(),
+        };
+        let request = message!(ShareAcknowledgeRequest {
+            group_id: Some(GROUP.into()),
+            member_id: Some("worker".into()),
+            share_session_epoch,
+            topics: vec![AcknowledgeTopic { topic_id: self.topic_id, partitions: vec![partition] }]
+        });
+        let read = |got: ShareAcknowledgeResponse| {
+            check(got.error_code).and_then(|()| check(got.responses[0].partitions[0].error_code))
+        };
+        client.send(to, (1, &request), read).await?;
+        self.session = Some((client.node, share_session_epoch + 1));
+        self.accepted.extend(acquired);
+        Ok(())
+    }
+
     async fn fetch(&mut self, client: &mut SimulatedClient) -> Reply {
+        let queue = self.queue;
         let session = self.session.take().map(|(node, epoch)| (Destination::Node(node), epoch));
-        let (to, epoch) = session.unwrap_or((Destination::Leader(QUEUE), 0));
+        let (to, epoch) = session.unwrap_or((Destination::Leader(queue), 0));
+        if epoch > 0 && !self.acquired.is_empty() && chance(20) {
+            return self.accept(client, to, epoch).await;
+        }
         let (acquired, verdict) =
             (std::mem::take(&mut self.acquired), if chance(90) { ACCEPT } else { RELEASE });
         let batch = |&offset| AcknowledgementBatch {
@@ -86,7 +158,7 @@ impl QueueWorker {
             acknowledge_types: vec![verdict],
         };
         let partition = FetchPartition {
-            partition_index: QUEUE.index,
+            partition_index: queue.index,
             acknowledgement_batches: acquired.iter().map(batch).collect(),
         };
         let request = ShareFetchRequest {
@@ -118,9 +190,20 @@ impl QueueWorker {
             for (offset, entry) in entries.into_iter().filter(|(offset, _)| self.acquired.contains(offset)) {
                 ensure!(
                     !self.accepted.contains(&offset),
-                    "{QUEUE}: offset {offset} is delivered after it was accepted"
+                    "{queue}: offset {offset} is delivered after it was accepted"
                 );
-                client.world.history.borrow_mut().on_committed(QUEUE, offset, entry, client.node);
+                let mut history = client.world.history.borrow_mut();
+                history.on_committed(queue, offset, entry, client.node);
+                if let LogEntry::Record(id) = entry
+                    && let Some(transaction) = history.records[id].transaction
+                {
+                    reach("a share group gets a record of a transaction");
+                    history.on_outcome(
+                        transaction,
+                        true,
+                        format_args!("a share group at {offset} of {queue}"),
+                    );
+                }
                 self.delivered.insert(offset);
             }
         }

@@ -59,8 +59,9 @@ struct TransactionalProducer {
 }
 
 pub async fn run(world: &'static World, id: Rc<TransactionalId>) {
-    let bumps_epoch = !world.plan.is_unfinalized && chance(60);
+    let (is_recent, mut bumps_epoch) = (chance(60), false);
     while !world.is_ending.get() {
+        bumps_epoch = is_recent && world.image().feature("transaction.version") >= 2;
         let began_us = now_us();
         let Ok((mut producer, contested_us)) =
             TransactionalProducer::init(world, id.clone(), bumps_epoch).await

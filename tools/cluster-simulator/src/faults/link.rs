@@ -17,11 +17,14 @@ use crate::clients::forwarding;
 use crate::clients::offsets::commit_offset;
 use crate::clients::producer::new_producer_id;
 use crate::host::network::{CLIENTS, address_of};
-use crate::host::time::{sleep_ms, timeout};
+use crate::host::time::{after_ms, now_us, sleep_ms, timeout};
 use crate::host::trace::note;
-use crate::host::{chance, pick, within};
+use crate::host::{chance, pick, reach, within};
 use crate::source::log::ModelLog;
-use crate::source::{EVENTS, LOSSY, MOVED_GROUP, ModelSource, PARTITIONS, SLOW_PRODUCER, TOPICS, transport};
+use crate::source::{
+    EVENTS, IDEMPOTENT_PRODUCER, LOSSY, MOVED_GROUP, ModelSource, PARTITIONS, SLOW_PRODUCER, TOPICS,
+    transport,
+};
 use crate::world::{World, eventually};
 
 const LINK: &str = "old";
@@ -244,11 +247,18 @@ async fn catch_up(source: &ModelSource) -> Vec<i64> {
     ends
 }
 
-/// A promotion must wait for the source's transactions. In a failover, the source is lost or still written.
+/// A promotion must wait for the source's transactions, and for producers that have not stopped. In a failover, the source is lost or still written.
 async fn leave_source(source: &ModelSource, is_failover: bool) {
     if !is_failover {
-        sleep_ms(within(0..2_500)).await;
+        let (keeps_writing, pause_ms) = (chance(60), pick(&[200, 1_200]));
+        sleep_ms(if keeps_writing { 0 } else { within(0..2_500) }).await;
         source.end_transactions();
+        let end_us = after_ms(within(1_000..6_000));
+        while keeps_writing && now_us() < end_us {
+            reach("a source is written during its promotion");
+            source.write_as(pick(&PARTITIONS), IDEMPOTENT_PRODUCER);
+            sleep_ms(within(0..pause_ms)).await;
+        }
     } else if chance(50) {
         sleep_ms(within(0..50)).await;
         source.stop_all(3_600_000);

@@ -2,12 +2,13 @@
 
 use std::ops::ControlFlow;
 
+use chronik_log::QuarantineReason;
 use chronik_records::BatchOptions;
 use chronik_simulated_disk::Crash;
 use chronik_status::{Advice, Severity};
 
 use crate::checks::health::wait_until_healthy;
-use crate::checks::quarantine::strays;
+use crate::checks::quarantine::entries;
 use crate::clients::admin::create_topic;
 use crate::clients::connection::SimulatedClient;
 use crate::clients::producer::PendingBatch;
@@ -63,7 +64,7 @@ pub async fn run(world: &'static World) {
         let is_reported = problems
             .iter()
             .any(|one| (one.advice, one.severity) == (Advice::RecoverOrDiscard, Severity::Failing));
-        let found = strays(intact);
+        let found = entries(intact, QuarantineReason::Stray);
         let has_all = ends.iter().all(|(key, _)| found.iter().any(|(_, entry)| entry.key == *key));
         (is_reported && has_all)
             .then_some(())
@@ -71,7 +72,7 @@ pub async fn run(world: &'static World) {
     })
     .await;
     intact.kill(pick(crashes));
-    for (disk, entry) in strays(intact) {
+    for (disk, entry) in entries(intact, QuarantineReason::Stray) {
         let mut next = 0;
         let _ = entry.walk::<()>(&disk, &mut |batch| {
             let header = *batch.or_fail("a quarantined log is unreadable").header();

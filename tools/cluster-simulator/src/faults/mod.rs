@@ -2,12 +2,14 @@
 
 mod backups;
 mod data_loss;
+mod disks;
 mod idle;
 mod leadership;
 mod link;
 mod lost_metadata;
 mod node;
 mod operator;
+pub mod upgrade;
 
 use chronik_simulated_disk::Crash;
 
@@ -30,6 +32,9 @@ pub async fn run(world: &'static World, episode: Episode) {
         Episode::FaultyNode => single(world, pick(&[Kill, PowerLoss, Shutdown, Pause, Isolation])).await,
         Episode::FaultyDisk => single(world, pick(&[FullDisk, FailingReads, FailingWrites])).await,
         Episode::HungDisk => single(world, HungDisk).await,
+        Episode::PausingDisk => disks::pause_repeatedly(world).await,
+        Episode::UnreadableLeader => disks::fail_preferred_leader(world).await,
+        Episode::Upgrade => upgrade::run(world).await,
         Episode::DeposedLeader => disturbed(world, leadership::depose(world)).await,
         Episode::StaleCoordinator => disturbed(world, leadership::stale_coordinator(world)).await,
         Episode::Elections => disturbed(world, leadership::elections(world)).await,
@@ -38,7 +43,9 @@ pub async fn run(world: &'static World, episode: Episode) {
         Episode::Idle if chance(40) => idle::lower_min_isr(world).await,
         Episode::Idle => idle::pause_during(world, storm(world, within(3..12))).await,
         Episode::FullAfterElection => idle::fill_after_election(world).await,
-        Episode::Blackout if world.plan.nodes == 3 && world.plan.fsyncs && chance(40) => {
+        Episode::Blackout
+            if world.plan.voters == 3 && world.plan.nodes == 3 && world.plan.fsyncs && chance(40) =>
+        {
             partial_return(world).await
         }
         Episode::Blackout => blackout(world).await,
@@ -85,7 +92,8 @@ async fn storm(world: &'static World, events: u64) {
 /// Meanwhile a topic is deleted and another created, which makes the faulty node apply metadata to its disks.
 async fn single(world: &'static World, fault: NodeFault) {
     let controller = world.machine(1).inspect(|broker| broker.quorum().leader()).flatten();
-    let machine = world.machine(controller.filter(|_| chance(40)).unwrap_or_else(|| world.any_node()));
+    let controller = controller.filter(|_| chance(40) && !world.plan.is_standalone);
+    let machine = world.machine(controller.unwrap_or_else(|| world.dispensable_node()));
     let volume = pick(&machine.volumes);
     operator::replace_scratch_topic(world).await;
     sleep_ms(300).await;
@@ -107,14 +115,18 @@ async fn single(world: &'static World, fault: NodeFault) {
 async fn blackout(world: &'static World) {
     let preparation = spawn(storm(world, within(0..4)));
     sleep_ms(within(0..1_000)).await;
-    let how = if world.plan.fsyncs { Crash::PowerLoss } else { Crash::KillUnflushed };
+    let crashes: &[Crash] = match world.plan.fsyncs {
+        true if chance(50) => &[Crash::PowerLoss],
+        true => &[Crash::PowerLoss, Crash::KillUnflushed],
+        false => &[Crash::KillUnflushed],
+    };
     let restarts = world.machines.iter().map(|machine| {
-        machine.kill(how);
+        machine.kill(pick(crashes));
         spawn(async move {
             for _ in 0..within(0..3) {
                 machine.start().await;
                 sleep_ms(within(0..500)).await;
-                machine.kill(how);
+                machine.kill(pick(crashes));
             }
             sleep_ms(within(0..2_000)).await;
             machine.start().await;
@@ -125,7 +137,7 @@ async fn blackout(world: &'static World) {
 
 /// All nodes lose power, and the cluster must serve without one of them.
 async fn partial_return(world: &'static World) {
-    let absent = world.any_node();
+    let absent = world.dispensable_node();
     world.machines.iter().for_each(|machine| machine.kill(Crash::PowerLoss));
     let returning = world.machines.iter().filter(|machine| machine.id != absent);
     join_all(returning.map(|machine| spawn(machine.start()))).await;

@@ -7,6 +7,7 @@ use chronik_simulated_disk::Crash;
 
 use crate::host::disk::Volume;
 use crate::host::network::{self, CLIENTS};
+use crate::host::tasks::spawn;
 use crate::host::time::{after_ms, sleep_ms};
 use crate::host::trace::note;
 use crate::host::{pick, within};
@@ -18,6 +19,8 @@ use crate::world::World;
 pub enum NodeFault {
     Kill,
     PowerLoss,
+    /// The power fails while the node recovers from a kill, or soon afterwards.
+    KillThenPowerLoss,
     Shutdown,
     Pause,
     ClockJump,
@@ -38,8 +41,9 @@ pub enum NodeFault {
 use NodeFault::*;
 
 impl NodeFault {
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 17] = [
         Kill,
+        KillThenPowerLoss,
         PowerLoss,
         Shutdown,
         Pause,
@@ -72,11 +76,16 @@ impl NodeFault {
             "FAULT {self:?} of node {node} for {ms} ms ({}, {from} to {to})",
             volume.root.display()
         ));
+        let may_lose_power = world.plan.fsyncs || world.plan.victim == Some(node);
         match self {
-            PowerLoss if world.plan.fsyncs || world.plan.victim == Some(node) => {
-                machine.kill(Crash::PowerLoss)
+            PowerLoss if may_lose_power => machine.kill(Crash::PowerLoss),
+            KillThenPowerLoss if may_lose_power => {
+                machine.kill(Crash::KillUnflushed);
+                spawn(machine.start());
+                sleep_ms(within(0..pick(&[30, 500]))).await;
+                machine.kill(Crash::PowerLoss);
             }
-            Kill | PowerLoss => machine.kill(Crash::KillUnflushed),
+            Kill | PowerLoss | KillThenPowerLoss => machine.kill(Crash::KillUnflushed),
             Shutdown => machine.stop().await,
             Pause => {
                 machine.serving().into_iter().for_each(|(run, _)| run.process.paused_until_us.set(until_us))
@@ -112,7 +121,7 @@ impl NodeFault {
             FailingWrites => machine.kill(Crash::KillUnflushed),
             _ => {}
         }
-        if matches!(self, Kill | PowerLoss | Shutdown | FailingWrites) {
+        if matches!(self, Kill | PowerLoss | KillThenPowerLoss | Shutdown | FailingWrites) {
             machine.start().await;
         }
     }

@@ -60,4 +60,7 @@ pub async fn replace_scratch_topic(world: &'static World) {
     let client = &mut SimulatedClient::new(world);
     let _ = delete_topic(client, SCRATCH).await;
     let _ = create_topic(client, SCRATCH, 3, Vec::new()).await;
+    if chance(30) {
+        let _ = add_partitions(client, SCRATCH, 4).await;
+    }
 }
