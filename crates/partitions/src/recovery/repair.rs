@@ -144,7 +144,11 @@ impl Repairs {
                 .peers
                 .call(from, READ_FOR_REPAIR, wire::encode_repair_read(key, 0..0), CALL_TIMEOUT)
                 .await;
-            if confirmed.is_ok_and(|response| response == INTACT) {
+            // The replica may have stopped being electable while this node was down.
+            if confirmed.is_ok_and(|response| response == INTACT)
+                && self.context.metadata.is_up_to_date(|| self.context.node.now_ms()).await
+                && self.context.is_eligible(partition, from)
+            {
                 return partition.log.take_offline(
                     "its corrupt records cannot be repaired in place, so the log is copied again",
                 );
