@@ -7,6 +7,7 @@ use chronik_base::{ErrorCode, Timestamp};
 use chronik_protocol::Str;
 use chronik_protocol::messages::init_producer_id::InitProducerIdRequest;
 use chronik_protocol::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use chronik_records::BatchHeader;
 
 use crate::client::RetryBackoff;
 use crate::error::is_retriable;
@@ -44,7 +45,7 @@ impl Client {
 
     /// Appends one batch (from [`chronik_records::BatchBuilder`]) to a partition and waits for the acknowledgement:
     /// `acks` is 1 for the leader, -1 for all in-sync replicas, 0 for none. Retries after a change of the leader,
-    /// which can duplicate a batch without a producer id. Does not retry after a broken connection.
+    /// which can duplicate a batch without a producer id. After a broken connection, it retries only a batch that has one.
     ///
     /// # Errors
     /// Fails if the batch is not acknowledged.
@@ -56,7 +57,33 @@ impl Client {
         acks: i16,
         timeout: Duration,
     ) -> Result<ProduceAck, ClientError> {
+        let is_idempotent = BatchHeader::parse(&batch).is_ok_and(|header| header.producer_id >= 0);
         let mut backoff = RetryBackoff::new(timeout);
+        loop {
+            let produced =
+                self.produce_while_connected(topic, partition, &batch, acks, timeout, &mut backoff).await;
+            let is_disconnected = matches!(
+                produced,
+                Err(ClientError::Io { .. }
+                    | ClientError::BrokerUnreachable { .. }
+                    | ClientError::NoBootstrap(_))
+            );
+            if !(is_idempotent && is_disconnected && backoff.pause().await) {
+                return produced;
+            }
+            self.forget_topic(topic);
+        }
+    }
+
+    async fn produce_while_connected(
+        &self,
+        topic: &str,
+        partition: i32,
+        batch: &Bytes,
+        acks: i16,
+        timeout: Duration,
+        backoff: &mut RetryBackoff,
+    ) -> Result<ProduceAck, ClientError> {
         loop {
             let leader = self.leader(topic, partition).await?;
             let make = |_| ProduceRequest {

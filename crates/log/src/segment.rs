@@ -1,6 +1,7 @@
 //! Segment files, which are sequences of record batches, and a scanner for them.
 
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use chronik_base::Capacity;
@@ -151,6 +152,31 @@ impl<'a> Scanner<'a> {
                 return self.next_batch();
             }
         }
+    }
+
+    /// Seeks from the damage at `position` to the next intact batch that begins within `offsets`, or to the end.
+    pub(crate) fn skip_damage(&mut self, position: u64, offsets: &Range<i64>) -> Result<(), ScanFault> {
+        self.position = position + 1;
+        while self.position + HEADER_SIZE as u64 <= self.end {
+            let (position, header) = (self.position, BatchHeader::parse(self.bytes(HEADER_SIZE)?));
+            let Some(header) = header.ok().filter(|header| offsets.contains(&header.base_offset)) else {
+                self.position += 1;
+                continue;
+            };
+            let after = position + header.total_size() as u64;
+            self.position = match self.next_batch().map(drop) {
+                Ok(()) => {
+                    self.position = position;
+                    return Ok(());
+                }
+                // No byte is checked twice.
+                Err(ScanFault::Bad { .. }) if after <= self.end => after,
+                Err(ScanFault::Bad { .. }) => position + 1,
+                Err(fault) => return Err(fault),
+            };
+        }
+        self.position = self.end;
+        Ok(())
     }
 
     /// Returns `count` bytes at the current position, or fewer at the end of the file.

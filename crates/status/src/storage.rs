@@ -252,14 +252,15 @@ impl DamagedLog {
                 "no other replica is known to have all committed records. Restore the file named in the node's log from a backup, or stop the node and accept a possible loss with `chronik topic elect --unclean`".to_owned()
             }
             Some((_, next)) => format!(
-                "there is no other replica; all other records are readable. Stop the node, restore the \
-                 file named in its log from a backup, and start it; or move consumers to offset {next} \
+                "there is no other replica; all other records are readable. Stop the node, and restore the \
+                 file named in its log from a backup (`chronik log restore`), or give up a missing or short \
+                 one (`chronik log accept-loss`). Until then, consumers can move to offset {next} \
                  (`chronik group reset-offsets`)"
             ),
             None => format!(
-                "there is no other replica: stop node {node}, restore the file named in its log from a \
-                 backup as in docs/guides/disks.md#offline-partitions, and start it; or run \
-                 `chronik topic delete {}`",
+                "there is no other replica: stop node {node}, and restore the file named in its log from a \
+                 backup (`chronik log restore`), or keep what its files have (`chronik log rebuild`), as in \
+                 docs/guides/disks.md#offline-partitions; or run `chronik topic delete {}`",
                 self.topic
             ),
         };

@@ -15,8 +15,17 @@ const SYSTEM_SPECIFIC: &[&str] =
     &["libc::", "nix::", "socket2::", "os::linux", "target_os", "target_vendor", ".sync_all("];
 
 /// The items of rustix that behave alike on all Unix systems.
-const PORTABLE_RUSTIX: &[&str] =
-    &["Errno", "FlockOperation", "Resource", "flock", "getrlimit", "pread", "set_ipv6_v6only", "statvfs"];
+const PORTABLE_RUSTIX: &[&str] = &[
+    "Errno",
+    "FlockOperation",
+    "Resource",
+    "flock",
+    "geteuid",
+    "getrlimit",
+    "pread",
+    "set_ipv6_v6only",
+    "statvfs",
+];
 
 /// Finds system-specific code in a file of the product.
 pub(super) fn system_specific(file: &File) -> Vec<String> {

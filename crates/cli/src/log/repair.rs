@@ -1,6 +1,7 @@
 //! `chronik log restore`, `accept-loss` and `rebuild`. Each tries its change in memory, and says what it would lose.
 
 use std::ops::Range;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -63,6 +64,21 @@ impl RepairReport {
     }
 }
 
+/// Changes the files, unless the node could not write those that this creates.
+fn apply(logs: OfflineLogs, repairs: &[FileRepair]) -> anyhow::Result<()> {
+    let user = rustix::process::geteuid().as_raw();
+    for journal in repairs.iter().map(|repair| repair.directory().join("journal")) {
+        let owner = std::fs::metadata(&journal).map_or(user, |found| found.uid());
+        ensure!(
+            owner == user,
+            "nothing was changed: {} belongs to user {owner}, who could not write the files of user {user}. Repeat the \
+             command as that user, for example with `sudo -u '#{owner}'`",
+            journal.display()
+        );
+    }
+    Ok(logs.apply(repairs)?)
+}
+
 fn name(partition: &StoredPartition) -> String {
     format!("{}-{}", partition.topic, partition.key.partition)
 }
@@ -89,8 +105,9 @@ pub(super) fn restore(
     partitions: &[StoredPartition],
     backup: &Path,
 ) -> anyhow::Result<ExitCode> {
-    let backup = backup.canonicalize().with_context(|| format!("cannot read {}", backup.display()))?;
-    let own = backup.parent().and_then(|dir| PartitionKey::parse(dir.file_name()?.to_str()?));
+    let target = backup.canonicalize().with_context(|| format!("cannot read {}", backup.display()))?;
+    ensure!(target.is_file(), "{} is not a regular file; name the backup of one segment", backup.display());
+    let own = target.parent().and_then(|dir| PartitionKey::parse(dir.file_name()?.to_str()?));
     let partition = match (own, partitions) {
         (Some(key), _) => partitions.iter().find(|partition| partition.key == key).with_context(|| {
             format!(
@@ -101,7 +118,7 @@ pub(super) fn restore(
         (None, [only]) if args.topic.is_some() => only,
         (None, _) => bail!("name the partition of {} with --topic and --partition", backup.display()),
     };
-    let (repair, segment) = logs.plan_restore(&partition.key, &backup)?;
+    let (repair, segment) = logs.plan_restore(&partition.key, backup)?;
     let (mut report, repairs, before) = (RepairReport::default(), [repair], logs.verify(&partition.key)?);
     report.changes.push(format!(
         "{}: the backup restores {} in {}",
@@ -117,7 +134,7 @@ pub(super) fn restore(
         report.losses.push(format!("{}: fewer records are readable than before", name(partition)));
     }
     report.verify(&logs, partition)?;
-    report.finish(args, consent, || Ok(logs.apply(&repairs)?))
+    report.finish(args, consent, || apply(logs, &repairs))
 }
 
 pub(super) fn accept_loss(
@@ -143,7 +160,7 @@ pub(super) fn accept_loss(
     );
     let logs = logs.preview(&repairs)?;
     changed.into_iter().try_for_each(|partition| report.verify(&logs, partition))?;
-    report.finish(args, consent, || Ok(logs.apply(&repairs)?))
+    report.finish(args, consent, || apply(logs, &repairs))
 }
 
 pub(super) fn accept_lost_journals(args: &LogArgs, consent: &Consent) -> anyhow::Result<ExitCode> {
@@ -201,7 +218,7 @@ pub(super) fn rebuild(
     };
     let before =
         Vec::from_iter(partitions.iter().map(|partition| state(&logs, partition).unwrap_or_default()));
-    let logs = logs.preview(&repairs)?;
+    let (logs, mut is_useful) = (logs.preview(&repairs)?, false);
     for (partition, (before, was_offline)) in partitions.iter().zip(before) {
         // A log without files starts again at offset 0.
         let (name, (after, offline)) = (name(partition), state(&logs, partition).unwrap_or_default());
@@ -223,11 +240,28 @@ pub(super) fn rebuild(
                 .push(format!("{name}: the removal of {}, which become readable again", offsets(revived)));
         }
         match (was_offline, offline) {
-            (Some(_), None) => report.changes.push(format!("{name} comes back online")),
+            (Some(why), None) => {
+                is_useful = true;
+                report.changes.push(format!("{name} comes back online"));
+                // A corrupt journal does not show where the log ended.
+                if after.end >= before.end {
+                    note_replicas(&mut report, partition);
+                    report.losses.push(format!(
+                        "{name}: any acknowledged records from offset {} on, whose offsets new records then reuse. It is offline because: {why}",
+                        after.end
+                    ));
+                }
+            }
             (Some(_), Some(why)) => report.remaining.push(format!("{name}: {why}")),
             (None, Some(why)) => report.losses.push(format!("{name} goes offline: {why}; restore it first")),
             (None, None) => {}
         }
     }
-    report.finish(args, consent, || Ok(logs.apply(&repairs)?))
+    ensure!(
+        is_useful,
+        "nothing was changed, because a rebuild brings no log online: {}. Restore a corrupt segment with `chronik log restore`. \
+         If the journal is corrupt, start and stop the node, which sets that file aside, and repeat the command",
+        report.remaining.join("; ")
+    );
+    report.finish(args, consent, || apply(logs, &repairs))
 }

@@ -1,12 +1,15 @@
 //! `chronik log restore`, `accept-loss` and `rebuild`.
 
 use std::fs;
+use std::io::Write;
+use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
+use std::process::Stdio;
 
 use chronik_node_launcher::Signal;
 use tempfile::TempDir;
 
-use crate::common::{Node, data_dir, stderr, stdout};
+use crate::common::{Node, chronik, data_dir, stderr, stdout};
 use crate::fleet::wait_until;
 use crate::log_dirs::ok;
 use crate::offline_log::{log, snapshot};
@@ -167,4 +170,84 @@ fn the_produce_command_is_idempotent_unless_it_waits_for_fewer_replicas() {
         dumped.lines().map(|line| line.split_once(" sequence ").map(|(_, sequence)| sequence)),
     );
     assert_eq!(sequences, [Some("0"), Some("1"), None, None]);
+}
+
+#[test]
+fn a_backup_is_compared_with_the_intact_batches_after_the_damage() {
+    let (node, foreign) = (StoppedNode::new(), StoppedNode::new());
+    let own = node.back_up(2);
+    for position in [8, 200] {
+        fs::copy(&own, node.segment(2)).unwrap();
+        fs::File::options()
+            .write(true)
+            .open(node.segment(2))
+            .unwrap()
+            .write_all_at(b"XXXX", position)
+            .unwrap();
+        let printed = node.run(&format!("restore {} --topic orders", foreign.back_up(2)), 1);
+        assert!(printed.contains("LOST: orders-0: intact records within offsets 3 to 3"), "{printed}");
+    }
+    assert!(
+        node.run(&format!("restore {} --topic orders", node.dir.path().display()), 1)
+            .contains("not a regular file")
+    );
+    let renamed = node.dir.path().join("monday");
+    fs::rename(&own, &renamed).unwrap();
+    std::os::unix::fs::symlink(renamed, &own).unwrap();
+    node.run(&format!("restore {own} --topic orders"), 0);
+    node.assert_serves(&[0, 1, 2, 3, 4, 5]);
+}
+
+#[test]
+fn a_repair_creates_no_file_that_the_node_cannot_write() {
+    let node = StoppedNode::new();
+    fs::remove_file(node.segment(0)).unwrap();
+    // Only root can give a directory away, and only root can write to another user's.
+    if std::os::unix::fs::chown(format!("{}/journal", node.data), Some(4242), None).is_ok() {
+        assert!(node.run("accept-loss --yes", 1).contains("sudo -u '#4242'"));
+    } else {
+        node.run("accept-loss --yes", 0);
+    }
+}
+
+#[test]
+fn a_rebuild_after_a_corrupt_journal_says_that_later_records_are_lost() {
+    let stopped = StoppedNode::new();
+    let mut node = Node::start(&["--data-dir", &stopped.data]);
+    (6..9).for_each(|value| produce(&node, value));
+    node.signal(Signal::KILL);
+    node.wait();
+    let value = format!("{:0400}", 6);
+    for file in fs::read_dir(format!("{}/journal", stopped.data)).unwrap().map(|file| file.unwrap().path()) {
+        if let Some(at) = fs::read(&file).unwrap().windows(400).position(|bytes| bytes == value.as_bytes()) {
+            fs::File::options().write(true).open(file).unwrap().write_all_at(b"XXXX", at as u64).unwrap();
+        }
+    }
+    assert!(stopped.run("rebuild --yes", 1).contains("start and stop the node"));
+    let mut node = Node::start(&["--data-dir", &stopped.data]);
+    assert!(stdout(&node.admin(&["cluster", "status"])).contains("chronik log rebuild"));
+    node.signal(Signal::TERM);
+    node.wait();
+    let printed = stopped.run("rebuild", 1);
+    assert!(printed.contains("LOST: orders-0: any acknowledged records from offset 6 on"), "{printed}");
+}
+
+#[test]
+fn the_produce_command_outlasts_a_crash_of_the_node() {
+    let stopped = StoppedNode::new();
+    let mut node = Node::start(&["--data-dir", &stopped.data]);
+    let mut command = chronik();
+    let command = command.args(["produce", "orders", "-b", &node.bootstrap]).stdin(Stdio::piped());
+    let mut producer = command.stdout(Stdio::null()).spawn().unwrap();
+    let mut input = producer.stdin.take().unwrap();
+    writeln!(input, "6").unwrap();
+    wait_until("the first line is stored", || ok(&node, "consume orders").lines().count() == 7);
+    node.signal(Signal::KILL);
+    node.wait();
+    writeln!(input, "7").unwrap();
+    drop(input);
+    let again = ["standalone", "--listen", &node.bootstrap, "--data-dir", &stopped.data];
+    let node = Node::start_command(chronik().args(again));
+    assert!(producer.wait().unwrap().success());
+    assert!(ok(&node, "consume orders").ends_with("5\n6\n7\n"));
 }

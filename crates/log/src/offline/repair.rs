@@ -147,9 +147,11 @@ fn overwrite(disk: &dyn Disk, backup: &Path, segment: &Path) -> io::Result<()> {
     disk.sync_dir(dir)
 }
 
-/// Visits a file's intact batches with their positions, up to its first damage. Returns the cause of that, if any.
+/// Visits a file's intact batches with their positions. Returns the damage at which it stops, if any. With the segment's
+/// offsets in `resume_within`, it continues after damage.
 fn scan(
     path: &Path,
+    resume_within: Option<Range<i64>>,
     mut visit: impl FnMut(u64, Range<i64>, &[u8]) -> io::Result<()>,
 ) -> Result<Option<LogError>, LogError> {
     let file = match OsDisk.open(path, OpenMode::Read) {
@@ -166,6 +168,9 @@ fn scan(
                 visit(position, offsets, batch.bytes()).map_err(LogError::io("compare", path))?;
             }
             Ok(None) => return Ok(None),
+            Err(ScanFault::Bad { position, .. }) if let Some(offsets) = &resume_within => {
+                scanner.skip_damage(position, offsets).map_err(|fault| fault.into_error(path))?;
+            }
             Err(fault @ ScanFault::Bad { .. }) => return Ok(Some(fault.into_error(path))),
             Err(fault) => return Err(fault.into_error(path)),
         }
@@ -187,7 +192,7 @@ impl OfflineLogs {
                 continue;
             }
             let (mut size, mut next) = (0, segment.base);
-            scan(&path, |position, offsets, bytes| {
+            scan(&path, None, |position, offsets, bytes| {
                 (size, next) = (position + bytes.len() as u64, offsets.end);
                 Ok(())
             })?;
@@ -214,7 +219,7 @@ impl OfflineLogs {
         let base = base
             .ok_or_else(|| unfit(format!("it must keep the name of its segment, such as {}", log_name(0))))?;
         let (log, mut offsets) = (self.log(key)?, None::<Range<i64>>);
-        let damage = scan(backup, |_, batch, _| {
+        let damage = scan(backup, None, |_, batch, _| {
             offsets.get_or_insert(batch.clone()).end = batch.end;
             Ok(())
         })?;
@@ -230,7 +235,7 @@ impl OfflineLogs {
             .map(|segment| if segment.sealed { segment.end } else { i64::MAX })
         else {
             return Err(unfit(format!(
-                "no segment of the log begins at offset {base}; retention or compaction may have removed it"
+                "no segment of the log begins at offset {base}; retention or compaction has removed it, or its loss was accepted"
             )));
         };
         if offsets.end <= base || offsets.end > end {
@@ -242,7 +247,7 @@ impl OfflineLogs {
         }
         let (path, mut overwritten, mut saved) = (log.segment_path(base), None::<Range<i64>>, Vec::new());
         let file = OsDisk.open(backup, OpenMode::Read).map_err(LogError::io("open", backup))?;
-        scan(&path, |position, batch, bytes| {
+        scan(&path, Some(base..end.min(log.log_end_offset())), |position, batch, bytes| {
             saved.resize(bytes.len(), 0);
             let count = file.read_at(&mut saved, position)?;
             if saved.get(..count) != bytes.get(..count) {
