@@ -108,7 +108,7 @@ impl Replicas {
         let isr = IsrChanges::new(&context);
         let propagator = OffsetPropagator::new(&context);
         let timeouts = TimeoutSweeper::new(&context, &isr, &propagator);
-        let leader = LeaderHandler::new(&context, &feed_source, &isr, &timeouts, &propagator);
+        let leader = LeaderHandler::new(&context, &lost, &feed_source, &isr, &timeouts, &propagator);
         let repairs = Repairs::new(&context);
         let subscriptions = Subscriptions::new(&context, &lost);
         let absent = AbsentReplicas::new(&context, &lost);

@@ -444,7 +444,10 @@ impl ClusterStatus {
                 let lift = throttled.and_then(|f| f.unthrottle.as_ref());
                 let lift =
                     lift.map(|command| format!("unless the throttle is intended, run `{command}`; then "));
-                (Advice::WaitForReplicas, lift.unwrap_or_default() + &wait_for_replicas(&[id]))
+                // Only the follower knows that its log conflicts with the leader's.
+                let first = (cause == Some("not subscribed"))
+                    .then(|| format!("unless another problem names a log of node {id}, "));
+                (Advice::WaitForReplicas, lift.or(first).unwrap_or_default() + &wait_for_replicas(&[id]))
             };
             let cause = cause.map(|cause| format!(" ({cause})")).unwrap_or_default();
             Problem {

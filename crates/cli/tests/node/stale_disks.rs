@@ -170,6 +170,43 @@ fn conflicting_committed_records_are_kept_until_an_unclean_election() {
 }
 
 #[test]
+fn a_conflict_is_quarantined_for_good_although_the_topic_allows_unclean_elections() {
+    let mut fleet = last_replica_goes_back(1, &[]);
+    start(&mut fleet, &[2]);
+    fleet.produce("orders", "other\n");
+    fleet.ok("topic alter orders --set unclean.leader.election.enable=true");
+    start(&mut fleet, &[3]);
+    fleet.nodes.get_mut(&3).unwrap().expect_log("this replica keeps its log");
+    assert_eq!(Vec::from_iter(entries(&fleet, 3).iter().map(|entry| &entry["reason"])), ["committed"]);
+}
+
+/// Which history wins, and how the loser notices, depends on the Raft terms.
+#[test]
+fn two_histories_without_epochs_converge_and_erase_nothing() {
+    let flags = ["--features-upgrade=manual"];
+    let mut fleet = cluster(3, 3, 1, &flags);
+    let restart = |fleet: &mut Fleet, ids: &[u16]| ids.iter().for_each(|id| fleet.start_with(*id, &flags));
+    // Node 3 stops first, so that the snapshots have a leader for the partition without it.
+    (1..=3).rev().for_each(|id| fleet.stop(id));
+    (1..=2).for_each(|id| snapshot(&fleet, id));
+    restart(&mut fleet, &[1, 2, 3]);
+    wait_for_nodes(&fleet, 3);
+    fleet.produce("orders", "a\nb\nc\n");
+    (1..=3).for_each(|id| fleet.stop(id));
+    (1..=2).for_each(|id| restore_files(&fleet, id));
+    restart(&mut fleet, &[1, 2]);
+    wait_until("they take writes", || fleet.attempt("topic create fresh -p 1 -r 2").status.success());
+    fleet.produce("orders", "other\n");
+    restart(&mut fleet, &[3]);
+    wait_until("all replicas are in sync", || partition(&fleet.servers(), "orders")["isr"][2].is_number());
+    let served = records(&fleet, "orders");
+    let losers: &[u16] = if served == ["old", "other"] { &[3] } else { &[1, 2] };
+    assert!(losers == [3] || served == ["old", "a", "b", "c"], "{served:?}");
+    let is_kept = |id: &u16| entries(&fleet, *id).iter().any(|entry| entry["topic"] == "orders");
+    assert!(losers.iter().any(is_kept));
+}
+
+#[test]
 fn a_file_copy_of_a_running_node_does_not_lead() {
     let mut fleet = last_replica_crashes(cluster(1, 4, 1, &[]));
     restore_files(&fleet, 2);

@@ -252,12 +252,14 @@ impl Truncations {
         let has_other_history = self.lost.is_suspect(partition.key())
             || is_across_histories(&partition.log, partition.leader_epoch());
         let may_be_committed = is_committed || verdict == TruncationVerdict::Unconfirmed;
-        // A topic that allows unclean elections has accepted their losses, which could fill the quarantine.
-        let topic = image.topic_by_id(&partition.key().topic_id);
-        let topic = topic
-            .filter(|topic| has_other_history || may_be_committed && !image.allows_unclean_elections(topic));
         let is_accepted =
             state_of(&image, partition.key()).is_some_and(|state| was_given_up(state, &partition.log));
+        let is_unexplained = verdict == TruncationVerdict::Conflict
+            || is_committed && !is_accepted && image.level() >= UNCLEAN_EPOCH_LEVEL;
+        // A topic that allows unclean elections has accepted their losses, which could fill the quarantine.
+        let topic = image.topic_by_id(&partition.key().topic_id).filter(|topic| {
+            has_other_history || is_unexplained || may_be_committed && !image.allows_unclean_elections(topic)
+        });
         let reason = if is_committed && !is_accepted {
             QuarantineReason::Committed
         } else {

@@ -178,7 +178,7 @@ impl Quarantine {
         let mut assignments = self.assignments.lock();
         let topic = shown.map(|topic| describe(topic)).or_else(|| assignments.topic(&key.topic_id));
         // Without epochs, a history that grows past the position would seem to prove the deletion.
-        assignments.forget(key);
+        assignments.forget_position(key);
         self.is_unsaved.store(true, Ordering::Release);
         self.state.lock().pending.insert(key, PendingLog { topic, error: None });
     }
@@ -262,7 +262,13 @@ impl Quarantine {
         for (key, _) in moved {
             let _applied_image = self.context.metadata.lock_applied_image();
             self.absent.forget_log(&key);
-            self.state.lock().pending.remove(&key);
+            let mut state = self.state.lock();
+            state.pending.remove(&key);
+            if state.pending.is_empty() {
+                drop(state);
+                self.assignments.lock().forget_names();
+                self.is_unsaved.store(true, Ordering::Release);
+            }
         }
         let state = self.state.lock();
         is_saved

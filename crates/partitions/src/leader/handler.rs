@@ -27,11 +27,13 @@ use crate::elections::commit_elections;
 use crate::partition::leader::Subscriber;
 use crate::partition::role::ReplicaRole;
 use crate::partition::state::Partition;
+use crate::recovery::lost::LostRecords;
 use crate::wire::{self, BadFrame, LeaderOffsets};
 
 /// Handles the messages and calls of followers.
 pub(crate) struct LeaderHandler {
     context: Arc<ReplicaContext>,
+    lost: Arc<LostRecords>,
     feed_source: Arc<FeedSource>,
     isr: Arc<IsrChanges>,
     timeouts: Arc<TimeoutSweeper>,
@@ -43,6 +45,7 @@ pub(crate) struct LeaderHandler {
 impl LeaderHandler {
     pub(crate) fn new(
         context: &Arc<ReplicaContext>,
+        lost: &Arc<LostRecords>,
         feed_source: &Arc<FeedSource>,
         isr: &Arc<IsrChanges>,
         timeouts: &Arc<TimeoutSweeper>,
@@ -50,6 +53,7 @@ impl LeaderHandler {
     ) -> Arc<Self> {
         Arc::new(Self {
             context: context.clone(),
+            lost: lost.clone(),
             feed_source: feed_source.clone(),
             isr: isr.clone(),
             timeouts: timeouts.clone(),
@@ -285,6 +289,7 @@ impl LeaderHandler {
             if verdict == TruncationVerdict::HandOver {
                 let change = PartitionChange::hand_over(key.topic_id, key.partition, state, from);
                 elections.push(Command::ChangePartition(change));
+                self.lost.on_handed_over(key);
                 // A tick resumes the commits if the election fails.
                 self.timeouts.add(&partition);
             }

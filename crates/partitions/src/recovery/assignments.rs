@@ -117,10 +117,23 @@ impl Assignments {
         }
     }
 
+    /// Forgets a replica's position, but keeps the topic's name until [`Assignments::forget_names`].
+    pub(crate) fn forget_position(&mut self, key: PartitionKey) {
+        self.topics.entry(key.topic_id).and_modify(|topic| _ = topic.replicas.remove(&key.partition));
+    }
+
+    /// Forgets the topics without a replica.
+    pub(crate) fn forget_names(&mut self) {
+        self.topics.retain(|_, topic| !topic.replicas.is_empty());
+    }
+
     /// Returns a line for each topic and position.
     pub(crate) fn format(&self) -> String {
         let mut text = String::new();
         for (id, AssignedTopic { known: KnownTopic { name, partitions }, replicas }) in &self.topics {
+            if replicas.is_empty() {
+                let _ = writeln!(text, "{id} {name} {partitions} 0 0 0");
+            }
             for alike in Vec::from_iter(replicas).chunk_by(|one, next| one.1 == next.1) {
                 let Some((_, HistoryPosition { offset, epoch_start, digest })) = alike.first() else {
                     continue;
@@ -245,6 +258,17 @@ mod tests {
         // The topic is now on another node.
         assert!(is_deleted("12Acdo", false));
         assert!(!is_deleted("12Acdo", true));
+    }
+
+    #[test]
+    fn a_log_that_waits_for_the_quarantine_keeps_its_name_across_a_restart_but_has_no_proof() {
+        let mut assignments = recorded(&["12Ac"]);
+        (0..2).for_each(|partition| assignments.forget_position(PartitionKey { partition, ..KEY }));
+        let mut assignments = Assignments::parse(&assignments.format());
+        assert_eq!(assignments.topic(&KEY.topic_id).unwrap().name, "orders");
+        assert!(!assignments.is_deleted(KEY, 1, (&Image::default(), &history("12Acd")), false));
+        assignments.forget_names();
+        assert_eq!(assignments, Assignments::default());
     }
 
     #[test]

@@ -4,7 +4,7 @@
 //! in a separate file. They determine what is reported, and what a restarted leader serves before it has enough in-sync
 //! replicas. They can prevent a truncation (`follower/truncation.rs`), but never cause one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -66,6 +66,8 @@ pub(crate) struct LostRecords {
     host: Host,
     directory: PathBuf,
     entries: Mutex<WatermarkEntries>,
+    /// The logs that were suspects until their latest election.
+    trusted: Mutex<BTreeSet<PartitionKey>>,
     /// The current [`WatermarkEntry::unclean_elections`], where that is not 0.
     unclean_elections: Mutex<BTreeMap<PartitionKey, u64>>,
     /// The contents of the checkpoint. Locked while it is written.
@@ -91,6 +93,7 @@ impl LostRecords {
             unclean_elections: Mutex::new(unclean_elections_of(&entries)),
             written: Mutex::new(entries.clone()),
             entries: Mutex::new(entries),
+            trusted: Mutex::default(),
             report: Mutex::default(),
             has_report: host.exists(&directory.join(REPORT)).unwrap_or(false).into(),
             log_lines: LogLimiter::with_burst(LOGGED),
@@ -126,7 +129,21 @@ impl LostRecords {
 
     /// Marks the log as authoritative, because this node now leads the partition.
     pub(crate) fn trust(&self, key: PartitionKey) {
-        self.entries.lock().entry(key).and_modify(|entry| entry.is_suspect = false);
+        let was_suspect =
+            self.entries.lock().get_mut(&key).is_some_and(|entry| std::mem::take(&mut entry.is_suspect));
+        let mut trusted = self.trusted.lock();
+        if was_suspect {
+            trusted.insert(key)
+        } else {
+            trusted.remove(&key)
+        };
+    }
+
+    /// Reverts [`LostRecords::trust`], because a follower's log replaces this leader's. Their leader epochs may be equal.
+    pub(crate) fn on_handed_over(&self, key: PartitionKey) {
+        if self.trusted.lock().remove(&key) {
+            self.suspect(key);
+        }
     }
 
     /// Records that the log was truncated to `offset`.
