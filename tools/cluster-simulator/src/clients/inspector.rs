@@ -27,7 +27,9 @@ pub async fn run(world: &'static World) {
         };
         if let Err(error) = result {
             let is_missing = matches!(error, ErrorCode::GroupIdNotFound | ErrorCode::TransactionalIdNotFound);
-            let is_gated = error == ErrorCode::UnsupportedVersion && world.plan.is_unfinalized;
+            // An old node makes the others reject transactional ids.
+            let is_gated = error == ErrorCode::UnsupportedVersion && world.plan.is_unfinalized
+                || error == ErrorCode::TransactionalIdAuthorizationFailed && world.plan.old_node.is_some();
             ensure!(
                 is_retriable(error) || is_missing || is_gated,
                 "node {} rejects an inspection with {error:?}",

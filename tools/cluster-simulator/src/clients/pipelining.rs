@@ -62,7 +62,7 @@ async fn deliver(client: &mut SimulatedClient, queues: &mut [PartitionQueue]) {
             Ok(node) => client.pipeline(node, 12, &requests).await.unwrap_or_default(),
             Err(_) => Vec::new(),
         };
-        queues.iter_mut().for_each(|queue| queue.settle(client, &responses, queue.partition == partition));
+        queues.iter_mut().for_each(|queue| queue.settle(client, &responses));
         if queues.iter().any(|queue| queue.partition == partition && !queue.unacknowledged.is_empty()) {
             sleep_ms(within(5..200)).await;
         }
@@ -83,8 +83,7 @@ fn request_of(queues: &[&PartitionQueue], at: usize) -> ProduceRequest {
 
 impl PartitionQueue {
     /// Removes the batches up to the first that has failed. The later ones are sent again, whatever became of them.
-    /// `is_routed` means that the node is this partition's leader in the latest epoch that the client knows.
-    fn settle(&mut self, client: &SimulatedClient, responses: &[ProduceResponse], is_routed: bool) {
+    fn settle(&mut self, client: &SimulatedClient, responses: &[ProduceResponse]) {
         let partition = self.partition;
         for (at, response) in responses.iter().enumerate().take(self.unacknowledged.len()) {
             let topics = response.responses.iter().filter(|topic| &*topic.name == partition.topic.name());
@@ -104,7 +103,11 @@ impl PartitionQueue {
                 }
                 Err(ErrorCode::DuplicateSequenceNumber) => {}
                 // A deposed leader lacks the batches that its successor has acknowledged.
-                Err(ErrorCode::OutOfOrderSequenceNumber) if !is_routed => return,
+                Err(ErrorCode::OutOfOrderSequenceNumber)
+                    if client.world.state_of(partition).leader != client.node =>
+                {
+                    return;
+                }
                 Err(error) if is_retriable(error) => {
                     if at > 0 {
                         reach("a pipeline fails in its middle");

@@ -9,6 +9,7 @@ use chronik_protocol::messages::add_partitions_to_txn::*;
 use chronik_protocol::messages::end_txn::{EndTxnRequest, EndTxnResponse};
 use chronik_protocol::messages::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 use chronik_protocol::messages::txn_offset_commit::*;
+use chronik_protocol::messages::write_txn_markers::*;
 use chronik_records::BatchOptions;
 
 use super::connection::{Destination, Reply, SimulatedClient, check, message};
@@ -235,6 +236,35 @@ impl TransactionalProducer {
                 SimulatedClient::new(world).send(to, (5, &request), read).await
             });
         }
+        if self.bumps_epoch && next.0 == producer_id && chance(15) {
+            spawn(repeat_marker(world, next, committed));
+        }
         Ok(())
     }
+}
+
+/// Sends a marker again, as a coordinator does after a lost response. The next transaction may have begun by then.
+async fn repeat_marker(
+    world: &'static World,
+    (producer_id, producer_epoch): (i64, i16),
+    transaction_result: bool,
+) {
+    let partition = pick(&Topic::Ledger.partitions());
+    let coordinator_epoch =
+        world.image().partition("__transaction_state", 0).map_or(0, |state| state.leader_epoch);
+    let topics = vec![WritableTxnMarkerTopic {
+        name: partition.topic.name().into(),
+        partition_indexes: vec![partition.index],
+    }];
+    let marker = WritableTxnMarker {
+        producer_id,
+        producer_epoch,
+        transaction_result,
+        topics,
+        coordinator_epoch,
+        transaction_version: 2,
+    };
+    sleep_ms(within(0..600)).await;
+    let request = WriteTxnMarkersRequest { markers: vec![marker] };
+    let _ = SimulatedClient::new(world).send(Destination::Leader(partition), (2, &request), |_| Ok(())).await;
 }
