@@ -218,7 +218,7 @@ impl Metadata {
     /// was replaced, it may lack any feature or ACL.
     pub fn is_loaded(&self) -> bool {
         if !self.is_loaded.load(Ordering::Acquire) {
-            if self.image().broker(self.node_id).is_none_or(|own| own.directory != self.directory) {
+            if !has_registration(&self.image(), self.node_id, self.directory) {
                 return false;
             }
             self.is_loaded.store(true, Ordering::Release);
@@ -312,10 +312,27 @@ impl Metadata {
     }
 }
 
+/// A registration without a directory id does not count: it may be that of an earlier disk.
+fn has_registration(image: &Image, node: NodeId, directory: Uuid) -> bool {
+    image.broker(node).is_some_and(|own| own.directory == directory)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::testing::image;
+
+    #[test]
+    fn a_new_disk_has_loaded_the_metadata_only_at_its_own_registration() {
+        let (own, mut image) = (Uuid([2; 16]), Image::default());
+        let loaded = [Uuid([0; 16]), Uuid([1; 16]), own].map(|directory| {
+            let (endpoints, incarnation) = (Vec::new(), Uuid([directory.0[0] + 3; 16]));
+            image.apply(&Command::RegisterBroker { id: 1, rack: None, endpoints, incarnation, directory });
+            assert_eq!(image.broker(1).unwrap().directory, directory);
+            has_registration(&image, 1, own)
+        });
+        assert_eq!(loaded, [false, false, true]);
+    }
 
     #[test]
     fn only_a_version_that_records_its_runs_can_show_that_a_disk_has_missed_one() {
