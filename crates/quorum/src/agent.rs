@@ -119,11 +119,12 @@ impl Agent {
     /// Registers this node. Returns the pause before the next step.
     async fn register(self: &Arc<Self>) -> Option<Duration> {
         let command = self.context.register_command();
-        if self.authority.other_leader().is_none() && self.controller.defers(&command) {
+        // A moved node gets no contact from the leader until the leader knows its new address.
+        let is_unreachable = self.authority.leader().is_none() && self.has_moved();
+        if !is_unreachable && self.authority.other_leader().is_none() && self.controller.defers(&command) {
             return Some(RETRY);
         }
-        let result = if self.authority.leader().is_none() && self.has_moved() {
-            // A moved node gets no contact from the leader until the leader knows its new address.
+        let result = if is_unreachable {
             let reported_leader = self.authority.leaders.lock().reported_leader;
             match reported_leader {
                 Some(leader) => self.submitter.submit_to(leader, command).await,
