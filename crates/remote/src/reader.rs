@@ -444,7 +444,13 @@ fn check_covers(
     manifest: &Manifest,
     offset: i64,
 ) -> Result<(), RemoteError> {
-    let has_lost = manifest.start > offset || manifest.end < remote.end;
+    // A deposed leader's manifest is never committed, and may have records that an unclean election has replaced.
+    let has_diverged = (manifest.end, manifest.end_epoch) != (remote.end, remote.end_epoch)
+        && manifest
+            .epochs
+            .epoch_at(remote.end.saturating_sub(1))
+            .is_some_and(|epoch| epoch < remote.end_epoch);
+    let has_lost = manifest.start > offset || manifest.end < remote.end || has_diverged;
     match has_lost && remote.kind == RemoteLogKind::Tier && remote.start < remote.end {
         true => Err(StoreError::NotFound(format!("with offset {offset} in {}", prefix.directory())).into()),
         false => Ok(()),
@@ -493,4 +499,23 @@ fn search(
         }
     }
     Ok(None)
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_base::Uuid;
+
+    use super::*;
+
+    #[test]
+    fn the_manifest_of_a_deposed_leader_is_no_successor() {
+        let prefix = PartitionPrefix::new(Uuid([1; 16]), Uuid([2; 16]), 0);
+        let remote = RemoteLog { end: 10, end_epoch: 5, kind: RemoteLogKind::Tier, ..RemoteLog::default() };
+        let is_accepted = |epoch| {
+            let mut later = Manifest { end: 12, end_epoch: epoch, ..Manifest::default() };
+            later.epochs.note(epoch, 0);
+            check_covers(&prefix, &remote, &later, 0).is_ok()
+        };
+        assert_eq!([4, 5].map(is_accepted), [false, true]);
+    }
 }
