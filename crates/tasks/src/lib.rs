@@ -30,6 +30,10 @@ fn spawn_boxed<T: Send + 'static>(work: Box<dyn FnOnce() -> T + Send>) -> JoinHa
             }
         });
     }
+    // The smaller simulators have no scheduler, and a real thread would make their seeds unrepeatable.
+    if cfg!(simulation) {
+        return tokio::spawn(async move { work() });
+    }
     tokio::task::spawn_blocking(panics::inherit(work))
 }
 

@@ -80,6 +80,14 @@ impl Restore {
             let is_deleted = inherited.lacks_offsets && source.leader.log.start >= point.cut.end;
             assert!(is_deleted, "{point:?} is partial");
         }
+        // So can a later upload, which a partial restore has only the start of.
+        let point = self.point();
+        let was_empty =
+            |remote: RemoteLog| remote.kind == RemoteLogKind::Snapshot && remote.start > remote.end;
+        if point.remote.is_some_and(was_empty) && inherited.lacks_offsets && inherited.log.end < point.cut.end
+        {
+            return None;
+        }
         let objects = {
             let model = self.source.simulation.model.lock();
             let mut objects = if self.is_drill { model.deleted.clone() } else { BTreeMap::new() };
@@ -87,7 +95,7 @@ impl Restore {
             objects
         };
         let (remote, batches) = (inherited.log, download(objects, self.target, &inherited.log).await);
-        let mut log = self.check(&remote, &batches);
+        let mut log = self.check(&remote, &batches, inherited.lacks_offsets);
         let source = self.source.state.lock();
         // A replica downloads a snapshot, without the aborted records.
         let is_kept = |batch: &KeyedBatch| batch.records.first().is_some_and(|record| !record.is_aborted);
@@ -109,7 +117,7 @@ impl Restore {
     }
 
     /// Compares a restored log with the source's full log, and returns the part that it has inherited.
-    fn check(&self, remote: &RemoteLog, batches: &[KeyedBatch]) -> KeyedLog {
+    fn check(&self, remote: &RemoteLog, batches: &[KeyedBatch], lacks_offsets: bool) -> KeyedLog {
         let (point, mut source) = (self.point(), self.source.state.lock().leader.log.clone());
         let (cut, context) = (&point.cut, format!("{remote:?}, restored from {point:?}"));
         assert!(remote.start >= cut.start, "deleted records are back in {context}");
@@ -129,6 +137,17 @@ impl Restore {
             end = end.max(remote.end);
         }
         let actual = records_from(batches, remote.start);
+        // DeleteRecords may also have removed later records before their upload.
+        let resumed = actual.iter().map(|record| record.offset).find(|offset| *offset >= uploaded);
+        let resumed = resumed.unwrap_or(remote.end).min(source.start);
+        if remote.start < uploaded && uploaded < resumed {
+            let is_snapshot = remote.kind == RemoteLogKind::Snapshot;
+            assert!(
+                lacks_offsets || is_snapshot || uploaded == cut.end,
+                "a gap is not reported in {context}"
+            );
+            source.history.retain(|batch| batch.base < uploaded || batch.end > resumed);
+        }
         if point.remote.is_some_and(|remote| remote.kind == RemoteLogKind::Snapshot) {
             let all = source.records(start..remote.end);
             let is_known = |one: &&KeyedRecord| {
