@@ -356,16 +356,31 @@ impl PartitionChange {
     /// Returns the change that replaces a leader that may lack committed records with `leader`, if `current` still holds.
     /// Replicas that may have copied their logs from the former leader stop being electable.
     pub fn hand_over(topic: TopicId, partition: i32, current: &Partition, leader: NodeId) -> Self {
-        let without = |nodes: &[NodeId], node| Some(nodes.iter().copied().filter(|id| *id != node).collect());
         let mut change = Self::sole_leader(topic, partition, current, leader);
         if current.isr.contains(&leader) {
-            change.isr = without(&current.isr, current.leader);
+            change.isr = Some(without(&current.isr, current.leader));
         }
         if current.is_electable(leader) {
-            change.eligible_leaders = without(&current.eligible_leaders, leader);
+            change.eligible_leaders = Some(without(&current.eligible_leaders, leader));
         }
         change
     }
+
+    /// Returns the change after which `follower` is not electable, if `current` still holds.
+    pub fn end_eligibility(topic: TopicId, partition: i32, current: &Partition, follower: NodeId) -> Self {
+        Self {
+            topic,
+            partition,
+            partition_epoch: current.partition_epoch,
+            isr: Some(without(&current.isr, follower)),
+            eligible_leaders: Some(without(&current.eligible_leaders, follower)),
+            ..Self::default()
+        }
+    }
+}
+
+fn without(nodes: &[NodeId], node: NodeId) -> Vec<NodeId> {
+    nodes.iter().copied().filter(|id| *id != node).collect()
 }
 
 /// The result of a command that is durable and applied.

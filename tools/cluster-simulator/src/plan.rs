@@ -223,7 +223,12 @@ impl Plan {
         let is_tiered = uses_bucket || (!is_unfinalized && chance(if has_link { 50 } else { 25 }));
         let topics = [
             (Topic::Events, true),
-            (Topic::Table, episodes.contains(&Episode::LaggingFollower) || chance(50)),
+            (
+                Topic::Table,
+                episodes.contains(&Episode::LaggingFollower)
+                    || episodes.contains(&Episode::RestoredDisk)
+                    || chance(50),
+            ),
             (
                 Topic::Ledger,
                 restores

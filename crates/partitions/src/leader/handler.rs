@@ -10,7 +10,8 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use chronik_base::NodeId;
 use chronik_base::sync::RwLock;
-use chronik_meta::{Command, PartitionChange, RemoteLogKind};
+use chronik_log::PartitionKey;
+use chronik_meta::{Command, Image, PartitionChange, RemoteLogKind};
 use chronik_peer::InboundLink;
 use chronik_replica::{
     Leader, LeaderError, SubscriptionRefusal, SubscriptionRequest, SubscriptionResponse, TruncationVerdict,
@@ -98,11 +99,13 @@ impl LeaderHandler {
     /// Handles a follower's subscription requests.
     fn on_subscribe(&self, link: &InboundLink, payload: Bytes) -> Result<(), BadFrame> {
         let feed = self.feed_of(link);
-        let known = self.context.metadata.image().broker(feed.follower).map(|broker| broker.epoch);
+        let image = self.context.metadata.image();
+        let known = image.broker(feed.follower).map(|broker| broker.epoch);
         let now_ms = self.context.node.now_ms();
         let mut wakers = Wakers::default();
         let mut responses = Vec::new();
         let mut streaming = Vec::new();
+        let mut outdated = Vec::new();
         for (key, subscription) in wire::decode_subscribe(payload)? {
             let partition = self.context.hosted(key);
             let response = match &partition {
@@ -131,8 +134,13 @@ impl LeaderHandler {
                         ));
                         continue;
                     }
-                    respond(partition, follower, &subscription, now_ms, &mut wakers)
-                        .unwrap_or(SubscriptionResponse::Refused(SubscriptionRefusal::NotLeader))
+                    let response = if partition.must_end_eligibility(follower, &subscription) {
+                        outdated.push((key, subscription.epoch));
+                        None
+                    } else {
+                        respond(partition, follower, &subscription, now_ms, &mut wakers)
+                    };
+                    response.unwrap_or(SubscriptionResponse::Refused(SubscriptionRefusal::NotLeader))
                 }
                 None => SubscriptionResponse::Refused(SubscriptionRefusal::NotLeader),
             };
@@ -150,7 +158,34 @@ impl LeaderHandler {
             self.timeouts.add(&partition);
         }
         wakers.wake_all();
+        self.end_eligibility(&image, feed.follower, &outdated);
         Ok(())
+    }
+
+    /// Makes `follower` unelectable in partitions that this node leads in the given epochs. After a failure, the
+    /// follower's next subscription repeats this.
+    fn end_eligibility(&self, image: &Image, follower: NodeId, partitions: &[(PartitionKey, i32)]) {
+        let change = |(key, epoch): &(PartitionKey, i32)| {
+            let state = state_of(image, *key)
+                .filter(|state| state.leader_epoch == *epoch && state.is_electable(follower))?;
+            let change = PartitionChange::end_eligibility(key.topic_id, key.partition, state, follower);
+            Some(Command::ChangePartition(change))
+        };
+        let changes = Vec::from_iter(partitions.iter().filter_map(change));
+        if changes.is_empty() {
+            return;
+        }
+        let context = self.context.clone();
+        self.context.runtime.spawn(async move {
+            let partitions = commit_elections(&context, changes).await;
+            if partitions > 0 {
+                tracing::warn!(
+                    partitions,
+                    follower,
+                    "a follower has lost committed records of compacted logs; it is not electable until it has copied them again"
+                );
+            }
+        });
     }
 
     /// Handles a follower's acknowledgements.
