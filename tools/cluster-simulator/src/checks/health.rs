@@ -3,6 +3,7 @@
 use chronik_base::NodeId;
 use chronik_broker::Broker;
 use chronik_records::BatchOptions;
+use chronik_simulated_disk::Crash;
 use chronik_status::Severity;
 
 use crate::checks::quarantine::discard_strays;
@@ -28,6 +29,11 @@ fn problems(broker: &Broker) -> Vec<String> {
 pub async fn wait_until_healthy(world: &'static World) {
     eventually(90_000, async || {
         for machine in &world.machines {
+            // A disk that hangs at the end of a move leaves it unknown where the replica is.
+            let is_undecided = |problem: &String| problem.contains("log-dirs.txt: timed out");
+            if machine.inspect(problems).is_some_and(|problems| problems.iter().any(is_undecided)) {
+                machine.kill(Crash::Kill);
+            }
             machine.start().await;
             discard_strays(world, machine);
         }

@@ -72,11 +72,15 @@ impl GroupClient {
 
     /// Commits in an earlier generation, or after leaving. Both must be rejected.
     async fn commit_stale(&mut self) -> Reply {
-        let (id, mut epoch) = (self.id.clone(), self.epoch);
-        if self.kind == GroupKind::Classic && epoch > 1 && chance(50) {
+        let (mut id, mut epoch) = (self.id.clone(), self.epoch);
+        if self.kind != GroupKind::Classic {
+            self.leave().await?;
+        } else if epoch > 1 && chance(50) {
             epoch -= 1;
         } else {
             self.leave().await?;
+            // As in Kafka, only the next rebalance stores this departure, so a new coordinator may still know the member.
+            id = "unknown".into();
         }
         reach("a stale member commits");
         self.committer.commit_stale(&mut self.client, id, epoch).await;

@@ -81,6 +81,12 @@ pub async fn damage_file(world: &'static World) {
         ));
     }
     machine.start().await;
+    // Without the checkpoint, a log starts at its first segment. The contents show whether a value was lost.
+    for partition in world.plan.partitions().into_iter().filter(|partition| partition.topic == Topic::Table) {
+        let start = world.inspect_log(machine.id, world.key_of(partition), |log| log.log_start_offset());
+        let deleted_to = world.history.borrow_mut().partition(partition).deleted_to;
+        world.history.borrow_mut().partition(partition).deleted_to = deleted_to.max(start.unwrap_or(0));
+    }
     storm(world, within(0..4)).await;
 }
 
