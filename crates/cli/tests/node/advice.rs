@@ -361,7 +361,7 @@ fn restore_or_skip(advice: Advice) {
     let mut fleet = stopped_with_records();
     let (segment, backup) = damage(&fleet, 1, FIRST_VALUE);
     fleet.launch("standalone", 1, &[SCRUB_OFTEN]);
-    assert!(advised(&fleet, advice).contains("move consumers to offset 1"));
+    assert!(advised(&fleet, advice).contains("consumers can move to offset 1"));
     assert_eq!(fleet.ok("consume orders --from 1"), "second\n");
     fleet.stop(1);
     std::fs::write(segment, backup).unwrap();
@@ -388,7 +388,11 @@ fn restore_or_delete(advice: Advice) {
     assert_eq!(fleet.ok("consume orders"), "first\nsecond\n");
     fleet.stop(1);
     start_damaged(&mut fleet);
-    follow(&fleet, advice);
+    // `log_repairs.rs` follows the alternatives that need a stopped node.
+    let action = advised(&fleet, advice);
+    assert_eq!(commands(&action), ["log restore", "log rebuild", "topic delete orders"]);
+    fleet.ok("topic delete orders");
+    fleet.wait_healthy();
 }
 
 fn enable_repair(advice: Advice) {

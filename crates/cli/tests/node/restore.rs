@@ -14,6 +14,7 @@ use chronik_records::{BatchBuilder, BatchOptions};
 use serde_json::Value;
 
 use crate::common::{run, stderr, stdout};
+use crate::disk_faults::partition;
 use crate::fleet::{Fleet, wait_until};
 use crate::quarantine::{discard, entries};
 use crate::runbook::Runbook;
@@ -410,11 +411,15 @@ fn restore_a_standalone_leader(follower_runs: bool) {
         start_follower(&mut fleet);
     }
     wait_for_nodes(&fleet, 1);
-    book.run("cluster status --wait");
+    wait_until("the follower is in sync", || partition(&fleet.servers(), "orders")["isr"][1].is_number());
     // The record survives if the leader learns of it before the follower discards its metadata.
     let served = records(&fleet, "orders");
     let is_kept = follower_runs && served == ["before", "lost", "new"];
     assert!(is_kept || served == ["before", "new"], "{served:?}");
+    if !is_kept {
+        discard(&fleet, 2, "orders");
+    }
+    book.run("cluster status --wait");
     let reports = file(&fleet, 2, "lost-metadata.txt") + &file(&fleet, 2, "lost-records.txt");
     assert_identical_replicas(&mut fleet, &[]);
     assert!(reports.contains("topic late "), "{reports}");

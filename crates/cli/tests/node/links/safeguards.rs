@@ -57,6 +57,8 @@ fn start_rebalance(fleet: &Fleet, group: &str) {
 fn link_without_periodic_syncs(Clusters { source, target }: &Clusters, flags: &str) {
     target.ok(&format!("link create old --from {} --sync-interval 1h {flags}", source.address(1)));
     wait_until("the lag is known", || json::<LinkStatus>(target, "link sync old").lag.records == Some(0));
+    // That sync may have limited the groups' offsets to the records that were mirrored when it began.
+    target.ok("link sync old");
 }
 
 #[test]
