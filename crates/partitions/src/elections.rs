@@ -60,7 +60,7 @@ pub(crate) async fn yield_leaderships(context: &ReplicaContext, why: &str) {
     }
 }
 
-/// Returns the number of elections that took place.
+/// Commits elections, or changes of who is electable. Returns the number that took effect.
 pub(crate) async fn commit_elections(context: &ReplicaContext, elections: Vec<Command>) -> usize {
     let mut elected = 0;
     for some in elections.chunks(ELECTIONS_MAX) {

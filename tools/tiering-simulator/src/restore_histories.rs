@@ -80,7 +80,7 @@ impl Restore {
             let is_deleted = inherited.lacks_offsets && source.leader.log.start >= point.cut.end;
             assert!(is_deleted, "{point:?} is partial");
         }
-        // So can a later upload, which a partial restore has only the start of.
+        // A partial restore may have only the start of such an upload, whose state the model cannot predict.
         let point = self.point();
         let was_empty =
             |remote: RemoteLog| remote.kind == RemoteLogKind::Snapshot && remote.start > remote.end;
