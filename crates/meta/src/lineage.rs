@@ -83,20 +83,30 @@ impl Image {
         Self { cluster_id, ..self.clone() }
     }
 
+    /// A hash of the whole image, for comparing the images of two nodes at one offset.
+    pub fn digest(&self) -> u64 {
+        fnv(FNV_SEED, self.encode())
+    }
+
     /// Starts an epoch. The image already has the offset of the command.
     pub(crate) fn begin_epoch(&mut self, id: Uuid) {
         let last = self.epochs.last();
         if last.is_some_and(|last| last.id == id) {
             return;
         }
-        // FNV-1a, continued from the last epoch.
-        let seed = last.map_or(0xcbf2_9ce4_8422_2325, |last| last.digest);
-        let bytes = id.0.into_iter().chain(self.offset.to_le_bytes());
-        let digest = bytes.fold(seed, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3));
+        let seed = last.map_or(FNV_SEED, |last| last.digest);
+        let digest = fnv(seed, id.0.into_iter().chain(self.offset.to_le_bytes()));
         let epochs = Arc::make_mut(&mut self.epochs);
         epochs.drain(..epochs.len().saturating_sub(EPOCHS_MAX - 1));
         epochs.push(Epoch { id, start: self.offset, digest });
     }
+}
+
+const FNV_SEED: u64 = 0xcbf2_9ce4_8422_2325;
+
+/// FNV-1a, continued from `seed`.
+fn fnv(seed: u64, bytes: impl IntoIterator<Item = u8>) -> u64 {
+    bytes.into_iter().fold(seed, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3))
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use chronik_base::{CallError, ErrorCode};
-use chronik_meta::{Command, MetaError, Reply};
+use chronik_meta::{Command, MetaError};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -134,10 +134,6 @@ impl Agent {
             self.submitter.commit(vec![command]).await.pop().unwrap_or(Err(MetaError::Closed))
         };
         match result {
-            Ok(Reply::Registered { epoch }) if self.contradicts(epoch) => {
-                self.authority.diverge(None, "the leader's history has its registration at another offset");
-                None
-            }
             Ok(_) => {
                 self.context.problems.note(self.context.me(), ProblemCategory::Registration, None);
                 self.context.turn();
@@ -155,18 +151,6 @@ impl Agent {
                 Some(self.context.timing.heartbeat)
             }
         }
-    }
-
-    /// Whether this node's metadata has passed `epoch`, at which the leader registered this process, and has the
-    /// registration elsewhere. Without epochs in the metadata, nothing else exposes two histories with the same Raft terms.
-    fn contradicts(&self, epoch: i64) -> bool {
-        let image = self.context.image();
-        let own = image
-            .broker(self.context.me())
-            .filter(|own| own.incarnation == self.context.registration.incarnation);
-        image.position().is_none()
-            && u64::try_from(epoch).is_ok_and(|epoch| image.offset() > epoch)
-            && own.is_some_and(|own| own.epoch != epoch)
     }
 
     /// Whether this node is registered at another address than its present one.

@@ -10,6 +10,7 @@ use crate::context::QuorumContext;
 use crate::controller::Controller;
 use crate::divergence::Discarded;
 use crate::error::QuorumError;
+use crate::image_comparison;
 use crate::message::QuorumRole;
 use crate::metadata_push::MetadataPush;
 use crate::placement::PlacementTask;
@@ -66,6 +67,7 @@ impl QuorumComponents {
             context.spawn(repair::run(context.clone(), submitter.clone(), discarded, self.repair.clone()));
         }
         context.spawn(self.agent.clone().keep_registered());
+        context.spawn(image_comparison::keep_comparing(context.clone(), authority.clone()));
         context.spawn(self.controller.clone().watch_sessions());
         context.spawn(self.placement.clone().keep_placement());
         Ok(())

@@ -12,6 +12,7 @@ use crate::address::registered_at;
 use crate::components::QuorumComponents;
 use crate::context::ProblemCategory;
 use crate::guard;
+use crate::image_comparison::{self, ImageClaim};
 use crate::join::{Invitation, JoinRequest};
 use crate::lineage::HistoryClaim;
 use crate::message::{
@@ -171,6 +172,9 @@ impl QuorumComponents {
             kind::FETCH_METADATA => {
                 let fetch = whole(input, MetadataFetch::get)?;
                 Ok(self.publisher.on_fetch(from, fetch).await.encode())
+            }
+            kind::COMPARE_IMAGE => {
+                Ok(image_comparison::respond(&self.authority, from, whole(input, ImageClaim::get)?).await)
             }
             kind::ANNOUNCE => {
                 let voter = input.node("a node").map_err(bad)?;

@@ -32,6 +32,7 @@ mod follow;
 mod generation;
 mod guard;
 mod history;
+mod image_comparison;
 mod join;
 mod lineage;
 mod lost_identity;

@@ -42,6 +42,8 @@ pub mod kind {
     pub const DISMISS: u8 = 25;
     /// Wraps another call with the caller's history position. It is served only if both nodes share one history.
     pub const CHECKED: u8 = 26;
+    /// Has the leader compare the caller's image with its own, in a cluster without epochs.
+    pub const COMPARE_IMAGE: u8 = 27;
 }
 
 /// The version of these calls.

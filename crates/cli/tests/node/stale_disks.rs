@@ -182,8 +182,18 @@ fn a_conflict_is_quarantined_for_good_although_the_topic_allows_unclean_election
 
 /// Which history wins, and how the loser notices, depends on the Raft terms.
 #[test]
-#[ignore = "fails if node 3 wins and both histories have the registrations at the same offsets: nothing detects that yet"]
 fn two_histories_without_epochs_converge_and_erase_nothing() {
+    two_histories_converge(&[3]);
+}
+
+/// All nodes register again, so that only the rest of the metadata differs.
+#[test]
+fn two_histories_without_epochs_converge_when_all_nodes_start_together() {
+    two_histories_converge(&[1, 2, 3]);
+}
+
+/// Nodes 1 and 2 are restored and take writes. Then the nodes `last` are started, or restarted.
+fn two_histories_converge(last: &[u16]) {
     let flags = ["--features-upgrade=manual"];
     let mut fleet = cluster(3, 3, 1, &flags);
     let restart = |fleet: &mut Fleet, ids: &[u16]| ids.iter().for_each(|id| fleet.start_with(*id, &flags));
@@ -198,7 +208,8 @@ fn two_histories_without_epochs_converge_and_erase_nothing() {
     restart(&mut fleet, &[1, 2]);
     wait_until("they take writes", || fleet.attempt("topic create fresh -p 1 -r 2").status.success());
     fleet.produce("orders", "other\n");
-    restart(&mut fleet, &[3]);
+    last.iter().filter(|id| **id != 3).for_each(|id| fleet.stop(*id));
+    restart(&mut fleet, last);
     wait_until("all replicas are in sync", || partition(&fleet.servers(), "orders")["isr"][2].is_number());
     let served = records(&fleet, "orders");
     let losers: &[u16] = if served == ["old", "other"] { &[3] } else { &[1, 2] };
