@@ -6,12 +6,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_base::ErrorCode;
 use chronik_protocol::messages::api_versions::ApiVersionsResponse;
-use chronik_protocol::{ApiKey, Reader, RequestHeader};
-use chronik_security::access::CloseReason;
-use chronik_security::access::ConnectionContext;
+use chronik_protocol::{ApiKey, Reader, RequestHeader, Str};
+use chronik_security::access::{CloseReason, ConnectionContext, RequestContext};
 use tokio::time::Instant;
 
-use crate::api;
+use crate::api::{self, SupportedApi};
 use crate::call::{Call, Responder};
 use crate::outcome::Outcome;
 use crate::parts::Parts;
@@ -24,7 +23,7 @@ fn is_kerberos_token(frame: &[u8]) -> bool {
     frame.first() == Some(&0x60) && frame.windows(OID.len()).take(7).any(|bytes| bytes == OID)
 }
 
-pub(crate) fn dispatch(parts: &Parts, connection: &Arc<ConnectionContext>, frame: Bytes) -> Outcome {
+pub(crate) fn dispatch(parts: &Arc<Parts>, connection: &Arc<ConnectionContext>, frame: Bytes) -> Outcome {
     if connection.expects_bare_message() {
         return api::bare_message(parts, connection, frame);
     }
@@ -76,10 +75,34 @@ pub(crate) fn dispatch(parts: &Parts, connection: &Arc<ConnectionContext>, frame
         Ok(requester) => requester,
         Err(reason) => return Outcome::Close(reason),
     };
+    let catch_up = api::time_to_catch_up(parts, key, header.api_version, &reader);
+    let request =
+        AdmittedRequest { served, responder, client_id: header.client_id, began, request_bytes, reader };
+    let Some(limit) = catch_up else { return handle(parts, requester, request) };
+    let (parts, requester) = (parts.clone(), requester.later());
+    Outcome::Deferred(Box::pin(async move {
+        // A node that cannot catch up decides with the metadata that it has.
+        let _ = tokio::time::timeout(limit, parts.administration.catch_up()).await;
+        handle(&parts, requester.now(), request)
+    }))
+}
+
+/// A request whose body has not been decoded yet.
+struct AdmittedRequest {
+    served: &'static SupportedApi,
+    responder: Responder,
+    client_id: Option<Str>,
+    began: Instant,
+    request_bytes: usize,
+    reader: Reader,
+}
+
+fn handle(parts: &Parts, requester: RequestContext<'_>, request: AdmittedRequest) -> Outcome {
+    let AdmittedRequest { served, responder, client_id, began, request_bytes, mut reader } = request;
     let mut call = Call {
         requester,
-        version: header.api_version,
-        client_id: header.client_id,
+        version: responder.version,
+        client_id,
         responder,
         began,
         is_limited: parts.quotas.are_any(),
@@ -90,9 +113,10 @@ pub(crate) fn dispatch(parts: &Parts, connection: &Arc<ConnectionContext>, frame
             let outcome = timed(parts, &call, outcome);
             if call.is_limited { call.throttle(&parts.quotas, request_bytes, outcome) } else { outcome }
         }
-        Err(error) => {
-            close("malformed request", format!("{} version {}: {error}", key.name(), header.api_version))
-        }
+        Err(error) => close(
+            "malformed request",
+            format!("{} version {}: {error}", responder.key.name(), responder.version),
+        ),
     }
 }
 

@@ -29,7 +29,7 @@ const MAX_PREALLOCATED_ELEMENTS: usize = 1024;
 ///
 /// Strings and byte fields share the frame's buffer. `flexible` selects the compact lengths of KIP-482 instead of the
 /// classic ones. `field` is the name reported in errors.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Reader {
     bytes: Bytes,
     position: usize,

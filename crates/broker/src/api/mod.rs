@@ -91,6 +91,7 @@ mod p94_unregister_controller;
 mod recorded;
 mod repeats;
 mod share_requests;
+mod stale_metadata;
 mod transaction_requests;
 mod voters;
 
@@ -106,6 +107,7 @@ use crate::outcome::Outcome;
 use crate::parts::Parts;
 
 pub(crate) use p36_sasl_authenticate::bare_message;
+pub(crate) use stale_metadata::time_to_catch_up;
 
 /// Decodes the request body and calls its handler with the components that it uses. Everything that determines request
 /// order happens before this returns.

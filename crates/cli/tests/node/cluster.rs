@@ -9,6 +9,7 @@ use chronik_protocol::messages::create_acls::{AclCreation, CreateAclsRequest};
 use chronik_protocol::messages::create_partitions::{CreatePartitionsRequest, CreatePartitionsTopic};
 use chronik_protocol::messages::create_topics::{CreatableTopic, CreateTopicsRequest};
 use chronik_protocol::messages::delete_acls::{DeleteAclsFilter, DeleteAclsRequest};
+use chronik_protocol::messages::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
 use chronik_protocol::messages::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
@@ -113,6 +114,40 @@ fn nodes_that_create_the_offsets_topic_concurrently_agree() {
 pub fn is_healthy(status: &Value) -> bool {
     let all_in = status["brokers"].as_array().is_some_and(|brokers| brokers.len() == 3);
     all_in && status["problems"].as_array().is_some_and(Vec::is_empty)
+}
+
+/// Each request goes to another node than the one before it.
+#[tokio::test]
+async fn a_topic_can_be_created_extended_and_deleted_at_every_node() {
+    let directory = TempDir::new().unwrap();
+    let nodes = three_nodes(&directory);
+    wait_for_status(&nodes[0], "three healthy nodes", is_healthy);
+    let options = ClientOptions { bootstrap: nodes[0].bootstrap.clone(), ..ClientOptions::default() };
+    let client = Client::connect(options).await.unwrap();
+    let mut brokers = [1, 2, 3, 1, 3, 2, 3].into_iter().cycle().map(To::Broker);
+    let name = Str::from_static("orders");
+    for round in 0..60 {
+        let topic = CreatableTopic {
+            name: name.clone(),
+            num_partitions: 1,
+            replication_factor: 1,
+            ..CreatableTopic::default()
+        };
+        let create = CreateTopicsRequest { topics: vec![topic], ..CreateTopicsRequest::default() };
+        let created = client.send(brokers.next().unwrap(), &create).await.unwrap();
+        assert_eq!(created.topics[0].error_code, 0, "round {round}");
+        if round % 2 == 0 {
+            let topic = CreatePartitionsTopic { name: name.clone(), count: 2, assignments: None };
+            let extend =
+                CreatePartitionsRequest { topics: vec![topic], ..CreatePartitionsRequest::default() };
+            let extended = client.send(brokers.next().unwrap(), &extend).await.unwrap();
+            assert_eq!(extended.results[0].error_code, 0, "round {round}");
+        }
+        let topic = DeleteTopicState { name: Some(name.clone()), ..DeleteTopicState::default() };
+        let delete = DeleteTopicsRequest { topics: vec![topic], ..DeleteTopicsRequest::default() };
+        let deleted = client.send(brokers.next().unwrap(), &delete).await.unwrap();
+        assert_eq!(deleted.responses[0].error_code, 0, "round {round}");
+    }
 }
 
 /// Clients may send configuration changes to any node.
