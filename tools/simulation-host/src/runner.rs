@@ -117,9 +117,12 @@ impl Simulator {
         let next = || seeds.lock().next().filter(|_| !arguments.first_failure || totals.lock().failed == 0);
         let work = |seed: u64| {
             let mut result = self.run_one(arguments, seed);
-            if seed.is_multiple_of(REPEAT_EVERY) && result.is_ok() && self.run_one(arguments, seed) != result
+            if seed.is_multiple_of(REPEAT_EVERY)
+                && let Ok(first) = &result
+                && let Ok(second) | Err(second) = self.run_one(arguments, seed)
+                && second != *first
             {
-                result = Err("two runs of the seed differ".to_owned());
+                result = Err(format!("two runs of the seed differ:\n{first}\n{second}"));
             }
             totals.lock().add(seed, result);
         };
