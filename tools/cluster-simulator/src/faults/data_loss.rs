@@ -59,6 +59,7 @@ pub async fn damage_file(world: &'static World) {
     if stops {
         stop_or_kill(machine).await;
     }
+    let mut has_lost_checkpoint = false;
     for _ in 0..within(1..4) {
         let candidates = match within(0..10) {
             0 if stops => files(machine, "/", pick(&[".journal", "/checkpoint", "/high-watermarks.txt"])),
@@ -74,6 +75,7 @@ pub async fn damage_file(world: &'static World) {
             _ => ("corrupt", Ok(_ = disk.flip(path, position as usize, bit))),
         };
         result.or_fail("cannot damage a file");
+        has_lost_checkpoint |= path.ends_with("checkpoint");
         note(format_args!(
             "FAULT {} of node {} is {how} ({position} of {bytes})",
             path.display(),
@@ -82,7 +84,8 @@ pub async fn damage_file(world: &'static World) {
     }
     machine.start().await;
     // Without the checkpoint, a log starts at its first segment. The contents show whether a value was lost.
-    for partition in world.plan.partitions().into_iter().filter(|partition| partition.topic == Topic::Table) {
+    let may_start_later = |partition: &PartitionId| has_lost_checkpoint && partition.topic == Topic::Table;
+    for partition in world.plan.partitions().into_iter().filter(may_start_later) {
         let start = world.inspect_log(machine.id, world.key_of(partition), |log| log.log_start_offset());
         let deleted_to = world.history.borrow_mut().partition(partition).deleted_to;
         world.history.borrow_mut().partition(partition).deleted_to = deleted_to.max(start.unwrap_or(0));
