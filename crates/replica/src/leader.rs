@@ -46,6 +46,8 @@ pub struct Leader<T> {
     pub(crate) epoch: i32,
     pub(crate) partition_epoch: i32,
     pub(crate) epoch_start: i64,
+    /// When this node began to lead in this epoch.
+    pub(crate) started_ms: u64,
     pub(crate) min_insync_replicas: usize,
     pub(crate) replication_factor: usize,
     pub(crate) lag_time_max_ms: u64,
@@ -161,6 +163,7 @@ impl<T> Leader<T> {
             epoch: start.epoch,
             partition_epoch: start.partition_epoch,
             epoch_start: log_end,
+            started_ms: now_ms,
             min_insync_replicas: start.min_insync_replicas,
             replication_factor: start.replication_factor,
             lag_time_max_ms: start.lag_time_max_ms,

@@ -73,8 +73,11 @@ impl<T> Leader<T> {
         }
         let has_committed_others = self.high_watermark > request.offset;
         if request.evidence == CommitEvidence::None {
-            // Outside the ISR, the follower may have missed any amount of records that were acknowledged with `acks=1`.
-            if has_committed_others || (self.appended > request.offset && !member.counts()) {
+            // A handover gives up this log's records that were acknowledged with `acks=1`. A follower outside the ISR may
+            // lack no more of those than a member may.
+            let are_recent = self.epoch_start <= request.offset
+                && now_ms.saturating_sub(self.started_ms) <= self.lag_time_max_ms;
+            if has_committed_others || (self.appended > request.offset && !member.counts() && !are_recent) {
                 return TruncationVerdict::Unconfirmed;
             }
         } else if has_committed_others {

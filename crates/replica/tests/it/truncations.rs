@@ -24,7 +24,7 @@ fn the_longer_log_wins_over_an_unconfirmed_one_unless_that_costs_records() {
     for (isr, min_isr, more, evidence, expected) in [
         (&[1][..], 1, 0, CommitEvidence::None, [Truncate, HandOver]),
         (&[1, 2], 2, 5, CommitEvidence::None, [Truncate, HandOver]),
-        (&[1], 2, 5, CommitEvidence::None, [Truncate, Unconfirmed]),
+        (&[1], 2, 5, CommitEvidence::None, [Truncate, HandOver]),
         (&[1], 1, 5, CommitEvidence::None, [Truncate, Unconfirmed]),
         (&[1], 2, 5, Committed, [HandOver, HandOver]),
         (&[1], 1, 5, Committed, [Conflict, Conflict]),
@@ -35,6 +35,22 @@ fn the_longer_log_wins_over_an_unconfirmed_one_unless_that_costs_records() {
             .map(|end| elected(isr, min_isr, more).on_truncation_request(2, request(evidence), end, true, 0));
         assert_eq!(verdicts, expected, "{isr:?}, {min_isr}, {more}, {evidence:?}");
     }
+}
+
+#[test]
+fn a_handover_gives_up_no_older_records_than_a_member_of_the_isr_may_lack() {
+    let verdict = |mut leader: Leader<u32>, now_ms| {
+        leader.on_truncation_request(2, request(CommitEvidence::None), Some(10), true, now_ms)
+    };
+    let lag_ms = start(&[1, 2], &[1], 10).lag_time_max_ms;
+    assert_eq!(verdict(elected(&[1], 2, 5), lag_ms), TruncationVerdict::HandOver);
+    assert_eq!(verdict(elected(&[1], 2, 5), lag_ms + 1), TruncationVerdict::Unconfirmed);
+    let in_later_epoch = chronik_replica::LeaderStart {
+        min_insync_replicas: 2,
+        high_watermark: 10,
+        ..start(&[1, 2], &[1], 15)
+    };
+    assert_eq!(verdict(Leader::new(in_later_epoch), 0), TruncationVerdict::Unconfirmed);
 }
 
 #[test]
