@@ -456,11 +456,11 @@ fn only_the_truncation_of_committed_records_is_reported() {
     fleet.start(3);
     wait_until("node 3 is back", || fleet.broker(3)["fenced"] == false);
     fleet.ok("topic elect unclean --unclean");
-    // Otherwise node 2 takes over with its longer log.
+    // Node 2 takes over with its longer log, and node 3 truncates this record.
     assert!(fleet.nodes[&1].admin_with_input(&["produce", "clean", "--acks", "1"], "c\n").status.success());
     fleet.start(2);
     wait_for_nodes(&fleet, 1);
-    assert_eq!(records(&fleet, "clean"), ["both", "c"]);
+    assert_eq!(records(&fleet, "clean"), ["both", "a", "b"]);
     assert_eq!(records(&fleet, "unclean"), ["both"]);
     let report = file(&fleet, 2, "lost-records.txt");
     assert_eq!(
