@@ -81,6 +81,8 @@ struct MetadataCache {
     brokers: BTreeMap<NodeId, String>,
     controller: Option<NodeId>,
     topics: HashMap<String, TopicMetadata>,
+    /// The addresses whose connection broke during a request to any broker, oldest first. They are tried last.
+    broken: Vec<String>,
 }
 
 /// The initial retry backoff. It doubles up to [`PAUSE_MAX`].
@@ -281,8 +283,12 @@ impl Client {
             return connection.map_err(|reason| none(vec![("this node".to_owned(), reason)]));
         }
         let (mut tried, mut rejected) = (Vec::new(), None);
-        let brokers: Vec<String> = self.known(|known| known.brokers.values().cloned().collect());
-        for address in self.shared.bootstrap.iter().chain(&brokers) {
+        let mut addresses = self.shared.bootstrap.clone();
+        self.known(|known| {
+            addresses.extend(known.brokers.values().cloned());
+            addresses.sort_by_key(|address| known.broken.iter().position(|broken| broken == address));
+        });
+        for address in &addresses {
             match self.open(address).await {
                 Ok(connection) => return Ok(connection),
                 Err(OpenError::Unreachable(reason)) => tried.push((address.clone(), reason)),
@@ -296,16 +302,21 @@ impl Client {
     }
 
     /// Sends a request to any reachable broker. A broker may have closed the connection since its last response,
-    /// because the connection was idle or the broker is redirecting its clients.
+    /// because the connection was idle or the broker is redirecting its clients. One that has not joined its cluster yet
+    /// closes it instead of responding.
     async fn send_to_any<R: Request>(
         &self,
         version_max: i16,
         make: impl Fn(i16) -> R,
     ) -> Result<R::Response, ClientError> {
-        let connection = self.connection(To::Any).await?;
-        match connection.lock().await.call(version_max, Duration::ZERO, &make).await {
-            Err(ClientError::Io { .. }) => {}
-            response => return response,
+        for _ in 0..self.shared.bootstrap.len().max(1) {
+            let connection = self.connection(To::Any).await?;
+            let result = connection.lock().await.call(version_max, Duration::ZERO, &make).await;
+            let Err(ClientError::Io { address, .. }) = result else { return result };
+            self.know(|known| {
+                known.broken.retain(|broken| *broken != address);
+                known.broken.push(address);
+            });
         }
         self.connection(To::Any).await?.lock().await.call(version_max, Duration::ZERO, &make).await
     }

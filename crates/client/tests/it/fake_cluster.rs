@@ -50,6 +50,8 @@ struct FakeBroker {
     old: bool,
     /// Closes the connection after each Produce response.
     hangs_up: bool,
+    /// Closes the connection instead of responding to Metadata.
+    is_joining: bool,
     /// The error code of offset lookups by time.
     time_lookup_error: i16,
 }
@@ -82,6 +84,9 @@ async fn serve(mut stream: TcpStream, state: Shared) {
     while let Ok(length) = stream.read_i32().await {
         let mut frame = vec![0; length as usize];
         stream.read_exact(&mut frame).await.unwrap();
+        if state.lock().unwrap().is_joining && frame.starts_with(&ApiKey::Metadata.code().to_be_bytes()) {
+            return;
+        }
         let is_last =
             state.lock().unwrap().hangs_up && frame.starts_with(&ApiKey::Produce.code().to_be_bytes());
         let reply = reply(Bytes::from(frame), &mut state.lock().unwrap());
@@ -307,6 +312,20 @@ async fn a_connection_closed_by_the_broker_is_not_reused() {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     assert_eq!(state.lock().unwrap().log.len(), 3);
+}
+
+#[tokio::test]
+async fn bootstrap_servers_that_are_still_joining_are_skipped() {
+    let mut servers = Vec::new();
+    for is_joining in [true, true, false] {
+        servers.push(start(FakeBroker { is_joining, ..FakeBroker::default() }).await.1.bootstrap);
+    }
+    let client = Client::connect(options(&servers.join(","))).await.unwrap();
+    assert_eq!(client.topic("t", false).await.unwrap().partitions.len(), 1);
+
+    let client = Client::connect(options(&servers[..2].join(","))).await.unwrap();
+    let error = client.topic("t", false).await.unwrap_err().to_string();
+    assert!(error.contains("still be joining its cluster"), "{error}");
 }
 
 #[tokio::test]
