@@ -10,7 +10,7 @@ use chronik_protocol::{ApiKey, Reader, RequestHeader, Str};
 use chronik_security::access::{CloseReason, ConnectionContext, RequestContext};
 use tokio::time::Instant;
 
-use crate::api::{self, SupportedApi};
+use crate::api::{self, SupportedApi, joining};
 use crate::call::{Call, Responder};
 use crate::outcome::Outcome;
 use crate::parts::Parts;
@@ -78,11 +78,18 @@ pub(crate) fn dispatch(parts: &Arc<Parts>, connection: &Arc<ConnectionContext>, 
     let catch_up = api::time_to_catch_up(parts, key, header.api_version, &reader);
     let request =
         AdmittedRequest { served, responder, client_id: header.client_id, began, request_bytes, reader };
-    let Some(limit) = catch_up else { return handle(parts, requester, request) };
+    if catch_up.is_none() && !joining::must_wait(&parts.metadata, key) {
+        return handle(parts, requester, request);
+    }
     let (parts, requester) = (parts.clone(), requester.later());
     Outcome::Deferred(Box::pin(async move {
-        // A node that cannot catch up decides with the metadata that it has.
-        let _ = tokio::time::timeout(limit, parts.administration.catch_up()).await;
+        if let Err(reason) = joining::wait(&parts.metadata, key).await {
+            return Outcome::Close(reason);
+        }
+        if let Some(limit) = catch_up {
+            // A node that cannot catch up decides with the metadata that it has.
+            let _ = tokio::time::timeout(limit, parts.administration.catch_up()).await;
+        }
         handle(&parts, requester.now(), request)
     }))
 }

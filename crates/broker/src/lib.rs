@@ -32,6 +32,7 @@ mod throttling;
 mod tiering;
 
 pub use administration::{UserGroupAdmin, UserGroupError};
+pub use api::joining::NOT_JOINED;
 pub use api::served_apis;
 pub use broker::{Broker, BrokerError, BrokerOptions};
 pub use chronik_base::random::uuid as random_uuid;

@@ -13,6 +13,7 @@ mod acls;
 mod alter_settings;
 mod commits;
 mod group_requests;
+pub(crate) mod joining;
 mod modern_groups;
 mod p00_produce;
 mod p01_fetch;

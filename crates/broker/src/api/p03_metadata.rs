@@ -9,7 +9,8 @@
 //! - Authorized operations are also reported for missing topics, as in Kafka.
 //!
 //! # Brokers and leaders
-//! - The response lists unfenced brokers, and those fenced within the last five seconds.
+//! - The response lists unfenced brokers, and those fenced within the last five seconds. If there are none, it lists
+//!   all registered brokers, because librdkafka may never connect again after a response without brokers.
 //! - A partition whose leader is fenced, or whose leader's process this node just saw exit, has leader -1 and
 //!   `LEADER_NOT_AVAILABLE`.
 //! - In its first three seconds, a node waits up to 500 ms for missing leaders, because librdkafka caches their absence.
@@ -24,8 +25,8 @@
 //!   rejected for that reason sees no leader and is disconnected, since a client with no other connection would keep
 //!   polling this node. Requests that it pipelined behind this one get no response. Other clients get normal responses,
 //!   so that local data stays readable.
-//! - A node that is waiting to join a cluster cannot know which topics exist. It responds with `LEADER_NOT_AVAILABLE`
-//!   and closes the connection, so that the client tries another bootstrap server.
+//! - A node that is waiting to join a cluster cannot know which topics exist. It [closes the connection](super::joining)
+//!   instead of responding, so that the client tries another bootstrap server.
 
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
@@ -45,6 +46,7 @@ use chronik_protocol::messages::metadata::{
 use chronik_security::access::{ClientListener, OwnedRequestContext, RequestContext};
 use chronik_security::quotas::QuotaManager;
 
+use super::joining::FORMATION_WAIT;
 use crate::administration::Administration;
 use crate::call::{Call, MaybeLastResponse};
 use crate::cluster::Cluster;
@@ -54,9 +56,7 @@ use crate::outcome::Outcome;
 /// The first version whose clients know `LISTENER_NOT_FOUND`.
 const LISTENER_NOT_FOUND_FROM: i16 = 6;
 
-/// How long a node's first clients wait for the cluster to admit it.
-const FORMATION_WAIT: Duration = Duration::from_secs(3);
-/// How long they wait for partitions that have no leader.
+/// How long a node's first clients wait for partitions that have no leader.
 const ELECTION_WAIT: Duration = Duration::from_millis(500);
 
 pub(crate) fn handle(
@@ -94,18 +94,10 @@ pub(crate) fn handle(
     let (cluster, administration) = (cluster.clone(), administration.clone());
     let (groups, transactions) = (groups.clone(), transactions.clone());
     if cluster.is_starting(FORMATION_WAIT) || !cluster.image().brokers().any(|other| !other.fenced) {
-        // Clients cache a response without brokers or leaders: librdkafka for up to 15 minutes.
+        // Clients cache a response without leaders: librdkafka for up to 15 minutes.
         return call.spawn_response(async move {
             cluster.formed(FORMATION_WAIT).await;
             wait_for_leaders(&cluster, &request).await;
-            if cluster.image().cluster_id().is_zero() {
-                let mut body = build_response(&cluster, &request, &query).body;
-                let unknown = ErrorCode::UnknownTopicOrPartition.code();
-                for topic in body.topics.iter_mut().filter(|topic| topic.error_code == unknown) {
-                    topic.error_code = ErrorCode::LeaderNotAvailable.code();
-                }
-                return responder.last_frame(&body);
-            }
             let missing = query.creation.allowed.iter().filter(|name| !is_internal(name)).cloned().collect();
             query.requester.now().record(administration.create_missing_topics(missing).await);
             responder.frame_of(&build_response(&cluster, &request, &query))
@@ -256,8 +248,7 @@ fn build_response(
         }
         Some(requested) => requested.iter().map(|topic| view.one(topic)).collect(),
     };
-    let shown = cluster.shown_brokers(&image);
-    let addresses = shown.filter_map(|other| cluster.address_of(other, requester.connection()));
+    let addresses = cluster.shown_brokers(&image, requester.connection()).into_iter();
     let brokers = addresses.map(|Address { id, host, port, rack, .. }| MetadataResponseBroker {
         node_id: id,
         host: Str::from(host),

@@ -148,14 +148,17 @@ impl Cluster {
         }
     }
 
-    /// Returns the brokers to list for clients: the unfenced and the recently fenced ones. Brokers without the client's
-    /// listener have no address, see [`Self::address_of`].
-    pub(crate) fn shown_brokers<'a>(
-        &self,
-        image: &'a Image,
-    ) -> impl Iterator<Item = &'a Arc<RegisteredBroker>> {
+    /// Returns the brokers to list for the client of `connection`: the unfenced and the recently fenced ones, or all if
+    /// it could reach none of those.
+    pub(crate) fn shown_brokers(&self, image: &Image, connection: &ConnectionContext) -> Vec<Address> {
         let now_ms = self.node.now_ms();
-        image.brokers().filter(move |other| !other.fenced || self.gone.is_newly_fenced(other.id, now_ms))
+        let mut all: Vec<_> =
+            image.brokers().filter_map(|other| self.address_of(other, connection)).collect();
+        let is_listed = |other: &Address| !other.fenced || self.gone.is_newly_fenced(other.id, now_ms);
+        if all.iter().any(is_listed) {
+            all.retain(is_listed);
+        }
+        all
     }
 
     /// Returns the nodes that must not be named as leaders: their process has just exited, or they are registered at a

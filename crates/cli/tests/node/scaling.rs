@@ -1,16 +1,16 @@
 //! Follows `docs/guides/scaling.md`, and checks records and committed offsets with librdkafka.
 
 use std::collections::BTreeSet;
+use std::io::Read;
 use std::time::Duration;
 
-use chronik_base::ErrorCode;
 use chronik_status::{Advice, ClusterStatus};
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::producer::{FutureProducer, FutureRecord};
 use rdkafka::{ClientConfig, Message, Offset, TopicPartitionList};
 
 use crate::advice::advised;
-use crate::common::{is_closed, receive_frame, send_frame, stdout};
+use crate::common::{send_frame, stdout};
 use crate::fleet::{Fleet, wait_until};
 use crate::runbook::Runbook;
 
@@ -163,14 +163,12 @@ fn both_wait(fleet: &Fleet, reason: &str) {
     }
 }
 
-/// A client that receives `UNKNOWN_TOPIC_OR_PARTITION` stays with the node, and drops its records.
+/// A client that receives `UNKNOWN_TOPIC_OR_PARTITION` drops its records, and one that receives no brokers may stall.
 fn assert_sends_clients_away(fleet: &Fleet, id: u16) {
     let mut stream = fleet.nodes[&id].connect();
-    // Metadata version 0 for `orders`. Its response has no brokers, one topic and no partitions.
+    // Metadata version 0 for `orders`.
     send_frame(&mut stream, b"\0\x03\0\0\0\0\0\x07\0\0\0\0\0\x01\0\x06orders");
-    let response = receive_frame(&mut stream);
-    assert_eq!(response[12..14], ErrorCode::LeaderNotAvailable.code().to_be_bytes(), "{response:?}");
-    assert!(is_closed(&mut stream));
+    assert_eq!(stream.read(&mut [0]).unwrap(), 0, "the node responded");
 }
 
 pub fn grow_beside_a_standalone_node(advice: Advice) {

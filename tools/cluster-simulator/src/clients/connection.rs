@@ -159,6 +159,9 @@ impl SimulatedClient {
                 let request =
                     message!(MetadataRequest { topics: Some(vec![topic]), allow_auto_topic_creation: false });
                 let response = self.exchange(any, 12, &request).await?;
+                if response.brokers.is_empty() {
+                    fail(format_args!("node {any} lists no brokers, which can stall librdkafka"));
+                }
                 let found = response.topics[0].partitions.get(partition.index as usize);
                 let known = self.leader_epochs.entry(partition).or_default();
                 if self.world.plan.refresh_percent == 100 {
@@ -209,7 +212,7 @@ impl SimulatedClient {
         let delivery = spawn(async move {
             sleep_until(arrival_us(CLIENTS, machine.host)).await;
             let (run, broker) = machine.serving()?;
-            let responses = run.call(R::KEY.name(), serve(broker, context, frames)).await?;
+            let responses = run.call(R::KEY.name(), serve(broker, context, frames)).await??;
             sleep_until(arrival_us(machine.host, CLIENTS)).await;
             Some(responses)
         });
@@ -231,8 +234,13 @@ impl SimulatedClient {
     }
 }
 
-/// Like a connection, it handles all frames of a read before it waits for the first response.
-async fn serve(broker: Arc<Broker>, connection: Arc<ConnectionContext>, frames: Vec<Bytes>) -> Vec<Bytes> {
+/// Like a connection, it handles all frames of a read before it waits for the first response. Returns `None` if the
+/// node closes the connection because it has not joined.
+async fn serve(
+    broker: Arc<Broker>,
+    connection: Arc<ConnectionContext>,
+    frames: Vec<Bytes>,
+) -> Option<Vec<Bytes>> {
     while broker.pressured() {
         broker.pressure_relieved().await;
     }
@@ -251,10 +259,11 @@ async fn serve(broker: Arc<Broker>, connection: Arc<ConnectionContext>, frames: 
             Outcome::Ready(response) => concat(&response.chunks),
             Outcome::Pending(response) => concat(&response.await.chunks),
             Outcome::Deferred(_) | Outcome::NoResponse => fail("a request has no response"),
+            Outcome::Close(reason) if reason.kind == chronik_broker::NOT_JOINED => return None,
             Outcome::Close(reason) => fail(format_args!("a valid request closes the connection: {reason}")),
         });
     }
-    responses
+    Some(responses)
 }
 
 pub fn concat(chunks: &[Chunk]) -> Bytes {
