@@ -51,7 +51,7 @@ impl PartitionLog {
             if !state.options.cleanup.compact || is_left_alone {
                 return Ok(None);
             }
-            let in_memory_since = state.tail.get(state.spilled).map(|first| first.max_timestamp);
+            let in_memory_since = state.tail.unspilled().next().map(|first| first.max_timestamp);
             (state.options.clone(), state.cleaned, state.settled_segment, state.truncations, in_memory_since)
         };
         let late = |first: i64| {
@@ -150,7 +150,7 @@ impl PartitionLog {
     fn lacks_its_end(&self) -> Result<bool, LogError> {
         let end = {
             let state = self.lock();
-            let is_seen = state.whole_to == state.end || state.tail.back().is_some();
+            let is_seen = state.whole_to == state.end || !state.tail.is_empty();
             if is_seen || state.end == self.log_start_offset() {
                 return Ok(false);
             }

@@ -354,14 +354,7 @@ impl PartitionLog {
     /// Frees the memory and the open files of a deleted log, once any write to its files has ended.
     pub(crate) fn release(&self) {
         let _io = self.lock_io();
-        let mut state = self.lock();
-        let memory: u64 = state.tail.iter().map(|b| b.memory()).sum();
-        let unspilled: u64 = state.tail.iter().skip(state.spilled).map(|b| b.memory()).sum();
-        state.tail = Default::default();
-        state.spilled = 0;
-        drop(state);
-        crate::counters::uncount(&self.shared.counters.tail_bytes, memory);
-        crate::counters::uncount(&self.shared.counters.unspilled, unspilled);
+        self.lock().tail.clear().uncount(&self.shared.counters);
         self.shared.files.forget_partition(self.serial);
     }
 

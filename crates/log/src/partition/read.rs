@@ -42,7 +42,7 @@ impl PartitionLog {
     /// Returns whether the tail holds `offset`, so that locating its batch cannot block on the disk.
     pub fn in_memory(&self, offset: i64) -> bool {
         let state = self.lock();
-        offset >= state.end || state.tail.front().is_some_and(|b| b.base_offset <= offset)
+        offset >= state.end || state.tail.reaches_back_to(offset)
     }
 
     /// Returns whole batches, from the one containing `offset` up to `upper_bound` (exclusive), of at most `max_bytes`
@@ -163,10 +163,11 @@ impl PartitionLog {
     pub fn known_first_offset(&self) -> Option<i64> {
         let state = self.lock();
         let start = self.log_start_offset();
-        if start >= state.stored.end || state.tail.front().is_some_and(|batch| batch.base_offset <= start) {
+        if start >= state.stored.end || state.tail.reaches_back_to(start) {
             return Some(
                 state
-                    .tail_from(start, 0, i64::MAX, true)
+                    .tail
+                    .read(start, 0, i64::MAX, true)
                     .first()
                     .map_or(start, |batch| batch.base_offset.min(start)),
             );
@@ -206,8 +207,8 @@ impl PartitionLog {
             if mode != ReadMode::Repair || state.deleted {
                 state.usable()?;
             }
-            if offset >= state.stored.end || state.tail.front().is_some_and(|b| b.base_offset <= offset) {
-                let batches = state.tail_from(offset, max_bytes, limit, at_least_one);
+            if offset >= state.stored.end || state.tail.reaches_back_to(offset) {
+                let batches = state.tail.read(offset, max_bytes, limit, at_least_one);
                 let source =
                     if batches.is_empty() { ReadLocation::Nothing } else { ReadLocation::Memory(batches) };
                 return Ok((source, state.version));
@@ -440,26 +441,6 @@ fn take_small(small: &mut BytesMut, chunks: &mut Vec<Chunk>) {
 }
 
 impl LogState {
-    /// Returns the tail's batches, from the one containing `offset`.
-    fn tail_from(&self, offset: i64, max_bytes: usize, limit: i64, at_least_one: bool) -> Vec<TailBatch> {
-        // Most readers are at the end, where a binary search would miss the CPU's cache at every step.
-        let first = match self.tail.iter().rev().take(4).position(|b| b.last_offset < offset) {
-            Some(after) => self.tail.len() - after,
-            None => self.tail.partition_point(|b| b.last_offset < offset),
-        };
-        let mut bytes = 0;
-        let mut taken = 0;
-        for batch in self.tail.iter().skip(first) {
-            let fits = bytes + batch.size as usize <= max_bytes || (taken == 0 && at_least_one);
-            if batch.last_offset >= limit || !fits {
-                break;
-            }
-            bytes += batch.size as usize;
-            taken += 1;
-        }
-        self.tail.iter().skip(first).take(taken).cloned().collect()
-    }
-
     /// Returns the position at which an earlier read ended, if it matches `offset`.
     fn hint(&self, offset: i64, segment: i64) -> Option<u64> {
         let found = self.hints.iter().find(|h| h.offset == offset && h.segment == segment && h.position > 0);

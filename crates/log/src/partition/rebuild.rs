@@ -9,7 +9,7 @@ use chronik_records::{Batch, BatchHeader};
 use super::epochs::LeaderEpochCache;
 
 use super::{PartitionLog, StoredEnd};
-use crate::counters::uncount;
+
 use crate::decision::{LogCoverage, RecoveryAction, RecoveryFinding, decide};
 use crate::disk::OpenMode;
 use crate::error::LogError;
@@ -194,12 +194,7 @@ impl PartitionLog {
         producers.advance_start(self.log_start_offset());
         producers.transactions.shorten_history();
         state.producers = producers;
-        let memory: u64 = state.tail.iter().map(|b| b.memory()).sum();
-        let unspilled: u64 = state.tail.iter().skip(state.spilled).map(|b| b.memory()).sum();
-        uncount(&self.shared.counters.tail_bytes, memory);
-        uncount(&self.shared.counters.unspilled, unspilled);
-        state.tail = Default::default();
-        state.spilled = 0;
+        state.tail.clear().uncount(&self.shared.counters);
         // It is unknown which segments a crashed run had fsynced.
         for segment in sealed.iter().map(|s| s.base).chain([last]) {
             state.note_unsettled(segment);

@@ -9,7 +9,7 @@ use chronik_records::{Batch, BatchHeader, HEADER_SIZE};
 
 use super::state::TailBatch;
 use super::{LogShared, LogState, PartitionLog, StoredEnd};
-use crate::counters::{count, uncount};
+use crate::counters::count;
 use crate::disk::OpenMode;
 use crate::entry::{JournalPosition, PartitionDefinition};
 use crate::error::LogError;
@@ -90,7 +90,7 @@ impl PartitionLog {
             bytes: bytes.clone(),
         };
         let memory = batch.memory();
-        state.tail.push_back(batch);
+        state.tail.push_replayed(batch);
         state.advance(header, location, size, now_ms);
         if header.attributes.is_transactional() || header.attributes.is_control() {
             state.note_marker(header, &bytes, now_ms);
@@ -191,26 +191,18 @@ impl PartitionLog {
     pub(crate) fn leave_segment(&self, segment: i64) -> Result<bool, LogError> {
         let log_start = self.log_start_offset();
         let mut state = self.lock();
-        let is_needed = state.tail.iter().any(|b| b.segment == segment && b.last_offset >= log_start);
+        let is_needed = state.tail.batches().any(|b| b.segment == segment && b.last_offset >= log_start);
         let sealed = state.sealed.iter().position(|s| s.base == segment).and_then(|i| state.stored_sealed(i));
         let stored = sealed.unwrap_or(state.stored_active());
         if is_needed || (stored.base == segment && stored.end > log_start) {
             return Ok(false);
         }
-        let (mut memory, mut unspilled) = (0, 0);
-        while let Some(batch) = state.tail.front().filter(|b| b.segment == segment) {
-            memory += batch.memory();
-            if state.spilled == 0 {
-                unspilled += batch.memory();
-            }
-            state.spilled = state.spilled.saturating_sub(1);
-            state.tail.pop_front();
-        }
+        state.tail.remove_segment(segment).uncount(&self.shared.counters);
         let gone: u64 = state.sealed.iter().filter(|s| s.base == segment).map(|s| s.size).sum();
         state.sealed.retain(|s| s.base != segment);
         state.stored.sealed_bytes = state.stored.sealed_bytes.saturating_sub(gone);
         if state.stored.segment == segment {
-            let end = state.tail.front().map_or(state.end, |next| next.base_offset.min(log_start));
+            let end = state.tail.batches().next().map_or(state.end, |next| next.base_offset.min(log_start));
             let index = IndexCursor::default();
             state.stored =
                 StoredEnd { end, segment: end, position: 0, index, reindex: false, ..state.stored };
@@ -221,8 +213,7 @@ impl PartitionLog {
         }
         self.recount(&state);
         drop(state);
-        uncount(&self.shared.counters.tail_bytes, memory);
-        uncount(&self.shared.counters.unspilled, unspilled);
+
         self.remove_segment(segment).map_err(LogError::io("remove", self.segment_path(segment)))?;
         Ok(true)
     }

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use super::epochs::LeaderEpochCache;
 use super::state::{ActiveSegment, PendingTruncation};
 use super::{PartitionLog, StoredEnd};
-use crate::counters::uncount;
+
 use crate::error::{AppendError, LogError, OffsetOutOfRange};
 use crate::fault::StorageFault;
 use crate::producers::PartitionProducers;
@@ -115,10 +115,7 @@ impl PartitionLog {
     /// Resets the in-memory state to an empty log at `offset`, without touching the files.
     pub(crate) fn wipe(&self, offset: i64) {
         let mut state = self.lock();
-        let memory: u64 = state.tail.iter().map(|b| b.memory()).sum();
-        let unspilled: u64 = state.tail.iter().skip(state.spilled).map(|b| b.memory()).sum();
-        state.tail = Default::default();
-        state.spilled = 0;
+        state.tail.clear().uncount(&self.shared.counters);
         state.end = offset;
         state.active = ActiveSegment { segment: offset, position: 0, created_ms: 0 };
         state.stored =
@@ -145,9 +142,6 @@ impl PartitionLog {
         }
         self.publish_unstable(&mut state);
         self.recount(&state);
-        drop(state);
-        uncount(&self.shared.counters.tail_bytes, memory);
-        uncount(&self.shared.counters.unspilled, unspilled);
     }
 
     /// Durably removes all files. The caller holds the I/O lock, and the files hold no live data.

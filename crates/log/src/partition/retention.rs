@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::state::TailBatch;
 use super::{LogState, PartitionLog, StoredEnd};
-use crate::counters::uncount;
+
 use crate::error::{AppendError, LogError};
 use crate::producers::idle::forget_producers;
 use crate::queue::QueueItem;
@@ -118,7 +118,7 @@ impl PartitionLog {
                 nothing_stays || (batch.max_timestamp >= 0 && age > options.retention_ms)
             };
             let state = self.lock();
-            let mut unspilled = state.tail.iter().skip(state.spilled);
+            let mut unspilled = state.tail.unspilled();
             if start >= state.stored.end && state.end <= settled && unspilled.all(is_expired) {
                 start = state.end;
             }
@@ -220,17 +220,15 @@ impl PartitionLog {
     /// [`PartitionLog::roll`], this writes nothing and drops the batches in memory. The caller holds the I/O lock.
     fn seal_deleted(self: &Arc<Self>, state: &mut LogState) {
         let (stored, end) = (state.stored, state.end);
-        let tail = std::mem::take(&mut state.tail);
-        let unspilled = tail.iter().skip(std::mem::take(&mut state.spilled));
+
         state.sealed.push(Sealed { base: stored.segment, size: stored.position, max_timestamp: None });
         // Direct batches are already in their segment files.
-        for batch in unspilled.clone() {
+        for batch in state.tail.unspilled() {
             if state.sealed.last().is_none_or(|last| last.base != batch.segment) {
                 state.sealed.push(Sealed { base: batch.segment, size: 0, max_timestamp: None });
             }
         }
-        uncount(&self.shared.counters.unspilled, unspilled.map(TailBatch::memory).sum());
-        uncount(&self.shared.counters.tail_bytes, tail.iter().map(TailBatch::memory).sum());
+        state.tail.clear().uncount(&self.shared.counters);
         let sealed_bytes = stored.sealed_bytes + stored.position;
         state.stored =
             StoredEnd { end, segment: end, sealed_bytes, applied: state.applied, ..StoredEnd::default() };
@@ -264,7 +262,7 @@ impl PartitionLog {
 impl LogState {
     /// Returns whether the last segment or the tail holds batches, and all of them are below `log_start`.
     fn is_emptied(&self, log_start: i64) -> bool {
-        let has_batches = self.stored.position > 0 || self.spilled < self.tail.len();
+        let has_batches = self.stored.position > 0 || self.tail.has_unspilled();
         has_batches && self.end <= log_start && self.written().0 == self.end && self.truncating.is_none()
     }
 }

@@ -197,7 +197,7 @@ impl PartitionLog {
 
     /// Recomputes the log's size.
     pub(crate) fn recount(&self, state: &LogState) {
-        let waiting: u64 = state.tail.iter().skip(state.spilled).map(|b| u64::from(b.size)).sum();
+        let waiting: u64 = state.tail.unspilled().map(|b| u64::from(b.size)).sum();
         let size = state.stored.sealed_bytes + state.stored.position + waiting;
         self.size.store(size, std::sync::atomic::Ordering::Relaxed);
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use chronik_base::{Capacity, ErrorCode, invariant};
+use chronik_base::{Capacity, ErrorCode};
 
 use super::state::TailBatch;
 use super::{LogState, PartitionLog, StoredEnd};
@@ -70,12 +70,8 @@ impl PartitionLog {
                 size: entry.size,
                 bytes,
             };
-            invariant(
-                state.tail.back().is_none_or(|last| last.last_offset <= batch.base_offset),
-                "batches are written in offset order",
-            );
             memory += batch.memory();
-            state.tail.push_back(batch);
+            state.tail.push(batch);
         }
         // After a rollback, each log's next entry redefines its state.
         state.rolled_back = false;
@@ -105,7 +101,7 @@ impl PartitionLog {
     pub(crate) fn holds_more_than(&self, bytes: u64) -> bool {
         let state = self.lock();
         let mut held = 0;
-        state.tail.iter().skip(state.spilled).any(|batch| {
+        state.tail.unspilled().any(|batch| {
             held += batch.memory();
             held > bytes
         })
@@ -146,12 +142,12 @@ impl PartitionLog {
         let mut memory = 0;
         let (batches, stored, interval) = {
             let mut state = self.lock();
-            if state.deleted || state.spilled == state.tail.len() {
+            if state.deleted || !state.tail.has_unspilled() {
                 state.stored.applied = state.applied;
                 return Ok(0);
             }
             let mut batches = Vec::new();
-            for batch in state.tail.iter().skip(state.spilled) {
+            for batch in state.tail.unspilled() {
                 memory += batch.memory();
                 batches.push(batch.clone());
                 if memory >= most {
@@ -159,7 +155,7 @@ impl PartitionLog {
                 }
             }
             let mut stored = state.stored;
-            if state.spilled + batches.len() == state.tail.len() {
+            if batches.len() == state.tail.unspilled().len() {
                 stored.applied = state.applied;
             }
             (batches, stored, state.options.index_interval_bytes)
@@ -168,7 +164,7 @@ impl PartitionLog {
         let mut state = self.lock();
         state.stored = spilled.stored;
         state.sealed.extend(spilled.sealed);
-        state.spilled += batches.len();
+        state.tail.mark_spilled(batches.len());
         for segment in spilled.touched {
             state.note_dirty_segment(segment);
         }
@@ -329,19 +325,7 @@ impl PartitionLog {
 
     /// Evicts stored batches below `end` from the cache.
     pub(crate) fn evict(&self, end: i64) {
-        let mut state = self.lock();
-        let mut memory = 0;
-        while state.spilled > 0 && state.tail.front().is_some_and(|b| b.last_offset < end) {
-            if let Some(batch) = state.tail.pop_front() {
-                memory += batch.memory();
-            }
-            state.spilled -= 1;
-        }
-        if state.tail.is_empty() || state.tail.capacity() > 4 * state.tail.len() + 64 {
-            state.tail.shrink_to_fit();
-        }
-        drop(state);
-        uncount(&self.shared.counters.tail_bytes, memory);
+        self.lock().tail.evict(end).uncount(&self.shared.counters);
     }
 
     /// Rolls back the queued batches that could not be written. Returns the new log end offset.

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use super::state::PendingTruncation;
 use super::{LogState, PartitionLog, StoredEnd};
-use crate::counters::uncount;
+
 use crate::disk::OpenMode;
 use crate::entry::TruncationPoint;
 use crate::error::{AppendError, LogError};
@@ -144,8 +144,8 @@ impl PartitionLog {
                     position: active.position,
                 });
             }
-            let in_memory = state.tail.front().is_some_and(|first| first.base_offset <= end);
-            let found = state.tail.iter().find(|b| b.last_offset >= end);
+            let in_memory = state.tail.reaches_back_to(end);
+            let found = state.tail.batches().find(|b| b.last_offset >= end);
             if let Some(batch) = found.filter(|_| in_memory) {
                 let (segment, position) = (batch.segment, batch.position);
                 return Ok(TruncationPoint { end: end.min(batch.base_offset), segment, position });
@@ -181,19 +181,22 @@ impl PartitionLog {
     /// The caller holds the I/O lock or has exclusive access, and calls [`PartitionLog::reindex`] afterwards: during
     /// replay, the segment may not match its state at the truncation until the replay completes.
     pub(crate) fn apply_truncation(&self, point: TruncationPoint) -> Result<Vec<i64>, LogError> {
-        let freed = {
+        let (is_in_files, mut gone) = {
             let mut state = self.lock();
-            let freed = state.truncate_tail(point.end);
+            let (freed, segments) = state.tail.truncate(point.end);
+            freed.uncount(&self.shared.counters);
+            let is_in_files = state.stored.end > point.end;
+            if is_in_files {
+                // The remainder only caches stored batches.
+                state.tail.clear().uncount(&self.shared.counters);
+            }
             state.active.segment = point.segment;
             state.active.position = point.position;
             self.settle(&mut state, point.end);
-            freed
+            (is_in_files, segments)
         };
-        uncount(&self.shared.counters.tail_bytes, freed.memory);
-        uncount(&self.shared.counters.unspilled, freed.unspilled);
-        let mut gone = freed.segments;
         gone.retain(|base| *base > point.segment);
-        if !freed.in_files {
+        if !is_in_files {
             return Ok(gone);
         }
         self.ensure_listed_locked()?;
@@ -255,50 +258,15 @@ impl PartitionLog {
     }
 }
 
-/// The result of truncating the in-memory tail.
-struct Freed {
-    /// Whether the segments also hold truncated batches.
-    in_files: bool,
-    /// Bytes of memory freed, in total and of unspilled batches.
-    memory: u64,
-    unspilled: u64,
-    /// Segments that held truncated direct batches.
-    segments: Vec<i64>,
-}
-
 impl LogState {
     /// Returns whether the truncated batches are only in memory and the journal, and none of them started a segment,
     /// whose name the next segment could reuse.
     fn is_in_memory_alone(&self, point: TruncationPoint) -> bool {
-        let mut gone = self.tail.iter().rev().take_while(|batch| batch.base_offset >= point.end);
+        let mut gone = self.tail.batches().rev().take_while(|batch| batch.base_offset >= point.end);
         // A direct batch has no bytes here.
         point.position > 0
             && self.stored.end <= point.end
             && gone.all(|batch| batch.segment == point.segment && !batch.bytes.is_empty())
-    }
-
-    /// Removes the batches at or above `end` from memory.
-    fn truncate_tail(&mut self, end: i64) -> Freed {
-        let (mut memory, mut unspilled, mut segments) = (0, 0, Vec::new());
-        while let Some(last) = self.tail.back().filter(|b| b.base_offset >= end) {
-            memory += last.memory();
-            if self.tail.len() > self.spilled {
-                unspilled += last.memory();
-                if last.bytes.is_empty() && segments.last() != Some(&last.segment) {
-                    segments.push(last.segment);
-                }
-            }
-            self.tail.pop_back();
-            self.spilled = self.spilled.min(self.tail.len());
-        }
-        let in_files = self.stored.end > end;
-        if in_files {
-            // The remainder only caches stored batches.
-            memory += self.tail.iter().map(super::state::TailBatch::memory).sum::<u64>();
-            self.tail.clear();
-            self.spilled = 0;
-        }
-        Freed { in_files, memory, unspilled, segments }
     }
 }
 

@@ -1,9 +1,9 @@
 //! The state guarded by a partition's lock.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::Arc;
+mod tail;
 
-use bytes::Bytes;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use super::damage::KnownDamage;
 use super::epochs::LeaderEpochCache;
@@ -19,9 +19,8 @@ use crate::policy::PartitionLoad;
 use crate::producers::PartitionProducers;
 use crate::queue::QueueMark;
 use crate::segment::Sealed;
-
-/// Memory overhead of a batch in the tail.
-pub(crate) const TAIL_OVERHEAD: u64 = 96;
+use tail::LogTail;
+pub(crate) use tail::TailBatch;
 
 /// The segment that the next batch goes to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,36 +47,6 @@ pub(crate) struct StoredEnd {
     pub(crate) applied: JournalPosition,
     /// Whether the index lacks the segment's earlier batches and must be rebuilt.
     pub(crate) reindex: bool,
-}
-
-/// A batch in memory, or a direct batch that follows one.
-#[derive(Clone, Debug)]
-pub(crate) struct TailBatch {
-    pub(crate) base_offset: i64,
-    pub(crate) last_offset: i64,
-    pub(crate) segment: i64,
-    pub(crate) position: u64,
-    pub(crate) max_timestamp: i64,
-    pub(crate) size: u32,
-    /// Empty for a direct batch.
-    pub(crate) bytes: Bytes,
-}
-
-impl TailBatch {
-    /// Returns whether both are direct batches, and `next` follows this one in its segment.
-    pub(crate) fn is_in_one_range_with(&self, next: &Self) -> bool {
-        self.bytes.is_empty()
-            && next.bytes.is_empty()
-            && (self.segment, self.end_position()) == (next.segment, next.position)
-    }
-
-    pub(crate) fn memory(&self) -> u64 {
-        self.bytes.len() as u64 + TAIL_OVERHEAD
-    }
-
-    pub(crate) fn end_position(&self) -> u64 {
-        self.position + u64::from(self.size)
-    }
 }
 
 /// The position at which a sequential reader will resume.
@@ -139,10 +108,8 @@ pub(crate) struct LogState {
     pub(crate) mark: QueueMark,
     pub(crate) load: PartitionLoad,
     pub(crate) stored: StoredEnd,
-    /// The batches from `stored.end` on, preceded by a cache of the latest stored ones.
-    pub(crate) tail: VecDeque<TailBatch>,
-    /// Number of tail batches that are stored.
-    pub(crate) spilled: usize,
+    /// Its unspilled batches start at `stored.end`.
+    pub(crate) tail: LogTail,
     /// The journal position up to which this state is current.
     pub(crate) applied: JournalPosition,
     /// The segments before `stored.segment`, oldest first. Only the newest are known until `listed` is set.
@@ -217,8 +184,7 @@ impl LogState {
             mark: QueueMark::default(),
             load: PartitionLoad::default(),
             stored: StoredEnd { end: start, segment: start, ..StoredEnd::default() },
-            tail: VecDeque::new(),
-            spilled: 0,
+            tail: LogTail::default(),
             applied: JournalPosition::default(),
             sealed: Vec::new(),
             listed: true,
@@ -278,7 +244,7 @@ impl LogState {
     /// Returns the offset after the last written batch, and the location of the next one.
     pub(crate) fn written(&self) -> (i64, i64, u64) {
         // A stored batch may still be cached, but its segment may have been sealed since.
-        match self.tail.back().filter(|_| self.spilled < self.tail.len()) {
+        match self.tail.unspilled().next_back() {
             Some(last) => (last.last_offset + 1, last.segment, last.end_position()),
             None => (self.stored.end, self.stored.segment, self.stored.position),
         }
