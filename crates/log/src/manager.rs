@@ -468,8 +468,7 @@ pub(crate) mod tests {
         log.load(&at(0));
         assert!(log.try_read(&at(1)).is_none());
         assert_eq!(log.load(&at(1)).outcome.unwrap().0.next_offset, 2);
-        let cold =
-            Vec::from_iter(log.lock().hints.iter().filter(|hint| hint.is_cold).map(|hint| hint.offset));
+        let cold = Vec::from_iter((0..=3).filter(|offset| log.lock().reads.is_cold(*offset)));
         assert_eq!(cold, [2]);
     }
 

@@ -70,13 +70,13 @@ impl PartitionLog {
         at_least_one: bool,
     ) -> ReadOutcome {
         loop {
-            let version = self.lock().version;
+            let version = self.lock().reads.version();
             let stable = self.last_stable_offset().min(upper_bound);
             let plan = self.read_in(mode, offset, max_bytes, stable, at_least_one)?;
             let aborted = self.aborted_transactions_in(mode, offset, plan.next_offset)?;
             // Compaction and DeleteRecords forget a transaction after removing its records, and the records just read
             // may predate that removal.
-            if self.lock().version == version && self.log_start_offset() <= offset {
+            if self.lock().reads.version() == version && self.log_start_offset() <= offset {
                 return Ok((plan, aborted));
             }
         }

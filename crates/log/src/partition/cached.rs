@@ -15,7 +15,6 @@ use super::{AbortedTransaction, PartitionLog, ReadPlan};
 use crate::disk::{DiskFile, OpenMode};
 use crate::error::{LogError, ReadError};
 use crate::files::FileKind;
-
 use crate::segment::{ScanFault, verify_crcs};
 
 /// The maximum bytes of one load, so that it does not occupy its thread for long.
@@ -120,9 +119,9 @@ impl PartitionLog {
     pub fn load(self: &Arc<Self>, request: &ReadRequest) -> LoadedRead {
         let version = self.contents_version();
         let limited = ReadRequest { max_bytes: request.max_bytes.min(LOAD_BYTES_MAX), ..*request };
-        let is_sequential = self.lock().hints.iter().any(|hint| hint.offset == request.offset);
+        let is_sequential = self.lock().reads.ended_at(request.offset).is_some();
         let outcome = self.read_request(ReadMode::Blocking, &limited);
-        self.note_loaded(request.offset);
+        self.lock().reads.note_loaded(request.offset);
         let bytes = outcome.as_ref().map_or(0, |(plan, _)| if is_sequential { plan.bytes as u64 } else { 0 });
         let readahead_bytes = (READAHEAD_READS * bytes).min(READAHEAD_BYTES_MAX);
         LoadedRead { log: Arc::downgrade(self), request: *request, version, outcome, readahead_bytes }
@@ -132,27 +131,23 @@ impl PartitionLog {
     /// Blocks on disk I/O.
     pub fn read_ahead(&self, offset: i64, bytes: u64) {
         let state = self.lock();
-        let Some(hint) = state.hints.iter().find(|hint| hint.offset == offset).copied() else { return };
+        let Some(hint) = state.reads.ended_at(offset) else { return };
         let sealed = state.sealed_index(hint.segment).and_then(|at| state.stored_sealed(at));
         let (end, version) =
-            (sealed.unwrap_or(state.stored_active()).size.min(hint.position + bytes), state.version);
+            (sealed.unwrap_or(state.stored_active()).size.min(hint.position + bytes), state.reads.version());
         drop(state);
         if let Ok(file) = self.segment_file(hint.segment, OpenMode::Read)
             && let Err(fault) = verify_crcs(&*file, hint.position, end, self.epoch_check())
         {
             self.damage_since(version, fault.into_error(&self.segment_path(hint.segment)));
         }
-        self.note_loaded(offset);
+        self.lock().reads.note_loaded(offset);
     }
 
     /// Returns whether a read at `offset` must not even try the page cache. Each miss makes the kernel read ahead, so a fetch
     /// of many partitions would fill the disk's queue ahead of the producers' fsyncs.
     pub(super) fn must_load(&self, offset: i64) -> bool {
-        self.lock().hints.iter().any(|hint| hint.is_cold && hint.offset == offset) && self.has_recent_fsync()
-    }
-
-    fn note_loaded(&self, offset: i64) {
-        self.lock().hints.iter_mut().for_each(|hint| hint.is_cold &= hint.offset != offset);
+        self.lock().reads.is_cold(offset) && self.has_recent_fsync()
     }
 
     #[inline]
@@ -167,7 +162,7 @@ impl PartitionLog {
     /// Returns a value that changes when batches are replaced or truncated.
     fn contents_version(&self) -> [u64; 2] {
         let state = self.lock();
-        [state.version, state.truncations]
+        [state.reads.version(), state.truncations]
     }
 
     /// Returns a segment's file or index for a read. Must not be called under the state lock.

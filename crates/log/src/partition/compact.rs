@@ -205,7 +205,7 @@ impl PartitionLog {
         }
         {
             let mut state = self.lock();
-            state.forget_hints();
+            state.reads.invalidate();
             for segment in old {
                 for kind in [FileKind::Log, FileKind::Index] {
                     self.shared.files.forget(self.file_key(segment.base, kind));
@@ -239,7 +239,7 @@ impl PartitionLog {
         };
         let finished = exchanged.and_then(|()| finish());
         // Also after an error, so that readers that saw the intermediate state retry. A missing index is rebuilt then.
-        self.lock().forget_hints();
+        self.lock().reads.invalidate();
         self.lock().damage.on_rewrite(|range| old.iter().any(|segment| segment.base == range.segment));
         // Readers must see the same data from memory as from the files.
         if let Some(last) = old.last() {

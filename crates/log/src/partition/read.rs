@@ -4,11 +4,11 @@ use bytes::BytesMut;
 use chronik_base::{Capacity, Chunk};
 use chronik_records::BatchHeader;
 
+use super::PartitionLog;
 use super::cached::{ReadMode, would_block};
 use super::segments::StoredSegment;
 use super::state::{ReadHint, TailBatch};
 use super::verify::follows;
-use super::{LogState, PartitionLog};
 use crate::disk::{DiskFile, OpenMode};
 use crate::error::{LogError, OffsetOutOfRange, ReadError};
 use crate::files::FileKind;
@@ -107,7 +107,7 @@ impl PartitionLog {
                     (Some(segment), read)
                 }
             };
-            if read.is_err() || self.lock().version != version {
+            if read.is_err() || self.lock().reads.version() != version {
                 if mode.is_cached() {
                     return Err(would_block().into());
                 }
@@ -154,7 +154,7 @@ impl PartitionLog {
             }
             let first = first.map_err(|e| self.damage_since(version, e))?;
             let first = first.map_or(log_start, |first| first.min(log_start));
-            self.lock().first_offset = Some((first, (log_start, version)));
+            self.lock().reads.note_first_offset(first, log_start, version);
             return Ok(first);
         }
     }
@@ -175,7 +175,7 @@ impl PartitionLog {
         if start == state.stored.segment || state.sealed_index(start).is_some() {
             return Some(start);
         }
-        state.first_offset.filter(|(_, of)| *of == (start, state.version)).map(|(first, _)| first)
+        state.reads.first_offset(start)
     }
 
     /// Returns the base offset of a segment's first batch that ends at or after `offset`.
@@ -190,7 +190,7 @@ impl PartitionLog {
     /// Returns whether the files were replaced since `version`. Waits for a swap in progress.
     pub(crate) fn changed_since(&self, version: u64) -> bool {
         let _io = self.lock_io();
-        self.lock().version != version
+        self.lock().reads.version() != version
     }
 
     /// Locates the data for a read from `offset`.
@@ -211,11 +211,14 @@ impl PartitionLog {
                 let batches = state.tail.read(offset, max_bytes, limit, at_least_one);
                 let source =
                     if batches.is_empty() { ReadLocation::Nothing } else { ReadLocation::Memory(batches) };
-                return Ok((source, state.version));
+                return Ok((source, state.reads.version()));
             }
             if offset >= state.stored.segment && state.stored.position > 0 {
                 let segment = state.stored_active();
-                return Ok((ReadLocation::Stored(segment, state.hint(offset, segment.base)), state.version));
+                return Ok((
+                    ReadLocation::Stored(segment, state.reads.hint(offset, segment.base)),
+                    state.reads.version(),
+                ));
             }
             if mode.is_cached() && !state.listed {
                 return Err(would_block());
@@ -228,11 +231,11 @@ impl PartitionLog {
         let after = state.sealed.partition_point(|s| s.base <= offset);
         // Retention has removed everything below the first segment, so start there.
         let source = match state.stored_sealed(after.saturating_sub(1)) {
-            Some(segment) => ReadLocation::Stored(segment, state.hint(offset, segment.base)),
+            Some(segment) => ReadLocation::Stored(segment, state.reads.hint(offset, segment.base)),
             None if state.stored.position > 0 => ReadLocation::Stored(state.stored_active(), None),
             None => ReadLocation::Nothing,
         };
-        Ok((source, state.version))
+        Ok((source, state.reads.version()))
     }
 
     /// Reads batches from a stored segment, never before byte `begin`. Returns `None` if it has none from `offset` on.
@@ -312,8 +315,8 @@ impl PartitionLog {
             let is_cold = file.has_cold_backlog(start..end, segment.size);
             let mut state = self.lock();
             // The position is meaningless if the segments were replaced meanwhile.
-            if state.version == version {
-                state.remember(ReadHint {
+            if state.reads.version() == version {
+                state.reads.remember(ReadHint {
                     from: offset,
                     is_cold,
                     offset: next_offset,
@@ -437,37 +440,5 @@ impl PartitionLog {
 fn take_small(small: &mut BytesMut, chunks: &mut Vec<Chunk>) {
     if !small.is_empty() {
         chunks.push(Chunk::Bytes(std::mem::take(small).freeze()));
-    }
-}
-
-impl LogState {
-    /// Returns the position at which an earlier read ended, if it matches `offset`.
-    fn hint(&self, offset: i64, segment: i64) -> Option<u64> {
-        let found = self.hints.iter().find(|h| h.offset == offset && h.segment == segment && h.position > 0);
-        found.map(|h| h.position)
-    }
-
-    fn remember(&mut self, hint: ReadHint) {
-        /// Two for each reader: where its last read began, and where it ended.
-        const KEPT: Capacity = Capacity::new(64, 1);
-        // A read is repeated after its load, and while its fetch waits for more.
-        if self.hint(hint.offset, hint.segment) == Some(hint.position) {
-            return;
-        }
-        // A fast reader replaces its own hints, not those of the others.
-        if let Some(passed) = self.hints.iter().find(|last| last.offset == hint.from).map(|last| last.from) {
-            self.hints.retain(|old| old.offset != passed);
-        }
-        if self.hints.len() == KEPT.get() {
-            self.hints.remove(0);
-        }
-        self.hints.push(hint);
-    }
-
-    /// Clears the read hints, because the files are changing.
-    pub(crate) fn forget_hints(&mut self) {
-        self.hints.clear();
-        self.checked.clear();
-        self.version += 1;
     }
 }

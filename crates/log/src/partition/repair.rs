@@ -166,7 +166,7 @@ impl PartitionLog {
                 let _io = self.lock_io();
                 let mut state = self.lock();
                 state.damage.on_repair(range);
-                state.forget_hints();
+                state.reads.invalidate();
                 let is_whole = !state.damage.concerns(range.segment);
                 drop(state);
                 if is_whole {

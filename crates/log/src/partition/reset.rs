@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering;
 use super::epochs::LeaderEpochCache;
 use super::state::{ActiveSegment, PendingTruncation};
 use super::{PartitionLog, StoredEnd};
-
 use crate::error::{AppendError, LogError, OffsetOutOfRange};
 use crate::fault::StorageFault;
 use crate::producers::PartitionProducers;
@@ -136,7 +135,7 @@ impl PartitionLog {
         state.reset_offset = Some(offset);
         state.offline = None;
         state.damage.on_rewrite(|_| true);
-        state.forget_hints();
+        state.reads.invalidate();
         for location in [&self.log_start, &self.log_end, &self.written, &self.flushed] {
             location.store(offset, Ordering::Release);
         }

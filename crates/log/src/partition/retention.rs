@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use super::state::TailBatch;
 use super::{LogState, PartitionLog, StoredEnd};
-
 use crate::error::{AppendError, LogError};
 use crate::producers::idle::forget_producers;
 use crate::queue::QueueItem;
@@ -199,7 +198,7 @@ impl PartitionLog {
             state.dirty_segments.retain(|s| gone.binary_search_by_key(s, |g| g.base).is_err());
             state.new_segments.retain(|s| gone.binary_search_by_key(s, |g| g.base).is_err());
             if !gone.is_empty() {
-                state.forget_hints();
+                state.reads.invalidate();
                 let first = state.sealed.first().map_or(state.stored.segment, |first| first.base);
                 state.damage.forget_before(first);
             }

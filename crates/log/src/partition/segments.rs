@@ -211,7 +211,7 @@ impl PartitionLog {
         if state.stored.position > 0 {
             all.push(state.stored_active());
         }
-        Ok((all, state.version))
+        Ok((all, state.reads.version()))
     }
 
     /// Runs a lookup on a stored segment's index, rebuilding the index if it is missing or corrupt.

@@ -54,7 +54,7 @@ impl PartitionLog {
             let (segments, version) = self.stored_segments()?;
             let result = lookup(&segments);
             attempts += 1;
-            let suspicious = result.is_err() || self.lock().version != version;
+            let suspicious = result.is_err() || self.lock().reads.version() != version;
             if attempts < ATTEMPTS && suspicious && self.changed_since(version) {
                 continue;
             }

@@ -5,7 +5,6 @@ use std::sync::atomic::Ordering;
 
 use super::state::PendingTruncation;
 use super::{LogState, PartitionLog, StoredEnd};
-
 use crate::disk::OpenMode;
 use crate::entry::TruncationPoint;
 use crate::error::{AppendError, LogError};
@@ -216,7 +215,7 @@ impl PartitionLog {
         state.files_truncated = true;
         state.settled_segment = state.settled_segment.min(point.segment);
         // A read that started since `settle` still has the old sizes, and must not report the shorter file as corrupt.
-        state.forget_hints();
+        state.reads.invalidate();
         state.sealed = sealed;
         state.stored = StoredEnd {
             end: point.end,
@@ -242,7 +241,7 @@ impl PartitionLog {
         state.whole_to = -1;
         state.knows_later_files = false;
         state.damage.on_rewrite(|range| range.next_offset > end);
-        state.forget_hints();
+        state.reads.invalidate();
         let last = state.active.segment;
         state.dirty_segments.retain(|s| *s <= last);
         state.new_segments.retain(|s| *s <= last);

@@ -1,29 +1,15 @@
 //! Verifies on first read, once per process, that a stored segment's batches are contiguous up to its end. A CRC covers
 //! neither a batch's offset nor missing batches.
 
+use super::PartitionLog;
 use super::cached::ReadFile;
 use super::segments::StoredSegment;
-use super::state::TailBatch;
-use super::{LogState, PartitionLog};
+use super::state::{CheckedPart, TailBatch};
 use crate::disk::DiskFile;
 use crate::error::LogError;
 use crate::segment::Scanner;
-use chronik_base::Capacity;
+
 use chronik_records::{BatchHeader, HEADER_SIZE};
-
-/// Number of verified parts tracked per segment, and so of readers that can scan it concurrently.
-const PARTS: Capacity = Capacity::new(8, 1);
-
-/// A verified, contiguous part of a segment.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct CheckedPart {
-    from: u64,
-    to: u64,
-    /// Base offset of its first batch.
-    first: i64,
-    /// Offset after its last batch.
-    next: i64,
-}
 
 impl PartitionLog {
     /// Returns a check of the leader epochs of consecutive batches, which no CRC covers. A follower would adopt a raised
@@ -79,7 +65,7 @@ impl PartitionLog {
         next_offset: i64,
     ) -> Result<(), LogError> {
         let (mut at, mut expected) = (from, segment.base);
-        if let Some(known) = self.lock().checked_part(segment.base, from) {
+        if let Some(known) = self.lock().reads.checked_part(segment.base, from) {
             if to <= known.to {
                 return Ok(());
             }
@@ -108,8 +94,8 @@ impl PartitionLog {
         }
         if let Some(part) = part {
             let mut state = self.lock();
-            if state.version == version {
-                state.note_checked(segment.base, part).map_err(|what| bad(to, what))?;
+            if state.reads.version() == version {
+                state.reads.note_checked(segment.base, part).map_err(|what| bad(to, what))?;
             }
         }
         Ok(())
@@ -153,81 +139,4 @@ pub(crate) fn follows(header: &BatchHeader, expected: i64) -> Result<(), String>
         return Err(format!("batch has base offset {}, expected at least {expected}", header.base_offset));
     }
     Ok(())
-}
-
-impl LogState {
-    /// Returns the verified part of a segment that contains or ends at a position.
-    fn checked_part(&self, segment: i64, at: u64) -> Option<CheckedPart> {
-        self.checked.get(&segment)?.iter().find(|p| p.from <= at && at <= p.to).copied()
-    }
-
-    /// Records a verified part, merging it with adjacent ones. Fails if their offsets are inconsistent.
-    fn note_checked(&mut self, segment: i64, mut part: CheckedPart) -> Result<(), String> {
-        let parts = self.checked.entry(segment).or_default();
-        let mut kept = Vec::with_capacity(parts.len() + 1);
-        for known in parts.drain(..) {
-            if known.to < part.from || part.to < known.from {
-                kept.push(known);
-                continue;
-            }
-            let parts_ways = known.to == part.from && part.first < known.next
-                || part.to == known.from && known.first < part.next;
-            if parts_ways {
-                return Err(format!(
-                    "adjacent batches have inconsistent offsets {}..{} and {}..{}",
-                    known.first, known.next, part.first, part.next
-                ));
-            }
-            if known.from < part.from {
-                (part.from, part.first) = (known.from, known.first);
-            }
-            if known.to > part.to {
-                (part.to, part.next) = (known.to, known.next);
-            }
-        }
-        kept.push(part);
-        if kept.len() > PARTS.get() {
-            let shortest = (0..kept.len()).min_by_key(|i| kept.get(*i).map(|p| p.to - p.from));
-            kept.remove(shortest.unwrap_or(0));
-        }
-        *parts = kept;
-        Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use std::sync::Arc;
-
-    fn part(from: u64, to: u64) -> CheckedPart {
-        CheckedPart { from, to, first: from as i64, next: to as i64 }
-    }
-
-    #[test]
-    fn parts_grow_together() {
-        let mut state = LogState::empty(Arc::default(), 0);
-        state.note_checked(0, part(100, 200)).unwrap();
-        state.note_checked(0, part(300, 400)).unwrap();
-        assert_eq!(state.checked_part(0, 250), None);
-        assert_eq!(state.checked_part(0, 200), Some(part(100, 200)));
-        state.note_checked(0, part(200, 300)).unwrap();
-        assert_eq!(state.checked_part(0, 250), Some(part(100, 400)));
-        assert_eq!(state.checked_part(1, 250), None);
-        // The next batches are not contiguous.
-        assert!(state.note_checked(0, CheckedPart { first: 399, ..part(400, 500) }).is_err());
-        assert!(state.note_checked(7, part(0, 10)).is_ok());
-        assert!(state.note_checked(7, CheckedPart { first: 10, ..part(10, 20) }).is_ok());
-    }
-
-    #[test]
-    fn parts_are_bounded() {
-        let mut state = LogState::empty(Arc::default(), 0);
-        state.note_checked(0, part(0, 50)).unwrap();
-        for i in 1..100 {
-            state.note_checked(0, part(i * 100, i * 100 + 1)).unwrap();
-        }
-        assert_eq!(state.checked.get(&0).map(Vec::len), Some(PARTS.get()));
-        assert_eq!(state.checked_part(0, 20), Some(part(0, 50)));
-    }
 }

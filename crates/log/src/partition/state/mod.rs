@@ -1,15 +1,15 @@
 //! The state guarded by a partition's lock.
 
+mod read_cache;
 mod tail;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::damage::KnownDamage;
 use super::epochs::LeaderEpochCache;
 use super::manifest::ManifestState;
 use super::producer_ids::ProducerIdOwners;
-use super::verify::CheckedPart;
 use crate::entry::{JournalPosition, PartitionDefinition};
 use crate::error::LogError;
 use crate::ids::PartitionKey;
@@ -19,6 +19,8 @@ use crate::policy::PartitionLoad;
 use crate::producers::PartitionProducers;
 use crate::queue::QueueMark;
 use crate::segment::Sealed;
+use read_cache::ReadCache;
+pub(crate) use read_cache::{CheckedPart, ReadHint};
 use tail::LogTail;
 pub(crate) use tail::TailBatch;
 
@@ -47,18 +49,6 @@ pub(crate) struct StoredEnd {
     pub(crate) applied: JournalPosition,
     /// Whether the index lacks the segment's earlier batches and must be rebuilt.
     pub(crate) reindex: bool,
-}
-
-/// The position at which a sequential reader will resume.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct ReadHint {
-    /// The offset at which the read began.
-    pub(crate) from: i64,
-    /// Whether the reader drains a backlog from the disk, and its next read has not been loaded.
-    pub(crate) is_cold: bool,
-    pub(crate) offset: i64,
-    pub(crate) segment: i64,
-    pub(crate) position: u64,
 }
 
 /// A truncation in progress. Its entry is in the journal or may still get there, so after an error it must be completed
@@ -136,15 +126,7 @@ pub(crate) struct LogState {
     pub(crate) settled_segment: i64,
     /// The value of `settled_segment` once the checkpoint in progress completes.
     pub(crate) storing_segment: i64,
-    /// Incremented when segment files are replaced or truncated.
-    pub(crate) version: u64,
-    /// The last result of [`PartitionLog::first_offset`](super::PartitionLog::first_offset), for a log start offset and
-    /// a version.
-    pub(crate) first_offset: Option<(i64, (i64, u64))>,
-    /// The parts of segments that reads have verified, by base offset.
-    pub(crate) checked: BTreeMap<i64, Vec<CheckedPart>>,
-    /// Where recent segment reads ended, most recent last.
-    pub(crate) hints: Vec<ReadHint>,
+    pub(crate) reads: ReadCache,
     /// The cleaner's progress.
     pub(crate) cleaned: super::compact::CleanerProgress,
     /// After a failure, the cleaner skips the log until this wall clock time, in milliseconds.
@@ -199,10 +181,7 @@ impl LogState {
             folder_flushed: false,
             settled_segment: i64::MIN,
             storing_segment: i64::MIN,
-            version: 0,
-            first_offset: None,
-            checked: BTreeMap::new(),
-            hints: Vec::new(),
+            reads: ReadCache::default(),
             cleaned: super::compact::CleanerProgress::default(),
             set_aside_until_ms: i64::MIN,
             truncations: 0,
