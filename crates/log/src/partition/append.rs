@@ -181,7 +181,7 @@ impl PartitionLog {
                 || i64::from(header.record_count) <= i64::from(header.last_offset_delta);
             self.push(&mut state, &header, &bytes, now_ms, is_history)?;
             if lacks_records {
-                state.forget_deletions(header.next_offset());
+                state.compaction.forget_deletions(header.next_offset());
             }
             let first = appended.map_or(header.base_offset, |a| a.base_offset);
             appended = Some(LogAppendInfo {

@@ -11,21 +11,6 @@ use crate::files::FileKind;
 use crate::index::{self, IndexCursor};
 use crate::segment::{Scanner, Sealed};
 
-/// How far a log is compacted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct CleanerProgress {
-    /// Each key occurs at most once below this offset.
-    pub(crate) to: i64,
-    /// When the first tombstone may be removed, in milliseconds since the Unix epoch.
-    pub(crate) horizon_ms: i64,
-}
-
-impl Default for CleanerProgress {
-    fn default() -> Self {
-        Self { to: 0, horizon_ms: i64::MAX }
-    }
-}
-
 /// The cleanable part of a log.
 pub(crate) struct CleanableRange {
     /// The cleanable segments, oldest first.
@@ -47,12 +32,19 @@ impl PartitionLog {
     pub(crate) fn cleanable_range(self: &Arc<Self>, now_ms: i64) -> Result<Option<CleanableRange>, LogError> {
         let (options, cleaned, settled_segment, truncations, in_memory_since) = {
             let state = self.lock();
-            let is_left_alone = state.deleted || state.offline.is_some() || now_ms < state.set_aside_until_ms;
+            let is_left_alone =
+                state.deleted || state.offline.is_some() || state.compaction.is_set_aside(now_ms);
             if !state.options.cleanup.compact || is_left_alone {
                 return Ok(None);
             }
             let in_memory_since = state.tail.unspilled().next().map(|first| first.max_timestamp);
-            (state.options.clone(), state.cleaned, state.settled_segment, state.truncations, in_memory_since)
+            (
+                state.options.clone(),
+                state.compaction.cleaned(),
+                state.settled_segment,
+                state.truncations,
+                in_memory_since,
+            )
         };
         let late = |first: i64| {
             options.max_compaction_lag_ms < i64::MAX
@@ -150,7 +142,7 @@ impl PartitionLog {
     fn lacks_its_end(&self) -> Result<bool, LogError> {
         let end = {
             let state = self.lock();
-            let is_seen = state.whole_to == state.end || !state.tail.is_empty();
+            let is_seen = state.compaction.is_whole_to(state.end) || !state.tail.is_empty();
             if is_seen || state.end == self.log_start_offset() {
                 return Ok(false);
             }
@@ -166,7 +158,7 @@ impl PartitionLog {
             reached = header.next_offset();
         }
         if reached >= end {
-            self.lock().whole_to = end;
+            self.lock().compaction.note_whole_to(end);
         }
         Ok(reached < end)
     }

@@ -72,7 +72,7 @@ impl LogState {
         self.is_configured
             && !self.options.cleanup.compact
             && !self.options.may_have_gaps
-            && self.cleaned.to == 0
+            && self.compaction.cleaned().to == 0
     }
 
     fn is_manifest_due(&self) -> bool {

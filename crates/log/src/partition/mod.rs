@@ -46,7 +46,7 @@ pub(crate) use aborted::AbortedRanges;
 pub use aborted::AbortedTransaction;
 pub use append::LogAppendInfo;
 pub use cached::{LoadedRead, ReadOutcome, ReadRequest};
-pub(crate) use compact::{CleanableRange, CleanerProgress};
+pub(crate) use compact::CleanableRange;
 pub use damage::DamagedRange;
 pub(crate) use damage::RANGES_MAX;
 pub(crate) use manifest::ACCEPT_LOSS;
@@ -55,6 +55,7 @@ pub use read::ReadPlan;
 pub use repair::Patch;
 pub(crate) use segments::StoredSegment;
 pub(crate) use shared::{Housekeeper, LogShared};
+pub(crate) use state::CleanerProgress;
 use state::{LogState, StoredEnd};
 pub use times::TimestampAndOffset;
 
@@ -256,7 +257,7 @@ impl PartitionLog {
     /// Returns the compaction progress: the offset below which each key occurs once, and when the first tombstone there
     /// may be removed, in milliseconds since the Unix epoch. One of them changes whenever cleaning removes records.
     pub fn cleaned(&self) -> (i64, i64) {
-        let cleaned = self.lock().cleaned;
+        let cleaned = self.lock().compaction.cleaned();
         (cleaned.to, cleaned.horizon_ms)
     }
 
@@ -267,7 +268,7 @@ impl PartitionLog {
     /// reappear. The value is conservative: after a restart it is the log end offset.
     pub fn deletions_forgotten_to(&self) -> i64 {
         let state = self.lock();
-        if state.options.cleanup.compact { state.deletions_forgotten_to } else { i64::MIN }
+        if state.options.cleanup.compact { state.compaction.deletions_forgotten_to() } else { i64::MIN }
     }
 
     /// Returns the current options.

@@ -9,7 +9,6 @@ use chronik_records::{Batch, BatchHeader};
 use super::epochs::LeaderEpochCache;
 
 use super::{PartitionLog, StoredEnd};
-
 use crate::decision::{LogCoverage, RecoveryAction, RecoveryFinding, decide};
 use crate::disk::OpenMode;
 use crate::error::LogError;
@@ -202,8 +201,7 @@ impl PartitionLog {
         }
         state.sealed = sealed;
         state.listed = true;
-        state.forget_deletions(end);
-        state.whole_to = -1;
+        state.compaction.on_recovery(end);
         state.knows_later_files = false;
         self.mark_dirty(&mut state);
         self.log_start.fetch_max(first, Ordering::AcqRel);

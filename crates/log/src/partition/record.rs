@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::SHORT_SEGMENT;
 use super::epochs::LeaderEpochCache;
 use super::manifest::ManifestState;
-use super::{LogShared, LogState, PartitionLog, StoredEnd};
+use super::{CleanerProgress, LogShared, LogState, PartitionLog, StoredEnd};
 use crate::checkpoint::PartitionCheckpoint;
 use crate::disk::{OpenMode, flush};
 use crate::error::LogError;
@@ -97,8 +97,8 @@ impl PartitionLog {
                 index: stored.index,
                 sealed_bytes: stored.sealed_bytes,
                 applied: stored.applied,
-                cleaned_to: state.cleaned.to,
-                cleaned_horizon_ms: state.cleaned.horizon_ms,
+                cleaned_to: state.compaction.cleaned().to,
+                cleaned_horizon_ms: state.compaction.cleaned().horizon_ms,
                 epochs: state.epochs.entries().iter().copied().filter(|e| e.1 < stored.end).collect(),
                 producers,
                 transactions,
@@ -140,10 +140,8 @@ impl PartitionLog {
             .as_ref()
             .is_some_and(|why| why.contains(&format!("{} {SHORT_SEGMENT}", log_name(r.segment))));
         state.offline = r.offline.filter(|_| !was_short).map(Into::into);
-        state.cleaned.to = r.cleaned_to;
-        state.cleaned.horizon_ms = r.cleaned_horizon_ms;
-        state.forget_deletions(r.end);
-        state.whole_to = -1;
+        state.compaction.set_cleaned(CleanerProgress { to: r.cleaned_to, horizon_ms: r.cleaned_horizon_ms });
+        state.compaction.on_recovery(r.end);
         let log = Self::new(shared.clone(), key, r.log_start, state);
         log.settle_transactions();
         if was_short {

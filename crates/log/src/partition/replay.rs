@@ -97,7 +97,7 @@ impl PartitionLog {
             self.publish_unstable(&mut state);
         }
         state.applied = applied;
-        state.forget_deletions(header.next_offset());
+        state.compaction.forget_deletions(header.next_offset());
         for offset in [&self.log_end, &self.written, &self.flushed] {
             offset.store(state.end, Ordering::Release);
         }

@@ -124,10 +124,8 @@ impl PartitionLog {
         state.knows_later_files = false;
         state.epochs = LeaderEpochCache::default();
         state.producers = PartitionProducers::default();
-        state.cleaned = Default::default();
+        state.compaction.on_reset(offset);
         state.truncations += 1;
-        state.deletions_forgotten_to = i64::MIN;
-        state.whole_to = offset;
         state.dirty_segments.clear();
         state.new_segments.clear();
         state.files_truncated = true;

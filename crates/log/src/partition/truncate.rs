@@ -236,9 +236,8 @@ impl PartitionLog {
         state.epochs.truncate(end);
         state.producers.truncate(end);
         state.producers.advance_start(self.log_start_offset());
-        state.cleaned.to = state.cleaned.to.min(end);
+        state.compaction.on_truncation(end);
         state.truncations += 1;
-        state.whole_to = -1;
         state.knows_later_files = false;
         state.damage.on_rewrite(|range| range.next_offset > end);
         state.reads.invalidate();

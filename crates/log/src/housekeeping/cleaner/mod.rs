@@ -156,7 +156,7 @@ impl Cleaner {
         let mut best: Option<(Arc<PartitionLog>, CleanableRange)> = None;
         let mut uncleanable = 0;
         for partition in self.partitions.all() {
-            uncleanable += u64::from(now_ms < partition.lock().set_aside_until_ms);
+            uncleanable += u64::from(partition.lock().compaction.is_set_aside(now_ms));
             match partition.cleanable_range(now_ms) {
                 Ok(Some(cleanable_range)) => {
                     let rank = |d: &CleanableRange| (d.due, d.ratio);
@@ -192,7 +192,7 @@ impl Cleaner {
         let (cleaned_to, producers, epoch_starts) = {
             let state = partition.lock();
             let epoch_starts = state.epochs.entries().iter().map(|(_, start)| *start).collect();
-            (state.cleaned.to, state.producers.anchors(end), epoch_starts)
+            (state.compaction.cleaned().to, state.producers.anchors(end), epoch_starts)
         };
         let Some(keys) = OffsetMap::read(partition, cleanable_range, cleaned_to, &mut throttle)? else {
             return Ok(false);
@@ -262,7 +262,7 @@ impl Cleaner {
             if last_deletion >= 0 {
                 // A replica that starts copying from now on sees this offset. One that started during the round may
                 // miss tombstones that it needs.
-                partition.lock().forget_deletions(last_deletion + 1);
+                partition.lock().compaction.forget_deletions(last_deletion + 1);
                 if self.listener.copied_from(partition) <= last_deletion {
                     output.abandon();
                     return Ok(false);
@@ -284,7 +284,7 @@ impl Cleaner {
             if state.truncations != cleanable_range.truncations {
                 return Ok(false);
             }
-            state.cleaned = cleaned;
+            state.compaction.set_cleaned(cleaned);
             partition.mark_dirty(&mut state);
         }
         tracing::info!(partition = %partition.key(), bytes_before = before, bytes_after = after, offset = cleaned.to, "log cleaner compacted partition");
@@ -294,6 +294,6 @@ impl Cleaner {
 
 /// Skips an uncleanable log for a while.
 fn set_aside(partition: &PartitionLog, now_ms: i64, error: &LogError) {
-    partition.lock().set_aside_until_ms = now_ms.saturating_add(SET_ASIDE_MS);
+    partition.lock().compaction.set_aside(now_ms.saturating_add(SET_ASIDE_MS));
     tracing::warn!(partition = %partition.key(), %error, retry_minutes = SET_ASIDE_MS / 60_000, "log cleaner failed to compact partition; the log grows until a retry succeeds");
 }

@@ -1,5 +1,6 @@
 //! The state guarded by a partition's lock.
 
+mod compaction;
 mod read_cache;
 mod tail;
 
@@ -19,6 +20,8 @@ use crate::policy::PartitionLoad;
 use crate::producers::PartitionProducers;
 use crate::queue::QueueMark;
 use crate::segment::Sealed;
+pub(crate) use compaction::CleanerProgress;
+use compaction::CompactionState;
 use read_cache::ReadCache;
 pub(crate) use read_cache::{CheckedPart, ReadHint};
 use tail::LogTail;
@@ -127,16 +130,9 @@ pub(crate) struct LogState {
     /// The value of `settled_segment` once the checkpoint in progress completes.
     pub(crate) storing_segment: i64,
     pub(crate) reads: ReadCache,
-    /// The cleaner's progress.
-    pub(crate) cleaned: super::compact::CleanerProgress,
-    /// After a failure, the cleaner skips the log until this wall clock time, in milliseconds.
-    pub(crate) set_aside_until_ms: i64,
+    pub(crate) compaction: CompactionState,
     /// Number of truncations and resets.
     pub(crate) truncations: u64,
-    /// See [`PartitionLog::deletions_forgotten_to`](super::PartitionLog::deletions_forgotten_to).
-    pub(crate) deletions_forgotten_to: i64,
-    /// The log end offset at which the last batch was last verified to reach the log end.
-    pub(crate) whole_to: i64,
     /// See [`PartitionLog::set_uploaded`](super::PartitionLog::set_uploaded).
     pub(crate) uploaded: i64,
 }
@@ -182,18 +178,10 @@ impl LogState {
             settled_segment: i64::MIN,
             storing_segment: i64::MIN,
             reads: ReadCache::default(),
-            cleaned: super::compact::CleanerProgress::default(),
-            set_aside_until_ms: i64::MIN,
+            compaction: CompactionState::new(start),
             truncations: 0,
-            deletions_forgotten_to: i64::MIN,
-            whole_to: start,
             uploaded: 0,
         }
-    }
-
-    /// Records that tombstones below `offset` may have been removed without a trace.
-    pub(crate) fn forget_deletions(&mut self, offset: i64) {
-        self.deletions_forgotten_to = self.deletions_forgotten_to.max(offset);
     }
 
     /// Fails if the log can't be used.
