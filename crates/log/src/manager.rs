@@ -443,8 +443,9 @@ pub(crate) mod tests {
         manager.checkpoint().unwrap();
         {
             let mut state = log.lock();
-            state.stored.index.max_timestamp = -1;
-            state.stored.reindex = true;
+            let mut stored = *state.segments.stored();
+            (stored.index.max_timestamp, stored.reindex) = (-1, true);
+            state.segments.extend(stored, Vec::new());
             log.mark_dirty(&mut state);
         }
         (folder, manager, log)

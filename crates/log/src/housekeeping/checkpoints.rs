@@ -158,9 +158,7 @@ impl Housekeeping {
         let bytes = file.write(&*self.shared.disk, block, all).map_err(LogError::io("write", path))?;
         count(&self.shared.counters.checkpoint_bytes, bytes);
         for partition in partitions {
-            let mut state = partition.lock();
-            state.settled_segment = state.storing_segment;
-            drop(state);
+            partition.lock().segments.complete_checkpoint();
             partition.update_manifest();
         }
         Ok(())
@@ -309,7 +307,7 @@ mod tests {
         log.spill().unwrap();
         log.delete();
         manager.house.checkpoint_one(&log).unwrap();
-        assert_eq!(log.lock().dirty_segments, [0]);
+        assert_eq!(log.lock().segments.fsyncs.take_written(), [0]);
     }
 
     /// As on a follower when the leader of all these partitions stops.

@@ -109,7 +109,7 @@ impl Housekeeping {
             let spilled = self.check_spill(log, log.spill_piece(most))?;
             pass.spilled += spilled;
             self.journal.check_relief();
-            if spilled == 0 || log.lock().stored.end >= end {
+            if spilled == 0 || log.lock().segments.stored().end >= end {
                 return Some(());
             }
         }
@@ -203,10 +203,10 @@ mod tests {
     #[test]
     fn a_partly_spilled_log_keeps_its_journal_position() {
         let (_folder, house, logs) = without_threads(1);
-        let (log, before) = (&logs[0], logs[0].lock().stored.applied);
+        let (log, before) = (&logs[0], logs[0].lock().segments.stored().applied);
         fill(&house, log, 40_000);
         log.spill_piece(10_000).unwrap();
-        let stored = log.lock().stored;
+        let stored = *log.lock().segments.stored();
         assert_eq!((stored.end, stored.applied), (4, before));
     }
 }

@@ -203,7 +203,7 @@ impl PartitionLog {
             let state = self.lock();
             let transactions = &state.producers.transactions;
             // A truncation below this offset rebuilds all transaction state.
-            let settled = transactions.forgotten_to().min(state.stored.end);
+            let settled = transactions.forgotten_to().min(state.segments.stored().end);
             if transactions.is_unsure() { Vec::new() } else { transactions.aborted.too_many(most, settled) }
         };
         let Some(file) = AbortedFile::of(&over).filter(|_| over.len() > most / 4) else { return Ok(()) };

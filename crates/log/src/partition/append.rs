@@ -377,7 +377,7 @@ impl LogState {
             self.active.created_ms = now_ms;
             self.leaves_segment = false;
             // Even if the file exists: a crashed run may have created it without fsyncing the directory.
-            self.new_segments.push(location.segment);
+            self.segments.fsyncs.note_directory_change(location.segment);
         }
         self.active.segment = location.segment;
         self.active.position = location.position + size;

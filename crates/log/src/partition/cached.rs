@@ -132,9 +132,8 @@ impl PartitionLog {
     pub fn read_ahead(&self, offset: i64, bytes: u64) {
         let state = self.lock();
         let Some(hint) = state.reads.ended_at(offset) else { return };
-        let sealed = state.sealed_index(hint.segment).and_then(|at| state.stored_sealed(at));
-        let (end, version) =
-            (sealed.unwrap_or(state.stored_active()).size.min(hint.position + bytes), state.reads.version());
+        let segment = state.segments.find_sealed(hint.segment).unwrap_or(state.segments.last());
+        let (end, version) = (segment.size.min(hint.position + bytes), state.reads.version());
         drop(state);
         if let Ok(file) = self.segment_file(hint.segment, OpenMode::Read)
             && let Err(fault) = verify_crcs(&*file, hint.position, end, self.epoch_check())

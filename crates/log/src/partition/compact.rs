@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::PartitionLog;
-use super::segments::StoredSegment;
+use super::StoredSegment;
 use crate::disk::OpenMode;
 use crate::error::LogError;
 use crate::files::FileKind;
@@ -41,7 +41,7 @@ impl PartitionLog {
             (
                 state.options.clone(),
                 state.compaction.cleaned(),
-                state.settled_segment,
+                state.segments.settled_base(),
                 state.truncations,
                 in_memory_since,
             )
@@ -179,8 +179,7 @@ impl PartitionLog {
         {
             let state = self.lock();
             state.usable()?;
-            let there = |s: &StoredSegment| state.sealed.iter().any(|k| k.base == s.base && k.size == s.size);
-            if !old.iter().all(there) {
+            if !state.segments.has_sealed(old) {
                 return Ok(false);
             }
         }
@@ -203,15 +202,7 @@ impl PartitionLog {
                     self.shared.files.forget(self.file_key(segment.base, kind));
                 }
             }
-            let max_timestamp = Some(index.max_timestamp);
-            let location = state.sealed.iter().position(|s| s.base == base).unwrap_or(0);
-            state.sealed.retain(|s| !old.iter().any(|o| o.base == s.base));
-            if size > 0 {
-                state.sealed.insert(location, Sealed { base, size, max_timestamp });
-            }
-            let gone: u64 = old.iter().map(|s| s.size).sum();
-            state.stored.sealed_bytes = state.stored.sealed_bytes.saturating_sub(gone) + size;
-            state.dirty_segments.retain(|s| !old.iter().any(|o| o.base == *s));
+            state.segments.replace(old, Sealed { base, size, max_timestamp: Some(index.max_timestamp) });
             self.mark_dirty(&mut state);
             self.recount(&state);
         }

@@ -6,7 +6,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Weak;
 
-use super::{LogState, PartitionLog, StoredSegment};
+use super::{PartitionLog, StoredSegment};
 use crate::error::LogError;
 use crate::files::FileKind;
 use crate::segment::parse_log_name;
@@ -157,14 +157,6 @@ impl KnownDamage {
     }
 }
 
-impl LogState {
-    /// Returns the first stored segment with a base offset of at least `base`.
-    pub(super) fn stored_from(&self, base: i64) -> Option<StoredSegment> {
-        let active = Some(self.stored_active()).filter(|active| active.base >= base && active.size > 0);
-        self.stored_sealed(self.sealed.partition_point(|sealed| sealed.base < base)).or(active)
-    }
-}
-
 impl PartitionLog {
     /// Handles the failure of a read, and returns the error to report.
     pub(crate) fn damage(&self, error: LogError) -> LogError {
@@ -287,13 +279,14 @@ impl PartitionLog {
         }
         let (mut state, log_start) = (self.lock(), self.log_start_offset());
         while let Some(&base) = state.damage.suspects.first() {
-            match state.stored_from(base).filter(|found| found.base == base && found.end > log_start) {
+            match state.segments.first_from(base).filter(|found| found.base == base && found.end > log_start)
+            {
                 Some(segment) => return Ok(Some((segment, state.damage.generation_of(segment.base)))),
                 None => state.damage.suspects.remove(&base),
             };
         }
         let FullCheck::Running(bases) = state.damage.full_check.clone() else { return Ok(None) };
-        let next = state.stored_from(bases.start).filter(|segment| segment.base < bases.end);
+        let next = state.segments.first_from(bases.start).filter(|segment| segment.base < bases.end);
         if next.is_none() {
             state.damage.full_check = FullCheck::ValidUntil(self.shared.clock.monotonic_ms() + CONFIRMED_MS);
         }
@@ -341,7 +334,7 @@ impl PartitionLog {
         self.lock().usable()?;
         self.ensure_listed()?;
         let state = self.lock();
-        Ok(state.stored_from(base).map(|segment| (segment, state.damage.generation_of(segment.base))))
+        Ok(state.segments.first_from(base).map(|segment| (segment, state.damage.generation_of(segment.base))))
     }
 
     /// Replaces a segment's known corrupt ranges with those that a scan has `found`. Returns false if the segment
@@ -350,7 +343,7 @@ impl PartitionLog {
         // Wait for any file change in progress.
         let _io = self.lock_io();
         let mut state = self.lock();
-        let is_there = state.stored_from(segment).is_some_and(|stored| stored.base == segment);
+        let is_there = state.segments.first_from(segment).is_some_and(|stored| stored.base == segment);
         if !is_there
             || state.deleted
             || state.truncating.is_some()

@@ -8,7 +8,7 @@ use std::io;
 use std::path::Path;
 
 use super::PartitionLog;
-use super::state::LogState;
+use super::state::{LogState, ManifestState};
 use crate::disk::{self, OpenMode};
 use crate::error::LogError;
 use crate::index::{ENTRY_SIZE, IndexEntry, SegmentIndex};
@@ -33,17 +33,6 @@ struct ManifestFindings {
     last_base: i64,
 }
 
-/// What is known about the manifest file.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ManifestState {
-    /// It does not exist, even after a power loss.
-    Absent,
-    /// It must be rewritten.
-    Unknown,
-    /// It has exactly this many of the first sealed segments.
-    Lists(usize),
-}
-
 fn encode<'a>(segments: impl IntoIterator<Item = &'a Sealed>) -> Vec<u8> {
     let mut bytes = Vec::new();
     for segment in segments {
@@ -61,12 +50,6 @@ fn decode(entry: &[u8]) -> Option<Sealed> {
 }
 
 impl LogState {
-    /// Returns the sealed segments that a checkpoint covers.
-    fn settled_segments(&self) -> &[Sealed] {
-        let count = self.sealed.partition_point(|segment| segment.base < self.settled_segment);
-        self.sealed.get(..count).unwrap_or_default()
-    }
-
     /// Returns whether the log was never compacted.
     fn is_contiguous(&self) -> bool {
         self.is_configured
@@ -76,9 +59,9 @@ impl LogState {
     }
 
     fn is_manifest_due(&self) -> bool {
-        let count = self.settled_segments().len();
+        let count = self.segments.settled().len();
         count > 0
-            && self.manifest != ManifestState::Lists(count)
+            && self.segments.manifest() != ManifestState::Lists(count)
             && self.truncating.is_none()
             && self.usable().is_ok()
     }
@@ -130,8 +113,8 @@ impl PartitionLog {
         found.sort_by_key(|segment| (segment.base, std::cmp::Reverse(segment.size)));
         found.dedup_by_key(|segment| segment.base);
         let is_complete = encode(&*found) == bytes;
-        self.lock().manifest =
-            if is_complete { ManifestState::Lists(found.len()) } else { ManifestState::Unknown };
+        let manifest = if is_complete { ManifestState::Lists(found.len()) } else { ManifestState::Unknown };
+        self.lock().segments.set_manifest(manifest);
         let entries = || bytes.chunks(ENTRY_BYTES).map(decode);
         let is_usable = !lost.is_empty() || entries().all(|entry| entry.is_some());
         let last_base = match bytes.trim_ascii() == ACCEPT_LOSS {
@@ -167,9 +150,9 @@ impl PartitionLog {
     fn infer_lost_segments(&self, found: &mut Vec<Sealed>, end: i64, names: &[String]) -> Vec<i64> {
         let state = self.lock();
         let is_contiguous = state.is_contiguous();
-        let present: u64 = found.iter().chain(&state.sealed).map(|segment| segment.size).sum();
+        let present: u64 = found.iter().chain(state.segments.sealed()).map(|segment| segment.size).sum();
         // If this is not the size of one segment, the repair copies the whole log.
-        let missing = state.stored.sealed_bytes.saturating_sub(present).min(i32::MAX as u64);
+        let missing = state.segments.stored().sealed_bytes.saturating_sub(present).min(i32::MAX as u64);
         drop(state);
         // With `flush=os`, a power loss can undo the log start offset of a retention that has removed segments.
         let is_start_durable = self.shared.options.flush == FlushMode::Disk;
@@ -225,7 +208,7 @@ impl PartitionLog {
         };
         let mut found = bases.iter().map(stat).collect::<Result<Vec<_>, LogError>>()?;
         let lost = self.apply_manifest(&mut found, bases.last().copied().unwrap_or(i64::MIN))?;
-        self.lock().manifest = ManifestState::Unknown;
+        self.lock().segments.set_manifest(ManifestState::Unknown);
         let first = found
             .iter()
             .rfind(|segment| segment.base <= self.log_start_offset())
@@ -244,7 +227,7 @@ impl PartitionLog {
     pub fn check_files(&self) {
         let is_due = {
             let state = self.lock();
-            !state.listed || state.is_manifest_due()
+            !state.segments.is_listed() || state.is_manifest_due()
         };
         if is_due && let Ok(housekeeper) = self.shared.housekeeper() {
             housekeeper.inspect(self.key);
@@ -253,7 +236,7 @@ impl PartitionLog {
 
     /// Adds the segments that a checkpoint covers. After a failure, the log's next checkpoint retries.
     pub(crate) fn update_manifest(&self) {
-        if matches!(self.lock().manifest, ManifestState::Lists(_)) {
+        if matches!(self.lock().segments.manifest(), ManifestState::Lists(_)) {
             self.notice_removal();
         }
         if !self.lock().is_manifest_due() {
@@ -274,8 +257,8 @@ impl PartitionLog {
         }
         let sealed = {
             let mut state = self.lock();
-            state.manifest = ManifestState::Unknown;
-            state.sealed.clone()
+            state.segments.set_manifest(ManifestState::Unknown);
+            state.segments.sealed().to_vec()
         };
         sealed
             .iter()
@@ -288,12 +271,13 @@ impl PartitionLog {
         if !state.is_manifest_due() {
             return Ok(());
         }
-        let count = state.settled_segments().len();
-        let listed = match std::mem::replace(&mut state.manifest, ManifestState::Unknown) {
+        let count = state.segments.settled().len();
+        let listed = match state.segments.manifest() {
             ManifestState::Lists(listed) if listed < count => listed,
             _ => 0,
         };
-        let bytes = encode(state.settled_segments().iter().skip(listed));
+        state.segments.set_manifest(ManifestState::Unknown);
+        let bytes = encode(state.segments.settled().iter().skip(listed));
         drop(state);
         let (disk, path) = (&*self.shared.disk, self.dir().join(MANIFEST));
         let written = match (listed * ENTRY_BYTES) as u64 {
@@ -303,7 +287,7 @@ impl PartitionLog {
             }
         };
         written.map_err(LogError::io("write", path))?;
-        self.lock().manifest = ManifestState::Lists(count);
+        self.lock().segments.set_manifest(ManifestState::Lists(count));
         Ok(())
     }
 
@@ -311,14 +295,14 @@ impl PartitionLog {
     /// I/O lock.
     pub(super) fn unlist_segments(&self, bases: impl std::ops::RangeBounds<i64>) -> Result<(), LogError> {
         let mut state = self.lock();
-        if state.manifest == ManifestState::Absent {
+        if state.segments.manifest() == ManifestState::Absent {
             return Ok(());
         }
-        state.manifest = ManifestState::Unknown;
+        state.segments.set_manifest(ManifestState::Unknown);
         // The entry of a lost segment is its only trace. The others are added again later.
         let is_kept =
             |segment: &&Sealed| !bases.contains(&segment.base) && state.damage.concerns(segment.base);
-        let kept = encode(state.settled_segments().iter().filter(is_kept));
+        let kept = encode(state.segments.settled().iter().filter(is_kept));
         drop(state);
         let (disk, dir) = (&*self.shared.disk, self.dir());
         let path = dir.join(MANIFEST);
@@ -332,7 +316,7 @@ impl PartitionLog {
         if disk.exists(&dir).map_err(LogError::io("stat", &dir))? {
             disk.remove(&path).and_then(|()| disk.sync_dir(&dir)).map_err(LogError::io("remove", path))?;
         }
-        self.lock().manifest = ManifestState::Absent;
+        self.lock().segments.set_manifest(ManifestState::Absent);
         Ok(())
     }
 }

@@ -53,9 +53,9 @@ pub(crate) use manifest::ACCEPT_LOSS;
 pub use producer_ids::PrincipalLookup;
 pub use read::ReadPlan;
 pub use repair::Patch;
-pub(crate) use segments::StoredSegment;
 pub(crate) use shared::{Housekeeper, LogShared};
 pub(crate) use state::CleanerProgress;
+pub(crate) use state::StoredSegment;
 use state::{LogState, StoredEnd};
 pub use times::TimestampAndOffset;
 
@@ -106,7 +106,7 @@ impl PartitionLog {
 
     fn new(shared: Arc<LogShared>, key: PartitionKey, log_start: i64, state: LogState) -> Self {
         let end = state.end;
-        let size = state.stored.sealed_bytes + state.stored.position;
+        let size = state.segments.bytes();
         let high_watermark = if shared.options.is_replicated { log_start } else { i64::MAX };
         Self {
             key,

@@ -5,8 +5,8 @@ use chronik_base::{Capacity, Chunk};
 use chronik_records::BatchHeader;
 
 use super::PartitionLog;
+use super::StoredSegment;
 use super::cached::{ReadMode, would_block};
-use super::segments::StoredSegment;
 use super::state::{ReadHint, TailBatch};
 use super::verify::follows;
 use crate::disk::{DiskFile, OpenMode};
@@ -163,7 +163,7 @@ impl PartitionLog {
     pub fn known_first_offset(&self) -> Option<i64> {
         let state = self.lock();
         let start = self.log_start_offset();
-        if start >= state.stored.end || state.tail.reaches_back_to(start) {
+        if start >= state.segments.stored().end || state.tail.reaches_back_to(start) {
             return Some(
                 state
                     .tail
@@ -172,7 +172,7 @@ impl PartitionLog {
                     .map_or(start, |batch| batch.base_offset.min(start)),
             );
         }
-        if start == state.stored.segment || state.sealed_index(start).is_some() {
+        if start == state.segments.stored().segment || state.segments.find_sealed(start).is_some() {
             return Some(start);
         }
         state.reads.first_offset(start)
@@ -207,20 +207,20 @@ impl PartitionLog {
             if mode != ReadMode::Repair || state.deleted {
                 state.usable()?;
             }
-            if offset >= state.stored.end || state.tail.reaches_back_to(offset) {
+            if offset >= state.segments.stored().end || state.tail.reaches_back_to(offset) {
                 let batches = state.tail.read(offset, max_bytes, limit, at_least_one);
                 let source =
                     if batches.is_empty() { ReadLocation::Nothing } else { ReadLocation::Memory(batches) };
                 return Ok((source, state.reads.version()));
             }
-            if offset >= state.stored.segment && state.stored.position > 0 {
-                let segment = state.stored_active();
+            if offset >= state.segments.stored().segment && state.segments.stored().position > 0 {
+                let segment = state.segments.last();
                 return Ok((
                     ReadLocation::Stored(segment, state.reads.hint(offset, segment.base)),
                     state.reads.version(),
                 ));
             }
-            if mode.is_cached() && !state.listed {
+            if mode.is_cached() && !state.segments.is_listed() {
                 return Err(would_block());
             }
         }
@@ -228,11 +228,10 @@ impl PartitionLog {
             self.ensure_listed()?;
         }
         let state = self.lock();
-        let after = state.sealed.partition_point(|s| s.base <= offset);
         // Retention has removed everything below the first segment, so start there.
-        let source = match state.stored_sealed(after.saturating_sub(1)) {
+        let source = match state.segments.sealed_for(offset) {
             Some(segment) => ReadLocation::Stored(segment, state.reads.hint(offset, segment.base)),
-            None if state.stored.position > 0 => ReadLocation::Stored(state.stored_active(), None),
+            None if state.segments.stored().position > 0 => ReadLocation::Stored(state.segments.last(), None),
             None => ReadLocation::Nothing,
         };
         Ok((source, state.reads.version()))

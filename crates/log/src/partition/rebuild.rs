@@ -35,7 +35,7 @@ impl PartitionLog {
     pub(crate) fn compare_length(&self) -> std::cmp::Ordering {
         let (segment, position) = {
             let state = self.lock();
-            (state.stored.segment, state.stored.position)
+            (state.segments.stored().segment, state.segments.stored().position)
         };
         match self.shared.disk.file_len(&self.segment_path(segment)) {
             Ok(length) => length.cmp(&position),
@@ -58,7 +58,7 @@ impl PartitionLog {
         let path = self.segment_path(segment);
         if self.shared.disk.file_len(&path).is_ok_and(|length| length > position) {
             self.truncate_segment(segment, position).map_err(LogError::io("truncate", path))?;
-            self.lock().note_unsettled(segment);
+            self.lock().segments.fsyncs.note_unsettled(segment);
         }
         self.remove_stale(segment, i64::MAX).map_err(LogError::io("remove old segments in", self.dir()))
     }
@@ -75,7 +75,7 @@ impl PartitionLog {
         self.remove_reset_segments().map_err(LogError::io("remove old segments in", &dir))?;
         self.remove_aborted_files().map_err(LogError::io("remove files in", &dir))?;
 
-        let before = self.lock().stored;
+        let before = *self.lock().segments.stored();
         let names = self.shared.disk.list(&dir).map_err(LogError::io("list", &dir))?;
         let mut bases: Vec<i64> = names.iter().filter_map(|n| parse_log_name(n)).collect();
         if journalled && before.end <= self.log_start_offset() {
@@ -185,7 +185,7 @@ impl PartitionLog {
         let mut state = self.lock();
         let end = if journalled { before.end.max(stored.end) } else { stored.end };
         state.end = end;
-        state.stored = StoredEnd { end, ..stored };
+        state.segments.on_rebuilt(StoredEnd { end, ..stored }, sealed, last);
         state.active.segment = stored.segment;
         state.active.position = stored.position;
         state.active.created_ms = now_ms;
@@ -194,15 +194,7 @@ impl PartitionLog {
         producers.transactions.shorten_history();
         state.producers = producers;
         state.tail.clear().uncount(&self.shared.counters);
-        // It is unknown which segments a crashed run had fsynced.
-        for segment in sealed.iter().map(|s| s.base).chain([last]) {
-            state.note_unsettled(segment);
-            state.new_segments.push(segment);
-        }
-        state.sealed = sealed;
-        state.listed = true;
         state.compaction.on_recovery(end);
-        state.knows_later_files = false;
         self.mark_dirty(&mut state);
         self.log_start.fetch_max(first, Ordering::AcqRel);
         for offset in [&self.log_end, &self.written, &self.flushed] {
@@ -230,7 +222,8 @@ impl PartitionLog {
                 (stored.end.max(header.next_offset()), position + header.total_size() as u64);
         }
         let mut state = self.lock();
-        (state.end, state.stored, state.epochs, state.listed) = (stored.end, stored, epochs, false);
+        (state.end, state.epochs) = (stored.end, epochs);
+        state.segments.on_end_found(stored);
         (state.active.segment, state.active.position) = (stored.segment, stored.position);
         for offset in [&self.log_end, &self.written, &self.flushed] {
             offset.store(stored.end, Ordering::Release);
@@ -248,7 +241,7 @@ impl PartitionLog {
             self.remove_segment(*base).map_err(LogError::io("remove", self.segment_path(*base)))?;
         }
         let mut state = self.lock();
-        (state.sealed, state.listed, state.stored.sealed_bytes) = (Vec::new(), true, 0);
+        state.segments.remove_sealed();
         self.recount(&state);
         Ok(())
     }
@@ -278,7 +271,7 @@ impl PartitionLog {
 
     /// Fsyncs the segments written before this startup whose data is not in the journal.
     pub(crate) fn flush_unsettled(&self) -> Result<(), LogError> {
-        let segments = std::mem::take(&mut self.lock().unsettled);
+        let segments = self.lock().segments.fsyncs.take_unsettled();
         for segment in segments {
             let path = self.segment_path(segment);
             let sync = || {

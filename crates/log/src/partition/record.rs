@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::SHORT_SEGMENT;
 use super::epochs::LeaderEpochCache;
-use super::manifest::ManifestState;
+use super::state::LogSegments;
 use super::{CleanerProgress, LogShared, LogState, PartitionLog, StoredEnd};
 use crate::checkpoint::PartitionCheckpoint;
 use crate::disk::{OpenMode, flush};
@@ -27,7 +27,7 @@ impl PartitionLog {
             return Ok(());
         }
         self.spill_locked().map_err(LogError::io("write segments of", self.dir()))?;
-        let segments = std::mem::take(&mut self.lock().dirty_segments);
+        let segments = self.lock().segments.fsyncs.take_written();
         self.flush_segments(&segments)
     }
 
@@ -38,10 +38,10 @@ impl PartitionLog {
             let sync = || {
                 // Retention may have removed the segment since. If something else has, appends went to a removed file.
                 if !self.shared.disk.exists(&path)? {
-                    let is_in_log = self
-                        .lock()
-                        .stored_from(*segment)
-                        .is_some_and(|found| found.base == *segment && found.end > self.log_start_offset());
+                    let is_in_log =
+                        self.lock().segments.first_from(*segment).is_some_and(|found| {
+                            found.base == *segment && found.end > self.log_start_offset()
+                        });
                     if is_in_log {
                         self.rescue_segment(*segment);
                     }
@@ -51,7 +51,7 @@ impl PartitionLog {
                 self.sync_new_files(*segment)
             };
             if let Err(e) = sync() {
-                self.lock().dirty_segments.extend(segments);
+                self.lock().segments.fsyncs.note_failure(segments);
                 return Err(LogError::io("fsync", path)(e));
             }
         }
@@ -83,7 +83,7 @@ impl PartitionLog {
             if state.deleted {
                 return Ok(None);
             }
-            let stored = state.stored;
+            let stored = *state.segments.stored();
             state.producers.pack();
             let (producers, transactions) = state.producers.as_of(stored.end);
             let record = PartitionCheckpoint {
@@ -104,8 +104,7 @@ impl PartitionLog {
                 transactions,
                 offline: state.offline.as_deref().map(str::to_owned),
             };
-            state.storing_segment = stored.segment;
-            (record, std::mem::take(&mut state.dirty_segments))
+            (record, state.segments.begin_checkpoint())
         };
         self.flush_segments(&segments)?;
         Ok(Some(record))
@@ -117,7 +116,7 @@ impl PartitionLog {
         state.active.segment = r.segment;
         state.active.position = r.position;
         state.active.created_ms = r.created_ms;
-        state.stored = StoredEnd {
+        state.segments = LogSegments::restore(StoredEnd {
             end: r.end,
             segment: r.segment,
             position: r.position,
@@ -125,11 +124,8 @@ impl PartitionLog {
             sealed_bytes: r.sealed_bytes,
             applied: r.applied,
             reindex: false,
-        };
+        });
         state.applied = r.applied;
-        state.settled_segment = r.segment;
-        state.listed = r.sealed_bytes == 0;
-        state.manifest = ManifestState::Unknown;
         state.epochs = LeaderEpochCache::from_entries(r.epochs);
         state.producers = PartitionProducers::restore(&r.producers, r.transactions);
         // A transaction's only remaining records may have been appended after the checkpoint.

@@ -72,12 +72,7 @@ impl PartitionLog {
 
     /// Rebuilds producer state from the stored batches. The caller holds the I/O lock.
     pub(super) fn read_transactions(&self) -> Result<PartitionProducers, LogError> {
-        let segments = {
-            let state = self.lock();
-            let sealed = (0..state.sealed.len()).filter_map(|i| state.stored_sealed(i));
-            let active = Some(state.stored_active()).filter(|active| active.size > 0);
-            sealed.chain(active).collect::<Vec<_>>()
-        };
+        let segments: Vec<_> = self.lock().segments.all().collect();
         let (log_start, now_ms) = (self.log_start_offset(), self.shared.clock.wall_ms());
         let mut learned = PartitionProducers::default();
         for segment in segments {

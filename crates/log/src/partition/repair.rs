@@ -226,7 +226,7 @@ impl PartitionLog {
                 if state.truncating.is_some() || !state.damage.contains(range) {
                     return Err(refused("the segment changed during the repair"));
                 }
-                range.segment < state.stored.segment
+                range.segment < state.segments.stored().segment
             };
             let file = self.open_for_repair(range, is_sealed).map_err(failed("open"))?;
             file.write_at(&mut [IoSlice::new(bytes)], position).map_err(failed("write"))?;

@@ -7,14 +7,13 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use chronik_records::{Batch, BatchHeader, HEADER_SIZE};
 
-use super::state::TailBatch;
+use super::state::{LogSegments, TailBatch};
 use super::{LogShared, LogState, PartitionLog, StoredEnd};
 use crate::counters::count;
 use crate::disk::OpenMode;
 use crate::entry::{JournalPosition, PartitionDefinition};
 use crate::error::LogError;
 use crate::ids::PartitionKey;
-use crate::index::IndexCursor;
 use crate::options::PartitionOptions;
 use crate::queue::SegmentLocation;
 
@@ -45,15 +44,14 @@ impl PartitionLog {
         state.active.segment = d.active_base;
         state.active.position = d.active_position;
         state.active.created_ms = d.active_created_ms;
-        state.stored = StoredEnd {
+        state.segments = LogSegments::new(StoredEnd {
             end: d.end_offset,
             segment: d.active_base,
             position: d.active_position,
             sealed_bytes: d.sealed_bytes,
             applied: at,
             ..StoredEnd::default()
-        };
-        state.listed = d.sealed_bytes == 0;
+        });
         let log = Arc::new(Self::new(shared.clone(), d.key, d.log_start, state));
         log.mark_dirty(&mut log.lock());
         log
@@ -78,7 +76,7 @@ impl PartitionLog {
         let mut state = self.lock();
         let location = state.replay_location(header, roll);
         if bytes.is_empty() {
-            state.note_unsettled(location.segment);
+            state.segments.fsyncs.note_unsettled(location.segment);
         }
         let batch = TailBatch {
             base_offset: header.base_offset,
@@ -156,7 +154,7 @@ impl PartitionLog {
             if file.len()? < end { file.set_len(end) } else { Ok(()) }
         };
         fill().map_err(LogError::io("write", self.segment_path(segment)))?;
-        self.lock().note_unsettled(segment);
+        self.lock().segments.fsyncs.note_unsettled(segment);
         Ok(())
     }
 
@@ -192,21 +190,12 @@ impl PartitionLog {
         let log_start = self.log_start_offset();
         let mut state = self.lock();
         let is_needed = state.tail.batches().any(|b| b.segment == segment && b.last_offset >= log_start);
-        let sealed = state.sealed.iter().position(|s| s.base == segment).and_then(|i| state.stored_sealed(i));
-        let stored = sealed.unwrap_or(state.stored_active());
-        if is_needed || (stored.base == segment && stored.end > log_start) {
+        if is_needed || state.segments.find(segment).is_some_and(|stored| stored.end > log_start) {
             return Ok(false);
         }
         state.tail.remove_segment(segment).uncount(&self.shared.counters);
-        let gone: u64 = state.sealed.iter().filter(|s| s.base == segment).map(|s| s.size).sum();
-        state.sealed.retain(|s| s.base != segment);
-        state.stored.sealed_bytes = state.stored.sealed_bytes.saturating_sub(gone);
-        if state.stored.segment == segment {
-            let end = state.tail.batches().next().map_or(state.end, |next| next.base_offset.min(log_start));
-            let index = IndexCursor::default();
-            state.stored =
-                StoredEnd { end, segment: end, position: 0, index, reindex: false, ..state.stored };
-        }
+        let next = state.tail.batches().next().map_or(state.end, |next| next.base_offset.min(log_start));
+        state.segments.remove(segment, next);
         if state.active.segment == segment {
             state.active.segment = state.end;
             state.active.position = 0;

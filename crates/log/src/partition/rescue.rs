@@ -51,7 +51,7 @@ impl PartitionLog {
             let state = self.lock();
             state.usable().is_ok()
                 && state.truncating.is_none()
-                && state.stored_from(segment).is_some_and(|found| found.base == segment)
+                && state.segments.first_from(segment).is_some_and(|found| found.base == segment)
         };
         let is_open = self.shared.files.get_if_open(self.file_key(segment, FileKind::Log)).is_some();
         if is_in_log

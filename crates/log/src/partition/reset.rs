@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use super::PartitionLog;
 use super::epochs::LeaderEpochCache;
 use super::state::{ActiveSegment, PendingTruncation};
-use super::{PartitionLog, StoredEnd};
 use crate::error::{AppendError, LogError, OffsetOutOfRange};
 use crate::fault::StorageFault;
 use crate::producers::PartitionProducers;
@@ -117,20 +117,12 @@ impl PartitionLog {
         state.tail.clear().uncount(&self.shared.counters);
         state.end = offset;
         state.active = ActiveSegment { segment: offset, position: 0, created_ms: 0 };
-        state.stored =
-            StoredEnd { end: offset, segment: offset, applied: state.applied, ..StoredEnd::default() };
-        state.sealed = Vec::new();
-        state.listed = true;
-        state.knows_later_files = false;
+        let applied = state.applied;
+        state.segments.reset(offset, applied);
         state.epochs = LeaderEpochCache::default();
         state.producers = PartitionProducers::default();
         state.compaction.on_reset(offset);
         state.truncations += 1;
-        state.dirty_segments.clear();
-        state.new_segments.clear();
-        state.files_truncated = true;
-        state.settled_segment = i64::MIN;
-        state.reset_offset = Some(offset);
         state.offline = None;
         state.damage.on_rewrite(|_| true);
         state.reads.invalidate();
@@ -151,13 +143,13 @@ impl PartitionLog {
             self.shared.files.forget_partition(self.serial);
             disk.sync_dir(&dir)?;
         }
-        self.lock().reset_offset = None;
+        self.lock().segments.finish_reset();
         Ok(())
     }
 
     /// During recovery, removes the segments of a reset that the last run did not finish.
     pub(crate) fn remove_reset_segments(&self) -> std::io::Result<()> {
-        let Some(offset) = self.lock().reset_offset else { return Ok(()) };
+        let Some(offset) = self.lock().segments.unfinished_reset() else { return Ok(()) };
         let (disk, dir) = (&*self.shared.disk, self.dir());
         if disk.exists(&dir)? {
             crate::swap::finish_swaps(disk, &dir)?;
@@ -169,7 +161,7 @@ impl PartitionLog {
             }
             disk.sync_dir(&dir)?;
         }
-        self.lock().reset_offset = None;
+        self.lock().segments.finish_reset();
         Ok(())
     }
 }

@@ -3,37 +3,39 @@
 use std::sync::Arc;
 
 use super::state::TailBatch;
-use super::{LogState, PartitionLog, StoredEnd};
+use super::{LogState, PartitionLog};
 use crate::error::{AppendError, LogError};
 use crate::producers::idle::forget_producers;
 use crate::queue::QueueItem;
-use crate::segment::Sealed;
 
 impl PartitionLog {
     /// Records that tiered storage has the records below `offset`, so that local retention may delete them.
     pub fn set_uploaded(&self, offset: i64) {
-        self.lock().uploaded = offset;
+        self.lock().segments.set_uploaded(offset);
     }
 
     /// Returns the last value passed to [`PartitionLog::set_uploaded`].
     pub fn uploaded(&self) -> i64 {
-        self.lock().uploaded
+        self.lock().segments.uploaded()
     }
 
     /// Returns the size of the known segments that start at or above `offset`: a lower bound of the bytes from there.
     pub fn segment_bytes_from(&self, offset: i64) -> u64 {
         let state = self.lock();
-        let sealed = state.sealed.iter().rev().take_while(|segment| segment.base >= offset);
-        let active = if state.stored.segment >= offset { state.stored.position } else { 0 };
+        let sealed = state.segments.sealed().iter().rev().take_while(|segment| segment.base >= offset);
+        let active =
+            if state.segments.stored().segment >= offset { state.segments.stored().position } else { 0 };
         sealed.map(|segment| segment.size).sum::<u64>() + active
     }
 
     /// Estimates the size of the records from `from` to `to`, by the average in the segments that hold them. Cheap.
     pub fn estimated_bytes(&self, from: i64, to: i64) -> u64 {
         let state = self.lock();
-        let (mut base, mut bytes) =
-            (state.stored.segment, self.size().saturating_sub(state.stored.sealed_bytes));
-        for segment in state.sealed.iter().rev() {
+        let (mut base, mut bytes) = (
+            state.segments.stored().segment,
+            self.size().saturating_sub(state.segments.stored().sealed_bytes),
+        );
+        for segment in state.segments.sealed().iter().rev() {
             if base <= from {
                 break;
             }
@@ -56,7 +58,12 @@ impl PartitionLog {
             forget_producers(&mut state.producers, now_ms, self.shared.options.producer_id_expiration_ms);
             self.count_producers(&mut state);
             let is_emptied = state.is_emptied(self.log_start_offset());
-            (state.options.clone(), state.stored.sealed_bytes, state.stored.position, is_emptied)
+            (
+                state.options.clone(),
+                state.segments.stored().sealed_bytes,
+                state.segments.stored().position,
+                is_emptied,
+            )
         };
         // Most partitions have at most one segment, so avoid touching their files.
         let by_time = options.cleanup.delete && options.retention_ms >= 0;
@@ -118,7 +125,7 @@ impl PartitionLog {
             };
             let state = self.lock();
             let mut unspilled = state.tail.unspilled();
-            if start >= state.stored.end && state.end <= settled && unspilled.all(is_expired) {
+            if start >= state.segments.stored().end && state.end <= settled && unspilled.all(is_expired) {
                 start = state.end;
             }
         }
@@ -133,10 +140,9 @@ impl PartitionLog {
             }
         }
         let mut state = self.lock();
-        let first_end = state.sealed.get(1).map_or(state.stored.segment, |next| next.base);
         let log_start = self.log_start_offset();
         // During a truncation, the journal must not record the log's previous state.
-        let has_old_segments = !state.sealed.is_empty() && first_end <= log_start;
+        let has_old_segments = state.segments.all_sealed().next().is_some_and(|first| first.end <= log_start);
         if state.truncating.is_some() || !(has_old_segments || state.is_emptied(log_start)) {
             return Ok(false);
         }
@@ -148,7 +154,7 @@ impl PartitionLog {
     /// timestamp in the future, which would keep all later segments on the disk.
     fn is_old(
         &self,
-        segment: &super::segments::StoredSegment,
+        segment: &super::StoredSegment,
         now_ms: i64,
         retention_ms: i64,
         is_local: bool,
@@ -170,7 +176,7 @@ impl PartitionLog {
         let log_start = self.log_start_offset().min(flushed);
         let last_gone = {
             let state = self.lock();
-            (0..).map_while(|i| state.stored_sealed(i)).take_while(|segment| segment.end <= log_start).last()
+            state.segments.all_sealed().take_while(|segment| segment.end <= log_start).last()
         };
         if let Some(last) = last_gone {
             self.unlist_segments(..=last.base)?;
@@ -184,22 +190,10 @@ impl PartitionLog {
             if state.is_emptied(log_start) {
                 self.seal_deleted(&mut state);
             }
-            let mut count = 0;
-            for (i, _) in state.sealed.iter().enumerate() {
-                let end = state.sealed.get(i + 1).map_or(state.stored.segment, |next| next.base);
-                if end > log_start {
-                    break;
-                }
-                count = i + 1;
-            }
-            let gone: Vec<_> = state.sealed.drain(..count).collect();
-            let bytes: u64 = gone.iter().map(|s| s.size).sum();
-            state.stored.sealed_bytes = state.stored.sealed_bytes.saturating_sub(bytes);
-            state.dirty_segments.retain(|s| gone.binary_search_by_key(s, |g| g.base).is_err());
-            state.new_segments.retain(|s| gone.binary_search_by_key(s, |g| g.base).is_err());
+            let gone = state.segments.remove_below(log_start);
             if !gone.is_empty() {
                 state.reads.invalidate();
-                let first = state.sealed.first().map_or(state.stored.segment, |first| first.base);
+                let first = state.segments.first_base();
                 state.damage.forget_before(first);
             }
             self.recount(&state);
@@ -218,19 +212,9 @@ impl PartitionLog {
     /// Seals the segments of a log whose records are all deleted, so that they can be removed. Unlike
     /// [`PartitionLog::roll`], this writes nothing and drops the batches in memory. The caller holds the I/O lock.
     fn seal_deleted(self: &Arc<Self>, state: &mut LogState) {
-        let (stored, end) = (state.stored, state.end);
-
-        state.sealed.push(Sealed { base: stored.segment, size: stored.position, max_timestamp: None });
-        // Direct batches are already in their segment files.
-        for batch in state.tail.unspilled() {
-            if state.sealed.last().is_none_or(|last| last.base != batch.segment) {
-                state.sealed.push(Sealed { base: batch.segment, size: 0, max_timestamp: None });
-            }
-        }
+        let (end, unspilled) = (state.end, state.tail.unspilled().map(|batch| batch.segment));
+        state.segments.seal_deleted(unspilled, end, state.applied);
         state.tail.clear().uncount(&self.shared.counters);
-        let sealed_bytes = stored.sealed_bytes + stored.position;
-        state.stored =
-            StoredEnd { end, segment: end, sealed_bytes, applied: state.applied, ..StoredEnd::default() };
         (state.active.segment, state.active.position) = (end, 0);
         self.mark_dirty(state);
     }
@@ -249,10 +233,10 @@ impl PartitionLog {
         let stored = {
             let state = self.lock();
             state.usable()?;
-            if state.stored.position == 0 || state.stored.end != state.end {
+            if state.segments.stored().position == 0 || state.segments.stored().end != state.end {
                 return Ok(false);
             }
-            state.stored
+            *state.segments.stored()
         };
         self.seal_stored(stored).map_err(LogError::io("seal a segment of", self.dir()))
     }
@@ -261,7 +245,7 @@ impl PartitionLog {
 impl LogState {
     /// Returns whether the last segment or the tail holds batches, and all of them are below `log_start`.
     fn is_emptied(&self, log_start: i64) -> bool {
-        let has_batches = self.stored.position > 0 || self.tail.has_unspilled();
+        let has_batches = self.segments.stored().position > 0 || self.tail.has_unspilled();
         has_batches && self.end <= log_start && self.written().0 == self.end && self.truncating.is_none()
     }
 }

@@ -6,23 +6,12 @@ use std::sync::Arc;
 
 use super::cached::ReadMode;
 use super::read::ATTEMPTS;
-use super::{LogState, PartitionLog};
+use super::{LogState, PartitionLog, StoredSegment};
 use crate::disk::{DiskFile, OpenMode};
 use crate::error::LogError;
 use crate::files::{FileKey, FileKind};
 use crate::index::{self, ENTRY_SIZE, IndexFault, SegmentIndex};
 use crate::segment::{Sealed, index_name, log_name, parse_log_name, partition_dir};
-
-/// The part of a segment that is stored in its file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct StoredSegment {
-    pub(crate) base: i64,
-    /// Bytes of whole batches.
-    pub(crate) size: u64,
-    /// Offset after the last batch, or a later offset with no batches in between.
-    pub(crate) end: i64,
-    pub(crate) sealed: bool,
-}
 
 impl PartitionLog {
     pub(crate) fn dir(&self) -> PathBuf {
@@ -44,9 +33,7 @@ impl PartitionLog {
             let path = self.segment_path(segment);
             if mode == OpenMode::Create && !disk.exists(&path)? {
                 self.ensure_dir()?;
-                let mut state = self.lock();
-                state.new_segments.push(segment);
-                state.later_files.insert(segment);
+                self.lock().segments.on_file_created(segment);
             }
             Ok(path)
         })
@@ -69,32 +56,20 @@ impl PartitionLog {
         if disk.exists(&dir)? {
             return Ok(());
         }
-        self.lock().has_lost_dir = true;
+        self.lock().segments.on_dir_created();
         disk.create_dir_all(&dir)
     }
 
     /// Fsyncs the directory entry of a segment file if it is new. Only this file is known to exist: other new segments
     /// may not be created yet, and need their own fsync.
     pub(crate) fn sync_new_files(&self, segment: i64) -> io::Result<()> {
-        let (mut noted, folder_flushed) = {
-            let state = self.lock();
-            (state.new_segments.iter().filter(|s| **s == segment).count(), state.folder_flushed)
-        };
-        if noted == 0 {
-            return Ok(());
-        }
+        let Some(fsync) = self.lock().segments.fsyncs.directory_fsync(segment) else { return Ok(()) };
         self.shared.disk.sync_dir(&self.dir())?;
         // The directory exists for as long as the log does.
-        if !folder_flushed {
+        if fsync.includes_parent {
             self.shared.disk.sync_dir(&self.shared.root.join("partitions"))?;
         }
-        let mut state = self.lock();
-        state.folder_flushed = true;
-        state.new_segments.retain(|s| {
-            let done = *s == segment && noted > 0;
-            noted -= usize::from(done);
-            !done
-        });
+        self.lock().segments.fsyncs.complete(fsync);
         Ok(())
     }
 
@@ -110,33 +85,25 @@ impl PartitionLog {
     /// Removes stale segment files between two consecutive segments. An earlier run created them, and their contents
     /// were lost or rolled back.
     pub(crate) fn remove_stale(&self, before: i64, next: i64) -> io::Result<()> {
-        if !self.lock().knows_later_files {
+        if !self.lock().segments.knows_later_files() {
             let names = self.shared.disk.list(&self.dir())?;
-            let mut state = self.lock();
-            state.later_files.extend(names.iter().filter_map(|name| parse_log_name(name)));
-            state.knows_later_files = true;
+            self.lock().segments.on_files_listed(names.iter().filter_map(|name| parse_log_name(name)));
         }
-        let later = before.saturating_add(1)..;
-        let stale =
-            Vec::from_iter(self.lock().later_files.range(later).copied().take_while(|base| *base < next));
+        let stale = self.lock().segments.files_between(before, next);
         stale.iter().try_for_each(|base| self.remove_segment(*base))?;
         let mut state = self.lock();
-        let stored = state.stored.segment;
-        state.later_files = state.later_files.split_off(&stored);
-        for base in &stale {
-            state.later_files.remove(base);
-        }
+        state.segments.on_files_removed(&stale);
         if !stale.is_empty() {
             // The removals become durable with the next fsync of a segment's directory entry.
             let segment = if next == i64::MAX { before } else { next };
-            state.new_segments.push(segment);
+            state.segments.fsyncs.note_directory_change(segment);
         }
         Ok(())
     }
 
     /// Ensures that the older segments are known, listing the partition's directory on first use.
     pub(crate) fn ensure_listed(&self) -> Result<(), LogError> {
-        if self.lock().listed {
+        if self.lock().segments.is_listed() {
             return Ok(());
         }
         let _io = self.lock_io();
@@ -147,11 +114,10 @@ impl PartitionLog {
     pub(crate) fn ensure_listed_locked(&self) -> Result<(), LogError> {
         let (active, known) = {
             let state = self.lock();
-            if state.listed {
+            if state.segments.is_listed() {
                 return Ok(());
             }
-            let active = state.sealed.first().map_or(state.stored.segment, |s| s.base);
-            (active, state.stored.sealed_bytes)
+            (state.segments.first_base(), state.segments.stored().sealed_bytes)
         };
         let dir = self.dir();
         let io = |e| LogError::io("list", &dir)(e);
@@ -169,22 +135,19 @@ impl PartitionLog {
         let start = self.log_start_offset();
         let is_dir_missing = names.is_empty() && !self.shared.disk.exists(&dir).map_err(io)?;
         let mut state = self.lock();
-        let newer: u64 = state.sealed.iter().map(|s| s.size).sum();
-        if found.is_empty() && start < active && (is_dir_missing || state.has_lost_dir) {
+        let newer: u64 = state.segments.sealed().iter().map(|s| s.size).sum();
+        if found.is_empty() && start < active && (is_dir_missing || state.segments.has_lost_dir()) {
             // The manifest was lost with the segments.
             found.push(Sealed { base: start, size: known.saturating_sub(newer), max_timestamp: None });
             lost.push(start);
         }
-        let older: u64 = found.iter().map(|s| s.size).sum();
-        if older + newer != known {
+        state.segments.on_listed(found);
+        let bytes = state.segments.stored().sealed_bytes;
+        if bytes != known {
             // Compaction or retention changed them after the last checkpoint.
-            tracing::debug!(partition = %self.key, bytes = older + newer, expected = known, "size of sealed segments differs from the checkpoint");
-            state.stored.sealed_bytes = older + newer;
+            tracing::debug!(partition = %self.key, bytes, expected = known, "size of sealed segments differs from the checkpoint");
             self.recount(&state);
         }
-        found.append(&mut state.sealed);
-        state.sealed = found;
-        state.listed = true;
         drop(state);
         lost.into_iter().for_each(|base| self.suspect(base));
         Ok(())
@@ -198,7 +161,7 @@ impl PartitionLog {
     /// Recomputes the log's size.
     pub(crate) fn recount(&self, state: &LogState) {
         let waiting: u64 = state.tail.unspilled().map(|b| u64::from(b.size)).sum();
-        let size = state.stored.sealed_bytes + state.stored.position + waiting;
+        let size = state.segments.bytes() + waiting;
         self.size.store(size, std::sync::atomic::Ordering::Relaxed);
     }
 
@@ -206,12 +169,7 @@ impl PartitionLog {
     pub(crate) fn stored_segments(&self) -> Result<(Vec<StoredSegment>, u64), LogError> {
         self.ensure_listed()?;
         let state = self.lock();
-        let mut all = Vec::with_capacity(state.sealed.len() + 1);
-        all.extend((0..state.sealed.len()).filter_map(|i| state.stored_sealed(i)));
-        if state.stored.position > 0 {
-            all.push(state.stored_active());
-        }
-        Ok((all, state.reads.version()))
+        Ok((state.segments.all().collect(), state.reads.version()))
     }
 
     /// Runs a lookup on a stored segment's index, rebuilding the index if it is missing or corrupt.
@@ -247,8 +205,9 @@ impl PartitionLog {
         // The index may have been rebuilt, or the segment sealed, since the caller's snapshot.
         let (active, sealed) = {
             let state = self.lock();
-            let active = (state.stored.segment == segment.base).then_some(state.stored.index.count);
-            (active, state.sealed_index(segment.base).and_then(|at| state.sealed.get(at)).map(|s| s.size))
+            let active = (state.segments.stored().segment == segment.base)
+                .then_some(state.segments.stored().index.count);
+            (active, state.segments.find_sealed(segment.base).map(|s| s.size))
         };
         if active == Some(0) {
             return lookup(&SegmentIndex::new(&crate::disk::NoFile, segment.base, 0));
@@ -277,14 +236,8 @@ impl PartitionLog {
         let path = self.segment_path(base);
         let (segment, interval) = {
             let state = self.lock();
-            let interval = state.options.index_interval_bytes;
-            let active = state.stored_active();
-            let sealed = state.sealed_index(base);
-            let sealed = sealed.and_then(|i| state.stored_sealed(i));
-            match sealed.or((active.base == base).then_some(active)) {
-                Some(segment) => (segment, interval),
-                None => return Ok(()),
-            }
+            let Some(segment) = state.segments.find(base) else { return Ok(()) };
+            (segment, state.options.index_interval_bytes)
         };
         tracing::warn!(path = %path.display(), "rebuilding segment index");
         let log = self.segment_file(base, OpenMode::Read).map_err(LogError::io("open", &path))?;
@@ -298,9 +251,7 @@ impl PartitionLog {
             .map_err(LogError::io("write", index_path));
         if !segment.sealed {
             // The I/O lock prevents concurrent updates.
-            let mut state = self.lock();
-            state.stored.index = cursor;
-            state.stored.reindex = false;
+            self.lock().segments.set_index(cursor);
         }
         written
     }
@@ -325,10 +276,10 @@ impl PartitionLog {
     pub(crate) fn reindex_locked(&self) -> Result<(), LogError> {
         let segment = {
             let state = self.lock();
-            if !state.stored.reindex {
+            if !state.segments.stored().reindex {
                 return Ok(());
             }
-            state.stored.segment
+            state.segments.stored().segment
         };
         match self.rebuild_index_locked(segment) {
             Err(error @ LogError::Damaged { .. }) => {
@@ -345,29 +296,5 @@ impl PartitionLog {
         let removed = self.shared.disk.remove(&self.dir().join(log_name(base)));
         self.shared.files.forget(self.file_key(base, FileKind::Log));
         removed
-    }
-}
-
-impl LogState {
-    /// Returns the index of the sealed segment with this base offset.
-    pub(super) fn sealed_index(&self, base: i64) -> Option<usize> {
-        self.sealed.binary_search_by_key(&base, |segment| segment.base).ok()
-    }
-
-    /// Returns the `i`th sealed segment.
-    pub(crate) fn stored_sealed(&self, i: usize) -> Option<StoredSegment> {
-        let sealed = self.sealed.get(i)?;
-        let end = self.sealed.get(i + 1).map_or(self.stored.segment, |next| next.base);
-        Some(StoredSegment { base: sealed.base, size: sealed.size, end, sealed: true })
-    }
-
-    /// Returns the last stored segment.
-    pub(crate) fn stored_active(&self) -> StoredSegment {
-        StoredSegment {
-            base: self.stored.segment,
-            size: self.stored.position,
-            end: self.stored.end,
-            sealed: false,
-        }
     }
 }

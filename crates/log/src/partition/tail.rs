@@ -56,7 +56,7 @@ impl PartitionLog {
                     }
                 }
                 JournalEntryKind::Marker | JournalEntryKind::MarkerRoll => {
-                    state.note_dirty_segment(entry.segment);
+                    state.segments.fsyncs.note_written(entry.segment);
                     Bytes::new()
                 }
                 _ => continue,
@@ -119,7 +119,7 @@ impl PartitionLog {
         let _io = self.lock_io();
         let memory = self.spill_up_to(most, u64::MAX)?;
         if memory >= most / 4 && self.shared.options.flush == FlushMode::Disk {
-            let segment = self.lock().stored.segment;
+            let segment = self.lock().segments.stored().segment;
             let file = self.shared.files.get_if_open(self.file_key(segment, FileKind::Log));
             // Under the I/O lock: a checkpoint's later fsync would succeed.
             if let Some(Err(error)) = file.map(|file| flush(&*file))
@@ -143,7 +143,8 @@ impl PartitionLog {
         let (batches, stored, interval) = {
             let mut state = self.lock();
             if state.deleted || !state.tail.has_unspilled() {
-                state.stored.applied = state.applied;
+                let applied = state.applied;
+                state.segments.set_applied(applied);
                 return Ok(0);
             }
             let mut batches = Vec::new();
@@ -154,7 +155,7 @@ impl PartitionLog {
                     break;
                 }
             }
-            let mut stored = state.stored;
+            let mut stored = *state.segments.stored();
             if batches.len() == state.tail.unspilled().len() {
                 stored.applied = state.applied;
             }
@@ -162,11 +163,10 @@ impl PartitionLog {
         };
         let spilled = self.write_batches(&batches, stored, interval, piece_bytes)?;
         let mut state = self.lock();
-        state.stored = spilled.stored;
-        state.sealed.extend(spilled.sealed);
+        state.segments.extend(spilled.stored, spilled.sealed);
         state.tail.mark_spilled(batches.len());
         for segment in spilled.touched {
-            state.note_dirty_segment(segment);
+            state.segments.fsyncs.note_written(segment);
         }
         drop(state);
         uncount(&self.shared.counters.unspilled, memory);
@@ -251,22 +251,9 @@ impl PartitionLog {
         if state.end != stored.end {
             return Ok(false);
         }
-        let max_timestamp = (!stored.reindex).then_some(stored.index.max_timestamp);
-        state.sealed.push(Sealed { base: segment, size: stored.position, max_timestamp });
-        state.stored = StoredEnd {
-            end: stored.end,
-            segment: stored.end,
-            position: 0,
-            index: IndexCursor::default(),
-            sealed_bytes: stored.sealed_bytes + stored.position,
-            applied: stored.applied,
-            reindex: false,
-        };
+        state.segments.seal_last();
         state.active.segment = stored.end;
         state.active.position = 0;
-        state.note_dirty_segment(segment);
-        // No new segment has triggered a directory fsync yet, so the removal of truncated segments is not durable.
-        state.new_segments.push(segment);
         // The cleaner only handles segments that a checkpoint covers.
         self.mark_dirty(&mut state);
         drop(state);

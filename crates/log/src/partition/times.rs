@@ -3,8 +3,8 @@
 use chronik_records::Batch;
 
 use super::PartitionLog;
+use super::StoredSegment;
 use super::read::ATTEMPTS;
-use super::segments::StoredSegment;
 use super::state::TailBatch;
 use crate::disk::OpenMode;
 use crate::error::LogError;
@@ -76,7 +76,7 @@ impl PartitionLog {
             state.usable()?;
             let late = |b: &&TailBatch| b.max_timestamp >= timestamp && b.last_offset >= log_start;
             let tail: Vec<TailBatch> = state.tail.unspilled().filter(late).cloned().collect();
-            (tail, state.stored.end)
+            (tail, state.segments.stored().end)
         };
         // Batches spilled between the two lookups were missed by both.
         if segments.last().is_none_or(|last| last.end < stored_end)
@@ -138,23 +138,13 @@ impl PartitionLog {
 
     /// Returns the largest timestamp in a stored segment, capped at [`TIME_MAX`], or -1 if it has none.
     pub(crate) fn max_timestamp_of(&self, segment: &StoredSegment) -> Result<i64, LogError> {
-        {
-            let state = self.lock();
-            // The segment may have been sealed since the caller's snapshot.
-            if state.stored.segment == segment.base {
-                return Ok(state.stored.index.max_timestamp);
-            }
-            let known = state.sealed_index(segment.base).and_then(|at| state.sealed.get(at)?.max_timestamp);
-            if let Some(known) = known {
-                return Ok(known);
-            }
+        // The segment may have been sealed since the caller's snapshot.
+        if let Some(known) = self.lock().segments.max_timestamp(segment.base) {
+            return Ok(known);
         }
         let last = self.with_index(segment, |index| index.last())?;
         let largest = last.map_or(-1, |e| e.max_timestamp_before);
-        let mut state = self.lock();
-        if let Some(known) = state.sealed_index(segment.base).and_then(|at| state.sealed.get_mut(at)) {
-            known.max_timestamp = Some(largest);
-        }
+        self.lock().segments.note_max_timestamp(segment.base, largest);
         Ok(largest)
     }
 

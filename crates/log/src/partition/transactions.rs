@@ -125,7 +125,7 @@ impl PartitionLog {
     /// appended batches become readable.
     pub(crate) fn publish_unstable(&self, state: &mut LogState) {
         self.count_producers(state);
-        let stored = state.stored.end;
+        let stored = state.segments.stored().end;
         let unstable = state.producers.transactions.settle(self.high_watermark(), stored);
         let first =
             if unstable.first == i64::MAX { i64::MAX } else { unstable.first.max(self.log_start_offset()) };

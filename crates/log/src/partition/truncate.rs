@@ -4,12 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::state::PendingTruncation;
-use super::{LogState, PartitionLog, StoredEnd};
+use super::{LogState, PartitionLog};
 use crate::disk::OpenMode;
 use crate::entry::TruncationPoint;
 use crate::error::{AppendError, LogError};
 use crate::fault::StorageFault;
-use crate::index::IndexCursor;
 use crate::queue::QueueItem;
 use crate::segment::Scanner;
 
@@ -83,7 +82,7 @@ impl PartitionLog {
             return self.reset_log(end);
         }
         let point = self.find_truncation_point(end)?.before_gap();
-        if point.segment < self.lock().stored.segment {
+        if point.segment < self.lock().segments.stored().segment {
             self.unlist_segments(point.segment..)?;
         }
         let leaves_segment = {
@@ -122,10 +121,10 @@ impl PartitionLog {
         let state = self.lock();
         // An expired segment counts as removed: a power loss may have restored an incomplete file.
         let log_start = self.log_start_offset();
-        let first = (0..).map_while(|i| state.stored_sealed(i)).find(|segment| segment.end > log_start);
-        let first = first.map_or(state.stored.segment, |segment| segment.base);
+        let first = state.segments.all_sealed().find(|segment| segment.end > log_start);
+        let first = first.map_or(state.segments.stored().segment, |segment| segment.base);
         // Or such a truncation failed while removing the files.
-        Ok(end < first.min(log_start) || (state.reset_offset.is_some() && state.end == end))
+        Ok(end < first.min(log_start) || (state.segments.unfinished_reset().is_some() && state.end == end))
     }
 
     /// Finds the truncation point that removes everything at or above `end`. The whole log must be written.
@@ -149,8 +148,9 @@ impl PartitionLog {
                 let (segment, position) = (batch.segment, batch.position);
                 return Ok(TruncationPoint { end: end.min(batch.base_offset), segment, position });
             }
-            let mut segments: Vec<(i64, u64)> = state.sealed.iter().map(|s| (s.base, s.size)).collect();
-            segments.push((state.stored.segment, state.stored.position));
+            let mut segments: Vec<(i64, u64)> =
+                state.segments.sealed().iter().map(|s| (s.base, s.size)).collect();
+            segments.push((state.segments.stored().segment, state.segments.stored().position));
             segments
         };
         let after = segments.partition_point(|(base, _)| *base <= end);
@@ -184,7 +184,7 @@ impl PartitionLog {
             let mut state = self.lock();
             let (freed, segments) = state.tail.truncate(point.end);
             freed.uncount(&self.shared.counters);
-            let is_in_files = state.stored.end > point.end;
+            let is_in_files = state.segments.stored().end > point.end;
             if is_in_files {
                 // The remainder only caches stored batches.
                 state.tail.clear().uncount(&self.shared.counters);
@@ -199,33 +199,10 @@ impl PartitionLog {
             return Ok(gone);
         }
         self.ensure_listed_locked()?;
-        let (stored, mut sealed) = {
-            let state = self.lock();
-            (state.stored, state.sealed.clone())
-        };
-        gone.extend(sealed.iter().map(|s| s.base).filter(|base| *base > point.segment));
-        if stored.segment > point.segment && !gone.contains(&stored.segment) {
-            gone.push(stored.segment);
-        }
-        sealed.retain(|s| s.base < point.segment);
-        let sealed_bytes = sealed.iter().map(|s| s.size).sum();
         let mut state = self.lock();
-        state.dirty_segments.retain(|s| !gone.contains(s));
-        state.note_dirty_segment(point.segment);
-        state.files_truncated = true;
-        state.settled_segment = state.settled_segment.min(point.segment);
+        state.segments.truncate(point, &mut gone);
         // A read that started since `settle` still has the old sizes, and must not report the shorter file as corrupt.
         state.reads.invalidate();
-        state.sealed = sealed;
-        state.stored = StoredEnd {
-            end: point.end,
-            segment: point.segment,
-            position: point.position,
-            index: IndexCursor::default(),
-            sealed_bytes,
-            applied: stored.applied,
-            reindex: point.position > 0,
-        };
         self.recount(&state);
         Ok(gone)
     }
@@ -238,12 +215,10 @@ impl PartitionLog {
         state.producers.advance_start(self.log_start_offset());
         state.compaction.on_truncation(end);
         state.truncations += 1;
-        state.knows_later_files = false;
         state.damage.on_rewrite(|range| range.next_offset > end);
         state.reads.invalidate();
         let last = state.active.segment;
-        state.dirty_segments.retain(|s| *s <= last);
-        state.new_segments.retain(|s| *s <= last);
+        state.segments.forget_files_after(last);
         self.log_end.store(end, Ordering::Release);
         self.written.fetch_min(end, Ordering::AcqRel);
         self.flushed.fetch_min(end, Ordering::AcqRel);
@@ -263,7 +238,7 @@ impl LogState {
         let mut gone = self.tail.batches().rev().take_while(|batch| batch.base_offset >= point.end);
         // A direct batch has no bytes here.
         point.position > 0
-            && self.stored.end <= point.end
+            && self.segments.stored().end <= point.end
             && gone.all(|batch| batch.segment == point.segment && !batch.bytes.is_empty())
     }
 }

@@ -2,8 +2,8 @@
 //! neither a batch's offset nor missing batches.
 
 use super::PartitionLog;
+use super::StoredSegment;
 use super::cached::ReadFile;
-use super::segments::StoredSegment;
 use super::state::{CheckedPart, TailBatch};
 use crate::disk::DiskFile;
 use crate::error::LogError;

@@ -209,7 +209,7 @@ impl MismatchedSegment {
                 Ordering::Equal => return None,
                 Ordering::Greater => RecoveryFinding::MoreBytes,
             };
-            let segment = log.lock().stored.segment;
+            let segment = log.lock().segments.stored().segment;
             Some(Self { log: log.clone(), flaw, segment, end: log.log_end_offset() })
         };
         let mut odd: Vec<Self> = partitions.values().filter_map(look_at).collect();
@@ -221,7 +221,7 @@ impl MismatchedSegment {
     fn settle(&self) -> Result<(), LogError> {
         let (log, end) = (&self.log, self.end);
         // Retention may have removed the segment, or a truncation shortened it, even if the log has grown again since.
-        let was_truncated = log.lock().files_truncated;
+        let was_truncated = log.lock().segments.were_truncated();
         let is_outside = was_truncated || log.log_start_offset() >= end || log.log_end_offset() < end;
         let extent = if is_outside { LogCoverage::Outside } else { LogCoverage::Inside };
         // A checkpoint covers only fsynced data.

@@ -137,8 +137,8 @@ impl<'a> Replay<'a> {
     fn truncate(&mut self, partition: &PartitionLog, point: TruncationPoint) -> Result<(), LogError> {
         partition.apply_truncation(point)?;
         let state = partition.lock();
-        if state.files_truncated && state.stored.position > 0 {
-            self.truncated_segments.push((partition.key(), state.stored.segment));
+        if state.segments.were_truncated() && state.segments.stored().position > 0 {
+            self.truncated_segments.push((partition.key(), state.segments.stored().segment));
         }
         Ok(())
     }
@@ -267,7 +267,7 @@ impl<'a> Replay<'a> {
             return Ok(());
         };
         let key = partition.key();
-        if end <= partition.lock().stored.applied {
+        if end <= partition.lock().segments.stored().applied {
             return Ok(());
         }
         let truncation = TruncationPoint::decode(&payload).filter(|_| kind == JournalEntryKind::Truncate);
@@ -354,7 +354,7 @@ impl<'a> Replay<'a> {
         let first = if self.is_lost { d } else { &empty };
         let new = || PartitionLog::defined(&self.house.shared, first, at, self.options.clone());
         let partition = self.partitions.entry(d.key).or_insert_with(new).clone();
-        if at < partition.lock().stored.applied {
+        if at < partition.lock().segments.stored().applied {
             return Ok(partition);
         }
         let end = partition.log_end_offset();
@@ -368,7 +368,7 @@ impl<'a> Replay<'a> {
         if d.end_offset == end && self.shortened.contains(&d.key) {
             // A truncation of a whole unspilled segment names that segment, but its checkpoint ends in the one before.
             let mut state = partition.lock();
-            if state.active.position == 0 && state.stored.segment <= d.active_base {
+            if state.active.position == 0 && state.segments.stored().segment <= d.active_base {
                 (state.active.segment, state.active.position) = (d.active_base, d.active_position);
             }
         }
