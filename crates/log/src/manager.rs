@@ -477,7 +477,7 @@ pub(crate) mod tests {
     fn a_full_journal_file_is_little_larger_than_its_nominal_size() {
         let (_folder, house, logs) = without_threads(1);
         let (file, nominal) =
-            (logs[0].lock().applied.file, house.storage.journal_file_bytes(&house.shared.options));
+            (logs[0].lock().journal.applied().file, house.storage.journal_file_bytes(&house.shared.options));
         (0..nominal / 4_000).for_each(|_| append(&logs[0], 4_000));
         house.journal.write_queued();
         let length = OsDisk.file_len(&house.journal.path(file)).unwrap();

@@ -144,7 +144,7 @@ impl LogDirs {
         let future = to.create_partition(key, source.options()).map_err(failed)?;
         // Retention and compaction must not touch the copy.
         future.set_high_watermark(0);
-        let truncations = source.lock().truncations;
+        let truncations = source.lock().head.truncations();
         Ok(LogMove { source, future, from, to, target, truncations, has_producers: AtomicBool::new(false) })
     }
 
@@ -207,7 +207,7 @@ impl LogMove {
     }
 
     fn check(&self) -> Result<(), MoveError> {
-        let is_truncated = self.source.lock().truncations != self.truncations;
+        let is_truncated = self.source.lock().head.truncations() != self.truncations;
         if is_truncated || !holds(&self.from, &self.source) || !holds(&self.to, &self.future) {
             return Err(MoveError::Outdated);
         }
@@ -273,11 +273,11 @@ impl LogMove {
     /// Copies the state of producers whose batches were deleted. Later batches keep it current, so the switch does not
     /// have to wait for this.
     fn copy_producers(&self) -> Result<(), MoveError> {
-        let (producers, future) = (self.source.lock().producers.clone(), &self.future);
+        let (producers, future) = (self.source.lock().head.producers.clone(), &self.future);
         if producers.len() > 0 {
             let end = future.log_end_offset();
             let mut state = future.lock();
-            state.producers.adopt_sequences(&producers, end);
+            state.head.producers.adopt_sequences(&producers, end);
             future.count_producers(&mut state);
             future.mark_dirty(&mut state);
             drop(state);
@@ -325,9 +325,9 @@ impl LogMove {
         let mut new = future.lock();
         new.uses_reserve = old.uses_reserve;
         // The copy knows only the epochs of the batches that compaction has left.
-        new.epochs = old.epochs.clone();
+        new.head.adopt_epochs(&old.head);
         future.mark_dirty(&mut new);
-        new.producers.take_pending(&mut old.producers);
+        new.head.producers.take_pending(&mut old.head.producers);
     }
 }
 

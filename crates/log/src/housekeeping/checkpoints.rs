@@ -108,7 +108,7 @@ impl Housekeeping {
             for partition in &changed {
                 let mut state = partition.lock();
                 // This includes partitions that the attempt did not reach, which are no longer listed.
-                state.dirty = false;
+                state.journal.mark_clean();
                 partition.mark_dirty(&mut state);
             }
             if let Err(e @ LogError::Io { source, .. }) = &written

@@ -37,7 +37,7 @@ impl Housekeeping {
         }
         // Removal is slow, and space may free up meanwhile for a rolled-back entry. That entry would then be written
         // but not yet fsynced.
-        waiting.retain(|(partition, _)| !partition.lock().rolled_back);
+        waiting.retain(|(partition, _)| !partition.lock().journal.is_rolled_back());
         let mut has_removed = false;
         for (partition, start) in waiting {
             match partition.remove_old_segments(start) {

@@ -133,7 +133,7 @@ impl PartitionLog {
         loop {
             let (files, recent) = {
                 let state = self.lock();
-                let known = &state.producers.transactions.aborted;
+                let known = &state.head.producers.transactions.aborted;
                 let files = known.files.iter().filter(|file| file.concerns(from, to)).copied();
                 (files.collect::<Vec<_>>(), known.between(from, to).copied().collect::<Vec<_>>())
             };
@@ -179,7 +179,7 @@ impl PartitionLog {
     /// Rebuilds unreadable files that still belong to the log.
     fn rebuild_aborted(&self, files: &[AbortedFile]) -> Result<(), LogError> {
         let _io = self.lock_io();
-        let known = self.lock().producers.transactions.aborted.files.clone();
+        let known = self.lock().head.producers.transactions.aborted.files.clone();
         let is_bad = |file: &&AbortedFile| known.contains(file) && self.read_aborted(file).is_err();
         let bad: Vec<_> = files.iter().filter(is_bad).collect();
         if bad.is_empty() {
@@ -201,14 +201,14 @@ impl PartitionLog {
         let most = self.shared.options.aborted_in_memory;
         let over = {
             let state = self.lock();
-            let transactions = &state.producers.transactions;
+            let transactions = &state.head.producers.transactions;
             // A truncation below this offset rebuilds all transaction state.
             let settled = transactions.forgotten_to().min(state.segments.stored().end);
             if transactions.is_unsure() { Vec::new() } else { transactions.aborted.too_many(most, settled) }
         };
         let Some(file) = AbortedFile::of(&over).filter(|_| over.len() > most / 4) else { return Ok(()) };
         self.write_aborted(&file, &over)?;
-        self.lock().producers.transactions.aborted.moved(file);
+        self.lock().head.producers.transactions.aborted.moved(file);
         Ok(())
     }
 
@@ -219,7 +219,7 @@ impl PartitionLog {
         let _io = self.lock_io();
         let files = {
             let mut state = self.lock();
-            let aborted = &mut state.producers.transactions.aborted;
+            let aborted = &mut state.head.producers.transactions.aborted;
             aborted.recent.retain(is_left);
             aborted.files.clone()
         };
@@ -236,7 +236,7 @@ impl PartitionLog {
             let before = aborted.len();
             aborted.retain(is_left);
             if aborted.is_empty() {
-                self.lock().producers.transactions.aborted.files.retain(|known| known != file);
+                self.lock().head.producers.transactions.aborted.files.retain(|known| known != file);
                 self.remove_files(&[*file])?;
             } else if aborted.len() < before {
                 self.write_aborted(file, &aborted)?;
@@ -247,7 +247,7 @@ impl PartitionLog {
 
     /// Removes files that only cover offsets below `start`. The caller holds the I/O lock.
     pub(crate) fn remove_old_aborted_files(&self, start: i64) -> Result<(), LogError> {
-        let old = self.lock().producers.transactions.aborted.take_old_files(start);
+        let old = self.lock().head.producers.transactions.aborted.take_old_files(start);
         self.remove_files(&old)
     }
 
@@ -309,7 +309,7 @@ mod tests {
     fn a_file_that_can_not_be_read_now_is_not_left_as_it_is() {
         let (_folder, _manager, log) = a_log();
         let file = AbortedFile::of(&[Aborted { producer_id: 1, first: 2, marker: 5 }]).unwrap();
-        log.lock().producers.transactions.aborted.files.push(file);
+        log.lock().head.producers.transactions.aborted.files.push(file);
         // Reading a directory fails.
         std::fs::create_dir_all(log.aborted_path(&file).join("folder")).unwrap();
         assert!(log.forget_aborted(&[5]).is_err());

@@ -7,7 +7,6 @@ use bytes::Bytes;
 use chronik_base::{ErrorCode, invariant};
 use chronik_records::{Batch, BatchHeader, TimestampType};
 
-use super::transactions::marker_in;
 use super::{LogState, PartitionLog, PrincipalLookup};
 use crate::entry::MAX_PAYLOAD;
 use crate::error::{AppendError, OffsetOutOfRange};
@@ -15,7 +14,7 @@ use crate::fault::StorageFault;
 use crate::policy::AppendBacklog;
 use crate::producers::SequenceVerdict;
 use crate::producers::guards::VerificationGuard;
-use crate::queue::{QueueItem, SegmentLocation, WritePath};
+use crate::queue::{QueueItem, WritePath};
 
 /// The result of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,7 +77,8 @@ impl PartitionLog {
             TimestampType::CreateTime => -1,
         };
         let high_watermark = self.high_watermark.load(Ordering::Acquire);
-        let judged = state.producers.judge(&header, state.led_since, high_watermark, now_ms, expire);
+        let judged =
+            state.head.producers.judge(&header, state.head.led_since(), high_watermark, now_ms, expire);
         match judged? {
             SequenceVerdict::Append => {}
             SequenceVerdict::Duplicate { base_offset, last_offset } => {
@@ -91,8 +91,8 @@ impl PartitionLog {
                 });
             }
         }
-        if header.attributes.is_transactional() || state.producers.transactions.is_any_open() {
-            state.producers.check_transaction(&header, guard)?;
+        if header.attributes.is_transactional() || state.head.producers.transactions.is_any_open() {
+            state.head.producers.check_transaction(&header, guard)?;
         }
         self.check_producer_limit(&state, &header, principal)?;
         // Followers skip this check: they accept the leader's batches regardless of the current limit.
@@ -100,18 +100,20 @@ impl PartitionLog {
         if size > limit {
             return Err(AppendError::LargerThanSegment { size, limit });
         }
-        let header = header.with_position(state.end, leader_epoch);
-        let producers_before = state.counted_producers;
+        let header = header.with_position(state.head.end(), leader_epoch);
+        let producers_before = state.producer_ids.count();
         let pushed = match self.shared.monitor.rejects_producers.load(Ordering::Relaxed) {
             true => Err(StorageFault::TimedOut.into()),
             false => self.push(&mut state, &header, &batch, now_ms, false),
         };
         if let Err(error) = pushed {
-            state.producers.refuse(&header, error.error_code(), now_ms);
+            state.head.producers.refuse(&header, error.error_code(), now_ms);
             return Err(error);
         }
-        if state.counted_producers > producers_before {
-            self.assign_producer(&mut state, header.producer_id, principal);
+        if state.producer_ids.count() > producers_before
+            && let Some(principal) = principal()
+        {
+            state.producer_ids.assign(&self.shared.producer_id_limits, header.producer_id, &principal);
         }
         Ok(LogAppendInfo {
             base_offset: header.base_offset,
@@ -122,11 +124,29 @@ impl PartitionLog {
         })
     }
 
+    /// Rejects a client's batch if it would add a producer id while the node or the principal is at its limit.
+    #[inline]
+    pub(super) fn check_producer_limit(
+        &self,
+        state: &LogState,
+        header: &BatchHeader,
+        principal: PrincipalLookup<'_>,
+    ) -> Result<(), AppendError> {
+        let shared = &*self.shared;
+        shared.producer_id_limits.check(
+            &shared.counters,
+            &*shared.clock,
+            &state.head.producers,
+            header,
+            principal,
+        )
+    }
+
     /// Records that a batch was rejected with the retriable error `code`. The producer's later in-flight batches then
     /// get the same error instead of an out-of-order error. `now_ms` is wall clock time.
     pub fn note_refused(&self, batch: &Bytes, code: ErrorCode, now_ms: i64) {
         if let Ok(header) = BatchHeader::parse(batch) {
-            self.lock().producers.refuse(&header, code, now_ms);
+            self.lock().head.producers.refuse(&header, code, now_ms);
         }
     }
 
@@ -174,10 +194,13 @@ impl PartitionLog {
             let bytes = rest.split_to(header.total_size().min(rest.len()));
             let mut state = self.lock();
             state.usable()?;
-            if header.base_offset < state.end {
-                return Err(AppendError::NotContiguous { expected: state.end, found: header.base_offset });
+            if header.base_offset < state.head.end() {
+                return Err(AppendError::NotContiguous {
+                    expected: state.head.end(),
+                    found: header.base_offset,
+                });
             }
-            let lacks_records = header.base_offset > state.end
+            let lacks_records = header.base_offset > state.head.end()
                 || i64::from(header.record_count) <= i64::from(header.last_offset_delta);
             self.push(&mut state, &header, &bytes, now_ms, is_history)?;
             if lacks_records {
@@ -206,18 +229,18 @@ impl PartitionLog {
         let mut state = self.lock();
         state.usable()?;
         let log_start = self.log_start_offset();
-        if before > state.end {
+        if before > state.head.end() {
             return Err(AppendError::OutOfRange(OffsetOutOfRange {
                 offset: before,
                 log_start,
-                log_end: state.end,
+                log_end: state.head.end(),
             }));
         }
         if before > log_start {
-            state.check_not_truncating()?;
+            state.head.check_not_truncating()?;
             self.queue(&mut state, &QueueItem::LogStart(before))?;
             self.log_start.store(before, Ordering::Release);
-            state.advance_start(before);
+            state.head.advance_start(before);
             self.publish_unstable(&mut state);
         }
         Ok(self.log_start_offset())
@@ -237,7 +260,7 @@ impl PartitionLog {
                 if unwritten.is_empty() || !housekeeper.write_and_wait() {
                     break;
                 }
-                unwritten.retain(|log| log.lock().rolled_back);
+                unwritten.retain(|log| log.lock().journal.is_rolled_back());
             }
             housekeeper.flush_and_wait().then_some(unwritten)
         };
@@ -247,7 +270,10 @@ impl PartitionLog {
     /// Queues the log start offset again if the journal had no room for this log's last entries.
     fn requeue_log_start(self: &Arc<Self>) {
         let mut state = self.lock();
-        if state.rolled_back && state.usable().is_ok() && state.check_not_truncating().is_ok() {
+        if state.journal.is_rolled_back()
+            && state.usable().is_ok()
+            && state.head.check_not_truncating().is_ok()
+        {
             // If the entry is rejected, `rolled_back` stays set.
             let _ = self.queue(&mut state, &QueueItem::LogStart(self.log_start_offset()));
         }
@@ -263,14 +289,14 @@ impl PartitionLog {
         if state.deleted {
             return Err(StorageFault::Closed);
         }
-        let mut mark = state.mark;
+        let mut mark = state.journal.mark;
         let end = match item {
             QueueItem::Batch { header, .. } => header.next_offset(),
-            _ => state.end,
+            _ => state.head.end(),
         };
         let define = || state.definition(self.key, self.log_start_offset());
         let pushed = self.shared.queue.push(self, &mut mark, end, define, item, || state.uses_reserve);
-        state.mark = mark;
+        state.journal.mark = mark;
         pushed
     }
 
@@ -284,13 +310,13 @@ impl PartitionLog {
         now_ms: i64,
         is_history: bool,
     ) -> Result<(), AppendError> {
-        state.check_not_truncating()?;
+        state.head.check_not_truncating()?;
         let size = bytes.len() as u64;
         if size != header.total_size() as u64 {
             return Err(AppendError::Length { stated: header.total_size(), found: bytes.len() });
         }
-        invariant(header.base_offset >= state.end, "an append begins at or after the log end offset");
-        let location = state.location(header, size, now_ms);
+        invariant(header.base_offset >= state.head.end(), "an append begins at or after the log end offset");
+        let location = state.head.location(header, size, now_ms, &state.options);
         let backlog = || {
             let offsets =
                 u64::try_from(header.base_offset.saturating_sub(self.flushed_offset())).unwrap_or(0);
@@ -307,84 +333,20 @@ impl PartitionLog {
             WritePath::Journal
         } else if is_history {
             WritePath::Copied
-        } else if self.shared.policy.is_direct(size, backlog, &mut state.load) {
+        } else if self.shared.policy.is_direct(size, backlog, &mut state.journal.load) {
             WritePath::Direct
         } else {
             WritePath::Journal
         };
         self.queue(state, &QueueItem::Batch { header, bytes, location, way })?;
-        state.advance(header, location, size, now_ms);
+        state.advance(header, bytes, location, now_ms);
         if header.attributes.is_transactional() || header.attributes.is_control() {
-            state.note_marker(header, bytes, now_ms);
             self.publish_unstable(state);
         } else if header.has_producer_id() {
             self.count_producers(state);
         }
-        self.log_end.store(state.end, Ordering::Release);
+        self.log_end.store(state.head.end(), Ordering::Release);
         self.size.fetch_add(size, Ordering::Relaxed);
         Ok(())
-    }
-}
-
-impl LogState {
-    /// Fails during a truncation, because a new entry would refer to the old log end.
-    fn check_not_truncating(&self) -> Result<(), AppendError> {
-        if self.truncating.is_some() {
-            return Err(StorageFault::Truncating.into());
-        }
-        Ok(())
-    }
-
-    /// Returns the location for a batch: the active segment, unless that is full or too old.
-    fn location(&self, header: &BatchHeader, size: u64, now_ms: i64) -> SegmentLocation {
-        let active = self.active;
-        let roll = active.position > 0
-            && (self.leaves_segment
-                || active.position + size > self.options.segment_bytes
-                || now_ms.saturating_sub(active.created_ms) >= self.options.segment_ms
-                // The index has 32 bits for an offset.
-                || header.last_offset() - active.segment >= i64::from(i32::MAX));
-        // An empty segment is named after its first batch, which compaction may have moved past the log end.
-        if roll || active.position == 0 {
-            SegmentLocation { segment: header.base_offset, position: 0, roll: true }
-        } else {
-            SegmentLocation { segment: active.segment, position: active.position, roll: false }
-        }
-    }
-
-    /// Advances the log start offset to `start`.
-    pub(crate) fn advance_start(&mut self, start: i64) {
-        self.epochs.advance_start(start);
-        self.producers.advance_start(start);
-    }
-
-    /// Applies the marker in an appended control batch.
-    pub(crate) fn note_marker(&mut self, header: &BatchHeader, bytes: &[u8], now_ms: i64) {
-        if header.attributes.is_control() {
-            self.producers.note_marker(header, marker_in(header, bytes), now_ms);
-        }
-    }
-
-    /// Updates the state for an appended batch. For a control batch, [`LogState::note_marker`] must follow.
-    pub(crate) fn advance(
-        &mut self,
-        header: &BatchHeader,
-        location: SegmentLocation,
-        size: u64,
-        now_ms: i64,
-    ) {
-        if location.position == 0 {
-            self.active.created_ms = now_ms;
-            self.leaves_segment = false;
-            // Even if the file exists: a crashed run may have created it without fsyncing the directory.
-            self.segments.fsyncs.note_directory_change(location.segment);
-        }
-        self.active.segment = location.segment;
-        self.active.position = location.position + size;
-        // The epoch may have started anywhere in a compaction gap before this batch. Assuming too late a start would
-        // leave a follower with records that no other log has.
-        self.epochs.note(header.partition_leader_epoch, self.end);
-        self.end = header.next_offset();
-        self.producers.note(header, now_ms);
     }
 }

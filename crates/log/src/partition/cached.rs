@@ -161,7 +161,7 @@ impl PartitionLog {
     /// Returns a value that changes when batches are replaced or truncated.
     fn contents_version(&self) -> [u64; 2] {
         let state = self.lock();
-        [state.reads.version(), state.truncations]
+        [state.reads.version(), state.head.truncations()]
     }
 
     /// Returns a segment's file or index for a read. Must not be called under the state lock.

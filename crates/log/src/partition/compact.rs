@@ -37,12 +37,12 @@ impl PartitionLog {
             if !state.options.cleanup.compact || is_left_alone {
                 return Ok(None);
             }
-            let in_memory_since = state.tail.unspilled().next().map(|first| first.max_timestamp);
+            let in_memory_since = state.head.tail.unspilled().next().map(|first| first.max_timestamp);
             (
                 state.options.clone(),
                 state.compaction.cleaned(),
                 state.segments.settled_base(),
-                state.truncations,
+                state.head.truncations(),
                 in_memory_since,
             )
         };
@@ -142,11 +142,11 @@ impl PartitionLog {
     fn lacks_its_end(&self) -> Result<bool, LogError> {
         let end = {
             let state = self.lock();
-            let is_seen = state.compaction.is_whole_to(state.end) || !state.tail.is_empty();
-            if is_seen || state.end == self.log_start_offset() {
+            let is_seen = state.compaction.is_whole_to(state.head.end()) || !state.head.tail.is_empty();
+            if is_seen || state.head.end() == self.log_start_offset() {
                 return Ok(false);
             }
-            state.end
+            state.head.end()
         };
         let Some(last) = self.stored_segments()?.0.last().copied() else { return Ok(true) };
         let path = self.segment_path(last.base);

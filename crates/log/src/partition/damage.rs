@@ -254,7 +254,7 @@ impl PartitionLog {
                 drop(state);
                 return !has_suspects && !self.is_damaged();
             }
-            _ => state.damage.full_check = FullCheck::Running(Box::new(i64::MIN..state.end)),
+            _ => state.damage.full_check = FullCheck::Running(Box::new(i64::MIN..state.head.end())),
         }
         drop(state);
         if let Ok(housekeeper) = self.shared.housekeeper() {
@@ -346,7 +346,7 @@ impl PartitionLog {
         let is_there = state.segments.first_from(segment).is_some_and(|stored| stored.base == segment);
         if !is_there
             || state.deleted
-            || state.truncating.is_some()
+            || state.head.is_truncating()
             || !state.damage.is_unchanged_since(segment, generation)
         {
             return false;

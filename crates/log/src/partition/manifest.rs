@@ -62,7 +62,7 @@ impl LogState {
         let count = self.segments.settled().len();
         count > 0
             && self.segments.manifest() != ManifestState::Lists(count)
-            && self.truncating.is_none()
+            && !self.head.is_truncating()
             && self.usable().is_ok()
     }
 }

@@ -6,19 +6,20 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_records::BatchHeader;
 
-use super::{PartitionLog, PrincipalLookup};
+use super::{LogState, PartitionLog, PrincipalLookup};
 use crate::error::AppendError;
 use crate::producers::SequenceVerdict;
 
 /// Each leader epoch takes memory, and space in every checkpoint.
 const MIRRORED_EPOCHS_MAX: usize = 100_000;
 
+/// The owner of the producer ids that cluster links mirror from their sources' own clients.
+const LINKS: &str = "cluster links";
+
 impl PartitionLog {
     /// Like [`PartitionLog::begin_epoch`], but records no epoch: the source's lower ones would be ignored after it.
     pub fn begin_mirroring(&self) {
-        let mut state = self.lock();
-        let end = state.end;
-        state.led_since = Some((self.shared.clock.wall_ms(), end));
+        self.lock().head.begin_mirroring(self.shared.clock.wall_ms());
     }
 
     /// Appends one verified batch with the offsets and the leader epoch of `header`, if the log ends at `log_end`.
@@ -35,19 +36,38 @@ impl PartitionLog {
     ) -> Result<(), AppendError> {
         let mut state = self.lock();
         state.usable()?;
-        if state.end != log_end || header.base_offset < state.end {
-            return Err(AppendError::NotContiguous { expected: state.end, found: header.base_offset });
+        if state.head.end() != log_end || header.base_offset < state.head.end() {
+            return Err(AppendError::NotContiguous { expected: state.head.end(), found: header.base_offset });
         }
-        let is_new_epoch = state.epochs.latest() < Some(header.partition_leader_epoch);
-        if is_new_epoch && state.epochs.entries().len() >= MIRRORED_EPOCHS_MAX {
+        let is_new_epoch = state.head.epochs().latest() < Some(header.partition_leader_epoch);
+        if is_new_epoch && state.head.epochs().entries().len() >= MIRRORED_EPOCHS_MAX {
             return Err(AppendError::TooManyEpochs { limit: MIRRORED_EPOCHS_MAX });
         }
         let owner = self.admit_mirrored_producer(&mut state, header)?;
         self.push(&mut state, header, batch, now_ms, false)?;
-        if owner.is_some() && state.producers.contains(header.producer_id) {
-            self.assign_producer(&mut state, header.producer_id, &|| owner.clone());
+        if let Some(owner) = owner.filter(|_| state.head.producers.contains(header.producer_id)) {
+            state.producer_ids.assign(&self.shared.producer_id_limits, header.producer_id, &owner);
         }
         Ok(())
+    }
+
+    /// Returns the owner of a mirrored batch's producer id, if that is new to this partition. A forwarded one was
+    /// admitted already: rejecting it now would stop the mirror.
+    fn admit_mirrored_producer(
+        &self,
+        state: &mut LogState,
+        header: &BatchHeader,
+    ) -> Result<Option<Arc<str>>, AppendError> {
+        if !header.has_producer_id() || state.head.producers.contains(header.producer_id) {
+            return Ok(None);
+        }
+        if let Some(principal) = state.producer_ids.take_expected(header.producer_id) {
+            return Ok(Some(principal));
+        }
+        let owner = || Some(Arc::from(LINKS));
+        // Only this cluster's coordinators are exempt for having no sequence.
+        self.check_producer_limit(state, &BatchHeader { base_sequence: 0, ..*header }, &owner)?;
+        Ok(owner())
     }
 
     /// Checks a client's batch that the link's source is to append. Returns its base offset if the log already has it.
@@ -62,9 +82,9 @@ impl PartitionLog {
         principal: PrincipalLookup<'_>,
     ) -> Result<Option<i64>, AppendError> {
         let mut state = self.lock();
-        let led_since_ms = state.led_since.map(|(since_ms, _)| since_ms);
+        let led_since_ms = state.head.led_since().map(|(since_ms, _)| since_ms);
         let expire_ms = self.shared.options.producer_id_expiration_ms;
-        match state.producers.judge_forwarded(
+        match state.head.producers.judge_forwarded(
             header,
             led_since_ms,
             self.high_watermark(),
@@ -73,7 +93,12 @@ impl PartitionLog {
         )? {
             SequenceVerdict::Append => {
                 self.check_producer_limit(&state, header, principal)?;
-                state.expect_producer(header, principal);
+                if header.has_producer_id()
+                    && !state.head.producers.contains(header.producer_id)
+                    && let Some(principal) = principal()
+                {
+                    state.producer_ids.expect(header.producer_id, principal);
+                }
                 Ok(None)
             }
             SequenceVerdict::Duplicate { base_offset, .. } => Ok(Some(base_offset)),
@@ -82,14 +107,14 @@ impl PartitionLog {
 
     /// Returns the producer id and the first offset of up to `most` open transactions, oldest first.
     pub fn open_transactions(&self, most: usize) -> Vec<(i64, i64)> {
-        self.lock().producers.transactions.open().take(most).collect()
+        self.lock().head.producers.transactions.open().take(most).collect()
     }
 
     /// Forgets what the batches below `mirrored_end` say about the producers with these `ids`, which both clusters have
     /// issued. Replication and recovery learn it again, so each new leader must call this.
     pub fn forget_mirrored_producers(&self, ids: Range<i64>, mirrored_end: i64) {
         let mut state = self.lock();
-        state.producers.forget_mirrored(ids, mirrored_end);
+        state.head.producers.forget_mirrored(ids, mirrored_end);
         self.count_producers(&mut state);
     }
 }

@@ -5,7 +5,7 @@ mod append;
 mod cached;
 mod compact;
 mod damage;
-pub(crate) mod epochs;
+
 mod manifest;
 mod mirror;
 mod producer_ids;
@@ -105,7 +105,7 @@ impl PartitionLog {
     }
 
     fn new(shared: Arc<LogShared>, key: PartitionKey, log_start: i64, state: LogState) -> Self {
-        let end = state.end;
+        let end = state.head.end();
         let size = state.segments.bytes();
         let high_watermark = if shared.options.is_replicated { log_start } else { i64::MAX };
         Self {
@@ -205,13 +205,13 @@ impl PartitionLog {
     pub fn log_start(&self) -> (i64, Option<i32>) {
         let state = self.lock();
         let start = self.log_start_offset();
-        let first = state.epochs.entries().first().filter(|(_, begins)| *begins <= start);
+        let first = state.head.epochs().entries().first().filter(|(_, begins)| *begins <= start);
         (start, first.map(|(epoch, _)| *epoch))
     }
 
     /// Returns the leader epoch of `offset`, if known.
     pub fn epoch_at(&self, offset: i64) -> Option<i32> {
-        self.lock().epochs.epoch_at(offset)
+        self.lock().head.epochs().epoch_at(offset)
     }
 
     /// Records that this node leads the partition in `epoch`, which starts at the log end offset although it has no
@@ -219,16 +219,12 @@ impl PartitionLog {
     ///
     /// The epoch is only in memory until its first batch is appended, so a restarted leader must call this again.
     pub fn begin_epoch(&self, epoch: i32) {
-        let mut state = self.lock();
-        let end = state.end;
-        state.epochs.note(epoch, end);
-        // The very first epoch has no previous leader that clients could have sent batches to.
-        state.led_since = (epoch > 0).then(|| (self.shared.clock.wall_ms(), end));
+        self.lock().head.begin_epoch(epoch, self.shared.clock.wall_ms());
     }
 
     /// Declares that the epoch that has just begun is the partition's first, so no batch is on its way to another leader.
     pub fn mark_first_epoch(&self) {
-        self.lock().led_since = None;
+        self.lock().head.mark_first_epoch();
     }
 
     /// Returns the end of leader epoch `epoch` for OffsetForLeaderEpoch (KIP-101, KIP-279): the largest known epoch not
@@ -240,18 +236,18 @@ impl PartitionLog {
     /// - Returns `None` if no epoch is known or `epoch` is negative.
     pub fn end_offset_for_epoch(&self, epoch: i32) -> Option<(i32, i64)> {
         let state = self.lock();
-        state.epochs.end_offset(epoch, state.end)
+        state.head.epochs().end_offset(epoch, state.head.end())
     }
 
     /// Returns the latest leader epoch: that of the last record, or of a later [`PartitionLog::begin_epoch`]. A
     /// follower sends it as its last fetched epoch (KIP-595).
     pub fn latest_epoch(&self) -> Option<i32> {
-        self.lock().epochs.latest()
+        self.lock().head.epochs().latest()
     }
 
     /// Returns the idempotent and transactional producers that the log tracks.
     pub fn producers(&self) -> Vec<ProducerInfo> {
-        self.lock().producers.infos()
+        self.lock().head.producers.infos()
     }
 
     /// Returns the compaction progress: the offset below which each key occurs once, and when the first tombstone there
@@ -355,8 +351,15 @@ impl PartitionLog {
     /// Frees the memory and the open files of a deleted log, once any write to its files has ended.
     pub(crate) fn release(&self) {
         let _io = self.lock_io();
-        self.lock().tail.clear().uncount(&self.shared.counters);
+        self.lock().head.tail.clear().uncount(&self.shared.counters);
         self.shared.files.forget_partition(self.serial);
+    }
+
+    /// Updates the node's count after this partition may have gained or lost producers.
+    #[inline]
+    pub(crate) fn count_producers(&self, state: &mut LogState) {
+        let producers = (!state.deleted).then_some(&state.head.producers);
+        state.producer_ids.update(&self.shared.producer_id_limits, &self.shared.counters, producers);
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, LogState> {

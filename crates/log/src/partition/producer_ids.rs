@@ -8,43 +8,98 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-use chronik_base::{LogLimiter, UsageByPrincipal, principal_limit};
+use chronik_base::{Clock, LogLimiter, UsageByPrincipal, principal_limit};
 use chronik_records::BatchHeader;
 
-use super::{LogState, PartitionLog};
-use crate::counters::{count, uncount};
+use crate::counters::{LogCounters, count, uncount};
 use crate::error::AppendError;
+use crate::producers::PartitionProducers;
 
 /// Returns the authenticated principal that sent a batch. It is called only for a producer's first batch.
 pub type PrincipalLookup<'a> = &'a dyn Fn() -> Option<Arc<str>>;
 
-/// The owner of the producer ids that cluster links mirror from their sources' own clients.
-const LINKS: &str = "cluster links";
 /// As many as the batches that a link queues for one partition.
 const FORWARDED_MAX: usize = 1024;
 
 /// The owners of one partition's producer ids.
 #[derive(Default)]
-pub(crate) struct ProducerIdOwners {
+struct ProducerIdOwners {
     by_principal: BTreeMap<Arc<str>, Vec<i64>>,
     /// New producers whose first batch was forwarded to a link's source, and is not mirrored yet; oldest first.
     forwarded: VecDeque<(i64, Arc<str>)>,
 }
 
-impl LogState {
+/// One partition's share of the node's producer ids.
+#[derive(Default)]
+pub(crate) struct CountedProducerIds {
+    count: u64,
+    /// Boxed, because an idle partition has none.
+    owners: Option<Box<ProducerIdOwners>>,
+}
+
+impl CountedProducerIds {
+    #[inline]
+    pub(crate) fn count(&self) -> u64 {
+        self.count
+    }
+
     /// Remembers the principal of a new producer until its forwarded batch is mirrored.
-    pub(super) fn expect_producer(&mut self, header: &BatchHeader, principal: PrincipalLookup<'_>) {
-        if header.has_producer_id()
-            && !self.producers.contains(header.producer_id)
-            && let Some(principal) = principal()
-        {
-            let forwarded = &mut self.producer_owners.get_or_insert_default().forwarded;
-            forwarded.retain(|(id, _)| *id != header.producer_id);
-            if forwarded.len() == FORWARDED_MAX {
-                forwarded.pop_front();
-            }
-            forwarded.push_back((header.producer_id, principal));
+    pub(crate) fn expect(&mut self, producer_id: i64, principal: Arc<str>) {
+        let forwarded = &mut self.owners.get_or_insert_default().forwarded;
+        forwarded.retain(|(id, _)| *id != producer_id);
+        if forwarded.len() == FORWARDED_MAX {
+            forwarded.pop_front();
         }
+        forwarded.push_back((producer_id, principal));
+    }
+
+    /// Returns and forgets the principal that was passed to [`CountedProducerIds::expect`].
+    pub(crate) fn take_expected(&mut self, producer_id: i64) -> Option<Arc<str>> {
+        let forwarded = &mut self.owners.as_mut()?.forwarded;
+        let index = forwarded.iter().position(|(id, _)| *id == producer_id)?;
+        forwarded.remove(index).map(|(_, principal)| principal)
+    }
+
+    /// Counts a producer id that a batch has just added to this partition for the batch's principal.
+    #[cold]
+    pub(crate) fn assign(&mut self, limits: &ProducerIdLimits, producer_id: i64, principal: &Arc<str>) {
+        let principal = limits.by_principal.replace(principal, [0], [1]);
+        count(&limits.owned, 1);
+        self.owners.get_or_insert_default().by_principal.entry(principal).or_default().push(producer_id);
+    }
+
+    /// Updates the node's count after this partition may have gained or lost `producers`. A deleted log has none.
+    #[inline]
+    pub(crate) fn update(
+        &mut self,
+        limits: &ProducerIdLimits,
+        counters: &LogCounters,
+        producers: Option<&PartitionProducers>,
+    ) {
+        let now = producers.map_or(0, |producers| producers.len() as u64);
+        if now != self.count {
+            let before = std::mem::replace(&mut self.count, now);
+            if now > before {
+                count(&counters.producer_ids, now - before);
+            } else {
+                uncount(&counters.producer_ids, before - now);
+                self.release(limits, producers);
+            }
+        }
+    }
+
+    /// Stops counting the producer ids that this partition has lost for their principals.
+    #[cold]
+    fn release(&mut self, limits: &ProducerIdLimits, producers: Option<&PartitionProducers>) {
+        let Some(owners) = &mut self.owners else { return };
+        owners.by_principal.retain(|principal, ids| {
+            let before = ids.len();
+            ids.retain(|id| producers.is_some_and(|producers| producers.contains(*id)));
+            ids.shrink_to_fit();
+            limits.by_principal.replace(principal, [before], [ids.len()]);
+            uncount(&limits.owned, (before - ids.len()) as u64);
+            !ids.is_empty()
+        });
     }
 }
 
@@ -80,6 +135,60 @@ impl ProducerIdLimits {
         self.checked_from.store(principal_limit(size(max), 0, percent) as u64, Ordering::Relaxed);
     }
 
+    /// Rejects a client's batch if it would add a producer id while the node or the principal is at its limit. A
+    /// coordinator's batch, which has no sequence, belongs to a transaction that has begun already, and is accepted.
+    #[inline]
+    pub(crate) fn check(
+        &self,
+        counters: &LogCounters,
+        clock: &dyn Clock,
+        producers: &PartitionProducers,
+        header: &BatchHeader,
+        principal: PrincipalLookup<'_>,
+    ) -> Result<(), AppendError> {
+        if !header.has_producer_id() {
+            return Ok(());
+        }
+        let total = counters.producer_ids.load(Ordering::Relaxed);
+        if total < self.checked_from.load(Ordering::Relaxed)
+            || header.base_sequence < 0
+            || producers.contains(header.producer_id)
+        {
+            return Ok(());
+        }
+        self.check_new_producer(clock, header.producer_id, total, principal)
+            .inspect_err(|_| count(&counters.producer_id_rejections, 1))
+    }
+
+    #[cold]
+    fn check_new_producer(
+        &self,
+        clock: &dyn Clock,
+        producer_id: i64,
+        total: u64,
+        principal: PrincipalLookup<'_>,
+    ) -> Result<(), AppendError> {
+        let max = self.max.load(Ordering::Relaxed);
+        let node_is_full =
+            (total >= max).then_some(AppendError::TooManyProducers { producer_id, limit: max });
+        let Some(principal) = principal() else { return node_is_full.map_or(Ok(()), Err) };
+        let [used] = self.by_principal.get(&principal);
+        let limit = self.of_principal(used, total);
+        if used < limit {
+            return Ok(());
+        }
+        if let Some(suppressed) = self.log_line.allow(clock.monotonic_ms()) {
+            tracing::warn!(
+                suppressed,
+                ?principal,
+                used,
+                limit,
+                "rejected a new producer at its principal's limit; reuse producers, or raise max.producer.ids.per.node"
+            );
+        }
+        Err(node_is_full.unwrap_or(AppendError::TooManyProducersOfPrincipal { producer_id, used, limit }))
+    }
+
     /// Returns how many producer ids a principal may have that has `used` of the node's `total`.
     fn of_principal(&self, used: usize, total: u64) -> usize {
         let (max, percent) = (size(self.max.load(Ordering::Relaxed)), self.percent.load(Ordering::Relaxed));
@@ -94,127 +203,4 @@ impl ProducerIdLimits {
 
 fn size(count: u64) -> usize {
     usize::try_from(count).unwrap_or(usize::MAX)
-}
-
-impl PartitionLog {
-    /// Rejects a client's batch if it would add a producer id while the node or the principal is at its limit. A
-    /// coordinator's batch, which has no sequence, belongs to a transaction that has begun already, and is accepted.
-    #[inline]
-    pub(super) fn check_producer_limit(
-        &self,
-        state: &LogState,
-        header: &BatchHeader,
-        principal: PrincipalLookup<'_>,
-    ) -> Result<(), AppendError> {
-        if !header.has_producer_id() {
-            return Ok(());
-        }
-        let total = self.shared.counters.producer_ids.load(Ordering::Relaxed);
-        if total < self.shared.producer_id_limits.checked_from.load(Ordering::Relaxed)
-            || header.base_sequence < 0
-            || state.producers.contains(header.producer_id)
-        {
-            return Ok(());
-        }
-        self.check_new_producer(header.producer_id, total, principal)
-            .inspect_err(|_| count(&self.shared.counters.producer_id_rejections, 1))
-    }
-
-    #[cold]
-    fn check_new_producer(
-        &self,
-        producer_id: i64,
-        total: u64,
-        principal: PrincipalLookup<'_>,
-    ) -> Result<(), AppendError> {
-        let limits = &self.shared.producer_id_limits;
-        let max = limits.max.load(Ordering::Relaxed);
-        let node_is_full =
-            (total >= max).then_some(AppendError::TooManyProducers { producer_id, limit: max });
-        let Some(principal) = principal() else { return node_is_full.map_or(Ok(()), Err) };
-        let [used] = limits.by_principal.get(&principal);
-        let limit = limits.of_principal(used, total);
-        if used < limit {
-            return Ok(());
-        }
-        if let Some(suppressed) = limits.log_line.allow(self.shared.clock.monotonic_ms()) {
-            tracing::warn!(
-                suppressed,
-                ?principal,
-                used,
-                limit,
-                "rejected a new producer at its principal's limit; reuse producers, or raise max.producer.ids.per.node"
-            );
-        }
-        Err(node_is_full.unwrap_or(AppendError::TooManyProducersOfPrincipal { producer_id, used, limit }))
-    }
-
-    /// Returns the owner of a mirrored batch's producer id, if that is new to this partition. A forwarded one was
-    /// admitted already: rejecting it now would stop the mirror.
-    pub(super) fn admit_mirrored_producer(
-        &self,
-        state: &mut LogState,
-        header: &BatchHeader,
-    ) -> Result<Option<Arc<str>>, AppendError> {
-        if !header.has_producer_id() || state.producers.contains(header.producer_id) {
-            return Ok(None);
-        }
-        if let Some(owners) = &mut state.producer_owners
-            && let Some(index) = owners.forwarded.iter().position(|(id, _)| *id == header.producer_id)
-        {
-            return Ok(owners.forwarded.remove(index).map(|(_, principal)| principal));
-        }
-        let owner = || Some(Arc::from(LINKS));
-        // Only this cluster's coordinators are exempt for having no sequence.
-        self.check_producer_limit(state, &BatchHeader { base_sequence: 0, ..*header }, &owner)?;
-        Ok(owner())
-    }
-
-    /// Counts a producer id that a batch has just added to this partition for the batch's principal.
-    #[cold]
-    pub(super) fn assign_producer(
-        &self,
-        state: &mut LogState,
-        producer_id: i64,
-        principal: PrincipalLookup<'_>,
-    ) {
-        if let Some(principal) = principal() {
-            let limits = &self.shared.producer_id_limits;
-            let principal = limits.by_principal.replace(&principal, [0], [1]);
-            count(&limits.owned, 1);
-            let owners = state.producer_owners.get_or_insert_default();
-            owners.by_principal.entry(principal).or_default().push(producer_id);
-        }
-    }
-
-    /// Updates the node's count after this partition may have gained or lost producers.
-    #[inline]
-    pub(crate) fn count_producers(&self, state: &mut LogState) {
-        let now = if state.deleted { 0 } else { state.producers.len() as u64 };
-        if now != state.counted_producers {
-            let before = std::mem::replace(&mut state.counted_producers, now);
-            let total = &self.shared.counters.producer_ids;
-            if now > before {
-                count(total, now - before);
-            } else {
-                uncount(total, before - now);
-                self.release_producers(state);
-            }
-        }
-    }
-
-    /// Stops counting the producer ids that this partition has lost for their principals.
-    #[cold]
-    fn release_producers(&self, state: &mut LogState) {
-        let LogState { producer_owners: Some(owners), producers, deleted, .. } = state else { return };
-        let limits = &self.shared.producer_id_limits;
-        owners.by_principal.retain(|principal, ids| {
-            let before = ids.len();
-            ids.retain(|id| !*deleted && producers.contains(*id));
-            ids.shrink_to_fit();
-            limits.by_principal.replace(principal, [before], [ids.len()]);
-            uncount(&limits.owned, (before - ids.len()) as u64);
-            !ids.is_empty()
-        });
-    }
 }

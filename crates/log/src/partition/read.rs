@@ -42,7 +42,7 @@ impl PartitionLog {
     /// Returns whether the tail holds `offset`, so that locating its batch cannot block on the disk.
     pub fn in_memory(&self, offset: i64) -> bool {
         let state = self.lock();
-        offset >= state.end || state.tail.reaches_back_to(offset)
+        offset >= state.head.end() || state.head.tail.reaches_back_to(offset)
     }
 
     /// Returns whole batches, from the one containing `offset` up to `upper_bound` (exclusive), of at most `max_bytes`
@@ -163,9 +163,10 @@ impl PartitionLog {
     pub fn known_first_offset(&self) -> Option<i64> {
         let state = self.lock();
         let start = self.log_start_offset();
-        if start >= state.segments.stored().end || state.tail.reaches_back_to(start) {
+        if start >= state.segments.stored().end || state.head.tail.reaches_back_to(start) {
             return Some(
                 state
+                    .head
                     .tail
                     .read(start, 0, i64::MAX, true)
                     .first()
@@ -207,8 +208,8 @@ impl PartitionLog {
             if mode != ReadMode::Repair || state.deleted {
                 state.usable()?;
             }
-            if offset >= state.segments.stored().end || state.tail.reaches_back_to(offset) {
-                let batches = state.tail.read(offset, max_bytes, limit, at_least_one);
+            if offset >= state.segments.stored().end || state.head.tail.reaches_back_to(offset) {
+                let batches = state.head.tail.read(offset, max_bytes, limit, at_least_one);
                 let source =
                     if batches.is_empty() { ReadLocation::Nothing } else { ReadLocation::Memory(batches) };
                 return Ok((source, state.reads.version()));

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 
 use chronik_records::{Batch, BatchHeader};
 
-use super::epochs::LeaderEpochCache;
+use super::state::{ActiveSegment, LeaderEpochCache};
 
 use super::{PartitionLog, StoredEnd};
 use crate::decision::{LogCoverage, RecoveryAction, RecoveryFinding, decide};
@@ -52,7 +52,7 @@ impl PartitionLog {
             if state.deleted || state.offline.is_some() {
                 return Ok(());
             }
-            (state.active.segment, state.active.position)
+            (state.head.active().segment, state.head.active().position)
         };
         self.remove_reset_segments().map_err(LogError::io("remove old segments in", self.dir()))?;
         let path = self.segment_path(segment);
@@ -184,16 +184,13 @@ impl PartitionLog {
         }
         let mut state = self.lock();
         let end = if journalled { before.end.max(stored.end) } else { stored.end };
-        state.end = end;
         state.segments.on_rebuilt(StoredEnd { end, ..stored }, sealed, last);
-        state.active.segment = stored.segment;
-        state.active.position = stored.position;
-        state.active.created_ms = now_ms;
-        state.epochs = epochs;
+        let active = ActiveSegment { segment: stored.segment, position: stored.position, created_ms: now_ms };
+        state.head.restore(end, active, epochs);
         producers.advance_start(self.log_start_offset());
         producers.transactions.shorten_history();
-        state.producers = producers;
-        state.tail.clear().uncount(&self.shared.counters);
+        state.head.producers = producers;
+        state.head.tail.clear().uncount(&self.shared.counters);
         state.compaction.on_recovery(end);
         self.mark_dirty(&mut state);
         self.log_start.fetch_max(first, Ordering::AcqRel);
@@ -222,9 +219,10 @@ impl PartitionLog {
                 (stored.end.max(header.next_offset()), position + header.total_size() as u64);
         }
         let mut state = self.lock();
-        (state.end, state.epochs) = (stored.end, epochs);
+        let active =
+            ActiveSegment { segment: stored.segment, position: stored.position, ..state.head.active() };
+        state.head.restore(stored.end, active, epochs);
         state.segments.on_end_found(stored);
-        (state.active.segment, state.active.position) = (stored.segment, stored.position);
         for offset in [&self.log_end, &self.written, &self.flushed] {
             offset.store(stored.end, Ordering::Release);
         }

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::SHORT_SEGMENT;
-use super::epochs::LeaderEpochCache;
-use super::state::LogSegments;
+
+use super::state::{ActiveSegment, LeaderEpochCache, LogSegments};
 use super::{CleanerProgress, LogShared, LogState, PartitionLog, StoredEnd};
 use crate::checkpoint::PartitionCheckpoint;
 use crate::disk::{OpenMode, flush};
@@ -65,7 +65,7 @@ impl PartitionLog {
         {
             let mut state = self.lock();
             // Any later change marks the log dirty again.
-            state.dirty = false;
+            state.journal.mark_clean();
             if state.deleted {
                 return Ok(None);
             }
@@ -84,8 +84,8 @@ impl PartitionLog {
                 return Ok(None);
             }
             let stored = *state.segments.stored();
-            state.producers.pack();
-            let (producers, transactions) = state.producers.as_of(stored.end);
+            state.head.producers.pack();
+            let (producers, transactions) = state.head.producers.as_of(stored.end);
             let record = PartitionCheckpoint {
                 // The log start may have passed the stored end. The journal then has both changes, or neither after a
                 // power loss.
@@ -93,13 +93,13 @@ impl PartitionLog {
                 end: stored.end,
                 segment: stored.segment,
                 position: stored.position,
-                created_ms: state.active.created_ms,
+                created_ms: state.head.active().created_ms,
                 index: stored.index,
                 sealed_bytes: stored.sealed_bytes,
                 applied: stored.applied,
                 cleaned_to: state.compaction.cleaned().to,
                 cleaned_horizon_ms: state.compaction.cleaned().horizon_ms,
-                epochs: state.epochs.entries().iter().copied().filter(|e| e.1 < stored.end).collect(),
+                epochs: state.head.epochs().entries().iter().copied().filter(|e| e.1 < stored.end).collect(),
                 producers,
                 transactions,
                 offline: state.offline.as_deref().map(str::to_owned),
@@ -113,9 +113,8 @@ impl PartitionLog {
     /// Restores a log from its checkpoint record without touching its files.
     pub(crate) fn restore(shared: &Arc<LogShared>, key: PartitionKey, r: PartitionCheckpoint) -> Arc<Self> {
         let mut state = LogState::empty(Arc::default(), r.end);
-        state.active.segment = r.segment;
-        state.active.position = r.position;
-        state.active.created_ms = r.created_ms;
+        let active = ActiveSegment { segment: r.segment, position: r.position, created_ms: r.created_ms };
+        state.head.restore(r.end, active, LeaderEpochCache::from_entries(r.epochs));
         state.segments = LogSegments::restore(StoredEnd {
             end: r.end,
             segment: r.segment,
@@ -125,11 +124,10 @@ impl PartitionLog {
             applied: r.applied,
             reindex: false,
         });
-        state.applied = r.applied;
-        state.epochs = LeaderEpochCache::from_entries(r.epochs);
-        state.producers = PartitionProducers::restore(&r.producers, r.transactions);
+        state.journal.set_applied(r.applied);
+        state.head.producers = PartitionProducers::restore(&r.producers, r.transactions);
         // A transaction's only remaining records may have been appended after the checkpoint.
-        state.producers.advance_start(r.log_start);
+        state.head.producers.advance_start(r.log_start);
         // Recovery checks that file again, because it may have been restored.
         let was_short = r
             .offline

@@ -20,7 +20,7 @@ impl PartitionLog {
             if state.usable().is_err() {
                 return Ok(());
             }
-            (state.producers.transactions.is_unsure(), state.producers.of_unknown_extent())
+            (state.head.producers.transactions.is_unsure(), state.head.producers.of_unknown_extent())
         };
         if !is_unsure {
             return if unknown.is_empty() { Ok(()) } else { self.find_last_records(unknown) };
@@ -33,7 +33,7 @@ impl PartitionLog {
             Ok(learned) => {
                 {
                     let mut state = self.lock();
-                    state.producers.learn_transactions(learned);
+                    state.head.producers.learn_transactions(learned);
                     self.publish_unstable(&mut state);
                 }
                 self.remove_aborted_files().map_err(LogError::io("remove files in", self.dir()))
@@ -63,9 +63,9 @@ impl PartitionLog {
         }
         let mut state = self.lock();
         for (producer_id, last) in last {
-            state.producers.note_extent(producer_id, last);
+            state.head.producers.note_extent(producer_id, last);
         }
-        state.producers.advance_start(self.log_start_offset());
+        state.head.producers.advance_start(self.log_start_offset());
         self.publish_unstable(&mut state);
         Ok(())
     }

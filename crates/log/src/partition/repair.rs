@@ -223,7 +223,7 @@ impl PartitionLog {
             let is_sealed = {
                 let state = self.lock();
                 state.usable()?;
-                if state.truncating.is_some() || !state.damage.contains(range) {
+                if state.head.is_truncating() || !state.damage.contains(range) {
                     return Err(refused("the segment changed during the repair"));
                 }
                 range.segment < state.segments.stored().segment

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use chronik_records::{Batch, BatchHeader, HEADER_SIZE};
 
-use super::state::{LogSegments, TailBatch};
+use super::state::{ActiveSegment, LogHead, LogSegments, TailBatch};
 use super::{LogShared, LogState, PartitionLog, StoredEnd};
 use crate::counters::count;
 use crate::disk::OpenMode;
@@ -15,17 +15,6 @@ use crate::entry::{JournalPosition, PartitionDefinition};
 use crate::error::LogError;
 use crate::ids::PartitionKey;
 use crate::options::PartitionOptions;
-use crate::queue::SegmentLocation;
-
-impl LogState {
-    fn replay_location(&self, header: &BatchHeader, roll: bool) -> SegmentLocation {
-        if roll {
-            SegmentLocation { segment: header.base_offset, position: 0, roll }
-        } else {
-            SegmentLocation { segment: self.active.segment, position: self.active.position, roll }
-        }
-    }
-}
 
 impl PartitionLog {
     /// Creates a log whose state is unknown until its segments are read.
@@ -41,9 +30,12 @@ impl PartitionLog {
         options: Arc<PartitionOptions>,
     ) -> Arc<Self> {
         let mut state = LogState::empty(options, d.end_offset);
-        state.active.segment = d.active_base;
-        state.active.position = d.active_position;
-        state.active.created_ms = d.active_created_ms;
+        let active = ActiveSegment {
+            segment: d.active_base,
+            position: d.active_position,
+            created_ms: d.active_created_ms,
+        };
+        state.head = LogHead::new(d.end_offset, active);
         state.segments = LogSegments::new(StoredEnd {
             end: d.end_offset,
             segment: d.active_base,
@@ -59,7 +51,7 @@ impl PartitionLog {
 
     /// Returns the segment and position of the next batch in a replay.
     pub(crate) fn replay_location(&self, header: &BatchHeader, roll: bool) -> (i64, u64) {
-        let location = self.lock().replay_location(header, roll);
+        let location = self.lock().head.replay_location(header, roll);
         (location.segment, location.position)
     }
 
@@ -74,7 +66,7 @@ impl PartitionLog {
         let now_ms = self.shared.clock.wall_ms();
         let size = header.total_size() as u64;
         let mut state = self.lock();
-        let location = state.replay_location(header, roll);
+        let location = state.head.replay_location(header, roll);
         if bytes.is_empty() {
             state.segments.fsyncs.note_unsettled(location.segment);
         }
@@ -88,16 +80,15 @@ impl PartitionLog {
             bytes: bytes.clone(),
         };
         let memory = batch.memory();
-        state.tail.push_replayed(batch);
-        state.advance(header, location, size, now_ms);
+        state.head.tail.push_replayed(batch);
+        state.advance(header, &bytes, location, now_ms);
         if header.attributes.is_transactional() || header.attributes.is_control() {
-            state.note_marker(header, &bytes, now_ms);
             self.publish_unstable(&mut state);
         }
-        state.applied = applied;
+        state.journal.set_applied(applied);
         state.compaction.forget_deletions(header.next_offset());
         for offset in [&self.log_end, &self.written, &self.flushed] {
-            offset.store(state.end, Ordering::Release);
+            offset.store(state.head.end(), Ordering::Release);
         }
         drop(state);
         self.size.fetch_add(size, Ordering::Relaxed);
@@ -115,7 +106,7 @@ impl PartitionLog {
         head: &Bytes,
         roll: bool,
     ) -> Result<Option<String>, LogError> {
-        let location = self.lock().replay_location(header, roll);
+        let location = self.lock().head.replay_location(header, roll);
         let path = self.segment_path(location.segment);
         let fault = |e: &dyn std::fmt::Display| {
             format!("missing batch in {} at byte {}: {e}", path.display(), location.position)
@@ -162,7 +153,7 @@ impl PartitionLog {
     pub(crate) fn replay_log_start(&self, start: i64) {
         if self.log_start.fetch_max(start, Ordering::AcqRel) < start {
             let mut state = self.lock();
-            state.advance_start(start);
+            state.head.advance_start(start);
             self.publish_unstable(&mut state);
         }
     }
@@ -189,16 +180,16 @@ impl PartitionLog {
     pub(crate) fn leave_segment(&self, segment: i64) -> Result<bool, LogError> {
         let log_start = self.log_start_offset();
         let mut state = self.lock();
-        let is_needed = state.tail.batches().any(|b| b.segment == segment && b.last_offset >= log_start);
+        let is_needed = state.head.tail.batches().any(|b| b.segment == segment && b.last_offset >= log_start);
         if is_needed || state.segments.find(segment).is_some_and(|stored| stored.end > log_start) {
             return Ok(false);
         }
-        state.tail.remove_segment(segment).uncount(&self.shared.counters);
-        let next = state.tail.batches().next().map_or(state.end, |next| next.base_offset.min(log_start));
+        state.head.tail.remove_segment(segment).uncount(&self.shared.counters);
+        let next =
+            state.head.tail.batches().next().map_or(state.head.end(), |next| next.base_offset.min(log_start));
         state.segments.remove(segment, next);
-        if state.active.segment == segment {
-            state.active.segment = state.end;
-            state.active.position = 0;
+        if state.head.active().segment == segment {
+            state.head.start_segment();
         }
         self.recount(&state);
         drop(state);

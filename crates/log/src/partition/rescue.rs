@@ -50,7 +50,7 @@ impl PartitionLog {
         let is_in_log = {
             let state = self.lock();
             state.usable().is_ok()
-                && state.truncating.is_none()
+                && !state.head.is_truncating()
                 && state.segments.first_from(segment).is_some_and(|found| found.base == segment)
         };
         let is_open = self.shared.files.get_if_open(self.file_key(segment, FileKind::Log)).is_some();
@@ -65,7 +65,9 @@ impl PartitionLog {
     fn write_back(&self, segment: i64, removed: &dyn DiskFile) -> io::Result<()> {
         {
             let mut state = self.lock();
-            state.leaves_segment |= state.active.segment == segment;
+            if state.head.active().segment == segment {
+                state.head.leave_segment();
+            }
         }
         // Direct batches that are queued still go to the removed file. One that fails is not part of the log.
         self.shared.housekeeper().map_err(io::Error::other)?.write_and_wait();

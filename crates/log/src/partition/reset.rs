@@ -4,8 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::PartitionLog;
-use super::epochs::LeaderEpochCache;
-use super::state::{ActiveSegment, PendingTruncation};
+
 use crate::error::{AppendError, LogError, OffsetOutOfRange};
 use crate::fault::StorageFault;
 use crate::producers::PartitionProducers;
@@ -36,18 +35,16 @@ impl PartitionLog {
             if state.deleted {
                 return Err(LogError::Deleted.into());
             }
-            let is_first =
-                matches!(state.truncating, None | Some(PendingTruncation::Reset { is_first: true, .. }));
-            state.truncating = Some(PendingTruncation::Reset { offset, is_first });
+            state.head.request_reset(offset);
         }
         self.reset_log(offset)?;
-        self.lock().truncating = None;
+        self.lock().head.finish_truncation();
         Ok(())
     }
 
     /// Encodes the producers' sequences below `offset`, for a replica that is reset to it.
     pub fn export_producers(&self, offset: i64) -> Vec<u8> {
-        let snapshot = self.lock().producers.sequences_below(offset, EXPORTED_PRODUCERS_MAX);
+        let snapshot = self.lock().head.producers.sequences_below(offset, EXPORTED_PRODUCERS_MAX);
         let mut bytes = Vec::new();
         snapshot.write(false, &mut |part| bytes.extend_from_slice(part));
         bytes
@@ -64,10 +61,10 @@ impl PartitionLog {
         })?;
         {
             let mut state = self.lock();
-            if snapshot == ProducerSnapshot::default() || state.producers.len() > 0 || self.size() > 0 {
+            if snapshot == ProducerSnapshot::default() || state.head.producers.len() > 0 || self.size() > 0 {
                 return Ok(());
             }
-            state.producers = PartitionProducers::restore(&snapshot, Default::default());
+            state.head.producers = PartitionProducers::restore(&snapshot, Default::default());
             self.count_producers(&mut state);
             self.mark_dirty(&mut state);
         }
@@ -81,13 +78,10 @@ impl PartitionLog {
     /// not be called during a truncation.
     pub fn prepare_to_lead(&self) -> bool {
         let mut state = self.lock();
-        let is_reset = matches!(state.truncating, Some(PendingTruncation::Reset { is_first: true, .. }));
-        // Once the reset is in the journal, either the records are gone or storage has failed.
-        if is_reset && self.log_start_offset() < state.end {
+        if state.head.cancel_reset(self.log_start_offset()) {
             tracing::warn!(partition = %self.key, "cancelling the pending log reset because this node is now the leader");
-            state.truncating = None;
         }
-        state.truncating.is_none()
+        !state.head.is_truncating()
     }
 
     pub(super) fn reset_log(self: &Arc<Self>, offset: i64) -> Result<(), AppendError> {
@@ -100,7 +94,7 @@ impl PartitionLog {
         self.unlist_segments(..)?;
         self.queue(&mut self.lock(), &QueueItem::Reset(offset))?;
         // Remove files only once the entry is durable. Otherwise a power loss could leave a log with missing files.
-        if !housekeeper.flush_and_wait() || self.lock().rolled_back {
+        if !housekeeper.flush_and_wait() || self.lock().journal.is_rolled_back() {
             return Err(failed());
         }
         self.wipe(offset);
@@ -114,18 +108,7 @@ impl PartitionLog {
     /// Resets the in-memory state to an empty log at `offset`, without touching the files.
     pub(crate) fn wipe(&self, offset: i64) {
         let mut state = self.lock();
-        state.tail.clear().uncount(&self.shared.counters);
-        state.end = offset;
-        state.active = ActiveSegment { segment: offset, position: 0, created_ms: 0 };
-        let applied = state.applied;
-        state.segments.reset(offset, applied);
-        state.epochs = LeaderEpochCache::default();
-        state.producers = PartitionProducers::default();
-        state.compaction.on_reset(offset);
-        state.truncations += 1;
-        state.offline = None;
-        state.damage.on_rewrite(|_| true);
-        state.reads.invalidate();
+        state.reset(offset, &self.shared.counters);
         for location in [&self.log_start, &self.log_end, &self.written, &self.flushed] {
             location.store(offset, Ordering::Release);
         }

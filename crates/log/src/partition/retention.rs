@@ -44,7 +44,8 @@ impl PartitionLog {
         if base > from {
             (base, bytes) = (self.log_start_offset(), self.size());
         }
-        (bytes as f64 * to.saturating_sub(from) as f64 / state.end.saturating_sub(base).max(1) as f64) as u64
+        (bytes as f64 * to.saturating_sub(from) as f64 / state.head.end().saturating_sub(base).max(1) as f64)
+            as u64
     }
 
     /// Advances the log start offset according to `retention.ms` and `retention.bytes`. Returns whether segments can be
@@ -55,7 +56,11 @@ impl PartitionLog {
             if state.deleted || state.offline.is_some() {
                 return Ok(false);
             }
-            forget_producers(&mut state.producers, now_ms, self.shared.options.producer_id_expiration_ms);
+            forget_producers(
+                &mut state.head.producers,
+                now_ms,
+                self.shared.options.producer_id_expiration_ms,
+            );
             self.count_producers(&mut state);
             let is_emptied = state.is_emptied(self.log_start_offset());
             (
@@ -124,9 +129,12 @@ impl PartitionLog {
                 nothing_stays || (batch.max_timestamp >= 0 && age > options.retention_ms)
             };
             let state = self.lock();
-            let mut unspilled = state.tail.unspilled();
-            if start >= state.segments.stored().end && state.end <= settled && unspilled.all(is_expired) {
-                start = state.end;
+            let mut unspilled = state.head.tail.unspilled();
+            if start >= state.segments.stored().end
+                && state.head.end() <= settled
+                && unspilled.all(is_expired)
+            {
+                start = state.head.end();
             }
         }
         if start > log_start {
@@ -143,10 +151,10 @@ impl PartitionLog {
         let log_start = self.log_start_offset();
         // During a truncation, the journal must not record the log's previous state.
         let has_old_segments = state.segments.all_sealed().next().is_some_and(|first| first.end <= log_start);
-        if state.truncating.is_some() || !(has_old_segments || state.is_emptied(log_start)) {
+        if state.head.is_truncating() || !(has_old_segments || state.is_emptied(log_start)) {
             return Ok(false);
         }
-        Ok(!state.rolled_back || self.queue(&mut state, &QueueItem::LogStart(log_start)).is_ok())
+        Ok(!state.journal.is_rolled_back() || self.queue(&mut state, &QueueItem::LogStart(log_start)).is_ok())
     }
 
     /// Returns whether a segment's newest record is older than `retention_ms`. Without timestamps this uses the file's
@@ -184,7 +192,7 @@ impl PartitionLog {
         let gone = {
             let mut state = self.lock();
             state.usable()?;
-            if state.rolled_back {
+            if state.journal.is_rolled_back() {
                 return Ok(0);
             }
             if state.is_emptied(log_start) {
@@ -212,10 +220,10 @@ impl PartitionLog {
     /// Seals the segments of a log whose records are all deleted, so that they can be removed. Unlike
     /// [`PartitionLog::roll`], this writes nothing and drops the batches in memory. The caller holds the I/O lock.
     fn seal_deleted(self: &Arc<Self>, state: &mut LogState) {
-        let (end, unspilled) = (state.end, state.tail.unspilled().map(|batch| batch.segment));
-        state.segments.seal_deleted(unspilled, end, state.applied);
-        state.tail.clear().uncount(&self.shared.counters);
-        (state.active.segment, state.active.position) = (end, 0);
+        let (end, unspilled) = (state.head.end(), state.head.tail.unspilled().map(|batch| batch.segment));
+        state.segments.seal_deleted(unspilled, end, state.journal.applied());
+        state.head.tail.clear().uncount(&self.shared.counters);
+        state.head.start_segment();
         self.mark_dirty(state);
     }
 
@@ -233,7 +241,7 @@ impl PartitionLog {
         let stored = {
             let state = self.lock();
             state.usable()?;
-            if state.segments.stored().position == 0 || state.segments.stored().end != state.end {
+            if state.segments.stored().position == 0 || state.segments.stored().end != state.head.end() {
                 return Ok(false);
             }
             *state.segments.stored()
@@ -245,7 +253,10 @@ impl PartitionLog {
 impl LogState {
     /// Returns whether the last segment or the tail holds batches, and all of them are below `log_start`.
     fn is_emptied(&self, log_start: i64) -> bool {
-        let has_batches = self.segments.stored().position > 0 || self.tail.has_unspilled();
-        has_batches && self.end <= log_start && self.written().0 == self.end && self.truncating.is_none()
+        let has_batches = self.segments.stored().position > 0 || self.head.tail.has_unspilled();
+        has_batches
+            && self.head.end() <= log_start
+            && self.written().end == self.head.end()
+            && !self.head.is_truncating()
     }
 }

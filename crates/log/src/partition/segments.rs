@@ -160,7 +160,7 @@ impl PartitionLog {
 
     /// Recomputes the log's size.
     pub(crate) fn recount(&self, state: &LogState) {
-        let waiting: u64 = state.tail.unspilled().map(|b| u64::from(b.size)).sum();
+        let waiting: u64 = state.head.tail.unspilled().map(|b| u64::from(b.size)).sum();
         let size = state.segments.bytes() + waiting;
         self.size.store(size, std::sync::atomic::Ordering::Relaxed);
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use chronik_base::{Capacity, ErrorCode};
+use chronik_base::Capacity;
 
 use super::state::TailBatch;
 use super::{LogState, PartitionLog, StoredEnd};
@@ -71,12 +71,11 @@ impl PartitionLog {
                 bytes,
             };
             memory += batch.memory();
-            state.tail.push(batch);
+            state.head.tail.push(batch);
         }
-        // After a rollback, each log's next entry redefines its state.
-        state.rolled_back = false;
+        state.journal.on_written();
         if let Some(end) = ends.get(part.last as usize) {
-            state.applied = JournalPosition { file: group.file, position: *end };
+            state.journal.set_applied(JournalPosition { file: group.file, position: *end });
         }
         self.written.store(part.end, Ordering::Release);
         // Count under the lock: a spill subtracts from these counters, which saturate at zero.
@@ -88,12 +87,11 @@ impl PartitionLog {
 
     /// Lists the partition for the next checkpoint.
     pub(crate) fn mark_dirty(self: &Arc<Self>, state: &mut LogState) {
-        if !state.dirty {
-            state.dirty = true;
-            // Once the log is closed there is no next checkpoint.
-            if let Ok(housekeeper) = self.shared.housekeeper() {
-                housekeeper.note_changed(self);
-            }
+        // Once the log is closed there is no next checkpoint.
+        if state.journal.mark_dirty()
+            && let Ok(housekeeper) = self.shared.housekeeper()
+        {
+            housekeeper.note_changed(self);
         }
     }
 
@@ -101,7 +99,7 @@ impl PartitionLog {
     pub(crate) fn holds_more_than(&self, bytes: u64) -> bool {
         let state = self.lock();
         let mut held = 0;
-        state.tail.unspilled().any(|batch| {
+        state.head.tail.unspilled().any(|batch| {
             held += batch.memory();
             held > bytes
         })
@@ -142,13 +140,13 @@ impl PartitionLog {
         let mut memory = 0;
         let (batches, stored, interval) = {
             let mut state = self.lock();
-            if state.deleted || !state.tail.has_unspilled() {
-                let applied = state.applied;
+            if state.deleted || !state.head.tail.has_unspilled() {
+                let applied = state.journal.applied();
                 state.segments.set_applied(applied);
                 return Ok(0);
             }
             let mut batches = Vec::new();
-            for batch in state.tail.unspilled() {
+            for batch in state.head.tail.unspilled() {
                 memory += batch.memory();
                 batches.push(batch.clone());
                 if memory >= most {
@@ -156,15 +154,15 @@ impl PartitionLog {
                 }
             }
             let mut stored = *state.segments.stored();
-            if batches.len() == state.tail.unspilled().len() {
-                stored.applied = state.applied;
+            if batches.len() == state.head.tail.unspilled().len() {
+                stored.applied = state.journal.applied();
             }
             (batches, stored, state.options.index_interval_bytes)
         };
         let spilled = self.write_batches(&batches, stored, interval, piece_bytes)?;
         let mut state = self.lock();
         state.segments.extend(spilled.stored, spilled.sealed);
-        state.tail.mark_spilled(batches.len());
+        state.head.tail.mark_spilled(batches.len());
         for segment in spilled.touched {
             state.segments.fsyncs.note_written(segment);
         }
@@ -248,12 +246,11 @@ impl PartitionLog {
         self.remove_stale(segment, stored.end)?;
         let file = self.segment_file(segment, OpenMode::Create)?;
         let mut state = self.lock();
-        if state.end != stored.end {
+        if state.head.end() != stored.end {
             return Ok(false);
         }
         state.segments.seal_last();
-        state.active.segment = stored.end;
-        state.active.position = 0;
+        state.head.start_segment();
         // The cleaner only handles segments that a checkpoint covers.
         self.mark_dirty(&mut state);
         drop(state);
@@ -312,30 +309,22 @@ impl PartitionLog {
 
     /// Evicts stored batches below `end` from the cache.
     pub(crate) fn evict(&self, end: i64) {
-        self.lock().tail.evict(end).uncount(&self.shared.counters);
+        self.lock().head.tail.evict(end).uncount(&self.shared.counters);
     }
 
     /// Rolls back the queued batches that could not be written. Returns the new log end offset.
     pub(crate) fn roll_back(self: &Arc<Self>) -> i64 {
         let mut state = self.lock();
-        let (end, segment, position) = state.written();
-        if state.end > end {
-            state.end = end;
-            // The rolled-back segment roll may have been required.
-            state.leaves_segment |= state.active.segment != segment;
-            state.active.segment = segment;
-            state.active.position = position;
-            state.epochs.truncate(end);
-            state.producers.roll_back(end, ErrorCode::KafkaStorageError, self.shared.clock.wall_ms());
-            state.producers.advance_start(self.log_start_offset());
+        let written = state.written();
+        let end = written.end;
+        if state.head.end() > end {
+            state.head.roll_back(written, self.log_start_offset(), self.shared.clock.wall_ms());
             self.publish_unstable(&mut state);
             self.log_end.store(end, Ordering::Release);
             self.recount(&state);
         }
-        // The partition's definition for this journal file may have been lost.
-        state.mark = Default::default();
-        state.rolled_back = true;
-        // So may the log start offset. If no entry follows, the next checkpoint must record it.
+        state.journal.on_rollback();
+        // The log start offset may have been lost. If no entry follows, the next checkpoint must record it.
         self.mark_dirty(&mut state);
         end
     }

@@ -75,7 +75,7 @@ impl PartitionLog {
             let state = self.lock();
             state.usable()?;
             let late = |b: &&TailBatch| b.max_timestamp >= timestamp && b.last_offset >= log_start;
-            let tail: Vec<TailBatch> = state.tail.unspilled().filter(late).cloned().collect();
+            let tail: Vec<TailBatch> = state.head.tail.unspilled().filter(late).cloned().collect();
             (tail, state.segments.stored().end)
         };
         // Batches spilled between the two lookups were missed by both.
@@ -126,7 +126,7 @@ impl PartitionLog {
         // Check the tail first, so that concurrently spilled batches are seen twice instead of missed.
         let in_memory = {
             let state = self.lock();
-            let late = state.tail.unspilled().filter(|b| b.last_offset >= log_start);
+            let late = state.head.tail.unspilled().filter(|b| b.last_offset >= log_start);
             late.map(|b| b.max_timestamp).fold(-1, i64::max)
         };
         let largest = self.retry_on_swap(|segments| {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use chronik_records::{Batch, BatchHeader, EndTransaction};
+use chronik_records::{BatchHeader, EndTransaction};
 
 use super::{LogAppendInfo, LogState, PartitionLog};
 use crate::error::AppendError;
@@ -44,13 +44,19 @@ impl PartitionLog {
         let now_ms = self.shared.clock.wall_ms();
         let has_own_epoch = transaction_version >= 2;
         let mut state = self.lock();
-        state.producers.begin_verification(producer_id, producer_epoch, base_sequence, has_own_epoch, now_ms)
+        state.head.producers.begin_verification(
+            producer_id,
+            producer_epoch,
+            base_sequence,
+            has_own_epoch,
+            now_ms,
+        )
     }
 
     /// Cancels a guard from [`PartitionLog::begin_verification`]. Call this for each batch that the coordinator
     /// rejected, so that it has no effect on the producer's later batches.
     pub fn cancel_verification(&self, producer_id: i64, producer_epoch: i16, guard: VerificationGuard) {
-        self.lock().producers.cancel_verification(producer_id, producer_epoch, guard);
+        self.lock().head.producers.cancel_verification(producer_id, producer_epoch, guard);
     }
 
     /// Appends one transactional batch, like [`PartitionLog::append_leader`]. A batch that opens the transaction in
@@ -93,7 +99,7 @@ impl PartitionLog {
         state.usable()?;
         self.check_responsive()?;
         let of = MarkerRequest { producer_id, producer_epoch, coordinator_epoch, transaction_version };
-        if !state.producers.check_marker(&of)? {
+        if !state.head.producers.check_marker(&of)? {
             return Ok(None);
         }
         let (timestamp_type, log_append_time) = match state.options.timestamp_type {
@@ -104,7 +110,7 @@ impl PartitionLog {
         let batch = marker
             .to_batch(producer_id, producer_epoch, now_ms, timestamp_type)
             .map_err(|e| self.undecodable(&e))?;
-        let header = BatchHeader::parse(&batch)?.with_position(state.end, leader_epoch);
+        let header = BatchHeader::parse(&batch)?.with_position(state.head.end(), leader_epoch);
         self.push(&mut state, &header, &batch, now_ms, false)?;
         Ok(Some(LogAppendInfo {
             base_offset: header.base_offset,
@@ -126,18 +132,10 @@ impl PartitionLog {
     pub(crate) fn publish_unstable(&self, state: &mut LogState) {
         self.count_producers(state);
         let stored = state.segments.stored().end;
-        let unstable = state.producers.transactions.settle(self.high_watermark(), stored);
+        let unstable = state.head.producers.transactions.settle(self.high_watermark(), stored);
         let first =
             if unstable.first == i64::MAX { i64::MAX } else { unstable.first.max(self.log_start_offset()) };
         self.awaited_marker.store(unstable.awaited, Ordering::Release);
         self.first_unstable.store(first, Ordering::Release);
     }
-}
-
-/// Decodes the transaction marker in a batch, if it has one.
-pub(super) fn marker_in(header: &BatchHeader, bytes: &[u8]) -> Option<EndTransaction> {
-    if !header.attributes.is_control() {
-        return None;
-    }
-    EndTransaction::read(&Batch::parse(bytes).ok()?)
 }

@@ -40,25 +40,15 @@ impl PartitionLog {
         let (truncating, is_begun) = {
             let mut state = self.lock();
             state.usable()?;
-            let is_begun = state.truncating.is_some();
-            let truncating = match state.truncating {
-                None if state.end <= end => {
-                    // Drop any epoch that this node led without appending anything.
-                    state.epochs.truncate(end);
-                    return Ok(());
-                }
-                None => PendingTruncation::BackTo(end),
-                Some(PendingTruncation::BackTo(begun)) => PendingTruncation::BackTo(begun.min(end)),
-                Some(anew @ PendingTruncation::Reset { .. }) => anew,
-            };
-            state.truncating = Some(truncating);
+            let is_begun = state.head.is_truncating();
+            let Some(truncating) = state.head.request_truncation(end) else { return Ok(()) };
             (truncating, is_begun)
         };
         match truncating {
             PendingTruncation::BackTo(end) => self.truncate(end, is_urgent && !is_begun)?,
             PendingTruncation::Reset { offset, .. } => self.reset_log(offset)?,
         }
-        self.lock().truncating = None;
+        self.lock().head.finish_truncation();
         self.update_manifest();
         Ok(())
     }
@@ -66,7 +56,7 @@ impl PartitionLog {
     /// Returns whether a truncation is in progress or has failed midway. The next truncation completes it, even one
     /// that would otherwise be a no-op. Until then, appends are rejected.
     pub fn is_truncation_pending(&self) -> bool {
-        self.lock().truncating.is_some()
+        self.lock().head.is_truncating()
     }
 
     /// Truncates the log. With `may_leave_segment`, the next batch starts a new segment if that avoids a checkpoint.
@@ -91,7 +81,7 @@ impl PartitionLog {
             may_leave_segment && state.is_in_memory_alone(point)
         };
         // Remove files only once the entry is durable. Otherwise a power loss could leave a log with missing files.
-        if !housekeeper.flush_and_wait() || self.lock().rolled_back {
+        if !housekeeper.flush_and_wait() || self.lock().journal.is_rolled_back() {
             return Err(failed());
         }
         for segment in self.apply_truncation(point)? {
@@ -101,7 +91,9 @@ impl PartitionLog {
         if self.shared.disk.exists(&path).map_err(LogError::io("stat", &path))? {
             self.truncate_segment(point.segment, point.position).map_err(LogError::io("truncate", path))?;
         }
-        self.lock().leaves_segment |= leaves_segment;
+        if leaves_segment {
+            self.lock().head.leave_segment();
+        }
         drop(io);
         self.reindex()?;
         self.relearn_transactions()?;
@@ -124,7 +116,8 @@ impl PartitionLog {
         let first = state.segments.all_sealed().find(|segment| segment.end > log_start);
         let first = first.map_or(state.segments.stored().segment, |segment| segment.base);
         // Or such a truncation failed while removing the files.
-        Ok(end < first.min(log_start) || (state.segments.unfinished_reset().is_some() && state.end == end))
+        Ok(end < first.min(log_start)
+            || (state.segments.unfinished_reset().is_some() && state.head.end() == end))
     }
 
     /// Finds the truncation point that removes everything at or above `end`. The whole log must be written.
@@ -132,18 +125,18 @@ impl PartitionLog {
         self.ensure_listed_locked()?;
         let segments = {
             let state = self.lock();
-            if state.end <= end {
+            if state.head.end() <= end {
                 // An earlier truncation got this far and then failed. The last batches may be only in memory, so the
                 // next batch goes after them and not at the end of the files.
-                let active = state.active;
+                let active = state.head.active();
                 return Ok(TruncationPoint {
-                    end: state.end,
+                    end: state.head.end(),
                     segment: active.segment,
                     position: active.position,
                 });
             }
-            let in_memory = state.tail.reaches_back_to(end);
-            let found = state.tail.batches().find(|b| b.last_offset >= end);
+            let in_memory = state.head.tail.reaches_back_to(end);
+            let found = state.head.tail.batches().find(|b| b.last_offset >= end);
             if let Some(batch) = found.filter(|_| in_memory) {
                 let (segment, position) = (batch.segment, batch.position);
                 return Ok(TruncationPoint { end: end.min(batch.base_offset), segment, position });
@@ -182,15 +175,8 @@ impl PartitionLog {
     pub(crate) fn apply_truncation(&self, point: TruncationPoint) -> Result<Vec<i64>, LogError> {
         let (is_in_files, mut gone) = {
             let mut state = self.lock();
-            let (freed, segments) = state.tail.truncate(point.end);
-            freed.uncount(&self.shared.counters);
             let is_in_files = state.segments.stored().end > point.end;
-            if is_in_files {
-                // The remainder only caches stored batches.
-                state.tail.clear().uncount(&self.shared.counters);
-            }
-            state.active.segment = point.segment;
-            state.active.position = point.position;
+            let segments = state.truncate_memory(point, self.log_start_offset(), &self.shared.counters);
             self.settle(&mut state, point.end);
             (is_in_files, segments)
         };
@@ -207,18 +193,8 @@ impl PartitionLog {
         Ok(gone)
     }
 
-    /// Updates offsets, producers and epochs for a new log end.
+    /// Publishes the offsets of a truncated log.
     fn settle(&self, state: &mut LogState, end: i64) {
-        state.end = end;
-        state.epochs.truncate(end);
-        state.producers.truncate(end);
-        state.producers.advance_start(self.log_start_offset());
-        state.compaction.on_truncation(end);
-        state.truncations += 1;
-        state.damage.on_rewrite(|range| range.next_offset > end);
-        state.reads.invalidate();
-        let last = state.active.segment;
-        state.segments.forget_files_after(last);
         self.log_end.store(end, Ordering::Release);
         self.written.fetch_min(end, Ordering::AcqRel);
         self.flushed.fetch_min(end, Ordering::AcqRel);
@@ -235,7 +211,7 @@ impl LogState {
     /// Returns whether the truncated batches are only in memory and the journal, and none of them started a segment,
     /// whose name the next segment could reuse.
     fn is_in_memory_alone(&self, point: TruncationPoint) -> bool {
-        let mut gone = self.tail.batches().rev().take_while(|batch| batch.base_offset >= point.end);
+        let mut gone = self.head.tail.batches().rev().take_while(|batch| batch.base_offset >= point.end);
         // A direct batch has no bytes here.
         point.position > 0
             && self.segments.stored().end <= point.end
@@ -247,7 +223,6 @@ impl LogState {
 mod tests {
     use chronik_records::{BatchBuilder, BatchOptions};
 
-    use super::*;
     use crate::manager::tests::a_log;
 
     /// As when the disk was full during the truncation's checkpoint.
@@ -261,9 +236,10 @@ mod tests {
         };
         (0..3).for_each(|_| append());
         manager.checkpoint().unwrap();
-        (0..5).for_each(|_| append());
+        (0..6).for_each(|_| append());
         assert!(log.shared.housekeeper().unwrap().write_and_wait());
-        log.lock().truncating = Some(PendingTruncation::BackTo(8));
+        assert!(log.lock().head.request_truncation(8).is_some());
+        log.apply_truncation(log.find_truncation_point(8).unwrap()).unwrap();
         log.truncate_to(8).unwrap();
         append();
         manager.checkpoint().unwrap();

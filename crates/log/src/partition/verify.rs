@@ -26,10 +26,10 @@ impl PartitionLog {
                 return Ok(());
             }
             let state = self.lock();
-            if state.truncating.is_some() || !(self.log_start_offset()..state.end).contains(&offset) {
+            if state.head.is_truncating() || !(self.log_start_offset()..state.head.end()).contains(&offset) {
                 return Ok(());
             }
-            expected = state.epochs.epoch_at(offset).unwrap_or(-1);
+            expected = state.head.epochs().epoch_at(offset).unwrap_or(-1);
             if found > expected {
                 return Err(format!("batch has leader epoch {found}, expected {expected}"));
             }

@@ -329,7 +329,7 @@ impl<'a> Replay<'a> {
         }
         if kind != JournalEntryKind::Delete {
             let mut state = partition.lock();
-            state.applied = end;
+            state.journal.set_applied(end);
             partition.mark_dirty(&mut state);
         }
         Ok(())
@@ -368,8 +368,8 @@ impl<'a> Replay<'a> {
         if d.end_offset == end && self.shortened.contains(&d.key) {
             // A truncation of a whole unspilled segment names that segment, but its checkpoint ends in the one before.
             let mut state = partition.lock();
-            if state.active.position == 0 && state.segments.stored().segment <= d.active_base {
-                (state.active.segment, state.active.position) = (d.active_base, d.active_position);
+            if state.head.active().position == 0 && state.segments.stored().segment <= d.active_base {
+                state.head.continue_at(d.active_base, d.active_position);
             }
         }
         if d.end_offset > end {
@@ -391,7 +391,7 @@ impl<'a> Replay<'a> {
     /// Handles an entry that does not continue its log because an earlier one is missing.
     fn misses(&mut self, partition: &Arc<PartitionLog>, at: JournalPosition, what: &str) {
         self.give_up(partition, at, what);
-        let applied = partition.lock().applied;
+        let applied = partition.lock().journal.applied();
         if let Some(fault) = self.faults.last_mut() {
             fault.since = Some(applied);
         }

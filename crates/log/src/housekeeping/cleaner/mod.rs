@@ -191,8 +191,8 @@ impl Cleaner {
         let end = segments.last().map_or(0, |s| s.end);
         let (cleaned_to, producers, epoch_starts) = {
             let state = partition.lock();
-            let epoch_starts = state.epochs.entries().iter().map(|(_, start)| *start).collect();
-            (state.compaction.cleaned().to, state.producers.anchors(end), epoch_starts)
+            let epoch_starts = state.head.epochs().entries().iter().map(|(_, start)| *start).collect();
+            (state.compaction.cleaned().to, state.head.producers.anchors(end), epoch_starts)
         };
         let Some(keys) = OffsetMap::read(partition, cleanable_range, cleaned_to, &mut throttle)? else {
             return Ok(false);
@@ -254,7 +254,7 @@ impl Cleaner {
                 }
             }
             if cleanable_range.to_the_end && old.last().is_some_and(|last| last.end == round.end) {
-                let epoch = partition.lock().epochs.latest().unwrap_or(-1);
+                let epoch = partition.lock().head.epochs().latest().unwrap_or(-1);
                 if let Some(last) = round.last_batch(output.next_offset(), epoch) {
                     output.batch(&last, false)?;
                 }
@@ -281,7 +281,7 @@ impl Cleaner {
         }
         {
             let mut state = partition.lock();
-            if state.truncations != cleanable_range.truncations {
+            if state.head.truncations() != cleanable_range.truncations {
                 return Ok(false);
             }
             state.compaction.set_cleaned(cleaned);

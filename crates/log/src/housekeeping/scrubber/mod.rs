@@ -250,7 +250,7 @@ impl Scrubber {
             tracing::error!(partition = %log.key(), path = %first.path.display(), position = first.bytes.start, first_offset = first.first_offset, last_offset = first.next_offset - 1, ranges = new.len(), cause = scan.cause.as_deref(), "scrubber found corrupt records; run `chronik cluster status` for the remedy");
             if !segment.sealed && self.shared.disk.exists(&first.path).is_ok_and(|exists| !exists) {
                 // Appends may be going to the removed file. If this roll fails, the next append rolls.
-                log.lock().leaves_segment = true;
+                log.lock().head.leave_segment();
                 let _ = log.roll();
             }
         }

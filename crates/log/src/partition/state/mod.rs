@@ -1,51 +1,35 @@
 //! The state guarded by a partition's lock.
 
 mod compaction;
+mod epochs;
 mod fsyncs;
+mod head;
+mod journal;
 mod read_cache;
 mod segments;
 mod tail;
 
 use std::sync::Arc;
 
+use chronik_records::BatchHeader;
+
 use super::damage::KnownDamage;
-use super::epochs::LeaderEpochCache;
-use super::producer_ids::ProducerIdOwners;
-use crate::entry::{JournalPosition, PartitionDefinition};
+use super::producer_ids::CountedProducerIds;
+use crate::counters::LogCounters;
+use crate::entry::{JournalPosition, PartitionDefinition, TruncationPoint};
 use crate::error::LogError;
 use crate::ids::PartitionKey;
 use crate::options::PartitionOptions;
-use crate::policy::PartitionLoad;
-use crate::producers::PartitionProducers;
-use crate::queue::QueueMark;
-
+use crate::queue::SegmentLocation;
 pub(crate) use compaction::CleanerProgress;
 use compaction::CompactionState;
+pub(crate) use epochs::LeaderEpochCache;
+pub(crate) use head::{ActiveSegment, LogHead, PendingTruncation};
+use journal::JournalProgress;
 use read_cache::ReadCache;
 pub(crate) use read_cache::{CheckedPart, ReadHint};
 pub(crate) use segments::{LogSegments, ManifestState, StoredEnd, StoredSegment};
-use tail::LogTail;
 pub(crate) use tail::TailBatch;
-
-/// The segment that the next batch goes to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct ActiveSegment {
-    pub(crate) segment: i64,
-    /// Where the next batch begins.
-    pub(crate) position: u64,
-    /// Wall clock time of the segment's first append.
-    pub(crate) created_ms: i64,
-}
-
-/// A truncation in progress. Its entry is in the journal or may still get there, so after an error it must be completed
-/// regardless of later requests.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum PendingTruncation {
-    /// Truncation to this end offset.
-    BackTo(i64),
-    /// Discards the log and restarts it at `offset`. `is_first` means that no other truncation was pending.
-    Reset { offset: i64, is_first: bool },
-}
 
 /// The mutable state of a partition's log.
 pub(crate) struct LogState {
@@ -57,39 +41,12 @@ pub(crate) struct LogState {
     /// See [`PartitionLog::allow_reserve`](super::PartitionLog::allow_reserve).
     pub(crate) uses_reserve: bool,
     pub(crate) deleted: bool,
-    /// The pending truncation, which blocks appends until it completes.
-    pub(crate) truncating: Option<PendingTruncation>,
-    /// Whether the next batch must start a new segment. The truncated batches are still in the journal, and recovery
-    /// could replay them over a direct batch, which the journal does not hold.
-    pub(crate) leaves_segment: bool,
-    /// Whether a full disk rolled back the log's last journal entries, which may include a new log start or a
-    /// truncation.
-    pub(crate) rolled_back: bool,
-    /// Offset that the next record gets.
-    pub(crate) end: i64,
-    pub(crate) active: ActiveSegment,
-    pub(crate) producers: PartitionProducers,
-    /// This partition's share of the node's count of producer ids.
-    pub(crate) counted_producers: u64,
-    /// Boxed, because an idle partition has none.
-    pub(crate) producer_owners: Option<Box<ProducerIdOwners>>,
-    /// When this node became leader, in wall clock milliseconds, and at which offset. Only set if there may have been a
-    /// previous leader.
-    pub(crate) led_since: Option<(i64, i64)>,
-    pub(crate) epochs: LeaderEpochCache,
-    pub(crate) mark: QueueMark,
-    pub(crate) load: PartitionLoad,
+    pub(crate) head: LogHead,
     pub(crate) segments: LogSegments,
-    /// Its unspilled batches start at `stored.end`.
-    pub(crate) tail: LogTail,
-    /// The journal position up to which this state is current.
-    pub(crate) applied: JournalPosition,
-    /// Whether the log is listed for the next checkpoint.
-    pub(crate) dirty: bool,
+    pub(crate) journal: JournalProgress,
+    pub(crate) producer_ids: CountedProducerIds,
     pub(crate) reads: ReadCache,
     pub(crate) compaction: CompactionState,
-    /// Number of truncations and resets.
-    pub(crate) truncations: u64,
 }
 
 impl LogState {
@@ -102,25 +59,12 @@ impl LogState {
             damage: KnownDamage::default(),
             uses_reserve: false,
             deleted: false,
-            truncating: None,
-            leaves_segment: false,
-            rolled_back: false,
-            end: start,
-            active: ActiveSegment { segment: start, position: 0, created_ms: 0 },
-            producers: PartitionProducers::default(),
-            counted_producers: 0,
-            producer_owners: None,
-            led_since: None,
-            epochs: LeaderEpochCache::default(),
-            mark: QueueMark::default(),
-            load: PartitionLoad::default(),
+            head: LogHead::new(start, ActiveSegment::at(start)),
             segments: LogSegments::new(StoredEnd::at(start, 0, JournalPosition::default())),
-            tail: LogTail::default(),
-            applied: JournalPosition::default(),
-            dirty: false,
+            journal: JournalProgress::default(),
+            producer_ids: CountedProducerIds::default(),
             reads: ReadCache::default(),
             compaction: CompactionState::new(start),
-            truncations: 0,
         }
     }
 
@@ -140,22 +84,75 @@ impl LogState {
         PartitionDefinition {
             key,
             log_start,
-            end_offset: self.end,
-            active_base: self.active.segment,
-            active_position: self.active.position,
-            active_created_ms: self.active.created_ms,
+            end_offset: self.head.end(),
+            active_base: self.head.active().segment,
+            active_position: self.head.active().position,
+            active_created_ms: self.head.active().created_ms,
             sealed_bytes: self.segments.stored().sealed_bytes,
         }
     }
 
     /// Returns the offset after the last written batch, and the location of the next one.
-    pub(crate) fn written(&self) -> (i64, i64, u64) {
+    pub(crate) fn written(&self) -> TruncationPoint {
         // A stored batch may still be cached, but its segment may have been sealed since.
-        match self.tail.unspilled().next_back() {
-            Some(last) => (last.last_offset + 1, last.segment, last.end_position()),
+        match self.head.tail.unspilled().next_back() {
+            Some(last) => TruncationPoint {
+                end: last.last_offset + 1,
+                segment: last.segment,
+                position: last.end_position(),
+            },
             None => {
-                (self.segments.stored().end, self.segments.stored().segment, self.segments.stored().position)
+                let StoredEnd { end, segment, position, .. } = *self.segments.stored();
+                TruncationPoint { end, segment, position }
             }
         }
+    }
+
+    /// Advances past an appended batch. Only the `bytes` of a control batch are read.
+    #[inline]
+    pub(crate) fn advance(
+        &mut self,
+        header: &BatchHeader,
+        bytes: &[u8],
+        location: SegmentLocation,
+        now_ms: i64,
+    ) {
+        if location.position == 0 {
+            // Even if the file exists: a crashed run may have created it without fsyncing the directory.
+            self.segments.fsyncs.note_directory_change(location.segment);
+        }
+        self.head.advance(header, bytes, location, now_ms);
+    }
+
+    /// Truncates everything but the stored segments. Returns the segments that held truncated unspilled direct batches.
+    pub(crate) fn truncate_memory(
+        &mut self,
+        point: TruncationPoint,
+        log_start: i64,
+        counters: &LogCounters,
+    ) -> Vec<i64> {
+        let (freed, segments) = self.head.tail.truncate(point.end);
+        freed.uncount(counters);
+        if self.segments.stored().end > point.end {
+            // The remainder only caches stored batches.
+            self.head.tail.clear().uncount(counters);
+        }
+        self.head.truncate(point, log_start);
+        self.segments.forget_files_after(point.segment);
+        self.compaction.on_truncation(point.end);
+        self.damage.on_rewrite(|range| range.next_offset > point.end);
+        self.reads.invalidate();
+        segments
+    }
+
+    /// Makes this the state of an empty log at `offset`, whose old files still exist.
+    pub(crate) fn reset(&mut self, offset: i64, counters: &LogCounters) {
+        self.head.tail.clear().uncount(counters);
+        self.head.reset(offset);
+        self.segments.reset(offset, self.journal.applied());
+        self.compaction.on_reset(offset);
+        self.offline = None;
+        self.damage.on_rewrite(|_| true);
+        self.reads.invalidate();
     }
 }
