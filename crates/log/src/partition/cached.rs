@@ -167,7 +167,7 @@ impl PartitionLog {
     /// Returns a segment's file or index for a read. Must not be called under the state lock.
     pub(super) fn file_for_read(&self, mode: ReadMode, segment: i64, kind: FileKind) -> io::Result<ReadFile> {
         let file = match (mode, kind) {
-            (ReadMode::Cached { .. }, FileKind::Log) if self.lock().damage.is_suspect(segment) => {
+            (ReadMode::Cached { .. }, FileKind::Log) if self.lock().integrity.is_suspect(segment) => {
                 return Err(io::ErrorKind::WouldBlock.into());
             }
             (ReadMode::Cached { .. }, _) => self

@@ -33,7 +33,7 @@ impl PartitionLog {
         let (options, cleaned, settled_segment, truncations, in_memory_since) = {
             let state = self.lock();
             let is_left_alone =
-                state.deleted || state.offline.is_some() || state.compaction.is_set_aside(now_ms);
+                state.deleted || state.integrity.offline().is_some() || state.compaction.is_set_aside(now_ms);
             if !state.options.cleanup.compact || is_left_alone {
                 return Ok(None);
             }
@@ -223,7 +223,7 @@ impl PartitionLog {
         let finished = exchanged.and_then(|()| finish());
         // Also after an error, so that readers that saw the intermediate state retry. A missing index is rebuilt then.
         self.lock().reads.invalidate();
-        self.lock().damage.on_rewrite(|range| old.iter().any(|segment| segment.base == range.segment));
+        self.lock().integrity.on_rewrite(|range| old.iter().any(|segment| segment.base == range.segment));
         // Readers must see the same data from memory as from the files.
         if let Some(last) = old.last() {
             self.evict(last.end);

@@ -301,7 +301,7 @@ impl PartitionLog {
         state.segments.set_manifest(ManifestState::Unknown);
         // The entry of a lost segment is its only trace. The others are added again later.
         let is_kept =
-            |segment: &&Sealed| !bases.contains(&segment.base) && state.damage.concerns(segment.base);
+            |segment: &&Sealed| !bases.contains(&segment.base) && state.integrity.concerns(segment.base);
         let kept = encode(state.segments.settled().iter().filter(is_kept));
         drop(state);
         let (disk, dir) = (&*self.shared.disk, self.dir());

@@ -47,14 +47,14 @@ pub use aborted::AbortedTransaction;
 pub use append::LogAppendInfo;
 pub use cached::{LoadedRead, ReadOutcome, ReadRequest};
 pub(crate) use compact::CleanableRange;
-pub use damage::DamagedRange;
-pub(crate) use damage::RANGES_MAX;
 pub(crate) use manifest::ACCEPT_LOSS;
 pub use producer_ids::PrincipalLookup;
 pub use read::ReadPlan;
 pub use repair::Patch;
 pub(crate) use shared::{Housekeeper, LogShared};
 pub(crate) use state::CleanerProgress;
+pub use state::DamagedRange;
+pub(crate) use state::RANGES_MAX;
 pub(crate) use state::StoredSegment;
 use state::{LogState, StoredEnd};
 pub use times::TimestampAndOffset;
@@ -292,17 +292,17 @@ impl PartitionLog {
 
     /// Returns why the partition is offline, if it is.
     pub fn offline(&self) -> Option<String> {
-        self.lock().offline.as_deref().map(str::to_owned)
+        self.lock().integrity.offline().map(str::to_owned)
     }
 
     /// Takes the partition offline. Its data is preserved, and reads and appends are rejected.
     pub fn take_offline(&self, why: &str) {
         let mut state = self.lock();
-        if state.offline.is_some() || state.deleted {
+        if state.integrity.offline().is_some() || state.deleted {
             return;
         }
         tracing::error!(partition = %self.key, error = %why, "partition is offline");
-        state.offline = Some(why.into());
+        state.integrity.take_offline(why);
         drop(state);
         if let Ok(housekeeper) = self.shared.housekeeper() {
             housekeeper.on_damage(self.key);

@@ -92,7 +92,7 @@ impl PartitionLog {
                     if hint.is_some() && mode.is_cached() && self.must_load(from) {
                         return Err(would_block().into());
                     }
-                    let (segment, begin) = self.lock().damage.intact_part(segment, from)?;
+                    let (segment, begin) = self.lock().integrity.intact_part(segment, from)?;
                     let read = self.read_stored(
                         mode,
                         &segment,

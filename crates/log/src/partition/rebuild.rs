@@ -49,7 +49,7 @@ impl PartitionLog {
     pub(crate) fn tidy(&self) -> Result<(), LogError> {
         let (segment, position) = {
             let state = self.lock();
-            if state.deleted || state.offline.is_some() {
+            if state.deleted || state.integrity.offline().is_some() {
                 return Ok(());
             }
             (state.head.active().segment, state.head.active().position)

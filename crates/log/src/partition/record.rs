@@ -102,7 +102,7 @@ impl PartitionLog {
                 epochs: state.head.epochs().entries().iter().copied().filter(|e| e.1 < stored.end).collect(),
                 producers,
                 transactions,
-                offline: state.offline.as_deref().map(str::to_owned),
+                offline: state.integrity.offline().map(str::to_owned),
             };
             (record, state.segments.begin_checkpoint())
         };
@@ -133,7 +133,9 @@ impl PartitionLog {
             .offline
             .as_ref()
             .is_some_and(|why| why.contains(&format!("{} {SHORT_SEGMENT}", log_name(r.segment))));
-        state.offline = r.offline.filter(|_| !was_short).map(Into::into);
+        if let Some(why) = r.offline.filter(|_| !was_short) {
+            state.integrity.take_offline(&why);
+        }
         state.compaction.set_cleaned(CleanerProgress { to: r.cleaned_to, horizon_ms: r.cleaned_horizon_ms });
         state.compaction.on_recovery(r.end);
         let log = Self::new(shared.clone(), key, r.log_start, state);

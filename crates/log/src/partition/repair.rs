@@ -82,7 +82,7 @@ impl PartitionLog {
                     }
                 }
                 ReadLocation::Stored(segment, _) => {
-                    let (segment, begin) = self.lock().damage.intact_part(segment, from)?;
+                    let (segment, begin) = self.lock().integrity.intact_part(segment, from)?;
                     let piece = self.find_piece(&segment, begin, from..offsets.end)?;
                     self.read_bytes(segment.base, piece, &mut bytes)?;
                     from = segment.end.max(from + 1);
@@ -156,7 +156,7 @@ impl PartitionLog {
             if patch.pieces.pop() != Some(piece) {
                 return Err(refused("the replica's batches changed during the repair"));
             }
-            self.lock().damage.on_repair_write(range.segment, Arc::downgrade(&patch.alive));
+            self.lock().integrity.on_repair_write(range.segment, Arc::downgrade(&patch.alive));
             self.write_piece(range, patch.position, bytes).inspect_err(|error| {
                 if matches!(error, LogError::Io { .. }) && !error.is_full() {
                     self.note_read_failure(&error.to_string());
@@ -165,9 +165,9 @@ impl PartitionLog {
             if patch.pieces.is_empty() {
                 let _io = self.lock_io();
                 let mut state = self.lock();
-                state.damage.on_repair(range);
+                state.integrity.on_repair(range);
                 state.reads.invalidate();
-                let is_whole = !state.damage.concerns(range.segment);
+                let is_whole = !state.integrity.concerns(range.segment);
                 drop(state);
                 if is_whole {
                     // The segment may have grown since it was scanned.
@@ -223,7 +223,7 @@ impl PartitionLog {
             let is_sealed = {
                 let state = self.lock();
                 state.usable()?;
-                if state.head.is_truncating() || !state.damage.contains(range) {
+                if state.head.is_truncating() || !state.integrity.contains(range) {
                     return Err(refused("the segment changed during the repair"));
                 }
                 range.segment < state.segments.stored().segment

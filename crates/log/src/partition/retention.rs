@@ -53,7 +53,7 @@ impl PartitionLog {
     pub(crate) fn expire(self: &Arc<Self>, now_ms: i64, is_disk_full: bool) -> Result<bool, LogError> {
         let (options, sealed_bytes, active_bytes, is_emptied) = {
             let mut state = self.lock();
-            if state.deleted || state.offline.is_some() {
+            if state.deleted || state.integrity.offline().is_some() {
                 return Ok(false);
             }
             forget_producers(
@@ -93,7 +93,7 @@ impl PartitionLog {
             }
             let total = options.cleanup.delete.then_some((options.retention_ms, options.retention_bytes));
             let local = options.local_retention.filter(|_| segment.end <= uploaded);
-            if self.lock().damage.concerns(segment.base) && self.max_timestamp_of(&segment).is_err() {
+            if self.lock().integrity.concerns(segment.base) && self.max_timestamp_of(&segment).is_err() {
                 // Its age is unknown, so it expires with the next segment.
                 size = size.saturating_sub(segment.size);
                 continue;
@@ -202,7 +202,7 @@ impl PartitionLog {
             if !gone.is_empty() {
                 state.reads.invalidate();
                 let first = state.segments.first_base();
-                state.damage.forget_before(first);
+                state.integrity.forget_before(first);
             }
             self.recount(&state);
             gone

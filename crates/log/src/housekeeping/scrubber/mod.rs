@@ -262,7 +262,7 @@ impl Scrubber {
             if scan.found.is_empty() { findings.remove(&entry) } else { findings.insert(entry) };
         if has_changed {
             findings.retain(|(key, base)| {
-                self.partitions.get(key).is_some_and(|log| log.lock().damage.concerns(*base))
+                self.partitions.get(key).is_some_and(|log| log.lock().integrity.concerns(*base))
             });
             findings::write(&self.shared, &findings);
         }

@@ -4,6 +4,7 @@ mod compaction;
 mod epochs;
 mod fsyncs;
 mod head;
+mod integrity;
 mod journal;
 mod read_cache;
 mod segments;
@@ -13,7 +14,6 @@ use std::sync::Arc;
 
 use chronik_records::BatchHeader;
 
-use super::damage::KnownDamage;
 use super::producer_ids::CountedProducerIds;
 use crate::counters::LogCounters;
 use crate::entry::{JournalPosition, PartitionDefinition, TruncationPoint};
@@ -25,6 +25,9 @@ pub(crate) use compaction::CleanerProgress;
 use compaction::CompactionState;
 pub(crate) use epochs::LeaderEpochCache;
 pub(crate) use head::{ActiveSegment, LogHead, PendingTruncation};
+pub use integrity::DamagedRange;
+use integrity::LogIntegrity;
+pub(crate) use integrity::{FullCheckStatus, RANGES_MAX};
 use journal::JournalProgress;
 use read_cache::ReadCache;
 pub(crate) use read_cache::{CheckedPart, ReadHint};
@@ -36,13 +39,12 @@ pub(crate) struct LogState {
     pub(crate) options: Arc<PartitionOptions>,
     /// Whether `options` are the topic's. A recovered log has the defaults at first.
     pub(crate) is_configured: bool,
-    pub(crate) offline: Option<Arc<str>>,
-    pub(crate) damage: KnownDamage,
     /// See [`PartitionLog::allow_reserve`](super::PartitionLog::allow_reserve).
     pub(crate) uses_reserve: bool,
     pub(crate) deleted: bool,
     pub(crate) head: LogHead,
     pub(crate) segments: LogSegments,
+    pub(crate) integrity: LogIntegrity,
     pub(crate) journal: JournalProgress,
     pub(crate) producer_ids: CountedProducerIds,
     pub(crate) reads: ReadCache,
@@ -55,12 +57,11 @@ impl LogState {
         Self {
             options,
             is_configured: false,
-            offline: None,
-            damage: KnownDamage::default(),
             uses_reserve: false,
             deleted: false,
             head: LogHead::new(start, ActiveSegment::at(start)),
             segments: LogSegments::new(StoredEnd::at(start, 0, JournalPosition::default())),
+            integrity: LogIntegrity::default(),
             journal: JournalProgress::default(),
             producer_ids: CountedProducerIds::default(),
             reads: ReadCache::default(),
@@ -73,8 +74,8 @@ impl LogState {
         if self.deleted {
             return Err(LogError::Deleted);
         }
-        match &self.offline {
-            Some(why) => Err(LogError::Offline(why.to_string())),
+        match self.integrity.offline() {
+            Some(why) => Err(LogError::Offline(why.to_owned())),
             None => Ok(()),
         }
     }
@@ -140,7 +141,7 @@ impl LogState {
         self.head.truncate(point, log_start);
         self.segments.forget_files_after(point.segment);
         self.compaction.on_truncation(point.end);
-        self.damage.on_rewrite(|range| range.next_offset > point.end);
+        self.integrity.on_rewrite(|range| range.next_offset > point.end);
         self.reads.invalidate();
         segments
     }
@@ -151,8 +152,7 @@ impl LogState {
         self.head.reset(offset);
         self.segments.reset(offset, self.journal.applied());
         self.compaction.on_reset(offset);
-        self.offline = None;
-        self.damage.on_rewrite(|_| true);
+        self.integrity.on_reset();
         self.reads.invalidate();
     }
 }
