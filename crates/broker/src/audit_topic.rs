@@ -14,7 +14,7 @@ use chronik_context::assignment::automatic;
 use chronik_context::node_calls::APPEND_AUDIT;
 use chronik_context::{Metadata, Node, NodeSettings};
 use chronik_meta::Command;
-use chronik_partitions::{Acks, ProduceCompletion, ProduceWait, Replicas};
+use chronik_partitions::{Acks, BatchSender, ProduceCompletion, ProduceWait, Replicas};
 use chronik_peer::Peers;
 use chronik_protocol::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use chronik_protocol::{Str, decode_payload, encode_payload};
@@ -216,7 +216,7 @@ async fn append(replicas: &Replicas, name: &str, index: i32, batch: Bytes) -> Re
     let batch = if checked.rewritten { checked.to_bytes(0, 0) } else { batch };
     let wait = ProduceWait::new(1);
     partition
-        .append(batch, Acks::All, None, wait.waiter(0), time)
+        .append(batch, Acks::All, BatchSender::default(), wait.waiter(0), time)
         .map_err(|error| format!("{name}-{index} rejected the batch: {error}"))?;
     replicas.on_appended(partition, Acks::All, size, count);
     replicas.storage().request_flush();

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use chronik_base::{Clock, Uuid};
 use chronik_log::disk::OsDisk;
-use chronik_log::{DataDir, LogListener, LogManager, LogOptions, LogProgress, PartitionKey};
+use chronik_log::{BatchOrigin, DataDir, LogListener, LogManager, LogOptions, LogProgress, PartitionKey};
 use chronik_records::{BatchBuilder, BatchOptions};
 
 struct RealClock(Instant);
@@ -89,7 +89,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
                 while !stop.load(Ordering::Relaxed) {
                     for i in 0..64 {
                         let Some(log) = logs.get((t * 7 + i) % logs.len()) else { return };
-                        match log.append_leader(batch.clone(), 0, 0) {
+                        match log.append(batch.clone(), BatchOrigin::producer(0, 0)) {
                             Ok(a) => waiting.push((log, a.last_offset)),
                             Err(e) => eprintln!("{e}"),
                         }

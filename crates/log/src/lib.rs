@@ -67,8 +67,8 @@ pub use manager::LogManager;
 pub use monitor::DiskPauses;
 pub use options::{CleanupPolicy, FlushHeuristic, FlushMode, LogOptions, PartitionOptions, TimestampType};
 pub use partition::{
-    AbortedTransaction, DamagedRange, LoadedRead, LogAppendInfo, PartitionLog, Patch, PrincipalLookup,
-    ReadOutcome, ReadPlan, ReadRequest, TimestampAndOffset,
+    AbortedTransaction, BatchOrigin, DamagedRange, LoadedRead, LogAppendInfo, PartitionLog, Patch,
+    PrincipalLookup, ProducedBatch, ReadOutcome, ReadPlan, ReadRequest, TimestampAndOffset,
 };
 pub use producers::guards::VerificationGuard;
 

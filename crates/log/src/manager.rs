@@ -430,7 +430,7 @@ pub(crate) mod tests {
     pub(crate) fn append(log: &Arc<PartitionLog>, size: usize) {
         let mut batch = BatchBuilder::new(BatchOptions::default());
         batch.append(1, None, Some(&vec![7; size]), &[]).unwrap();
-        log.append_leader(batch.finish().unwrap(), 0, 0).unwrap();
+        log.append(batch.finish().unwrap(), crate::BatchOrigin::producer(0, 0)).unwrap();
     }
 
     /// A log whose only batch is in its segment but not in the index, as after a truncation that failed before the
@@ -439,7 +439,7 @@ pub(crate) mod tests {
         let (folder, manager, log) = a_log();
         let mut batch = BatchBuilder::new(BatchOptions::default());
         batch.append(5_000, None, Some(b"value"), &[]).unwrap();
-        log.append_leader(batch.finish().unwrap(), 0, 0).unwrap();
+        log.append(batch.finish().unwrap(), crate::BatchOrigin::producer(0, 0)).unwrap();
         manager.checkpoint().unwrap();
         {
             let mut state = log.lock();
@@ -497,7 +497,7 @@ pub(crate) mod tests {
         let (_folder, manager, log) = a_log();
         let mut batch = BatchBuilder::new(BatchOptions::default());
         batch.append(0, None, Some(b"value"), &[]).unwrap();
-        log.append_leader(batch.finish().unwrap(), 0, 0).unwrap();
+        log.append(batch.finish().unwrap(), crate::BatchOrigin::producer(0, 0)).unwrap();
         let journal = &manager.house.journal;
         // Waits for any write in progress.
         journal.write_queued();

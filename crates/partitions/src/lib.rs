@@ -59,7 +59,7 @@ pub use leader::balancing::Balancing;
 pub use mirror::appends::MirrorWriteError;
 pub use mirror::batches::{SourceBatchError, SourceBatchFault, SourceBatches};
 pub use mirror::writer::MirrorWriter;
-pub use partition::appends::{Acks, AppendTime, PartitionAppendError, TransactionMarker};
+pub use partition::appends::{Acks, AppendTime, BatchSender, PartitionAppendError, TransactionMarker};
 pub use partition::local_log::LocalLogView;
 pub use partition::mirror::MirrorPosition;
 pub use partition::state::Partition;

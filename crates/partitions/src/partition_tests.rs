@@ -22,12 +22,12 @@ use proptest::prelude::*;
 use crate::delayed::produce::ProduceWait;
 use crate::delayed::wakers::Wakers;
 use crate::leader::feed::Feed;
-use crate::message_tests;
 use crate::partition::appends::{Acks, AppendTime};
 use crate::partition::leader::Subscriber;
 use crate::partition::role::ReplicaRole;
 use crate::partition::state::Partition;
 use crate::partition::transitions::{RoleChange, RoleContext};
+use crate::{BatchSender, message_tests};
 
 const KEY: PartitionKey = PartitionKey { topic_id: Uuid([7; 16]), partition: 0 };
 const BACK_TO_1: Truncation = |log| log.truncate_to(1);
@@ -180,7 +180,7 @@ impl World {
                 let wait = ProduceWait::new(1);
                 let time =
                     AppendTime { wall_ms: 1_000, now_ms, deadline_ms: now_ms + 300, is_isolated: false };
-                let _ = partition.append(batch(), *acks, None, wait.waiter(0), time);
+                let _ = partition.append(batch(), *acks, BatchSender::default(), wait.waiter(0), time);
             }
             Event::Written => partition.on_written(partition.log.log_end_offset(), &mut wakers),
             Event::Flushed => {
@@ -295,7 +295,7 @@ fn an_acks_1_wait_never_times_out() {
     world.happen(&Event::Metadata { leader: 1, is_new_epoch: true, both_in_sync: false });
     let (partition, wait, mut wakers) = (&world.partition, ProduceWait::new(1), Wakers::default());
     let time = AppendTime { wall_ms: 1_000, now_ms: 1_000, deadline_ms: 1_000, is_isolated: false };
-    partition.append(batch(), Acks::Leader, None, wait.waiter(0), time).unwrap();
+    partition.append(batch(), Acks::Leader, BatchSender::default(), wait.waiter(0), time).unwrap();
     partition.tick(60_000, false, &mut wakers, |_, _, _| {});
     assert_eq!(wait.error(0), ErrorCode::None);
     partition.on_written(partition.log.log_end_offset(), &mut wakers);

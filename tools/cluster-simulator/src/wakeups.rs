@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use chronik_base::scheduler::{self, Scheduler};
 use chronik_base::sync::{Condvar, Mutex};
 use chronik_base::{Clock, Timestamp, Uuid, thread};
-use chronik_log::{DataDir, LogListener, LogManager, LogOptions, LogProgress, PartitionKey};
+use chronik_log::{BatchOrigin, DataDir, LogListener, LogManager, LogOptions, LogProgress, PartitionKey};
 use chronik_records::{BatchBuilder, BatchOptions};
 use chronik_simulated_disk::SimulatedDisk;
 use shuttle::scheduler::{PctScheduler, RandomScheduler};
@@ -106,7 +106,9 @@ fn produce(manager: &LogManager, acknowledgements: &Acknowledgements, partition:
     for (bytes, is_awaited) in [(10, true), (2_000, true), (10, false), (10, true)] {
         let mut batch = BatchBuilder::new(BatchOptions::default());
         batch.append(0, None, Some(&vec![0; bytes]), &[]).or_fail("invalid record");
-        let appended = log.append_leader(batch.finish().or_fail("invalid batch"), 0, 0).or_fail("no append");
+        let appended = log
+            .append(batch.finish().or_fail("invalid batch"), BatchOrigin::producer(0, 0))
+            .or_fail("no append");
         if is_awaited {
             manager.request_flush();
         }

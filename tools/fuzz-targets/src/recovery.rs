@@ -12,7 +12,8 @@ use bytes::Bytes;
 use chronik_base::{Chunk, ManualClock, Uuid};
 use chronik_log::disk::{Disk, OpenMode};
 use chronik_log::{
-    DataDir, LogListener, LogManager, LogOptions, LogProgress, PartitionKey, PartitionLog, PartitionOptions,
+    BatchOrigin, DataDir, LogListener, LogManager, LogOptions, LogProgress, PartitionKey, PartitionLog,
+    PartitionOptions,
 };
 use chronik_records::{Batch, BatchBuilder, BatchOptions, CRC_COVERS_FROM};
 use chronik_simulated_disk::SimulatedDisk;
@@ -63,7 +64,7 @@ pub fn recovery(data: &[u8]) {
         check(partition, &template.sent, &batches, &done);
         assert!(!intact || batches.len() == sent.len(), "partition {partition} lost batches");
         let more = batch(1_000 + partition as u64, 40);
-        if let Ok(appended) = log.append_leader(more.clone(), 9, 5) {
+        if let Ok(appended) = log.append(more.clone(), BatchOrigin::producer(9, 5)) {
             batches.push((appended.base_offset, more));
             found.insert(partition, batches);
         }
@@ -154,7 +155,7 @@ fn make(close: bool) -> Template {
             for size in [10, 300, 700, 3_000] {
                 tag += 1;
                 let bytes = batch(tag, size);
-                log.append_leader(bytes.clone(), round, 5).expect("an append to a new log");
+                log.append(bytes.clone(), BatchOrigin::producer(round, 5)).expect("an append to a new log");
                 sent.push(bytes);
             }
         }
@@ -165,7 +166,7 @@ fn make(close: bool) -> Template {
     for (log, sent) in logs.iter().zip(&mut sent) {
         tag += 1;
         let bytes = batch(tag, 20);
-        log.append_leader(bytes.clone(), 3, 5).expect("an append to a new log");
+        log.append(bytes.clone(), BatchOrigin::producer(3, 5)).expect("an append to a new log");
         sent.push(bytes);
     }
     if close {

@@ -3,7 +3,7 @@
 use crate::log::{self, EPOCH, Log};
 use crate::{Path, TIMES};
 use anyhow::{Result, ensure};
-use chronik_log::PartitionLog;
+use chronik_log::{BatchOrigin, PartitionLog};
 use chronik_replica::{Append, EpochLog, Follower, FollowerAction, StreamId, SubscriptionResponse};
 
 const LEADER: i32 = 1;
@@ -44,7 +44,7 @@ pub fn set_up() -> Result<Path> {
             high_watermark: base_offset,
             log_start: 0,
         })?;
-        let appended = log.partition.append_follower(batch.clone())?;
+        let appended = log.partition.append(batch.clone(), BatchOrigin::copy(false))?;
         log.partition.set_high_watermark(follower.high_watermark());
         ensure!(appended.last_offset == base_offset, "appended at {}", appended.last_offset);
         Ok(())

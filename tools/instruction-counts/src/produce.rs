@@ -1,5 +1,7 @@
 //! One produce: decode, validate, append.
 
+use chronik_log::BatchOrigin;
+
 use crate::log::{self, EPOCH, Log, NOW_MS};
 use crate::{Path, TIMES, frames};
 use anyhow::{Context, Result, ensure};
@@ -32,7 +34,7 @@ pub fn set_up() -> Result<Path> {
                 let records = data.records.context("no records")?;
                 let checked = validate_produce(records.clone(), &rules, NOW_MS)?;
                 ensure!(!checked.rewritten, "the batch was rewritten");
-                log.partition.append_leader(records, EPOCH, NOW_MS)?;
+                log.partition.append(records, BatchOrigin::producer(EPOCH, NOW_MS))?;
             }
         }
         let end = log.partition.log_end_offset();

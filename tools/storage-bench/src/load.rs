@@ -12,7 +12,9 @@ use anyhow::{Result, anyhow, ensure};
 use bytes::Bytes;
 use chronik_base::{Clock, Uuid};
 use chronik_log::disk::Disk;
-use chronik_log::{DataDir, LogListener, LogManager, LogOptions, LogProgress, PartitionKey, PartitionLog};
+use chronik_log::{
+    BatchOrigin, DataDir, LogListener, LogManager, LogOptions, LogProgress, PartitionKey, PartitionLog,
+};
 use chronik_records::{BatchBuilder, BatchOptions};
 use parking_lot::{Condvar, Mutex};
 
@@ -148,7 +150,7 @@ impl Connection {
                 };
                 for log in turn.by_ref().take(self.producer.per_request) {
                     log.expect_fsync(self.producer.awaits_fsync);
-                    let end = log.append_leader(batch.clone(), 0, 0)?.last_offset + 1;
+                    let end = log.append(batch.clone(), BatchOrigin::producer(0, 0))?.last_offset + 1;
                     outstanding.by_partition.entry(log.key().partition).or_default().push_back((end, sent));
                     outstanding.count += 1;
                     read += batch.len();

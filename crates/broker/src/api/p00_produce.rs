@@ -38,8 +38,8 @@ use chronik_coordination::transactions::{AppendResultSlot, TransactionalAppend, 
 use chronik_links::{ForwardAck, ForwardError, ForwardedWrite, Links};
 use chronik_log::LogAppendInfo;
 use chronik_partitions::{
-    Acks, AppendTime, Partition, PartitionAppendError, ProduceCompletion, ProduceWait, ProduceWaiter,
-    Replicas, Topic, WriteSource,
+    Acks, AppendTime, BatchSender, Partition, PartitionAppendError, ProduceCompletion, ProduceWait,
+    ProduceWaiter, Replicas, Topic, WriteSource,
 };
 use chronik_protocol::messages::produce::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, ProduceRequest,
@@ -538,7 +538,8 @@ impl BatchAppender<'_> {
             transaction.transactions.open(pending, &principal);
             return PartitionProduceResponse { index, ..PartitionProduceResponse::default() };
         }
-        let appended = partition.append_produced(bytes, None, &principal, acks, waiter, time);
+        let sender = BatchSender { principal: Some(&principal), ..BatchSender::default() };
+        let appended = partition.append(bytes, acks, sender, waiter, time);
         if appended.is_ok() {
             replicas.on_appended(partition, acks, size, count);
         }

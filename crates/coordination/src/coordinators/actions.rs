@@ -8,7 +8,7 @@ use std::time::Duration;
 use chronik_base::{Capacity, ErrorCode};
 use chronik_coordinator::{Now, RequestId, RequestSource, TransactionalWrite, WriteToken};
 use chronik_log::VerificationGuard;
-use chronik_partitions::{Acks, ProduceCompletion, ProduceWait};
+use chronik_partitions::{Acks, BatchSender, ProduceCompletion, ProduceWait};
 use chronik_records::{BatchBuilder, BatchOptions, BuildError};
 use tokio::sync::oneshot;
 
@@ -208,15 +208,10 @@ impl<K: CoordinatorHooks> Shard<K> {
         let wait = ProduceWait::new(count);
         for (slot, (records, batch)) in batches.into_iter().enumerate() {
             let size = batch.len();
-            let (epoch, waiter) = (Some(self.epoch), wait.waiter(slot));
-            let appended = match transaction {
-                None => self.partition.append(batch, Acks::All, epoch, waiter, time),
-                Some(transaction) => {
-                    let guard = transaction.guard.map(VerificationGuard::from_number);
-                    self.partition.append_transactional(batch, guard, Acks::All, epoch, waiter, time)
-                }
-            };
-            match appended {
+            let guard =
+                transaction.and_then(|transaction| transaction.guard).map(VerificationGuard::from_number);
+            let sender = BatchSender { leader_epoch: Some(self.epoch), guard, principal: None };
+            match self.partition.append(batch, Acks::All, sender, wait.waiter(slot), time) {
                 Ok(_) => coordinators.replicas.on_appended(&self.partition, Acks::All, size, records),
                 Err(error) => self.complain(coordinators, &error),
             }

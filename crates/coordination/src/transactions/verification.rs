@@ -12,7 +12,7 @@ use chronik_context::text::{arc, text};
 use chronik_coordinator::RequestSource;
 use chronik_coordinator::transactions::{AddPartitionsRequest, TransactionRequest, TransactionResponse};
 use chronik_log::{LogAppendInfo, PrincipalLookup, VerificationGuard};
-use chronik_partitions::PartitionAppendError;
+use chronik_partitions::{BatchSender, PartitionAppendError};
 use chronik_protocol::messages::add_partitions_to_txn::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, AddPartitionsToTxnTopic,
     AddPartitionsToTxnTransaction,
@@ -35,14 +35,9 @@ impl TransactionalAppend {
         let size = self.batch.len();
         let (partition, acks) = (&self.partition, self.acks);
         let is_appended = append_and_store(&self.opened, || {
-            partition.append_produced(
-                self.batch,
-                guard,
-                &|| self.principal.clone(),
-                acks,
-                self.waiter,
-                self.time,
-            )
+            let sender =
+                BatchSender { leader_epoch: None, guard, principal: Some(&|| self.principal.clone()) };
+            partition.append(self.batch, acks, sender, self.waiter, self.time)
         });
         if is_appended {
             transactions.replicas.on_appended(partition, acks, size, self.count);

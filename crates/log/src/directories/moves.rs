@@ -22,7 +22,7 @@ use super::{LogDirs, Placement};
 use crate::error::ReadError;
 use crate::ids::PartitionKey;
 use crate::manager::LogManager;
-use crate::partition::PartitionLog;
+use crate::partition::{BatchOrigin, PartitionLog};
 use crate::storage::StorageState;
 
 /// Why a move cannot continue.
@@ -257,7 +257,7 @@ impl LogMove {
             };
             let batches = join(&plan.chunks).map_err(failed)?;
             // The tail goes through the journal, so that consumers still read it from memory.
-            future.append_sent(batches.into(), i32::MAX, !source.in_memory(from)).map_err(failed)?;
+            future.append(batches.into(), BatchOrigin::copy(!source.in_memory(from))).map_err(failed)?;
             copied += plan.bytes;
         }
         future.delete_records(start.min(future.log_end_offset())).map_err(failed)?;

@@ -16,6 +16,57 @@ use crate::producers::SequenceVerdict;
 use crate::producers::guards::VerificationGuard;
 use crate::queue::{QueueItem, WritePath};
 
+/// Where the batches of an append come from. That determines who assigns their offsets, and what is checked.
+#[derive(Clone, Copy)]
+pub enum BatchOrigin<'a> {
+    /// One validated batch (format v2) of a producer or of a coordinator. It gets the next offsets, unless it is a
+    /// duplicate.
+    Producer(ProducedBatch<'a>),
+    /// Whole batches exactly as the partition's leader stored them, including offsets, epochs and compaction gaps. Each
+    /// CRC is checked.
+    Leader {
+        /// The leader's epoch. A batch with a later one is rejected.
+        epoch: i32,
+        /// Whether they were committed without this replica. History can be large and no request waits for its flush, so
+        /// even small batches are written directly to their segments instead of twice.
+        is_history: bool,
+    },
+    /// One verified batch of a cluster link's source.
+    Link {
+        /// The batch's header, with the offsets and the leader epoch to store.
+        header: &'a BatchHeader,
+        /// Where the log must end. Without that condition, batches that a full disk has rolled back would become a gap.
+        log_end: i64,
+        /// The wall clock time.
+        now_ms: i64,
+    },
+}
+
+/// The circumstances of a producer's batch.
+#[derive(Clone, Copy)]
+pub struct ProducedBatch<'a> {
+    /// The epoch in which this node leads the partition.
+    pub leader_epoch: i32,
+    /// The wall clock time.
+    pub now_ms: i64,
+    /// A batch that opens a transaction in this partition needs one from [`PartitionLog::begin_verification`].
+    pub guard: Option<VerificationGuard>,
+    /// A producer id that is new to the partition counts for this principal.
+    pub principal: PrincipalLookup<'a>,
+}
+
+impl BatchOrigin<'_> {
+    /// Returns the origin of a batch that has no principal and opens no transaction.
+    pub fn producer(leader_epoch: i32, now_ms: i64) -> Self {
+        Self::Producer(ProducedBatch { leader_epoch, now_ms, guard: None, principal: &|| None })
+    }
+
+    /// Returns the origin of batches from another copy of the log, which may have any leader epoch.
+    pub fn copy(is_history: bool) -> Self {
+        Self::Leader { epoch: i32::MAX, is_history }
+    }
+}
+
 /// The result of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogAppendInfo {
@@ -31,6 +82,15 @@ pub struct LogAppendInfo {
     pub duplicate: bool,
 }
 
+impl LogAppendInfo {
+    /// Returns the result of appending the batch with this header, without a timestamp of the broker.
+    #[inline]
+    pub(super) fn new(header: &BatchHeader, log_start_offset: i64) -> Self {
+        let (base_offset, last_offset) = (header.base_offset, header.last_offset());
+        Self { base_offset, last_offset, log_append_time: -1, log_start_offset, duplicate: false }
+    }
+}
+
 impl PartitionLog {
     /// States whether the following appends are acknowledged only after an fsync, as with `acks=all`. If so, the caller
     /// requests that fsync.
@@ -39,35 +99,32 @@ impl PartitionLog {
         self.expects_fsync.store(is_expected, Ordering::Relaxed);
     }
 
-    /// Appends one validated record batch (format v2), assigning its offsets and the leader epoch. Never blocks on the
-    /// disk; call order is log order. `now_ms` is wall clock time. Use [`PartitionLog::append_transactional`] for a
-    /// batch that opens a transaction.
+    /// Appends record batches, and updates the producer state and the leader epochs. Never blocks on the disk: call order
+    /// is log order, and the [`LogListener`](crate::LogListener) is notified of the write.
     ///
     /// # Errors
-    /// Nothing was appended. See [`AppendError`].
-    pub fn append_leader(
+    /// See [`AppendError`]. Nothing was appended, except for a leader's batches before the one that failed.
+    #[inline]
+    pub fn append(
         self: &Arc<Self>,
-        batch: Bytes,
-        leader_epoch: i32,
-        now_ms: i64,
+        batches: Bytes,
+        origin: BatchOrigin<'_>,
     ) -> Result<LogAppendInfo, AppendError> {
-        self.append_produced(batch, leader_epoch, now_ms, None, &|| None)
+        match origin {
+            BatchOrigin::Producer(produced) => self.append_produced(&batches, produced),
+            BatchOrigin::Leader { epoch, is_history } => self.append_replicated(batches, epoch, is_history),
+            BatchOrigin::Link { header, log_end, now_ms } => {
+                self.append_mirrored(header, &batches, log_end, now_ms)
+            }
+        }
     }
 
-    /// Like [`PartitionLog::append_transactional`], for any batch of a client. A producer id that is new to the partition
-    /// counts for `principal`.
-    ///
-    /// # Errors
-    /// Nothing was appended. See [`AppendError`].
-    pub fn append_produced(
+    fn append_produced(
         self: &Arc<Self>,
-        batch: Bytes,
-        leader_epoch: i32,
-        now_ms: i64,
-        guard: Option<VerificationGuard>,
-        principal: PrincipalLookup<'_>,
+        batch: &Bytes,
+        ProducedBatch { leader_epoch, now_ms, guard, principal }: ProducedBatch<'_>,
     ) -> Result<LogAppendInfo, AppendError> {
-        let header = BatchHeader::parse(&batch)?;
+        let header = BatchHeader::parse(batch)?;
         let mut state = self.lock();
         state.usable()?;
         let expire = self.shared.options.producer_id_expiration_ms;
@@ -104,7 +161,7 @@ impl PartitionLog {
         let producers_before = state.producer_ids.count();
         let pushed = match self.shared.monitor.rejects_producers.load(Ordering::Relaxed) {
             true => Err(StorageFault::TimedOut.into()),
-            false => self.push(&mut state, &header, &batch, now_ms, false),
+            false => self.push(&mut state, &header, batch, now_ms, false),
         };
         if let Err(error) = pushed {
             state.head.producers.refuse(&header, error.error_code(), now_ms);
@@ -115,13 +172,7 @@ impl PartitionLog {
         {
             state.producer_ids.assign(&self.shared.producer_id_limits, header.producer_id, &principal);
         }
-        Ok(LogAppendInfo {
-            base_offset: header.base_offset,
-            last_offset: header.last_offset(),
-            log_append_time,
-            log_start_offset,
-            duplicate: false,
-        })
+        Ok(LogAppendInfo { log_append_time, ..LogAppendInfo::new(&header, log_start_offset) })
     }
 
     /// Rejects a client's batch if it would add a producer id while the node or the principal is at its limit.
@@ -144,31 +195,13 @@ impl PartitionLog {
 
     /// Records that a batch was rejected with the retriable error `code`. The producer's later in-flight batches then
     /// get the same error instead of an out-of-order error. `now_ms` is wall clock time.
-    pub fn note_refused(&self, batch: &Bytes, code: ErrorCode, now_ms: i64) {
+    pub fn note_rejected(&self, batch: &Bytes, code: ErrorCode, now_ms: i64) {
         if let Ok(header) = BatchHeader::parse(batch) {
             self.lock().head.producers.refuse(&header, code, now_ms);
         }
     }
 
-    /// Appends one or more whole record batches exactly as the leader stored them, including offsets, epochs and
-    /// compaction gaps. Checks each CRC, and updates producer state and leader epochs. Never blocks on the disk;
-    /// [`LogListener`](crate::LogListener) is notified as for a leader append.
-    ///
-    /// # Errors
-    /// A batch starts below the log end ([`AppendError::NotContiguous`]), is incomplete, or has an invalid CRC. The
-    /// batches before it are appended.
-    pub fn append_follower(self: &Arc<Self>, batches: Bytes) -> Result<LogAppendInfo, AppendError> {
-        self.append_sent(batches, i32::MAX, false)
-    }
-
-    /// Appends batches sent by the leader of `leader_epoch`, rejecting any with a later epoch.
-    ///
-    /// `is_history` means that they were committed without this replica. History can be large and no request waits for
-    /// its flush, so even small batches are written directly to their segments instead of twice.
-    ///
-    /// # Errors
-    /// As [`PartitionLog::append_follower`], and [`AppendError::LaterEpoch`].
-    pub fn append_sent(
+    fn append_replicated(
         self: &Arc<Self>,
         batches: Bytes,
         leader_epoch: i32,
@@ -206,14 +239,9 @@ impl PartitionLog {
             if lacks_records {
                 state.compaction.forget_deletions(header.next_offset());
             }
-            let first = appended.map_or(header.base_offset, |a| a.base_offset);
-            appended = Some(LogAppendInfo {
-                base_offset: first,
-                last_offset: header.last_offset(),
-                log_append_time: -1,
-                log_start_offset: self.log_start_offset(),
-                duplicate: false,
-            });
+            let base_offset = appended.map_or(header.base_offset, |first| first.base_offset);
+            appended =
+                Some(LogAppendInfo { base_offset, ..LogAppendInfo::new(&header, self.log_start_offset()) });
         }
         appended.ok_or(AppendError::Empty)
     }
@@ -301,7 +329,7 @@ impl PartitionLog {
     }
 
     /// Assigns a batch its location, enqueues it, and advances the log end. For `is_history`, see
-    /// [`PartitionLog::append_sent`].
+    /// [`BatchOrigin::Leader`].
     pub(super) fn push(
         self: &Arc<Self>,
         state: &mut LogState,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_records::BatchHeader;
 
-use super::{LogState, PartitionLog, PrincipalLookup};
+use super::{LogAppendInfo, LogState, PartitionLog, PrincipalLookup};
 use crate::error::AppendError;
 use crate::producers::SequenceVerdict;
 
@@ -22,18 +22,13 @@ impl PartitionLog {
         self.lock().head.begin_mirroring(self.shared.clock.wall_ms());
     }
 
-    /// Appends one verified batch with the offsets and the leader epoch of `header`, if the log ends at `log_end`.
-    /// Without that condition, batches that a full disk has rolled back would become a gap. Never blocks on the disk.
-    ///
-    /// # Errors
-    /// [`AppendError::NotContiguous`], a limit on producers or epochs, or storage is rejecting writes.
-    pub fn append_mirrored(
+    pub(super) fn append_mirrored(
         self: &Arc<Self>,
         header: &BatchHeader,
         batch: &Bytes,
         log_end: i64,
         now_ms: i64,
-    ) -> Result<(), AppendError> {
+    ) -> Result<LogAppendInfo, AppendError> {
         let mut state = self.lock();
         state.usable()?;
         if state.head.end() != log_end || header.base_offset < state.head.end() {
@@ -48,7 +43,7 @@ impl PartitionLog {
         if let Some(owner) = owner.filter(|_| state.head.producers.contains(header.producer_id)) {
             state.producer_ids.assign(&self.shared.producer_id_limits, header.producer_id, &owner);
         }
-        Ok(())
+        Ok(LogAppendInfo::new(header, self.log_start_offset()))
     }
 
     /// Returns the owner of a mirrored batch's producer id, if that is new to this partition. A forwarded one was

@@ -44,7 +44,7 @@ use crate::queue::QueueItem;
 
 pub(crate) use aborted::AbortedRanges;
 pub use aborted::AbortedTransaction;
-pub use append::LogAppendInfo;
+pub use append::{BatchOrigin, LogAppendInfo, ProducedBatch};
 pub use cached::{LoadedRead, ReadOutcome, ReadRequest};
 pub(crate) use compact::CleanableRange;
 pub(crate) use manifest::ACCEPT_LOSS;

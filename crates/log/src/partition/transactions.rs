@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use bytes::Bytes;
 use chronik_records::{BatchHeader, EndTransaction};
 
 use super::{LogAppendInfo, LogState, PartitionLog};
@@ -59,21 +58,6 @@ impl PartitionLog {
         self.lock().head.producers.cancel_verification(producer_id, producer_epoch, guard);
     }
 
-    /// Appends one transactional batch, like [`PartitionLog::append_leader`]. A batch that opens the transaction in
-    /// this partition needs a valid guard from [`PartitionLog::begin_verification`].
-    ///
-    /// # Errors
-    /// As [`PartitionLog::append_leader`], and INVALID_TXN_STATE if a required guard is missing or invalid.
-    pub fn append_transactional(
-        self: &Arc<Self>,
-        batch: Bytes,
-        leader_epoch: i32,
-        now_ms: i64,
-        guard: Option<VerificationGuard>,
-    ) -> Result<LogAppendInfo, AppendError> {
-        self.append_produced(batch, leader_epoch, now_ms, guard, &|| None)
-    }
-
     /// Ends a producer's transaction with a marker. The marker is written even if the log has no records of the
     /// transaction, because a stale leader must not claim that there is nothing to end.
     ///
@@ -83,7 +67,7 @@ impl PartitionLog {
     ///
     /// # Errors
     /// INVALID_PRODUCER_EPOCH if the producer has a later epoch in this log, TRANSACTION_COORDINATOR_FENCED if a later
-    /// coordinator wrote a marker for it. Otherwise as [`PartitionLog::append_leader`].
+    /// coordinator wrote a marker for it. Otherwise as [`PartitionLog::append`].
     #[allow(clippy::too_many_arguments, reason = "mirrors the fields of a WriteTxnMarkers request")]
     pub fn append_marker(
         self: &Arc<Self>,
@@ -112,13 +96,7 @@ impl PartitionLog {
             .map_err(|e| self.undecodable(&e))?;
         let header = BatchHeader::parse(&batch)?.with_position(state.head.end(), leader_epoch);
         self.push(&mut state, &header, &batch, now_ms, false)?;
-        Ok(Some(LogAppendInfo {
-            base_offset: header.base_offset,
-            last_offset: header.last_offset(),
-            log_append_time,
-            log_start_offset: self.log_start_offset(),
-            duplicate: false,
-        }))
+        Ok(Some(LogAppendInfo { log_append_time, ..LogAppendInfo::new(&header, self.log_start_offset()) }))
     }
 
     /// Updates the first unstable offset after the high watermark has passed a marker.

@@ -232,7 +232,7 @@ mod tests {
         let append = || {
             let mut batch = BatchBuilder::new(BatchOptions::default());
             batch.append(1, None, Some(b"value"), &[]).unwrap();
-            log.append_leader(batch.finish().unwrap(), 0, 0).unwrap();
+            log.append(batch.finish().unwrap(), crate::BatchOrigin::producer(0, 0)).unwrap();
         };
         (0..3).for_each(|_| append());
         manager.checkpoint().unwrap();

@@ -430,12 +430,12 @@ impl PartitionProducers {
                 code,
                 at_ms: now_ms,
             };
-            self.note_refused((batch.producer_id, batch.producer_epoch), refused);
+            self.note_rejected((batch.producer_id, batch.producer_epoch), refused);
         }
     }
 
     /// Extends a recent rejection in the same epoch, or replaces an older one.
-    fn note_refused(&mut self, producer: (i64, i16), mut refused: RejectedBatch) {
+    fn note_rejected(&mut self, producer: (i64, i16), mut refused: RejectedBatch) {
         if let Some(earlier) = self.refused.get(&producer) {
             if refused.at_ms.saturating_sub(earlier.at_ms) <= REFUSED_FOR_MS {
                 refused.first_sequence = refused.first_sequence.min(earlier.first_sequence);
@@ -517,7 +517,7 @@ impl PartitionProducers {
             })
             .collect();
         for (producer, refused) in taken {
-            self.note_refused(producer, refused);
+            self.note_rejected(producer, refused);
         }
         self.truncate(end);
     }

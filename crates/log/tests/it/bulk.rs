@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::common::*;
 use chronik_log::disk::Disk;
-use chronik_log::{LogManager, LogOptions, PartitionLog, PartitionOptions, StorageState};
+use chronik_log::{BatchOrigin, LogManager, LogOptions, PartitionLog, PartitionOptions, StorageState};
 use chronik_simulated_disk::{Crash, SimulatedDisk};
 
 /// Number of records written in bulk.
@@ -105,7 +105,7 @@ fn appends_do_not_wait_for_copied_history() {
         [0, 1].map(|p| manager.create_partition(key(p), topic(PartitionOptions::default())).unwrap());
     let stalled = Stalled { disk, manager, listener, bulk, small };
     stalled.disk.stall_flushes(Some(50_000));
-    stalled.bulk.append_sent(copies(100, 1_000), i32::MAX, true).unwrap();
+    stalled.bulk.append(copies(100, 1_000), BatchOrigin::copy(true)).unwrap();
     stalled.manager.kick();
     assert!(stalled.listener.wait(key(0), |h| h.written == 100));
     stalled.small.append_leader(batch(1, 100, 0), 0, 0).unwrap();
@@ -141,7 +141,7 @@ fn a_node_starts_though_a_power_loss_took_a_folder_that_its_journal_speaks_of() 
             [0, 1].map(|p| manager.create_partition(key(p), topic(PartitionOptions::default())).unwrap());
         let stalled = Stalled { disk, manager, listener, bulk, small };
         stalled.disk.stall_flushes(Some(100_000));
-        stalled.bulk.append_sent(copies(150, 1_000), i32::MAX, true).unwrap();
+        stalled.bulk.append(copies(150, 1_000), BatchOrigin::copy(true)).unwrap();
         for tag in 0..60 {
             stalled.small.append_leader(batch(1, 900, tag), 0, 0).unwrap();
         }

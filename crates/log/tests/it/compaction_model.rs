@@ -21,7 +21,8 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use bytes::Bytes;
 use chronik_log::{
-    CleanupPolicy, DataDir, LogListener, LogManager, LogOptions, LogProgress, PartitionLog, PartitionOptions,
+    BatchOrigin, CleanupPolicy, DataDir, LogListener, LogManager, LogOptions, LogProgress, PartitionLog,
+    PartitionOptions,
 };
 use chronik_records::{Batch, BatchBuilder, BatchOptions, Compression};
 use chronik_simulated_disk::{Crash, SimulatedDisk};
@@ -311,7 +312,7 @@ impl History {
                     log.reset_to(base).unwrap();
                 }
                 let is_history = plan.next_offset < self.high_watermark;
-                log.append_sent(bytes, self.epoch, is_history).unwrap();
+                log.append(bytes, BatchOrigin::Leader { epoch: self.epoch, is_history }).unwrap();
             }
             next = plan.next_offset;
         }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use crate::common::*;
 use bytes::Bytes;
-use chronik_log::{LogOptions, PartitionOptions};
+use chronik_log::{BatchOrigin, LogOptions, PartitionOptions};
 use chronik_simulated_disk::{Crash, SimulatedDisk};
 use proptest::prelude::*;
 
@@ -90,7 +90,7 @@ fn run(disk: &SimulatedDisk, models: &mut [Model], random: &mut Random, steps: u
                     let bytes = batch(1 + random.below(3) as i32, size as usize, tag);
                     let appended = if copies && !tag.is_multiple_of(4) {
                         let sent = [&models[p].end.to_be_bytes()[..], &bytes[8..]].concat();
-                        logs[p].append_sent(sent.into(), 0, true)
+                        logs[p].append(sent.into(), BatchOrigin::Leader { epoch: 0, is_history: true })
                     } else {
                         logs[p].append_leader(bytes.clone(), 0, 0)
                     };

@@ -12,7 +12,7 @@ use chronik_log::{
 };
 use chronik_simulated_disk::{Crash, SimulatedDisk};
 
-use crate::common::{Listener, RealClock, batch, key, read_all, small_options, sum_of_seeds};
+use crate::common::{Appends, Listener, RealClock, batch, key, read_all, small_options, sum_of_seeds};
 
 fn new_disk(seed: u64) -> SimulatedDisk {
     let disk = SimulatedDisk::new(seed);

@@ -10,8 +10,8 @@ use bytes::Bytes;
 use chronik_base::ErrorCode;
 use chronik_log::disk::Disk;
 use chronik_log::{
-    AppendError, DataDir, LogListener, LogManager, LogOptions, LogProgress, PartitionLog, PartitionOptions,
-    StorageState,
+    AppendError, BatchOrigin, DataDir, LogListener, LogManager, LogOptions, LogProgress, PartitionLog,
+    PartitionOptions, StorageState,
 };
 use chronik_simulated_disk::{Crash, SimulatedDisk};
 
@@ -96,7 +96,8 @@ fn a_follower_takes_nothing_of_a_later_epoch_than_its_leaders() {
         leader.append_leader(batch(2, 300, tag), epoch, 0).unwrap();
     }
     flush(&manager, &leader);
-    let refused = follower.append_sent(bytes(&leader), 3, false).unwrap_err();
+    let refused =
+        follower.append(bytes(&leader), BatchOrigin::Leader { epoch: 3, is_history: false }).unwrap_err();
     assert!(matches!(refused, AppendError::LaterEpoch { base_offset: 4, found: 4, leaders: 3 }), "{refused}");
     assert_eq!((follower.log_end_offset(), follower.latest_epoch()), (4, Some(3)));
 }
@@ -117,7 +118,7 @@ fn history_is_written_once_and_survives() {
     }
     flush(&manager, &leader);
     let (sent, before) = (bytes(&leader), manager.stats().journal_bytes);
-    follower.append_sent(sent.clone(), 3, true).unwrap();
+    follower.append(sent.clone(), BatchOrigin::Leader { epoch: 3, is_history: true }).unwrap();
     flush(&manager, &follower);
     let journal_bytes = manager.stats().journal_bytes - before;
     assert!(journal_bytes < sent.len() as u64 / 2, "{journal_bytes} of {} bytes", sent.len());
@@ -140,7 +141,7 @@ fn truncation_removes_directly_copied_segments() {
     let disk = SimulatedDisk::new(5);
     let (manager, _, _) = open_on(Arc::new(disk.clone()), Path::new("/data"), small_options());
     let log = manager.create_partition(key(0), partition_options()).unwrap();
-    log.append_sent(copies(40, 1_000), i32::MAX, true).unwrap();
+    log.append(copies(40, 1_000), BatchOrigin::copy(true)).unwrap();
     flush(&manager, &log);
     log.truncate_to(2).unwrap();
     for i in 0..20 {
@@ -258,7 +259,7 @@ fn no_more_is_copied_than_the_disk_takes_and_others_do_not_wait_for_that() {
         })
     };
     disk.stall_flushes(Some(50_000));
-    log.append_sent(copies(200, 1_000), i32::MAX, true).unwrap();
+    log.append(copies(200, 1_000), BatchOrigin::copy(true)).unwrap();
     manager.kick();
     let is_behind = until(&|| manager.stats().queued_bytes == 0 && manager.copy_pressure());
     let others_wait = manager.pressure();

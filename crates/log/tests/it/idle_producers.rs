@@ -13,7 +13,7 @@ use chronik_log::{AppendError, DataDir, LogManager, LogOptions, PartitionLog, Pa
 use chronik_simulated_disk::SimulatedDisk;
 use proptest::prelude::*;
 
-use crate::common::{Listener, idempotent, key, read_all, topic};
+use crate::common::{Appends, Listener, idempotent, key, read_all, topic};
 
 const HOUR: i64 = 3_600_000;
 const DAY: i64 = 24 * HOUR;

@@ -4,11 +4,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_log::{AppendError, LogManager, PartitionLog, PartitionOptions};
+use chronik_log::{AppendError, BatchOrigin, LogManager, PartitionLog, PartitionOptions};
 use chronik_records::BatchHeader;
 use chronik_simulated_disk::{Crash, SimulatedDisk};
 
-use crate::common::{batch, idempotent, key, open_on, read_all, small_options, topic, until};
+use crate::common::{Appends, batch, idempotent, key, open_on, read_all, small_options, topic, until};
 
 /// Too far for one segment's index.
 const FAR: i64 = 1 << 40;
@@ -23,7 +23,11 @@ fn open(disk: &SimulatedDisk) -> (Arc<LogManager>, Arc<PartitionLog>) {
 
 fn mirror(log: &Arc<PartitionLog>, batch: &Bytes, offset: i64) {
     let header = BatchHeader::parse(batch).unwrap().with_position(offset, 3);
-    log.append_mirrored(&header, batch, log.log_end_offset(), 0).unwrap();
+    log.append(
+        batch.clone(),
+        BatchOrigin::Link { header: &header, log_end: log.log_end_offset(), now_ms: 0 },
+    )
+    .unwrap();
 }
 
 fn flush(manager: &LogManager, log: &PartitionLog) {
@@ -57,7 +61,7 @@ fn a_batch_that_was_fetched_for_another_log_end_is_rejected() {
     mirror(&log, &batch, 0);
     for (offset, log_end) in [(4, 4), (1, 2)] {
         let header = BatchHeader::parse(&batch).unwrap().with_position(offset, 3);
-        let rejected = log.append_mirrored(&header, &batch, log_end, 0);
+        let rejected = log.append(batch.clone(), BatchOrigin::Link { header: &header, log_end, now_ms: 0 });
         assert!(matches!(rejected, Err(AppendError::NotContiguous { expected: 2, .. })));
     }
 }

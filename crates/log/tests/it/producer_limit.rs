@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use chronik_base::{Clock, ErrorCode};
-use chronik_log::{LogManager, PartitionLog, PartitionOptions};
+use chronik_log::{BatchOrigin, LogManager, PartitionLog, PartitionOptions, ProducedBatch};
 use chronik_records::BatchHeader;
 use chronik_simulated_disk::{Crash, SimulatedDisk};
 
@@ -79,7 +79,16 @@ fn the_count_follows_restarts_expiry_and_deletion() {
 fn add_producers(log: &Arc<PartitionLog>, principal: Option<&str>, ids: std::ops::Range<i64>) -> usize {
     let append = |id: &i64| {
         let lookup = || principal.map(Arc::from);
-        log.append_produced(idempotent(*id, 0, 0, 1), 0, RealClock.wall_ms(), None, &lookup).is_ok()
+        log.append(
+            idempotent(*id, 0, 0, 1),
+            BatchOrigin::Producer(ProducedBatch {
+                leader_epoch: 0,
+                now_ms: RealClock.wall_ms(),
+                guard: None,
+                principal: &lookup,
+            }),
+        )
+        .is_ok()
     };
     ids.take_while(append).count()
 }
@@ -94,7 +103,17 @@ fn a_principal_leaves_producer_ids_for_others_until_its_own_expire_or_are_delete
     assert_eq!(add_producers(&second, None, 400..600), 50);
     assert_eq!(manager.stats().producer_id_rejections, 3);
     let unused = || panic!("a known producer needs no principal");
-    first.append_produced(idempotent(0, 0, 1, 1), 0, RealClock.wall_ms(), None, &unused).unwrap();
+    first
+        .append(
+            idempotent(0, 0, 1, 1),
+            BatchOrigin::Producer(ProducedBatch {
+                leader_epoch: 0,
+                now_ms: RealClock.wall_ms(),
+                guard: None,
+                principal: &unused,
+            }),
+        )
+        .unwrap();
 
     manager.delete_partition(&second.key());
     assert_eq!(add_producers(&first, Some("alice"), 600..800), 40);
@@ -141,7 +160,7 @@ fn a_forwarded_producer_counts_for_its_principal_and_leaves_room_for_the_mirror(
         let (batch, now_ms, end) = (idempotent(*id, 0, 0, 1), RealClock.wall_ms(), log.log_end_offset());
         let header = BatchHeader::parse(&batch).unwrap().with_position(end, 0);
         forwarded_by.is_none_or(|name| log.check_forwarded(&header, now_ms, &|| Some(name.into())).is_ok())
-            && log.append_mirrored(&header, &batch, end, now_ms).is_ok()
+            && log.append(batch.clone(), BatchOrigin::Link { header: &header, log_end: end, now_ms }).is_ok()
     };
     assert_eq!((0..200).take_while(|id| mirror(id, Some("alice"))).count(), 100);
     assert_eq!((200..400).take_while(|id| mirror(id, None)).count(), 50);

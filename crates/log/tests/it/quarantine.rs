@@ -10,7 +10,7 @@ use chronik_log::{
 };
 use chronik_simulated_disk::{Crash, SimulatedDisk};
 
-use crate::common::{batch, key, open_on, read_all, small_options, topic};
+use crate::common::{Appends, batch, key, open_on, read_all, small_options, topic};
 
 const ROOT: &str = "/d";
 

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_log::{LogManager, PartitionOptions, ReadError, StorageState};
+use chronik_log::{BatchOrigin, LogManager, PartitionOptions, ReadError, StorageState};
 use chronik_simulated_disk::{Crash, SimulatedDisk};
 
 use crate::common::*;
@@ -205,7 +205,7 @@ fn a_write_to_a_partition_that_is_being_deleted_is_no_failure_of_the_disk() {
         [0, 1].map(|p| manager.create_partition(key(p), topic(PartitionOptions::default())).unwrap());
     let its_manager = manager.clone();
     disk.before_open("-0/", move || assert!(its_manager.delete_partition(&key(0))));
-    copy.append_sent(copies(3, 100), i32::MAX, true).unwrap();
+    copy.append(copies(3, 100), BatchOrigin::copy(true)).unwrap();
     other.append_leader(batch(1, 10, 0), 0, 0).unwrap();
     manager.kick();
     assert!(listener.wait(key(1), |reported| reported.written == 1), "{:?}", manager.state());

@@ -8,7 +8,7 @@ use chronik_log::{CleanupPolicy, FlushMode, LogManager, LogOptions, PartitionLog
 use chronik_records::{BatchBuilder, BatchOptions};
 use chronik_simulated_disk::{Crash, SimulatedDisk};
 
-use crate::common::{Listener, batch, key, open_on, read_all, small_options, topic};
+use crate::common::{Appends, Listener, batch, key, open_on, read_all, small_options, topic};
 
 const HOUR: i64 = 3_600_000;
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use chronik_log::{AppendError, LogOptions, ReadRequest, StorageFault, StorageState};
 use chronik_simulated_disk::SimulatedDisk;
 
-use crate::common::{batch, hold_writer, key, open_on, read_all, small_options, until};
+use crate::common::{Appends, batch, hold_writer, key, open_on, read_all, small_options, until};
 
 #[test]
 fn a_hung_disk_rejects_appends_instead_of_pausing_connections_and_loses_none() {

@@ -11,7 +11,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use chronik_log::disk::Disk;
-use chronik_log::{PartitionLog, PartitionOptions, StorageState};
+use chronik_log::{BatchOrigin, PartitionLog, PartitionOptions, StorageState};
 use chronik_simulated_disk::{Crash, SimulatedDisk};
 
 use crate::common::expected::{Expected, Stored, Unfinished};
@@ -178,7 +178,8 @@ impl History {
         bytes[12..16].fill(0);
         let bytes = Bytes::from(bytes);
         let is_history = self.below(10) == 0;
-        let appended = node.logs[n].append_sent(bytes.clone(), 0, is_history).map(drop);
+        let appended =
+            node.logs[n].append(bytes.clone(), BatchOrigin::Leader { epoch: 0, is_history }).map(drop);
         let next = base + i64::from(count);
         self.trace(format!("{n} gets {base}..{next} of {size} bytes, history: {is_history}: {appended:?}"));
         assert!(appended.is_ok() || self.is_faulty);
@@ -425,14 +426,14 @@ fn a_lost_checkpoint_loses_no_direct_batch_that_followed_the_truncation_of_a_who
     let disk = SimulatedDisk::new(0);
     let (node, log, _) = open(&disk);
     for offset in 0..2 {
-        log.append_sent(at(offset, SMALL), 0, false).unwrap();
+        log.append(at(offset, SMALL), BatchOrigin::Leader { epoch: 0, is_history: false }).unwrap();
     }
     log.truncate_to(1).unwrap();
     let disk = disk.crash(Crash::KillUnflushed);
     drop((node, log));
 
     let (mut node, log, _) = open(&disk);
-    log.append_sent(at(1, 700), 0, true).unwrap();
+    log.append(at(1, 700), BatchOrigin::Leader { epoch: 0, is_history: true }).unwrap();
     node.logs.push(log);
     node.flush();
     let expected = read_all(&node.logs[0], 1 << 20);

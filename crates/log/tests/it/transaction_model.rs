@@ -15,7 +15,8 @@ use bytes::Bytes;
 use chronik_base::{Capacity, ErrorCode};
 use chronik_log::disk::Disk;
 use chronik_log::{
-    CleanupPolicy, LogAppendInfo, LogManager, LogOptions, PartitionLog, PartitionOptions, ProducerInfo,
+    BatchOrigin, CleanupPolicy, LogAppendInfo, LogManager, LogOptions, PartitionLog, PartitionOptions,
+    ProducerInfo,
 };
 use chronik_records::{Batch, BatchBuilder, BatchOptions, EndTransaction};
 use chronik_simulated_disk::{Crash, SimulatedDisk};
@@ -418,7 +419,7 @@ impl History {
             let bytes: Vec<u8> = concatenate(&plan.chunks);
             // A replica that has just caught up has direct and journalled batches in the same segment.
             let appended = match from % 2 {
-                0 => follower.log.append_sent(Bytes::from(bytes), i32::MAX, true),
+                0 => follower.log.append(Bytes::from(bytes), BatchOrigin::copy(true)),
                 _ => follower.log.append_follower(Bytes::from(bytes)),
             };
             appended.unwrap();

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use chronik_log::{LogManager, LogOptions, PartitionLog, PartitionOptions, StorageState};
+use chronik_log::{BatchOrigin, LogManager, LogOptions, PartitionLog, PartitionOptions, StorageState};
 use chronik_records::Batch;
 use chronik_simulated_disk::{Crash, SimulatedDisk};
 
@@ -214,7 +214,7 @@ impl History {
         // Mix direct and journalled batches.
         let is_history = self.tag.is_multiple_of(2);
         let (appended, runs) = self.under(fault, |this| {
-            let append = || this.logs[n].append_sent(bytes.clone(), epoch, is_history);
+            let append = || this.logs[n].append(bytes.clone(), BatchOrigin::Leader { epoch, is_history });
             let appended = if is_unfinished { append() } else { insist(fault, append) };
             this.manager().kick();
             if appended.is_ok() {

@@ -4,7 +4,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use chronik_base::sync::Mutex;
-use chronik_log::{AbortedTransaction, AppendError, PartitionLog};
+use chronik_log::{AbortedTransaction, AppendError, BatchOrigin, PartitionLog};
 use chronik_meta::RemoteLog;
 use chronik_records::BatchHeader;
 use chronik_remote::{RemoteBatches, RemoteRead};
@@ -115,7 +115,7 @@ fn append(log: &Arc<PartitionLog>, read: &RemoteBatches, start: Option<i64>) -> 
         aborted.map(|one| AbortedTransaction { producer_id: one.producer_id, first_offset: one.first });
     let batches = without_aborted(&read.bytes, aborted.collect());
     if !batches.is_empty() {
-        log.append_sent(batches.into(), i32::MAX, true)?;
+        log.append(batches.into(), BatchOrigin::copy(true))?;
     }
     Ok(())
 }
@@ -132,7 +132,7 @@ fn complete(
         let last_epoch = log.end_offset_for_epoch(epoch).map_or(0, |(last, _)| last);
         // A link compares this epoch with the source's.
         let last_epoch = if is_mirroring { last_epoch.max(snapshot.end_epoch) } else { last_epoch };
-        log.append_follower(placeholder(snapshot.uploaded_end() - 1, last_epoch)?)?;
+        log.append(placeholder(snapshot.uploaded_end() - 1, last_epoch)?, BatchOrigin::copy(false))?;
     }
     // The others were committed by a marker that was not uploaded yet. A link fetches it again, at its own offset.
     let producers = if is_mirroring { Vec::new() } else { log.producers() };

@@ -1,6 +1,6 @@
 //! Changes the log of a mirror partition, under its role's lock.
 
-use chronik_log::{AppendError, StorageFault};
+use chronik_log::{AppendError, BatchOrigin, StorageFault};
 use chronik_replica::Leader;
 
 use super::batches::SourceBatches;
@@ -71,7 +71,10 @@ impl Partition {
                 // Replication and search need an epoch on every batch, and one that never decreases.
                 last_epoch = last_epoch.max(batch.header().partition_leader_epoch);
                 let header = batch.header().with_position(batch.header().base_offset, last_epoch);
-                self.log.append_mirrored(&header, batch.bytes(), end, wall_ms)?;
+                self.log.append(
+                    batch.bytes().clone(),
+                    BatchOrigin::Link { header: &header, log_end: end, now_ms: wall_ms },
+                )?;
                 end = header.next_offset();
             }
             Ok(())

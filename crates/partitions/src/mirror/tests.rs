@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, Waker};
 
+use crate::BatchSender;
 use bytes::Bytes;
 use chronik_base::{ErrorCode, NodeId};
 use chronik_meta::MirrorState;
@@ -93,8 +94,13 @@ impl Replica {
 
     fn produce(&self, batch: Bytes) -> Result<i64, ErrorCode> {
         let time = AppendTime { wall_ms: 1_000, now_ms: NOW_MS, deadline_ms: u64::MAX, is_isolated: false };
-        let appended =
-            self.world.partition.append(batch, Acks::All, None, ProduceWait::new(1).waiter(0), time);
+        let appended = self.world.partition.append(
+            batch,
+            Acks::All,
+            BatchSender::default(),
+            ProduceWait::new(1).waiter(0),
+            time,
+        );
         self.flush();
         appended.map(|appended| appended.base_offset).map_err(|error| error.error_code())
     }

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_base::{ErrorCode, NodeId, Timestamp};
-use chronik_log::{AppendError, LogAppendInfo, PartitionLog, PrincipalLookup, VerificationGuard};
+use chronik_log::{
+    AppendError, BatchOrigin, LogAppendInfo, PartitionLog, PrincipalLookup, ProducedBatch, VerificationGuard,
+};
 use chronik_replica::{Ack, AckOutcome, AckTimeout, LeaderError, StreamId, WaitingOn};
 
 use super::follower_feed::AttachedFeed;
@@ -53,6 +55,17 @@ pub struct AppendTime {
     /// Whether this node has lost contact with a majority of the voters, which may have elected new leaders. An append
     /// that lacks a follower may then never be acknowledged here.
     pub is_isolated: bool,
+}
+
+/// What is known about the sender of a batch.
+#[derive(Clone, Copy, Default)]
+pub struct BatchSender<'a> {
+    /// The append is rejected unless this node leads in this epoch.
+    pub leader_epoch: Option<i32>,
+    /// A transaction's first batch in the partition needs one from [`Partition::begin_verification`].
+    pub guard: Option<VerificationGuard>,
+    /// A producer id that is new to the partition counts for this principal.
+    pub principal: Option<PrincipalLookup<'a>>,
 }
 
 /// A marker that ends a transaction in a partition.
@@ -166,9 +179,9 @@ pub(crate) fn code_of(settled: AckOutcome) -> ErrorCode {
 }
 
 impl Partition {
-    /// See [`PartitionLog::note_refused`].
+    /// See [`PartitionLog::note_rejected`].
     pub fn note_rejected(&self, batch: &Bytes, code: ErrorCode, wall_ms: Timestamp) {
-        self.log.note_refused(batch, code, wall_ms);
+        self.log.note_rejected(batch, code, wall_ms);
     }
 
     /// Releases a guard of [`Partition::begin_verification`] that no batch will use.
@@ -177,17 +190,20 @@ impl Partition {
     }
 
     /// Appends a validated batch. `waiter` is settled once the acknowledgement that `acks` requires has arrived, or with
-    /// the error if the append is rejected. With `epoch`, the append is rejected unless this node leads in that epoch.
+    /// the error if the append is rejected.
     pub fn append(
         &self,
         batch: Bytes,
         acks: Acks,
-        epoch: Option<i32>,
+        sender: BatchSender<'_>,
         waiter: ProduceWaiter,
         time: AppendTime,
     ) -> Result<LogAppendInfo, PartitionAppendError> {
-        self.append_with(batch, acks, epoch, waiter, time, |log, batch, epoch| {
-            let mut appended = log.append_leader(batch, epoch, time.wall_ms)?;
+        self.append_with(batch, acks, sender.leader_epoch, waiter, time, |log, batch, leader_epoch| {
+            let principal = sender.principal.unwrap_or(&|| None);
+            let produced =
+                ProducedBatch { leader_epoch, now_ms: time.wall_ms, guard: sender.guard, principal };
+            let mut appended = log.append(batch, BatchOrigin::Producer(produced))?;
             appended.log_start_offset = self.log_start_with(appended.log_start_offset);
             Ok((appended, appended.last_offset + 1, appended.duplicate))
         })
@@ -208,7 +224,7 @@ impl Partition {
             if end != offset {
                 return Ok((false, end, true));
             }
-            let appended = log.append_leader(batch, epoch, time.wall_ms)?;
+            let appended = log.append(batch, BatchOrigin::producer(epoch, time.wall_ms))?;
             Ok((true, appended.last_offset + 1, appended.duplicate))
         })
     }
@@ -224,42 +240,6 @@ impl Partition {
     ) -> Option<VerificationGuard> {
         let _role = self.role.lock();
         self.log.begin_verification(producer_id, producer_epoch, sequence, version)
-    }
-
-    /// Like [`Partition::append`], for a transactional batch. A transaction's first batch here needs a verification
-    /// guard: see [`chronik_log::PartitionLog::begin_verification`].
-    pub fn append_transactional(
-        &self,
-        batch: Bytes,
-        guard: Option<VerificationGuard>,
-        acks: Acks,
-        epoch: Option<i32>,
-        waiter: ProduceWaiter,
-        time: AppendTime,
-    ) -> Result<LogAppendInfo, PartitionAppendError> {
-        self.append_with(batch, acks, epoch, waiter, time, |log, batch, epoch| {
-            let mut appended = log.append_transactional(batch, epoch, time.wall_ms, guard)?;
-            appended.log_start_offset = self.log_start_with(appended.log_start_offset);
-            Ok((appended, appended.last_offset + 1, appended.duplicate))
-        })
-    }
-
-    /// Like [`Partition::append_transactional`], for any batch of a client. A producer id that is new to the partition
-    /// counts for `principal`.
-    pub fn append_produced(
-        &self,
-        batch: Bytes,
-        guard: Option<VerificationGuard>,
-        principal: PrincipalLookup<'_>,
-        acks: Acks,
-        waiter: ProduceWaiter,
-        time: AppendTime,
-    ) -> Result<LogAppendInfo, PartitionAppendError> {
-        self.append_with(batch, acks, None, waiter, time, |log, batch, epoch| {
-            let mut appended = log.append_produced(batch, epoch, time.wall_ms, guard, principal)?;
-            appended.log_start_offset = self.log_start_with(appended.log_start_offset);
-            Ok((appended, appended.last_offset + 1, appended.duplicate))
-        })
     }
 
     /// Appends a transaction marker. `waiter` is settled once the marker is durable on every in-sync replica, even if it
@@ -356,7 +336,7 @@ impl Partition {
                 Err(error) => Err(error.into()),
             },
             Err(error) => {
-                self.log.note_refused(&batch, error.error_code(), time.wall_ms);
+                self.log.note_rejected(&batch, error.error_code(), time.wall_ms);
                 Err(error)
             }
         };

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use chronik_base::NodeId;
-use chronik_log::AppendError;
+use chronik_log::{AppendError, BatchOrigin};
 use chronik_records::BatchHeader;
 use chronik_replica::{
     Append, FollowerAction, FollowerError, FollowerState, StreamId, SubscriptionRequest, SubscriptionResponse,
@@ -192,7 +192,8 @@ impl Partition {
             let is_doubted = state.doubted_epoch == Some(append.epoch);
             let epoch = if is_doubted { i32::MAX } else { append.epoch };
             // Compaction leaves gaps, so the last offsets of the sent range may not be in any batch.
-            let appended = self.log.append_sent(batches, epoch, append.is_history());
+            let appended =
+                self.log.append(batches, BatchOrigin::Leader { epoch, is_history: append.is_history() });
             if let Err(error) = appended {
                 follower.on_disconnected();
                 if matches!(error, AppendError::LaterEpoch { .. }) {

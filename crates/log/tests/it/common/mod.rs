@@ -17,8 +17,9 @@ pub use chronik_base::Random;
 use chronik_base::{Chunk, Clock, Uuid};
 use chronik_log::disk::Disk;
 use chronik_log::{
-    CleanerOptions, DataDir, FlushHeuristic, LogError, LogListener, LogManager, LogOptions, LogProgress,
-    PartitionKey, PartitionLog, PartitionOptions, ReadError, RecoverySummary,
+    AppendError, BatchOrigin, CleanerOptions, DataDir, FlushHeuristic, LogAppendInfo, LogError, LogListener,
+    LogManager, LogOptions, LogProgress, PartitionKey, PartitionLog, PartitionOptions, ProducedBatch,
+    ReadError, RecoverySummary, VerificationGuard,
 };
 use chronik_records::{Batch, BatchBuilder, BatchOptions};
 use chronik_simulated_disk::SimulatedDisk;
@@ -295,4 +296,42 @@ pub fn try_read_all(log: &PartitionLog, max: usize) -> Result<Vec<Bytes>, ReadEr
 
 pub fn topic(options: PartitionOptions) -> Arc<PartitionOptions> {
     Arc::new(options)
+}
+
+type Appended = Result<LogAppendInfo, AppendError>;
+
+/// Shorthands for the usual origins.
+pub trait Appends {
+    fn append_leader(&self, batch: Bytes, leader_epoch: i32, now_ms: i64) -> Appended;
+    fn append_transactional(
+        &self,
+        batch: Bytes,
+        leader_epoch: i32,
+        now_ms: i64,
+        guard: Option<VerificationGuard>,
+    ) -> Appended;
+    fn append_follower(&self, batches: Bytes) -> Appended;
+}
+
+impl Appends for Arc<PartitionLog> {
+    fn append_leader(&self, batch: Bytes, leader_epoch: i32, now_ms: i64) -> Appended {
+        self.append(batch, BatchOrigin::producer(leader_epoch, now_ms))
+    }
+
+    fn append_transactional(
+        &self,
+        batch: Bytes,
+        leader_epoch: i32,
+        now_ms: i64,
+        guard: Option<VerificationGuard>,
+    ) -> Appended {
+        self.append(
+            batch,
+            BatchOrigin::Producer(ProducedBatch { leader_epoch, now_ms, guard, principal: &|| None }),
+        )
+    }
+
+    fn append_follower(&self, batches: Bytes) -> Appended {
+        self.append(batches, BatchOrigin::copy(false))
+    }
 }
