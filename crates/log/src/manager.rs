@@ -17,7 +17,8 @@ use crate::journal::Journal;
 use crate::layout::DataDir;
 use crate::listener::LogListener;
 use crate::options::{LogOptions, PartitionOptions};
-use crate::partition::PartitionLog;
+use crate::partition::quarantine::quarantine_segments;
+use crate::partition::{PartitionLog, segments};
 use crate::quarantine::{self, KnownTopic, QuarantineEntry};
 use crate::recovery;
 use crate::storage::{Shortage, StorageState};
@@ -130,7 +131,7 @@ impl LogManager {
             return Err(StorageFault::Unwritten.into());
         }
         self.house.checkpoint_one(log)?;
-        log.quarantine_segments(topic)
+        quarantine_segments(log, topic)
     }
 
     /// Returns the entries of this directory's quarantine. Blocks on disk I/O.
@@ -286,7 +287,7 @@ impl LogManager {
             // The checkpoint must not consume the space that the next run needs to delete data.
             let _ = self.house.storage.claim_reserve();
         }
-        self.house.shared.rescue_removed_segments(&self.house.partitions.all());
+        segments::rescue_removed_segments(&self.house.shared, &self.house.partitions.all());
         let result = if flushed { self.house.checkpoint(true) } else { Err(StorageFault::Unwritten.into()) };
         self.end();
         // Remaining handles to a closed log must not keep the directory locked.
@@ -488,7 +489,7 @@ pub(crate) mod tests {
     #[test]
     fn a_segment_that_ends_before_its_index_is_made_again_is_found_by_time() {
         let (_folder, _manager, log) = a_log_without_index();
-        assert!(log.roll().unwrap());
+        assert!(segments::roll_segment(&log).unwrap());
         assert_eq!(log.offset_for_timestamp(5_000).unwrap().map(|found| found.offset), Some(0));
     }
 

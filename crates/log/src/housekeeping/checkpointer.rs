@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::full_disk::FullDisk;
 use super::{DELETED, Housekeeping};
+use crate::partition::segments;
 
 /// How often the checkpointer wakes without a request.
 const TICK: Duration = Duration::from_millis(200);
@@ -66,7 +67,7 @@ impl Housekeeping {
             if now.saturating_sub(last_retention) >= self.shared.options.retention_check_ms {
                 last_retention = now;
                 self.retain(self.shared.clock.wall_ms());
-                self.shared.rescue_removed_segments(&self.partitions.all());
+                segments::rescue_removed_segments(&self.shared, &self.partitions.all());
             }
             self.journal.check_relief();
         }

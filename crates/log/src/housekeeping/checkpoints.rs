@@ -14,7 +14,8 @@ use crate::error::LogError;
 use crate::fault::StorageFault;
 use crate::ids::PartitionKey;
 use crate::parallel::map_chunks;
-use crate::partition::PartitionLog;
+use crate::partition::record::{settle_segments, store_for_checkpoint};
+use crate::partition::{PartitionLog, segments};
 use crate::policy::{PAUSE, Schedule};
 
 /// Number of threads that fsync segments for a checkpoint.
@@ -159,7 +160,7 @@ impl Housekeeping {
         count(&self.shared.counters.checkpoint_bytes, bytes);
         for partition in partitions {
             partition.lock().segments.complete_checkpoint();
-            partition.update_manifest();
+            segments::update_manifest(partition);
         }
         Ok(())
     }
@@ -177,7 +178,7 @@ impl Housekeeping {
     /// When a node that led many partitions stops, its followers may have to truncate all those logs at once while
     /// producers wait. So concurrent callers fsync their segments in parallel and share one block.
     pub(crate) fn checkpoint_one(&self, partition: &Arc<PartitionLog>) -> Result<(), LogError> {
-        partition.settle_segments().map_err(|e| self.not_stored(e))?;
+        settle_segments(partition).map_err(|e| self.not_stored(e))?;
         let own =
             Arc::new(PendingCheckpoint { partition: partition.clone(), is_noted: AtomicBool::new(false) });
         self.to_note.lock().push(own.clone());
@@ -215,7 +216,8 @@ impl Housekeeping {
         let stored = map_chunks(partitions, FLUSHERS, |some| {
             let mut records = Vec::with_capacity(some.len());
             for partition in some {
-                records.extend(partition.store()?.map(|record| (partition.key(), Some(record))));
+                records
+                    .extend(store_for_checkpoint(partition)?.map(|record| (partition.key(), Some(record))));
                 self.journal.check_relief();
             }
             Ok(records)
@@ -258,13 +260,14 @@ mod tests {
 
     use super::*;
     use crate::manager::tests::{a_log, append, without_threads};
+    use crate::partition::head;
 
     #[test]
     fn a_paced_checkpoint_stores_one_log_after_the_other() {
         let (_folder, house, logs) = without_threads(4);
         let stored = std::cell::RefCell::new(Vec::new());
         let count_stored =
-            || stored.borrow_mut().push(logs.iter().filter(|log| !log.holds_more_than(0)).count());
+            || stored.borrow_mut().push(logs.iter().filter(|log| !head::holds_more_than(log, 0)).count());
         assert!(house.paced_checkpoint(&count_stored).unwrap());
         count_stored();
         stored.borrow_mut().dedup();
@@ -304,7 +307,7 @@ mod tests {
         let (_folder, manager, log) = a_log();
         append(&log, 5);
         assert!(manager.house.journal.write_and_wait());
-        log.spill().unwrap();
+        segments::spill(&log).unwrap();
         log.delete();
         manager.house.checkpoint_one(&log).unwrap();
         assert_eq!(log.lock().segments.fsyncs.take_written(), [0]);
@@ -356,7 +359,7 @@ mod tests {
             assert!(journal.write_and_wait());
         }
         let began = Instant::now();
-        while log.holds_more_than(journal.memory_limit() * 3 / 4) {
+        while head::holds_more_than(&log, journal.memory_limit() * 3 / 4) {
             assert!(began.elapsed() < Duration::from_secs(60), "the spiller waits for the checkpoint");
             std::thread::sleep(Duration::from_millis(1));
         }

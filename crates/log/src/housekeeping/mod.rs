@@ -128,7 +128,7 @@ impl Housekeeping {
     }
 }
 
-impl Housekeeper for Housekeeping {
+impl Housekeeper<PartitionLog> for Housekeeping {
     fn write_and_wait(&self) -> bool {
         self.journal.write_and_wait()
     }

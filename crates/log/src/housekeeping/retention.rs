@@ -3,7 +3,8 @@
 use super::Housekeeping;
 use crate::error::LogError;
 use crate::options::FlushMode;
-use crate::partition::PartitionLog;
+use crate::partition::quarantine::remove_old_copies;
+use crate::partition::{PartitionLog, segments};
 
 impl Housekeeping {
     /// Advances log start offsets according to retention, and removes the segments below them. Returns whether any were
@@ -18,7 +19,7 @@ impl Housekeeping {
         self.remove_old_copies(now_ms);
         let mut waiting = Vec::new();
         for partition in self.partitions.all() {
-            match partition.expire(now_ms, is_full) {
+            match segments::apply_retention(&partition, now_ms, is_full) {
                 Ok(true) => {
                     let start = partition.log_start_offset();
                     waiting.push((partition, start));
@@ -40,7 +41,7 @@ impl Housekeeping {
         waiting.retain(|(partition, _)| !partition.lock().journal.is_rolled_back());
         let mut has_removed = false;
         for (partition, start) in waiting {
-            match partition.remove_old_segments(start) {
+            match segments::remove_old_segments(&partition, start) {
                 Ok(count) => has_removed |= count > 0,
                 Err(error) => report(&partition, error),
             }
@@ -50,6 +51,6 @@ impl Housekeeping {
 
     /// Removes the copies of truncated records that have expired, and those of deleted partitions.
     pub(super) fn remove_old_copies(&self, now_ms: i64) {
-        self.shared.remove_old_copies(now_ms, |key| self.partitions.get(key).is_some());
+        remove_old_copies(&self.shared, now_ms, |key| self.partitions.get(key).is_some());
     }
 }

@@ -9,7 +9,7 @@ use chronik_base::Capacity;
 
 use super::Housekeeping;
 use crate::disk::is_full;
-use crate::partition::PartitionLog;
+use crate::partition::{PartitionLog, head, segments};
 use crate::policy::{PAUSE, Schedule};
 
 /// A pass over many logs checks for busy logs each time it has processed this many.
@@ -39,7 +39,7 @@ impl Housekeeping {
             while self.journal.needs_spill() {
                 // All groups up to here are in their segments afterwards.
                 let groups = self.journal.tails();
-                let logs = self.partitions.those(|log| log.holds_more_than(0));
+                let logs = self.partitions.those(|log| head::holds_more_than(log, 0));
                 if self.spill_in_turn(&logs).is_none() {
                     break;
                 }
@@ -54,7 +54,7 @@ impl Housekeeping {
     /// Spills the changed logs that match `may_go`, during recovery.
     pub(crate) fn spill_those(&self, may_go: impl Fn(&PartitionLog) -> bool) {
         for log in self.partitions.changed().iter().filter(|log| may_go(log)) {
-            if self.check_spill(log, log.spill()).is_none() {
+            if self.check_spill(log, segments::spill(log)).is_none() {
                 return;
             }
         }
@@ -94,7 +94,7 @@ impl Housekeeping {
         }
         pass.checked_at = self.journal_bytes();
         let much = 4 * self.shared.counters.unspilled.load(Ordering::Relaxed) / count as u64;
-        self.partitions.those(|log| log.holds_more_than(much)).iter().try_for_each(|log| {
+        self.partitions.those(|log| head::holds_more_than(log, much)).iter().try_for_each(|log| {
             // Evict previously spilled batches to make room in the cache.
             log.evict(i64::MAX);
             self.spill_log(log, pass)
@@ -106,7 +106,7 @@ impl Housekeeping {
         let end = log.written_offset();
         loop {
             let most = self.await_turn(pass)?;
-            let spilled = self.check_spill(log, log.spill_piece(most))?;
+            let spilled = self.check_spill(log, segments::spill_piece(log, most))?;
             pass.spilled += spilled;
             self.journal.check_relief();
             if spilled == 0 || log.lock().segments.stored().end >= end {
@@ -183,8 +183,8 @@ mod tests {
         let [before @ .., quiet, busy] = logs.as_slice() else { panic!() };
         fill(&house, busy, house.journal.memory_limit() * 3 / 4);
         house.spill_in_turn(before).unwrap();
-        assert!(quiet.holds_more_than(0));
-        assert!(!busy.holds_more_than(0));
+        assert!(head::holds_more_than(quiet, 0));
+        assert!(!head::holds_more_than(busy, 0));
     }
 
     #[test]
@@ -205,7 +205,7 @@ mod tests {
         let (_folder, house, logs) = without_threads(1);
         let (log, before) = (&logs[0], logs[0].lock().segments.stored().applied);
         fill(&house, log, 40_000);
-        log.spill_piece(10_000).unwrap();
+        segments::spill_piece(log, 10_000).unwrap();
         let stored = *log.lock().segments.stored();
         assert_eq!((stored.end, stored.applied), (4, before));
     }

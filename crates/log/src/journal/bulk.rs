@@ -13,6 +13,7 @@ use super::flusher::{DirtySegment, DirtySegments, sync_names};
 use crate::disk::OpenMode;
 use crate::entry::JournalPosition;
 use crate::listener::LogProgress;
+use crate::partition::segments;
 
 /// How far everything is flushed: an entry sequence number and a journal position.
 pub(crate) type FlushPoint = (u64, JournalPosition);
@@ -145,13 +146,13 @@ impl DirtySegment {
         let Self { partition, segment } = self;
         let shared = partition.shared();
         let is_mounted = || shared.disk.exists(&shared.root.join("partitions"));
-        let sync = || match partition.segment_file(*segment, OpenMode::Read) {
+        let sync = || match segments::segment_file(partition, *segment, OpenMode::Read) {
             // A truncation or retention has removed it.
             Err(e) if e.kind() == std::io::ErrorKind::NotFound && is_mounted()? => Ok(()),
             file => file?.sync_data(),
         };
         match sync_names(is_over, sync)
-            .and_then(|()| sync_names(is_over, || partition.sync_new_files(*segment)))
+            .and_then(|()| sync_names(is_over, || segments::sync_new_files(partition, *segment)))
         {
             // The directory may be gone, and no request waits for a deleted partition.
             Err(e) if !partition.lock().deleted => {

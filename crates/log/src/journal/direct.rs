@@ -8,7 +8,7 @@ use chronik_base::Capacity;
 use super::Journal;
 use crate::counters::count;
 use crate::disk::OpenMode;
-use crate::partition::PartitionLog;
+use crate::partition::{PartitionLog, segments};
 use crate::queue::{AppendGroup, DirectWrite, WritePath};
 
 /// Crash recovery verifies a direct batch without rewriting it. This many such bytes cost about as much as one journal
@@ -33,7 +33,7 @@ impl SegmentRun {
     fn write(self) -> Result<Option<Self>, WriteFailure> {
         let Some(&DirectWrite { segment, position, .. }) = self.batches.first() else { return Ok(None) };
         let failed = |what: &str, e| (format!("{what} segment {segment} of {}", self.partition.key()), e);
-        let file = match self.partition.segment_file(segment, OpenMode::Create) {
+        let file = match segments::segment_file(&self.partition, segment, OpenMode::Create) {
             Ok(file) => file,
             // The directory may just have been removed, and these batches are no longer needed.
             Err(_) if self.partition.lock().deleted => return Ok(None),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::Journal;
 use crate::fault::StorageFault;
 use crate::listener::LogProgress;
-use crate::partition::PartitionLog;
+use crate::partition::{PartitionLog, head};
 use crate::queue::AppendGroup;
 use crate::storage::StorageState;
 
@@ -58,7 +58,7 @@ impl Journal {
                 last_sequence = last_sequence.max(group.last_sequence);
                 for part in group.parts {
                     if !failed.iter().any(|(p, _)| Arc::ptr_eq(p, &part.partition)) {
-                        let from = part.partition.roll_back();
+                        let from = head::roll_back(&part.partition);
                         failed.push((part.partition, from));
                     }
                 }

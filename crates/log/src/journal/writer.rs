@@ -17,7 +17,7 @@ use crate::entry::{
 };
 use crate::listener::LogProgress;
 use crate::options::FlushMode;
-use crate::partition::PartitionLog;
+use crate::partition::{PartitionLog, head};
 use crate::queue::AppendGroup;
 
 /// The error for appends after storage has failed.
@@ -270,7 +270,7 @@ impl Journal {
             ends.push(at);
         }
         for part in &group.parts {
-            total += part.partition.keep_tail(part, group, &ends);
+            total += head::keep_tail(&part.partition, part, group, &ends);
         }
         total
     }

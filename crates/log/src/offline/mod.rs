@@ -21,6 +21,7 @@ use crate::listener::{LogListener, LogProgress};
 use crate::options::LogOptions;
 use crate::overlay::OverlayDisk;
 use crate::partition::PartitionLog;
+use crate::partition::quarantine::saved_copies;
 use crate::recovery;
 use crate::segment::Scanner;
 use crate::storage::StorageState;
@@ -271,7 +272,7 @@ impl OfflineLogs {
             Ok::<_, LogError>(None)
         };
         let mut outcome = Ok(None);
-        for path in self.log(key)?.saved_copies()? {
+        for path in saved_copies(&*self.log(key)?)? {
             match walk(&path) {
                 Ok(Some(with)) => return Ok(Some(with)),
                 walked => outcome = outcome.and(walked),

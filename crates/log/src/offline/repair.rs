@@ -11,7 +11,7 @@ use crate::error::LogError;
 use crate::ids::PartitionKey;
 use crate::journal::LOST_JOURNAL;
 use crate::overlay::OverlayDisk;
-use crate::partition::ACCEPT_LOSS;
+use crate::partition::{ACCEPT_LOSS, segments};
 use crate::segment::{ScanFault, Scanner, index_name, log_name, parse_log_name};
 use crate::swap::MANIFEST;
 
@@ -186,7 +186,7 @@ impl OfflineLogs {
     pub fn plan_loss(&self, key: &PartitionKey) -> Result<Option<(FileRepair, LostOffsets)>, OfflineError> {
         let log = self.log(key)?;
         let (mut segments, mut lost) = (Vec::new(), Vec::new());
-        for segment in log.stored_segments()?.0.iter().filter(|segment| segment.sealed) {
+        for segment in segments::stored_segments(&log)?.0.iter().filter(|segment| segment.sealed) {
             let path = log.segment_path(segment.base);
             if OsDisk.file_len(&path).is_ok_and(|size| size >= segment.size) {
                 continue;
@@ -228,7 +228,7 @@ impl OfflineLogs {
             (None, None) => return Err(unfit("it is empty".to_owned())),
             (None, Some(offsets)) => offsets,
         };
-        let segments = log.stored_segments()?.0;
+        let segments = segments::stored_segments(&log)?.0;
         let Some(end) = segments
             .iter()
             .find(|segment| segment.base == base)

@@ -44,7 +44,7 @@ impl CountedProducerIds {
     }
 
     /// Remembers the principal of a new producer until its forwarded batch is mirrored.
-    pub(crate) fn expect(&mut self, producer_id: i64, principal: Arc<str>) {
+    pub(crate) fn note_forwarded(&mut self, producer_id: i64, principal: Arc<str>) {
         let forwarded = &mut self.owners.get_or_insert_default().forwarded;
         forwarded.retain(|(id, _)| *id != producer_id);
         if forwarded.len() == FORWARDED_MAX {
@@ -53,8 +53,8 @@ impl CountedProducerIds {
         forwarded.push_back((producer_id, principal));
     }
 
-    /// Returns and forgets the principal that was passed to [`CountedProducerIds::expect`].
-    pub(crate) fn take_expected(&mut self, producer_id: i64) -> Option<Arc<str>> {
+    /// Returns and forgets the principal that was passed to [`CountedProducerIds::note_forwarded`].
+    pub(crate) fn take_forwarded(&mut self, producer_id: i64) -> Option<Arc<str>> {
         let forwarded = &mut self.owners.as_mut()?.forwarded;
         let index = forwarded.iter().position(|(id, _)| *id == producer_id)?;
         forwarded.remove(index).map(|(_, principal)| principal)

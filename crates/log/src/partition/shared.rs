@@ -7,7 +7,6 @@ use std::sync::{Arc, Weak};
 use chronik_base::Clock;
 use chronik_base::sync::Mutex;
 
-use super::PartitionLog;
 use super::producer_ids::ProducerIdLimits;
 use crate::counters::LogCounters;
 use crate::disk::Disk;
@@ -24,8 +23,8 @@ use crate::requests::BackgroundRequests;
 /// The first serial number of the next directory, so that the copies of a moved log differ.
 static SERIAL_RANGES: AtomicU64 = AtomicU64::new(1);
 
-/// A log's interface to the journal and the checkpointer.
-pub(crate) trait Housekeeper: Send + Sync {
+/// The interface of a log `L` to the journal and the checkpointer.
+pub(crate) trait Housekeeper<L>: Send + Sync {
     /// Waits until everything queued so far is written. Returns false on failure.
     fn write_and_wait(&self) -> bool;
 
@@ -42,15 +41,15 @@ pub(crate) trait Housekeeper: Send + Sync {
     fn inspect(&self, partition: PartitionKey);
 
     /// Marks a log as changed since its last checkpoint.
-    fn note_changed(&self, log: &Arc<PartitionLog>);
+    fn note_changed(&self, log: &Arc<L>);
 
     /// Checkpoints one log, so that recovery does not replay its earlier entries.
-    fn checkpoint_one(&self, log: &Arc<PartitionLog>) -> Result<(), LogError>;
+    fn checkpoint_one(&self, log: &Arc<L>) -> Result<(), LogError>;
 }
 
-/// State shared by all logs. It owns no log, except that the queue holds logs until their entries are written, so a log
+/// State shared by all logs `L`. It owns no log, except that the queue holds logs until their entries are written, so a log
 /// is dropped with its last handle.
-pub(crate) struct LogShared {
+pub(crate) struct SharedByLogs<L> {
     /// The data directory.
     pub(crate) root: PathBuf,
     pub(crate) disk: Arc<dyn Disk>,
@@ -58,28 +57,28 @@ pub(crate) struct LogShared {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) options: LogOptions,
     pub(crate) policy: FlushPolicy,
-    pub(crate) queue: JournalQueue<PartitionLog>,
+    pub(crate) queue: JournalQueue<L>,
     pub(crate) counters: LogCounters,
     pub(crate) producer_id_limits: ProducerIdLimits,
     pub(crate) requests: BackgroundRequests,
     pub(super) files: FileCache,
-    /// The size of the [copies](PartitionLog::save_copy_from) of truncated records.
+    /// The size of the [copies](crate::PartitionLog::save_copy_from) of truncated records.
     pub(super) copy_bytes: AtomicU64,
     /// Held while a piece of a segment is fsynced for a checkpoint, so that the disk handles one piece at a time.
     pub(super) settling: Mutex<()>,
-    housekeeper: Weak<dyn Housekeeper>,
+    housekeeper: Weak<dyn Housekeeper<L>>,
     next_serial: AtomicU64,
 }
 
-impl LogShared {
+impl<L> SharedByLogs<L> {
     pub(crate) fn new(
         root: PathBuf,
         disk: Arc<dyn Disk>,
         monitor: Arc<DiskMonitor>,
         clock: Arc<dyn Clock>,
         options: LogOptions,
-        queue: JournalQueue<PartitionLog>,
-        housekeeper: Weak<dyn Housekeeper>,
+        queue: JournalQueue<L>,
+        housekeeper: Weak<dyn Housekeeper<L>>,
     ) -> Self {
         Self {
             policy: FlushPolicy::new(&options),
@@ -106,7 +105,7 @@ impl LogShared {
     }
 
     /// Returns the housekeeper. Fails once the log is closed and the housekeeper is dropped.
-    pub(super) fn housekeeper(&self) -> Result<Arc<dyn Housekeeper>, LogError> {
+    pub(super) fn housekeeper(&self) -> Result<Arc<dyn Housekeeper<L>>, LogError> {
         self.housekeeper.upgrade().ok_or(LogError::Storage(StorageFault::Closed))
     }
 

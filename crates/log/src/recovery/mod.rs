@@ -24,7 +24,9 @@ use crate::layout::DataDir;
 use crate::listener::LogListener;
 use crate::options::LogOptions;
 use crate::parallel::map_chunks;
-use crate::partition::{PartitionLog, SHORT_SEGMENT};
+use crate::partition::record::restore_log;
+use crate::partition::replay::{begins_with_hole, unknown_log};
+use crate::partition::{PartitionLog, SHORT_SEGMENT, integrity, segments, truncation};
 use crate::summary::RecoverySummary;
 use replay::Replay;
 
@@ -115,7 +117,7 @@ fn recover(
     if !lost {
         files.retain(|f| *f >= loaded.replay_from);
         for (key, record) in loaded.records {
-            partitions.insert(key, PartitionLog::restore(&house.shared, key, record));
+            partitions.insert(key, restore_log(&house.shared, key, record));
         }
     }
     flush_sources(&house, loaded.found, &files)?;
@@ -138,11 +140,11 @@ fn recover(
     let mut is_short = odd.iter().any(|segment| segment.flaw == RecoveryFinding::LastSegment);
     for (key, segment) in replayed.truncated_segments.iter().filter(|_| !lost) {
         if let Some(log) = partitions.get(key).filter(|log| log.lock().usable().is_ok()) {
-            is_short |= log.leave_segment(*segment)?;
+            is_short |= segments::leave_segment(log, *segment)?;
         }
     }
     for partition in house.partitions.changed() {
-        partition.tidy()?;
+        segments::remove_leftovers(&partition)?;
     }
     if had_journal {
         settle(&house, &files)?;
@@ -154,7 +156,7 @@ fn recover(
         && summary.cut.is_empty();
     summary.partitions = partitions.len();
     for partition in partitions.values() {
-        partition.relearn_transactions()?;
+        truncation::relearn_transactions(partition)?;
         if let Some(why) = partition.offline() {
             summary.offline.push((partition.key(), why));
         }
@@ -204,7 +206,7 @@ impl MismatchedSegment {
     /// Finds such segments, using only file lengths.
     fn find(partitions: &FoundLogs) -> Vec<Self> {
         let look_at = |log: &Arc<PartitionLog>| {
-            let flaw = match log.compare_length() {
+            let flaw = match segments::compare_length(log) {
                 Ordering::Less => RecoveryFinding::LastSegment,
                 Ordering::Equal => return None,
                 Ordering::Greater => RecoveryFinding::MoreBytes,
@@ -226,13 +228,13 @@ impl MismatchedSegment {
         let extent = if is_outside { LogCoverage::Outside } else { LogCoverage::Inside };
         // A checkpoint covers only fsynced data.
         match decide(self.flaw, extent, true) {
-            RecoveryAction::Keep => _ = log.leave_segment(self.segment)?,
+            RecoveryAction::Keep => _ = segments::leave_segment(log, self.segment)?,
             RecoveryAction::Truncate => {
                 // An interrupted recovery may have recreated the file with a hole.
-                if is_outside && log.begins_with_hole(self.segment)? {
-                    log.leave_segment(self.segment)?;
+                if is_outside && begins_with_hole(log, self.segment)? {
+                    segments::leave_segment(log, self.segment)?;
                 }
-                log.tidy()?;
+                segments::remove_leftovers(log)?;
             }
             RecoveryAction::Offline => log.take_offline(&format!(
                 "{} {SHORT_SEGMENT} up to offset {end}; restore it from a backup with `chronik log restore`, accept the loss with `chronik log rebuild`, or delete the topic",
@@ -299,8 +301,8 @@ fn settle(house: &Housekeeping, files: &[u64]) -> Result<(), LogError> {
 /// Fsyncs the data that only the segments hold.
 fn settle_all(partitions: &[Arc<PartitionLog>], clock: &dyn Clock) -> Result<(), LogError> {
     let one = |partition: &Arc<PartitionLog>| {
-        partition.flush_unsettled()?;
-        partition.reindex()
+        segments::flush_unsettled(partition)?;
+        segments::reindex(partition)
     };
     let began = clock.instant();
     map_chunks(partitions, FLUSHERS, |some| some.iter().try_for_each(one))?;
@@ -341,18 +343,18 @@ fn rebuild_all(
 ) -> Result<(), LogError> {
     // The journal's batches must be in the segments first.
     for partition in partitions.values() {
-        partition.spill().map_err(LogError::io("write segments of", house.shared.root.clone()))?;
+        segments::spill(partition).map_err(LogError::io("write segments of", house.shared.root.clone()))?;
     }
     let known: Vec<PartitionKey> = partitions.keys().copied().collect();
     let deleted = house.partitions.deleted();
     for key in partitions_on_disk(house)? {
         if !deleted.contains(&key) {
-            partitions.entry(key).or_insert_with(|| PartitionLog::unknown(&house.shared, key));
+            partitions.entry(key).or_insert_with(|| unknown_log(&house.shared, key));
         }
     }
     let all = partitions.len();
     for (done, (key, partition)) in partitions.iter().enumerate() {
-        match partition.rebuild(known.contains(key)) {
+        match integrity::rebuild(partition, known.contains(key)) {
             Ok(Some(cut)) => summary.cut.push(cut),
             Ok(None) => {}
             Err(LogError::Io { source, action, path }) if source.kind() != io::ErrorKind::NotFound => {
@@ -361,7 +363,7 @@ fn rebuild_all(
             Err(e) => {
                 partition.take_offline(&e.to_string());
                 if !known.contains(key) {
-                    partition.find_end().map_err(LogError::io("read", partition.dir()))?;
+                    integrity::find_end(partition).map_err(LogError::io("read", partition.dir()))?;
                 }
             }
         }

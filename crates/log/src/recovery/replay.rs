@@ -18,7 +18,10 @@ use crate::fault::StorageFault;
 use crate::housekeeping::Housekeeping;
 use crate::ids::PartitionKey;
 use crate::options::PartitionOptions;
-use crate::partition::PartitionLog;
+use crate::partition::replay::{
+    check_direct, defined_log, replay_batch, replay_location, replay_log_start, write_placeholder,
+};
+use crate::partition::{PartitionLog, truncation};
 use crate::summary::RecoverySummary;
 
 /// Interval between progress log lines, in bytes.
@@ -135,7 +138,7 @@ impl<'a> Replay<'a> {
     }
 
     fn truncate(&mut self, partition: &PartitionLog, point: TruncationPoint) -> Result<(), LogError> {
-        partition.apply_truncation(point)?;
+        truncation::apply_truncation(partition, point)?;
         let state = partition.lock();
         if state.segments.were_truncated() && state.segments.stored().position > 0 {
             self.truncated_segments.push((partition.key(), state.segments.stored().segment));
@@ -284,7 +287,7 @@ impl<'a> Replay<'a> {
             JournalEntryKind::LogStart => {
                 if let Some(start) = number() {
                     let log_end = partition.log_end_offset();
-                    partition.replay_log_start(start.min(log_end));
+                    replay_log_start(&partition, start.min(log_end));
                     if start > log_end {
                         let what = format!("log start offset {start} exceeds log end offset {log_end}");
                         self.misses(&partition, at, &what);
@@ -309,7 +312,7 @@ impl<'a> Replay<'a> {
             }
             JournalEntryKind::Reset => {
                 if let Some(offset) = number() {
-                    partition.wipe(offset.max(0));
+                    truncation::wipe(&partition, offset.max(0));
                     self.rolled_back = true;
                 }
             }
@@ -352,7 +355,7 @@ impl<'a> Replay<'a> {
             ..*d
         };
         let first = if self.is_lost { d } else { &empty };
-        let new = || PartitionLog::defined(&self.house.shared, first, at, self.options.clone());
+        let new = || defined_log(&self.house.shared, first, at, self.options.clone());
         let partition = self.partitions.entry(d.key).or_insert_with(new).clone();
         if at < partition.lock().segments.stored().applied {
             return Ok(partition);
@@ -377,7 +380,7 @@ impl<'a> Replay<'a> {
             self.misses(&partition, at, &what);
         } else {
             self.abandoned.remove(&d.key);
-            partition.replay_log_start(d.log_start);
+            replay_log_start(&partition, d.log_start);
         }
         Ok(partition)
     }
@@ -432,7 +435,7 @@ impl<'a> Replay<'a> {
         };
         if self.continues(partition, header.base_offset, at) {
             self.goes_on(partition, roll);
-            partition.replay_batch(&header, payload, roll, end);
+            replay_batch(partition, &header, payload, roll, end);
             self.summary.batches += 1;
         }
     }
@@ -456,18 +459,18 @@ impl<'a> Replay<'a> {
         if !self.continues(partition, header.base_offset, at) {
             return Ok(());
         }
-        if let Some(what) = partition.check_direct(&header, payload, roll)? {
+        if let Some(what) = check_direct(partition, &header, payload, roll)? {
             let whose = Some(partition.clone());
             let fault =
                 ReplayFault { flaw: RecoveryFinding::MarkedBatch, at, partition: whose, since: None, what };
-            let (segment, position) = partition.replay_location(&header, roll);
+            let (segment, position) = replay_location(partition, &header, roll);
             // A log that ended in a gap before the batch could not be replicated to its end.
             let truncation = TruncationPoint { end: partition.log_end_offset(), segment, position };
             let suspects = self.suspects.entry(partition.key()).or_default();
             suspects.push(MissingBatch { fault, truncation, header });
         }
         self.goes_on(partition, roll);
-        partition.replay_batch(&header, Bytes::new(), roll, end);
+        replay_batch(partition, &header, Bytes::new(), roll, end);
         self.summary.batches += 1;
         Ok(())
     }
@@ -501,7 +504,7 @@ impl<'a> Replay<'a> {
                 let extent = if is_below { LogCoverage::Outside } else { LogCoverage::Inside };
                 match decide(fault.flaw, extent, fault.at < self.flushed) {
                     RecoveryAction::Keep => {
-                        partition.write_placeholder(truncation.segment, truncation.position, &header)?;
+                        write_placeholder(&partition, truncation.segment, truncation.position, &header)?;
                         continue;
                     }
                     RecoveryAction::Truncate => self.truncate(&partition, truncation.before_gap())?,

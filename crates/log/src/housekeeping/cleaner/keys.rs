@@ -10,7 +10,8 @@ use chronik_records::{Batch, Record, RecordsError};
 use super::CleanerThrottle;
 use crate::disk::OpenMode;
 use crate::error::LogError;
-use crate::partition::{CleanableRange, PartitionLog};
+use crate::partition::faults::on_read_error_since;
+use crate::partition::{CleanableRange, PartitionLog, segments};
 use crate::segment::Scanner;
 
 /// Memory per key: 16 bytes of hash, 8 of offset, and the hash table's unused capacity.
@@ -43,14 +44,14 @@ impl OffsetMap {
         let mut keys = Self::new(from, capacity);
         for segment in cleanable_range.segments.iter().filter(|s| s.end > from) {
             let path = partition.segment_path(segment.base);
-            let file =
-                partition.segment_file(segment.base, OpenMode::Read).map_err(LogError::io("open", &path))?;
+            let file = segments::segment_file(partition, segment.base, OpenMode::Read)
+                .map_err(LogError::io("open", &path))?;
             let mut scanner = Scanner::new(&*file, 0, segment.size);
             let log_start = partition.log_start_offset();
-            let aborted = partition.aborted_ranges(segment.base, segment.end)?;
+            let aborted = segments::aborted_ranges(partition, segment.base, segment.end)?;
             while let Some((_, batch)) = scanner
                 .next_batch_from(log_start)
-                .map_err(|f| partition.damage_since(cleanable_range.version, f.into_error(&path)))?
+                .map_err(|f| on_read_error_since(partition, cleanable_range.version, f.into_error(&path)))?
             {
                 let header = *batch.header();
                 if !throttle.spend(header.total_size()) {

@@ -19,7 +19,8 @@ use super::{Housekeeping, PartitionLogs};
 use crate::disk::OpenMode;
 use crate::error::LogError;
 use crate::listener::LogListener;
-use crate::partition::{CleanableRange, CleanerProgress, LogShared, PartitionLog, StoredSegment};
+use crate::partition::faults::on_read_error_since;
+use crate::partition::{CleanableRange, CleanerProgress, LogShared, PartitionLog, StoredSegment, segments};
 use crate::segment::Scanner;
 use crate::storage::NodeStorage;
 use keys::OffsetMap;
@@ -157,7 +158,7 @@ impl Cleaner {
         let mut uncleanable = 0;
         for partition in self.partitions.all() {
             uncleanable += u64::from(partition.lock().compaction.is_set_aside(now_ms));
-            match partition.cleanable_range(now_ms) {
+            match segments::cleanable_range(&partition, now_ms) {
                 Ok(Some(cleanable_range)) => {
                     let rank = |d: &CleanableRange| (d.due, d.ratio);
                     if best.as_ref().is_none_or(|(_, b)| rank(&cleanable_range) > rank(b)) {
@@ -171,7 +172,7 @@ impl Cleaner {
         self.shared.counters.uncleanable.store(uncleanable, Ordering::Relaxed);
         let Some((partition, cleanable_range)) = best else { return false };
         let cleaned = self.clean(&partition, &cleanable_range, now_ms);
-        partition.update_manifest();
+        segments::update_manifest(&partition);
         cleaned.unwrap_or_else(|error| {
             set_aside(&partition, now_ms, &error);
             // The next log may succeed.
@@ -218,15 +219,13 @@ impl Cleaner {
             let (mut last_deletion, mut lone_markers, mut lacks_markers) = (-1, Vec::new(), false);
             for segment in old {
                 let path = partition.segment_path(segment.base);
-                let file = partition
-                    .segment_file(segment.base, OpenMode::Read)
+                let file = segments::segment_file(partition, segment.base, OpenMode::Read)
                     .map_err(LogError::io("open", &path))?;
-                let aborted = partition.aborted_ranges(segment.base, segment.end)?;
+                let aborted = segments::aborted_ranges(partition, segment.base, segment.end)?;
                 let mut scanner = Scanner::new(&*file, 0, segment.size);
-                while let Some((_, batch)) = scanner
-                    .next_batch_from(round.log_start)
-                    .map_err(|f| partition.damage_since(cleanable_range.version, f.into_error(&path)))?
-                {
+                while let Some((_, batch)) = scanner.next_batch_from(round.log_start).map_err(|f| {
+                    on_read_error_since(partition, cleanable_range.version, f.into_error(&path))
+                })? {
                     if !throttle.spend(batch.header().total_size()) {
                         output.abandon();
                         return Ok(false);
@@ -271,7 +270,7 @@ impl Cleaner {
             after += output.position();
             // Do this first, and durably: given an aborted transaction whose marker is gone, a reader would skip the
             // producer's later records.
-            partition.forget_aborted(&lone_markers)?;
+            segments::forget_aborted(partition, &lone_markers)?;
             if lacks_markers {
                 partition.checkpoint()?;
             }

@@ -11,7 +11,7 @@ use crate::counters::count;
 use crate::disk::{DiskFile, OpenMode};
 use crate::error::LogError;
 use crate::index::IndexCursor;
-use crate::partition::{LogShared, PartitionLog, StoredSegment};
+use crate::partition::{LogShared, PartitionLog, StoredSegment, segments};
 use crate::swap::{cleaned_name, swap_name};
 
 /// Size of the write buffer.
@@ -145,7 +145,8 @@ impl CleanedSegment {
         }
         let swap = partition.dir().join(swap_name(first.base, last.base));
         let index = Bytes::from(std::mem::take(&mut self.entries));
-        let replaced = partition.replace_segments(old, &self.path, &swap, size, self.index, &index)?;
+        let replaced =
+            segments::replace_segments(partition, old, &self.path, &swap, size, self.index, &index)?;
         if !replaced {
             self.abandon();
         }

@@ -17,7 +17,8 @@ use crate::disk::OpenMode;
 use crate::error::LogError;
 use crate::ids::PartitionKey;
 use crate::listener::LogListener;
-use crate::partition::{LogShared, PartitionLog, StoredSegment};
+use crate::partition::faults::on_read_error;
+use crate::partition::{LogShared, PartitionLog, StoredSegment, integrity, segments};
 use scan::SegmentScan;
 
 /// Options of the scrubber. By default it is off.
@@ -156,7 +157,7 @@ impl Scrubber {
         let Some(log) = self.partitions.get(&key) else { return };
         suspect.into_iter().for_each(|base| log.suspect(base));
         let step = || {
-            let Some((segment, generation)) = log.segment_to_inspect()? else { return Ok(()) };
+            let Some((segment, generation)) = integrity::segment_to_inspect(&log)? else { return Ok(()) };
             let began = self.shared.clock.instant();
             let Some(scan) = self.scan(&log, segment, &|_| !self.mailbox.signals.lock().stop)? else {
                 return Ok(());
@@ -169,7 +170,7 @@ impl Scrubber {
                 );
                 return Ok(());
             }
-            log.finish_inspection(&segment, scan.found.is_empty());
+            integrity::finish_inspection(&log, &segment, scan.found.is_empty());
             if scan.read_error.is_some() {
                 self.defer(
                     key,
@@ -183,7 +184,7 @@ impl Scrubber {
         match step() {
             Ok(()) | Err(LogError::Deleted) => {}
             Err(error) => {
-                log.damage(error);
+                on_read_error(&log, error);
                 self.defer(key, None, RETRY);
             }
         }
@@ -201,7 +202,7 @@ impl Scrubber {
             match self.scrub_log(&log, throttle) {
                 Ok(false) => return,
                 Ok(true) | Err(LogError::Deleted | LogError::Offline(_)) => {}
-                Err(error) => first_failure = first_failure.or(Some(log.damage(error))),
+                Err(error) => first_failure = first_failure.or(Some(on_read_error(&log, error))),
             }
         }
         if let Some(error) = first_failure {
@@ -215,7 +216,9 @@ impl Scrubber {
         // A log may grow faster than the scrubber reads.
         let end = log.log_end_offset();
         let mut base = i64::MIN;
-        while let Some((segment, generation)) = log.segment_to_scrub(base)?.filter(|(s, _)| s.base < end) {
+        while let Some((segment, generation)) =
+            integrity::segment_to_scrub(log, base)?.filter(|(s, _)| s.base < end)
+        {
             base = segment.base + 1;
             if segment.end <= log.log_start_offset() {
                 continue;
@@ -237,7 +240,7 @@ impl Scrubber {
         scan: &SegmentScan<'_>,
     ) -> bool {
         let known = log.damaged_ranges();
-        if !log.record_scrub(segment.base, generation, &scan.found) {
+        if !integrity::record_scrub(log, segment.base, generation, &scan.found) {
             return false;
         }
         let new = Vec::from_iter(
@@ -251,7 +254,7 @@ impl Scrubber {
             if !segment.sealed && self.shared.disk.exists(&first.path).is_ok_and(|exists| !exists) {
                 // Appends may be going to the removed file. If this roll fails, the next append rolls.
                 log.lock().head.leave_segment();
-                let _ = log.roll();
+                let _ = segments::roll_segment(log);
             }
         }
         if let Some(error) = &scan.read_error {
@@ -281,7 +284,7 @@ impl Scrubber {
         throttle: &dyn Fn(u64) -> bool,
     ) -> Result<Option<SegmentScan<'a>>, LogError> {
         let path = log.segment_path(segment.base);
-        log.rescue_if_removed(segment.base);
+        segments::rescue_if_removed(log, segment.base);
         let mut scan = SegmentScan::new(log, segment);
         while !scan.is_done() {
             // Opened for each step: an open file would keep the space of a deleted segment.

@@ -7,7 +7,7 @@ use chronik_base::Capacity;
 use chronik_records::{BatchHeader, CRC_COVERS_FROM, HEADER_SIZE};
 
 use crate::disk::DiskFile;
-use crate::partition::{DamagedRange, PartitionLog, RANGES_MAX, StoredSegment};
+use crate::partition::{DamagedRange, PartitionLog, RANGES_MAX, StoredSegment, integrity};
 use crate::segment::{ScanFault, Scanner};
 
 /// Bytes read per step, unless one batch is larger. This also bounds memory, because a corrupt length field can claim
@@ -122,7 +122,7 @@ impl<'a> SegmentScan<'a> {
             let (from, to) = (self.expected, self.segment.end - 1);
             return Err(bad(format!("batch offsets {first} to {last} are outside the range {from} to {to}")));
         }
-        self.log.epoch_check()(&header).map_err(bad)?;
+        integrity::epoch_check(self.log)(&header).map_err(bad)?;
         *read += size;
         if last >= self.log_start && size <= STEP.get() {
             scanner.back_to(position);

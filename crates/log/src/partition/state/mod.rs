@@ -39,7 +39,7 @@ pub(crate) struct LogState {
     pub(crate) options: Arc<PartitionOptions>,
     /// Whether `options` are the topic's. A recovered log has the defaults at first.
     pub(crate) is_configured: bool,
-    /// See [`PartitionLog::allow_reserve`](super::PartitionLog::allow_reserve).
+    /// Whether appends continue on a full disk, for as long as the reserve lasts.
     pub(crate) uses_reserve: bool,
     pub(crate) deleted: bool,
     pub(crate) head: LogHead,
@@ -107,6 +107,41 @@ impl LogState {
                 TruncationPoint { end, segment, position }
             }
         }
+    }
+
+    /// Returns whether the log was never compacted.
+    pub(crate) fn is_contiguous(&self) -> bool {
+        self.is_configured
+            && !self.options.cleanup.compact
+            && !self.options.may_have_gaps
+            && self.compaction.cleaned().to == 0
+    }
+
+    pub(crate) fn is_manifest_due(&self) -> bool {
+        let count = self.segments.settled().len();
+        count > 0
+            && self.segments.manifest() != ManifestState::Lists(count)
+            && !self.head.is_truncating()
+            && self.usable().is_ok()
+    }
+
+    /// Returns whether the last segment or the tail holds batches, and all of them are below `log_start`.
+    pub(crate) fn is_emptied(&self, log_start: i64) -> bool {
+        let has_batches = self.segments.stored().position > 0 || self.head.tail.has_unspilled();
+        has_batches
+            && self.head.end() <= log_start
+            && self.written().end == self.head.end()
+            && !self.head.is_truncating()
+    }
+
+    /// Returns whether the truncated batches are only in memory and the journal, and none of them started a segment,
+    /// whose name the next segment could reuse.
+    pub(crate) fn is_in_memory_alone(&self, point: TruncationPoint) -> bool {
+        let mut gone = self.head.tail.batches().rev().take_while(|batch| batch.base_offset >= point.end);
+        // A direct batch has no bytes here.
+        point.position > 0
+            && self.segments.stored().end <= point.end
+            && gone.all(|batch| batch.segment == point.segment && !batch.bytes.is_empty())
     }
 
     /// Advances past an appended batch. Only the `bytes` of a control batch are read.

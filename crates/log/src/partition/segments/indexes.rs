@@ -1,0 +1,147 @@
+//! Looks up positions and timestamps in segment indexes, and rebuilds an index that is missing or corrupt.
+
+use std::io;
+
+use super::files::{index_file, segment_file};
+use super::read_file::{ReadMode, file_for_read};
+use crate::disk::{DiskFile, OpenMode};
+use crate::error::LogError;
+use crate::files::FileKind;
+use crate::index;
+use crate::index::{ENTRY_SIZE, IndexEntry, IndexFault, SegmentIndex};
+use crate::partition::faults::{ATTEMPTS, on_read_error};
+use crate::partition::log::PartitionLog;
+use crate::partition::state::StoredSegment;
+use crate::segment::index_name;
+
+/// Runs a lookup on a stored segment's index, rebuilding the index if it is missing or corrupt.
+pub(crate) fn with_index<T>(
+    log: &PartitionLog,
+    segment: &StoredSegment,
+    lookup: impl Fn(&SegmentIndex<'_>) -> Result<T, IndexFault>,
+) -> Result<T, LogError> {
+    let path = log.dir().join(index_name(segment.base));
+    for attempt in 0..ATTEMPTS {
+        match try_index(log, ReadMode::Blocking, segment, &lookup) {
+            Ok(result) => return Ok(result),
+            Err(IndexFault::Io(e)) if attempt == 0 && crate::disk::is_unreadable(&e) => {
+                rebuild_index(log, segment.base)?
+            }
+            Err(IndexFault::Io(e)) if e.kind() != io::ErrorKind::NotFound => {
+                return Err(LogError::io("read", &path)(e));
+            }
+            // The index is corrupt, or the segment was replaced since the caller's snapshot.
+            Err(_) => rebuild_index(log, segment.base)?,
+        }
+    }
+    let source = io::Error::new(io::ErrorKind::InvalidData, "the index does not match its segment");
+    Err(LogError::Io { action: "use", path, source })
+}
+
+pub(crate) fn try_index<T>(
+    log: &PartitionLog,
+    mode: ReadMode,
+    segment: &StoredSegment,
+    lookup: impl Fn(&SegmentIndex<'_>) -> Result<T, IndexFault>,
+) -> Result<T, IndexFault> {
+    // The index may have been rebuilt, or the segment sealed, since the caller's snapshot.
+    let (active, sealed) = {
+        let state = log.lock();
+        let active =
+            (state.segments.stored().segment == segment.base).then_some(state.segments.stored().index.count);
+        (active, state.segments.find_sealed(segment.base).map(|s| s.size))
+    };
+    if active == Some(0) {
+        return lookup(&SegmentIndex::new(&crate::disk::NoFile, segment.base, 0));
+    }
+    let file = file_for_read(log, mode, segment.base, FileKind::Index).map_err(IndexFault::Io)?;
+    if let Some(count) = active {
+        return lookup(&SegmentIndex::new(&file, segment.base, count));
+    }
+    let count = file.len().map_err(IndexFault::Io)? / ENTRY_SIZE;
+    let index = SegmentIndex::new(&file, segment.base, count);
+    // A sealed segment's index ends with the segment's end.
+    if index.last()?.map(|e| e.position) != sealed {
+        return Err(IndexFault::Bad);
+    }
+    lookup(&index)
+}
+
+/// Rebuilds a segment's index, if the segment is still part of the log.
+fn rebuild_index(log: &PartitionLog, base: i64) -> Result<(), LogError> {
+    let _io = log.lock_io();
+    rebuild_index_locked(log, base).map_err(|error| on_read_error(log, error))
+}
+
+/// Like `rebuild_index`, for a caller that holds the I/O lock.
+fn rebuild_index_locked(log: &PartitionLog, base: i64) -> Result<(), LogError> {
+    let path = log.segment_path(base);
+    let (segment, interval) = {
+        let state = log.lock();
+        let Some(segment) = state.segments.find(base) else { return Ok(()) };
+        (segment, state.options.index_interval_bytes)
+    };
+    tracing::warn!(path = %path.display(), "rebuilding segment index");
+    let file = segment_file(log, base, OpenMode::Read).map_err(LogError::io("open", &path))?;
+    let (bytes, cursor) = index::rebuild(&*file, base, segment.end, segment.size, interval, segment.sealed)
+        .map_err(|fault| fault.into_error(&path))?;
+    let index_path = log.dir().join(index_name(base));
+    let written = index_file(log, base, OpenMode::Create)
+        .and_then(|file| index::write(&*file, &bytes))
+        .map_err(LogError::io("write", index_path));
+    if !segment.sealed {
+        // The I/O lock prevents concurrent updates.
+        log.lock().segments.set_index(cursor);
+    }
+    written
+}
+
+/// Rebuilds the index if a replay left it incomplete.
+///
+/// # Errors
+/// An I/O error occurred. Corruption takes the partition offline.
+pub(crate) fn reindex(log: &PartitionLog) -> Result<(), LogError> {
+    let _io = log.lock_io();
+    reindex_locked(log)
+}
+
+/// Like `reindex`, for a caller that holds the I/O lock.
+pub(crate) fn reindex_locked(log: &PartitionLog) -> Result<(), LogError> {
+    let segment = {
+        let state = log.lock();
+        if !state.segments.stored().reindex {
+            return Ok(());
+        }
+        state.segments.stored().segment
+    };
+    match rebuild_index_locked(log, segment) {
+        Err(error @ LogError::Damaged { .. }) => {
+            log.take_offline(&error.to_string());
+            Ok(())
+        }
+        rebuilt => rebuilt,
+    }
+}
+
+/// Returns the position of the index entry that `lookup` finds, or the segment's start. The entry is verified
+/// against the segment.
+pub(crate) fn floor_position(
+    log: &PartitionLog,
+    segment: &StoredSegment,
+    file: &dyn DiskFile,
+    lookup: impl Fn(&SegmentIndex<'_>) -> Result<Option<IndexEntry>, IndexFault>,
+) -> Result<u64, LogError> {
+    with_index(log, segment, |index| index.confirmed_position(lookup(index)?, file, 0..segment.size))
+}
+
+/// Returns the largest timestamp in a stored segment, capped at [`TIME_MAX`], or -1 if it has none.
+pub(crate) fn max_timestamp_of(log: &PartitionLog, segment: &StoredSegment) -> Result<i64, LogError> {
+    // The segment may have been sealed since the caller's snapshot.
+    if let Some(known) = log.lock().segments.max_timestamp(segment.base) {
+        return Ok(known);
+    }
+    let last = with_index(log, segment, |index| index.last())?;
+    let largest = last.map_or(-1, |e| e.max_timestamp_before);
+    log.lock().segments.note_max_timestamp(segment.base, largest);
+    Ok(largest)
+}
