@@ -17,9 +17,10 @@ use crate::entry::JournalPosition;
 use crate::error::LogError;
 use crate::ids::PartitionKey;
 use crate::index::IndexCursor;
+use crate::producers::TransactionRange;
 use crate::producers::aborted::{Aborted, AbortedFile, AbortedIndex};
 use crate::producers::snapshot::ProducerSnapshot;
-use crate::producers::transactions::{CompletedTransaction, PartitionTransactions, TransactionRange};
+use crate::producers::transactions::{CompletedTransaction, PartitionTransactions};
 
 const MAGIC: [u8; 8] = *b"CHRCKPT1";
 const BLOCK_MAGIC: u32 = 0x4b4c_4243;

@@ -8,7 +8,7 @@ use chronik_records::BatchError;
 
 use crate::fault::StorageFault;
 use crate::producers::SequenceError;
-use crate::producers::transactions::TransactionError;
+use crate::producers::TransactionError;
 
 /// A failure to read, write or decode data on disk.
 #[derive(Debug, thiserror::Error)]

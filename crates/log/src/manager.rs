@@ -57,7 +57,7 @@ impl LogManager {
     ) -> Result<(Arc<Self>, RecoverySummary), LogError> {
         let (house, summary) = recovery::open(&dir, disk, clock, options, listener.clone())?;
         quarantine::remove_unfinished(&*house.shared.disk, dir.path());
-        let scrubber = Arc::new(Scrubber::new(&house, listener.clone()));
+        let scrubber = Arc::new(house.scrubber(listener.clone()));
         for partition in house.partitions.all() {
             partition.count_producers(&mut partition.lock());
         }

@@ -8,9 +8,6 @@
 use super::modules::{Source, cycle, is_name};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The crates that still have cycles.
-const EXEMPT: &[&str] = &["log"];
-
 /// Ends the resolution of imports that refer to each other.
 const IMPORT_DEPTH_MAX: usize = 8;
 
@@ -19,8 +16,7 @@ type Segments<'a> = Vec<&'a str>;
 
 /// Returns one cycle for each level of `crates` that has any. `sources` returns the files of a crate.
 pub fn check(crates: &[&str], sources: impl Fn(&str) -> Vec<Source>) -> Vec<String> {
-    let checked = crates.iter().filter(|name| !EXEMPT.contains(name));
-    checked.flat_map(|name| violations(name, &sources(name))).collect()
+    crates.iter().flat_map(|name| violations(name, &sources(name))).collect()
 }
 
 fn violations(name: &str, sources: &[Source]) -> Vec<String> {
@@ -268,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn every_crate_is_checked_unless_it_is_exempt() {
+    fn every_crate_is_checked() {
         let source = |path: &str, text: &str| Source { path: path.to_owned(), text: text.to_owned() };
         let sources = |_: &str| {
             vec![
@@ -278,6 +274,6 @@ mod tests {
             ]
         };
         let found = check(&["log", "new"], sources);
-        assert!(matches!(&found[..], [cycle] if cycle.starts_with("new: a -> b -> a")), "{found:?}");
+        assert!(matches!(&found[..], [_, cycle] if cycle.starts_with("new: a -> b -> a")), "{found:?}");
     }
 }

@@ -4,12 +4,10 @@ use std::io::ErrorKind;
 use std::path::{Component, Path, PathBuf};
 
 use chronik_base::{NodeId, Uuid};
-use chronik_files::FileError;
 
-use super::table::{DirTable, KnownDir, TABLE};
+use super::error::{DirError, TABLE};
+use super::table::{DirTable, KnownDir};
 use crate::disk::{self, Disk, OsDisk};
-use crate::error::LogError;
-use crate::ids::PartitionKey;
 use crate::layout::{DataDir, LayoutError};
 
 /// The identity of a directory other than the first, which has `node.toml`.
@@ -18,94 +16,6 @@ const IDENTITY: &str = "directory.txt";
 const DIRS_MAX: usize = 64;
 /// The maximum length of a chain of symbolic links that is followed.
 const LINKS_MAX: u32 = 4;
-
-/// Why a node cannot use its log directories.
-#[derive(Debug, thiserror::Error)]
-pub enum DirError {
-    /// The list is invalid.
-    #[error("log.dirs is invalid: {0}")]
-    Invalid(String),
-    /// A directory other than the first is listed first.
-    #[error(
-        "{} is not the first log directory of its node: list the directory that contains node.toml first in \
-         log.dirs, or use it as --data-dir", .0.display()
-    )]
-    NotFirst(PathBuf),
-    /// The first directory is listed later.
-    #[error(
-        "{} contains node.toml, so it is the first log directory of a node: list it first in log.dirs, or remove it \
-         from log.dirs if it belongs to another node", .0.display()
-    )]
-    FirstListedLater(PathBuf),
-    /// The first directory lacks the list of the others.
-    #[error(
-        "{} has no {TABLE}, but log directory {} has data: mount the node's first disk there, or restore it. If it \
-         is lost, replace the node (docs/guides/replace-a-node.md)", first.display(), path.display()
-    )]
-    NoTable {
-        /// The first directory.
-        first: PathBuf,
-        /// The directory with data.
-        path: PathBuf,
-    },
-    /// A directory cannot be given up.
-    #[error("cannot forget {}: {}", .0.display(), .1)]
-    NotForgotten(PathBuf, String),
-    /// A directory has data that is not this node's.
-    #[error(
-        "log directory {} {what}: mount the right disks and check the order of log.dirs, or remove the \
-         directory from log.dirs, or empty it", path.display()
-    )]
-    Foreign {
-        /// The directory.
-        path: PathBuf,
-        /// What it contains.
-        what: String,
-    },
-    /// A directory with replicas is no longer configured.
-    #[error(
-        "log directory {path} holds {replicas} of this node's replicas, but is not in log.dirs: add it again. If \
-         its data is lost, run `chronik cluster forget-dir {path} --data-dir {first}`",
-        path = path.display(), first = first.display()
-    )]
-    Removed {
-        /// Where the directory was last found.
-        path: PathBuf,
-        /// The number of its replicas.
-        replicas: usize,
-        /// The first directory.
-        first: PathBuf,
-    },
-    /// The directories are from different points in time.
-    #[error(
-        "log directory {} has a copy of partition {key}, which {TABLE} places in another directory: restore all \
-         log directories from the same backup", path.display()
-    )]
-    Conflict {
-        /// The directory.
-        path: PathBuf,
-        /// The partition.
-        key: PartitionKey,
-    },
-    /// The list of directories and replicas is corrupt.
-    #[error(
-        "{} is corrupt: restore all log directories from a backup, or empty them all, so that the node copies \
-         the other replicas (docs/guides/replace-a-node.md)", .0.display()
-    )]
-    CorruptTable(PathBuf),
-    /// A directory cannot be locked, or the first cannot be read or written.
-    #[error(transparent)]
-    Layout(#[from] LayoutError),
-    /// The logs cannot be opened.
-    #[error(transparent)]
-    Log(#[from] LogError),
-}
-
-impl From<FileError> for DirError {
-    fn from(error: FileError) -> Self {
-        DirError::Layout(error.into())
-    }
-}
 
 /// The node that directories belong to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

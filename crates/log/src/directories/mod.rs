@@ -4,6 +4,7 @@
 //! used, so a partition whose directory is missing is never mistaken for a new one. A node that has only ever had one
 //! directory has no table.
 
+mod error;
 mod identity;
 mod moves;
 mod startup;
@@ -29,7 +30,8 @@ use crate::options::PartitionOptions;
 use crate::partition::PartitionLog;
 use crate::storage::StorageState;
 use crate::summary::LogStats;
-pub use identity::{DirError, DirOwner, FoundDirs};
+pub use error::DirError;
+pub use identity::{DirOwner, FoundDirs};
 pub use moves::{LogMove, MoveError};
 pub use startup::DirOptions;
 use table::{DirTable, FIRST, TableEnd};
@@ -347,7 +349,7 @@ impl LogDirs {
     fn write(&self, placement: &mut Placement) -> Result<(), FileError> {
         if placement.is_closed {
             let source = std::io::Error::other("the log is closed");
-            return Err(FileError { action: "write", path: self.first.join(table::TABLE), source });
+            return Err(FileError { action: "write", path: self.first.join(error::TABLE), source });
         }
         placement
             .table

@@ -6,7 +6,8 @@ use chronik_base::sync::Mutex;
 use chronik_base::thread;
 use chronik_base::{Clock, Uuid};
 
-use super::identity::{DirError, DirOwner, FoundDirs, absolute};
+use super::error::DirError;
+use super::identity::{DirOwner, FoundDirs, absolute};
 use super::table::{DirTable, FIRST};
 use super::{LogDir, LogDirs, Placement};
 use crate::disk::Disk;

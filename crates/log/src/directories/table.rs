@@ -11,12 +11,10 @@ use std::path::{Path, PathBuf};
 use chronik_base::Uuid;
 use chronik_files::FileError;
 
-use super::DirError;
+use super::error::{DirError, TABLE};
 use crate::disk::{self, Disk, OpenMode};
 use crate::ids::PartitionKey;
 
-/// The file's name.
-pub(super) const TABLE: &str = "log-dirs.txt";
 /// Enough for four million replicas.
 const TABLE_BYTES: u64 = 256 << 20;
 /// The id that stands for the first directory.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use chronik_base::{sync, thread};
 use chronik_files::FileError;
 
-use super::{LogDirs, Placement, table};
+use super::{LogDirs, Placement, error};
 use crate::disk::Disk;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -22,7 +22,7 @@ impl LogDirs {
         placement: &mut Placement,
         write: impl FnOnce(&dyn Disk, &Path) -> T + Send + 'static,
     ) -> Result<T, FileError> {
-        let error = |action, source| FileError { action, path: self.first.join(table::TABLE), source };
+        let error = |action, source| FileError { action, path: self.first.join(error::TABLE), source };
         let timed_out = |action| error(action, io::ErrorKind::TimedOut.into());
         placement.abandoned_write.take_if(|thread| thread.is_finished());
         let first = self.managers.first().filter(|first| !first.is_stalled());

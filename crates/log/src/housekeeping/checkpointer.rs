@@ -63,7 +63,7 @@ impl Housekeeping {
             if attempted.unwrap_or(true) {
                 last_checkpoint = now;
             }
-            self.journal.drop_idle_spares(now);
+            self.journal.spares.remove_if_idle(now);
             if now.saturating_sub(last_retention) >= self.shared.options.retention_check_ms {
                 last_retention = now;
                 self.retain(self.shared.clock.wall_ms());

@@ -7,7 +7,7 @@ use std::time::Duration;
 use chronik_base::sync::MutexGuard;
 
 use super::partitions::each_once;
-use super::{DELETED, Housekeeping};
+use super::{DELETED, Housekeeping, PendingCheckpoint};
 use crate::checkpoint::{Block, CheckpointFile, PartitionCheckpoint};
 use crate::counters::{count, uncount};
 use crate::error::LogError;
@@ -28,12 +28,6 @@ type Pacing<'a> = Option<&'a dyn Fn()>;
 
 /// A partition and its checkpointed state.
 type CheckpointEntry = (PartitionKey, Option<PartitionCheckpoint>);
-
-/// A partition waiting for a checkpoint of its own.
-pub(super) struct PendingCheckpoint {
-    partition: Arc<PartitionLog>,
-    is_noted: AtomicBool,
-}
 
 impl Housekeeping {
     /// Spills all written batches to their segments, fsyncs them, persists the state of each changed partition, and

@@ -11,7 +11,7 @@ mod spill;
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use chronik_base::Clock;
@@ -28,7 +28,7 @@ use crate::options::{LogOptions, PartitionOptions};
 use crate::partition::{Housekeeper, LogShared, PartitionLog};
 use crate::queue::JournalQueue;
 use crate::storage::NodeStorage;
-use checkpoints::PendingCheckpoint;
+
 pub(crate) use cleaner::Cleaner;
 pub use cleaner::CleanerOptions;
 pub(crate) use partitions::PartitionLogs;
@@ -37,6 +37,12 @@ pub use scrubber::ScrubberOptions;
 
 /// Suffix of a deleted partition's directory.
 const DELETED: &str = ".deleted";
+
+/// A partition waiting for a checkpoint of its own.
+struct PendingCheckpoint {
+    partition: Arc<PartitionLog>,
+    is_noted: AtomicBool,
+}
 
 /// Owns and maintains the logs of a node. The logs hold a weak reference to it as their [`Housekeeper`].
 pub(crate) struct Housekeeping {
@@ -85,6 +91,11 @@ impl Housekeeping {
                 scrubber: Arc::default(),
             }
         })
+    }
+
+    /// Creates the scrubber that inspects these logs.
+    pub(crate) fn scrubber(&self, listener: Arc<dyn LogListener>) -> Scrubber {
+        Scrubber::new(self.shared.clone(), self.partitions.clone(), self.scrubber.clone(), listener)
     }
 
     /// Returns the log of a partition, creating it if necessary.

@@ -6,14 +6,10 @@
 //! segments is done, because its records span the journal and the segments and must be reported in order.
 
 use std::collections::HashMap;
-use std::sync::atomic::AtomicBool;
 
-use super::Journal;
-use super::flusher::{DirtySegment, DirtySegments, sync_names};
-use crate::disk::OpenMode;
+use super::dirty::{DirtySegment, DirtySegments};
 use crate::entry::JournalPosition;
 use crate::listener::LogProgress;
-use crate::partition::segments;
 
 /// How far everything is flushed: an entry sequence number and a journal position.
 pub(crate) type FlushPoint = (u64, JournalPosition);
@@ -110,55 +106,5 @@ impl BulkFlushes {
         self.segments.clear();
         self.needs.clear();
         self.progress.drain().map(|(_, progress)| progress).collect()
-    }
-}
-
-impl Journal {
-    /// Fsyncs segments with bulk writes until stopped.
-    pub(crate) fn run_bulk_flusher(&self) {
-        while let Some(segments) = self.flush.take_bulk() {
-            let began = self.shared.clock.instant();
-            if let Err(what) = self.sync_segments(segments) {
-                self.flush_failed(&what);
-                return;
-            }
-            self.count_flush(self.shared.clock.instant().duration_since(began));
-            // More progress may be added to this flush while it is being reported.
-            while let Some(progress) = self.flush.end_bulk() {
-                self.notify_flushed(&progress);
-            }
-            self.check_relief();
-        }
-    }
-
-    /// Fsyncs segments in parallel, because the file system merges concurrent fsyncs.
-    fn sync_segments(&self, segments: Vec<DirtySegment>) -> Result<(), String> {
-        let threads = segments.len().saturating_sub(1);
-        let segments = segments.into_iter().map(|segment| (segment, self.flush.is_over.clone())).collect();
-        let results =
-            self.segment_flushers.run(segments, threads, |(segment, is_over)| segment.sync(&is_over));
-        results.ok_or("an fsync thread panicked")?.into_iter().collect()
-    }
-}
-
-impl DirtySegment {
-    fn sync(&self, is_over: &AtomicBool) -> Result<(), String> {
-        let Self { partition, segment } = self;
-        let shared = partition.shared();
-        let is_mounted = || shared.disk.exists(&shared.root.join("partitions"));
-        let sync = || match segments::segment_file(partition, *segment, OpenMode::Read) {
-            // A truncation or retention has removed it.
-            Err(e) if e.kind() == std::io::ErrorKind::NotFound && is_mounted()? => Ok(()),
-            file => file?.sync_data(),
-        };
-        match sync_names(is_over, sync)
-            .and_then(|()| sync_names(is_over, || segments::sync_new_files(partition, *segment)))
-        {
-            // The directory may be gone, and no request waits for a deleted partition.
-            Err(e) if !partition.lock().deleted => {
-                Err(format!("fsync of segment {segment} of partition {} failed: {e}", partition.key()))
-            }
-            _ => Ok(()),
-        }
     }
 }

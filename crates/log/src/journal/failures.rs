@@ -74,7 +74,7 @@ impl Journal {
         self.flush.skip_to(last_sequence);
         self.listener.on_failed(&failed, &reason);
         drop(refusing);
-        self.drop_spares();
+        self.spares.remove_all();
         if changed {
             self.storage.notify(|state| self.listener.on_state(state));
         }
@@ -89,7 +89,7 @@ impl Journal {
         if !self.storage.change(StorageState::Full, refuse).is_some_and(|(changed, ())| changed) {
             return;
         }
-        self.drop_spares();
+        self.spares.remove_all();
         self.storage.notify(|state| self.listener.on_state(state));
         self.shared.requests.request_checkpoint();
     }
@@ -97,7 +97,7 @@ impl Journal {
     /// Rejects further writes if too few bytes or inodes are free, even without the spare journal files.
     pub(crate) fn check_free_space(&self) {
         let mut checked = self.storage.check_free_space();
-        if checked.is_err() && self.drop_spares() {
+        if checked.is_err() && self.spares.remove_all() {
             checked = self.storage.check_free_space();
         }
         if let Err(cause) = checked {

@@ -93,4 +93,16 @@ impl Journal {
             }
         }
     }
+
+    /// Keeps an obsolete journal file as a spare, or removes it.
+    fn retire_journal(&self, number: u64) -> io::Result<()> {
+        let path = self.path(number);
+        let length = self.shared.disk.file_len(&path).unwrap_or(0);
+        // A short file would soon have to grow anyway.
+        let is_useful = length >= self.storage.journal_file_bytes(&self.shared.options) / 8;
+        if self.spares.count() >= self.files_per_checkpoint() || !is_useful || self.storage.is_full() {
+            return self.shared.disk.remove(&path);
+        }
+        self.spares.keep(&path, length)
+    }
 }

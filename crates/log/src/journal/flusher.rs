@@ -1,8 +1,6 @@
-//! The flusher thread: one fsync of the journal serves all waiting appends. Directly written segments are fsynced by
-//! other threads (`bulk.rs`).
+//! Decides when the journal is flushed: one fsync serves all waiting appends. Directly written segments are fsynced
+//! separately (`bulk.rs`).
 
-use std::collections::BTreeMap;
-use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -10,36 +8,20 @@ use std::time::{Duration, Instant};
 use chronik_base::invariant;
 use chronik_base::sync::{Condvar, Mutex, MutexGuard};
 
-use super::Journal;
 use super::bulk::{BulkFlushes, FlushPoint};
+use super::dirty::{DirtySegment, DirtySegments};
 use crate::counters::{count, uncount};
-use crate::disk::{DiskFile, are_too_many_open};
+use crate::disk::DiskFile;
 use crate::entry::JournalPosition;
 use crate::listener::LogProgress;
-use crate::options::FlushMode;
 use crate::partition::{LogShared, PartitionLog};
 use crate::policy::GroupCommit;
 
-/// Retry interval for opening a directory when too many files are open.
-const OPEN_AGAIN: Duration = Duration::from_millis(20);
-
-/// The error for appends left unflushed by a failure that was already reported.
-const EARLIER: &str = "an earlier fsync failed";
-
-/// A segment that was written to directly. It is not held open, because there may be more than `max.open.files`.
-pub(crate) struct DirtySegment {
-    pub(crate) partition: Arc<PartitionLog>,
-    pub(crate) segment: i64,
-}
-
-/// By the partition's serial number, and the segment.
-pub(crate) type DirtySegments = BTreeMap<(u64, i64), DirtySegment>;
-
 /// Data that is written but not yet flushed.
 #[derive(Default)]
-struct PendingFlush {
-    progress: Vec<LogProgress>,
-    journals: Vec<(u64, Arc<dyn DiskFile>)>,
+pub(super) struct PendingFlush {
+    pub(super) progress: Vec<LogProgress>,
+    pub(super) journals: Vec<(u64, Arc<dyn DiskFile>)>,
     segments: DirtySegments,
     /// Bytes of copied history, which no request waits for.
     copied_bytes: u64,
@@ -335,7 +317,7 @@ impl FlushCoordinator {
     }
 
     /// Waits for data to flush; returns `None` when stopped. With `os`, nothing is handed to the bulk flusher.
-    fn take(&self, flush_ms: u64, os: bool) -> Option<PendingFlush> {
+    pub(super) fn take(&self, flush_ms: u64, os: bool) -> Option<PendingFlush> {
         let mut state = self.state.lock();
         loop {
             if state.stop || state.failed {
@@ -385,7 +367,7 @@ impl FlushCoordinator {
 
     /// Called after the journal fsync. Defers the progress in `unflushed` that must also wait for segments. Returns
     /// false if storage failed meanwhile, in which case the durability of these records is unknown.
-    fn defer(&self, unflushed: &mut PendingFlush) -> bool {
+    pub(super) fn defer(&self, unflushed: &mut PendingFlush) -> bool {
         let mut state = self.state.lock();
         state.bulk.defer(&mut unflushed.progress);
         !state.failed
@@ -393,7 +375,7 @@ impl FlushCoordinator {
 
     /// Completes a flush. `took` is the fsync duration, or `None` if the data only reached the page cache, in which
     /// case the journal must not record it as fsynced.
-    fn finish(&self, flushed: &PendingFlush, took: Option<Duration>) {
+    pub(super) fn finish(&self, flushed: &PendingFlush, took: Option<Duration>) {
         let mut state = self.state.lock();
         state.busy = false;
         let sequence = flushed.sequence.max(std::mem::take(&mut state.skipped));
@@ -436,95 +418,9 @@ impl FlushCoordinator {
         self.wake_waiters(state);
         None
     }
-}
 
-impl Journal {
-    /// Flushes until stopped.
-    pub(crate) fn run_flusher(&self) {
-        let os = self.shared.options.flush == FlushMode::Os;
-        let flush_ms = self.shared.options.flush_ms.max(1);
-        while let Some(mut unflushed) = self.flush.take(flush_ms, os) {
-            if os {
-                self.flush.finish(&unflushed, None);
-                continue;
-            }
-            let began = self.shared.clock.instant();
-            let mut synced = self.sync(&unflushed);
-            let took = self.shared.clock.instant().duration_since(began);
-            if !self.flush.defer(&mut unflushed) {
-                synced = synced.and(Err(EARLIER.to_owned()));
-            }
-            if let Err(what) = synced {
-                // The data of this flush is not durable either.
-                self.flush.put_back(unflushed);
-                self.flush_failed(&what);
-                return;
-            }
-            self.count_flush(took);
-            // Notify the listener first: a thread that waits for the flush to truncate a log must not have the old log
-            // end reported afterwards.
-            self.notify_flushed(&unflushed.progress);
-            self.flush.finish(&unflushed, Some(took));
-        }
-    }
-
-    /// Reports that everything below these offsets is flushed.
-    pub(crate) fn notify_flushed(&self, progress: &[LogProgress]) {
-        for (partition, end) in progress {
-            partition.note_flushed(*end);
-        }
-        self.listener.on_flushed(progress);
-    }
-
-    pub(crate) fn count_flush(&self, took: Duration) {
-        let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
-        count(&self.shared.counters.flushes, 1);
-        self.shared.counters.flushed_at_ms.store(self.shared.clock.monotonic_ms(), Ordering::Relaxed);
-        count(&self.shared.counters.flush_us, micros);
-        self.shared.counters.flush_us_max.fetch_max(micros, Ordering::Relaxed);
-    }
-
-    /// Handles a failed fsync: rejects all further writes, and never reports the pending data as flushed.
-    pub(crate) fn flush_failed(&self, what: &str) {
-        self.poison(what);
-        // If another thread poisoned the storage first, it did not fail the appends of this flush.
-        let late: Vec<LogProgress> =
-            self.flush.fail().into_iter().map(|(p, _)| (p.clone(), p.flushed_offset())).collect();
-        if !late.is_empty() {
-            self.listener.on_failed(&late, EARLIER);
-        }
-    }
-
-    /// Fsyncs the journal.
-    fn sync(&self, unflushed: &PendingFlush) -> Result<(), String> {
-        unflushed.journals.iter().try_for_each(|(number, file)| {
-            file.sync_data().map_err(|e| format!("fsync of journal file {number} failed: {e}"))?;
-            if self.flush.is_new_journal(*number) {
-                sync_names(&self.flush.is_over, || self.shared.disk.sync_dir(&self.dir()))
-                    .map_err(|e| format!("fsync of the journal directory failed: {e}"))?;
-                self.note_newest(*number);
-            }
-            Ok(())
-        })
-    }
-}
-
-/// Fsyncs directory entries, which requires opening the directory. Retries while too many files are open: unlike a
-/// failed fsync, that puts no written data in doubt.
-pub(super) fn sync_names(is_over: &AtomicBool, sync: impl Fn() -> io::Result<()>) -> io::Result<()> {
-    loop {
-        match sync() {
-            Err(e) if are_too_many_open(&e) && !is_over.load(Ordering::Relaxed) => {
-                chronik_base::thread::sleep(OPEN_AGAIN)
-            }
-            synced => return synced,
-        }
-    }
-}
-
-impl FlushCoordinator {
     /// Returns the data of a failed flush to the pending set.
-    fn put_back(&self, mut older: PendingFlush) {
+    pub(super) fn put_back(&self, mut older: PendingFlush) {
         let mut state = self.state.lock();
         state.generation += 1;
         let newer = std::mem::take(&mut state.unflushed);
@@ -538,7 +434,7 @@ impl FlushCoordinator {
     }
 
     /// Returns true on the first call for a journal file, whose directory entry then needs an fsync too.
-    fn is_new_journal(&self, number: u64) -> bool {
+    pub(super) fn is_new_journal(&self, number: u64) -> bool {
         self.state.lock().synced.1.file < number
     }
 }

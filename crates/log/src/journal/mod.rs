@@ -4,8 +4,10 @@
 
 mod bulk;
 mod direct;
+mod dirty;
 mod failures;
 mod files;
+mod flush_threads;
 mod flusher;
 mod growth;
 mod pressure;
@@ -19,18 +21,47 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use chronik_base::sync::Mutex;
 
+use crate::disk::DiskFile;
+use crate::entry::JournalPosition;
 use crate::listener::{LogListener, LogProgress};
 use crate::partition::LogShared;
 use crate::pool::IoPool;
 use crate::storage::NodeStorage;
 pub(crate) use files::{LOST_JOURNAL, parse_journal_name};
 use flusher::FlushCoordinator;
-use pressure::Backpressure;
+
 use spares::Spares;
-use writer::JournalFile;
 
 /// The threads of each pool, and so the segments that it writes or fsyncs at once.
 const SEGMENT_THREADS: usize = 7;
+
+/// The journal file that is being written.
+#[derive(Default)]
+struct JournalFile {
+    file: Option<Arc<dyn DiskFile>>,
+    at: JournalPosition,
+    /// The position in the file's last flush mark. A new file has none, regardless of earlier files.
+    noted_flush: JournalPosition,
+    /// The file is preallocated up to here.
+    allocated: u64,
+    /// The file holds stale data from its previous use up to here.
+    former: u64,
+}
+
+/// A reason for connections to stop reading.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Backpressure {
+    /// Too much memory waits for the journal or for segments.
+    Memory,
+    /// Too much copied history is unflushed. More would delay the fsyncs that requests wait for.
+    History,
+    /// The queue is so long that small appends would wait behind bulk ones.
+    Backlog,
+}
+
+impl Backpressure {
+    const ALL: [Self; 3] = [Self::Memory, Self::History, Self::Backlog];
+}
 
 /// The write-ahead log. One thread writes it, two flush it, and the listener is notified of both.
 pub(crate) struct Journal {
@@ -39,7 +70,7 @@ pub(crate) struct Journal {
     listener: Arc<dyn LogListener>,
     file: Mutex<JournalFile>,
     flush: FlushCoordinator,
-    spares: Spares,
+    pub(crate) spares: Spares,
     /// The threads that assist the writer and the bulk flusher.
     segment_writers: IoPool,
     segment_flushers: IoPool,
@@ -71,11 +102,11 @@ impl Journal {
     ) -> Self {
         Self {
             flush: FlushCoordinator::new(shared.clone()),
+            spares: Spares::new(shared.clone()),
             shared,
             storage,
             listener,
             file: Mutex::default(),
-            spares: Spares::default(),
             segment_writers: IoPool::new("log-segment-io", SEGMENT_THREADS),
             segment_flushers: IoPool::new("log-segment-io", SEGMENT_THREADS),
             tails: Mutex::default(),
@@ -109,11 +140,6 @@ impl Journal {
         self.flush_unless(|| false)
     }
 
-    /// Like [`Journal::flush_and_wait`], but gives up if the disk stops responding.
-    pub(crate) fn flush_if_responsive(&self) -> bool {
-        self.flush_unless(|| self.shared.monitor.exceeds(watchdog::ISOLATED_AFTER_MS))
-    }
-
     fn flush_unless(&self, gives_up: impl Fn() -> bool) -> bool {
         let target = self.shared.queue.appended();
         self.flush.request(target);
@@ -145,7 +171,7 @@ impl Journal {
         self.torn_behind.store(false, Ordering::Relaxed);
         self.owes_checkpoint.store(false, Ordering::Relaxed);
         if delete_all {
-            self.drop_spares();
+            self.spares.remove_all();
         }
         self.close_before(replay_from);
         self.remove_before(replay_from, delete_all);

@@ -4,26 +4,11 @@ use std::sync::atomic::Ordering;
 
 use chronik_base::Capacity;
 
-use super::Journal;
 use super::watchdog::CONGESTED_AFTER_MS;
+use super::{Backpressure, Journal};
 
 /// The most that waits for a spill to begin, whatever the memory limit.
 const SPILL_BYTES_MAX: Capacity<u64> = Capacity::new(32 << 20, 32 << 10);
-
-/// A reason for connections to stop reading.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Backpressure {
-    /// Too much memory waits for the journal or for segments.
-    Memory,
-    /// Too much copied history is unflushed. More would delay the fsyncs that requests wait for.
-    History,
-    /// The queue is so long that small appends would wait behind bulk ones.
-    Backlog,
-}
-
-impl Backpressure {
-    pub(super) const ALL: [Self; 3] = [Self::Memory, Self::History, Self::Backlog];
-}
 
 impl Journal {
     /// Returns the limit on unspilled bytes.

@@ -4,14 +4,14 @@
 //! blocks.
 
 use std::io::{self, IoSlice};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use chronik_base::sync::Mutex;
 
-use super::Journal;
 use crate::disk::{DiskFile, OpenMode};
 use crate::entry::{ENTRY_HEADER, FILE_HEADER, JournalEntryKind, encode_file_header, encode_header};
+use crate::partition::LogShared;
 
 /// Spare files are deleted after being unused for this long.
 const IDLE_MS: u64 = 60_000;
@@ -19,8 +19,8 @@ const IDLE_MS: u64 = 60_000;
 const EXTENSION: &str = "spare";
 
 /// The pool of spare files.
-#[derive(Default)]
 pub(crate) struct Spares {
+    shared: Arc<LogShared>,
     kept: Mutex<SpareFiles>,
 }
 
@@ -48,30 +48,29 @@ pub(crate) fn end_entry(file: u64) -> [u8; ENTRY_HEADER] {
     encode_header(file, JournalEntryKind::End, 0, 0, &[])
 }
 
-impl Journal {
-    /// Keeps an obsolete journal file as a spare, or removes it.
-    pub(crate) fn retire_journal(&self, number: u64) -> io::Result<()> {
-        let path = self.path(number);
-        let length = self.shared.disk.file_len(&path).unwrap_or(0);
-        // A short file would soon have to grow anyway.
-        let useful = length >= self.storage.journal_file_bytes(&self.shared.options) / 8;
-        // The writer needs this lock, so it is not held during a slow removal.
-        let kept = self.spares.kept.lock().files.len();
-        if kept >= self.files_per_checkpoint() || !useful || self.storage.is_full() {
-            return self.shared.disk.remove(&path);
-        }
+impl Spares {
+    pub(super) fn new(shared: Arc<LogShared>) -> Self {
+        Self { shared, kept: Mutex::default() }
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.kept.lock().files.len()
+    }
+
+    /// Keeps an obsolete journal file as a spare.
+    pub(super) fn keep(&self, path: &Path, length: u64) -> io::Result<()> {
         let spare = path.with_extension(EXTENSION);
-        let mut spares = self.spares.kept.lock();
-        self.shared.disk.rename(&path, &spare)?;
+        let mut spares = self.kept.lock();
+        self.shared.disk.rename(path, &spare)?;
         spares.files.push(Spare { path: spare, length });
         spares.used_ms = self.shared.clock.monotonic_ms();
         Ok(())
     }
 
-    /// Recycles the longest spare file, if any, as journal file `number`.
-    pub(crate) fn reuse_journal(&self, number: u64) -> Option<OpenedJournalFile> {
+    /// Recycles the longest spare file, if any, as journal file `number` at `path`.
+    pub(super) fn reuse(&self, number: u64, path: &Path) -> Option<OpenedJournalFile> {
         let spare = {
-            let mut spares = self.spares.kept.lock();
+            let mut spares = self.kept.lock();
             spares.used_ms = self.shared.clock.monotonic_ms();
             let longest = spares.files.iter().enumerate().max_by_key(|(_, s)| s.length)?.0;
             spares.files.swap_remove(longest)
@@ -81,7 +80,7 @@ impl Journal {
             // Write the header before renaming, so that the old contents never appear valid under the new name.
             let (header, end) = (encode_file_header(number), end_entry(number));
             file.write_at(&mut [IoSlice::new(&header), IoSlice::new(&end)], 0)?;
-            self.shared.disk.rename(&spare.path, &self.path(number))?;
+            self.shared.disk.rename(&spare.path, path)?;
             Ok::<_, io::Error>(OpenedJournalFile {
                 file,
                 length: spare.length.max((FILE_HEADER + ENTRY_HEADER) as u64),
@@ -98,8 +97,8 @@ impl Journal {
     }
 
     /// Deletes all spare files. Returns whether there were any.
-    pub(crate) fn drop_spares(&self) -> bool {
-        let files = std::mem::take(&mut self.spares.kept.lock().files);
+    pub(super) fn remove_all(&self) -> bool {
+        let files = std::mem::take(&mut self.kept.lock().files);
         for spare in &files {
             if let Err(e) = self.shared.disk.remove(&spare.path) {
                 tracing::warn!(path = %spare.path.display(), error = %e, "failed to remove spare journal file; retrying at the next startup");
@@ -109,21 +108,21 @@ impl Journal {
     }
 
     /// Deletes the spare files if none was used recently.
-    pub(crate) fn drop_idle_spares(&self, now_ms: u64) {
+    pub(crate) fn remove_if_idle(&self, now_ms: u64) {
         let idle = {
-            let spares = self.spares.kept.lock();
+            let spares = self.kept.lock();
             !spares.files.is_empty() && now_ms.saturating_sub(spares.used_ms) >= IDLE_MS
         };
         if idle {
-            self.drop_spares();
+            self.remove_all();
         }
     }
 
     /// Removes the spare files of an earlier run, which may be partly overwritten.
-    pub(crate) fn remove_old_spares(&self, names: &[String]) {
+    pub(crate) fn remove_old(&self, dir: &Path, names: &[String]) {
         let suffix = format!(".{EXTENSION}");
         for name in names.iter().filter(|n| n.ends_with(&suffix)) {
-            let path = self.dir().join(name);
+            let path = dir.join(name);
             if let Err(e) = self.shared.disk.remove(&path) {
                 tracing::warn!(path = %path.display(), error = %e, "failed to remove spare journal file; retrying at the next startup");
             }

@@ -9,9 +9,14 @@ const TICK_MS: u64 = 100;
 /// How long one disk operation may pause the connections to leaders, which also carry heartbeat responses.
 pub(super) const CONGESTED_AFTER_MS: u64 = 200;
 /// How long one disk operation may delay work for the node's other log directories.
-pub(super) const ISOLATED_AFTER_MS: u64 = 1_000;
+const ISOLATED_AFTER_MS: u64 = 1_000;
 
 impl Journal {
+    /// Like [`Journal::flush_and_wait`], but gives up if the disk stops responding.
+    pub(crate) fn flush_if_responsive(&self) -> bool {
+        self.flush_unless(|| self.shared.monitor.exceeds(ISOLATED_AFTER_MS))
+    }
+
     /// Watches the disk until the flushers are stopped.
     pub(crate) fn run_watchdog(&self) {
         let Some(timeout_ms) = self.shared.options.io_timeout_ms else { return };

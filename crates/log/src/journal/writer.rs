@@ -7,9 +7,9 @@ use std::sync::atomic::Ordering;
 
 use chronik_base::Capacity;
 
-use super::Journal;
 use super::direct::WriteFailure;
 use super::spares::{OpenedJournalFile, end_entry};
+use super::{Journal, JournalFile};
 use crate::counters::count;
 use crate::disk::{DiskFile, OpenMode, are_too_many_open, flush, is_full};
 use crate::entry::{
@@ -22,19 +22,6 @@ use crate::queue::AppendGroup;
 
 /// The error for appends after storage has failed.
 const TOO_LATE: &str = "storage is rejecting writes after an earlier failure";
-
-/// The journal file that is being written.
-#[derive(Default)]
-pub(super) struct JournalFile {
-    file: Option<Arc<dyn DiskFile>>,
-    at: JournalPosition,
-    /// The position in the file's last flush mark. A new file has none, regardless of earlier files.
-    noted_flush: JournalPosition,
-    /// The file is preallocated up to here.
-    allocated: u64,
-    /// The file holds stale data from its previous use up to here.
-    former: u64,
-}
 
 /// Preallocation step. Each step makes one fsync slower.
 const ALLOCATION: Capacity<u64> = Capacity::new(16 << 20, 4 << 10);
@@ -178,10 +165,11 @@ impl Journal {
     ) -> Result<u64, WriteFailure> {
         let failed = |e: io::Error| (format!("writing journal file {}", group.file), e);
         if journal.file.is_none() || journal.at.file != group.file {
-            let OpenedJournalFile { file, length } = match self.reuse_journal(group.file) {
-                Some(reused) => reused,
-                None => self.new_journal(group.file).map_err(failed)?,
-            };
+            let OpenedJournalFile { file, length } =
+                match self.spares.reuse(group.file, &self.path(group.file)) {
+                    Some(reused) => reused,
+                    None => self.new_journal(group.file).map_err(failed)?,
+                };
             journal.at = JournalPosition { file: group.file, position: FILE_HEADER as u64 };
             journal.noted_flush = JournalPosition::default();
             (journal.allocated, journal.former) = (length, length);

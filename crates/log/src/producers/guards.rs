@@ -11,8 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use chronik_base::Capacity;
 use chronik_records::BatchHeader;
 
-use super::SequenceError;
-use super::transactions::TransactionError;
+use super::errors::{SequenceError, TransactionError};
 
 /// An unfinished verification expires after this many milliseconds.
 const KEPT_FOR_MS: i64 = 600_000;

@@ -1,8 +1,11 @@
 //! Idempotent producer state (KIP-98): enough to detect duplicate batches and track open transactions.
 
 pub(crate) mod aborted;
+mod entry;
+mod errors;
 pub(crate) mod guards;
 pub(crate) mod idle;
+mod markers;
 mod mirrored;
 pub(crate) mod snapshot;
 mod table;
@@ -14,8 +17,10 @@ use std::collections::BTreeMap;
 use chronik_base::ErrorCode;
 use chronik_records::BatchHeader;
 
+pub(crate) use entry::{BatchMark, ProducerEntry, TransactionRange};
+pub use errors::{SequenceError, TransactionError};
 use table::ProducerTable;
-use transactions::{PartitionTransactions, TransactionRange};
+use transactions::PartitionTransactions;
 
 /// A producer's state, for DescribeProducers (KIP-664).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,98 +37,6 @@ pub struct ProducerInfo {
     pub current_txn_start_offset: i64,
     /// Epoch of the transaction coordinator; -1 if there is none.
     pub coordinator_epoch: i32,
-}
-
-/// Why an idempotent producer's batch is rejected.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum SequenceError {
-    /// There is a sequence gap, or the batch is older than the cached ones.
-    #[error("out of order sequence: producer {producer_id} sent sequence {found}, expected {expected}")]
-    OutOfOrder {
-        /// The producer.
-        producer_id: i64,
-        /// The expected sequence.
-        expected: i32,
-        /// The received sequence.
-        found: i32,
-    },
-    /// A newer instance of the producer has already written.
-    #[error("producer {producer_id} has epoch {current}, but the batch has epoch {found}")]
-    OldEpoch {
-        /// The producer.
-        producer_id: i64,
-        /// The current epoch.
-        current: i16,
-        /// The received epoch.
-        found: i16,
-    },
-    /// The preceding batch was rejected with a retriable error and has not been retried yet.
-    #[error(
-        "producer {producer_id} sent sequence {found} before retrying sequence {expected}, which was \
-         rejected with {refused:?}"
-    )]
-    AfterRefused {
-        /// The producer.
-        producer_id: i64,
-        /// The rejected sequence, which is expected next.
-        expected: i32,
-        /// The received sequence.
-        found: i32,
-        /// The error that the batch at `expected` was rejected with.
-        refused: ErrorCode,
-    },
-    /// The batch is a duplicate, but older than the cached batches.
-    #[error("producer {producer_id} sent duplicate sequence {found}, which is older than the cached batches")]
-    LongAgo {
-        /// The producer.
-        producer_id: i64,
-        /// The received sequence.
-        found: i32,
-        /// Whether the original is committed. Only then may the duplicate be acknowledged.
-        committed: bool,
-    },
-    /// A transactional batch reuses the sequence of an aborted batch. librdkafka does this after aborting with a batch
-    /// that never got a response. If it were treated as a duplicate, its records would be missing from a committed
-    /// transaction.
-    #[error(
-        "producer {producer_id} sent sequence {found}, which one of its aborted transactions already \
-         used: abort, and continue with a new epoch"
-    )]
-    OfAbortedTransaction {
-        /// The producer.
-        producer_id: i64,
-        /// The received sequence.
-        found: i32,
-    },
-    /// This node just became leader and lacks the producer's earlier batches, which may still be in flight to the
-    /// previous leader.
-    #[error(
-        "producer {producer_id} sent sequence {found}, but this log lacks the preceding batches, which \
-         may still be in flight to the previous leader"
-    )]
-    BeforeMissing {
-        /// The producer.
-        producer_id: i64,
-        /// The received sequence.
-        found: i32,
-    },
-}
-
-impl SequenceError {
-    /// Returns the error code for the Produce response.
-    pub fn error_code(self) -> ErrorCode {
-        match self {
-            SequenceError::OutOfOrder { .. } => ErrorCode::OutOfOrderSequenceNumber,
-            SequenceError::OldEpoch { .. } => ErrorCode::InvalidProducerEpoch,
-            SequenceError::AfterRefused { refused, .. } => refused,
-            // Clients treat this as an acknowledgement without an offset.
-            SequenceError::LongAgo { committed: true, .. } => ErrorCode::DuplicateSequenceNumber,
-            SequenceError::LongAgo { committed: false, .. } => ErrorCode::RequestTimedOut,
-            // Clients abort and request a new epoch (KIP-360).
-            SequenceError::OfAbortedTransaction { .. } => ErrorCode::UnknownProducerId,
-            SequenceError::BeforeMissing { .. } => ErrorCode::NotLeaderOrFollower,
-        }
-    }
 }
 
 /// Number of batches checked for duplicates, which is a producer's maximum in flight.
@@ -150,64 +63,6 @@ struct RejectedBatch {
     last_sequence: i32,
     code: ErrorCode,
     at_ms: i64,
-}
-
-/// The sequences and offsets of a producer's batch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct BatchMark {
-    pub(crate) first_sequence: i32,
-    pub(crate) last_sequence: i32,
-    pub(crate) base_offset: i64,
-    pub(crate) last_offset: i64,
-}
-
-/// The state of one producer.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ProducerEntry {
-    pub(crate) epoch: i16,
-    pub(crate) last_append_ms: i64,
-    /// The latest batches of this epoch, newest last. May be empty if all were truncated or rolled back.
-    pub(crate) batches: Vec<BatchMark>,
-    /// The start of the contiguous run of sequences that ends with the last batch. Not persisted: after a restart it is
-    /// that of the oldest cached batch.
-    run_first: i32,
-    /// Whether the epoch began with a marker and `batches` holds all of its batches, so that sequence 0 must come
-    /// first.
-    pub(crate) from_zero: bool,
-    pub(crate) transaction: Option<TransactionRange>,
-    /// Epoch of the coordinator that wrote the last marker; -1 without one.
-    pub(crate) coordinator_epoch: i32,
-}
-
-impl ProducerEntry {
-    pub(crate) fn new(epoch: i16, last_append_ms: i64, batches: Vec<BatchMark>) -> Self {
-        let run_first = batches.first().map_or(0, |oldest| oldest.first_sequence);
-        Self {
-            epoch,
-            last_append_ms,
-            batches,
-            run_first,
-            from_zero: false,
-            transaction: None,
-            coordinator_epoch: -1,
-        }
-    }
-
-    /// Returns the batch of a completed transaction that starts with this sequence.
-    fn ended_at(&self, first_sequence: i32) -> Option<&BatchMark> {
-        let open_from = self.transaction.map_or(i64::MAX, |open| open.first);
-        self.batches.iter().find(|b| b.first_sequence == first_sequence && b.base_offset < open_from)
-    }
-
-    /// Returns whether the producer was idle for `expire_ms`. One with an open transaction never expires.
-    fn is_expired(&self, now_ms: i64, expire_ms: i64) -> bool {
-        now_ms.saturating_sub(self.last_append_ms) > expire_ms && self.transaction.is_none()
-    }
-
-    /// Returns whether the producer has transactional state.
-    pub(crate) fn is_transactional(&self) -> bool {
-        self.transaction.is_some() || self.coordinator_epoch >= 0 || self.from_zero
-    }
 }
 
 /// The batch from which a producer's state can be rebuilt.

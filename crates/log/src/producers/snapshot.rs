@@ -8,9 +8,10 @@ use std::collections::BTreeMap;
 
 use bytes::{Buf, BufMut};
 
+use super::PartitionProducers;
+use super::entry::{BatchMark, ProducerEntry, TransactionRange};
 use super::table::ProducerTable;
-use super::transactions::{PartitionTransactions, TransactionRange};
-use super::{BatchMark, PartitionProducers, ProducerEntry};
+use super::transactions::PartitionTransactions;
 
 /// Stored sizes: a producer without its batches, one of its batches, and its transactional state.
 const PRODUCER_BYTES: usize = 19;

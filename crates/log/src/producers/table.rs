@@ -8,7 +8,7 @@ use std::hash::{BuildHasher, RandomState};
 
 use chronik_base::Capacity;
 
-use super::{BatchMark, ProducerEntry};
+use super::entry::{BatchMark, ProducerEntry};
 
 /// Up to this many producers are searched linearly, without an index.
 const UNINDEXED: Capacity = Capacity::new(8, 1);
@@ -264,7 +264,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::producers::transactions::TransactionRange;
+    use crate::producers::TransactionRange;
 
     fn mark(first_sequence: i32, count: i32, base_offset: i64) -> BatchMark {
         let last_sequence = first_sequence.wrapping_add(count - 1) & i32::MAX;

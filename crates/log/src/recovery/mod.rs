@@ -103,7 +103,7 @@ fn recover(
     let house = Housekeeping::new(root, disk, clock.clone(), options, listener, first_file, checkpoint);
     let journal = &house.journal;
 
-    journal.remove_old_spares(&names);
+    journal.spares.remove_old(&journal.dir(), &names);
     if claims_reserve {
         // A shortage is reported after the recovery.
         let _ = house.storage.claim_reserve();

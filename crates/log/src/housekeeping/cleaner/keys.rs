@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use chronik_records::{Batch, Record, RecordsError};
 
-use super::CleanerThrottle;
 use crate::disk::OpenMode;
 use crate::error::LogError;
 use crate::partition::faults::on_read_error_since;
@@ -37,9 +36,10 @@ impl OffsetMap {
         partition: &Arc<PartitionLog>,
         cleanable_range: &CleanableRange,
         from: i64,
-        throttle: &mut CleanerThrottle<'_>,
+        buffer_bytes: usize,
+        mut spend: impl FnMut(usize) -> bool,
     ) -> Result<Option<Self>, LogError> {
-        let capacity = (throttle.cleaner.signals.lock().options.dedupe_buffer_bytes / BYTES_PER_KEY).max(1);
+        let capacity = (buffer_bytes / BYTES_PER_KEY).max(1);
         let most = partition.options().max_decompressed_bytes;
         let mut keys = Self::new(from, capacity);
         for segment in cleanable_range.segments.iter().filter(|s| s.end > from) {
@@ -54,7 +54,7 @@ impl OffsetMap {
                 .map_err(|f| on_read_error_since(partition, cleanable_range.version, f.into_error(&path)))?
             {
                 let header = *batch.header();
-                if !throttle.spend(header.total_size()) {
+                if !spend(header.total_size()) {
                     return Ok(None);
                 }
                 if header.last_offset() < from || header.attributes.is_control() || aborted.contain(&header) {

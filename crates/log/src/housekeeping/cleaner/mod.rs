@@ -6,7 +6,6 @@
 mod keys;
 mod output;
 mod round;
-mod transactions;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -25,8 +24,7 @@ use crate::segment::Scanner;
 use crate::storage::NodeStorage;
 use keys::OffsetMap;
 use output::{CleanedSegment, group_segments};
-use round::Round;
-use transactions::OngoingTransactions;
+use round::{OngoingTransactions, Round};
 
 /// Options of the cleaner.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -195,7 +193,9 @@ impl Cleaner {
             let epoch_starts = state.head.epochs().entries().iter().map(|(_, start)| *start).collect();
             (state.compaction.cleaned().to, state.head.producers.anchors(end), epoch_starts)
         };
-        let Some(keys) = OffsetMap::read(partition, cleanable_range, cleaned_to, &mut throttle)? else {
+        let buffer_bytes = self.signals.lock().options.dedupe_buffer_bytes;
+        let spend = |bytes| throttle.spend(bytes);
+        let Some(keys) = OffsetMap::read(partition, cleanable_range, cleaned_to, buffer_bytes, spend)? else {
             return Ok(false);
         };
         let options = partition.options();

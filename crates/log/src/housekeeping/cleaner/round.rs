@@ -1,13 +1,17 @@
 //! Decides which records a compaction round retains. Pure logic: no I/O and no clock.
+//!
+//! Aborted records (KIP-98) are removed and supersede nothing. A marker is retained while a pass finds batches of its
+//! transaction, and then for `delete.retention.ms`, because a consumer may already have read some of them.
+
+use std::collections::HashSet;
 
 use bytes::Bytes;
 use chronik_records::{
-    Attributes, Batch, BatchHeader, FilterError, FilterOptions, FilteredBatch, NO_PRODUCER_ID, NO_TIMESTAMP,
-    Record, empty_batch, filter_batch,
+    Attributes, Batch, BatchHeader, EndTransaction, FilterError, FilterOptions, FilteredBatch,
+    NO_PRODUCER_ID, NO_TIMESTAMP, Record, delete_later, empty_batch, filter_batch,
 };
 
 use super::keys::OffsetMap;
-use super::transactions::OngoingTransactions;
 use crate::partition::{AbortedRanges, ProducerAnchor};
 
 /// Delay before rechecking tombstones that a replica has yet to copy, in milliseconds.
@@ -50,6 +54,19 @@ impl CleanedBatch {
     /// Returns the result for a batch that is removed entirely.
     pub(super) fn removed() -> Self {
         Self { filtered: FilteredBatch::Removed, horizon_ms: None, last_deletion: None, lone_marker: None }
+    }
+}
+
+/// The producers whose batches the pass has seen since their last marker. A pass begins at the log start.
+#[derive(Default)]
+pub(super) struct OngoingTransactions(HashSet<i64>);
+
+impl OngoingTransactions {
+    /// Records a data batch.
+    pub(super) fn batch(&mut self, header: &BatchHeader) {
+        if header.attributes.is_transactional() {
+            self.0.insert(header.producer_id);
+        }
     }
 }
 
@@ -134,5 +151,46 @@ impl Round {
             record_count: 0,
         };
         empty_batch(&header).ok()
+    }
+
+    /// Decides whether to retain a control batch.
+    fn keep_marker(
+        &self,
+        batch: &Batch<'_>,
+        met: &mut OngoingTransactions,
+    ) -> Result<CleanedBatch, FilterError> {
+        let header = batch.header();
+        let as_it_is = |horizon_ms| CleanedBatch {
+            filtered: FilteredBatch::Unchanged,
+            horizon_ms,
+            ..CleanedBatch::removed()
+        };
+        let is_empty = header.record_count == 0;
+        if !is_empty && (EndTransaction::read(batch).is_none() || met.0.remove(&header.producer_id)) {
+            return Ok(as_it_is(None));
+        }
+        if is_empty {
+            return Ok(if self.is_needed_empty(header) { as_it_is(None) } else { CleanedBatch::removed() });
+        }
+        let offset = header.last_offset();
+        let kept = match header.delete_horizon() {
+            None => {
+                let filtered = FilteredBatch::Rewritten(delete_later(batch, self.horizon_ms)?);
+                CleanedBatch { filtered, horizon_ms: Some(self.horizon_ms), ..CleanedBatch::removed() }
+            }
+            Some(horizon) if horizon > self.now_ms => as_it_is(Some(horizon)),
+            Some(_) if offset >= self.copied_from => as_it_is(Some(self.recheck_ms())),
+            Some(_) => {
+                let filtered = if self.is_needed_empty(header) {
+                    let emptied = empty_batch(header);
+                    FilteredBatch::Rewritten(emptied.map_err(|error| FilterError::new(header, error))?)
+                } else {
+                    FilteredBatch::Removed
+                };
+                // A replica that has batches of the transaction would wait for this marker forever.
+                CleanedBatch { filtered, last_deletion: Some(offset), ..CleanedBatch::removed() }
+            }
+        };
+        Ok(CleanedBatch { lone_marker: Some(offset), ..kept })
     }
 }

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use chronik_base::sync::{Condvar, Mutex};
 
-use super::{Housekeeping, PartitionLogs};
+use super::partitions::PartitionLogs;
 use crate::counters::count;
 use crate::disk::OpenMode;
 use crate::error::LogError;
@@ -85,11 +85,15 @@ pub(crate) struct Scrubber {
 }
 
 impl Scrubber {
-    pub(crate) fn new(house: &Housekeeping, listener: Arc<dyn LogListener>) -> Self {
-        let (shared, partitions) = (house.shared.clone(), house.partitions.clone());
+    pub(super) fn new(
+        shared: Arc<LogShared>,
+        partitions: Arc<PartitionLogs>,
+        mailbox: Arc<ScrubberMailbox>,
+        listener: Arc<dyn LogListener>,
+    ) -> Self {
         let mut findings = findings::read(&shared);
         findings.retain(|(key, base)| partitions.get(key).inspect(|log| log.suspect(*base)).is_some());
-        Self { shared, partitions, listener, mailbox: house.scrubber.clone(), findings: Mutex::new(findings) }
+        Self { shared, partitions, listener, mailbox, findings: Mutex::new(findings) }
     }
 
     /// Sets the options, with immediate effect.
