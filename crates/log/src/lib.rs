@@ -72,6 +72,7 @@ pub use partition::{
 };
 pub use producers::guards::VerificationGuard;
 
+pub use producers::transactions::TransactionMarker;
 pub use producers::{ProducerInfo, SequenceError, TransactionError};
 pub use quarantine::{KnownTopic, QuarantineEntry, QuarantineReason};
 pub use storage::{Shortage, StorageState};

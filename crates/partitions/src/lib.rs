@@ -45,6 +45,7 @@ mod throttle;
 mod topics;
 mod wire;
 
+pub use chronik_log::TransactionMarker;
 pub use chunks::join_chunks;
 pub use counters::{ReplicaCounters, Traffic};
 pub use delayed::fetch::{FetchWait, Watchers, WatermarkAdvanced};
@@ -59,7 +60,7 @@ pub use leader::balancing::Balancing;
 pub use mirror::appends::MirrorWriteError;
 pub use mirror::batches::{SourceBatchError, SourceBatchFault, SourceBatches};
 pub use mirror::writer::MirrorWriter;
-pub use partition::appends::{Acks, AppendTime, BatchSender, PartitionAppendError, TransactionMarker};
+pub use partition::appends::{Acks, AppendTime, BatchSender, PartitionAppendError};
 pub use partition::local_log::LocalLogView;
 pub use partition::mirror::MirrorPosition;
 pub use partition::state::Partition;

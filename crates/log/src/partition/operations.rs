@@ -19,6 +19,7 @@ use super::truncation::EXPORTED_PRODUCERS_MAX;
 use super::{head, integrity, quarantine, reads, segments, truncation};
 use crate::error::{AppendError, LogError, ReadError};
 use crate::producers::guards::VerificationGuard;
+use crate::producers::transactions::TransactionMarker;
 use crate::quarantine::{KnownTopic, QuarantineReason};
 
 impl PartitionLog {
@@ -129,34 +130,18 @@ impl PartitionLog {
     /// Ends a producer's transaction with a marker. The marker is written even if the log has no records of the
     /// transaction, because a stale leader must not claim that there is nothing to end.
     ///
-    /// `producer_epoch` is the marker's epoch. With `transaction_version` 2 it exceeds the transaction's, so a
-    /// duplicate marker is detected and `None` is returned. `coordinator_epoch` is the leader epoch of the
-    /// coordinator's partition.
+    /// With transaction version 2, a duplicate marker is detected, and `None` is returned.
     ///
     /// # Errors
     /// INVALID_PRODUCER_EPOCH if the producer has a later epoch in this log, TRANSACTION_COORDINATOR_FENCED if a later
     /// coordinator wrote a marker for it. Otherwise as [`PartitionLog::append`].
-    #[allow(clippy::too_many_arguments, reason = "mirrors the fields of a WriteTxnMarkers request")]
     pub fn append_marker(
         self: &Arc<Self>,
-        producer_id: i64,
-        producer_epoch: i16,
-        commit: bool,
-        coordinator_epoch: i32,
-        transaction_version: i16,
+        marker: &TransactionMarker,
         leader_epoch: i32,
         now_ms: i64,
     ) -> Result<Option<LogAppendInfo>, AppendError> {
-        head::append_marker(
-            self,
-            producer_id,
-            producer_epoch,
-            commit,
-            coordinator_epoch,
-            transaction_version,
-            leader_epoch,
-            now_ms,
-        )
+        head::append_marker(self, marker, leader_epoch, now_ms)
     }
 
     /// Returns whether the tail holds `offset`, so that locating its batch cannot block on the disk.

@@ -8,7 +8,7 @@ use super::PartitionProducers;
 use super::entry::{ProducerEntry, TransactionRange, UNKNOWN};
 use super::errors::{SequenceError, TransactionError};
 use super::guards::VerificationGuard;
-use super::transactions::{CompletedTransaction, MarkerRequest, PartitionTransactions, UNSURE};
+use super::transactions::{CompletedTransaction, PartitionTransactions, TransactionMarker, UNSURE};
 
 impl PartitionProducers {
     /// Records a batch that was read from a log.
@@ -101,10 +101,10 @@ impl PartitionProducers {
     ///
     /// The marker is written even if the log has nothing to end. A stale leader lacks its successor's records, and is
     /// only exposed when no in-sync replica accepts the marker.
-    pub(crate) fn check_marker(&mut self, of: &MarkerRequest) -> Result<bool, TransactionError> {
+    pub(crate) fn check_marker(&mut self, of: &TransactionMarker) -> Result<bool, TransactionError> {
         let (producer_id, found) = (of.producer_id, of.producer_epoch);
         // From version 2 on, each transaction has its own epoch, and its marker has the next one.
-        let has_own_epoch = of.transaction_version >= 2;
+        let has_own_epoch = of.version >= 2;
         let last_epoch = if has_own_epoch { found.saturating_sub(1) } else { found };
         self.transactions.guards.remove(producer_id, last_epoch);
         if has_own_epoch {

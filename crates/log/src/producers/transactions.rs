@@ -30,13 +30,29 @@ pub(crate) struct CompletedTransaction {
     pub(crate) marker: i64,
 }
 
-/// The fields of a marker to validate.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct MarkerRequest {
-    pub(crate) producer_id: i64,
-    pub(crate) producer_epoch: i16,
-    pub(crate) coordinator_epoch: i32,
-    pub(crate) transaction_version: i16,
+/// A marker that ends a transaction in a partition.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct TransactionMarker {
+    /// The producer's id.
+    pub producer_id: i64,
+    /// The producer's epoch.
+    pub producer_epoch: i16,
+    /// Whether the transaction is committed rather than aborted.
+    pub commit: bool,
+    /// The leader epoch of the coordinator's partition.
+    pub coordinator_epoch: i32,
+    /// The transaction version: 2 if the producer's epoch is above that of the transaction's records.
+    pub version: i16,
+}
+
+impl TransactionMarker {
+    /// Returns the lowest epoch that the producer's next transaction may have.
+    pub fn next_epoch(&self) -> i16 {
+        match self.version {
+            2.. => self.producer_epoch,
+            _ => self.producer_epoch.saturating_add(1),
+        }
+    }
 }
 
 /// The first unstable offset, and the marker that it waits for.

@@ -8,7 +8,7 @@ use chronik_base::ErrorCode;
 use chronik_log::disk::OsDisk;
 use chronik_log::{
     AbortedTransaction, AppendError, CleanerOptions, CleanupPolicy, LogManager, LogOptions, PartitionLog,
-    PartitionOptions,
+    PartitionOptions, TransactionMarker,
 };
 use chronik_records::{Batch, BatchBuilder, BatchOptions};
 use chronik_simulated_disk::{Crash, SimulatedDisk};
@@ -52,7 +52,11 @@ fn end(
     epoch: i16,
     commit: bool,
 ) -> Result<Option<i64>, AppendError> {
-    let appended = log.append_marker(producer_id, epoch, commit, 0, 2, 0, 1_000)?;
+    let appended = log.append_marker(
+        &TransactionMarker { producer_id, producer_epoch: epoch, commit, coordinator_epoch: 0, version: 2 },
+        0,
+        1_000,
+    )?;
     Ok(appended.map(|appended| appended.base_offset))
 }
 
@@ -100,7 +104,19 @@ fn a_transaction_begins_only_with_a_guard_that_no_marker_has_passed() {
         assert!(guard.is_some());
         assert_eq!(log.begin_verification(1, 0, 1, 2), guard, "one verification per transaction");
         // The coordinator verified the batch, and then ended the transaction.
-        log.append_marker(1, 0, false, 0, 1, 0, 1_000).unwrap().unwrap();
+        log.append_marker(
+            &TransactionMarker {
+                producer_id: 1,
+                producer_epoch: 0,
+                commit: false,
+                coordinator_epoch: 0,
+                version: 1,
+            },
+            0,
+            1_000,
+        )
+        .unwrap()
+        .unwrap();
         assert_eq!(code(log.append_transactional(batch(), 0, 0, guard)), ErrorCode::NotEnoughReplicas);
         assert_eq!(end(log, 1, 1, false).unwrap(), Some(1));
         assert_eq!(code(log.append_transactional(batch(), 0, 0, guard)), ErrorCode::InvalidProducerEpoch);
@@ -193,7 +209,18 @@ fn a_batch_that_comes_again_does_not_stop_the_next_transaction() {
             log.append_transactional(transactional(1, 0, sequence, 1), 0, 1_000, guard).unwrap()
         };
         send(0, verify(0));
-        log.append_marker(1, 0, true, 0, 0, 0, 1_000).unwrap();
+        log.append_marker(
+            &TransactionMarker {
+                producer_id: 1,
+                producer_epoch: 0,
+                commit: true,
+                coordinator_epoch: 0,
+                version: 0,
+            },
+            0,
+            1_000,
+        )
+        .unwrap();
         let guard = verify(1);
         assert_eq!(verify(0), guard);
         assert!(send(0, guard).duplicate);
@@ -219,7 +246,18 @@ fn a_leader_does_not_decide_alone_that_there_is_nothing_to_end() {
 fn markers_are_written_by_the_last_coordinator() {
     with_log(|log| {
         let mark = |epoch, coordinator, version| {
-            log.append_marker(1, epoch, true, coordinator, version, 0, 0).map(|a| a.map(|a| a.base_offset))
+            log.append_marker(
+                &TransactionMarker {
+                    producer_id: 1,
+                    producer_epoch: epoch,
+                    commit: true,
+                    coordinator_epoch: coordinator,
+                    version,
+                },
+                0,
+                0,
+            )
+            .map(|a| a.map(|a| a.base_offset))
         };
         verified(log, 1, 0, 0).unwrap();
         assert_eq!(mark(0, 7, 1).unwrap(), Some(1));

@@ -4,7 +4,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use chronik_base::sync::Mutex;
-use chronik_log::{AbortedTransaction, AppendError, BatchOrigin, PartitionLog};
+use chronik_log::{AbortedTransaction, AppendError, BatchOrigin, PartitionLog, TransactionMarker};
 use chronik_meta::RemoteLog;
 use chronik_records::BatchHeader;
 use chronik_remote::{RemoteBatches, RemoteRead};
@@ -138,7 +138,17 @@ fn complete(
     let producers = if is_mirroring { Vec::new() } else { log.producers() };
     for open in producers.into_iter().filter(|producer| producer.current_txn_start_offset >= 0) {
         let id = open.producer_id;
-        log.append_marker(id, open.producer_epoch, true, open.coordinator_epoch, 0, epoch, now_ms)?;
+        log.append_marker(
+            &TransactionMarker {
+                producer_id: id,
+                producer_epoch: open.producer_epoch,
+                commit: true,
+                coordinator_epoch: open.coordinator_epoch,
+                version: 0,
+            },
+            epoch,
+            now_ms,
+        )?;
     }
     if log.log_start_offset() < snapshot.start {
         log.delete_records(snapshot.start)?;

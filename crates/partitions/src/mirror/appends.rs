@@ -1,6 +1,6 @@
 //! Changes the log of a mirror partition, under its role's lock.
 
-use chronik_log::{AppendError, BatchOrigin, StorageFault};
+use chronik_log::{AppendError, BatchOrigin, StorageFault, TransactionMarker};
 use chronik_replica::Leader;
 
 use super::batches::SourceBatches;
@@ -95,11 +95,13 @@ impl Partition {
             for open in self.log.producers().into_iter().filter(|known| known.current_txn_start_offset >= 0) {
                 let (id, coordinator_epoch) = (open.producer_id, open.coordinator_epoch.max(0));
                 self.log.append_marker(
-                    id,
-                    open.producer_epoch,
-                    false,
-                    coordinator_epoch,
-                    0,
+                    &TransactionMarker {
+                        producer_id: id,
+                        producer_epoch: open.producer_epoch,
+                        commit: false,
+                        coordinator_epoch,
+                        version: 0,
+                    },
                     epoch,
                     wall_ms,
                 )?;

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_base::{ErrorCode, NodeId, Timestamp};
 use chronik_log::{
-    AppendError, BatchOrigin, LogAppendInfo, PartitionLog, PrincipalLookup, ProducedBatch, VerificationGuard,
+    AppendError, BatchOrigin, LogAppendInfo, PartitionLog, PrincipalLookup, ProducedBatch, TransactionMarker,
+    VerificationGuard,
 };
 use chronik_replica::{Ack, AckOutcome, AckTimeout, LeaderError, StreamId, WaitingOn};
 
@@ -66,31 +67,6 @@ pub struct BatchSender<'a> {
     pub guard: Option<VerificationGuard>,
     /// A producer id that is new to the partition counts for this principal.
     pub principal: Option<PrincipalLookup<'a>>,
-}
-
-/// A marker that ends a transaction in a partition.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct TransactionMarker {
-    /// The producer's id.
-    pub producer_id: i64,
-    /// The producer's epoch.
-    pub producer_epoch: i16,
-    /// Whether the transaction is committed rather than aborted.
-    pub commit: bool,
-    /// The leader epoch of the coordinator's partition.
-    pub coordinator_epoch: i32,
-    /// 2 if the producer's epoch is above that of the transaction's records.
-    pub version: i16,
-}
-
-impl TransactionMarker {
-    /// Returns the lowest epoch that the producer's next transaction may have.
-    pub fn next_epoch(&self) -> i16 {
-        match self.version {
-            2.. => self.producer_epoch,
-            _ => self.producer_epoch.saturating_add(1),
-        }
-    }
 }
 
 /// The reason for rejecting an append.
@@ -262,15 +238,7 @@ impl Partition {
             return Ok(None);
         }
         self.append_with(Bytes::new(), Acks::All, None, waiter, time, |log, _, epoch| {
-            let appended = log.append_marker(
-                marker.producer_id,
-                marker.producer_epoch,
-                marker.commit,
-                marker.coordinator_epoch,
-                marker.version,
-                epoch,
-                time.wall_ms,
-            )?;
+            let appended = log.append_marker(marker, epoch, time.wall_ms)?;
             Ok((appended, log.log_end_offset(), appended.is_none()))
         })
     }

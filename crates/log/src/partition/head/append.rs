@@ -18,7 +18,7 @@ use crate::partition::state::LogState;
 use crate::policy::AppendBacklog;
 use crate::producers::SequenceVerdict;
 use crate::producers::guards::VerificationGuard;
-use crate::producers::transactions::MarkerRequest;
+use crate::producers::transactions::TransactionMarker;
 use crate::queue::{QueueItem, WritePath};
 
 /// Where the batches of an append come from. That determines who assigns their offsets, and what is checked.
@@ -355,31 +355,24 @@ pub(crate) fn check_forwarded(
 }
 
 /// See [`PartitionLog::append_marker`].
-#[allow(clippy::too_many_arguments, reason = "mirrors the fields of a WriteTxnMarkers request")]
 pub(crate) fn append_marker(
     log: &Arc<PartitionLog>,
-    producer_id: i64,
-    producer_epoch: i16,
-    commit: bool,
-    coordinator_epoch: i32,
-    transaction_version: i16,
+    marker: &TransactionMarker,
     leader_epoch: i32,
     now_ms: i64,
 ) -> Result<Option<LogAppendInfo>, AppendError> {
     let mut state = log.lock();
     state.usable()?;
     log.check_responsive()?;
-    let of = MarkerRequest { producer_id, producer_epoch, coordinator_epoch, transaction_version };
-    if !state.head.producers.check_marker(&of)? {
+    if !state.head.producers.check_marker(marker)? {
         return Ok(None);
     }
     let (timestamp_type, log_append_time) = match state.options.timestamp_type {
         TimestampType::CreateTime => (chronik_records::TimestampType::CreateTime, -1),
         TimestampType::LogAppendTime => (chronik_records::TimestampType::LogAppendTime, now_ms),
     };
-    let marker = EndTransaction { commit, coordinator_epoch };
-    let batch = marker
-        .to_batch(producer_id, producer_epoch, now_ms, timestamp_type)
+    let batch = EndTransaction { commit: marker.commit, coordinator_epoch: marker.coordinator_epoch }
+        .to_batch(marker.producer_id, marker.producer_epoch, now_ms, timestamp_type)
         .map_err(|e| log.undecodable(&e))?;
     let header = BatchHeader::parse(&batch)?.with_position(state.head.end(), leader_epoch);
     push(log, &mut state, &header, &batch, now_ms, false)?;
