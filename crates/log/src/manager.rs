@@ -166,7 +166,7 @@ impl LogManager {
         self.house.journal.pressure()
     }
 
-    /// Returns whether connections that deliver history for [`PartitionLog::append_sent`] should stop reading because
+    /// Returns whether connections that deliver [history](crate::BatchOrigin::Leader) should stop reading because
     /// the disk lags behind. Relief is signalled as for [`LogManager::pressure`].
     pub fn copy_pressure(&self) -> bool {
         self.house.journal.copy_pressure()

@@ -162,7 +162,7 @@ pub(crate) fn apply_truncation(log: &PartitionLog, point: TruncationPoint) -> Re
     ensure_listed_locked(log)?;
     let mut state = log.lock();
     state.segments.truncate(point, &mut gone);
-    // A read that started since `settle` still has the old sizes, and must not report the shorter file as corrupt.
+    // A read that started meanwhile still has the old sizes, and must not report the shorter file as corrupt.
     state.reads.invalidate();
     log.recount(&state);
     Ok(gone)
