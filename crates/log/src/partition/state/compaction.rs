@@ -21,8 +21,8 @@ pub(crate) struct CompactionState {
     /// After a failure, the cleaner skips the log until this wall clock time, in milliseconds.
     set_aside_until_ms: i64,
     deletions_forgotten_to: i64,
-    /// The log end offset, when a batch was last verified to reach it.
-    whole_to: Option<i64>,
+    /// The log end offset, when a batch was last verified to reach it; -1 if none was.
+    whole_to: i64,
 }
 
 impl CompactionState {
@@ -32,7 +32,7 @@ impl CompactionState {
             cleaned: CleanerProgress::default(),
             set_aside_until_ms: i64::MIN,
             deletions_forgotten_to: i64::MIN,
-            whole_to: Some(start),
+            whole_to: start,
         }
     }
 
@@ -64,22 +64,22 @@ impl CompactionState {
 
     /// Returns whether a batch is known to reach the log end offset `end`.
     pub(crate) fn is_whole_to(&self, end: i64) -> bool {
-        self.whole_to == Some(end)
+        self.whole_to == end
     }
 
     pub(crate) fn note_whole_to(&mut self, end: i64) {
-        self.whole_to = Some(end);
+        self.whole_to = end;
     }
 
     /// Handles the recovery of a log that ends at `end`. What earlier runs have removed from it is unknown.
     pub(crate) fn on_recovery(&mut self, end: i64) {
         self.forget_deletions(end);
-        self.whole_to = None;
+        self.whole_to = -1;
     }
 
     pub(crate) fn on_truncation(&mut self, end: i64) {
         self.cleaned.to = self.cleaned.to.min(end);
-        self.whole_to = None;
+        self.whole_to = -1;
     }
 
     pub(crate) fn on_reset(&mut self, start: i64) {

@@ -38,8 +38,8 @@ pub(crate) struct ReadCache {
     hints: Vec<ReadHint>,
     /// The parts of segments that reads have verified, by base offset.
     checked: BTreeMap<i64, Vec<CheckedPart>>,
-    /// The offset of the first batch, for a log start offset and a version.
-    first_offset: Option<(i64, (i64, u64))>,
+    /// The offset of the first batch, for a log start offset and a version. Boxed, because few logs need it.
+    first_offset: Option<Box<(i64, (i64, u64))>>,
 }
 
 impl ReadCache {
@@ -94,11 +94,12 @@ impl ReadCache {
 
     /// Returns the base offset of the batch that contains `log_start`, if a read has found it.
     pub(crate) fn first_offset(&self, log_start: i64) -> Option<i64> {
-        self.first_offset.filter(|(_, of)| *of == (log_start, self.version)).map(|(first, _)| first)
+        let (first, of) = self.first_offset.as_deref()?;
+        (*of == (log_start, self.version)).then_some(*first)
     }
 
     pub(crate) fn note_first_offset(&mut self, first: i64, log_start: i64, version: u64) {
-        self.first_offset = Some((first, (log_start, version)));
+        self.first_offset = Some(Box::new((first, (log_start, version))));
     }
 
     /// Returns the verified part of a segment that contains or ends at a position.
