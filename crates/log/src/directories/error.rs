@@ -8,7 +8,7 @@ use crate::error::LogError;
 use crate::ids::PartitionKey;
 use crate::layout::LayoutError;
 
-/// The file's name.
+/// The name of the file that lists the directories and their replicas.
 pub(super) const TABLE: &str = "log-dirs.txt";
 
 /// Why a node cannot use its log directories.

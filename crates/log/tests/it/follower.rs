@@ -11,7 +11,7 @@ use chronik_base::ErrorCode;
 use chronik_log::disk::Disk;
 use chronik_log::{
     AppendError, BatchOrigin, DataDir, LogListener, LogManager, LogOptions, LogProgress, PartitionLog,
-    PartitionOptions, StorageState, TransactionMarker,
+    PartitionOptions, StorageState,
 };
 use chronik_simulated_disk::{Crash, SimulatedDisk};
 
@@ -113,20 +113,7 @@ fn history_is_written_once_and_survives() {
         if i == 50 {
             let guard = leader.begin_verification(7, 0, 0, 2);
             leader.append_transactional(transactional(7, 0, 0, 5), 3, 0, guard).unwrap();
-            leader
-                .append_marker(
-                    &TransactionMarker {
-                        producer_id: 7,
-                        producer_epoch: 1,
-                        commit: true,
-                        coordinator_epoch: 0,
-                        version: 2,
-                    },
-                    3,
-                    0,
-                )
-                .unwrap()
-                .unwrap();
+            leader.append_marker(&marker_of(7, 1, true, 2), 3, 0).unwrap().unwrap();
         }
     }
     flush(&manager, &leader);

@@ -7,9 +7,7 @@ use std::time::Duration;
 
 use crate::common::*;
 use chronik_log::disk::Disk;
-use chronik_log::{
-    LogManager, LogOptions, PartitionLog, PartitionOptions, Shortage, StorageState, TransactionMarker,
-};
+use chronik_log::{LogManager, LogOptions, PartitionLog, PartitionOptions, Shortage, StorageState};
 use chronik_simulated_disk::{Crash, SimulatedDisk};
 
 const SHORTAGES: [Shortage; 3] = [Shortage::Bytes, Shortage::Inodes, Shortage::Quota];
@@ -333,20 +331,7 @@ fn a_transaction_marker_uses_the_reserve() {
     let (_disk, manager) = full(Shortage::Bytes);
     let log = manager.partition(&key(STORED.start)).unwrap();
     let end = log.log_end_offset();
-    until("appended", || {
-        log.append_marker(
-            &TransactionMarker {
-                producer_id: 7,
-                producer_epoch: 0,
-                commit: true,
-                coordinator_epoch: 0,
-                version: 1,
-            },
-            1,
-            0,
-        )
-        .is_ok()
-    });
+    until("appended", || log.append_marker(&marker_of(7, 0, true, 1), 1, 0).is_ok());
     flush(&manager, &log);
     assert_eq!(log.flushed_offset(), end + 1);
     assert!(log.append_leader(batch(1, 10, 0), 1, 0).is_err());

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use chronik_base::ErrorCode;
-use chronik_log::{LogManager, LogOptions, PartitionLog, PartitionOptions, TransactionMarker};
+use chronik_log::{LogManager, LogOptions, PartitionLog, PartitionOptions};
 use chronik_simulated_disk::{Crash, SimulatedDisk};
 
 use crate::common::*;
@@ -44,13 +44,7 @@ fn begin(log: &Arc<PartitionLog>, producer_id: i64, epoch: i16) -> i64 {
 }
 
 fn end(log: &Arc<PartitionLog>, producer_id: i64, epoch: i16, commit: bool) {
-    log.append_marker(
-        &TransactionMarker { producer_id, producer_epoch: epoch, commit, coordinator_epoch: 0, version: 2 },
-        0,
-        1_000,
-    )
-    .unwrap()
-    .unwrap();
+    log.append_marker(&marker_of(producer_id, epoch, commit, 2), 0, 1_000).unwrap().unwrap();
 }
 
 /// redpanda#3039: a batch retried after the leader was killed was rejected as out of order. Clients then bump the epoch
@@ -134,21 +128,7 @@ fn a_transaction_is_refused_the_sequence_of_an_aborted_one() {
     let opened = open(&disk);
     assert_eq!(send(&opened.1, 0, 0, 2), Ok(false));
     assert_eq!(send(&opened.1, 0, 0, 2), Ok(true));
-    opened
-        .1
-        .append_marker(
-            &TransactionMarker {
-                producer_id: 7,
-                producer_epoch: 0,
-                commit: false,
-                coordinator_epoch: 0,
-                version: 0,
-            },
-            0,
-            1_000,
-        )
-        .unwrap()
-        .unwrap();
+    opened.1.append_marker(&marker_of(7, 0, false, 0), 0, 1_000).unwrap().unwrap();
     let refuses = |log: &Arc<PartitionLog>| {
         for count in 1..=3 {
             assert_eq!(send(log, 0, 0, count), Err(ErrorCode::UnknownProducerId));
@@ -161,18 +141,6 @@ fn a_transaction_is_refused_the_sequence_of_an_aborted_one() {
     assert_eq!(send(&log, 0, 2, 1), Ok(false));
     refuses(&log);
     assert_eq!(send(&log, 0, 2, 1), Ok(true));
-    log.append_marker(
-        &TransactionMarker {
-            producer_id: 7,
-            producer_epoch: 0,
-            commit: false,
-            coordinator_epoch: 0,
-            version: 0,
-        },
-        0,
-        1_000,
-    )
-    .unwrap()
-    .unwrap();
+    log.append_marker(&marker_of(7, 0, false, 0), 0, 1_000).unwrap().unwrap();
     assert_eq!(send(&log, 1, 0, 2), Ok(false));
 }

@@ -4,9 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use chronik_base::{Clock, ErrorCode};
-use chronik_log::{
-    BatchOrigin, LogManager, PartitionLog, PartitionOptions, ProducedBatch, TransactionMarker,
-};
+use chronik_log::{BatchOrigin, LogManager, PartitionLog, PartitionOptions, ProducedBatch};
 use chronik_records::BatchHeader;
 use chronik_simulated_disk::{Crash, SimulatedDisk};
 
@@ -41,20 +39,7 @@ fn at_the_limit_only_new_producers_are_rejected() {
     assert_eq!(produce(&first, 2, 0), Ok(1), "a duplicate");
     first.append_leader(batch(1, 10, 0), 0, 0).unwrap();
     // Transactions must end, and followers must follow.
-    first
-        .append_marker(
-            &TransactionMarker {
-                producer_id: 8,
-                producer_epoch: 1,
-                commit: false,
-                coordinator_epoch: 0,
-                version: 2,
-            },
-            0,
-            0,
-        )
-        .unwrap()
-        .unwrap();
+    first.append_marker(&marker_of(8, 1, false, 2), 0, 0).unwrap().unwrap();
     let mut replicated = idempotent(9, 0, 0, 1).to_vec();
     replicated[..8].copy_from_slice(&second.log_end_offset().to_be_bytes());
     second.append_follower(replicated.into()).unwrap();
@@ -150,19 +135,7 @@ fn producer_ids_without_an_owner_lock_no_principal_out() {
                     [&other.log_end_offset().to_be_bytes()[..], &idempotent(id, 0, 0, 1)[8..]].concat();
                 other.append_follower(batch.into()).unwrap();
             } else {
-                other
-                    .append_marker(
-                        &TransactionMarker {
-                            producer_id: id,
-                            producer_epoch: 0,
-                            commit: false,
-                            coordinator_epoch: 0,
-                            version: 1,
-                        },
-                        0,
-                        RealClock.wall_ms(),
-                    )
-                    .unwrap();
+                other.append_marker(&marker_of(id, 0, false, 1), 0, RealClock.wall_ms()).unwrap();
             }
         }
         if restarts {

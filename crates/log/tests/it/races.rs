@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_log::{BatchOrigin, LogManager, PartitionOptions, ReadError, StorageState, TransactionMarker};
+use chronik_log::{BatchOrigin, LogManager, PartitionOptions, ReadError, StorageState};
 use chronik_simulated_disk::{Crash, SimulatedDisk};
 
 use crate::common::*;
@@ -44,19 +44,7 @@ fn aborted_records_are_not_read_as_committed_while_they_are_deleted() {
     let guard = log.begin_verification(7, 0, 0, 2);
     // Large enough for a direct write, so that the read goes to the segment.
     log.append_transactional(transactional(7, 0, 0, 500), 0, 0, guard).unwrap();
-    log.append_marker(
-        &TransactionMarker {
-            producer_id: 7,
-            producer_epoch: 1,
-            commit: false,
-            coordinator_epoch: 0,
-            version: 2,
-        },
-        0,
-        0,
-    )
-    .unwrap()
-    .unwrap();
+    log.append_marker(&marker_of(7, 1, false, 2), 0, 0).unwrap().unwrap();
     log.append_leader(batch(1, 10, 0), 0, 0).unwrap();
     manager.kick();
     assert!(listener.wait(key(0), |reported| reported.written == 502));

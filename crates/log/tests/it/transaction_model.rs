@@ -16,7 +16,7 @@ use chronik_base::{Capacity, ErrorCode};
 use chronik_log::disk::Disk;
 use chronik_log::{
     BatchOrigin, CleanupPolicy, LogAppendInfo, LogManager, LogOptions, PartitionLog, PartitionOptions,
-    ProducerInfo, TransactionMarker,
+    ProducerInfo,
 };
 use chronik_records::{Batch, BatchBuilder, BatchOptions, EndTransaction};
 use chronik_simulated_disk::{Crash, SimulatedDisk};
@@ -371,19 +371,8 @@ impl History {
         }
         let epoch = *epoch;
         let log = self.leader();
-        let marked = log
-            .append_marker(
-                &TransactionMarker {
-                    producer_id: producer,
-                    producer_epoch: epoch,
-                    commit,
-                    coordinator_epoch: 0,
-                    version,
-                },
-                self.epoch,
-                self.now_ms,
-            )
-            .unwrap();
+        let marked =
+            log.append_marker(&marker_of(producer, epoch, commit, version), self.epoch, self.now_ms).unwrap();
         self.note_marker(marked.unwrap(), What::Marker { producer, epoch, commit });
     }
 
@@ -402,17 +391,8 @@ impl History {
             // It is indistinguishable from this transaction's marker.
             return;
         }
-        let again = self.leader().append_marker(
-            &TransactionMarker {
-                producer_id: id,
-                producer_epoch: epoch,
-                commit,
-                coordinator_epoch: 0,
-                version: version(id),
-            },
-            self.epoch,
-            self.now_ms,
-        );
+        let again =
+            self.leader().append_marker(&marker_of(id, epoch, commit, version(id)), self.epoch, self.now_ms);
         match again {
             Ok(None) => {}
             Ok(Some(again)) => {

@@ -52,11 +52,7 @@ fn end(
     epoch: i16,
     commit: bool,
 ) -> Result<Option<i64>, AppendError> {
-    let appended = log.append_marker(
-        &TransactionMarker { producer_id, producer_epoch: epoch, commit, coordinator_epoch: 0, version: 2 },
-        0,
-        1_000,
-    )?;
+    let appended = log.append_marker(&marker_of(producer_id, epoch, commit, 2), 0, 1_000)?;
     Ok(appended.map(|appended| appended.base_offset))
 }
 
@@ -104,19 +100,7 @@ fn a_transaction_begins_only_with_a_guard_that_no_marker_has_passed() {
         assert!(guard.is_some());
         assert_eq!(log.begin_verification(1, 0, 1, 2), guard, "one verification per transaction");
         // The coordinator verified the batch, and then ended the transaction.
-        log.append_marker(
-            &TransactionMarker {
-                producer_id: 1,
-                producer_epoch: 0,
-                commit: false,
-                coordinator_epoch: 0,
-                version: 1,
-            },
-            0,
-            1_000,
-        )
-        .unwrap()
-        .unwrap();
+        log.append_marker(&marker_of(1, 0, false, 1), 0, 1_000).unwrap().unwrap();
         assert_eq!(code(log.append_transactional(batch(), 0, 0, guard)), ErrorCode::NotEnoughReplicas);
         assert_eq!(end(log, 1, 1, false).unwrap(), Some(1));
         assert_eq!(code(log.append_transactional(batch(), 0, 0, guard)), ErrorCode::InvalidProducerEpoch);
@@ -209,18 +193,7 @@ fn a_batch_that_comes_again_does_not_stop_the_next_transaction() {
             log.append_transactional(transactional(1, 0, sequence, 1), 0, 1_000, guard).unwrap()
         };
         send(0, verify(0));
-        log.append_marker(
-            &TransactionMarker {
-                producer_id: 1,
-                producer_epoch: 0,
-                commit: true,
-                coordinator_epoch: 0,
-                version: 0,
-            },
-            0,
-            1_000,
-        )
-        .unwrap();
+        log.append_marker(&marker_of(1, 0, true, 0), 0, 1_000).unwrap();
         let guard = verify(1);
         assert_eq!(verify(0), guard);
         assert!(send(0, guard).duplicate);

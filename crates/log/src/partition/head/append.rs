@@ -173,24 +173,6 @@ fn append_produced(
     Ok(LogAppendInfo { log_append_time, ..LogAppendInfo::new(&header, log_start_offset) })
 }
 
-/// Rejects a client's batch if it would add a producer id while the node or the principal is at its limit.
-#[inline]
-fn check_producer_limit(
-    log: &PartitionLog,
-    state: &LogState,
-    header: &BatchHeader,
-    principal: PrincipalLookup<'_>,
-) -> Result<(), AppendError> {
-    let shared = &*log.shared;
-    shared.producer_id_limits.check(
-        &shared.counters,
-        &*shared.clock,
-        &state.head.producers,
-        header,
-        principal,
-    )
-}
-
 fn append_replicated(
     log: &Arc<PartitionLog>,
     batches: Bytes,
@@ -230,54 +212,6 @@ fn append_replicated(
         appended = Some(LogAppendInfo { base_offset, ..LogAppendInfo::new(&header, log.log_start_offset()) });
     }
     appended.ok_or(AppendError::Empty)
-}
-
-/// Assigns a batch its location, enqueues it, and advances the log end. For `is_history`, see
-/// [`BatchOrigin::Leader`].
-fn push(
-    log: &Arc<PartitionLog>,
-    state: &mut LogState,
-    header: &BatchHeader,
-    bytes: &Bytes,
-    now_ms: i64,
-    is_history: bool,
-) -> Result<(), AppendError> {
-    state.head.check_not_truncating()?;
-    let size = bytes.len() as u64;
-    if size != header.total_size() as u64 {
-        return Err(AppendError::Length { stated: header.total_size(), found: bytes.len() });
-    }
-    invariant(header.base_offset >= state.head.end(), "an append begins at or after the log end offset");
-    let location = state.head.location(header, size, now_ms, &state.options);
-    let backlog = || {
-        let offsets = u64::try_from(header.base_offset.saturating_sub(log.flushed_offset())).unwrap_or(0);
-        AppendBacklog {
-            // Estimated from this batch's bytes per offset.
-            unflushed: offsets.saturating_mul(size)
-                / (u64::from(header.last_offset_delta.unsigned_abs()) + 1),
-            unwritten: log.shared.queue.bytes(),
-            expects_fsync: log.expects_fsync(),
-        }
-    };
-    // Recovery reads the contents of control batches from the journal.
-    let way = if header.attributes.is_control() && bytes.len() < MAX_PAYLOAD / 2 {
-        WritePath::Journal
-    } else if is_history {
-        WritePath::Copied
-    } else if log.shared.policy.is_direct(size, backlog, &mut state.journal.load) {
-        WritePath::Direct
-    } else {
-        WritePath::Journal
-    };
-    log.queue(state, &QueueItem::Batch { header, bytes, location, way })?;
-    state.advance(header, bytes, location, now_ms);
-    if header.attributes.is_transactional() || header.attributes.is_control() {
-        log.publish_unstable(state);
-    } else if header.has_producer_id() {
-        log.count_producers(state);
-    }
-    log.offsets.on_append(state.head.end(), size);
-    Ok(())
 }
 
 fn append_mirrored(
@@ -377,4 +311,70 @@ pub(crate) fn append_marker(
     let header = BatchHeader::parse(&batch)?.with_position(state.head.end(), leader_epoch);
     push(log, &mut state, &header, &batch, now_ms, false)?;
     Ok(Some(LogAppendInfo { log_append_time, ..LogAppendInfo::new(&header, log.log_start_offset()) }))
+}
+
+/// Rejects a client's batch if it would add a producer id while the node or the principal is at its limit.
+#[inline]
+fn check_producer_limit(
+    log: &PartitionLog,
+    state: &LogState,
+    header: &BatchHeader,
+    principal: PrincipalLookup<'_>,
+) -> Result<(), AppendError> {
+    let shared = &*log.shared;
+    shared.producer_id_limits.check(
+        &shared.counters,
+        &*shared.clock,
+        &state.head.producers,
+        header,
+        principal,
+    )
+}
+
+/// Assigns a batch its location, enqueues it, and advances the log end. For `is_history`, see
+/// [`BatchOrigin::Leader`].
+fn push(
+    log: &Arc<PartitionLog>,
+    state: &mut LogState,
+    header: &BatchHeader,
+    bytes: &Bytes,
+    now_ms: i64,
+    is_history: bool,
+) -> Result<(), AppendError> {
+    state.head.check_not_truncating()?;
+    let size = bytes.len() as u64;
+    if size != header.total_size() as u64 {
+        return Err(AppendError::Length { stated: header.total_size(), found: bytes.len() });
+    }
+    invariant(header.base_offset >= state.head.end(), "an append begins at or after the log end offset");
+    let location = state.head.location(header, size, now_ms, &state.options);
+    let backlog = || {
+        let offsets = u64::try_from(header.base_offset.saturating_sub(log.flushed_offset())).unwrap_or(0);
+        AppendBacklog {
+            // Estimated from this batch's bytes per offset.
+            unflushed: offsets.saturating_mul(size)
+                / (u64::from(header.last_offset_delta.unsigned_abs()) + 1),
+            unwritten: log.shared.queue.bytes(),
+            expects_fsync: log.expects_fsync(),
+        }
+    };
+    // Recovery reads the contents of control batches from the journal.
+    let way = if header.attributes.is_control() && bytes.len() < MAX_PAYLOAD / 2 {
+        WritePath::Journal
+    } else if is_history {
+        WritePath::Copied
+    } else if log.shared.policy.is_direct(size, backlog, &mut state.journal.load) {
+        WritePath::Direct
+    } else {
+        WritePath::Journal
+    };
+    log.queue(state, &QueueItem::Batch { header, bytes, location, way })?;
+    state.advance(header, bytes, location, now_ms);
+    if header.attributes.is_transactional() || header.attributes.is_control() {
+        log.publish_unstable(state);
+    } else if header.has_producer_id() {
+        log.count_producers(state);
+    }
+    log.offsets.on_append(state.head.end(), size);
+    Ok(())
 }

@@ -19,7 +19,7 @@ use chronik_log::disk::Disk;
 use chronik_log::{
     AppendError, BatchOrigin, CleanerOptions, DataDir, FlushHeuristic, LogAppendInfo, LogError, LogListener,
     LogManager, LogOptions, LogProgress, PartitionKey, PartitionLog, PartitionOptions, ProducedBatch,
-    ReadError, RecoverySummary, VerificationGuard,
+    ReadError, RecoverySummary, TransactionMarker, VerificationGuard,
 };
 use chronik_records::{Batch, BatchBuilder, BatchOptions};
 use chronik_simulated_disk::SimulatedDisk;
@@ -296,6 +296,11 @@ pub fn try_read_all(log: &PartitionLog, max: usize) -> Result<Vec<Bytes>, ReadEr
 
 pub fn topic(options: PartitionOptions) -> Arc<PartitionOptions> {
     Arc::new(options)
+}
+
+/// Returns a marker of the first coordinator.
+pub fn marker_of(producer_id: i64, producer_epoch: i16, commit: bool, version: i16) -> TransactionMarker {
+    TransactionMarker { producer_id, producer_epoch, commit, coordinator_epoch: 0, version }
 }
 
 type Appended = Result<LogAppendInfo, AppendError>;
