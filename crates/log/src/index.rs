@@ -235,20 +235,20 @@ impl IndexCursor {
     }
 }
 
-/// Rebuilds the index for the first `size` bytes of a segment whose batches are below offset `end`. Returns the index
+/// Rebuilds the index for these `bytes` of a segment whose batches are below offset `end`. Returns the index
 /// bytes and the cursor. `sealed` adds the final entry.
 pub(crate) fn rebuild(
     log: &dyn DiskFile,
     base: i64,
     end: i64,
-    size: u64,
+    bytes: std::ops::Range<u64>,
     interval: u64,
     sealed: bool,
 ) -> Result<(Vec<u8>, IndexCursor), ScanFault> {
     let mut cursor = IndexCursor::default();
     let mut out = Vec::new();
     let mut next_offset = base;
-    let mut scanner = Scanner::new(log, 0, size);
+    let mut scanner = Scanner::new(log, bytes.start, bytes.end);
     while let Some((position, header)) = scanner.next_header()? {
         if header.base_offset < next_offset {
             let what =
@@ -262,11 +262,13 @@ pub(crate) fn rebuild(
             );
             return Err(ScanFault::Bad { position, what });
         }
+        // The first batch after skipped bytes gets an entry, so that no lookup starts in those.
+        let interval = if position > 0 && position == bytes.start { 0 } else { interval };
         cursor.batch(base, header.base_offset, position, header.max_timestamp, interval, &mut out);
         next_offset = header.next_offset();
     }
     if sealed {
-        cursor.seal(base, next_offset, size, &mut out);
+        cursor.seal(base, next_offset, bytes.end, &mut out);
     }
     Ok((out, cursor))
 }

@@ -76,15 +76,17 @@ fn rebuild_index(log: &PartitionLog, base: i64) -> Result<(), LogError> {
 /// Like `rebuild_index`, for a caller that holds the I/O lock.
 fn rebuild_index_locked(log: &PartitionLog, base: i64) -> Result<(), LogError> {
     let path = log.segment_path(base);
-    let (segment, interval) = {
+    let (segment, begin, interval) = {
         let state = log.lock();
         let Some(segment) = state.segments.find(base) else { return Ok(()) };
-        (segment, state.options.index_interval_bytes)
+        let begin = state.integrity.end_of_deleted_damage(base, log.log_start_offset());
+        (segment, begin.min(segment.size), state.options.index_interval_bytes)
     };
     tracing::warn!(path = %path.display(), "rebuilding segment index");
     let file = segment_file(log, base, OpenMode::Read).map_err(LogError::io("open", &path))?;
-    let (bytes, cursor) = index::rebuild(&*file, base, segment.end, segment.size, interval, segment.sealed)
-        .map_err(|fault| fault.into_error(&path))?;
+    let (bytes, cursor) =
+        index::rebuild(&*file, base, segment.end, begin..segment.size, interval, segment.sealed)
+            .map_err(|fault| fault.into_error(&path))?;
     let index_path = log.dir().join(index_name(base));
     let written = index_file(log, base, OpenMode::Create)
         .and_then(|file| index::write(&*file, &bytes))
@@ -144,4 +146,35 @@ pub(crate) fn max_timestamp_of(log: &PartitionLog, segment: &StoredSegment) -> R
     let largest = last.map_or(-1, |e| e.max_timestamp_before);
     log.lock().segments.note_max_timestamp(segment.base, largest);
     Ok(largest)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::FileExt;
+
+    use super::super::files::remove_index;
+    use super::super::spill::roll_segment;
+    use crate::manager::tests::{a_log, append};
+    use crate::partition::DamagedRange;
+
+    /// Nothing reports or repairs such damage, so it must not affect the remaining records.
+    #[test]
+    fn an_index_is_rebuilt_past_damage_in_deleted_records() {
+        let (_folder, manager, log) = a_log();
+        (0..3).for_each(|_| append(&log, 100));
+        manager.checkpoint().unwrap();
+        assert!(roll_segment(&log).unwrap());
+        log.evict(i64::MAX);
+        log.delete_records(1).unwrap();
+        let (path, size) = (log.segment_path(0), log.size() / 3);
+        let file = std::fs::File::options().write(true).open(&path).unwrap();
+        file.write_all_at(&vec![0; size as usize], 0).unwrap();
+        remove_index(&log, 0).unwrap();
+        let range = DamagedRange { path, first_offset: 0, next_offset: 1, segment: 0, bytes: 0..size };
+        log.lock().integrity.record_scan(0, &[range], false);
+
+        assert_eq!(log.read(1, usize::MAX >> 1, 3, true).unwrap().next_offset, 3);
+        assert_eq!(log.offset_for_timestamp(0).unwrap().unwrap().offset, 1);
+        assert_eq!(log.first_offset().unwrap(), 1);
+    }
 }

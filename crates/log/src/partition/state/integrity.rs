@@ -171,6 +171,13 @@ impl LogIntegrity {
         self.ranges.iter().filter(move |range| range.next_offset > log_start)
     }
 
+    /// Returns the position in a segment after its last corrupt range below `log_start`, or 0. Such a range is never
+    /// repaired.
+    pub(crate) fn end_of_deleted_damage(&self, segment: i64, log_start: i64) -> u64 {
+        let is_deleted = |range: &&DamagedRange| range.segment == segment && range.next_offset <= log_start;
+        self.ranges.iter().rfind(is_deleted).map_or(0, |range| range.bytes.end)
+    }
+
     /// Replaces a segment's corrupt ranges with those that a scan has `found`. A log's first ones count as repairable if
     /// it `is_replicated`.
     pub(crate) fn record_scan(&mut self, segment: i64, found: &[DamagedRange], is_replicated: bool) {
