@@ -1,4 +1,5 @@
-//! The segments of a log, as far as they are known in memory. They change only under the log's I/O lock.
+//! The segments of a log, as far as they are known in memory. Their list and sizes change only under the log's I/O lock,
+//! or during recovery.
 
 use std::collections::BTreeSet;
 
