@@ -5,7 +5,9 @@ Load it with `pytest -p chronik_pytest`; a test that takes the argument `bootstr
 
 import json
 import os
+import socket
 import subprocess
+import sys
 import time
 import uuid
 
@@ -65,6 +67,18 @@ def name(request):
     """A name for this test's topics and groups that no other run has used."""
     test = request.node.name.removeprefix("test_").split("[")[0]
     return f"{test}-{uuid.uuid4().hex[:8]}"
+
+
+def reserve_address(stack):
+    """Returns a free address. Until `stack` closes, the kernel assigns its port to no other process."""
+    holder = stack.enter_context(socket.socket())
+    holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    holder.bind(("127.0.0.1", 0))
+    address = f"127.0.0.1:{holder.getsockname()[1]}"
+    if sys.platform != "linux":
+        # Only Linux lets a server listen on a port that another socket has bound.
+        holder.close()
+    return address
 
 
 def cpu_seconds():

@@ -8,7 +8,7 @@ import urllib.parse
 import urllib.request
 
 import pytest
-from object_stores import reserve_address
+from chronik_pytest import reserve_address
 from tiered_cluster import TieredCluster, eventually
 
 pytest_plugins = ["tiered_fixtures"]

@@ -11,21 +11,9 @@ import uuid
 import botocore.config
 import botocore.session
 import pytest
-from chronik_pytest import until
+from chronik_pytest import reserve_address, until
 
 ACCESS_KEY, SECRET_KEY, REGION = "dummy-access-key", "dummy-secret-key", "us-east-1"
-
-
-def reserve_address(stack):
-    """Returns a free address. Until `stack` closes, the kernel assigns its port to no other process."""
-    holder = stack.enter_context(socket.socket())
-    holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-    holder.bind(("127.0.0.1", 0))
-    address = f"127.0.0.1:{holder.getsockname()[1]}"
-    if sys.platform != "linux":
-        # Only Linux lets a server listen on a port that another socket has bound.
-        holder.close()
-    return address
 
 
 def http_get(address, path):

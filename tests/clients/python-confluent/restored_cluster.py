@@ -7,10 +7,9 @@ import subprocess
 import urllib.request
 
 import pytest
-from chronik_pytest import until
+from chronik_pytest import reserve_address, until
 from confluent_kafka import OFFSET_BEGINNING, ConsumerGroupTopicPartitions, KafkaError, TopicPartition
 from conftest import Client, done
-from object_stores import reserve_address
 
 TIERED = {"remote_storage_enable": "true", "retention_ms": -1}
 FLAGS = ["--remote-segment-bytes=2048", "--log-retention-check-interval-ms=100", "--checkpoint-interval-ms=100"]

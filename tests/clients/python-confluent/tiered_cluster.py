@@ -10,11 +10,11 @@ import time
 from collections import namedtuple
 
 import pytest
-from chronik_pytest import until
+from chronik_pytest import reserve_address, until
 from confluent_kafka import KafkaError, KafkaException, TopicCollection, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic, OffsetSpec
 from conftest import Client, done
-from object_stores import http_get, reserve_address, responds
+from object_stores import http_get, responds
 
 # Records stay local after their upload.
 UPLOADED = {"remote_storage_enable": "true", "retention_ms": -1}

@@ -4,7 +4,6 @@ import contextlib
 import json
 import os
 import signal
-import socket
 import ssl
 import subprocess
 import time
@@ -13,14 +12,10 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
+from chronik_pytest import reserve_address
 
 BROKER = os.environ["BROKER"]
 HOME = Path(os.environ["KEYCLOAK_HOME"])
-
-
-def free_port():
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        return server.getsockname()[1]
 
 
 def realm(origin):
@@ -92,9 +87,12 @@ def running(command, log, url, tls):
 
 
 @pytest.fixture(scope="session")
-def site(tmp_path_factory):
+def site(tmp_path_factory, request):
     """Everyone may read the topics `orders` and `salaries`, but the group `interns` is denied the latter."""
-    folder, port, address = tmp_path_factory.mktemp("site"), free_port(), f"127.0.0.1:{free_port()}"
+    # Keycloak binds further ports of the kernel's choice before the node starts.
+    ports = contextlib.ExitStack()
+    request.addfinalizer(ports.close)
+    folder, port, address = tmp_path_factory.mktemp("site"), reserve_address(ports).split(":")[1], reserve_address(ports)
     issuer, origin, ca = f"https://127.0.0.1:{port}/realms/main", f"http://{address}", folder / "ca.pem"
     subprocess.run([BROKER, "tls", "dev", "--out", folder], check=True)
     tls = ssl.create_default_context(cafile=ca)
