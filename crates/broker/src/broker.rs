@@ -41,22 +41,22 @@ use chronik_store::ObjectStore;
 use chronik_tiering::{RemoteStorage, TieredStore, TieringContext};
 
 use crate::administration::{Administration, UserGroupAdmin};
+use crate::api;
 use crate::audit_topic::{AuditTopic, AuditWriter};
 use crate::balancer::{Balancer, BalancerParts};
 use crate::client_metrics::ClientMetrics;
 use crate::cluster::{Cluster, ClusterOptions};
+use crate::connection::KafkaConnection;
 use crate::dead_letters::DeadLetterAdapter;
 use crate::fetches::Fetches;
 use crate::links::LinkAdapter;
 use crate::on_behalf::OnBehalf;
-use crate::outcome::Outcome;
 use crate::parts::Parts;
 use crate::peer_handler::BrokerPeerHandler;
 use crate::requests::{Requests, TraceSink};
 use crate::shared_topic::SharedTopic;
 use crate::status::StatusReporter;
 use crate::tiering::TieringAdapter;
-use crate::{api, dispatch};
 
 /// A node's broker, shared by all of its connections.
 pub struct Broker {
@@ -314,10 +314,9 @@ impl Broker {
         })
     }
 
-    /// Handles one frame, without its length prefix. Everything that determines request order happens before this
-    /// returns, or before an [`Outcome::Deferred`] completes. Any waiting is in the outcome.
-    pub fn handle(&self, connection: &Arc<ConnectionContext>, frame: Bytes) -> Outcome {
-        dispatch::dispatch(&self.parts, connection, frame)
+    /// Returns the way in for the requests of a client.
+    pub fn connect(&self, client: Arc<ConnectionContext>) -> Arc<KafkaConnection> {
+        KafkaConnection::new(self.parts.clone(), client)
     }
 
     /// Admits a new connection from an address.

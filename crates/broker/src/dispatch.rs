@@ -7,13 +7,13 @@ use bytes::Bytes;
 use chronik_base::ErrorCode;
 use chronik_protocol::messages::api_versions::ApiVersionsResponse;
 use chronik_protocol::{ApiKey, Reader, RequestHeader, Str};
-use chronik_security::access::{CloseReason, ConnectionContext, RequestContext};
+use chronik_security::access::{CloseReason, RequestContext};
 use tokio::time::Instant;
 
 use crate::api::{self, SupportedApi, joining};
 use crate::call::{Call, Responder};
+use crate::connection::KafkaConnection;
 use crate::outcome::Outcome;
-use crate::parts::Parts;
 use crate::requests::waits_by_design;
 
 /// Returns whether a frame is the first token of a Kerberos context (RFC 2743, 3.1): a tag that no API key starts
@@ -23,9 +23,18 @@ fn is_kerberos_token(frame: &[u8]) -> bool {
     frame.first() == Some(&0x60) && frame.windows(OID.len()).take(7).any(|bytes| bytes == OID)
 }
 
-pub(crate) fn dispatch(parts: &Arc<Parts>, connection: &Arc<ConnectionContext>, frame: Bytes) -> Outcome {
-    if connection.expects_bare_message() {
-        return api::bare_message(parts, connection, frame);
+impl KafkaConnection {
+    /// Handles one frame, without its length prefix. Everything that determines request order happens before this
+    /// returns, or before an [`Outcome::Deferred`] completes. Any waiting is in the outcome.
+    pub fn handle(self: &Arc<Self>, frame: Bytes) -> Outcome {
+        dispatch(self, frame)
+    }
+}
+
+fn dispatch(connection: &Arc<KafkaConnection>, frame: Bytes) -> Outcome {
+    let KafkaConnection { parts, context } = &**connection;
+    if context.expects_bare_message() {
+        return api::bare_message(parts, context, frame);
     }
     if is_kerberos_token(&frame) {
         let detail = "the client sent a GSSAPI token without a SaslHandshake request, which Kafka 4 also rejects: \
@@ -71,7 +80,7 @@ pub(crate) fn dispatch(parts: &Arc<Parts>, connection: &Arc<ConnectionContext>, 
         reader.allow_long_texts();
     }
     parts.requests.received(key);
-    let requester = match parts.access.admit(connection, key) {
+    let requester = match parts.access.admit(context, key) {
         Ok(requester) => requester,
         Err(reason) => return Outcome::Close(reason),
     };
@@ -79,10 +88,11 @@ pub(crate) fn dispatch(parts: &Arc<Parts>, connection: &Arc<ConnectionContext>, 
     let request =
         AdmittedRequest { served, responder, client_id: header.client_id, began, request_bytes, reader };
     if catch_up.is_none() && !joining::must_wait(&parts.metadata, key) {
-        return handle(parts, requester, request);
+        return handle(connection, requester, request);
     }
-    let (parts, requester) = (parts.clone(), requester.later());
+    let (connection, requester) = (connection.clone(), requester.later());
     Outcome::Deferred(Box::pin(async move {
+        let parts = &connection.parts;
         if let Err(reason) = joining::wait(&parts.metadata, key).await {
             return Outcome::Close(reason);
         }
@@ -90,7 +100,7 @@ pub(crate) fn dispatch(parts: &Arc<Parts>, connection: &Arc<ConnectionContext>, 
             // A node that cannot catch up decides with the metadata that it has.
             let _ = tokio::time::timeout(limit, parts.administration.catch_up()).await;
         }
-        handle(&parts, requester.now(), request)
+        handle(&connection, requester.now(), request)
     }))
 }
 
@@ -104,7 +114,12 @@ struct AdmittedRequest {
     reader: Reader,
 }
 
-fn handle(parts: &Parts, requester: RequestContext<'_>, request: AdmittedRequest) -> Outcome {
+fn handle(
+    connection: &Arc<KafkaConnection>,
+    requester: RequestContext<'_>,
+    request: AdmittedRequest,
+) -> Outcome {
+    let parts = &connection.parts;
     let AdmittedRequest { served, responder, client_id, began, request_bytes, mut reader } = request;
     let mut call = Call {
         requester,
@@ -115,9 +130,9 @@ fn handle(parts: &Parts, requester: RequestContext<'_>, request: AdmittedRequest
         is_limited: parts.quotas.are_any(),
         wait_ms: Cell::new(0),
     };
-    match (served.handler)(parts, &mut call, &mut reader) {
+    match (served.handler)(connection, &mut call, &mut reader) {
         Ok(outcome) => {
-            let outcome = timed(parts, &call, outcome);
+            let outcome = timed(connection, &call, outcome);
             if call.is_limited { call.throttle(&parts.quotas, request_bytes, outcome) } else { outcome }
         }
         Err(error) => close(
@@ -128,31 +143,31 @@ fn handle(parts: &Parts, requester: RequestContext<'_>, request: AdmittedRequest
 }
 
 /// Records the request's latency.
-fn timed(parts: &Parts, call: &Call<'_>, outcome: Outcome) -> Outcome {
+fn timed(connection: &Arc<KafkaConnection>, call: &Call<'_>, outcome: Outcome) -> Outcome {
     let (responder, began) = (call.responder, call.began);
     match outcome {
         Outcome::Pending(work) if responder.key != ApiKey::Produce => {
-            let (requests, connection) = (parts.requests.clone(), call.requester.connection().clone());
+            let connection = connection.clone();
             Outcome::Pending(Box::pin(async move {
                 let response = work.await;
                 if waits_by_design(responder.key) {
-                    requests.record_long_poll(responder, began);
+                    connection.parts.requests.record_long_poll(responder, began);
                 } else {
-                    requests.record_response(responder, began, &connection);
+                    connection.parts.requests.record_response(responder, began, &connection.context);
                 }
                 response
             }))
         }
         Outcome::Deferred(work) if responder.key != ApiKey::Produce => {
-            let (requests, connection) = (parts.requests.clone(), call.requester.connection().clone());
+            let connection = connection.clone();
             Outcome::Deferred(Box::pin(async move {
                 let outcome = work.await;
-                requests.record_response(responder, began, &connection);
+                connection.parts.requests.record_response(responder, began, &connection.context);
                 outcome
             }))
         }
         Outcome::Ready(_) | Outcome::NoResponse => {
-            parts.requests.record_response(responder, began, call.requester.connection());
+            connection.parts.requests.record_response(responder, began, &connection.context);
             outcome
         }
         // Waiting produce requests record their own latency. A request that closes its connection has no response.

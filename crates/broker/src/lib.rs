@@ -1,6 +1,6 @@
 //! The broker: handles Kafka protocol requests and drives the state machines behind them.
 //!
-//! A request enters through [`Broker::handle`], is looked up in the API table (`api/`), and goes to the handler file
+//! A request enters through [`KafkaConnection::handle`], is looked up in the API table (`api/`), and goes to the handler file
 //! with its key. Handlers fix the request order before they return, or block the connection until they can. Any further
 //! waiting is a future.
 //!
@@ -15,6 +15,7 @@ mod broker;
 mod call;
 mod client_metrics;
 mod cluster;
+mod connection;
 mod dead_letters;
 mod dispatch;
 mod fetches;
@@ -50,6 +51,7 @@ pub use chronik_security::access::{
 };
 pub use chronik_security::audit::HttpChange;
 pub use chronik_tiering::{RemoteStorage, mark_recovered};
+pub use connection::KafkaConnection;
 pub use on_behalf::OnBehalf;
 pub use outcome::{Outcome, Response};
 pub use peer_handler::{BrokerPeerHandler, ExternalCallHandler};

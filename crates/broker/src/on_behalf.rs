@@ -18,7 +18,7 @@ use chronik_protocol::ApiKey;
 use chronik_security::access::{AdmittedClient, ConnectionContext};
 use chronik_security::audit::AuditOrigin;
 
-use crate::dispatch::dispatch;
+use crate::connection::KafkaConnection;
 use crate::outcome::{Outcome, Response};
 use crate::parts::Parts;
 
@@ -205,7 +205,7 @@ async fn execute(
     while parts.replicas.storage().pressured() {
         parts.replicas.storage().pressure_relieved().await;
     }
-    let mut outcome = dispatch(&parts, &connection, request);
+    let mut outcome = KafkaConnection::new(parts.clone(), connection).handle(request);
     // Write the pending appends first, since the wait may be for their response.
     parts.replicas.storage().write();
     while let Outcome::Deferred(work) = outcome {

@@ -6,7 +6,7 @@ use std::pin::Pin;
 use chronik_base::Chunk;
 use chronik_security::access::CloseReason;
 
-/// The result of [`crate::Broker::handle`] for one frame.
+/// The result of [`crate::KafkaConnection::handle`] for one frame.
 pub enum Outcome {
     /// The response is ready.
     Ready(Response),

@@ -1,7 +1,7 @@
 //! The node: its listeners, the real clock, disk and network, startup and shutdown.
 //!
 //! [`Node::start`] starts a node. [`Connection`] is the hot path: from a socket's bytes to
-//! [`chronik_broker::Broker::handle`] and back, in one task per connection. [`RequestMemory`] limits the memory for
+//! [`chronik_broker::KafkaConnection::handle`] and back, in one task per connection. [`RequestMemory`] limits the memory for
 //! requests across all connections. The connection registry limits the number of connections, and closes idle ones.
 //! The HTTP routes and the services behind them are supplied through [`ConfigureServices`].
 

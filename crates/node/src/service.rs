@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 
 use bytes::Bytes;
-use chronik_broker::{Broker, CloseReason, ConnectionContext, Outcome};
+use chronik_broker::{Broker, CloseReason, ConnectionContext, KafkaConnection, Outcome};
 use tokio::sync::Semaphore;
 
 use crate::owner::ConnectionOwner;
@@ -51,6 +51,7 @@ const PRODUCE: [u8; 2] = [0, 0];
 /// The broker, as used by one connection.
 pub struct BrokerService {
     broker: Arc<Broker>,
+    connection: Arc<KafkaConnection>,
     context: Arc<ConnectionContext>,
     registered: Arc<RegisteredConnection>,
     large_requests: Arc<Semaphore>,
@@ -67,19 +68,20 @@ impl BrokerService {
         registered: Arc<RegisteredConnection>,
         large_requests: Arc<Semaphore>,
     ) -> Self {
-        Self { broker, context, registered, large_requests, relief: None }
+        let connection = broker.connect(context.clone());
+        Self { broker, connection, context, registered, large_requests, relief: None }
     }
 
     /// Handles a request on a blocking thread, so that the workers go on serving other connections.
     #[cold]
     fn handle_large(&self, frame: Bytes) -> Outcome {
-        let (broker, context, permits) =
-            (self.broker.clone(), self.context.clone(), self.large_requests.clone());
+        let (broker, connection, permits) =
+            (self.broker.clone(), self.connection.clone(), self.large_requests.clone());
         Outcome::Deferred(Box::pin(async move {
             let permit = permits.acquire_owned().await;
             let handled = chronik_tasks::spawn_blocking(move || {
                 let _permit = permit;
-                let outcome = broker.handle(&context, frame);
+                let outcome = connection.handle(frame);
                 broker.end_of_read();
                 // Many handlers build their response when they are first polled.
                 let mut cx = Context::from_waker(Waker::noop());
@@ -103,7 +105,7 @@ impl Service for BrokerService {
         if frame.len() >= LARGE_REQUEST_BYTES && !frame.starts_with(&PRODUCE) && self.serves_client() {
             return self.handle_large(frame);
         }
-        self.broker.handle(&self.context, frame)
+        self.connection.handle(frame)
     }
 
     fn serves_client(&self) -> bool {

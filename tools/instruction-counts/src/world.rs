@@ -5,7 +5,7 @@ use anyhow::{Context, Result};
 use broker::TestBroker;
 use bytes::Bytes;
 use chronik_base::Uuid;
-use chronik_broker::{ConnectionContext, Outcome};
+use chronik_broker::{ConnectionContext, KafkaConnection, Outcome};
 use chronik_protocol::messages::create_topics::{CreatableTopic, CreateTopicsRequest};
 use chronik_protocol::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use chronik_protocol::{Request, Str};
@@ -24,7 +24,7 @@ pub const PRODUCE_VERSION: i16 = 12;
 /// A running broker, and one connection to it.
 pub struct World {
     node: TestBroker,
-    connection: Arc<ConnectionContext>,
+    connection: Arc<KafkaConnection>,
     runtime: Runtime,
     directory: TempDir,
 }
@@ -46,8 +46,8 @@ impl World {
         // A checkpoint would move records out of memory, at a time that depends on the machine's speed.
         let settings = [("security", security), ("checkpoint.interval.ms", "3600000")];
         let node = runtime.block_on(TestBroker::start(directory.path(), &settings));
-        let connection =
-            Arc::new(ConnectionContext::new("127.0.0.1:50000".parse()?, "127.0.0.1:9092".parse()?));
+        let client = Arc::new(ConnectionContext::new("127.0.0.1:50000".parse()?, "127.0.0.1:9092".parse()?));
+        let connection = node.broker.connect(client);
         Ok(Self { node, connection, runtime, directory })
     }
 
@@ -58,7 +58,7 @@ impl World {
 
     /// Passes a frame to the broker, as a connection does.
     pub fn handle(&self, frame: &Bytes) -> Outcome {
-        self.node.broker.handle(&self.connection, frame.clone())
+        self.connection.handle(frame.clone())
     }
 
     /// Creates [`TOPIC`] and returns its id.

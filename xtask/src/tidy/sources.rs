@@ -162,7 +162,7 @@ impl Sources {
         let api_files = self.files.iter().filter(|file| {
             file.path
                 .strip_prefix("crates/broker/src/api/p")
-                .is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_digit()))
+                .is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_digit()) && !rest.contains('/'))
                 && !file.is_test
         });
         api_files

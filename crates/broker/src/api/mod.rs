@@ -97,6 +97,7 @@ mod transaction_requests;
 mod voters;
 
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use chronik_access::Operation;
 use chronik_base::ErrorCode;
@@ -104,21 +105,32 @@ use chronik_protocol::messages::api_versions::ApiVersion;
 use chronik_protocol::{ApiKey, Decode, DecodeError, Reader};
 
 use crate::call::Call;
+use crate::connection::KafkaConnection;
 use crate::outcome::Outcome;
-use crate::parts::Parts;
 
 pub(crate) use p36_sasl_authenticate::bare_message;
 pub(crate) use stale_metadata::time_to_catch_up;
 
 /// Decodes the request body and calls its handler with the components that it uses. Everything that determines request
 /// order happens before this returns.
-pub(crate) type ApiHandler = fn(&Parts, &mut Call<'_>, &mut Reader) -> Result<Outcome, DecodeError>;
+pub(crate) type ApiHandler =
+    fn(&Arc<KafkaConnection>, &mut Call<'_>, &mut Reader) -> Result<Outcome, DecodeError>;
 
 /// One row of the table.
 pub(crate) struct SupportedApi {
     pub(crate) key: ApiKey,
     pub(crate) versions: RangeInclusive<i16>,
     pub(crate) handler: ApiHandler,
+}
+
+/// Expands a handler's argument: a component, or the `connection` for a hot path whose response waits.
+macro_rules! argument {
+    ($connection:ident, connection) => {
+        $connection
+    };
+    ($connection:ident, $part:ident) => {
+        &$connection.parts.$part
+    };
 }
 
 /// Expands a row's authorization rule:
@@ -147,16 +159,16 @@ macro_rules! check_access {
 /// - `recorded`: an administrative change, described by the file's `changes`, which gets any listed components.
 /// - `unrecorded`: a read, or a routine client write such as records or group membership.
 macro_rules! record_changes {
-    (unrecorded, $file:ident, $parts:ident, $call:ident, $request:ident, $outcome:expr) => {
+    (unrecorded, $file:ident, $connection:ident, $call:ident, $request:ident, $outcome:expr) => {
         $outcome
     };
-    (recorded $(($($part:ident),*))?, $file:ident, $parts:ident, $call:ident, $request:ident, $outcome:expr) => {{
-        let changes = $file::changes(&$request $($(, &$parts.$part)*)?);
+    (recorded $(($($part:ident),*))?, $file:ident, $connection:ident, $call:ident, $request:ident, $outcome:expr) => {{
+        let changes = $file::changes(&$request $($(, &$connection.parts.$part)*)?);
         if changes.is_some() {
             $call.requester = $call.requester.audited_from_response();
         }
         let outcome = $outcome;
-        recorded::record(&$parts.audit, $call, changes, outcome)
+        recorded::record(&$connection.parts.audit, $call, changes, outcome)
     }};
 }
 
@@ -169,11 +181,11 @@ macro_rules! serve {
         pub(crate) static TABLE: &[SupportedApi] = &[$(SupportedApi {
             key: ApiKey::$key,
             versions: $versions,
-            handler: |_parts, call, reader| {
+            handler: |_connection, call, reader| {
                 let request = Decode::decode(reader, call.version)?;
-                Ok(record_changes!($record $(($($of),*))?, $file, _parts, call, request, {
+                Ok(record_changes!($record $(($($of),*))?, $file, _connection, call, request, {
                     check_access!($need $($operation)?, $file, call, request, {
-                        $file::handle(call, request, $(&_parts.$part),*)
+                        $file::handle(call, request, $(argument!(_connection, $part)),*)
                     })
                 }))
             },
@@ -182,7 +194,7 @@ macro_rules! serve {
 }
 
 serve! {
-    Produce 3..=13, p00_produce(requests, replicas, cluster, transactions, schemas, links), each, unrecorded;
+    Produce 3..=13, p00_produce(connection), each, unrecorded;
     Fetch 4..=18, p01_fetch(fetches, quotas), each, unrecorded;
     ListOffsets 1..=11, p02_list_offsets(replicas), each, unrecorded;
     Metadata 0..=13, p03_metadata(cluster, administration, groups, transactions, quotas), each, unrecorded;

@@ -158,7 +158,7 @@ pub(super) fn current_leaders(
     let mut hints = LeaderHints::new(cluster.gone_nodes(&image));
     let is_informed = !cluster.is_isolated();
     if !is_informed {
-        connection.note_refused();
+        connection.note_stale_leadership();
     }
     let leaders = keys.iter().map(|key| {
         let topic = image.topic_by_id(&key.topic_id).filter(|_| is_informed).map(|topic| &**topic);

@@ -172,7 +172,7 @@ impl Cluster {
     /// Returns whether the client must learn the leader from another node. That is so if this node still considers
     /// itself the leader, but rejected the client's request because it may have been replaced.
     pub(crate) fn sends_away(&self, connection: &ConnectionContext) -> bool {
-        connection.was_refused() && self.is_isolated()
+        connection.met_stale_leadership() && self.is_isolated()
     }
 
     /// Returns the partitions that this node still leads in the given epochs. Fetches the latest metadata first if

@@ -366,7 +366,7 @@ impl Fetch {
             return Vec::new();
         }
         if self.shared.cluster.is_isolated() {
-            self.consumer.requester.now().connection().note_refused();
+            self.consumer.requester.now().connection().note_stale_leadership();
             return Vec::new();
         }
         if self.consumer.version < LEADERS_FROM {

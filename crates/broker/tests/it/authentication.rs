@@ -128,7 +128,7 @@ impl World {
     /// Returns why a Metadata request closes the connection, or `None` if it gets a response.
     fn closed(&self, by: &Arc<ConnectionContext>) -> Option<&'static str> {
         let frame = joined(&request_frame(12, 7, None, &MetadataRequest::default())).split_off(4);
-        match self.broker.broker.handle(by, frame) {
+        match self.broker.broker.connect(by.clone()).handle(frame) {
             Outcome::Close(reason) => Some(reason.kind),
             _ => None,
         }
@@ -232,7 +232,7 @@ async fn old_clients_send_bare_messages() {
     let handshake = SaslHandshakeRequest { mechanism: Str::from_static("PLAIN") };
     assert_eq!(world.broker.send_on(&client, 0, &handshake).await.error_code, 0);
     let message = Bytes::from_static(b"\0admin\0admin-secret");
-    let Outcome::Deferred(response) = world.broker.broker.handle(&client, message) else {
+    let Outcome::Deferred(response) = world.broker.broker.connect(client.clone()).handle(message) else {
         panic!("no response")
     };
     let Outcome::Ready(response) = response.await else { panic!("no response") };

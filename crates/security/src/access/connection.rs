@@ -1,6 +1,5 @@
 //! Per-connection state of the broker.
 
-use std::any::Any;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -42,11 +41,9 @@ pub struct ConnectionContext {
     /// Cached authorizations.
     pub(super) allowed: Mutex<AuthorizationCache>,
     software: OnceLock<ClientSoftware>,
-    was_refused: AtomicBool,
+    met_stale_leadership: AtomicBool,
     /// Set once the client has closed its end.
     closed: SetOnce<()>,
-    /// Type-erased node handles that deferred responses on this connection need.
-    kept: OnceLock<Box<dyn Any + Send + Sync>>,
 }
 
 /// The SASL session of an authenticated connection.
@@ -105,9 +102,8 @@ impl ConnectionContext {
             groups: Mutex::default(),
             allowed: Mutex::default(),
             software: OnceLock::new(),
-            was_refused: AtomicBool::new(false),
+            met_stale_leadership: AtomicBool::new(false),
             closed: SetOnce::new(),
-            kept: OnceLock::new(),
         }
     }
 
@@ -270,25 +266,14 @@ impl ConnectionContext {
     }
 
     /// Records that a request was rejected because this node may have lost leadership of the partition.
-    pub fn note_refused(&self) {
-        self.was_refused.store(true, Ordering::Relaxed);
+    pub fn note_stale_leadership(&self) {
+        self.met_stale_leadership.store(true, Ordering::Relaxed);
     }
 
     /// Returns whether a request was rejected for possibly stale leadership.
     #[inline]
-    pub fn was_refused(&self) -> bool {
-        self.was_refused.load(Ordering::Relaxed)
-    }
-
-    /// Stores the result of `make` for the lifetime of the connection, on the first call only. Responses that use it
-    /// need not clone shared handles, whose reference counts all connections would contend on.
-    pub fn keep<T: Any + Send + Sync>(&self, make: impl FnOnce() -> T) {
-        self.kept.get_or_init(|| Box::new(make()));
-    }
-
-    /// Returns the stored value.
-    pub fn kept<T: Any>(&self) -> Option<&T> {
-        self.kept.get()?.downcast_ref()
+    pub fn met_stale_leadership(&self) -> bool {
+        self.met_stale_leadership.load(Ordering::Relaxed)
     }
 
     /// Returns the client software, once the client has reported it.

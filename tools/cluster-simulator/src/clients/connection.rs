@@ -244,9 +244,10 @@ async fn serve(
     while broker.pressured() {
         broker.pressure_relieved().await;
     }
+    let connection = broker.connect(connection);
     let (mut outcomes, mut responses) = (Vec::new(), Vec::new());
     for frame in frames {
-        let mut outcome = broker.handle(&connection, frame);
+        let mut outcome = connection.handle(frame);
         while let Outcome::Deferred(next) = outcome {
             broker.end_of_read();
             outcome = next.await;

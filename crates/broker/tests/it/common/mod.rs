@@ -161,7 +161,7 @@ impl TestBroker {
         request: &R,
     ) -> Outcome {
         let frame = joined(&request_frame(version, 7, client_id.map(Str::from), request)).split_off(4);
-        self.broker.handle(connection, frame)
+        self.broker.connect(connection.clone()).handle(frame)
     }
 
     /// Shuts the broker down cleanly.
