@@ -3,6 +3,7 @@
 //!
 //! This crate does no I/O and does not depend on the wire format or the storage format.
 
+mod backoff;
 mod capacity;
 mod chunk;
 mod clock;
@@ -24,6 +25,7 @@ pub mod thread;
 mod transport;
 pub mod units;
 
+pub use backoff::Backoff;
 pub use capacity::Capacity;
 pub use chunk::{Chunk, FileRange};
 pub use clock::{Clock, ManualClock, Timestamp};

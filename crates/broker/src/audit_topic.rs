@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::random;
-use chronik_base::{CallError, ErrorCode, LogLimiter, NodeId, Transport};
+use chronik_base::{Backoff, CallError, ErrorCode, LogLimiter, NodeId, Transport};
 use chronik_context::assignment::automatic;
 use chronik_context::node_calls::APPEND_AUDIT;
 use chronik_context::{Metadata, Node, NodeSettings};
@@ -24,9 +24,8 @@ use tokio::task::JoinHandle;
 
 /// The timeout of one write.
 const WRITE_TIMEOUT_MS: i32 = 10_000;
-/// The initial backoff after a failed write. It doubles with each failure.
-const RETRY_MIN: Duration = Duration::from_millis(50);
-const RETRY_MAX: Duration = Duration::from_secs(5);
+/// The delays after failed writes.
+const BACKOFF: Backoff = Backoff::from_millis(50, 5_000);
 /// Failures are logged once the backoff exceeds this. A leader election takes less.
 const LOG_AFTER: Duration = Duration::from_secs(1);
 /// How long to wait for the nodes of a forming cluster, so that the topic gets its full replication factor.
@@ -73,22 +72,21 @@ impl AuditWriter {
 impl AuditTopic {
     async fn run(self, name: &str) {
         let Some(outbox) = self.audit.outbox() else { return };
-        let (line, mut wait, mut most) = (LogLimiter::default(), RETRY_MIN, usize::MAX);
+        let (line, mut backoff, mut most) = (LogLimiter::default(), BACKOFF, usize::MAX);
         while let Some(mut records) = outbox.next(|| self.node.now_ms()).await {
             records.truncate(most);
             match self.write(name, &records).await {
                 Ok(()) => {
                     outbox.on_written(records.len());
-                    (wait, most) = (RETRY_MIN, usize::MAX);
+                    (backoff, most) = (BACKOFF, usize::MAX);
                 }
                 Err(problem) => {
                     // The batch may exceed the topic's max.message.bytes.
                     most = (records.len() / 2).max(1);
-                    if wait > LOG_AFTER && line.allow(self.node.now_ms()).is_some() {
+                    if backoff.delay() > LOG_AFTER && line.allow(self.node.now_ms()).is_some() {
                         tracing::warn!(topic = name, error = %problem, "failed to write to audit.topic; retrying");
                     }
-                    tokio::time::sleep(wait).await;
-                    wait = (wait * 2).min(RETRY_MAX);
+                    tokio::time::sleep(backoff.on_failure()).await;
                 }
             }
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_base::sync::Mutex;
-use chronik_base::{ErrorCode, KafkaApi, NodeId, TopicId};
+use chronik_base::{Backoff, ErrorCode, KafkaApi, NodeId, TopicId};
 use chronik_protocol::messages::find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
 use chronik_protocol::messages::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
 use chronik_protocol::{Request, Str};
@@ -85,11 +85,8 @@ struct MetadataCache {
     broken: Vec<String>,
 }
 
-/// The initial retry backoff. It doubles up to [`PAUSE_MAX`].
-const PAUSE: Duration = Duration::from_millis(20);
-
-/// The maximum retry backoff.
-const PAUSE_MAX: Duration = Duration::from_millis(500);
+/// The delays between the attempts of any request.
+const BACKOFF: Backoff = Backoff::from_millis(20, 500);
 
 /// How long to wait for an unreachable leader to be replaced. After that, its address is assumed to be wrong rather
 /// than the node down.
@@ -98,21 +95,20 @@ const REPLACED_WITHIN: Duration = Duration::from_secs(5);
 /// Exponential backoff with a deadline.
 pub(crate) struct RetryBackoff {
     deadline: Instant,
-    pause: Duration,
+    backoff: Backoff,
 }
 
 impl RetryBackoff {
     pub(crate) fn new(limit: Duration) -> Self {
-        Self { deadline: Instant::now() + limit, pause: PAUSE }
+        Self { deadline: Instant::now() + limit, backoff: BACKOFF }
     }
 
     /// Sleeps before the next retry. Returns false once the deadline has passed.
     pub(crate) async fn pause(&mut self) -> bool {
-        if Instant::now() + self.pause > self.deadline {
+        if Instant::now() + self.backoff.delay() > self.deadline {
             return false;
         }
-        sleep(self.pause).await;
-        self.pause = (self.pause * 2).min(PAUSE_MAX);
+        sleep(self.backoff.on_failure()).await;
         true
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::{CallError, Uuid};
+use chronik_base::{Backoff, CallError, Uuid};
 use chronik_broker::Broker;
 use chronik_meta::{Endpoint, feature_endpoints};
 use chronik_peer::{AddressCallError, DialError, Peers};
@@ -16,9 +16,8 @@ use crate::start_error::StartError;
 
 /// The timeout for another node's response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
-/// The initial retry backoff. It doubles with each retry.
-const RETRY_FIRST: Duration = Duration::from_millis(100);
-const RETRY_MOST: Duration = Duration::from_secs(2);
+/// The delays between attempts.
+const BACKOFF: Backoff = Backoff::from_millis(100, 2_000);
 /// A node that accepts an invitation restarts. It is contacted again after this time.
 const RESTART_TIME: Duration = Duration::from_millis(500);
 /// How often a follower is checked: it may have returned with an empty disk.
@@ -46,7 +45,7 @@ pub(crate) async fn join(
         endpoints,
     };
     let payload = request.encode();
-    let mut retry = RETRY_FIRST;
+    let mut backoff = BACKOFF;
     let mut last_logged = String::new();
     loop {
         for address in addresses {
@@ -78,8 +77,7 @@ pub(crate) async fn join(
                 last_logged = problem;
             }
         }
-        tokio::time::sleep(retry).await;
-        retry = (retry * 2).min(RETRY_MOST);
+        tokio::time::sleep(backoff.on_failure()).await;
     }
 }
 
@@ -90,7 +88,7 @@ pub(crate) async fn keep_follower(
     address: String,
     own: std::net::SocketAddr,
 ) {
-    let mut retry = RETRY_FIRST;
+    let mut backoff = BACKOFF;
     let mut last_logged = None;
     loop {
         let now = match invite(&broker, &peers, &address, own).await {
@@ -110,9 +108,11 @@ pub(crate) async fn keep_follower(
             // The follower restarts first.
             Ok("joining") => RESTART_TIME,
             Ok(_) => CARE_INTERVAL,
-            Err(_) => retry,
+            Err(_) => backoff.on_failure(),
         };
-        retry = if now.is_ok() { RETRY_FIRST } else { (retry * 2).min(RETRY_MOST) };
+        if now.is_ok() {
+            backoff.reset();
+        }
         last_logged = Some(now);
         tokio::time::sleep(wait).await;
     }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use chronik_base::{KeyedLogLimiter, LogKeyOverflow};
+use chronik_base::{Backoff, KeyedLogLimiter, LogKeyOverflow};
 use chronik_http_client::{read_body, root_cause};
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -17,8 +17,8 @@ use tokio::sync::watch;
 
 use crate::endpoints::CollectorEndpoint;
 
-/// The delay before the first retry. It doubles with each further one.
-const FIRST_BACKOFF: Duration = Duration::from_millis(250);
+/// The delays between the attempts of one export.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::MAX);
 
 /// No retry starts later than this after the first attempt.
 const RETRY_PERIOD: Duration = Duration::from_secs(30);
@@ -112,14 +112,15 @@ impl CollectorClient {
 
     /// Sends the result of [`Self::encode`]. Returns false if the collector stayed unavailable.
     pub(crate) async fn send(&self, body: Bytes) -> bool {
-        let (began, mut backoff) = (Instant::now(), FIRST_BACKOFF);
+        let (began, mut backoff) = (Instant::now(), BACKOFF);
         while let Err(ExportFailure { cause, retry_after }) = self.attempt(body.clone()).await {
             let Some(retry_after) = retry_after else {
                 self.warn(&cause, "dropped");
                 return true;
             };
             // The jitter keeps the nodes from retrying together.
-            let delay = retry_after.max(backoff + Duration::from_millis(chronik_base::random::u64() % 250));
+            let delay = retry_after
+                .max(backoff.on_failure() + Duration::from_millis(chronik_base::random::u64() % 250));
             let is_in_time = delay < RETRY_PERIOD.saturating_sub(began.elapsed());
             if is_in_time {
                 self.warn(&cause, "retrying");
@@ -128,7 +129,6 @@ impl CollectorClient {
                 self.warn(&cause, "dropped");
                 return false;
             }
-            backoff *= 2;
         }
         if self.has_warned.swap(false, Ordering::Relaxed) {
             tracing::info!(endpoint = %self.endpoint.redacted_url(), "OTLP export recovered");

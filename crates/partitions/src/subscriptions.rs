@@ -9,7 +9,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use chronik_base::sync::Mutex;
-use chronik_base::{Chunk, LogLimiter, NodeId};
+use chronik_base::{Backoff, Chunk, LogLimiter, NodeId};
 use chronik_log::PartitionKey;
 use chronik_peer::{Peers, SendError};
 use chronik_replica::{FollowerState, StreamId, SubscriptionRequest};
@@ -23,11 +23,9 @@ use crate::wire::{self, PartitionAck, SEND_QUEUE_FULL};
 
 /// The interval between those notifications, in milliseconds.
 const UNABLE_INTERVAL_MS: u64 = 1_000;
-/// The initial backoff after a rejected subscription, doubled on each retry. It is short because a new leader may learn
-/// of its election just after its followers, and acknowledges nothing until they subscribe.
-const SUBSCRIBE_BACKOFF: Duration = Duration::from_millis(2);
-/// The maximum backoff.
-const SUBSCRIBE_BACKOFF_MAX: Duration = Duration::from_millis(100);
+/// The delays after rejected subscriptions in one leader epoch. The first is short because a new leader may learn of its
+/// election just after its followers, and acknowledges nothing until they subscribe.
+const BACKOFF: Backoff = Backoff::from_millis(2, 100);
 
 /// Acknowledgements that are batched until the end of their burst, by leader.
 #[derive(Default)]
@@ -59,11 +57,6 @@ impl PendingAcks {
             }
         }
     }
-}
-
-/// Returns the backoff for a rejected subscription, given the `earlier_failures` in this leader epoch.
-fn subscribe_backoff(earlier_failures: u32) -> Duration {
-    SUBSCRIBE_BACKOFF.saturating_mul(1 << earlier_failures.min(16)).min(SUBSCRIBE_BACKOFF_MAX)
 }
 
 /// This node's state as a follower.
@@ -220,9 +213,11 @@ impl Subscriptions {
     pub(crate) fn retry_later(self: &Arc<Self>, keys: Vec<PartitionKey>) {
         let mut by_wait: BTreeMap<Duration, Vec<PartitionKey>> = BTreeMap::new();
         for key in keys {
-            let wait = self.context.hosted(key).map_or(SUBSCRIBE_BACKOFF_MAX, |partition| {
-                subscribe_backoff(partition.failed_subscriptions.fetch_add(1, Ordering::Relaxed))
-            });
+            let failures = self
+                .context
+                .hosted(key)
+                .map(|partition| partition.failed_subscriptions.fetch_add(1, Ordering::Relaxed));
+            let wait = BACKOFF.after(failures.unwrap_or(u32::MAX)).delay();
             by_wait.entry(wait).or_default().push(key);
         }
         for (wait, keys) in by_wait {
@@ -300,17 +295,5 @@ impl Subscriptions {
         if let Err(error) = self.context.peers.send(leader, wire::FLUSH, place) {
             tracing::debug!(leader, %error, "failed to send fsync request to leader");
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn subscription_retries_back_off_exponentially() {
-        let waits: Vec<u128> = (0..8).map(|vain| subscribe_backoff(vain).as_millis()).collect();
-        assert_eq!(waits, [2, 4, 8, 16, 32, 64, 100, 100]);
-        assert_eq!(subscribe_backoff(u32::MAX), SUBSCRIBE_BACKOFF_MAX);
     }
 }

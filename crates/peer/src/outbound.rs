@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use chronik_base::NodeId;
+use chronik_base::{Backoff, NodeId};
 use chronik_identity::NodeRegistration;
 use tokio::time::Instant;
 
@@ -134,7 +134,7 @@ impl DialTarget {
     pub(crate) async fn run(self: Arc<Self>, peers: Arc<PeersShared>) {
         let _turn = self.turn.lock().await;
         let settings = peers.settings;
-        let mut delay = settings.backoff_min;
+        let mut backoff = Backoff::new(settings.backoff_min, settings.backoff_max);
         while !self.is_stopped() {
             self.change(|state| {
                 state.state = DialState::Dialling;
@@ -160,12 +160,11 @@ impl DialTarget {
                 let began = Instant::now();
                 self.serve(dialled, &address, greeting.hello, &peers).await;
                 if began.elapsed() >= SUCCESS {
-                    delay = settings.backoff_min;
+                    backoff.reset();
                     continue;
                 }
             }
-            let _ = tokio::time::timeout(with_jitter(delay), self.nudge.notified()).await;
-            delay = (2 * delay).min(settings.backoff_max);
+            let _ = tokio::time::timeout(with_jitter(backoff.on_failure()), self.nudge.notified()).await;
         }
         self.change(|state| state.state = DialState::Waiting);
     }

@@ -6,9 +6,9 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use chronik_base::{SchemaGuid, SchemaName, TopicId};
+use chronik_base::{Backoff, SchemaGuid, SchemaName, TopicId};
 use chronik_http::{MemoryLease, MemoryShortfall, decoding_bytes};
 use chronik_records::{Record, RecordPart};
 use chronik_schemas::{ParsedSchema, SchemaType};
@@ -28,9 +28,8 @@ const MISSING_MAX: usize = 32;
 const NOTED_MAX: usize = 64;
 /// The schemas of keys are tracked only below this number, which leaves room for those of values.
 const NOTED_FOR_KEYS_MAX: usize = 8;
-/// The initial retry interval for missing schemas. It doubles while none is found.
-const RETRY_INTERVAL: Duration = Duration::from_secs(2);
-const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(60);
+/// The delays between lookups of missing schemas, while none is found.
+const BACKOFF: Backoff = Backoff::from_millis(2_000, 60_000);
 
 /// A record's key and value, decoded with their schemas. A part that is `None` is indexed as raw bytes.
 #[derive(Default)]
@@ -56,7 +55,7 @@ pub(crate) struct TopicSchemaCache {
     /// Whether the registry is unresponsive.
     is_unresponsive: bool,
     look_at: Instant,
-    wait: Duration,
+    backoff: Backoff,
 }
 
 impl Default for TopicSchemaCache {
@@ -67,8 +66,8 @@ impl Default for TopicSchemaCache {
             missing,
             missing_of_keys: HashSet::new(),
             is_unresponsive: false,
-            look_at: Instant::now() + RETRY_INTERVAL,
-            wait: RETRY_INTERVAL,
+            look_at: Instant::now() + BACKOFF.delay(),
+            backoff: BACKOFF,
         }
     }
 }
@@ -138,7 +137,7 @@ impl TopicSchemaCache {
                         self.known.clear();
                     }
                     self.known.insert(name, schema);
-                    self.wait = RETRY_INTERVAL;
+                    self.backoff.reset();
                 }
                 Ok(None) => {
                     missing.insert(name);
@@ -159,8 +158,7 @@ impl TopicSchemaCache {
             self.missing.clear();
             self.missing_of_keys.clear();
             self.is_unresponsive = false;
-            self.look_at = now + self.wait;
-            self.wait = (self.wait * 2).min(RETRY_INTERVAL_MAX);
+            self.look_at = now + self.backoff.on_failure();
         }
     }
 }

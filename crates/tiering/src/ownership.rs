@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::{NodeId, Timestamp, random};
+use chronik_base::{Backoff, NodeId, Timestamp, random};
 use chronik_identity::DirectoryOrigin;
 use chronik_log::PartitionKey;
 use chronik_remote::{PartitionPrefix, RecoveryPoint, RemoteError};
@@ -17,8 +17,8 @@ use crate::context::{TICK, TieringContext, concurrently};
 use crate::recovered::lost_topics;
 use crate::store::TieredStore;
 
-/// The delay after a failed check doubles up to this.
-const RETRY_MAX: Duration = Duration::from_secs(4);
+/// The delays between checks, while they fail.
+const BACKOFF: Backoff = Backoff::new(TICK, Duration::from_secs(4));
 /// How long other nodes may take to start before their silence is reported.
 const SILENCE_MS: u64 = 15_000;
 /// How often the owner looks for a challenge, and how long the challenger waits for that.
@@ -36,7 +36,7 @@ const IS_COPY: &str = "this cluster runs on a copy of its data directories, so i
 
 /// Repeats the checks until they pass, and then watches for changes. Ends at shutdown.
 pub(crate) async fn run(store: Arc<TieredStore>, weak: Weak<TieringContext>) {
-    let (mut retry, mut known, mut recheck_at_ms) = (TICK, 0, RECHECK_MS);
+    let (mut failures, mut known, mut recheck_at_ms) = (0_u32, 0, RECHECK_MS);
     while let Some(context) = weak.upgrade().filter(|context| !context.node.is_closing()) {
         let check = OwnershipCheck { store: &store, context: &context };
         let step = async {
@@ -48,7 +48,7 @@ pub(crate) async fn run(store: Arc<TieredStore>, weak: Weak<TieringContext>) {
                 return;
             }
             let problem = check.verify().await.err();
-            retry = if problem.is_some() { RETRY_MAX.min(2 * retry) } else { TICK };
+            failures = if problem.is_some() { failures.saturating_add(1) } else { 0 };
             if let (None, Some(error)) =
                 (std::mem::replace(&mut *store.problem.lock(), problem.clone()), problem)
             {
@@ -60,7 +60,7 @@ pub(crate) async fn run(store: Arc<TieredStore>, weak: Weak<TieringContext>) {
             () = context.node.closing() => return,
         }
         drop(context);
-        let wait = if store.is_writable() { WATCH_INTERVAL } else { retry };
+        let wait = if store.is_writable() { WATCH_INTERVAL } else { BACKOFF.after(failures).delay() };
         let _ = tokio::time::timeout(wait, store.needs_check.notified()).await;
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_base::sync::Mutex;
-use chronik_base::{TopicId, random};
+use chronik_base::{Backoff, TopicId, random};
 use chronik_meta::{Image, RemoteLog};
 use chronik_remote::{PartitionPrefix, verify_segments};
 
@@ -16,7 +16,7 @@ const INTERVAL: Duration = Duration::from_millis(500);
 /// How often a random segment's index is read.
 const SAMPLE_MS: u64 = 10_000;
 /// The delay between the checks of an unreadable segment doubles up to this.
-const RECHECK_MAX_MS: u64 = 30_000;
+const RECHECK_BACKOFF: Backoff = Backoff::from_millis(1_000, 30_000);
 
 type PartitionId = (TopicId, i32);
 
@@ -26,7 +26,7 @@ struct SuspectOffset {
     /// Set once a check has confirmed the failure.
     error: Option<String>,
     check_at_ms: u64,
-    backoff_ms: u64,
+    failures: u32,
 }
 
 #[derive(Default)]
@@ -84,9 +84,10 @@ impl RemoteScrubber {
                 if before.error.is_none() && suspects.values().all(|other| other.error.is_none()) {
                     tracing::warn!(%error, "remote records are unreadable");
                 }
-                let backoff_ms = (2 * before.backoff_ms).clamp(1_000, RECHECK_MAX_MS);
-                let check_at_ms = context.node.now_ms() + backoff_ms;
-                suspects.insert(id, SuspectOffset { offset, error: Some(error), check_at_ms, backoff_ms });
+                let mut backoff = RECHECK_BACKOFF.after(before.failures);
+                let check_at_ms = context.node.now_ms() + backoff.on_failure_ms();
+                let failures = backoff.failures();
+                suspects.insert(id, SuspectOffset { offset, error: Some(error), check_at_ms, failures });
             }
         }
     }

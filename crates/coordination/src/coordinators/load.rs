@@ -4,7 +4,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::Capacity;
+use chronik_base::{Backoff, Capacity};
 use chronik_coordinator::transactions::ProducerIdAndEpoch;
 use chronik_log::{ReadError, ReadRequest};
 use chronik_partitions::PartitionReader;
@@ -14,9 +14,8 @@ use super::{CoordinatorHooks, CoordinatorKind, Coordinators, RecordOrigin, Shard
 
 /// The size of one read.
 const READ_BYTES: Capacity = Capacity::new(1 << 20, 100);
-/// The initial backoff after a failure. It doubles with each retry.
-const RETRY_FIRST: Duration = Duration::from_secs(1);
-const RETRY_MOST: Duration = Duration::from_secs(60);
+/// The delays between attempts.
+const BACKOFF: Backoff = Backoff::from_millis(1_000, 60_000);
 /// While followers have not confirmed the log, how often to check that this node still leads the partition.
 const COMMIT_WAIT: Duration = Duration::from_millis(500);
 
@@ -88,14 +87,13 @@ async fn retry_while_led<E, F: Future<Output = Option<Result<usize, E>>>>(
     is_led: impl Fn() -> bool,
     on_failure: impl Fn(E, Duration),
 ) -> Option<usize> {
-    let mut retry = RETRY_FIRST;
+    let mut backoff = BACKOFF;
     loop {
         match attempt().await.filter(|_| is_led())? {
             Ok(damaged) => return Some(damaged),
-            Err(error) => on_failure(error, retry),
+            Err(error) => on_failure(error, backoff.delay()),
         }
-        tokio::time::sleep(retry).await;
-        retry = (retry * 2).min(RETRY_MOST);
+        tokio::time::sleep(backoff.on_failure()).await;
     }
 }
 

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::{BoxFuture, ErrorCode, Transport};
+use chronik_base::{Backoff, BoxFuture, ErrorCode, Transport};
 use chronik_config::{DELAYS_DATA_FORMAT, GroupConfig, ShareOffsetReset};
 use chronik_context::node_calls::SHARE_STATE;
 use chronik_context::topic_names::OFFSETS_TOPIC;
@@ -31,9 +31,8 @@ const IDLE_MS: u64 = 90_000;
 const LOG_INTERVAL_MS: u64 = 10_000;
 /// The timeout of a call to a coordinator on another node.
 const CALL_TIMEOUT: Duration = Duration::from_secs(6);
-/// The backoff after a failed call. It doubles with each retry.
-const RETRY_FIRST: Duration = Duration::from_millis(10);
-const RETRY_MOST: Duration = Duration::from_millis(500);
+/// The delays after failed calls.
+const BACKOFF: Backoff = Backoff::from_millis(10, 500);
 /// The `share.version` from which groups have dead-letter topics.
 const DEAD_LETTERS_FROM: u16 = 2;
 /// The maximum number of loaded share-partitions on a node.
@@ -256,7 +255,7 @@ impl ShareGroups {
         led: &LedSharePartition,
         call: &ShareStateCall,
     ) -> Result<ShareStateResult, ErrorCode> {
-        let mut retry = RETRY_FIRST;
+        let mut backoff = BACKOFF;
         loop {
             let error = match self.call(call).await {
                 Ok(result) => return Ok(result),
@@ -274,13 +273,12 @@ impl ShareGroups {
                 }
                 Err(error) => error,
             };
-            if retry == RETRY_MOST
+            if backoff.is_at_max()
                 && let Some(suppressed) = self.log_line.allow(self.groups.node.now_ms())
             {
                 tracing::warn!(suppressed, group = ?led.group, topic = %led.partition.topic, partition = call.partition, error = error.name(), "failed to reach the coordinator of a share group; retrying");
             }
-            tokio::time::sleep(retry).await;
-            retry = (retry * 2).min(RETRY_MOST);
+            tokio::time::sleep(backoff.on_failure()).await;
             check_leadership(led)?;
         }
     }

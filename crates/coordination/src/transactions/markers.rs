@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::{ErrorCode, NodeId, TopicPartition, Transport};
+use chronik_base::{Backoff, ErrorCode, NodeId, TopicPartition, Transport};
 use chronik_context::BorrowingFuture;
 use chronik_context::node_calls::WRITE_MARKERS;
 use chronik_context::text::{arc, text};
@@ -31,9 +31,8 @@ const VERSION: i16 = 2;
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for a marker write, in milliseconds. The requester then retries.
 const WRITE_TIMEOUT_MS: i32 = 5_000;
-/// The initial backoff after a failure. It doubles with each retry.
-const RETRY_FIRST: Duration = Duration::from_millis(5);
-const RETRY_MOST: Duration = Duration::from_millis(500);
+/// The delays between attempts.
+const BACKOFF: Backoff = Backoff::from_millis(5, 500);
 
 /// The completion of one transaction.
 pub(super) struct TransactionCompletion {
@@ -54,7 +53,7 @@ impl TransactionCompletion {
     pub(super) async fn write(self, transactions: Weak<Transactions>, partitions: Vec<TopicPartition>) {
         let mut calls = JoinSet::new();
         let mut left = partitions;
-        let mut pause = RETRY_FIRST;
+        let mut backoff = BACKOFF;
         while !left.is_empty()
             && let Some(strong) = transactions.upgrade()
             && self.shard.partition.led_epoch() == Some(self.shard.epoch)
@@ -62,8 +61,7 @@ impl TransactionCompletion {
         {
             self.call_leaders(&strong, left, &mut calls);
             drop(strong);
-            left = self.collect_results(&transactions, &mut calls, pause).await;
-            pause = (pause * 2).min(RETRY_MOST);
+            left = self.collect_results(&transactions, &mut calls, backoff.on_failure()).await;
         }
         // A marker write that this node has started must still be delivered to its group coordinators.
         calls.detach_all();

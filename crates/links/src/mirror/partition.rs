@@ -4,7 +4,7 @@
 //! fetches. Every error, reconnect or leader change on either side begins a new *generation*, which repeats these steps.
 //! Results for an earlier generation are ignored.
 
-use chronik_base::{NodeId, TopicPartition};
+use chronik_base::{Backoff, NodeId, TopicPartition};
 use chronik_meta::{MirrorStopCause, leader_epoch_above};
 use chronik_partitions::{MirrorPosition, MirrorWriteError, SourceBatches};
 
@@ -17,8 +17,7 @@ use super::validation::{
 };
 use crate::source::{SourceMetadata, SourcePartition};
 
-const BACKOFF_MS: u64 = 25;
-const BACKOFF_DOUBLINGS_MAX: u32 = 6;
+const BACKOFF: Backoff = Backoff::from_millis(25, 1_600);
 /// How long the source must report another topic id. After a new copy, one broker may still report the previous one.
 const OTHER_ID_MS: u64 = 3_000;
 /// How long a partition may await its replicas or its disk before that is a problem.
@@ -93,7 +92,7 @@ pub(super) struct PartitionMirror {
     is_backfill: Option<bool>,
     /// When this leader requested the mirror's first batches.
     first_fetch_ms: Option<u64>,
-    failures: u32,
+    backoff: Backoff,
     corrupt_fetches: u32,
     unready_since_ms: Option<u64>,
     suspected_since_ms: Option<u64>,
@@ -114,7 +113,7 @@ impl PartitionMirror {
             source_epoch: -1,
             is_backfill: None,
             first_fetch_ms: None,
-            failures: 0,
+            backoff: BACKOFF,
             corrupt_fetches: 0,
             unready_since_ms: None,
             suspected_since_ms: None,
@@ -165,7 +164,7 @@ impl PartitionMirror {
 
     /// Begins a generation without backoff.
     pub(super) fn restart(&mut self) {
-        (self.failures, self.corrupt_fetches) = (0, 0);
+        (self.backoff, self.corrupt_fetches) = (BACKOFF, 0);
         (self.unready_since_ms, self.suspected_since_ms, self.stop) = (None, None, None);
         if self.assignment.is_running {
             self.begin_generation(MirrorPhase::Waiting { until_ms: 0 });
@@ -192,7 +191,7 @@ impl PartitionMirror {
                 Some(problem.to_owned())
             }
             MirrorSetback::Suspicion(stop, _) | MirrorSetback::Stop(stop) => {
-                (self.stop, self.failures) = (Some(stop), 0);
+                (self.stop, self.backoff) = (Some(stop), BACKOFF);
                 Some("the partition is being stopped".to_owned())
             }
             MirrorSetback::Corrupt(error) => {
@@ -212,8 +211,7 @@ impl PartitionMirror {
             self.progress.lock().problem = problem;
         }
         // Retries are aligned, so that partitions share their requests.
-        let until_ms = (now_ms + 1).next_multiple_of(BACKOFF_MS << self.failures);
-        self.failures = (self.failures + 1).min(BACKOFF_DOUBLINGS_MAX);
+        let until_ms = (now_ms + 1).next_multiple_of(self.backoff.on_failure_ms());
         self.begin_generation(MirrorPhase::Waiting { until_ms });
     }
 
@@ -298,7 +296,7 @@ impl PartitionMirror {
             progress.problem = Some(problem.to_owned());
         } else if self.needs_end(sent_ms) {
             progress.observe(end, sent_ms, position);
-            if self.failures == 0 {
+            if self.backoff.failures() == 0 {
                 progress.problem = None;
             }
         }
@@ -494,7 +492,7 @@ impl PartitionMirror {
         if is_behind && write.batches.is_empty() {
             return Ok(());
         }
-        (self.failures, self.corrupt_fetches) = (0, 0);
+        (self.backoff, self.corrupt_fetches) = (BACKOFF, 0);
         self.current.has_progressed = true;
         let timestamp =
             write.batches.headers().map(|header| header.max_timestamp).filter(|time| *time >= 0).last();

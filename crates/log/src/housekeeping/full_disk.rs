@@ -5,14 +5,15 @@
 
 use std::time::{Duration, Instant};
 
+use chronik_base::Backoff;
+
 use super::Housekeeping;
 use crate::storage::RESERVE_FILES;
 
 /// Retention is applied at this interval, so that deleting records takes effect at once.
 const RETENTION_INTERVAL: Duration = Duration::from_secs(1);
-/// Minimum and maximum backoff between attempts to resume writes.
-const BACKOFF_MIN: Duration = Duration::from_millis(100);
-const BACKOFF_MAX: Duration = Duration::from_secs(2);
+/// The delays between attempts to resume writes.
+const BACKOFF: Backoff = Backoff::from_millis(100, 2_000);
 /// A disk that fills up repeatedly is logged at most once per interval.
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -31,7 +32,7 @@ struct Outage {
     deleted: usize,
     next_retention: Instant,
     next_attempt: Instant,
-    backoff: Duration,
+    backoff: Backoff,
     is_logged: bool,
 }
 
@@ -50,7 +51,7 @@ impl Housekeeping {
             deleted: 0,
             next_retention: now + RETENTION_INTERVAL,
             next_attempt: now,
-            backoff: BACKOFF_MIN,
+            backoff: BACKOFF,
             is_logged: false,
         });
         if !outage.is_logged && full.logged_at.is_none_or(|at| now >= at + LOG_INTERVAL) {
@@ -73,8 +74,7 @@ impl Housekeeping {
                 self.shared.queue.set_reserve_budget(self.storage.reserve_budget());
             }
             self.storage.release_reserve();
-            outage.next_attempt = self.shared.clock.instant() + outage.backoff;
-            outage.backoff = (outage.backoff * 2).min(BACKOFF_MAX);
+            outage.next_attempt = self.shared.clock.instant() + outage.backoff.on_failure();
         }
         self.journal.open_reserve();
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use chronik_base::NodeId;
+use chronik_base::{Backoff, NodeId};
 use chronik_meta::MetaOffset;
 
 use crate::message::{FetchMode, FetchedContent};
@@ -12,7 +12,7 @@ use crate::message::{FetchMode, FetchedContent};
 const AVOID_MS: u64 = 2000;
 
 /// The pauses after all sources failed.
-const PAUSES_MS: [u64; 5] = [50, 100, 200, 400, 800];
+const BACKOFF: Backoff = Backoff::from_millis(50, 800);
 
 /// The pieces of a snapshot that have arrived.
 struct PartialSnapshot {
@@ -39,7 +39,7 @@ pub(crate) struct ObserverState {
     partial: Option<PartialSnapshot>,
     /// The last commands could not be applied: only a whole image helps.
     needs_snapshot: bool,
-    pauses: usize,
+    pauses: u32,
 }
 
 impl ObserverState {
@@ -58,8 +58,9 @@ impl ObserverState {
             return Ok((source, if self.needs_snapshot { FetchMode::Snapshot } else { FetchMode::Changes }));
         }
         self.failed_ms.clear();
-        self.pauses += 1;
-        Err(PAUSES_MS.get(self.pauses - 1).or(PAUSES_MS.last()).copied().unwrap_or_default())
+        let mut backoff = BACKOFF.after(self.pauses);
+        self.pauses = self.pauses.saturating_add(1);
+        Err(backoff.on_failure_ms())
     }
 
     pub(crate) fn on_failure(&mut self, now_ms: u64, source: NodeId) {

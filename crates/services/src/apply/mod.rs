@@ -13,6 +13,7 @@ use std::time::Duration;
 use chronik_apply::{
     ApplyOptions, ApplyPlan, ChangeOutcome, ClusterSpec, Operator, TargetCluster, TopicSpec, printable,
 };
+use chronik_base::Backoff;
 use chronik_broker::Broker;
 use chronik_config::NodeConfig;
 use chronik_http::NodeStatus;
@@ -20,9 +21,8 @@ use chronik_node::{PendingApply, StartError};
 use chronik_schema_registry::Registry;
 use tokio::time::{sleep, timeout};
 
-/// The first retry backoff. It doubles with each attempt.
-const BACKOFF: Duration = Duration::from_millis(100);
-const BACKOFF_MAX: Duration = Duration::from_secs(30);
+/// The delays between attempts.
+const BACKOFF: Backoff = Backoff::from_millis(100, 30_000);
 /// Once the backoff exceeds this, a failure is no longer a race: a node on its own exits, and others log it.
 const TRANSIENT_BACKOFF_MAX: Duration = Duration::from_secs(4);
 /// How long to wait for all nodes, so that each gets its share of the new partitions.
@@ -127,14 +127,13 @@ impl StartupApply {
     async fn before_serving(self) -> Result<(), StartError> {
         let mut backoff = BACKOFF;
         while let Err(error) = self.attempt().await {
-            if error.is_persistent(backoff) {
+            if error.is_persistent(backoff.delay()) {
                 let source = &self.spec.source;
                 return Err(StartError::Config(format!(
                     "cannot apply {source}: {error}; correct it, or start without the setting"
                 )));
             }
-            sleep(backoff).await;
-            backoff *= 2;
+            sleep(backoff.on_failure()).await;
         }
         Ok(())
     }
@@ -142,7 +141,7 @@ impl StartupApply {
     /// Retries until it succeeds: even a rejection may only mean that more nodes have to join.
     async fn in_background(self) {
         while self.broker.not_ready().is_some() {
-            sleep(BACKOFF).await;
+            sleep(BACKOFF.delay()).await;
         }
         let (quorum, config) = (self.broker.quorum(), self.broker.startup_config());
         let nodes = config.peers.len().max(1 + config.replication_followers.len());
@@ -155,14 +154,13 @@ impl StartupApply {
         }
         let mut backoff = BACKOFF;
         while let Err(error) = self.attempt().await {
-            if error.is_persistent(backoff) {
+            if error.is_persistent(backoff.delay()) {
                 self.broker.set_apply_error(Some(format!("{}: {}", self.spec.source, error.summary())));
             }
-            if backoff > TRANSIENT_BACKOFF_MAX {
+            if backoff.delay() > TRANSIENT_BACKOFF_MAX {
                 tracing::error!(source = self.spec.source, %error, "failed to apply the declared resources; retrying");
             }
-            sleep(backoff).await;
-            backoff = BACKOFF_MAX.min(backoff * 2);
+            sleep(backoff.on_failure()).await;
         }
         self.broker.set_apply_error(None);
     }

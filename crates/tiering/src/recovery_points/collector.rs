@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use chronik_base::{Capacity, TopicId};
+use chronik_base::{Backoff, Capacity, TopicId};
 use chronik_meta::{Command, Image, RemoteLog};
 use chronik_remote::{PartitionPrefix, RecoveryPoint, RemoteError, delete_topic, stored_topics, sweep};
 use tokio::sync::{Mutex, MutexGuard};
@@ -18,7 +18,7 @@ use crate::store::TieredStore;
 const PASSES: u64 = 24;
 const INTERVAL_MIN_MS: u64 = 1_000;
 const INTERVAL_MAX_MS: u64 = 3_600_000;
-const BACKOFF_MAX_MS: u64 = 30_000;
+const BACKOFF: Backoff = Backoff::from_millis(INTERVAL_MIN_MS, 30_000);
 /// A partition that has only gained segments is swept once it has this many old manifests.
 const MANIFESTS_MAX: Capacity = Capacity::new(16, 2);
 /// Read replicas may use the previous point's bundles for this long.
@@ -70,7 +70,8 @@ impl Collector {
     /// Runs until it is dropped.
     pub(crate) async fn run(&self, store: &TieredStore) {
         self.swept.lock().await.clear();
-        let (mut last_ms, mut backoff_ms, mut finished) = (None::<u64>, 0, 0);
+        let (mut last_ms, mut finished) = (None::<u64>, 0);
+        let (mut backoff, mut retry_ms) = (BACKOFF, None);
         loop {
             tokio::time::sleep(TICK).await;
             let (Some(delay_ms), Some(latest)) = (self.state.deletion_delay_ms(), self.state.latest_number())
@@ -78,11 +79,7 @@ impl Collector {
                 continue;
             };
             let delay_ms = if self.state.is_held() { u64::MAX } else { delay_ms };
-            let wait_ms = if backoff_ms > 0 {
-                backoff_ms
-            } else {
-                (delay_ms / PASSES).clamp(INTERVAL_MIN_MS, INTERVAL_MAX_MS)
-            };
+            let wait_ms = retry_ms.unwrap_or((delay_ms / PASSES).clamp(INTERVAL_MIN_MS, INTERVAL_MAX_MS));
             if latest == finished
                 || !store.is_writable()
                 || last_ms.is_some_and(|ms| self.context.node.now_ms() < ms + wait_ms)
@@ -91,8 +88,10 @@ impl Collector {
             }
             let outcome = self.pass(store, delay_ms).await;
             last_ms = Some(self.context.node.now_ms());
-            backoff_ms =
-                if outcome.is_ok() { 0 } else { (2 * backoff_ms).clamp(INTERVAL_MIN_MS, BACKOFF_MAX_MS) };
+            retry_ms = outcome.is_err().then(|| backoff.on_failure_ms());
+            if outcome.is_ok() {
+                backoff.reset();
+            }
             finished = outcome.as_ref().map_or(0, |number| *number);
             self.state.history.lock().problem =
                 outcome.err().map(|error| format!("deleting expired objects: {error}"));

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use chronik_base::Backoff;
 use chronik_meta::Image;
 use chronik_remote::RecoveryPoint;
 use chronik_status::{RecoveryPointStatus, count};
@@ -15,8 +16,8 @@ use crate::context::{INTERVAL_MIN_MS, TICK, TieringContext, incomplete_partition
 use crate::state::{RecoveryProgress, TieringState};
 use crate::uploads::Uploader;
 
-/// The delay after a failure doubles up to this.
-const BACKOFF_MAX_MS: u64 = 30_000;
+/// The delays after failed attempts.
+const BACKOFF: Backoff = Backoff::from_millis(2 * INTERVAL_MIN_MS, 30_000);
 /// How long attempts fail, as during an election, before a point goes on without the unavailable partitions.
 const STRICT_MS: u64 = 5_000;
 /// How long a requested recovery point is retried.
@@ -49,7 +50,7 @@ impl Publisher {
     }
 
     pub(crate) async fn publish_while_leader(&self, uploader: &Uploader) {
-        let (mut due_ms, mut backoff_ms, mut failing_since_ms) = (None, INTERVAL_MIN_MS, None::<u64>);
+        let (mut due_ms, mut backoff, mut failing_since_ms) = (None, BACKOFF, None::<u64>);
         let mut seen = self.context.metadata.image();
         while self.context.is_leader() {
             let (image, now_ms) = (self.context.metadata.image(), self.context.node.now_ms());
@@ -73,15 +74,13 @@ impl Publisher {
                         let still_fails = latest
                             .as_ref()
                             .is_some_and(|point| point.cuts.values().flatten().any(|cut| cut.incomplete));
-                        (backoff_ms, failing_since_ms) =
-                            (INTERVAL_MIN_MS, failing_since_ms.filter(|_| still_fails));
+                        (backoff, failing_since_ms) = (BACKOFF, failing_since_ms.filter(|_| still_fails));
                         now_ms.saturating_add(delay_ms)
                     }
                     Err(error) => {
                         self.state.report_delay(error, false);
                         failing_since_ms.get_or_insert(now_ms);
-                        backoff_ms = BACKOFF_MAX_MS.min(2 * backoff_ms);
-                        self.context.node.now_ms() + backoff_ms.min(self.context.interval_ms())
+                        self.context.node.now_ms() + backoff.on_failure_ms().min(self.context.interval_ms())
                     }
                 });
             }

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use chronik_base::Capacity;
+use chronik_base::{Backoff, Capacity};
 use chronik_log::PartitionKey;
 use chronik_meta::RemoteLog;
 use chronik_partitions::{Partition, WriteSource, prefix_of, read_for_upload, uploadable_end};
@@ -22,8 +22,8 @@ use crate::commit::{commit_remote, delete_remote_records};
 const TICK_MS: u64 = 500;
 /// A partition that has waited this long for its turn plans again, because retention needs no turn.
 const TURN_WAIT: Duration = Duration::from_secs(10);
-/// The delay after a failure doubles up to this.
-const BACKOFF_MAX_MS: u64 = 10_000;
+/// The delays after failed runs.
+const BACKOFF: Backoff = Backoff::from_millis(100, 10_000);
 /// A node writes bundles while this many of its partitions fit into one.
 const BUNDLED_MIN: Capacity = Capacity::new(32, 1);
 /// How many ticks an upload waits to see whether its deleted topic is forgotten.
@@ -123,8 +123,9 @@ impl Leadership {
             led.failure =
                 outcome.err().map(|error| format!("{}-{}: {error}", self.partition.topic, key.partition));
             let waits = led.failure.is_some() || led.kept_because.is_some();
-            led.backoff_ms = if waits { (2 * led.backoff_ms).clamp(100, BACKOFF_MAX_MS) } else { 0 };
-            (led.is_running, led.retry_at_ms) = (false, now_ms + led.backoff_ms);
+            let delay_ms = if waits { BACKOFF.after(led.waits).on_failure_ms() } else { 0 };
+            led.waits = if waits { led.waits.saturating_add(1) } else { 0 };
+            (led.is_running, led.retry_at_ms) = (false, now_ms + delay_ms);
             if led.failure.is_some() && led.requested.take().is_some() {
                 led.request_failure = led.failure.clone();
             }

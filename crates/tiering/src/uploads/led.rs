@@ -54,7 +54,8 @@ pub(super) struct LedRemoteLog {
     /// Why the remote log stays although tiering is turned off.
     pub(super) kept_because: Option<String>,
     pub(super) failure: Option<String>,
-    pub(super) backoff_ms: u64,
+    /// The consecutive runs that ended in a wait.
+    pub(super) waits: u32,
     pub(super) retry_at_ms: u64,
 }
 
