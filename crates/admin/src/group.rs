@@ -4,9 +4,7 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use chronik_base::{ErrorCode, topic_name};
-use chronik_client::{Client, ClientError, ConfigOwner, GroupListing, GroupType, To};
-use chronik_protocol::Str;
-use chronik_protocol::messages::delete_groups::DeleteGroupsRequest;
+use chronik_client::{Client, ClientError, ConfigOwner, GroupListing, GroupType};
 use clap::{Args, Subcommand};
 
 use crate::config_changes::{self, ConfigAssignment};
@@ -196,31 +194,21 @@ async fn delete(args: &GroupArgs, client: &Client, groups: &[String]) -> anyhow:
     let mut rejections = RejectionCounter::default();
     let mut deleted = Vec::new();
     for group in groups {
-        let request = DeleteGroupsRequest { groups_names: vec![Str::from(group)] };
-        let results = match client.send(To::Group(group), &request).await {
-            Ok(response) => {
-                let results = response.results.iter();
-                results.map(|one| (one.error_code, one.error_message.as_deref().map(str::to_owned))).collect()
-            }
-            // FindCoordinator needs Describe, which Delete implies.
-            Err(ClientError::Refused { code, message, .. })
-                if code == ErrorCode::GroupAuthorizationFailed.code() =>
-            {
-                vec![(code, message)]
-            }
+        let (code, message) = match client.delete_group(group).await {
+            Ok(()) => (ErrorCode::None.code(), None),
+            // This includes FindCoordinator, which needs Describe. Delete implies that.
+            Err(ClientError::Refused { code, message, .. }) => (code, message),
             Err(error) => return Err(error.into()),
         };
-        for (code, message) in results {
-            let hint = match ErrorCode::from_code(code) {
-                Some(ErrorCode::NonEmptyGroup) => Some(format!(
-                    "the group has members; stop them first. `chronik group describe {group}` lists them"
-                )),
-                Some(ErrorCode::GroupAuthorizationFailed) => Some(missing_permission("Delete", group)),
-                _ => hint(client, code, group).await,
-            };
-            if rejections.check(code, hint.or(message).as_deref(), || named(group)) {
-                deleted.push(group);
-            }
+        let hint = match ErrorCode::from_code(code) {
+            Some(ErrorCode::NonEmptyGroup) => Some(format!(
+                "the group has members; stop them first. `chronik group describe {group}` lists them"
+            )),
+            Some(ErrorCode::GroupAuthorizationFailed) => Some(missing_permission("Delete", group)),
+            _ => hint(client, code, group).await,
+        };
+        if rejections.check(code, hint.or(message).as_deref(), || named(group)) {
+            deleted.push(group);
         }
     }
     print_done(args, "deleted", deleted);

@@ -5,14 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_base::sync::Mutex;
-use chronik_base::{Backoff, ErrorCode, KafkaApi, NodeId, TopicId};
+use chronik_base::{ErrorCode, KafkaApi, NodeId, TopicId};
 use chronik_protocol::messages::find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
 use chronik_protocol::messages::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
 use chronik_protocol::{Request, Str};
 use futures_util::future::BoxFuture;
 use tokio::sync::Mutex as AsyncMutex;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
+use crate::backoff::RetryBackoff;
 use crate::connection::{BrokerConnection, OpenError};
 use crate::error::is_retriable;
 use crate::{ClientError, ClientOptions, Unreachable};
@@ -85,33 +86,13 @@ struct MetadataCache {
     broken: Vec<String>,
 }
 
-/// The delays between the attempts of any request.
-const BACKOFF: Backoff = Backoff::from_millis(20, 500);
+/// A node that is joining its cluster holds a request for longer than this before it closes the connection. A broker that
+/// requires authentication closes it at once.
+const HELD_WHILE_JOINING: Duration = Duration::from_secs(1);
 
 /// How long to wait for an unreachable leader to be replaced. After that, its address is assumed to be wrong rather
 /// than the node down.
 const REPLACED_WITHIN: Duration = Duration::from_secs(5);
-
-/// Exponential backoff with a deadline.
-pub(crate) struct RetryBackoff {
-    deadline: Instant,
-    backoff: Backoff,
-}
-
-impl RetryBackoff {
-    pub(crate) fn new(limit: Duration) -> Self {
-        Self { deadline: Instant::now() + limit, backoff: BACKOFF }
-    }
-
-    /// Sleeps before the next retry. Returns false once the deadline has passed.
-    pub(crate) async fn pause(&mut self) -> bool {
-        if Instant::now() + self.backoff.delay() > self.deadline {
-            return false;
-        }
-        sleep(self.backoff.on_failure()).await;
-        true
-    }
-}
 
 impl Client {
     /// Connects to the first bootstrap server that responds.
@@ -152,26 +133,6 @@ impl Client {
         request: &R,
     ) -> Result<R::Response, ClientError> {
         self.send_up_to(to, i16::MAX, |_| request.clone()).await
-    }
-
-    /// Sends a change, and retries while there is no metadata leader, since elections finish quickly. Use only for
-    /// requests that are safe to repeat. `codes` extracts the error codes of a response.
-    ///
-    /// # Errors
-    /// As [`Client::send`].
-    pub async fn send_until_decided<R: Request + Clone>(
-        &self,
-        request: &R,
-        codes: impl Fn(&R::Response) -> Vec<i16>,
-    ) -> Result<R::Response, ClientError> {
-        let mut backoff = RetryBackoff::new(self.shared.options.request_timeout);
-        loop {
-            let response = self.send(To::Controller, request).await?;
-            let is_undecided = codes(&response).contains(&ErrorCode::RequestTimedOut.code());
-            if !is_undecided || !backoff.pause().await {
-                return Ok(response);
-            }
-        }
     }
 
     /// Like [`Client::send`], but builds the request for the negotiated version, which is at most `version_max`. Later
@@ -305,16 +266,24 @@ impl Client {
         version_max: i16,
         make: impl Fn(i16) -> R,
     ) -> Result<R::Response, ClientError> {
-        for _ in 0..self.shared.bootstrap.len().max(1) {
+        let mut backoff = RetryBackoff::new(self.shared.options.request_timeout);
+        let mut attempts = 0;
+        loop {
             let connection = self.connection(To::Any).await?;
+            let began = Instant::now();
             let result = connection.lock().await.call(version_max, Duration::ZERO, &make).await;
-            let Err(ClientError::Io { address, .. }) = result else { return result };
+            let Err(ClientError::Io { address, .. }) = &result else { return result };
             self.know(|known| {
-                known.broken.retain(|broken| *broken != address);
-                known.broken.push(address);
+                known.broken.retain(|broken| broken != address);
+                known.broken.push(address.clone());
             });
+            attempts += 1;
+            let is_repeated = attempts <= self.shared.bootstrap.len().max(1)
+                || (began.elapsed() >= HELD_WHILE_JOINING && backoff.pause().await);
+            if !is_repeated {
+                return result;
+            }
         }
-        self.connection(To::Any).await?.lock().await.call(version_max, Duration::ZERO, &make).await
     }
 
     async fn controller(&self) -> Result<Arc<AsyncMutex<BrokerConnection>>, ClientError> {
@@ -357,22 +326,6 @@ impl Client {
     /// Fails if no coordinator is found.
     pub async fn coordinator(&self, group: &str) -> Result<NodeId, ClientError> {
         self.coordinator_of(GROUP, group).await
-    }
-
-    /// Repeats an attempt until the request timeout while it fails transiently, as at a coordinator that is starting.
-    pub(crate) async fn retry_transient<T, F: Future<Output = Result<T, ClientError>>>(
-        &self,
-        attempt: impl Fn() -> F,
-    ) -> Result<T, ClientError> {
-        let mut backoff = RetryBackoff::new(self.shared.options.request_timeout);
-        loop {
-            let result = attempt().await;
-            let is_transient =
-                matches!(&result, Err(ClientError::Refused { code, .. }) if is_retriable(*code));
-            if !is_transient || !backoff.pause().await {
-                return result;
-            }
-        }
     }
 
     async fn coordinator_of(&self, key_type: i8, name: &str) -> Result<NodeId, ClientError> {

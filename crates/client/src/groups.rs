@@ -397,7 +397,7 @@ impl Client {
                 OffsetFetchRequest { group_id: Str::from(group), topics: None, ..Default::default() }
             }
         };
-        let response = self.send_to_coordinator(group, OFFSET_FETCH_BY_NAME, make).await?;
+        let response = self.send_to_coordinator(To::Group(group), OFFSET_FETCH_BY_NAME, make).await?;
         let mut committed = BTreeMap::new();
         let what = || format!("group {group}");
         ClientError::check(response.error_code, None, what)?;
@@ -444,7 +444,7 @@ impl Client {
             topics: topics.into_iter().map(topic).collect(),
             ..Default::default()
         };
-        let response = self.send_to_coordinator(group, OFFSET_COMMIT_BY_NAME, make).await?;
+        let response = self.send_to_coordinator(To::Group(group), OFFSET_COMMIT_BY_NAME, make).await?;
         let results = response.topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(move |partition| {
                 ClientError::check(partition.error_code, None, || {

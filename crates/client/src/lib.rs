@@ -5,11 +5,11 @@
 
 mod access;
 mod access_api;
+mod backoff;
 mod client;
 mod client_properties;
 mod configs;
 mod connection;
-mod coordinator;
 mod credential_files;
 mod error;
 mod flags;
@@ -33,6 +33,7 @@ mod quotas;
 mod read;
 mod redrive;
 mod registry;
+mod retry;
 mod security;
 mod share;
 pub mod timestamp;

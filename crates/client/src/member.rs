@@ -15,7 +15,7 @@ use tokio::time::Instant;
 pub use self::membership::GroupMembership;
 pub(crate) use self::membership::{assigned, subscribed};
 use crate::read::{EARLIEST, LATEST, ReadOptions};
-use crate::{Client, ClientError, TopicPartition};
+use crate::{Client, ClientError, To, TopicPartition};
 
 /// The last OffsetFetch version that names a single group.
 const OFFSET_FETCH_OF_ONE_GROUP: i16 = 7;
@@ -257,7 +257,8 @@ impl Consumer {
     pub async fn committed(&self) -> Result<BTreeMap<TopicPartition, (i64, String)>, ClientError> {
         let make =
             |_| OffsetFetchRequest { group_id: Str::from(&self.group), topics: None, ..Default::default() };
-        let response = self.client.send_to_coordinator(&self.group, OFFSET_FETCH_OF_ONE_GROUP, make).await?;
+        let response =
+            self.client.send_to_coordinator(To::Group(&self.group), OFFSET_FETCH_OF_ONE_GROUP, make).await?;
         ClientError::check(response.error_code, None, || format!("group {}", self.group))?;
         let mut committed = BTreeMap::new();
         for topic in &response.topics {

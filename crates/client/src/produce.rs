@@ -9,7 +9,7 @@ use chronik_protocol::messages::init_producer_id::InitProducerIdRequest;
 use chronik_protocol::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use chronik_records::BatchHeader;
 
-use crate::client::RetryBackoff;
+use crate::backoff::RetryBackoff;
 use crate::error::is_retriable;
 use crate::{Client, ClientError, To};
 

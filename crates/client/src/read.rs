@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 pub use self::partitions::{FetchedPartition, PartitionFailure, PartitionFetch};
 pub use self::request::ReadOptions;
 use self::request::fetch_topic;
-use crate::client::RetryBackoff;
+use crate::backoff::RetryBackoff;
 use crate::error::is_retriable;
 use crate::{Client, ClientError, To, TopicPartition};
 

@@ -251,7 +251,8 @@ impl ShareReader {
         let Some(epoch) = self.membership.as_ref().filter(is_due).map(|member| member.epoch) else {
             return Ok(());
         };
-        let response = self.client.send(To::Group(&self.group), &self.heartbeat_request(epoch)).await?;
+        let request = self.heartbeat_request(epoch);
+        let response = self.client.send_to_coordinator(To::Group(&self.group), i16::MAX, |_| request).await?;
         let checked = self.check_group(response.error_code, response.error_message.as_deref());
         let Some(member) = &mut self.membership else { return Ok(()) };
         if let Err(error) = checked {

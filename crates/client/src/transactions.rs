@@ -114,7 +114,7 @@ impl Client {
                 transaction_timeout_ms: state.transaction_timeout_ms,
                 ..Default::default()
             };
-            let response = self.send(To::Transaction(id), &request).await?;
+            let response = self.send_to_coordinator(To::Transaction(id), i16::MAX, |_| request).await?;
             ClientError::check(response.error_code, None, || named(id))?;
         }
         Ok(state.transaction_state.to_string())
@@ -122,7 +122,7 @@ impl Client {
 
     async fn state_of(&self, id: &str) -> Result<DescribedTransaction, ClientError> {
         let request = DescribeTransactionsRequest { transactional_ids: vec![Str::from(id)] };
-        let response = self.send(To::Transaction(id), &request).await?;
+        let response = self.send_to_coordinator(To::Transaction(id), i16::MAX, |_| request).await?;
         let unknown = ErrorCode::UnknownServerError.code();
         let Some(state) = response.transaction_states.into_iter().next() else {
             return Err(ClientError::Refused { what: named(id), code: unknown, message: None });

@@ -1,10 +1,6 @@
 //! `/v1/groups`: groups of every type with their lag, offset resets, and deletion.
 
-use chronik_client::protocol::Str;
-use chronik_client::protocol::messages::delete_groups::DeleteGroupsRequest;
-use chronik_client::{
-    ClientError, GroupDescription, GroupSummary, MoveTo, OffsetMove, To, TopicPartition, TotalLag,
-};
+use chronik_client::{GroupDescription, GroupSummary, MoveTo, OffsetMove, TopicPartition, TotalLag};
 use chronik_http::axum::http::{Method, StatusCode};
 use chronik_http::schemars::JsonSchema;
 use chronik_http::{ApiError, Json, Operation, Path, Requester, Routes};
@@ -142,12 +138,7 @@ async fn describe(requester: Requester, Path(group): Path<String>) -> Result<Jso
 }
 
 async fn delete(requester: Requester, Path(group): Path<String>) -> Result<Json<DeletedGroup>, ApiError> {
-    let request = DeleteGroupsRequest { groups_names: vec![Str::from(&group)] };
-    let response = client_of(&requester).send(To::Group(&group), &request).await.map_err(refusal)?;
-    for result in &response.results {
-        let message = result.error_message.as_deref();
-        ClientError::check(result.error_code, message, || format!("group {group}")).map_err(refusal)?;
-    }
+    client_of(&requester).delete_group(&group).await.map_err(refusal)?;
     Ok(Json(DeletedGroup { deleted: group }))
 }
 

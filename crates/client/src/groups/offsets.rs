@@ -7,6 +7,7 @@ use chronik_protocol::Str;
 use chronik_protocol::messages::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
+use chronik_protocol::messages::delete_groups::DeleteGroupsRequest;
 use chronik_protocol::messages::delete_share_group_offsets::{
     DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequestTopic,
 };
@@ -103,15 +104,15 @@ impl Client {
         group: &str,
         include_queues: bool,
     ) -> Result<DescribeShareGroupOffsetsResponseGroup, ClientError> {
-        let described = self
-            .describe_share_offsets(To::Group(group), vec![Str::from(group)], include_queues)
-            .await?
-            .pop();
-        let described = described.unwrap_or_default();
-        ClientError::check(described.error_code, described.error_message.as_deref(), || {
-            format!("group {group}")
-        })?;
-        Ok(described)
+        let attempt = || async move {
+            let mut described =
+                self.describe_share_offsets(To::Group(group), vec![Str::from(group)], include_queues).await?;
+            let described = described.pop().unwrap_or_default();
+            let message = described.error_message.as_deref();
+            ClientError::check(described.error_code, message, || format!("group {group}"))?;
+            Ok(described)
+        };
+        self.retry_transient(attempt).await
     }
 
     /// Returns the topics of a share group, each with its creation time if the brokers report it.
@@ -172,14 +173,10 @@ impl Client {
             }
         }
         let request = AlterShareGroupOffsetsRequest { group_id: Str::from(group), topics };
-        let alter = || async {
-            let response = self.send(To::Group(group), &request).await?;
-            ClientError::check(response.error_code, response.error_message.as_deref(), || {
-                format!("group {group}")
-            })?;
-            Ok(response)
-        };
-        let response = self.retry_transient(alter).await?;
+        let response = self.send_to_coordinator(To::Group(group), i16::MAX, |_| request).await?;
+        ClientError::check(response.error_code, response.error_message.as_deref(), || {
+            format!("group {group}")
+        })?;
         let mut rejections = Vec::new();
         for topic in &response.responses {
             for one in &topic.partitions {
@@ -191,6 +188,18 @@ impl Client {
         Ok(rejections)
     }
 
+    /// Deletes a group that has no members, with its offsets.
+    ///
+    /// # Errors
+    /// Fails if a request fails or is rejected.
+    pub async fn delete_group(&self, group: &str) -> Result<(), ClientError> {
+        let request = DeleteGroupsRequest { groups_names: vec![Str::from(group)] };
+        let response = self.send_to_coordinator(To::Group(group), i16::MAX, |_| request).await?;
+        response.results.iter().try_for_each(|one| {
+            ClientError::check(one.error_code, one.error_message.as_deref(), || format!("group {group}"))
+        })
+    }
+
     /// Deletes a group's offsets in a topic that its members do not subscribe to. A share group must be empty.
     ///
     /// # Errors
@@ -200,8 +209,8 @@ impl Client {
         let (of_group, of_topic) = (|| format!("group {group}"), || format!("topic {topic}"));
         if self.is_share_group(group).await? {
             let topics = vec![DeleteShareGroupOffsetsRequestTopic { topic_name: name }];
-            let response =
-                self.send(To::Group(group), &DeleteShareGroupOffsetsRequest { group_id, topics }).await?;
+            let request = DeleteShareGroupOffsetsRequest { group_id, topics };
+            let response = self.send_to_coordinator(To::Group(group), i16::MAX, |_| request).await?;
             ClientError::check(response.error_code, response.error_message.as_deref(), of_group)?;
             let mut results = response.responses.iter();
             return results.try_for_each(|one| {
@@ -213,7 +222,7 @@ impl Client {
             indexes.map(|partition_index| OffsetDeleteRequestPartition { partition_index }).collect();
         let request =
             OffsetDeleteRequest { group_id, topics: vec![OffsetDeleteRequestTopic { name, partitions }] };
-        let response = self.send(To::Group(group), &request).await?;
+        let response = self.send_to_coordinator(To::Group(group), i16::MAX, |_| request).await?;
         ClientError::check(response.error_code, None, of_group)?;
         response.topics.iter().flat_map(|topic| &topic.partitions).try_for_each(|one| {
             let is_subscribed = one.error_code == ErrorCode::GroupSubscribedToTopic.code();

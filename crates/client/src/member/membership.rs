@@ -22,8 +22,8 @@ use chronik_protocol::messages::sync_group::{SyncGroupRequest, SyncGroupRequestA
 use chronik_protocol::{Decode, Reader, Str, encode_payload};
 
 use super::assignors::{Assignor, MemberSubscription, PartitionCounts};
-use crate::client::RetryBackoff;
-use crate::coordinator::is_loading_or_moved;
+use crate::backoff::RetryBackoff;
+use crate::retry::is_loading_or_moved;
 use crate::{Client, ClientError, To, TopicPartition};
 
 /// The protocol type.
@@ -129,7 +129,8 @@ impl GroupMembership {
             topics: topics.clone(),
             ..Default::default()
         };
-        for topic in self.client.send_to_coordinator(&self.group, version_max, make).await?.topics {
+        for topic in self.client.send_to_coordinator(To::Group(&self.group), version_max, make).await?.topics
+        {
             for partition in topic.partitions {
                 if partition.error_code == ErrorCode::UnknownTopicId.code()
                     && let Some(gone) = topics.iter().find(|one| one.topic_id == topic.topic_id)

@@ -8,7 +8,7 @@ use chronik_protocol::messages::offset_commit::{
 };
 use chronik_protocol::messages::offset_fetch::OffsetFetchRequest;
 
-use crate::{Client, ClientError};
+use crate::{Client, ClientError, To};
 
 /// The last OffsetFetch version for one group, and the last OffsetCommit version with a retention time.
 const FETCH_VERSION: i16 = 7;
@@ -72,7 +72,7 @@ impl Client {
     ) -> Result<BTreeMap<i32, FinishedLetters>, ClientError> {
         let id = format!("{group}.redrive");
         let request = OffsetFetchRequest { group_id: id.as_str().into(), topics: None, ..Default::default() };
-        let response = self.send_to_coordinator(&id, FETCH_VERSION, |_| request).await?;
+        let response = self.send_to_coordinator(To::Group(&id), FETCH_VERSION, |_| request).await?;
         check(response.error_code, group)?;
         let partitions =
             response.topics.iter().filter(|one| *one.name == *topic).flat_map(|one| &one.partitions);
@@ -110,7 +110,7 @@ impl Client {
             }],
             ..Default::default()
         };
-        let response = self.send_to_coordinator(&id, COMMIT_VERSION, |_| request).await?;
+        let response = self.send_to_coordinator(To::Group(&id), COMMIT_VERSION, |_| request).await?;
         response
             .topics
             .iter()

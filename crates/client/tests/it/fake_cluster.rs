@@ -12,6 +12,8 @@ use chronik_client::{
 use chronik_protocol::messages::alter_share_group_offsets::AlterShareGroupOffsetsResponse;
 use chronik_protocol::messages::api_versions::{ApiVersion, ApiVersionsResponse};
 use chronik_protocol::messages::create_topics::CreateTopicsRequest;
+use chronik_protocol::messages::delete_groups::DeleteGroupsResponse;
+use chronik_protocol::messages::describe_transactions::DescribeTransactionsResponse;
 use chronik_protocol::messages::fetch::{FetchRequest, FetchResponse, FetchableTopicResponse, PartitionData};
 use chronik_protocol::messages::find_coordinator::{
     Coordinator, FindCoordinatorRequest, FindCoordinatorResponse,
@@ -52,6 +54,8 @@ struct FakeBroker {
     hangs_up: bool,
     /// Closes the connection instead of responding to Metadata.
     is_joining: bool,
+    /// How many more Metadata requests are held for a while, before their connection is closed.
+    held: usize,
     /// The error code of offset lookups by time.
     time_lookup_error: i16,
 }
@@ -84,8 +88,13 @@ async fn serve(mut stream: TcpStream, state: Shared) {
     while let Ok(length) = stream.read_i32().await {
         let mut frame = vec![0; length as usize];
         stream.read_exact(&mut frame).await.unwrap();
-        if state.lock().unwrap().is_joining && frame.starts_with(&ApiKey::Metadata.code().to_be_bytes()) {
+        let is_metadata = frame.starts_with(&ApiKey::Metadata.code().to_be_bytes());
+        if is_metadata && state.lock().unwrap().is_joining {
             return;
+        }
+        if is_metadata && state.lock().unwrap().held > 0 {
+            state.lock().unwrap().held -= 1;
+            return tokio::time::sleep(Duration::from_millis(1_100)).await;
         }
         let is_last =
             state.lock().unwrap().hangs_up && frame.starts_with(&ApiKey::Produce.code().to_be_bytes());
@@ -121,12 +130,40 @@ fn reply(frame: Bytes, state: &mut FakeBroker) -> Vec<Chunk> {
             frame(0, &|w| response.encode(w, 0))
         }
         ApiKey::ApiVersions => {
-            let keys =
-                [(0, 12), (1, 12), (2, 11), (3, 13), (9, 7), (10, 5), (12, 4), (18, 4), (77, 1), (91, 0)];
+            let keys = [
+                (0, 12),
+                (1, 12),
+                (2, 11),
+                (3, 13),
+                (9, 7),
+                (10, 5),
+                (12, 4),
+                (18, 4),
+                (42, 2),
+                (65, 0),
+                (77, 1),
+                (91, 0),
+            ];
             let api_keys = keys
                 .map(|(api_key, max_version)| ApiVersion { api_key, min_version: 0, max_version })
                 .to_vec();
             let response = ApiVersionsResponse { api_keys, ..Default::default() };
+            frame(version, &|w| response.encode(w, version))
+        }
+        ApiKey::DeleteGroups => {
+            let error_code = state.rejections.pop().map_or(0, ErrorCode::code);
+            let mut response =
+                DeleteGroupsResponse { results: vec![Default::default()], ..Default::default() };
+            response.results[0].error_code = error_code;
+            frame(version, &|w| response.encode(w, version))
+        }
+        ApiKey::DescribeTransactions => {
+            let error_code = state.rejections.pop().map_or(0, ErrorCode::code);
+            let mut response = DescribeTransactionsResponse {
+                transaction_states: vec![Default::default()],
+                ..Default::default()
+            };
+            response.transaction_states[0].error_code = error_code;
             frame(version, &|w| response.encode(w, version))
         }
         ApiKey::Metadata => {
@@ -326,6 +363,28 @@ async fn bootstrap_servers_that_are_still_joining_are_skipped() {
     let client = Client::connect(options(&servers[..2].join(","))).await.unwrap();
     let error = client.topic("t", false).await.unwrap_err().to_string();
     assert!(error.contains("still be joining its cluster"), "{error}");
+}
+
+#[tokio::test]
+async fn the_only_bootstrap_server_is_waited_for_while_it_joins() {
+    let (_, options) = start(FakeBroker { held: 2, ..FakeBroker::default() }).await;
+    let options = ClientOptions { request_timeout: Duration::from_secs(60), ..options };
+    let client = Client::connect(options).await.unwrap();
+    assert_eq!(client.topic("t", false).await.unwrap().partitions.len(), 1);
+}
+
+#[tokio::test]
+async fn deletions_and_transactions_wait_for_a_starting_coordinator() {
+    let (state, options) = start(FakeBroker::default()).await;
+    let client = Client::connect(options).await.unwrap();
+    let starting = || vec![ErrorCode::CoordinatorLoadInProgress, ErrorCode::NotCoordinator];
+    state.lock().unwrap().rejections = starting();
+    client.delete_group("g").await.unwrap();
+    state.lock().unwrap().rejections = starting();
+    client.describe_transaction("g").await.unwrap();
+
+    state.lock().unwrap().rejections = vec![ErrorCode::NonEmptyGroup];
+    assert_eq!(client.delete_group("g").await.unwrap_err().code(), Some(ErrorCode::NonEmptyGroup));
 }
 
 #[tokio::test]

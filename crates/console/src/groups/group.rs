@@ -7,11 +7,7 @@ use std::time::Duration;
 use chronik_access::{Operation as Right, ResourceKind};
 use chronik_base::Timestamp;
 use chronik_charts::Series;
-use chronik_client::protocol::Str;
-use chronik_client::protocol::messages::delete_groups::DeleteGroupsRequest;
-use chronik_client::{
-    Client, ClientError, GroupDescription, GroupMember, GroupOffset, GroupType, ReadOptions, To,
-};
+use chronik_client::{Client, GroupDescription, GroupMember, GroupOffset, GroupType, ReadOptions};
 use chronik_http::axum::extract::{RawQuery, State};
 use chronik_http::axum::response::Response;
 use chronik_http::{Query, Requester};
@@ -473,11 +469,7 @@ pub(super) async fn delete(
     requester: Requester,
     PathName(group): PathName,
 ) -> Result<Response, PageError> {
-    let request = DeleteGroupsRequest { groups_names: vec![Str::from(&group)] };
-    let response = client_of(&requester).send(To::Group(&group), &request).await?;
-    for result in &response.results {
-        ClientError::check(result.error_code, result.error_message.as_deref(), || format!("group {group}"))?;
-    }
+    client_of(&requester).delete_group(&group).await?;
     console.surveys.clear();
     Ok(go_to(PATH))
 }
