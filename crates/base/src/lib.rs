@@ -4,6 +4,7 @@
 //! This crate does no I/O and does not depend on the wire format or the storage format.
 
 mod backoff;
+mod byte_reader;
 mod capacity;
 mod chunk;
 mod clock;
@@ -26,6 +27,7 @@ mod transport;
 pub mod units;
 
 pub use backoff::Backoff;
+pub use byte_reader::{BigEndian, ByteReader, CodecError, LittleEndian, Varint};
 pub use capacity::Capacity;
 pub use chunk::{Chunk, FileRange};
 pub use clock::{Clock, ManualClock, Timestamp};

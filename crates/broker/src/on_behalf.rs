@@ -8,9 +8,11 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
 use chronik_access::{DenialCause, GroupNames, Operation, Principal, ResourceKind};
-use chronik_base::{BoxFuture, CallError, Chunk, KafkaApi, NodeId, Transport};
+use chronik_base::{
+    BigEndian, BoxFuture, ByteReader, CallError, Chunk, CodecError, KafkaApi, NodeId, Transport,
+};
 use chronik_context::node_calls::{FORWARD_REQUEST, FORWARD_WITH_GROUPS, FORWARD_WITH_NAME, unknown_kind};
 use chronik_meta::USER_GROUP_LEVEL;
 use chronik_partitions::join_chunks;
@@ -135,8 +137,8 @@ pub(crate) fn handle_peer_call(
     payload: Bytes,
 ) -> BoxFuture<Result<Bytes, String>> {
     match decode(kind, payload) {
-        Some((connection, request)) => Box::pin(execute(parts.clone(), Arc::new(connection), request)),
-        None => Box::pin(std::future::ready(Err("malformed call payload".to_owned()))),
+        Ok((connection, request)) => Box::pin(execute(parts.clone(), Arc::new(connection), request)),
+        Err(error) => Box::pin(std::future::ready(Err(format!("malformed call payload: {error}")))),
     }
 }
 
@@ -175,25 +177,22 @@ fn with_name(name: &str, kind: u8, payload: &[u8]) -> Bytes {
     [&length[..], name.as_bytes(), &[kind], payload].concat().into()
 }
 
-fn decode(kind: u8, mut payload: Bytes) -> Option<(ConnectionContext, Bytes)> {
-    let text = |payload: &mut Bytes| {
-        let length = usize::try_from(payload.try_get_u32().ok()?).ok()?;
-        let bytes = (length <= payload.len()).then(|| payload.split_to(length))?;
-        String::from_utf8(bytes.into()).ok()
-    };
+fn decode(kind: u8, payload: Bytes) -> Result<(ConnectionContext, Bytes), CodecError> {
+    let mut input = ByteReader::<_, BigEndian>::new(payload);
     let (name, kind) = match kind {
-        FORWARD_WITH_NAME => (Some(text(&mut payload)?), payload.try_get_u8().ok()?),
+        FORWARD_WITH_NAME => (Some(input.string("a name")?), input.u8("a call's kind")?),
         _ => (None, kind),
     };
-    let is_checked = payload.try_get_u8().ok()? != 0;
-    let peer = text(&mut payload)?.parse().ok()?;
-    let principal = text(&mut payload)?.parse::<Principal>().ok()?.with_display_name(name.as_deref());
-    let count = if kind == FORWARD_WITH_GROUPS { payload.try_get_u32().ok()? } else { 0 };
-    let groups = match (kind, count) {
-        (FORWARD_WITH_GROUPS, 0) => GroupNames::UNKNOWN,
-        _ => (0..count).map(|_| text(&mut payload)).collect::<Option<_>>()?,
+    let is_checked = input.u8("a flag")? != 0;
+    let peer = input.string("an address")?.parse().map_err(|_| CodecError::Malformed("an address"))?;
+    let principal: Principal =
+        input.string("a principal")?.parse().map_err(|_| CodecError::Malformed("a principal"))?;
+    let groups = match (kind == FORWARD_WITH_GROUPS).then(|| input.texts("groups")).transpose()? {
+        Some(groups) if groups.is_empty() => GroupNames::UNKNOWN,
+        groups => groups.into_iter().flatten().collect(),
     };
-    Some((context(&principal, peer, is_checked).claiming(groups), payload))
+    let principal = principal.with_display_name(name.as_deref());
+    Ok((context(&principal, peer, is_checked).claiming(groups), input.rest()))
 }
 
 /// Executes a request on this node. The request continues even if the caller stops waiting.
@@ -265,7 +264,7 @@ mod tests {
             assert_eq!((&named.principal(), &named.claimed_groups()), (&client.principal, &client.groups));
             let (kind, payload) = encode(&client, b"request");
             for cut in 0..payload.len() - b"request".len() {
-                assert!(decode(kind, payload.slice(..cut)).is_none(), "{cut}");
+                assert!(decode(kind, payload.slice(..cut)).is_err(), "{cut}");
             }
             let (context, request) = decode(kind, payload).unwrap();
             assert_eq!((kind, &request[..]), (expected_kind, &b"request"[..]));

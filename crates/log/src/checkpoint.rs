@@ -9,7 +9,7 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use chronik_base::{Capacity, Uuid};
+use chronik_base::{ByteReader, Capacity, CodecError, LittleEndian};
 use chronik_files::Steps;
 
 use crate::disk::{Disk, DiskFile, OpenMode};
@@ -150,115 +150,74 @@ impl PartitionCheckpoint {
     }
 }
 
-/// Decodes fixed-size numbers from the front of a slice.
-struct CheckpointDecoder<'a>(&'a [u8]);
+type CheckpointReader<'a> = ByteReader<&'a [u8], LittleEndian>;
 
-impl CheckpointDecoder<'_> {
-    fn take<const N: usize>(&mut self) -> Option<[u8; N]> {
-        let (head, rest) = self.0.split_first_chunk::<N>()?;
-        self.0 = rest;
-        Some(*head)
+fn read_record(
+    input: &mut CheckpointReader<'_>,
+) -> Result<(PartitionKey, Option<PartitionCheckpoint>), CodecError> {
+    let kind = input.u8("a record's kind")?;
+    let key = PartitionKey { topic_id: input.uuid("topic_id")?, partition: input.i32("partition")? };
+    match kind {
+        DELETED => return Ok((key, None)),
+        PRESENT | HAS_TRANSACTIONS => {}
+        kind => return Err(CodecError::UnknownKind { what: "the record", kind }),
     }
-
-    fn i64(&mut self) -> Option<i64> {
-        self.take().map(i64::from_le_bytes)
-    }
-
-    fn u64(&mut self) -> Option<u64> {
-        self.take().map(u64::from_le_bytes)
-    }
-
-    fn i32(&mut self) -> Option<i32> {
-        self.take().map(i32::from_le_bytes)
-    }
-
-    fn u32(&mut self) -> Option<u32> {
-        self.take().map(u32::from_le_bytes)
-    }
-
-    fn u8(&mut self) -> Option<u8> {
-        self.take().map(|[b]: [u8; 1]| b)
-    }
-
-    fn record(&mut self) -> Option<(PartitionKey, Option<PartitionCheckpoint>)> {
-        let kind = self.u8()?;
-        let key = PartitionKey { topic_id: Uuid(self.take()?), partition: self.i32()? };
-        match kind {
-            DELETED => return Some((key, None)),
-            PRESENT | HAS_TRANSACTIONS => {}
-            _ => return None,
-        }
-        let (log_start, end, segment, created_ms) = (self.i64()?, self.i64()?, self.i64()?, self.i64()?);
-        let (max_timestamp, cleaned_to, cleaned_horizon_ms) = (self.i64()?, self.i64()?, self.i64()?);
-        let (position, count, last_position) = (self.u64()?, self.u64()?, self.u64()?);
-        let sealed_bytes = self.u64()?;
-        let applied = JournalPosition { file: self.u64()?, position: self.u64()? };
-        let length = self.u32()? as usize;
-        let (text, rest) = self.0.split_at_checked(length)?;
-        self.0 = rest;
-        let offline = (length > 0).then(|| String::from_utf8_lossy(text).into_owned());
-        // Counts are untrusted, so nothing is preallocated from them.
-        let mut epochs = Vec::new();
-        for _ in 0..self.u32()? {
-            epochs.push((self.i32()?, self.i64()?));
-        }
-        let producers = ProducerSnapshot::read(&mut self.0, kind == HAS_TRANSACTIONS)?;
-        let transactions = match kind {
-            HAS_TRANSACTIONS => self.transactions()?,
+    // The fields are in their stored order.
+    let (log_start, end) = (input.i64("log_start")?, input.i64("end")?);
+    let (segment, created_ms) = (input.i64("segment")?, input.i64("created_ms")?);
+    let max_timestamp = input.i64("max_timestamp")?;
+    let record = PartitionCheckpoint {
+        log_start,
+        end,
+        segment,
+        created_ms,
+        cleaned_to: input.i64("cleaned_to")?,
+        cleaned_horizon_ms: input.i64("cleaned_horizon_ms")?,
+        position: input.u64("position")?,
+        index: IndexCursor {
+            count: input.u64("count")?,
+            last_position: input.u64("last_position")?,
+            max_timestamp,
+        },
+        sealed_bytes: input.u64("sealed_bytes")?,
+        applied: JournalPosition { file: input.u64("applied")?, position: input.u64("applied")? },
+        offline: Some(String::from_utf8_lossy(input.blob("offline")?).into_owned())
+            .filter(|why| !why.is_empty()),
+        epochs: input.list("epochs", |input| Ok((input.i32("an epoch")?, input.i64("an epoch's start")?)))?,
+        producers: ProducerSnapshot::read(input.unread(), kind == HAS_TRANSACTIONS)
+            .ok_or(CodecError::Malformed("producers"))?,
+        transactions: match kind {
+            HAS_TRANSACTIONS => read_transactions(input)?,
             _ => PartitionTransactions::default(),
-        };
-        let index = IndexCursor { count, last_position, max_timestamp };
-        let record = PartitionCheckpoint {
-            log_start,
-            end,
-            segment,
-            position,
-            created_ms,
-            index,
-            sealed_bytes,
-            applied,
-            cleaned_to,
-            cleaned_horizon_ms,
-            epochs,
-            producers,
-            transactions,
-            offline,
-        };
-        Some((key, Some(record)))
-    }
+        },
+    };
+    Ok((key, Some(record)))
+}
 
-    fn transactions(&mut self) -> Option<PartitionTransactions> {
-        let forgotten_to = self.i64()?;
-        let mut ended = Vec::new();
-        for _ in 0..self.u32()? {
-            let (producer_id, epoch) = (self.i64()?, self.take().map(i16::from_le_bytes)?);
-            let records = TransactionRange { first: self.i64()?, last: self.i64()? };
-            ended.push(CompletedTransaction { producer_id, epoch, records, marker: self.i64()? });
-        }
-        let mut aborted = AbortedIndex::default();
-        for _ in 0..self.u32()? {
-            let (first_marker, last_marker) = (self.i64()?, self.i64()?);
-            aborted.files.push(AbortedFile { first_marker, last_marker, first: self.i64()? });
-        }
-        for _ in 0..self.u32()? {
-            aborted.recent.push_back(Aborted {
-                producer_id: self.i64()?,
-                first: self.i64()?,
-                marker: self.i64()?,
-            });
-        }
-        Some(PartitionTransactions::restore(forgotten_to, ended, aborted))
+fn read_transactions(input: &mut CheckpointReader<'_>) -> Result<PartitionTransactions, CodecError> {
+    let forgotten_to = input.i64("forgotten_to")?;
+    let ended = input.list("completed transactions", |input| {
+        let (producer_id, epoch) = (input.i64("producer_id")?, input.i16("epoch")?);
+        let records = TransactionRange { first: input.i64("first")?, last: input.i64("last")? };
+        Ok(CompletedTransaction { producer_id, epoch, records, marker: input.i64("marker")? })
+    })?;
+    let mut aborted = AbortedIndex::default();
+    for _ in 0..input.count("files of aborted transactions")? {
+        let (first_marker, last_marker) = (input.i64("first_marker")?, input.i64("last_marker")?);
+        aborted.files.push(AbortedFile { first_marker, last_marker, first: input.i64("first")? });
     }
+    for _ in 0..input.count("aborted transactions")? {
+        let (producer_id, first) = (input.i64("producer_id")?, input.i64("first")?);
+        aborted.recent.push_back(Aborted { producer_id, first, marker: input.i64("marker")? });
+    }
+    Ok(PartitionTransactions::restore(forgotten_to, ended, aborted))
+}
 
-    fn block(&mut self) -> Option<Block> {
-        let replay_from = self.u64()?;
-        let clean = self.u8()? != 0;
-        let mut records = Vec::new();
-        for _ in 0..self.u32()? {
-            records.push(self.record()?);
-        }
-        self.0.is_empty().then_some(Block { replay_from, clean, records })
-    }
+fn read_block(payload: &[u8]) -> Result<Block, CodecError> {
+    let mut input = CheckpointReader::new(payload);
+    let (replay_from, clean) = (input.u64("replay_from")?, input.u8("clean")? != 0);
+    let records = input.list("records", read_record)?;
+    input.finish().map(|()| Block { replay_from, clean, records })
 }
 
 impl Block {
@@ -330,8 +289,10 @@ trait CheckpointSource {
     /// Returns the payload of the block at `position`, if the block is valid.
     fn payload(&self, position: u64) -> io::Result<Option<Vec<u8>>> {
         let header = self.read(position, BLOCK_HEADER)?;
-        let mut header = CheckpointDecoder(&header);
-        let (Some(BLOCK_MAGIC), Some(length), Some(crc)) = (header.u32(), header.u32(), header.u32()) else {
+        let mut header = CheckpointReader::new(&header);
+        let (Ok(BLOCK_MAGIC), Ok(length), Ok(crc)) =
+            (header.u32("magic"), header.u32("length"), header.u32("crc"))
+        else {
             return Ok(None);
         };
         let payload = self.read(position + BLOCK_HEADER as u64, length as usize)?;
@@ -475,7 +436,7 @@ impl LoadedCheckpoint {
         let mut position = MAGIC.len();
         while let Some(payload) = source.payload(position as u64)? {
             let length = BLOCK_HEADER + payload.len();
-            let Some(block) = CheckpointDecoder(&payload).block() else {
+            let Ok(block) = read_block(&payload) else {
                 return Ok(Err(NewerFormat(position)));
             };
             position += length;
@@ -550,7 +511,7 @@ mod tests {
     }
 
     fn key(n: i32) -> PartitionKey {
-        PartitionKey { topic_id: Uuid([9; 16]), partition: n }
+        PartitionKey { topic_id: chronik_base::Uuid([9; 16]), partition: n }
     }
 
     fn with_transactions() -> PartitionCheckpoint {

@@ -6,8 +6,8 @@
 
 use std::ops::Range;
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
-use chronik_base::{Capacity, Uuid};
+use bytes::{BufMut, Bytes, BytesMut};
+use chronik_base::{BigEndian, ByteReader, Capacity, CodecError};
 use chronik_context::node_calls::{CHECK_TRUNCATIONS, GET_LOG_POSITIONS, READ_FOR_REPAIR};
 use chronik_log::PartitionKey;
 use chronik_replica::{
@@ -53,12 +53,10 @@ const STREAM_KEY_BYTES: usize = KEY_BYTES + STREAM_BYTES;
 
 /// A malformed frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "malformed replication frame of kind {kind}: it is truncated, has trailing bytes, or has an unknown \
-     variant"
-)]
+#[error("malformed replication frame of kind {kind}: {cause}")]
 pub(crate) struct BadFrame {
     kind: u8,
+    cause: CodecError,
 }
 
 /// The header that precedes the batches of an [`APPEND`].
@@ -104,61 +102,43 @@ fn put_stream_key(to: &mut BytesMut, key: PartitionKey, stream: StreamId) {
     to.put_u64(stream.number);
 }
 
-/// Reads fields from the front of a frame.
-struct FieldReader {
-    bytes: Bytes,
-    kind: u8,
+type FieldReader = ByteReader<Bytes, BigEndian>;
+
+#[inline]
+fn get_key(from: &mut FieldReader) -> Result<PartitionKey, CodecError> {
+    Ok(PartitionKey { topic_id: from.uuid("topic_id")?, partition: from.i32("partition")? })
 }
 
-impl FieldReader {
-    fn need(&self, count: usize) -> Result<(), BadFrame> {
-        if self.bytes.remaining() < count { Err(BadFrame { kind: self.kind }) } else { Ok(()) }
-    }
+#[inline]
+fn get_stream_key(from: &mut FieldReader) -> Result<(PartitionKey, StreamId), CodecError> {
+    Ok((get_key(from)?, StreamId { broker_epoch: from.i64("broker_epoch")?, number: from.u64("stream")? }))
+}
 
-    fn u8(&mut self) -> Result<u8, BadFrame> {
-        self.need(1)?;
-        Ok(self.bytes.get_u8())
-    }
+/// Decodes a frame of `kind` with `read`.
+#[inline]
+fn decode<T>(
+    kind: u8,
+    bytes: Bytes,
+    read: impl FnOnce(FieldReader) -> Result<T, CodecError>,
+) -> Result<T, BadFrame> {
+    read(FieldReader::new(bytes)).map_err(|cause| BadFrame { kind, cause })
+}
 
-    fn i32(&mut self) -> Result<i32, BadFrame> {
-        self.need(4)?;
-        Ok(self.bytes.get_i32())
-    }
-
-    fn i64(&mut self) -> Result<i64, BadFrame> {
-        self.need(8)?;
-        Ok(self.bytes.get_i64())
-    }
-
-    #[inline]
-    fn key(&mut self) -> Result<PartitionKey, BadFrame> {
-        self.need(KEY_BYTES)?;
-        let mut id = [0; 16];
-        self.bytes.copy_to_slice(&mut id);
-        Ok(PartitionKey { topic_id: Uuid(id), partition: self.bytes.get_i32() })
-    }
-
-    fn stream_key(&mut self) -> Result<(PartitionKey, StreamId), BadFrame> {
-        self.need(STREAM_KEY_BYTES)?;
-        let key = self.key()?;
-        Ok((key, StreamId { broker_epoch: self.bytes.get_i64(), number: self.bytes.get_u64() }))
-    }
-
-    /// Reads the rest as entries of `size` bytes each.
-    fn entries<T>(
-        mut self,
-        size: usize,
-        one: impl Fn(&mut Self) -> Result<T, BadFrame>,
-    ) -> Result<Vec<T>, BadFrame> {
-        if !self.bytes.remaining().is_multiple_of(size) {
-            return Err(BadFrame { kind: self.kind });
+/// Decodes a frame that consists of entries of `size` bytes each.
+fn decode_entries<T>(
+    kind: u8,
+    bytes: Bytes,
+    size: usize,
+    entry: impl Fn(&mut FieldReader) -> Result<T, CodecError>,
+) -> Result<Vec<T>, BadFrame> {
+    let count = bytes.len() / size;
+    decode(kind, bytes, |mut from| {
+        let mut all = Vec::with_capacity(count);
+        for _ in 0..count {
+            all.push(entry(&mut from)?);
         }
-        let mut all = Vec::with_capacity(self.bytes.remaining() / size);
-        while self.bytes.has_remaining() {
-            all.push(one(&mut self)?);
-        }
-        Ok(all)
-    }
+        from.finish().map(|()| all)
+    })
 }
 
 pub(crate) fn encode_subscribe(all: &[(PartitionKey, SubscriptionRequest)]) -> Bytes {
@@ -174,14 +154,14 @@ pub(crate) fn encode_subscribe(all: &[(PartitionKey, SubscriptionRequest)]) -> B
 }
 
 pub(crate) fn decode_subscribe(bytes: Bytes) -> Result<Vec<(PartitionKey, SubscriptionRequest)>, BadFrame> {
-    FieldReader { bytes, kind: SUBSCRIBE }.entries(SUBSCRIBE_BYTES, |from| {
-        let (key, stream) = from.stream_key()?;
+    decode_entries(SUBSCRIBE, bytes, SUBSCRIBE_BYTES, |from| {
+        let (key, stream) = get_stream_key(from)?;
         let subscription = SubscriptionRequest {
             stream,
-            epoch: from.i32()?,
-            log_end: from.i64()?,
-            flushed_end: from.i64()?,
-            last_epoch: from.i32()?,
+            epoch: from.i32("epoch")?,
+            log_end: from.i64("log_end")?,
+            flushed_end: from.i64("flushed_end")?,
+            last_epoch: from.i32("last_epoch")?,
         };
         Ok((key, subscription))
     })
@@ -217,10 +197,11 @@ pub(crate) fn encode_subscribed(all: &[(PartitionKey, StreamId, SubscriptionResp
 pub(crate) fn decode_subscribed(
     bytes: Bytes,
 ) -> Result<Vec<(PartitionKey, StreamId, SubscriptionResponse)>, BadFrame> {
-    FieldReader { bytes, kind: SUBSCRIBED }.entries(SUBSCRIBED_BYTES, |from| {
-        let (key, stream) = from.stream_key()?;
-        let (tag, a, b, c) = (from.u8()?, from.i64()?, from.i64()?, from.i64()?);
-        let bad = BadFrame { kind: SUBSCRIBED };
+    decode_entries(SUBSCRIBED, bytes, SUBSCRIBED_BYTES, |from| {
+        let (key, stream) = get_stream_key(from)?;
+        let (tag, a, b, c) =
+            (from.u8("tag")?, from.i64("a field")?, from.i64("a field")?, from.i64("a field")?);
+        let bad = CodecError::Malformed("a subscription response");
         let small = |field: i64| i32::try_from(field).map_err(|_| bad);
         let response = match tag {
             0 => SubscriptionResponse::Stream { high_watermark: a, log_start: b },
@@ -256,19 +237,20 @@ pub(crate) fn encode_append(head: &AppendHead) -> Bytes {
 
 /// Decodes the header, and returns the batches as a slice of the frame.
 pub(crate) fn decode_append(bytes: Bytes) -> Result<(AppendHead, Bytes), BadFrame> {
-    let mut from = FieldReader { bytes, kind: APPEND };
-    let (key, stream) = from.stream_key()?;
-    let head = AppendHead {
-        key,
-        stream,
-        leader_epoch: from.i32()?,
-        from: from.i64()?,
-        to: from.i64()?,
-        high_watermark: from.i64()?,
-        log_start: from.i64()?,
-        flush: from.u8()? != 0,
-    };
-    Ok((head, from.bytes))
+    decode(APPEND, bytes, |mut from| {
+        let (key, stream) = get_stream_key(&mut from)?;
+        let head = AppendHead {
+            key,
+            stream,
+            leader_epoch: from.i32("leader_epoch")?,
+            from: from.i64("from")?,
+            to: from.i64("to")?,
+            high_watermark: from.i64("high_watermark")?,
+            log_start: from.i64("log_start")?,
+            flush: from.u8("flush")? != 0,
+        };
+        Ok((head, from.rest()))
+    })
 }
 
 pub(crate) fn encode_acks(all: &[PartitionAck]) -> Bytes {
@@ -282,9 +264,10 @@ pub(crate) fn encode_acks(all: &[PartitionAck]) -> Bytes {
 }
 
 pub(crate) fn decode_acks(bytes: Bytes) -> Result<Vec<PartitionAck>, BadFrame> {
-    FieldReader { bytes, kind: ACK }.entries(ACK_BYTES, |from| {
-        let (key, stream) = from.stream_key()?;
-        let ack = chronik_replica::Ack { stream, epoch: from.i32()?, flushed_end: from.i64()? };
+    decode_entries(ACK, bytes, ACK_BYTES, |from| {
+        let (key, stream) = get_stream_key(from)?;
+        let ack =
+            chronik_replica::Ack { stream, epoch: from.i32("epoch")?, flushed_end: from.i64("flushed_end")? };
         Ok(PartitionAck { key, ack })
     })
 }
@@ -299,14 +282,14 @@ pub(crate) fn encode_leader_offsets(one: &LeaderOffsets) -> Bytes {
 }
 
 pub(crate) fn decode_leader_offsets(bytes: Bytes) -> Result<Vec<LeaderOffsets>, BadFrame> {
-    FieldReader { bytes, kind: PROGRESS }.entries(LEADER_OFFSETS_BYTES, |from| {
-        let (key, stream) = from.stream_key()?;
+    decode_entries(PROGRESS, bytes, LEADER_OFFSETS_BYTES, |from| {
+        let (key, stream) = get_stream_key(from)?;
         Ok(LeaderOffsets {
             key,
             stream,
-            leader_epoch: from.i32()?,
-            high_watermark: from.i64()?,
-            log_start: from.i64()?,
+            leader_epoch: from.i32("leader_epoch")?,
+            high_watermark: from.i64("high_watermark")?,
+            log_start: from.i64("log_start")?,
         })
     })
 }
@@ -326,7 +309,7 @@ pub(crate) fn encode_stream_keys(all: &[(PartitionKey, StreamId)]) -> Bytes {
 }
 
 pub(crate) fn decode_stream_keys(kind: u8, bytes: Bytes) -> Result<Vec<(PartitionKey, StreamId)>, BadFrame> {
-    FieldReader { bytes, kind }.entries(STREAM_KEY_BYTES, FieldReader::stream_key)
+    decode_entries(kind, bytes, STREAM_KEY_BYTES, get_stream_key)
 }
 
 /// Encodes a [`GET_LOG_POSITIONS`] request.
@@ -337,7 +320,7 @@ pub(crate) fn encode_keys(keys: &[PartitionKey]) -> Bytes {
 }
 
 pub(crate) fn decode_keys(bytes: Bytes) -> Result<Vec<PartitionKey>, BadFrame> {
-    FieldReader { bytes, kind: GET_LOG_POSITIONS }.entries(KEY_BYTES, FieldReader::key)
+    decode_entries(GET_LOG_POSITIONS, bytes, KEY_BYTES, get_key)
 }
 
 /// Encodes a [`GET_LOG_POSITIONS`] response.
@@ -354,14 +337,14 @@ pub(crate) fn encode_positions(all: impl Iterator<Item = (PartitionKey, LogPosit
 }
 
 pub(crate) fn decode_positions(bytes: Bytes) -> Result<Vec<(PartitionKey, LogPosition)>, BadFrame> {
-    FieldReader { bytes, kind: GET_LOG_POSITIONS }.entries(KEY_BYTES + 4 + 8 + 8 + 1, |from| {
+    decode_entries(GET_LOG_POSITIONS, bytes, KEY_BYTES + 4 + 8 + 8 + 1, |from| {
         Ok((
-            from.key()?,
+            get_key(from)?,
             LogPosition {
-                last_epoch: from.i32()?,
-                log_end: from.i64()?,
-                committed: from.i64()?,
-                is_offline: from.u8()? != 0,
+                last_epoch: from.i32("last_epoch")?,
+                log_end: from.i64("log_end")?,
+                committed: from.i64("committed")?,
+                is_offline: from.u8("is_offline")? != 0,
             },
         ))
     })
@@ -384,13 +367,13 @@ pub(crate) fn encode_truncations(all: impl Iterator<Item = (PartitionKey, Trunca
 }
 
 pub(crate) fn decode_truncations(bytes: Bytes) -> Result<Vec<(PartitionKey, TruncationRequest)>, BadFrame> {
-    FieldReader { bytes, kind: CHECK_TRUNCATIONS }.entries(KEY_BYTES + 4 + 8 + 1, |from| {
-        let (key, leader_epoch, offset) = (from.key()?, from.i32()?, from.i64()?);
-        let evidence = match from.u8()? {
+    decode_entries(CHECK_TRUNCATIONS, bytes, KEY_BYTES + 4 + 8 + 1, |from| {
+        let (key, leader_epoch, offset) = (get_key(from)?, from.i32("leader_epoch")?, from.i64("offset")?);
+        let evidence = match from.u8("evidence")? {
             0 => CommitEvidence::None,
             1 => CommitEvidence::Committed,
             2 => CommitEvidence::MaybeGivenUp,
-            _ => return Err(BadFrame { kind: CHECK_TRUNCATIONS }),
+            _ => return Err(CodecError::Malformed("evidence")),
         };
         Ok((key, TruncationRequest { leader_epoch, offset, evidence }))
     })
@@ -431,8 +414,7 @@ pub(crate) fn encode_repair_read(key: PartitionKey, offsets: Range<i64>) -> Byte
 }
 
 pub(crate) fn decode_repair_read(bytes: Bytes) -> Result<(PartitionKey, Range<i64>), BadFrame> {
-    let mut fields = FieldReader { bytes, kind: READ_FOR_REPAIR };
-    Ok((fields.key()?, fields.i64()?..fields.i64()?))
+    decode(READ_FOR_REPAIR, bytes, |mut from| Ok((get_key(&mut from)?, from.i64("start")?..from.i64("end")?)))
 }
 
 /// Returns whether a message carries records, and is therefore subject to storage backpressure.
@@ -444,6 +426,7 @@ pub fn carries_records(kind: u8) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use chronik_base::Uuid;
     use proptest::prelude::*;
 
     const STREAM: StreamId = StreamId { broker_epoch: 12, number: 3 };

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::sync::Mutex;
-use chronik_base::{CallError, NodeId, Uuid};
+use chronik_base::{CallError, CodecError, NodeId, Uuid};
 use chronik_meta::{Image, MetaHandle, MetaOffset};
 use chronik_raft::{RaftNode, era_of};
 use chronik_tasks::block_in_place;
@@ -20,7 +20,7 @@ use crate::message::{
 };
 use crate::options::Restart;
 use crate::state::promotion::{Deposed, Promotion};
-use crate::wire::{MessageReader, MessageWriter, WireError};
+use crate::wire::{MessageReader, MessageWriter};
 
 /// The storage backend of the metadata.
 pub(crate) enum Store {
@@ -226,7 +226,7 @@ impl Authority {
         to: NodeId,
         (kind, timeout): (u8, Duration),
         put: impl FnOnce(&mut MessageWriter),
-        get: impl FnOnce(&mut MessageReader) -> Result<T, WireError>,
+        get: impl FnOnce(&mut MessageReader) -> Result<T, CodecError>,
     ) -> Result<T, CallError> {
         let payload = message::request(self.caller(), put);
         let problem = match self.exchange(to, kind, payload, timeout).await? {
@@ -356,6 +356,6 @@ impl Authority {
 }
 
 /// The node has served the call, so the outcome counts as unknown.
-fn unreadable(node: NodeId, error: &WireError) -> CallError {
+fn unreadable(node: NodeId, error: &CodecError) -> CallError {
     CallError::Disconnected { node, problem: format!("cannot decode the response: {error}") }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use chronik_base::NodeId;
+use chronik_base::{CodecError, NodeId};
 use chronik_identity::HistoryComparison;
 use chronik_raft::RaftNode;
 
@@ -21,7 +21,7 @@ use crate::message::{
 };
 use crate::options::{ConnectionEvent, Restart};
 use crate::promote;
-use crate::wire::{MessageReader, WireError};
+use crate::wire::{MessageReader, voter_addresses};
 
 /// The maximum number of probes sent to a newly connected node until it responds.
 const GREETINGS: usize = 20;
@@ -187,7 +187,7 @@ impl QuorumComponents {
                 Ok(self.voters.on_request(change).await.encode())
             }
             kind::VOTE => {
-                let voters = whole(input, |input| input.addresses("voters"))?;
+                let voters = whole(input, voter_addresses)?;
                 if self.authority.role() != QuorumRole::Raft {
                     tracing::info!("this node was added to the voters; restarting as a voter");
                     (self.context.on_restart)(Restart::Vote { voters });
@@ -285,13 +285,13 @@ impl QuorumComponents {
 
 fn whole<T>(
     mut input: MessageReader,
-    get: impl FnOnce(&mut MessageReader) -> Result<T, WireError>,
+    get: impl FnOnce(&mut MessageReader) -> Result<T, CodecError>,
 ) -> Result<T, String> {
     let value = get(&mut input).map_err(bad)?;
     input.finish().map_err(bad)?;
     Ok(value)
 }
 
-fn bad(error: WireError) -> String {
+fn bad(error: CodecError) -> String {
     format!("cannot decode a metadata request: {error}")
 }

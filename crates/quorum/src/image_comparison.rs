@@ -6,13 +6,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_base::{CallError, NodeId, Uuid};
+use chronik_base::{CallError, CodecError, NodeId, Uuid};
 use chronik_meta::{Image, MetaOffset};
 
 use crate::authority::Authority;
 use crate::context::QuorumContext;
 use crate::message::kind;
-use crate::wire::{MessageReader, MessageWriter, WireError};
+use crate::wire::{MessageReader, MessageWriter};
 
 /// A node's description of its image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,7 +68,7 @@ impl ImageClaim {
         out.uuid(&self.registration.1);
     }
 
-    pub(crate) fn get(input: &mut MessageReader) -> Result<Self, WireError> {
+    pub(crate) fn get(input: &mut MessageReader) -> Result<Self, CodecError> {
         Ok(Self {
             generation: input.u64("a generation")?,
             offset: input.u64("an offset")?,
@@ -92,12 +92,12 @@ impl ImageComparison {
         out.finish()
     }
 
-    fn get(input: &mut MessageReader) -> Result<Self, WireError> {
+    fn get(input: &mut MessageReader) -> Result<Self, CodecError> {
         Ok(match input.u8("a comparison")? {
             0 => Self::Undecided,
             1 => Self::Same,
             2 => Self::Diverged(input.u64("a term")?),
-            _ => return Err(WireError::Malformed("a comparison")),
+            _ => return Err(CodecError::Malformed("a comparison")),
         })
     }
 }

@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use chronik_base::{NodeId, Uuid};
+use chronik_base::{CodecError, NodeId, Uuid};
 use chronik_meta::{Endpoint, Image};
 
 use crate::address::address_of;
 use crate::message::{self, RequestOrigin};
-use crate::wire::{MessageReader, MessageWriter, WireError};
+use crate::wire::{MessageReader, MessageWriter, voter_addresses};
 
 /// A node's request to become a broker of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -81,7 +81,7 @@ impl JoinRequest {
         })
     }
 
-    pub(crate) fn get(caller: RequestOrigin, mut input: MessageReader) -> Result<Self, WireError> {
+    pub(crate) fn get(caller: RequestOrigin, mut input: MessageReader) -> Result<Self, CodecError> {
         let request = Self {
             cluster_id: caller.cluster_id,
             directory: input.uuid("a directory id")?,
@@ -90,8 +90,8 @@ impl JoinRequest {
             rack: input.optional_text("a rack")?,
             endpoints: input.list("endpoints", |input| {
                 Ok(Endpoint {
-                    listener: input.text("a listener's name")?,
-                    host: input.text("a host")?,
+                    listener: input.string("a listener's name")?,
+                    host: input.string("a host")?,
                     port: input.u16("a port")?,
                 })
             })?,
@@ -115,13 +115,13 @@ impl Joined {
     ///
     /// # Errors
     /// The payload is malformed.
-    pub fn decode(payload: Bytes) -> Result<Self, WireError> {
+    pub fn decode(payload: Bytes) -> Result<Self, CodecError> {
         message::read(payload, |input| {
             Ok(Self {
                 cluster_id: input.uuid("a cluster id")?,
                 node_id: input.node("a node id")?,
                 leader: input.optional_node("a leader")?,
-                voters: input.addresses("voters")?,
+                voters: voter_addresses(input)?,
             })
         })
     }
@@ -137,11 +137,11 @@ impl Invitation {
         })
     }
 
-    pub(crate) fn get(caller: RequestOrigin, mut input: MessageReader) -> Result<Self, WireError> {
+    pub(crate) fn get(caller: RequestOrigin, mut input: MessageReader) -> Result<Self, CodecError> {
         let invitation = Self {
             cluster_id: caller.cluster_id,
             leader: input.node("a leader")?,
-            leader_address: input.text("an address")?,
+            leader_address: input.string("an address")?,
             node_id: input.node("a node id")?,
         };
         input.finish()?;
@@ -167,13 +167,13 @@ impl InviteResponse {
     ///
     /// # Errors
     /// The payload is malformed.
-    pub fn decode(payload: Bytes) -> Result<Self, WireError> {
+    pub fn decode(payload: Bytes) -> Result<Self, CodecError> {
         message::read(payload, |input| {
             Ok(match input.u8("a response")? {
                 0 => InviteResponse::Joining,
                 1 => InviteResponse::Member,
-                2 => InviteResponse::Refused(input.text("an error message")?),
-                _ => return Err(WireError::Malformed("a response")),
+                2 => InviteResponse::Refused(input.string("an error message")?),
+                _ => return Err(CodecError::Malformed("a response")),
             })
         })
     }

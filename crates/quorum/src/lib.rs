@@ -81,4 +81,3 @@ pub use plan::{is_cordoned, is_dir_cordoned, is_in_maintenance, prefers_another}
 pub use quorum::Quorum;
 pub use repair::LOSS_REPORT;
 pub use status::{ObserverFetchStatus, QuorumStatus, RaftNumbers, VoterReplicationStatus};
-pub use wire::WireError;

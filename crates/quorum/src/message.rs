@@ -7,10 +7,10 @@ mod members;
 mod view;
 
 use bytes::Bytes;
-use chronik_base::{NodeId, Uuid};
+use chronik_base::{CodecError, NodeId, Uuid};
 use chronik_meta::{Command, MetaOffset, Results};
 
-use crate::wire::{MessageReader, MessageWriter, WireError};
+use crate::wire::{MessageReader, MessageWriter};
 
 pub(crate) use checked::{CheckedRequest, CheckedResponse};
 pub(crate) use fetch::{FetchMode, FetchedContent, MetadataFetch, MetadataFetchResponse};
@@ -69,11 +69,11 @@ pub(crate) fn request(caller: RequestOrigin, put: impl FnOnce(&mut MessageWriter
 }
 
 /// Decodes the start of a request. The body stays in the reader.
-pub(crate) fn open(payload: Bytes) -> Result<(RequestOrigin, MessageReader), WireError> {
+pub(crate) fn open(payload: Bytes) -> Result<(RequestOrigin, MessageReader), CodecError> {
     let mut input = MessageReader::new(payload);
     match input.u8("a call's version")? {
         VERSION => {}
-        other => return Err(WireError::Version(other)),
+        other => return Err(CodecError::CallVersion(other)),
     }
     let caller =
         RequestOrigin { cluster_id: input.uuid("a cluster id")?, generation: input.u64("a generation")? };
@@ -83,8 +83,8 @@ pub(crate) fn open(payload: Bytes) -> Result<(RequestOrigin, MessageReader), Wir
 /// Decodes a complete response.
 pub(crate) fn read<T>(
     payload: Bytes,
-    get: impl FnOnce(&mut MessageReader) -> Result<T, WireError>,
-) -> Result<T, WireError> {
+    get: impl FnOnce(&mut MessageReader) -> Result<T, CodecError>,
+) -> Result<T, CodecError> {
     let mut input = MessageReader::new(payload);
     let value = get(&mut input)?;
     input.finish()?;
@@ -119,13 +119,13 @@ impl Submit {
         out.list(self.commands.iter(), |out, command| out.blob(&command.encode()));
     }
 
-    pub(crate) fn get(input: &mut MessageReader) -> Result<Self, WireError> {
+    pub(crate) fn get(input: &mut MessageReader) -> Result<Self, CodecError> {
         Ok(Self {
             incarnation: input.uuid("an incarnation")?,
             sequence: input.u64("a sequence")?,
             wait_ms: input.u32("a timeout")?,
             commands: input.list("commands", |input| {
-                Command::decode(&input.blob("a command")?).map_err(|_| WireError::Malformed("a command"))
+                Command::decode(&input.blob("a command")?).map_err(|_| CodecError::Malformed("a command"))
             })?,
         })
     }
@@ -148,15 +148,15 @@ impl Submitted {
         out.finish()
     }
 
-    pub(crate) fn get(input: &mut MessageReader) -> Result<Self, WireError> {
+    pub(crate) fn get(input: &mut MessageReader) -> Result<Self, CodecError> {
         Ok(match input.u8("a response")? {
             0 => Submitted::Done {
                 offset: input.u64("an offset")?,
                 results: chronik_meta::decode_results(&input.blob("results")?)
-                    .map_err(|_| WireError::Malformed("results"))?,
+                    .map_err(|_| CodecError::Malformed("results"))?,
             },
             1 => Submitted::NotLeader(input.optional_node("a leader")?),
-            _ => return Err(WireError::Malformed("a response")),
+            _ => return Err(CodecError::Malformed("a response")),
         })
     }
 }
@@ -197,7 +197,7 @@ impl HeartbeatMessage {
         out.flag(self.ready);
     }
 
-    pub(crate) fn get(input: &mut MessageReader) -> Result<Self, WireError> {
+    pub(crate) fn get(input: &mut MessageReader) -> Result<Self, CodecError> {
         Ok(Self {
             broker_epoch: input.i64("a broker epoch")?,
             offset: input.u64("an offset")?,
@@ -225,14 +225,14 @@ impl HeartbeatReply {
         out.finish()
     }
 
-    pub(crate) fn get(input: &mut MessageReader) -> Result<Self, WireError> {
+    pub(crate) fn get(input: &mut MessageReader) -> Result<Self, CodecError> {
         Ok(match input.u8("a response")? {
             0 => {
                 HeartbeatReply::Known { fenced: input.flag("a flag")?, may_shut_down: input.flag("a flag")? }
             }
             1 => HeartbeatReply::Unknown,
             2 => HeartbeatReply::NotLeader(input.optional_node("a leader")?),
-            _ => return Err(WireError::Malformed("a response")),
+            _ => return Err(CodecError::Malformed("a response")),
         })
     }
 }
@@ -247,13 +247,13 @@ mod tests {
     fn exact<T: PartialEq + std::fmt::Debug>(
         value: T,
         bytes: Bytes,
-        get: impl Fn(&mut MessageReader) -> Result<T, WireError>,
+        get: impl Fn(&mut MessageReader) -> Result<T, CodecError>,
     ) {
         for length in 0..bytes.len() {
             assert!(read(bytes.slice(..length), &get).is_err(), "{value:?} cut at {length}");
         }
         let more = [bytes.as_ref(), &[0]].concat();
-        assert_eq!(read(more.into(), &get), Err(WireError::Trailing(1)));
+        assert_eq!(read(more.into(), &get), Err(CodecError::Trailing(1)));
         assert_eq!(read(bytes, &get), Ok(value));
     }
 
@@ -349,10 +349,10 @@ mod tests {
     #[test]
     fn list_count_is_bounded_by_remaining_bytes() {
         let huge = put(|out| out.u32(u32::MAX));
-        assert_eq!(read(huge, |input| input.addresses("voters")), Err(WireError::Short("voters")));
+        assert_eq!(read(huge, crate::wire::voter_addresses), Err(CodecError::Short("voters")));
         assert_eq!(
             open(Bytes::from_static(&[2, 0])).err(),
-            Some(WireError::Version(2)),
+            Some(CodecError::CallVersion(2)),
             "another version is named before anything else is read"
         );
     }

@@ -2,24 +2,7 @@
 //! remaining bytes.
 
 use bytes::Bytes;
-use chronik_base::{NodeId, Uuid};
-
-/// An error in decoding a call.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum WireError {
-    /// The input ends too early.
-    #[error("unexpected end of data while reading {0}")]
-    Short(&'static str),
-    /// A field has an invalid value.
-    #[error("cannot decode {0}")]
-    Malformed(&'static str),
-    /// The input has trailing bytes.
-    #[error("{0} unexpected trailing bytes")]
-    Trailing(usize),
-    /// An unsupported protocol version.
-    #[error("version {0} of the call is not known here: run the same version of Chronik on all nodes")]
-    Version(u8),
-}
+use chronik_base::{ByteReader, CodecError, LittleEndian, NodeId, Uuid};
 
 /// Encodes a message.
 #[derive(Default)]
@@ -108,102 +91,9 @@ impl MessageWriter {
 }
 
 /// Decodes a message. Byte fields share its memory.
-pub(crate) struct MessageReader {
-    bytes: Bytes,
-}
+pub(crate) type MessageReader = ByteReader<Bytes, LittleEndian>;
 
-impl MessageReader {
-    pub(crate) fn new(bytes: Bytes) -> Self {
-        Self { bytes }
-    }
-
-    pub(crate) fn finish(self) -> Result<(), WireError> {
-        if self.bytes.is_empty() { Ok(()) } else { Err(WireError::Trailing(self.bytes.len())) }
-    }
-
-    fn take(&mut self, count: usize, what: &'static str) -> Result<Bytes, WireError> {
-        if count > self.bytes.len() {
-            return Err(WireError::Short(what));
-        }
-        Ok(self.bytes.split_to(count))
-    }
-
-    fn array<const N: usize>(&mut self, what: &'static str) -> Result<[u8; N], WireError> {
-        self.take(N, what)?.as_ref().try_into().map_err(|_| WireError::Short(what))
-    }
-
-    pub(crate) fn u8(&mut self, what: &'static str) -> Result<u8, WireError> {
-        self.array::<1>(what).map(|[byte]| byte)
-    }
-
-    pub(crate) fn flag(&mut self, what: &'static str) -> Result<bool, WireError> {
-        match self.u8(what)? {
-            0 => Ok(false),
-            1 => Ok(true),
-            _ => Err(WireError::Malformed(what)),
-        }
-    }
-
-    pub(crate) fn u16(&mut self, what: &'static str) -> Result<u16, WireError> {
-        self.array(what).map(u16::from_le_bytes)
-    }
-
-    pub(crate) fn u32(&mut self, what: &'static str) -> Result<u32, WireError> {
-        self.array(what).map(u32::from_le_bytes)
-    }
-
-    pub(crate) fn u64(&mut self, what: &'static str) -> Result<u64, WireError> {
-        self.array(what).map(u64::from_le_bytes)
-    }
-
-    pub(crate) fn i64(&mut self, what: &'static str) -> Result<i64, WireError> {
-        self.array(what).map(i64::from_le_bytes)
-    }
-
-    pub(crate) fn node(&mut self, what: &'static str) -> Result<NodeId, WireError> {
-        self.array(what).map(NodeId::from_le_bytes)
-    }
-
-    pub(crate) fn optional_node(&mut self, what: &'static str) -> Result<Option<NodeId>, WireError> {
-        if self.flag(what)? { self.node(what).map(Some) } else { Ok(None) }
-    }
-
-    pub(crate) fn uuid(&mut self, what: &'static str) -> Result<Uuid, WireError> {
-        self.array(what).map(Uuid)
-    }
-
-    pub(crate) fn blob(&mut self, what: &'static str) -> Result<Bytes, WireError> {
-        let length = usize::try_from(self.u32(what)?).map_err(|_| WireError::Malformed(what))?;
-        self.take(length, what)
-    }
-
-    pub(crate) fn text(&mut self, what: &'static str) -> Result<String, WireError> {
-        let bytes = self.blob(what)?;
-        std::str::from_utf8(&bytes).map(str::to_owned).map_err(|_| WireError::Malformed(what))
-    }
-
-    pub(crate) fn optional_text(&mut self, what: &'static str) -> Result<Option<String>, WireError> {
-        if self.flag(what)? { self.text(what).map(Some) } else { Ok(None) }
-    }
-
-    pub(crate) fn list<T>(
-        &mut self,
-        what: &'static str,
-        mut each: impl FnMut(&mut Self) -> Result<T, WireError>,
-    ) -> Result<Vec<T>, WireError> {
-        let count = usize::try_from(self.u32(what)?).map_err(|_| WireError::Malformed(what))?;
-        // Each item takes at least one byte, and more in memory, so grow the list only as items are decoded.
-        if count > self.bytes.len() {
-            return Err(WireError::Short(what));
-        }
-        let mut items = Vec::with_capacity(count.min(1024));
-        for _ in 0..count {
-            items.push(each(self)?);
-        }
-        Ok(items)
-    }
-
-    pub(crate) fn addresses(&mut self, what: &'static str) -> Result<Vec<(NodeId, String)>, WireError> {
-        self.list(what, |input| Ok((input.node(what)?, input.text(what)?)))
-    }
+/// Reads what [`MessageWriter::addresses`] wrote for the voters.
+pub(crate) fn voter_addresses(input: &mut MessageReader) -> Result<Vec<(NodeId, String)>, CodecError> {
+    input.list("voters", |input| Ok((input.node("voters")?, input.string("voters")?)))
 }

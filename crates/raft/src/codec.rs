@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bytes::{Buf, BufMut, Bytes};
-use chronik_meta::CodecError;
+use bytes::{BufMut, Bytes};
+use chronik_base::{ByteReader, CodecError, LittleEndian};
 use openraft::{BasicNode, EntryPayload};
 
 use crate::types::{Entry, EntryBytes, LogId, Membership, SnapshotMeta, StoredMembership, Vote, log_id};
@@ -84,121 +84,68 @@ pub(crate) fn entry_size(entry: &Entry) -> usize {
 }
 
 /// Decodes values. Entry payloads are not copied.
-pub(crate) struct ByteReader {
-    bytes: Bytes,
+pub(crate) type RaftReader = ByteReader<Bytes, LittleEndian>;
+
+pub(crate) fn get_log_id(input: &mut RaftReader) -> Result<LogId, CodecError> {
+    let term = input.u64("a log id's term")?;
+    let node = input.u64("a log id's node")?;
+    Ok(log_id(term, node, input.u64("a log id's index")?))
 }
 
-impl ByteReader {
-    pub(crate) fn new(bytes: Bytes) -> Self {
-        Self { bytes }
-    }
+pub(crate) fn get_optional_log_id(input: &mut RaftReader) -> Result<Option<LogId>, CodecError> {
+    let there = input.flag("a log id's flag")?;
+    let id = get_log_id(input)?;
+    Ok(there.then_some(id))
+}
 
-    pub(crate) fn finish(self) -> Result<(), CodecError> {
-        if self.bytes.is_empty() { Ok(()) } else { Err(CodecError::Trailing(self.bytes.len())) }
-    }
+pub(crate) fn get_vote(input: &mut RaftReader) -> Result<Vote, CodecError> {
+    let term = input.u64("a vote's term")?;
+    let mut vote = Vote::new(term, input.u64("a vote's node")?);
+    vote.committed = input.flag("a vote's flag")?;
+    Ok(vote)
+}
 
-    /// Returns the unread bytes.
-    pub(crate) fn rest(self) -> Bytes {
-        self.bytes
-    }
-
-    pub(crate) fn u8(&mut self, what: &'static str) -> Result<u8, CodecError> {
-        self.bytes.try_get_u8().map_err(|_| CodecError::Short(what))
-    }
-
-    pub(crate) fn u32(&mut self, what: &'static str) -> Result<u32, CodecError> {
-        self.bytes.try_get_u32_le().map_err(|_| CodecError::Short(what))
-    }
-
-    pub(crate) fn u64(&mut self, what: &'static str) -> Result<u64, CodecError> {
-        self.bytes.try_get_u64_le().map_err(|_| CodecError::Short(what))
-    }
-
-    pub(crate) fn flag(&mut self, what: &'static str) -> Result<bool, CodecError> {
-        match self.u8(what)? {
-            0 => Ok(false),
-            1 => Ok(true),
-            _ => Err(CodecError::Malformed(what)),
+fn get_membership(input: &mut RaftReader) -> Result<Membership, CodecError> {
+    let mut configs = Vec::new();
+    for _ in 0..input.count("sets of voters")? {
+        let mut voters = BTreeSet::new();
+        for _ in 0..input.count("voters")? {
+            voters.insert(input.u64("a voter")?);
         }
+        configs.push(voters);
     }
+    let mut nodes = BTreeMap::new();
+    for _ in 0..input.count("nodes")? {
+        let id = input.u64("a node")?;
+        nodes.insert(id, BasicNode { addr: input.string("a node's address")? });
+    }
+    if configs.is_empty() {
+        return Ok(Membership::default());
+    }
+    Membership::new(configs, nodes).map_err(|_| CodecError::Malformed("voters"))
+}
 
-    pub(crate) fn bytes(&mut self, what: &'static str) -> Result<Bytes, CodecError> {
-        let length = usize::try_from(self.u32(what)?).unwrap_or(usize::MAX);
-        if length > self.bytes.len() { Err(CodecError::Short(what)) } else { Ok(self.bytes.split_to(length)) }
-    }
+pub(crate) fn get_snapshot_meta(input: &mut RaftReader) -> Result<SnapshotMeta, CodecError> {
+    let last_log_id = get_optional_log_id(input)?;
+    let membership_id = get_optional_log_id(input)?;
+    let last_membership = StoredMembership::new(membership_id, get_membership(input)?);
+    input.string("a snapshot's name")?;
+    Ok(SnapshotMeta { last_log_id, last_membership })
+}
 
-    fn text(&mut self, what: &'static str) -> Result<String, CodecError> {
-        String::from_utf8(self.bytes(what)?.into()).map_err(|_| CodecError::Malformed(what))
-    }
+pub(crate) fn get_entry(input: &mut RaftReader) -> Result<Entry, CodecError> {
+    let log_id = get_log_id(input)?;
+    let payload = match input.u8("an entry's kind")? {
+        BLANK => EntryPayload::Blank,
+        PAYLOAD => EntryPayload::Normal(EntryBytes(input.blob("an entry's payload")?)),
+        MEMBERSHIP => EntryPayload::Membership(get_membership(input)?),
+        kind => return Err(CodecError::UnknownKind { what: "the entry", kind }),
+    };
+    Ok(Entry { log_id, payload })
+}
 
-    /// A count of items of at least `size` bytes each.
-    pub(crate) fn count(&mut self, size: usize, what: &'static str) -> Result<usize, CodecError> {
-        let count = usize::try_from(self.u32(what)?).unwrap_or(usize::MAX);
-        if count > self.bytes.len() / size { Err(CodecError::Short(what)) } else { Ok(count) }
-    }
-
-    pub(crate) fn log_id(&mut self) -> Result<LogId, CodecError> {
-        let term = self.u64("a log id's term")?;
-        let node = self.u64("a log id's node")?;
-        Ok(log_id(term, node, self.u64("a log id's index")?))
-    }
-
-    pub(crate) fn optional_log_id(&mut self) -> Result<Option<LogId>, CodecError> {
-        let there = self.flag("a log id's flag")?;
-        let id = self.log_id()?;
-        Ok(there.then_some(id))
-    }
-
-    pub(crate) fn vote(&mut self) -> Result<Vote, CodecError> {
-        let term = self.u64("a vote's term")?;
-        let mut vote = Vote::new(term, self.u64("a vote's node")?);
-        vote.committed = self.flag("a vote's flag")?;
-        Ok(vote)
-    }
-
-    pub(crate) fn membership(&mut self) -> Result<Membership, CodecError> {
-        let mut configs = Vec::new();
-        for _ in 0..self.count(4, "sets of voters")? {
-            let mut voters = BTreeSet::new();
-            for _ in 0..self.count(8, "voters")? {
-                voters.insert(self.u64("a voter")?);
-            }
-            configs.push(voters);
-        }
-        let mut nodes = BTreeMap::new();
-        for _ in 0..self.count(12, "nodes")? {
-            let id = self.u64("a node")?;
-            nodes.insert(id, BasicNode { addr: self.text("a node's address")? });
-        }
-        if configs.is_empty() {
-            return Ok(Membership::default());
-        }
-        Membership::new(configs, nodes).map_err(|_| CodecError::Malformed("voters"))
-    }
-
-    pub(crate) fn snapshot_meta(&mut self) -> Result<SnapshotMeta, CodecError> {
-        let last_log_id = self.optional_log_id()?;
-        let membership_id = self.optional_log_id()?;
-        let last_membership = StoredMembership::new(membership_id, self.membership()?);
-        self.text("a snapshot's name")?;
-        Ok(SnapshotMeta { last_log_id, last_membership })
-    }
-
-    pub(crate) fn entry(&mut self) -> Result<Entry, CodecError> {
-        let log_id = self.log_id()?;
-        let payload = match self.u8("an entry's kind")? {
-            BLANK => EntryPayload::Blank,
-            PAYLOAD => EntryPayload::Normal(EntryBytes(self.bytes("an entry's payload")?)),
-            MEMBERSHIP => EntryPayload::Membership(self.membership()?),
-            kind => return Err(CodecError::UnknownKind { what: "the entry", kind }),
-        };
-        Ok(Entry { log_id, payload })
-    }
-
-    pub(crate) fn entries(&mut self) -> Result<Vec<Entry>, CodecError> {
-        let count = self.count(25, "entries")?;
-        (0..count).map(|_| self.entry()).collect()
-    }
+pub(crate) fn get_entries(input: &mut RaftReader) -> Result<Vec<Entry>, CodecError> {
+    input.list("entries", get_entry)
 }
 
 /// A count, then the entries.

@@ -7,7 +7,10 @@ use openraft::raft::{
     VoteResponse,
 };
 
-use crate::codec::{ByteReader, put_bytes, put_entries, put_optional_log_id, put_snapshot_meta, put_vote};
+use crate::codec::{
+    RaftReader, get_entries, get_optional_log_id, get_snapshot_meta, get_vote, put_bytes, put_entries,
+    put_optional_log_id, put_snapshot_meta, put_vote,
+};
 use crate::types::{LogId, SnapshotMeta, TypeConfig, Vote};
 
 /// The kinds of requests. [`chronik_base::Transport`] carries those of several crates; 1 to 15 belong to this
@@ -35,8 +38,8 @@ fn begin(room: usize) -> Vec<u8> {
     out
 }
 
-fn open(bytes: Bytes) -> Result<ByteReader, CodecError> {
-    let mut input = ByteReader::new(bytes);
+fn open(bytes: Bytes) -> Result<RaftReader, CodecError> {
+    let mut input = RaftReader::new(bytes);
     match input.u8("a message's version")? {
         VERSION => Ok(input),
         version => Err(CodecError::UnknownVersion { name: "quorum message", version, known: VERSION }),
@@ -59,7 +62,7 @@ impl RaftMessage for VoteRequest<TypeConfig> {
 
     fn decode(bytes: Bytes) -> Result<Self, CodecError> {
         let mut input = open(bytes)?;
-        let (vote, last_log_id) = (input.vote()?, input.optional_log_id()?);
+        let (vote, last_log_id) = (get_vote(&mut input)?, get_optional_log_id(&mut input)?);
         input.finish()?;
         Ok(Self::new(vote, last_log_id))
     }
@@ -76,9 +79,9 @@ impl RaftMessage for VoteResponse<TypeConfig> {
 
     fn decode(bytes: Bytes) -> Result<Self, CodecError> {
         let mut input = open(bytes)?;
-        let vote = input.vote()?;
+        let vote = get_vote(&mut input)?;
         let vote_granted = input.flag("the vote-granted flag")?;
-        let last_log_id = input.optional_log_id()?;
+        let last_log_id = get_optional_log_id(&mut input)?;
         input.finish()?;
         Ok(Self { vote, vote_granted, last_log_id })
     }
@@ -97,10 +100,10 @@ impl RaftMessage for AppendEntriesRequest<TypeConfig> {
 
     fn decode(bytes: Bytes) -> Result<Self, CodecError> {
         let mut input = open(bytes)?;
-        let vote = input.vote()?;
-        let prev_log_id = input.optional_log_id()?;
-        let leader_commit = input.optional_log_id()?;
-        let entries = input.entries()?;
+        let vote = get_vote(&mut input)?;
+        let prev_log_id = get_optional_log_id(&mut input)?;
+        let leader_commit = get_optional_log_id(&mut input)?;
+        let entries = get_entries(&mut input)?;
         input.finish()?;
         Ok(Self { vote, prev_log_id, leader_commit, entries })
     }
@@ -128,9 +131,9 @@ impl RaftMessage for AppendEntriesResponse<TypeConfig> {
         let mut input = open(bytes)?;
         let response = match input.u8("a response kind")? {
             0 => Self::Success,
-            1 => Self::PartialSuccess(input.optional_log_id()?),
+            1 => Self::PartialSuccess(get_optional_log_id(&mut input)?),
             2 => Self::Conflict,
-            3 => Self::HigherVote(input.vote()?),
+            3 => Self::HigherVote(get_vote(&mut input)?),
             _ => return Err(CodecError::Malformed("a response kind")),
         };
         input.finish()?;
@@ -170,12 +173,12 @@ impl RaftMessage for SnapshotPiece {
     fn decode(bytes: Bytes) -> Result<Self, CodecError> {
         let mut input = open(bytes)?;
         let piece = Self {
-            vote: input.vote()?,
-            meta: input.snapshot_meta()?,
+            vote: get_vote(&mut input)?,
+            meta: get_snapshot_meta(&mut input)?,
             position: input.u64("a chunk's position")?,
             length: input.u64("a snapshot's length")?,
             crc: input.u32("a snapshot's CRC")?,
-            bytes: input.bytes("a snapshot chunk")?,
+            bytes: input.blob("a snapshot chunk")?,
         };
         input.finish()?;
         Ok(piece)
@@ -191,7 +194,7 @@ impl RaftMessage for SnapshotResponse<TypeConfig> {
 
     fn decode(bytes: Bytes) -> Result<Self, CodecError> {
         let mut input = open(bytes)?;
-        let vote = input.vote()?;
+        let vote = get_vote(&mut input)?;
         input.finish()?;
         Ok(Self { vote })
     }
@@ -213,7 +216,7 @@ impl RaftMessage for PreVote {
 
     fn decode(bytes: Bytes) -> Result<Self, CodecError> {
         let mut input = open(bytes)?;
-        let last_log_id = input.optional_log_id()?;
+        let last_log_id = get_optional_log_id(&mut input)?;
         input.finish()?;
         Ok(Self { last_log_id })
     }
@@ -252,7 +255,8 @@ impl RaftMessage for TransferLeaderRequest<TypeConfig> {
 
     fn decode(bytes: Bytes) -> Result<Self, CodecError> {
         let mut input = open(bytes)?;
-        let request = Self::new(input.vote()?, input.u64("a voter")?, input.optional_log_id()?);
+        let request =
+            Self::new(get_vote(&mut input)?, input.u64("a voter")?, get_optional_log_id(&mut input)?);
         input.finish()?;
         Ok(request)
     }

@@ -1,11 +1,11 @@
 //! A call that is served only if the caller's metadata belongs to the receiver's history.
 
 use bytes::Bytes;
-use chronik_base::NodeId;
+use chronik_base::{CodecError, NodeId};
 use chronik_meta::{HistoryPosition, MetaOffset};
 
 use crate::lineage::HistoryClaim;
-use crate::wire::{MessageReader, MessageWriter, WireError};
+use crate::wire::{MessageReader, MessageWriter};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CheckedRequest {
@@ -40,7 +40,7 @@ impl CheckedRequest {
         out.blob(&self.payload);
     }
 
-    pub(crate) fn get(input: &mut MessageReader) -> Result<Self, WireError> {
+    pub(crate) fn get(input: &mut MessageReader) -> Result<Self, CodecError> {
         let position = HistoryPosition {
             offset: input.u64("an offset")?,
             epoch_start: input.u64("an epoch's start")?,
@@ -77,13 +77,13 @@ impl CheckedResponse {
         out.finish()
     }
 
-    pub(crate) fn get(input: &mut MessageReader) -> Result<Self, WireError> {
+    pub(crate) fn get(input: &mut MessageReader) -> Result<Self, CodecError> {
         Ok(match input.u8("a verdict")? {
             0 => CheckedResponse::Served(input.u64("an offset")?, input.blob("a response")?),
             1 => CheckedResponse::Conflict(input.optional_node("a leader")?),
             2 => CheckedResponse::Diverged(input.u64("a term")?),
             3 => CheckedResponse::Replaced,
-            _ => return Err(WireError::Malformed("a verdict")),
+            _ => return Err(CodecError::Malformed("a verdict")),
         })
     }
 }

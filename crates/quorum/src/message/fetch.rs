@@ -1,11 +1,11 @@
 //! Metadata fetch requests and responses.
 
 use bytes::Bytes;
-use chronik_base::Uuid;
+use chronik_base::{CodecError, Uuid};
 use chronik_meta::MetaOffset;
 
 use super::LeaderView;
-use crate::wire::{MessageReader, MessageWriter, WireError};
+use crate::wire::{MessageReader, MessageWriter};
 
 /// An observer's request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,7 +68,7 @@ impl MetadataFetch {
         }
     }
 
-    pub(crate) fn get(input: &mut MessageReader) -> Result<Self, WireError> {
+    pub(crate) fn get(input: &mut MessageReader) -> Result<Self, CodecError> {
         Ok(Self {
             after: input.u64("an offset")?,
             generation: input.u64("a generation")?,
@@ -78,7 +78,7 @@ impl MetadataFetch {
                 0 => FetchMode::Changes,
                 1 => FetchMode::Snapshot,
                 2 => FetchMode::Rest { offset: input.u64("an offset")?, position: input.u64("a position")? },
-                _ => return Err(WireError::Malformed("a content type")),
+                _ => return Err(CodecError::Malformed("a content type")),
             },
         })
     }
@@ -106,7 +106,7 @@ impl MetadataFetchResponse {
         out.finish()
     }
 
-    pub(crate) fn get(input: &mut MessageReader) -> Result<Self, WireError> {
+    pub(crate) fn get(input: &mut MessageReader) -> Result<Self, CodecError> {
         Ok(Self {
             cluster_id: input.uuid("a cluster id")?,
             view: LeaderView::get(input)?,
@@ -119,7 +119,7 @@ impl MetadataFetchResponse {
                     position: input.u64("a position")?,
                     piece: input.blob("a snapshot chunk")?,
                 },
-                _ => return Err(WireError::Malformed("a content type")),
+                _ => return Err(CodecError::Malformed("a content type")),
             },
         })
     }

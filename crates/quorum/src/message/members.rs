@@ -1,10 +1,10 @@
 //! Probe responses and voter set changes.
 
 use bytes::Bytes;
-use chronik_base::{NodeId, Uuid};
+use chronik_base::{CodecError, NodeId, Uuid};
 
 use super::LeaderView;
-use crate::wire::{MessageReader, MessageWriter, WireError};
+use crate::wire::{MessageReader, MessageWriter};
 
 /// A node's metadata role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,7 +48,7 @@ impl ProbeResponse {
         out.finish()
     }
 
-    pub(crate) fn get(input: &mut MessageReader) -> Result<Self, WireError> {
+    pub(crate) fn get(input: &mut MessageReader) -> Result<Self, CodecError> {
         Ok(Self {
             node: input.node("a node")?,
             incarnation: input.uuid("an incarnation")?,
@@ -56,7 +56,7 @@ impl ProbeResponse {
                 0 => QuorumRole::Voter,
                 1 => QuorumRole::Raft,
                 2 => QuorumRole::Observer,
-                _ => return Err(WireError::Malformed("a role")),
+                _ => return Err(CodecError::Malformed("a role")),
             },
             cluster_id: input.uuid("a cluster id")?,
             has_metadata: input.flag("a flag")?,
@@ -104,12 +104,12 @@ impl VoterChange {
         }
     }
 
-    pub(crate) fn get(input: &mut MessageReader) -> Result<Self, WireError> {
+    pub(crate) fn get(input: &mut MessageReader) -> Result<Self, CodecError> {
         Ok(match input.u8("a change of voters")? {
-            0 => VoterChange::Add(input.node("a node")?, input.text("an address")?),
+            0 => VoterChange::Add(input.node("a node")?, input.string("an address")?),
             1 => VoterChange::Remove(input.node("a node")?),
             2 => VoterChange::TakeIn(input.node("a node")?),
-            _ => return Err(WireError::Malformed("a change of voters")),
+            _ => return Err(CodecError::Malformed("a change of voters")),
         })
     }
 }
@@ -131,12 +131,12 @@ impl VoterChangeResponse {
         out.finish()
     }
 
-    pub(crate) fn get(input: &mut MessageReader) -> Result<Self, WireError> {
+    pub(crate) fn get(input: &mut MessageReader) -> Result<Self, CodecError> {
         Ok(match input.u8("a response")? {
             0 => VoterChangeResponse::Done,
             1 => VoterChangeResponse::NotLeader(input.optional_node("a leader")?),
-            2 => VoterChangeResponse::Refused(input.text("an error message")?),
-            _ => return Err(WireError::Malformed("a response")),
+            2 => VoterChangeResponse::Refused(input.string("an error message")?),
+            _ => return Err(CodecError::Malformed("a response")),
         })
     }
 }

@@ -1,8 +1,8 @@
 //! The leader and voters that a response reports.
 
-use chronik_base::NodeId;
+use chronik_base::{CodecError, NodeId};
 
-use crate::wire::{MessageReader, MessageWriter, WireError};
+use crate::wire::{MessageReader, MessageWriter, voter_addresses};
 
 /// A node's view of the metadata leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -23,12 +23,12 @@ impl LeaderView {
         out.addresses(&self.voters);
     }
 
-    pub(crate) fn get(input: &mut MessageReader) -> Result<Self, WireError> {
+    pub(crate) fn get(input: &mut MessageReader) -> Result<Self, CodecError> {
         Ok(Self {
             leader: input.optional_node("a leader")?,
             term: input.u64("a term")?,
             generation: input.u64("a generation")?,
-            voters: input.addresses("voters")?,
+            voters: voter_addresses(input)?,
         })
     }
 }

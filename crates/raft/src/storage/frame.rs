@@ -6,7 +6,7 @@ use bytes::{BufMut, Bytes};
 use chronik_files::frame::{self, FrameDefect, FrameMarker, FrameRead};
 use chronik_meta::CodecError;
 
-use crate::codec::{ByteReader, put_entries, put_log_id};
+use crate::codec::{RaftReader, get_entries, get_log_id, put_entries, put_log_id};
 use crate::types::{Entry, LogId};
 
 /// The marker at the start of each frame.
@@ -79,11 +79,11 @@ pub(super) fn has_whole_frame(bytes: &[u8]) -> bool {
 
 /// Decodes a payload.
 pub(super) fn decode(payload: Bytes) -> Result<RaftLogRecord, CodecError> {
-    let mut input = ByteReader::new(payload);
+    let mut input = RaftReader::new(payload);
     let record = match input.u8("a frame's kind")? {
-        ENTRIES => RaftLogRecord::Entries(input.entries()?),
+        ENTRIES => RaftLogRecord::Entries(get_entries(&mut input)?),
         TRUNCATE => RaftLogRecord::Truncate(input.u64("an index")?),
-        PURGE => RaftLogRecord::Purge(input.log_id()?),
+        PURGE => RaftLogRecord::Purge(get_log_id(&mut input)?),
         kind => return Err(CodecError::UnknownKind { what: "the frame", kind }),
     };
     input.finish()?;
@@ -107,7 +107,9 @@ mod tests {
             (0..=u8::MAX).filter(is_known).map(|kind| format!("raft {what}: {kind}")).collect()
         };
         let frames = known("frame", &|kind| decode(Bytes::from(vec![kind])).err());
-        let entry = |kind| ByteReader::new(Bytes::from([&[0; 24][..], &[kind]].concat())).entry().err();
+        let entry = |kind| {
+            crate::codec::get_entry(&mut RaftReader::new(Bytes::from([&[0; 24][..], &[kind]].concat()))).err()
+        };
         let payload = |kind| EntryBytes(Bytes::from(vec![kind])).content().err();
         let all = [frames, known("entry", &entry), known("payload", &payload)].concat();
         let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fixtures");

@@ -16,7 +16,7 @@ use super::directory::StorageOptions;
 use super::errors::{are_too_many_open, damaged, io_error, unreadable};
 use super::format::{HEAD, check_crc, check_head, head, put_crc};
 use super::frame::{self, RaftLogRecord};
-use crate::codec::{ByteReader, put_optional_log_id};
+use crate::codec::{RaftReader, get_optional_log_id, put_optional_log_id};
 use crate::error::RaftStartError;
 use crate::types::{Entry, LogId};
 
@@ -427,8 +427,9 @@ fn read_head(
     let Some(body) = bytes.get(HEAD..SEGMENT_HEAD).and_then(check_crc) else {
         return if torn { Ok(None) } else { Err(damaged(path, HEAD, "segment header CRC mismatch")) };
     };
-    let mut input = ByteReader::new(Bytes::copy_from_slice(body));
-    let read = input.u64("a segment's number").and_then(|number| Ok((number, input.optional_log_id()?)));
+    let mut input = RaftReader::new(Bytes::copy_from_slice(body));
+    let read =
+        input.u64("a segment's number").and_then(|number| Ok((number, get_optional_log_id(&mut input)?)));
     match read {
         Ok((stated, before)) if stated == number => Ok(Some(before)),
         Ok((stated, _)) => Err(damaged(path, HEAD, format!("the header has segment number {stated}"))),

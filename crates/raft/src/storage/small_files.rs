@@ -13,7 +13,9 @@ use chronik_meta::Image;
 use super::directory::{DirectoryLock, StorageOptions};
 use super::errors::{PAUSE, damaged, io_error, passing, unreadable};
 use super::format::{HEAD, check_crc, check_head, head, put_crc};
-use crate::codec::{ByteReader, put_log_id, put_snapshot_meta, put_vote};
+use crate::codec::{
+    RaftReader, get_log_id, get_snapshot_meta, get_vote, put_log_id, put_snapshot_meta, put_vote,
+};
 use crate::error::RaftStartError;
 use crate::types::{LogId, SnapshotMeta, Vote};
 
@@ -97,8 +99,8 @@ impl VoteFile {
 
 fn read_slot(slot: &[u8]) -> Result<Vote, String> {
     let body = check_crc(slot).ok_or("vote CRC mismatch")?;
-    let mut input = ByteReader::new(Bytes::copy_from_slice(body));
-    let vote = input.vote().map_err(|error| error.to_string())?;
+    let mut input = RaftReader::new(Bytes::copy_from_slice(body));
+    let vote = get_vote(&mut input).map_err(|error| error.to_string())?;
     if input.rest().iter().any(|byte| *byte != 0) {
         return Err("unexpected data after a vote".to_owned());
     }
@@ -133,7 +135,8 @@ pub(super) fn read_committed(
     let path = directory.join(COMMITTED);
     let Some(bytes) = options.host.read(&path)? else { return Ok(None) };
     let body = check_head(&path, &bytes, COMMITTED_NAME).ok().and_then(check_crc);
-    let Some(Ok(committed)) = body.map(|body| ByteReader::new(Bytes::copy_from_slice(body)).log_id()) else {
+    let Some(Ok(committed)) = body.map(|body| get_log_id(&mut RaftReader::new(Bytes::copy_from_slice(body))))
+    else {
         tracing::warn!(path = %path.display(), "ignoring a torn commit hint file");
         return Ok(None);
     };
@@ -269,8 +272,8 @@ fn read_snapshot(path: &Path, bytes: Vec<u8>) -> Result<CurrentSnapshot, RaftSta
         return Err(damaged(path, HEAD, "the file length does not match its header"));
     }
     let body = check_crc(rest).ok_or_else(|| damaged(path, HEAD + 8, "CRC mismatch"))?;
-    let mut input = ByteReader::new(Bytes::copy_from_slice(body));
-    let read = input.snapshot_meta().and_then(|meta| Ok((meta, Image::decode(&input.rest())?)));
+    let mut input = RaftReader::new(Bytes::copy_from_slice(body));
+    let read = get_snapshot_meta(&mut input).and_then(|meta| Ok((meta, Image::decode(&input.rest())?)));
     let (meta, image) = read.map_err(|error| unreadable(path, HEAD + 8, error))?;
     Ok(CurrentSnapshot { meta, image: Arc::new(image), bytes: size })
 }
