@@ -77,4 +77,41 @@ pub enum CallError {
         /// The node's error message.
         problem: String,
     },
+    /// The node has executed the request, but its response cannot be decoded.
+    #[error("node {node} sent an invalid response: {problem}")]
+    InvalidResponse {
+        /// The target node.
+        node: NodeId,
+        /// The decoding error.
+        problem: String,
+    },
+}
+
+impl CallError {
+    /// Returns whether the node runs a version without this call. A rejection is only text between nodes, so this knows
+    /// the wording of each release.
+    pub fn is_unknown_call(&self) -> bool {
+        // Earlier versions take every call for a service outside the broker for one of search.
+        const WORDINGS: [&str; 3] =
+            ["not known here", "a search of an unknown version", "unsupported search request version"];
+        matches!(self, Self::Refused { problem, .. } if WORDINGS.iter().any(|part| problem.contains(part)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unknown_call_is_recognized_in_the_wording_of_each_release() {
+        let is_unknown =
+            |problem: &str| CallError::Refused { node: 1, problem: problem.to_owned() }.is_unknown_call();
+        assert!(is_unknown("calls of kind 70 are not known here"));
+        assert!(is_unknown(
+            "a call of kind 9 is not known here: run the same version of Chronik on all nodes"
+        ));
+        assert!(is_unknown("a search of an unknown version"));
+        assert!(is_unknown("unsupported search request version"));
+        assert!(!is_unknown("the node is starting"));
+    }
 }

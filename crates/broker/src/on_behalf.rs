@@ -13,7 +13,7 @@ use chronik_access::{DenialCause, GroupNames, Operation, Principal, ResourceKind
 use chronik_base::{
     BigEndian, BoxFuture, ByteReader, CallError, Chunk, CodecError, KafkaApi, NodeId, Transport,
 };
-use chronik_context::node_calls::{FORWARD_REQUEST, FORWARD_WITH_GROUPS, FORWARD_WITH_NAME, unknown_kind};
+use chronik_context::node_calls::{FORWARD_REQUEST, FORWARD_WITH_GROUPS, FORWARD_WITH_NAME};
 use chronik_meta::USER_GROUP_LEVEL;
 use chronik_partitions::join_chunks;
 use chronik_protocol::ApiKey;
@@ -90,9 +90,7 @@ impl OnBehalf {
         let call = peers.call(node, FORWARD_WITH_NAME, named, limit);
         Box::pin(async move {
             match call.await {
-                Err(CallError::Refused { problem, .. }) if problem == unknown_kind(FORWARD_WITH_NAME) => {
-                    peers.call(node, kind, unnamed, limit).await
-                }
+                Err(error) if error.is_unknown_call() => peers.call(node, kind, unnamed, limit).await,
                 result => result,
             }
         })

@@ -132,11 +132,9 @@ fn reason(error: &CallError) -> String {
     match error {
         CallError::UnknownNode(_) | CallError::Disconnected { .. } => "is unreachable".to_owned(),
         CallError::TimedOut { .. } => format!("did not respond within {} ms", TIMEOUT.as_millis()),
-        // An older node passes the call to search.
-        CallError::Refused { problem, .. } if problem.starts_with("unsupported search request") => {
-            OLDER_VERSION.to_owned()
-        }
+        CallError::Refused { .. } if error.is_unknown_call() => OLDER_VERSION.to_owned(),
         CallError::Refused { problem, .. } => format!("rejected the request ({problem})"),
+        CallError::InvalidResponse { problem, .. } => format!("sent an invalid response ({problem})"),
     }
 }
 

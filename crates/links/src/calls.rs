@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
-use chronik_base::{NodeId, Transport};
-use chronik_context::node_calls::CLUSTER_LINKS;
+use chronik_base::{CallError, NodeId};
+use chronik_context::node_calls::{CLUSTER_LINKS, JsonCall, json_response};
 use chronik_meta::MetaOffset;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -25,6 +24,10 @@ pub(crate) enum LinkCall {
     Controller(ControllerCall),
 }
 
+impl JsonCall for LinkCall {
+    const KIND: u8 = CLUSTER_LINKS;
+}
+
 /// A request to the metadata leader.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub(crate) enum ControllerCall {
@@ -41,21 +44,18 @@ pub(crate) enum ControllerCall {
     WallClock,
 }
 
-pub(crate) async fn call_peer<T: DeserializeOwned>(
+pub(crate) async fn call_peer<T: DeserializeOwned + 'static>(
     context: &LinkContext,
     node: NodeId,
     call: &LinkCall,
     timeout: Duration,
 ) -> Result<T, String> {
-    let response = context.peers.call(node, CLUSTER_LINKS, json(call)?, timeout).await;
-    parse_response(node, &response.map_err(|error| format!("no response from node {node}: {error}"))?)
+    call.send(&context.peers, node, timeout).await.map_err(|error| match error {
+        CallError::InvalidResponse { .. } => error.to_string(),
+        error => format!("no response from node {node}: {error}"),
+    })?
 }
 
 pub(crate) fn parse_response<T: DeserializeOwned>(node: NodeId, response: &[u8]) -> Result<T, String> {
-    serde_json::from_slice(response)
-        .map_err(|error| format!("node {node} sent an invalid response: {error}"))?
-}
-
-pub(crate) fn json(value: &impl Serialize) -> Result<Bytes, String> {
-    serde_json::to_vec(value).map(Bytes::from).map_err(|error| error.to_string())
+    json_response(node, response).map_err(|error| error.to_string())?
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_base::{BoxFuture, LogLimiter};
 use chronik_context::BorrowingFuture;
+use chronik_context::node_calls::{JsonCall, json_payload};
 use chronik_meta::Image;
 use chronik_metrics::MetricsPage;
 use chronik_status::{
@@ -16,7 +17,7 @@ use chronik_status::{
 use crate::admin::{cutover, inspect, lifecycle};
 use crate::auto_creation::about_to_mirror;
 use crate::broker_api::SchemaSync;
-use crate::calls::{LinkCall, json};
+use crate::calls::LinkCall;
 use crate::context::LinkContext;
 use crate::controller::LinkController;
 use crate::error::LinkError;
@@ -97,8 +98,10 @@ impl Links {
     /// The call is malformed.
     pub fn handle_peer_call(self: Arc<Self>, payload: Bytes) -> BoxFuture<Result<Bytes, String>> {
         Box::pin(async move {
-            match serde_json::from_slice(&payload).map_err(|error| error.to_string())? {
-                LinkCall::Report { offset, topics } => json(&self.reporter.respond(offset, topics).await),
+            match LinkCall::receive(&payload)? {
+                LinkCall::Report { offset, topics } => {
+                    json_payload(&self.reporter.respond(offset, topics).await)
+                }
                 LinkCall::Controller(call) => self.controller.respond(call).await,
             }
         })

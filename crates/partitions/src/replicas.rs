@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::NodeId;
-use chronik_context::node_calls::{CHECK_TRUNCATIONS, GET_LOG_POSITIONS, GET_PRODUCERS, READ_FOR_REPAIR};
+use chronik_context::node_calls::{
+    CHECK_TRUNCATIONS, GET_LOG_POSITIONS, GET_PRODUCERS, READ_FOR_REPAIR, unknown_kind,
+};
 use chronik_context::{ImageOrigin, Metadata, Node, NodeSettings, SettingsSnapshot};
 use chronik_log::{Absence, AppendError, LogError, PartitionKey, ProducerInfo};
 use chronik_meta::{Image, TopicChange};
@@ -257,7 +259,7 @@ impl Replicas {
             GET_PRODUCERS => export_producers(&self.context, payload).await,
             GET_LOG_POSITIONS => self.eligibility.report_positions(payload),
             CHECK_TRUNCATIONS => self.leader.clone().check_truncations(from, payload).await,
-            _ => Err(format!("calls of kind {kind} are not known here")),
+            _ => Err(unknown_kind(kind)),
         }
     }
 

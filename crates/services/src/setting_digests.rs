@@ -11,7 +11,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use chronik_auth::Secret;
-use chronik_base::{CallError, NodeId, Transport};
+use chronik_base::{NodeId, Transport};
 use chronik_broker::{BESIDE_BROKER, Broker};
 use chronik_config::{NodeConfig, SecurityMode, Settings};
 use chronik_meta::Image;
@@ -22,8 +22,6 @@ use tokio::task::{JoinHandle, JoinSet};
 /// The only byte of a [`BESIDE_BROKER`] call for a node's [`SettingDigests`], which the response has as JSON.
 pub(crate) const DIGESTS_CALL: u8 = 0xFD;
 
-/// Parts of the errors with which earlier versions reject that call. Most take it for one of search.
-const UNKNOWN_CALL: [&str; 2] = ["version", "calls of kind"];
 /// The compared settings that a listener can override.
 const OF_LISTENERS: [&str; 3] =
     ["ssl.principal.mapping.rules", "sasl.kerberos.principal.to.local.rules", "sasl.kerberos.default.realm"];
@@ -139,9 +137,7 @@ fn other_brokers(image: &Image, own_id: NodeId) -> BTreeSet<NodeRun> {
 async fn request(broker: Arc<Broker>, run @ (node, _): NodeRun) -> Option<(NodeRun, SettingDigests)> {
     match broker.peers().call(node, BESIDE_BROKER, Bytes::from_static(&[DIGESTS_CALL]), CALL_TIMEOUT).await {
         Ok(response) => Some((run, serde_json::from_slice(&response).ok()?)),
-        Err(CallError::Refused { problem, .. }) if UNKNOWN_CALL.iter().any(|part| problem.contains(part)) => {
-            Some((run, SettingDigests::new()))
-        }
+        Err(error) if error.is_unknown_call() => Some((run, SettingDigests::new())),
         Err(_) => None,
     }
 }

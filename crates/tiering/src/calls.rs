@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
-use chronik_base::{NodeId, Transport};
-use chronik_context::node_calls::REMOTE_STORAGE;
+use chronik_base::NodeId;
+use chronik_context::node_calls::{JsonCall, REMOTE_STORAGE, json_response};
 use chronik_identity::DirectoryOrigin;
 use chronik_remote::{BundledTail, PartitionCut, RequestedChange};
 use chronik_status::TopicRestoreRequest;
@@ -75,6 +74,10 @@ pub(crate) enum RemoteStorageCall {
     RestoreTopic(TopicRestoreRequest),
 }
 
+impl JsonCall for RemoteStorageCall {
+    const KIND: u8 = REMOTE_STORAGE;
+}
+
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 pub(crate) struct CutOptions {
     /// Whether pending records may go into bundles.
@@ -97,23 +100,21 @@ pub(crate) struct StoreView {
     pub(crate) origin: DirectoryOrigin,
 }
 
-pub(crate) async fn call_peer<T: DeserializeOwned>(
+pub(crate) async fn call_peer<T: DeserializeOwned + 'static>(
     context: &TieringContext,
     node: NodeId,
     call: &RemoteStorageCall,
     timeout: Duration,
 ) -> Result<T, String> {
-    let response = context.peers.call(node, REMOTE_STORAGE, json(call)?, timeout).await;
-    parse_response(node, &response.map_err(|error| error.to_string())?)
+    call.send(&context.peers, node, timeout).await.map_err(|error| error.to_string())?
 }
 
 pub(crate) fn parse_response<T: DeserializeOwned>(node: NodeId, response: &[u8]) -> Result<T, String> {
-    serde_json::from_slice(response)
-        .map_err(|error| format!("node {node} sent an invalid response: {error}"))?
+    json_response(node, response).map_err(|error| error.to_string())?
 }
 
 /// Makes a call to the metadata leader, or runs `here` if that is this node. An election only delays it.
-pub(crate) async fn on_leader<T: DeserializeOwned, F: Future<Output = Result<T, String>>>(
+pub(crate) async fn on_leader<T: DeserializeOwned + 'static, F: Future<Output = Result<T, String>>>(
     context: &TieringContext,
     call: RemoteStorageCall,
     here: impl Fn() -> F,
@@ -133,10 +134,6 @@ pub(crate) async fn on_leader<T: DeserializeOwned, F: Future<Output = Result<T, 
         tokio::time::sleep(TICK).await;
     }
     outcome
-}
-
-pub(crate) fn json(value: &impl Serialize) -> Result<Bytes, String> {
-    serde_json::to_vec(value).map(Bytes::from).map_err(|error| error.to_string())
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

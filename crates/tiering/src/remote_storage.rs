@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_base::{BoxFuture, ErrorCode, TopicId};
 use chronik_context::BorrowingFuture;
+use chronik_context::node_calls::{JsonCall, json_payload};
 use chronik_context::topic_names::is_tiered;
 use chronik_metrics::MetricsPage;
 use chronik_partitions::Partition;
@@ -14,7 +15,7 @@ use chronik_status::{
     RestoreResponse, TopicRestoreRequest, TopicRestoreResponse, VerifyRequest, VerifyResponse,
 };
 
-use crate::calls::{LEADER_TIMEOUT, RemoteStorageCall, json, on_leader};
+use crate::calls::{LEADER_TIMEOUT, RemoteStorageCall, on_leader};
 use crate::commit::delete_remote_records;
 use crate::context::{TICK, TieringContext};
 use crate::ownership;
@@ -92,11 +93,15 @@ impl RemoteStorage {
     /// The call is malformed.
     pub fn handle_peer_call(self: Arc<Self>, payload: Bytes) -> BoxFuture<Result<Bytes, String>> {
         Box::pin(async move {
-            match serde_json::from_slice(&payload).map_err(|error| error.to_string())? {
-                RemoteStorageCall::Sync => json(&self.publisher.sync_here().await),
-                RemoteStorageCall::Preserve { topics } => json(&self.maintenance.preserve(&topics).await),
-                RemoteStorageCall::Purge => json(&self.purge_here().await),
-                RemoteStorageCall::RestoreTopic(request) => json(&self.restore_topic_here(request).await),
+            match RemoteStorageCall::receive(&payload)? {
+                RemoteStorageCall::Sync => json_payload(&self.publisher.sync_here().await),
+                RemoteStorageCall::Preserve { topics } => {
+                    json_payload(&self.maintenance.preserve(&topics).await)
+                }
+                RemoteStorageCall::Purge => json_payload(&self.purge_here().await),
+                RemoteStorageCall::RestoreTopic(request) => {
+                    json_payload(&self.restore_topic_here(request).await)
+                }
                 call => self.participant.respond(call).await,
             }
         })

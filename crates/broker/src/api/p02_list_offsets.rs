@@ -24,13 +24,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::ErrorCode;
+use chronik_context::node_calls::KafkaCall;
 use chronik_log::{PartitionKey, TimestampAndOffset};
 use chronik_partitions::{Partition, RemoteEpochs, Replicas, WriteSource};
 use chronik_protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse,
     ListOffsetsTopicResponse,
 };
-use chronik_protocol::{ApiKey, Str, decode_payload, encode_payload};
+use chronik_protocol::{ApiKey, Str, encode_payload};
 use chronik_security::access::RequestContext;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
@@ -211,8 +212,7 @@ fn unflushed(replicas: &Replicas, request: &ListOffsetsRequest) -> Vec<(Arc<Part
 /// # Errors
 /// The payload is malformed.
 pub(crate) fn handle_peer_call(replicas: &Replicas, payload: Bytes) -> Result<Bytes, String> {
-    let (version, request) =
-        decode_payload::<ListOffsetsRequest>(payload).map_err(|error| error.to_string())?;
+    let (version, request) = ListOffsetsRequest::receive(payload)?;
     if request
         .topics
         .iter()

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::{BoxFuture, ErrorCode, TopicPartition};
+use chronik_context::node_calls::KafkaCall;
 use chronik_context::text::{arc, text};
 use chronik_context::topic_names::is_internal;
 use chronik_coordination::coordinators::CoordinatorResponses;
@@ -23,7 +24,7 @@ use chronik_protocol::messages::add_partitions_to_txn::{
     AddPartitionsToTxnResult, AddPartitionsToTxnTopic, AddPartitionsToTxnTopicResult,
     AddPartitionsToTxnTransaction,
 };
-use chronik_protocol::{ApiKey, Str, decode_payload, encode_payload};
+use chronik_protocol::{ApiKey, Str, encode_payload};
 
 use super::group_requests::respond;
 use super::transaction_requests::{forward, may_write, producer};
@@ -98,9 +99,9 @@ pub(crate) fn handle_peer_call(
     transactions: &Arc<Transactions>,
     payload: Bytes,
 ) -> BoxFuture<Result<Bytes, String>> {
-    let (version, request) = match decode_payload::<AddPartitionsToTxnRequest>(payload) {
+    let (version, request) = match AddPartitionsToTxnRequest::receive(payload) {
         Ok(decoded) => decoded,
-        Err(error) => return Box::pin(std::future::ready(Err(error.to_string()))),
+        Err(error) => return Box::pin(std::future::ready(Err(error))),
     };
     if let Some(refused) = refuse_unknown(transactions, &request.transactions) {
         return Box::pin(std::future::ready(Ok(encode_payload(&refused, version))));

@@ -11,15 +11,16 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::{BoxFuture, ErrorCode, TopicPartition};
+use chronik_context::node_calls::KafkaCall;
 use chronik_context::text::arc;
 use chronik_coordination::groups::Groups;
 use chronik_coordination::transactions::write_markers;
 use chronik_partitions::{Replicas, TransactionMarker, WriteSource};
+use chronik_protocol::encode_payload;
 use chronik_protocol::messages::write_txn_markers::{
     WritableTxnMarker, WritableTxnMarkerPartitionResult, WritableTxnMarkerResult,
     WritableTxnMarkerTopicResult, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
 };
-use chronik_protocol::{decode_payload, encode_payload};
 
 use super::recorded::{AuditExtractor, by_error};
 use crate::call::Call;
@@ -84,8 +85,7 @@ pub(crate) fn handle_peer_call(
 ) -> BoxFuture<Result<Bytes, String>> {
     let (replicas, groups) = (replicas.clone(), groups.clone());
     Box::pin(async move {
-        let (version, request) =
-            decode_payload::<WriteTxnMarkersRequest>(payload).map_err(|error| error.to_string())?;
+        let (version, request) = WriteTxnMarkersRequest::receive(payload)?;
         Ok(encode_payload(&write(&replicas, &groups, request).await, version))
     })
 }

@@ -14,9 +14,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::{ErrorCode, NodeId, Transport, Uuid};
+use chronik_base::{ErrorCode, NodeId, Uuid};
 use chronik_context::assignment::check_named;
-use chronik_context::node_calls::DESCRIBE_QUORUM;
+use chronik_context::node_calls::KafkaCall;
 use chronik_context::refusal::RequestError;
 use chronik_context::{INTERNAL_LISTENER, Metadata, Node};
 use chronik_meta::{Endpoint, Image};
@@ -25,7 +25,7 @@ use chronik_protocol::messages::describe_quorum::{
     DescribeQuorumRequest, DescribeQuorumResponse, Listener, Node as VoterNode, PartitionDataResponse,
     ReplicaState, TopicDataResponse,
 };
-use chronik_protocol::{Str, decode_payload, encode_payload};
+use chronik_protocol::{Str, encode_payload};
 use chronik_quorum::QuorumStatus;
 
 use crate::call::Call;
@@ -63,19 +63,10 @@ pub(crate) fn handle(
     };
     let (node, metadata, peers, version) = (node.clone(), metadata.clone(), peers.clone(), call.version);
     call.spawn(async move {
-        let payload = encode_payload(&request, version);
-        let forwarded = peers.call(leader, DESCRIBE_QUORUM, payload, LEADER_WAIT).await;
-        let response = match forwarded.map(decode_payload::<DescribeQuorumResponse>) {
-            Ok(Ok((_, response))) => response,
-            Ok(Err(error)) => {
-                tracing::warn!(leader, %error, "failed to decode the metadata leader's DescribeQuorum response");
-                build_response(&node, &metadata, &request)
-            }
-            Err(error) => {
-                tracing::debug!(leader, %error, "failed to forward DescribeQuorum to the metadata leader");
-                build_response(&node, &metadata, &request)
-            }
-        };
+        let response = request.send(version, &peers, leader, LEADER_WAIT).await.unwrap_or_else(|error| {
+            tracing::debug!(leader, %error, "failed to forward DescribeQuorum to the metadata leader");
+            build_response(&node, &metadata, &request)
+        });
         without_former(response, &peers)
     })
 }
@@ -94,13 +85,12 @@ fn without_former(mut response: DescribeQuorumResponse, peers: &Peers) -> Descri
     response
 }
 
-/// Handles another node's [`DESCRIBE_QUORUM`] call.
+/// Handles another node's `DESCRIBE_QUORUM` call.
 ///
 /// # Errors
 /// The payload is malformed.
 pub(crate) fn handle_peer_call(node: &Node, metadata: &Metadata, payload: Bytes) -> Result<Bytes, String> {
-    let (version, request) =
-        decode_payload::<DescribeQuorumRequest>(payload).map_err(|error| error.to_string())?;
+    let (version, request) = DescribeQuorumRequest::receive(payload)?;
     Ok(encode_payload(&build_response(node, metadata, &request), version))
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_access::Operation;
-use chronik_base::{CallError, NodeId, Transport};
+use chronik_base::{NodeId, Transport};
 use chronik_config::BalancerMode;
 use chronik_context::SettingsSnapshot;
 use chronik_context::node_calls::BALANCE;
@@ -152,10 +152,7 @@ impl Balancer {
             self.respond_to_node(payload).await?
         } else {
             self.parts.peers.call(id, BALANCE, payload, CALL_TIMEOUT).await.map_err(|error| match error {
-                // The wording of the releases that lack the call.
-                CallError::Refused { problem, .. } if problem.contains("not known here") => {
-                    "it runs an older version; upgrade it".to_owned()
-                }
+                error if error.is_unknown_call() => "it runs an older version; upgrade it".to_owned(),
                 error => error.to_string(),
             })?
         };

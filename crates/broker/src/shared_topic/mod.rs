@@ -85,9 +85,9 @@ impl SharedTopic {
             let response = self.call(leader, APPEND_SHARED, wire::with_bookmark(at, &batch)).await;
             let response = response.map_err(|error| match error {
                 CallError::UnknownNode(_) | CallError::Refused { .. } => self.unavailable(error),
-                CallError::Disconnected { .. } | CallError::TimedOut { .. } => {
-                    SharedTopicError::Undecided(error.to_string())
-                }
+                CallError::Disconnected { .. }
+                | CallError::TimedOut { .. }
+                | CallError::InvalidResponse { .. } => SharedTopicError::Undecided(error.to_string()),
             })?;
             wire::decode_append_response(response).map_err(SharedTopicError::Undecided)?
         })
@@ -146,7 +146,7 @@ impl SharedTopic {
 
     async fn call(&self, leader: NodeId, kind: u8, payload: Bytes) -> Result<Bytes, CallError> {
         self.peers.call(leader, kind, payload, TIMEOUT).await.map_err(|error| match error {
-            CallError::Refused { node, problem } if problem.contains(&format!("kind {kind} ")) => {
+            CallError::Refused { node, ref problem } if error.is_unknown_call() => {
                 let problem = format!("it runs an earlier version of Chronik, upgrade it first ({problem})");
                 CallError::Refused { node, problem }
             }

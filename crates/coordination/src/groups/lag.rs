@@ -7,16 +7,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use chronik_base::{NodeId, Transport, consumer_lag};
+use chronik_base::{NodeId, consumer_lag};
 use chronik_context::metric_families as families;
-use chronik_context::node_calls::GET_END_OFFSETS;
+use chronik_context::node_calls::KafkaCall;
 use chronik_coordinator::{GroupCoordinator, GroupState, GroupType};
 use chronik_metrics::MetricsPage;
+use chronik_protocol::Str;
 use chronik_protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic,
 };
-use chronik_protocol::{Str, decode_payload, encode_payload};
 use tokio::time::Instant;
 
 use super::Groups;
@@ -89,9 +88,9 @@ impl Groups {
         for (leader, keys) in elsewhere {
             let (peers, responses) = (self.kind.peers.clone(), responses.clone());
             self.runtime.spawn(async move {
-                match peers.call(leader, GET_END_OFFSETS, list_offsets_request(&keys), LEADER_WAIT).await {
+                match list_offsets_request(&keys).send(VERSION, &peers, leader, LEADER_WAIT).await {
                     // The caller may have timed out.
-                    Ok(payload) => drop(responses.send((leader, payload))),
+                    Ok(response) => drop(responses.send(response)),
                     Err(error) => {
                         tracing::debug!(leader, %error, "failed to request end offsets for consumer lag")
                     }
@@ -99,13 +98,8 @@ impl Groups {
             });
         }
         drop(responses);
-        while let Ok((leader, payload)) =
-            receiver.recv_timeout(deadline.saturating_duration_since(Instant::now()))
-        {
-            match decode_payload::<ListOffsetsResponse>(payload) {
-                Ok((_, response)) => ends.extend(ends_of(&response)),
-                Err(error) => tracing::warn!(leader, %error, "failed to decode end offsets for consumer lag"),
-            }
+        while let Ok(response) = receiver.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
+            ends.extend(ends_of(&response));
         }
         ends
     }
@@ -125,7 +119,7 @@ pub(super) fn positions(
     }))
 }
 
-fn list_offsets_request(keys: &ByPartition<()>) -> Bytes {
+fn list_offsets_request(keys: &ByPartition<()>) -> ListOffsetsRequest {
     let mut topics: Vec<ListOffsetsTopic> = Vec::new();
     for (topic, partition) in keys.keys() {
         let requested = ListOffsetsPartition {
@@ -138,7 +132,7 @@ fn list_offsets_request(keys: &ByPartition<()>) -> Bytes {
             _ => topics.push(ListOffsetsTopic { name: Str::from(&**topic), partitions: vec![requested] }),
         }
     }
-    encode_payload(&ListOffsetsRequest { topics, ..ListOffsetsRequest::default() }, VERSION)
+    ListOffsetsRequest { topics, ..ListOffsetsRequest::default() }
 }
 
 fn ends_of(response: &ListOffsetsResponse) -> impl Iterator<Item = ((Arc<str>, i32), i64)> + '_ {

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::{BoxFuture, NodeId, TopicPartition, Transport, Uuid};
-use chronik_context::node_calls::SYNC_OFFSETS;
+use chronik_base::{BoxFuture, NodeId, TopicPartition, Uuid};
+use chronik_context::node_calls::{JsonCall, SYNC_OFFSETS, json_payload, json_response};
 use chronik_context::topic_names::OFFSETS_TOPIC;
 use chronik_coordinator::{
     Event, GroupCoordinator, GroupRequest, GroupResponse, MirroredLogEnd, OffsetSyncRequest,
@@ -31,6 +31,10 @@ enum OffsetSyncCall {
     ListLocal(BTreeSet<String>),
     /// The response is [`GroupSyncResults`].
     Apply(GroupSyncBatch),
+}
+
+impl JsonCall for OffsetSyncCall {
+    const KIND: u8 = SYNC_OFFSETS;
 }
 
 impl Groups {
@@ -86,19 +90,16 @@ impl Groups {
         })
     }
 
-    async fn call_for_link<T: DeserializeOwned>(
+    async fn call_for_link<T: DeserializeOwned + 'static>(
         self: &Arc<Self>,
         node: NodeId,
         call: OffsetSyncCall,
     ) -> Result<T, String> {
-        let payload = encode(&call)?;
-        let response = if node == self.node.id {
-            self.handle_link_call(node, &payload).await?
-        } else {
-            let response = self.kind.peers.call(node, SYNC_OFFSETS, payload, CALL_TIMEOUT).await;
-            response.map_err(|error| error.to_string())?
+        let response = match node == self.node.id {
+            true => json_response(node, &self.handle_link_call(node, &json_payload(&call)?).await?),
+            false => call.send(&self.kind.peers, node, CALL_TIMEOUT).await,
         };
-        serde_json::from_slice(&response).map_err(|error| error.to_string())
+        response.map_err(|error| error.to_string())
     }
 
     /// Handles a [`SYNC_OFFSETS`] call. The offsets are submitted before it returns, so a later call cannot overtake it.
@@ -107,28 +108,28 @@ impl Groups {
         from: NodeId,
         payload: &[u8],
     ) -> BoxFuture<Result<Bytes, String>> {
-        let response = match serde_json::from_slice(payload) {
+        let response = match OffsetSyncCall::receive(payload) {
             Ok(OffsetSyncCall::List(topics)) => {
                 let mut groups = Vec::new();
                 for shard in self.shards() {
                     let found = shard.inspect(|coordinator| coordinator.synced_groups(&topics));
                     groups.extend(found.iter().map(ToString::to_string));
                 }
-                encode(&groups)
+                json_payload(&groups)
             }
             Ok(OffsetSyncCall::ListLocal(topics)) => {
                 let mut groups = Vec::new();
                 for shard in self.shards() {
                     groups.extend(shard.inspect(|coordinator| local_groups_of(coordinator, &topics)));
                 }
-                encode(&groups)
+                json_payload(&groups)
             }
             Ok(OffsetSyncCall::Apply(batch)) if from == self.metadata.controller() => {
                 return self.submit_batch(batch);
             }
             // A deposed leader's offsets may be older than its successor's.
             Ok(OffsetSyncCall::Apply(_)) => Err(format!("node {from} is not the metadata leader")),
-            Err(error) => Err(format!("malformed call payload: {error}")),
+            Err(error) => Err(error),
         };
         Box::pin(ready(response))
     }
@@ -150,7 +151,7 @@ impl Groups {
                 GroupResponse::OffsetSync(result) => Some((id, result.map(outcome).map_err(i16::from))),
                 _ => None,
             });
-            encode(&results.collect::<GroupSyncResults>())
+            json_payload(&results.collect::<GroupSyncResults>())
         })
     }
 }
@@ -172,10 +173,6 @@ fn local_groups_of(coordinator: &GroupCoordinator, topics: &BTreeSet<String>) ->
 fn coordinating_nodes(image: &Image) -> BTreeSet<NodeId> {
     let partitions = image.topic(OFFSETS_TOPIC).into_iter().flat_map(|topic| topic.partitions.iter());
     partitions.map(|(_, partition)| partition.leader).filter(|leader| *leader >= 0).collect()
-}
-
-fn encode(value: &impl Serialize) -> Result<Bytes, String> {
-    serde_json::to_vec(value).map(Bytes::from).map_err(|error| error.to_string())
 }
 
 fn request(id: Arc<str>, group: PlannedGroup, scope: &Arc<OffsetSyncScope>) -> (Arc<str>, GroupRequest) {

@@ -6,9 +6,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::{Backoff, BoxFuture, ErrorCode, Transport};
+use chronik_base::{Backoff, BoxFuture, ErrorCode};
 use chronik_config::{DELAYS_DATA_FORMAT, GroupConfig, ShareOffsetReset};
-use chronik_context::node_calls::SHARE_STATE;
+use chronik_context::node_calls::KafkaCall;
 use chronik_context::topic_names::OFFSETS_TOPIC;
 use chronik_coordinator::share_partition::{DeliveryRules, RedeliveryBackoff, SharePartition};
 use chronik_coordinator::{ModernOperation, ModernResponse, RequestSource};
@@ -16,7 +16,7 @@ use chronik_log::{PartitionKey, PrincipalLookup};
 use chronik_protocol::messages::share_group_records::{
     ShareStateCall, ShareStateResult, ShareStateValue, ShareTotals,
 };
-use chronik_protocol::{Str, decode_payload, encode_payload};
+use chronik_protocol::{Str, encode_payload};
 use tokio::task::JoinHandle;
 
 use super::partition::LoadedShareState;
@@ -294,9 +294,9 @@ impl ShareGroups {
         let result = if leader == groups.node.id {
             self.execute(call.clone()).await
         } else {
-            let response = self.peers.call(leader, SHARE_STATE, encode_payload(call, 0), CALL_TIMEOUT).await;
-            let decoded = response.ok().and_then(|response| decode_payload(response).ok());
-            decoded.ok_or(ErrorCode::CoordinatorNotAvailable)?.1
+            call.send(0, &self.peers, leader, CALL_TIMEOUT)
+                .await
+                .map_err(|_| ErrorCode::CoordinatorNotAvailable)?
         };
         match ErrorCode::from_code(result.error_code) {
             Some(ErrorCode::None) => Ok(result),
@@ -317,10 +317,10 @@ impl ShareGroups {
         }
     }
 
-    /// Handles another node's [`SHARE_STATE`] call.
+    /// Handles another node's `SHARE_STATE` call.
     pub fn handle_peer_call(self: Arc<Self>, payload: Bytes) -> BoxFuture<Result<Bytes, String>> {
         Box::pin(async move {
-            let (_, call) = decode_payload(payload).map_err(|error| error.to_string())?;
+            let (_, call) = ShareStateCall::receive(payload)?;
             Ok(encode_payload(&self.execute(call).await, 0))
         })
     }

@@ -9,8 +9,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::{NodeId, Transport, random};
-use chronik_context::node_calls::PAUSE_SHARE_MEMBER;
+use chronik_base::{NodeId, random};
+use chronik_context::node_calls::{JsonCall, PAUSE_SHARE_MEMBER};
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -34,6 +34,10 @@ struct PauseCall {
     member: String,
     id: u64,
     ends: bool,
+}
+
+impl JsonCall for PauseCall {
+    const KIND: u8 = PAUSE_SHARE_MEMBER;
 }
 
 impl ShareGroups {
@@ -95,17 +99,16 @@ impl ShareGroups {
     async fn call_all(&self, session: &ShareSession, id: u64, ends: bool) -> i64 {
         let call =
             PauseCall { group: session.group.to_string(), member: session.member.to_string(), id, ends };
-        let (payload, own) =
-            (Bytes::from(serde_json::to_vec(&call).unwrap_or_default()), self.groups.node.id);
+        let own = self.groups.node.id;
         let mut calls = JoinSet::new();
         for broker in
             self.groups.metadata.image().brokers().filter(|broker| !broker.fenced && broker.id != own)
         {
-            calls.spawn(self.peers.call(broker.id, PAUSE_SHARE_MEMBER, payload.clone(), DRAIN_WAIT));
+            calls.spawn(call.send::<i64>(&self.peers, broker.id, DRAIN_WAIT));
         }
         let mut held = self.pause(own, &call);
         while let Some(response) = calls.join_next().await {
-            let count = response.ok().and_then(|response| serde_json::from_slice(&response.ok()?).ok());
+            let count = response.ok().and_then(Result::ok);
             held = held.saturating_add(count.unwrap_or(0));
         }
         held
@@ -134,7 +137,7 @@ impl ShareGroups {
 
     /// Handles another node's [`PAUSE_SHARE_MEMBER`] call.
     pub fn handle_pause_call(&self, from: NodeId, payload: &[u8]) -> Result<Bytes, String> {
-        let call = serde_json::from_slice(payload).map_err(|error| error.to_string())?;
+        let call = PauseCall::receive(payload)?;
         Ok(self.pause(from, &call).to_string().into())
     }
 }

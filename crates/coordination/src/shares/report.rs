@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::{BoxFuture, ErrorCode, NodeId, Timestamp, Transport};
+use chronik_base::{BoxFuture, ErrorCode, NodeId, Timestamp};
 use chronik_config::{ShareOffsetReset, TopicConfig};
-use chronik_context::node_calls::REPORT_QUEUES;
+use chronik_context::node_calls::KafkaCall;
 use chronik_coordinator::ShareProgress;
 use chronik_log::ReadRequest;
 use chronik_partitions::Partition;
@@ -16,7 +16,7 @@ use chronik_protocol::messages::describe_share_group_offsets::{
     DescribeShareGroupOffsetsResponse, DescribeShareGroupOffsetsResponseGroup, QueueReport,
 };
 use chronik_protocol::messages::share_group_records::ShareTotals;
-use chronik_protocol::{Str, decode_payload, encode_payload};
+use chronik_protocol::{Str, encode_payload};
 use chronik_records::Batches;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
@@ -52,24 +52,20 @@ fn set_totals(report: &mut QueueReport, totals: &ShareTotals) {
         (totals.dead_lettered, dropped(totals).to_vec(), totals.invalid_due);
 }
 
-fn encode(reports: QueueReports) -> Bytes {
+fn to_message(reports: QueueReports) -> DescribeShareGroupOffsetsResponse {
     let group = |(group_id, report)| DescribeShareGroupOffsetsResponseGroup {
         group_id,
         queues: vec![report],
         ..Default::default()
     };
-    encode_payload(
-        &DescribeShareGroupOffsetsResponse {
-            groups: reports.into_iter().map(group).collect(),
-            throttle_time_ms: 0,
-        },
-        0,
-    )
+    DescribeShareGroupOffsetsResponse {
+        groups: reports.into_iter().map(group).collect(),
+        throttle_time_ms: 0,
+    }
 }
 
-fn decode(payload: Bytes) -> Option<QueueReports> {
-    let (_, response) = decode_payload::<DescribeShareGroupOffsetsResponse>(payload).ok()?;
-    response.groups.into_iter().map(|mut group| Some((group.group_id, group.queues.pop()?))).collect()
+fn from_message(message: DescribeShareGroupOffsetsResponse) -> Option<QueueReports> {
+    message.groups.into_iter().map(|mut group| Some((group.group_id, group.queues.pop()?))).collect()
 }
 
 impl ShareGroups {
@@ -123,9 +119,8 @@ impl ShareGroups {
                 if leader == shares.groups.node.id || leader < 0 {
                     return shares.complete_all(stored).await;
                 }
-                let response =
-                    shares.peers.call(leader, REPORT_QUEUES, encode(stored.clone()), LEADER_WAIT).await;
-                response.ok().and_then(decode).unwrap_or(stored)
+                let call = to_message(stored.clone()).send(0, &shares.peers, leader, LEADER_WAIT);
+                call.await.ok().and_then(from_message).unwrap_or(stored)
             });
         }
         let mut reports = QueueReports::new();
@@ -138,10 +133,12 @@ impl ShareGroups {
         reports
     }
 
-    /// Handles another node's [`REPORT_QUEUES`] call.
+    /// Handles another node's `REPORT_QUEUES` call.
     pub fn handle_report_call(self: Arc<Self>, payload: Bytes) -> BoxFuture<Result<Bytes, String>> {
         Box::pin(async move {
-            Ok(encode(self.complete_all(decode(payload).ok_or("malformed call payload")?).await))
+            let (version, request) = DescribeShareGroupOffsetsResponse::receive(payload)?;
+            let stored = from_message(request).ok_or("malformed call payload: a group has no queue")?;
+            Ok(encode_payload(&to_message(self.complete_all(stored).await), version))
         })
     }
 

@@ -5,10 +5,9 @@ use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use bytes::Bytes;
-use chronik_base::{Backoff, ErrorCode, NodeId, TopicPartition, Transport};
+use chronik_base::{Backoff, ErrorCode, NodeId, TopicPartition};
 use chronik_context::BorrowingFuture;
-use chronik_context::node_calls::WRITE_MARKERS;
+use chronik_context::node_calls::KafkaCall;
 use chronik_context::text::{arc, text};
 use chronik_coordinator::Event;
 use chronik_coordinator::transactions::{EndingId, Marker, TransactionEvent};
@@ -17,7 +16,6 @@ use chronik_partitions::{ProduceCompletion, ProduceWait, Replicas, TransactionMa
 use chronik_protocol::messages::write_txn_markers::{
     WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
 };
-use chronik_protocol::{decode_payload, encode_payload};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -172,12 +170,12 @@ async fn call_leader(
         coordinator_epoch: marker.coordinator_epoch,
         transaction_version: i8::try_from(marker.version).unwrap_or(0),
     }];
-    let payload = encode_payload(&WriteTxnMarkersRequest { markers }, VERSION);
+    let request = WriteTxnMarkersRequest { markers };
     let is_dead = |image: &Image| image.broker(leader).is_none_or(|broker| broker.fenced);
     let reply = tokio::select! {
         biased;
         () = transactions.metadata.quorum().wait_for(is_dead) => Err("the leader is fenced".to_owned()),
-        reply = transactions.kind.peers.call(leader, WRITE_MARKERS, payload, CALL_TIMEOUT) => {
+        reply = request.send(VERSION, &transactions.kind.peers, leader, CALL_TIMEOUT) => {
             reply.map_err(|error| error.to_string())
         }
     };
@@ -189,8 +187,7 @@ async fn call_leader(
     partitions.iter().map(code_of).collect()
 }
 
-fn codes_of(reply: Bytes) -> BTreeMap<TopicPartition, ErrorCode> {
-    let Ok((_, response)) = decode_payload::<WriteTxnMarkersResponse>(reply) else { return BTreeMap::new() };
+fn codes_of(response: WriteTxnMarkersResponse) -> BTreeMap<TopicPartition, ErrorCode> {
     let topics = response.markers.into_iter().flat_map(|marker| marker.topics);
     let partitions = topics.flat_map(|topic| {
         let name = arc(&topic.name);

@@ -4,10 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use chronik_base::{ErrorCode, TopicPartition, Transport};
+use chronik_base::{ErrorCode, TopicPartition};
 use chronik_context::BorrowingFuture;
-use chronik_context::node_calls::JOIN_TRANSACTION;
+use chronik_context::node_calls::KafkaCall;
 use chronik_context::text::{arc, text};
 use chronik_coordinator::RequestSource;
 use chronik_coordinator::transactions::{AddPartitionsRequest, TransactionRequest, TransactionResponse};
@@ -17,7 +16,6 @@ use chronik_protocol::messages::add_partitions_to_txn::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, AddPartitionsToTxnTopic,
     AddPartitionsToTxnTransaction,
 };
-use chronik_protocol::{decode_payload, encode_payload};
 use tokio::time::Instant;
 
 use super::Transactions;
@@ -193,9 +191,10 @@ impl Transactions {
             None => Err(ErrorCode::CoordinatorNotAvailable),
             Some(node) if node == self.node.id => self.join_here(request.clone(), joins).await,
             Some(node) => {
-                let payload = encode_payload(&verification_request(request, joins), VERSION);
-                match self.kind.peers.call(node, JOIN_TRANSACTION, payload, CALL_TIMEOUT).await {
-                    Ok(reply) => error_of(reply),
+                let call =
+                    verification_request(request, joins).send(VERSION, &self.kind.peers, node, CALL_TIMEOUT);
+                match call.await {
+                    Ok(response) => error_of(&response),
                     Err(error) => {
                         tracing::debug!(node, %error, "call to transaction coordinator failed");
                         Err(ErrorCode::CoordinatorNotAvailable)
@@ -242,9 +241,7 @@ fn verification_request(request: &AddPartitionsRequest, joins: bool) -> AddParti
 }
 
 /// Returns the first error of a response.
-fn error_of(reply: Bytes) -> Result<(), ErrorCode> {
-    let (_, response) = decode_payload::<AddPartitionsToTxnResponse>(reply)
-        .map_err(|_| ErrorCode::CoordinatorNotAvailable)?;
+fn error_of(response: &AddPartitionsToTxnResponse) -> Result<(), ErrorCode> {
     let topics = response.results_by_transaction.iter().flat_map(|result| &result.topic_results);
     let codes = topics.flat_map(|topic| &topic.results_by_partition).map(|p| p.partition_error_code);
     match std::iter::once(response.error_code).chain(codes).find(|code| *code != 0) {

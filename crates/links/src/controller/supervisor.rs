@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_base::sync::Mutex;
 use chronik_base::{Timestamp, Uuid};
+use chronik_context::node_calls::json_payload;
 use chronik_meta::{Image, MirrorState};
 use chronik_status::LinkSyncKind;
 use serde::de::DeserializeOwned;
@@ -15,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::promotion::{drain_topics, finish_sealing};
 use super::syncer::{ALL_SYNCS, LinkSyncer, SchemaSlot};
-use crate::calls::{CALL_TIMEOUT, ControllerCall, LinkCall, call_peer, json, parse_response};
+use crate::calls::{CALL_TIMEOUT, ControllerCall, LinkCall, call_peer, parse_response};
 use crate::context::LinkContext;
 use crate::report::{ControllerFaults, ControllerReport};
 use crate::reporter::MirrorReporter;
@@ -126,7 +127,10 @@ impl LinkController {
     }
 
     /// Makes a call to the metadata leader, which may be this node.
-    pub(crate) async fn call<T: DeserializeOwned + Send>(&self, call: ControllerCall) -> Result<T, String> {
+    pub(crate) async fn call<T: DeserializeOwned + Send + 'static>(
+        &self,
+        call: ControllerCall,
+    ) -> Result<T, String> {
         let limit = match call {
             ControllerCall::SyncTopics { .. } | ControllerCall::SyncAll { .. } => SYNC_TIMEOUT + CALL_TIMEOUT,
             ControllerCall::Report { .. } | ControllerCall::WallClock => CALL_TIMEOUT,
@@ -153,13 +157,13 @@ impl LinkController {
                 if let Some(syncer) = self.syncer(Uuid(link)) {
                     syncer.refresh_groups().await;
                 }
-                json(&self.report(Uuid(link)).ok_or_else(|| self.not_leader()))
+                json_payload(&self.report(Uuid(link)).ok_or_else(|| self.not_leader()))
             }
             ControllerCall::SyncTopics { link } => {
-                json(&self.sync_now(Uuid(link), &[LinkSyncKind::Topics]).await)
+                json_payload(&self.sync_now(Uuid(link), &[LinkSyncKind::Topics]).await)
             }
-            ControllerCall::SyncAll { link } => json(&self.sync_now(Uuid(link), &ALL_SYNCS).await),
-            ControllerCall::WallClock => json(&Ok::<_, String>(self.context.node.wall_ms())),
+            ControllerCall::SyncAll { link } => json_payload(&self.sync_now(Uuid(link), &ALL_SYNCS).await),
+            ControllerCall::WallClock => json_payload(&Ok::<_, String>(self.context.node.wall_ms())),
         }
     }
 

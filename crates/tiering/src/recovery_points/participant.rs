@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_base::sync::Mutex;
 use chronik_base::{NodeId, TopicId, Uuid, random};
+use chronik_context::node_calls::json_payload;
 use chronik_context::topic_names::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use chronik_log::PartitionKey;
 use chronik_meta::Image;
@@ -18,7 +19,7 @@ use tokio::task::JoinSet;
 
 use crate::broker_api::PausableCoordinator;
 use crate::calls::{
-    CALL_TIMEOUT, CutOptions, CutPhase, LeaderCut, LogEnds, RemoteStorageCall, StoreView, call_peer, json,
+    CALL_TIMEOUT, CutOptions, CutPhase, LeaderCut, LogEnds, RemoteStorageCall, StoreView, call_peer,
     parse_response,
 };
 use crate::context::TieringContext;
@@ -264,37 +265,39 @@ impl Participant {
     pub(crate) async fn respond(&self, call: RemoteStorageCall) -> Result<Bytes, String> {
         match call {
             RemoteStorageCall::Cut { attempt, phase, options } => {
-                json(&self.run_phase(attempt, phase, options).await)
+                json_payload(&self.run_phase(attempt, phase, options).await)
             }
             RemoteStorageCall::Published { attempt } => {
-                json(&self.state.uploader().map(|uploader| cuts::on_published(uploader, attempt)))
+                json_payload(&self.state.uploader().map(|uploader| cuts::on_published(uploader, attempt)))
             }
             RemoteStorageCall::Sync
             | RemoteStorageCall::Preserve { .. }
             | RemoteStorageCall::Purge
             | RemoteStorageCall::RestoreTopic(_) => Err("this call is for the metadata leader".to_owned()),
             RemoteStorageCall::Bundle { attempt, number } => {
-                json(&cuts::write_bundles(self.state.uploader()?, attempt, number).await)
+                json_payload(&cuts::write_bundles(self.state.uploader()?, attempt, number).await)
             }
             RemoteStorageCall::Undeleted { attempt } => {
-                json(&self.state.uploader().map(|uploader| cuts::undeleted(uploader, attempt)))
+                json_payload(&self.state.uploader().map(|uploader| cuts::undeleted(uploader, attempt)))
             }
-            RemoteStorageCall::Probe { key } => json(&self.store_view(key).await),
-            RemoteStorageCall::LocalStart { topic, partition } => json(
+            RemoteStorageCall::Probe { key } => json_payload(&self.store_view(key).await),
+            RemoteStorageCall::LocalStart { topic, partition } => json_payload(
                 &turn_off::local_start(&self.context, PartitionKey { topic_id: Uuid(topic), partition })
                     .await,
             ),
-            RemoteStorageCall::LogEnds { topics } => json(&self.log_ends(&topics).await),
+            RemoteStorageCall::LogEnds { topics } => json_payload(&self.log_ends(&topics).await),
             RemoteStorageCall::Change { id, change } => {
-                json(&self.state.uploader().and_then(|uploader| uploader.request(id, change)))
+                json_payload(&self.state.uploader().and_then(|uploader| uploader.request(id, change)))
             }
-            RemoteStorageCall::Claim => json(&self.state.uploader()?.store.claim(&self.context).await),
+            RemoteStorageCall::Claim => {
+                json_payload(&self.state.uploader()?.store.claim(&self.context).await)
+            }
             RemoteStorageCall::Flush => {
                 self.flush_led_partitions().await;
-                json(&Ok::<(), String>(()))
+                json_payload(&Ok::<(), String>(()))
             }
             RemoteStorageCall::Status { topic } => {
-                json(&Ok::<_, String>(self.state.own_status(topic.as_deref())))
+                json_payload(&Ok::<_, String>(self.state.own_status(topic.as_deref())))
             }
         }
     }
