@@ -177,6 +177,25 @@ impl ClientError {
         matches!(self, ClientError::Refused { code, .. } if is_retriable(*code))
     }
 
+    /// Returns whether the broker's error is a fault of the cluster, and not of the request. Unlike after a temporary
+    /// error, the request may have had an effect, and the fault may last.
+    pub fn is_unavailable(&self) -> bool {
+        const FAULTS: [ErrorCode; 11] = [
+            ErrorCode::CorruptMessage,
+            ErrorCode::RequestTimedOut,
+            ErrorCode::BrokerNotAvailable,
+            ErrorCode::ReplicaNotAvailable,
+            ErrorCode::NetworkException,
+            ErrorCode::NotEnoughReplicasAfterAppend,
+            ErrorCode::ConcurrentTransactions,
+            ErrorCode::KafkaStorageError,
+            ErrorCode::OffsetNotAvailable,
+            ErrorCode::UnstableOffsetCommit,
+            ErrorCode::ShareSessionLimitReached,
+        ];
+        self.is_temporary() || self.code().is_some_and(|code| FAULTS.contains(&code))
+    }
+
     /// Turns an error code into a result: `Ok` for 0. `what` describes the subject.
     ///
     /// # Errors

@@ -105,10 +105,7 @@ pub fn refusal(error: ClientError) -> ApiError {
         | ErrorCode::GroupAuthorizationFailed
         | ErrorCode::ClusterAuthorizationFailed => StatusCode::FORBIDDEN,
         ErrorCode::UnknownServerError => StatusCode::INTERNAL_SERVER_ERROR,
-        ErrorCode::RequestTimedOut | ErrorCode::NotEnoughReplicasAfterAppend => {
-            StatusCode::SERVICE_UNAVAILABLE
-        }
-        _ if error.is_temporary() => StatusCode::SERVICE_UNAVAILABLE,
+        _ if error.is_unavailable() => StatusCode::SERVICE_UNAVAILABLE,
         _ => StatusCode::BAD_REQUEST,
     };
     ApiError::new(status, &code.name().to_lowercase(), error.to_string())
@@ -121,13 +118,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_write_that_timed_out_is_not_a_bad_request() {
+    fn a_fault_of_the_cluster_is_not_a_bad_request() {
         let status = |code: ErrorCode| {
             let error =
                 ClientError::Refused { what: "orders-0".to_owned(), code: code.code(), message: None };
             refusal(error).into_response().status()
         };
-        assert_eq!(status(ErrorCode::RequestTimedOut), StatusCode::SERVICE_UNAVAILABLE);
+        for fault in [ErrorCode::RequestTimedOut, ErrorCode::KafkaStorageError, ErrorCode::CorruptMessage] {
+            assert_eq!(status(fault), StatusCode::SERVICE_UNAVAILABLE, "{fault}");
+        }
         assert_eq!(status(ErrorCode::InvalidTopicException), StatusCode::BAD_REQUEST);
     }
 }

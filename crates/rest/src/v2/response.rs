@@ -34,7 +34,7 @@ pub(super) fn refusal(refused: ClientError) -> ApiError {
             | ErrorCode::GroupAuthorizationFailed
             | ErrorCode::ClusterAuthorizationFailed,
         ) => error(403, 40_301, refused.to_string()),
-        _ if refused.is_temporary() => error(500, 50_003, refused.to_string()),
+        _ if refused.is_unavailable() => error(500, 50_003, refused.to_string()),
         Some(code) if code != ErrorCode::UnknownServerError => error(400, 40_002, refused.to_string()),
         _ => error(500, 50_002, format!("Kafka error: {refused}")),
     }

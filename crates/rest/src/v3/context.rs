@@ -109,7 +109,7 @@ pub(super) fn refusal(refused: ClientError) -> ApiError {
             | ErrorCode::ClusterAuthorizationFailed,
         ) => error(403, 40_301, message),
         Some(ErrorCode::TopicAlreadyExists) => error(400, 40_002, message),
-        Some(_) if !refused.is_temporary() => error(400, 40_002, message),
+        Some(_) if !refused.is_unavailable() => error(400, 40_002, message),
         _ => error(500, 50_003, message),
     }
 }
