@@ -54,7 +54,7 @@ pub async fn run(is_json: bool, client: &Client, args: &TrimArgs) -> anyhow::Res
     let mut rows = plan(args, &args.selection.offsets(client, args.to_datetime).await?)?;
     let mut rejections = RejectionCounter::default();
     if args.dry_run {
-        check_not_mirrored(client, &args.selection.topic).await?;
+        check_not_read_only(client, &args.selection.topic).await?;
         check_cleanup_policy(client, &args.selection.topic).await?;
     } else {
         // Unchanged partitions are included, so that a retry persists a deletion that the leader failed to.
@@ -82,14 +82,14 @@ pub async fn run(is_json: bool, client: &Client, args: &TrimArgs) -> anyhow::Res
     Ok(rejections.exit_code())
 }
 
-async fn check_not_mirrored(client: &Client, topic: &str) -> anyhow::Result<()> {
-    let is_mirror = client.is_mirror_topic(topic).await.unwrap_or_else(|error| {
-        output::warning(&format!("cannot check that the topic is not a mirror: {error}"));
+async fn check_not_read_only(client: &Client, topic: &str) -> anyhow::Result<()> {
+    let is_read_only = client.is_read_only_topic(topic).await.unwrap_or_else(|error| {
+        output::warning(&format!("cannot check that the topic is writable: {error}"));
         false
     });
     ensure!(
-        !is_mirror,
-        "topic {topic} cannot be trimmed: it is a mirror. Trim it in the source cluster, and the mirror follows"
+        !is_read_only,
+        "topic {topic} cannot be trimmed: it is a read-only copy. Trim it in the source cluster, and the copy follows"
     );
     Ok(())
 }

@@ -173,12 +173,12 @@ impl Client {
         self.request_partitions(name, count, false).await
     }
 
-    /// Returns whether a topic is a mirror, of a link or of a read replica. Kafka's API has no field for that, but a
-    /// mirror rejects an invalid partition count with another error.
+    /// Returns whether a topic is a link's mirror topic or a read replica's followed topic. Kafka's API has no field for
+    /// that, but they reject an invalid partition count with another error.
     ///
     /// # Errors
     /// Fails if the topic does not exist, or without the Alter permission on it.
-    pub async fn is_mirror_topic(&self, name: &str) -> Result<bool, ClientError> {
+    pub async fn is_read_only_topic(&self, name: &str) -> Result<bool, ClientError> {
         let Err(error) = self.request_partitions(name, 0, true).await else { return Ok(false) };
         match error.code() {
             Some(ErrorCode::PolicyViolation) => Ok(true),

@@ -19,10 +19,10 @@ impl Image {
     /// Checks that this cluster decides a topic's partition count.
     ///
     /// # Errors
-    /// The topic is a mirror, of a read replica or of a link.
-    pub fn check_not_mirrored(&self, topic: &Topic) -> Result<(), MetaError> {
-        if self.is_mirror(topic.id) {
-            return Err(MetaError::Mirror(topic.name.to_string()));
+    /// The topic is a read replica's followed topic, or a link's mirror topic.
+    pub fn check_not_read_only(&self, topic: &Topic) -> Result<(), MetaError> {
+        if self.is_followed(topic.id) {
+            return Err(MetaError::Followed(topic.name.to_string()));
         }
         if self.linked_topic(&topic.id).is_some_and(|linked| !linked.state.is_promoted()) {
             return Err(LinkRejection::PartitionsFollowSource(topic.name.to_string()).into());
@@ -50,7 +50,7 @@ impl Image {
             Command::DeleteTopic { id } => self.known(id).map(|_| ()),
             Command::CreatePartitions { topic, first, assignments } => {
                 let known = self.known(topic)?;
-                self.check_not_mirrored(known)?;
+                self.check_not_read_only(known)?;
                 let actual = known.partitions.len();
                 if usize::try_from(*first) != Ok(actual) {
                     return Err(MetaError::PartitionCountChanged { topic: *topic, expected: *first, actual });

@@ -147,9 +147,9 @@ pub enum MetaError {
         /// The partition.
         partition: i32,
     },
-    /// The topic with this name is a mirror.
-    #[error("topic {0} is a read-only mirror: change it in the cluster that this one follows")]
-    Mirror(String),
+    /// The topic with this name is a followed topic.
+    #[error("topic {0} is read-only in this read replica: change it in the cluster that this one follows")]
+    Followed(String),
     /// A rule of cluster links is violated.
     #[error(transparent)]
     Link(#[from] LinkRejection),
@@ -399,7 +399,7 @@ impl MetaError {
             MetaError::NotPartitionLeader { .. } => ErrorCode::NotLeaderOrFollower,
             MetaError::RemoteLogVersion { .. } => ErrorCode::InvalidUpdateVersion,
             MetaError::RemoteLogInUse { .. } => ErrorCode::InvalidRequest,
-            MetaError::Mirror(_) => ErrorCode::PolicyViolation,
+            MetaError::Followed(_) => ErrorCode::PolicyViolation,
             MetaError::Link(rejection) => rejection.code(),
             MetaError::IneligibleReplica { .. } => ErrorCode::IneligibleReplica,
             MetaError::StaleBrokerEpoch { current: None, .. } => ErrorCode::BrokerIdNotRegistered,

@@ -90,10 +90,10 @@ impl Image {
     }
 
     pub(crate) fn check_import(&self, imported: &ImportedTopic) -> Result<(), MetaError> {
-        let is_mirror =
-            |one: &ImportedPartition| one.log.is_some_and(|log| log.kind == RemoteLogKind::Mirror);
+        let is_followed =
+            |one: &ImportedPartition| one.log.is_some_and(|log| log.kind == RemoteLogKind::Followed);
         let count = match self.topic_by_id(&imported.id) {
-            Some(topic) if self.is_mirror(topic.id) && imported.partitions.iter().all(is_mirror) => {
+            Some(topic) if self.is_followed(topic.id) && imported.partitions.iter().all(is_followed) => {
                 topic.partitions.len()
             }
             _ => {

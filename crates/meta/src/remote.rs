@@ -28,9 +28,9 @@ impl Image {
         image
     }
 
-    /// Returns whether a topic is a read-only mirror of another cluster's.
-    pub fn is_mirror(&self, topic: TopicId) -> bool {
-        self.remote_log(topic, 0).is_some_and(|log| log.kind == RemoteLogKind::Mirror)
+    /// Returns whether a topic is a read replica's copy of another cluster's.
+    pub fn is_followed(&self, topic: TopicId) -> bool {
+        self.remote_log(topic, 0).is_some_and(|log| log.kind == RemoteLogKind::Followed)
     }
 
     /// Whether any partition has a remote log, including those of deleted topics.

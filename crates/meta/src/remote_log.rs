@@ -13,13 +13,13 @@ pub enum RemoteLogKind {
     /// It is a copy of a compacted log, which the replicas keep whole.
     Snapshot = 1,
     /// It belongs to the cluster that this one follows. The local log stays empty.
-    Mirror = 2,
+    Followed = 2,
 }
 
 /// The part of a partition's log that is in remote storage. A manifest in the object store lists its segments.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RemoteLog {
-    /// Raised by one with each change, starting at 1. A mirror has 1, plus the number of the source's recovery point
+    /// Raised by one with each change, starting at 1. A followed log has 1, plus the number of the source's recovery point
     /// if its last records are in a bundle.
     pub version: u64,
     /// The number of the committed manifest; 0 if there is none.
@@ -103,7 +103,7 @@ pub(crate) fn get_remote_log(input: &mut MetaDecoder<'_>, is_short: bool) -> Res
         return Ok(short);
     }
     let code = input.u8("a remote log's kind")?;
-    let kinds = [RemoteLogKind::Tier, RemoteLogKind::Snapshot, RemoteLogKind::Mirror];
+    let kinds = [RemoteLogKind::Tier, RemoteLogKind::Snapshot, RemoteLogKind::Followed];
     Ok(RemoteLog {
         kind: *kinds.get(usize::from(code)).ok_or(CodecError::Malformed("a remote log's kind"))?,
         cluster: input.uuid("a cluster id")?,

@@ -127,7 +127,7 @@ pub fn next_step(
     };
     let next = RemoteLog { version: remote.version + 1, ..*remote };
     let moved = |start, end| Some(Step::Commit(RemoteLog { start, end, ..next }));
-    if remote.kind == RemoteLogKind::Mirror {
+    if remote.kind == RemoteLogKind::Followed {
         return None;
     }
     // Records that are only remote cannot become part of a snapshot.
@@ -328,7 +328,7 @@ mod tests {
             (snapshot, LocalLog { contradicts: true, ..whole }, Some(Step::Rewrite)),
             (RemoteLog { segments: 21, ..snapshot }, whole, Some(Step::Rewrite)),
             (RemoteLog { inherited_end: 10, ..snapshot }, whole, Some(Step::Rewrite)),
-            (RemoteLog { kind: RemoteLogKind::Mirror, ..remote }, waited, None),
+            (RemoteLog { kind: RemoteLogKind::Followed, ..remote }, waited, None),
         ];
         for (row, (remote, local, expected)) in table.into_iter().enumerate() {
             assert_eq!(next_step(&compact, Some(&remote), &local, 3_000), expected, "compacted row {row}");

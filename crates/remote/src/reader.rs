@@ -158,7 +158,7 @@ impl RemoteReader {
         let manifest = self.manifest(prefix, remote).await?;
         check_covers(prefix, remote, &manifest, read.offset)?;
         let Some(segment) = self.segment_at(prefix, &manifest, read.offset).await? else {
-            // Compaction, or retention in the cluster that a mirror follows, has removed the last records.
+            // Compaction, or retention in the cluster that a read replica follows, has removed the last records.
             if remote.kind != RemoteLogKind::Tier {
                 return Ok(result);
             }
@@ -384,7 +384,7 @@ impl RemoteReader {
                 _ => return Err(overlapping_parts()),
             },
         };
-        if remote.kind == RemoteLogKind::Mirror && remote.version > 1 && manifest.end < remote.end {
+        if remote.kind == RemoteLogKind::Followed && remote.version > 1 && manifest.end < remote.end {
             let key = (recovery_point::key(prefix.cluster, remote.version - 1), None);
             let decode = |key: &str, bytes: Bytes| {
                 Ok(CachedPart::Tails(Arc::new(recovery_point::decode_tails(key, &bytes)?)))

@@ -66,7 +66,7 @@ pub async fn verify_segments(
     };
     let Manifest { extents: mut unvisited, start, .. } =
         result.note(offset, remote.end, manifest)?.unwrap_or_default();
-    if start > offset && remote.kind != RemoteLogKind::Mirror {
+    if start > offset && remote.kind != RemoteLogKind::Followed {
         let error = RemoteError::unreadable(
             &prefix.of(remote).manifest(remote.manifest),
             "its cluster has deleted these records",

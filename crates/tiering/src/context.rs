@@ -109,7 +109,7 @@ impl TieringContext {
         let image = self.metadata.image();
         let dependent = image.remote_logs().filter(|(_, log)| log.depends_on_other(image.cluster_id()));
         dependent
-            .filter(|((topic, _), _)| image.topic_by_id(topic).is_some() && !image.is_mirror(*topic))
+            .filter(|((topic, _), _)| image.topic_by_id(topic).is_some() && !image.is_followed(*topic))
             .count() as u64
     }
 

@@ -104,10 +104,10 @@ impl OwnershipCheck<'_> {
         let Self { store, context } = *self;
         store.probe().await.map_err(|error| error.to_string())?;
         let image = context.metadata.image();
-        if let Some(mirror) = image.topics().find(|topic| image.is_mirror(topic.id)) {
+        if let Some(followed) = image.topics().find(|topic| image.is_followed(topic.id)) {
             return Err(format!(
-                "topic {} is a mirror, so this cluster is a read replica: set remote.storage.follow, or delete the mirrors",
-                mirror.name
+                "topic {} follows another cluster, so this cluster is a read replica: set remote.storage.follow, or delete the followed topics",
+                followed.name
             ));
         }
         // The cluster id and the history come with the registration.

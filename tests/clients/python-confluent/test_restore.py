@@ -224,7 +224,7 @@ def test_a_read_replica_follows_the_bucket_without_writing_to_it(start):
 
     flags = ["--remote-storage-follow=auto", "--remote-upload-interval-ms=250", "--remote-cache-disk-bytes=1MiB"]
     replica = start("replica", *flags, nodes=3)
-    until("the mirror", lambda: replica.usage("events"))
+    until("the followed topic", lambda: replica.usage("events"))
     assert set(replica.admin.list_topics(timeout=30).topics) == {"events", "_schemas"}
     # The replica shows no uploads beyond the recovery point.
     for first in range(30, 150, 30):

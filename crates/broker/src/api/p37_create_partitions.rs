@@ -122,7 +122,7 @@ fn plan(
     }
     let current = topic.partitions.len();
     if usize::try_from(requested.count) != Ok(current) {
-        image.check_not_mirrored(topic)?;
+        image.check_not_read_only(topic)?;
     }
     let refuse = |message| Err(RequestError::new(ErrorCode::InvalidPartitions, message));
     let count = match usize::try_from(requested.count) {

@@ -233,8 +233,8 @@ const REMOTE_LOG: RemoteLog = RemoteLog {
     recovery_offset: 0,
 };
 
-const MIRROR_LOG: RemoteLog = RemoteLog {
-    kind: RemoteLogKind::Mirror,
+const FOLLOWED_LOG: RemoteLog = RemoteLog {
+    kind: RemoteLogKind::Followed,
     cluster: Uuid([7; 16]),
     segments: 5,
     inherited_end: 60,
@@ -244,7 +244,8 @@ const MIRROR_LOG: RemoteLog = RemoteLog {
 
 /// The commands of tiered storage, with those of restores and read replicas.
 fn commands_on_imports() -> Vec<Command> {
-    let partition = ImportedPartition { index: 0, replicas: vec![1], leader_epoch: 6, log: Some(MIRROR_LOG) };
+    let partition =
+        ImportedPartition { index: 0, replicas: vec![1], leader_epoch: 6, log: Some(FOLLOWED_LOG) };
     let (name, partitions) = ("second".to_owned(), vec![partition]);
     let topic =
         ImportedTopic { name, id: Uuid([8; 16]), created: 2, configs: Default::default(), partitions };
@@ -387,7 +388,7 @@ fn the_fixtures_of_version_9_are_read() {
 #[test]
 fn the_fixtures_of_version_8_are_read() {
     let image = read("v8", commands_on_imports().len());
-    assert_eq!(image.remote_log(Uuid([8; 16]), 0), Some(MIRROR_LOG));
+    assert_eq!(image.remote_log(Uuid([8; 16]), 0), Some(FOLLOWED_LOG));
     assert_eq!(image.partition("second", 0).unwrap().leader_epoch, 6);
 }
 

@@ -103,9 +103,9 @@ fn changes_are_listed_and_only_remote_logs_need_image_version_7() {
 }
 
 #[test]
-fn an_import_creates_a_topic_or_extends_a_mirror() {
-    use RemoteLogKind::{Mirror, Tier};
-    let (mut cluster, mirror, restored) = (cluster(), Uuid([8; 16]), Uuid([9; 16]));
+fn an_import_creates_a_topic_or_extends_a_followed_topic() {
+    use RemoteLogKind::{Followed, Tier};
+    let (mut cluster, followed, restored) = (cluster(), Uuid([8; 16]), Uuid([9; 16]));
     let mut import = |name: &str, id, kind, indexes: &[i32], node| {
         let log = Some(RemoteLog { kind, ..log(1, 1) });
         let partition = |&index| ImportedPartition { index, replicas: vec![node], leader_epoch: 7, log };
@@ -113,14 +113,14 @@ fn an_import_creates_a_topic_or_extends_a_mirror() {
         let topic = ImportedTopic { name, id, created: 1, configs: Default::default(), partitions };
         cluster.run(Command::ImportTopic(topic)).is_ok()
     };
-    assert!(!import("mirror", TOPIC, Mirror, &[0], 1), "the id is that of an ordinary topic");
-    assert!(!import("mirror", mirror, Mirror, &[1], 1), "partition 0 is missing");
-    assert!(!import("mirror", mirror, Mirror, &[0], 9), "the node is unknown");
-    assert!(import("mirror", mirror, Mirror, &[0], 1));
-    assert!(import("mirror", mirror, Mirror, &[0, 1], 1));
-    assert!(!import("mirror", mirror, Mirror, &[3], 1), "partition 2 is missing");
-    assert!(!import("mirror", mirror, Tier, &[0], 1), "a mirror stays one");
-    assert!(!import("mirror", restored, Tier, &[0], 1), "the name is taken");
+    assert!(!import("followed", TOPIC, Followed, &[0], 1), "the id is that of an ordinary topic");
+    assert!(!import("followed", followed, Followed, &[1], 1), "partition 0 is missing");
+    assert!(!import("followed", followed, Followed, &[0], 9), "the node is unknown");
+    assert!(import("followed", followed, Followed, &[0], 1));
+    assert!(import("followed", followed, Followed, &[0, 1], 1));
+    assert!(!import("followed", followed, Followed, &[3], 1), "partition 2 is missing");
+    assert!(!import("followed", followed, Tier, &[0], 1), "a followed topic stays one");
+    assert!(!import("followed", restored, Tier, &[0], 1), "the name is taken");
     assert!(import("restored", restored, Tier, &[0], 1));
-    assert!(!import("restored", restored, Tier, &[0], 1), "only a mirror changes");
+    assert!(!import("restored", restored, Tier, &[0], 1), "only a followed topic changes");
 }

@@ -85,7 +85,7 @@ pub enum PartitionAppendError {
     )]
     TooLargeToReplicate(usize),
     /// The partition's write source is a bucket.
-    #[error("this topic is a read-only mirror: write to the cluster that this one follows")]
+    #[error("this topic is read-only in this read replica: write to the cluster that this one follows")]
     ReadOnly,
     /// The partition's write source is a cluster link.
     #[error(

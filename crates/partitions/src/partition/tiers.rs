@@ -59,13 +59,13 @@ impl Partition {
     pub(crate) fn set_remote(&self, remote: Option<RemoteLog>) {
         *self.remote.lock() = remote.map(Box::new);
         self.has_remote.store(remote.is_some(), Ordering::Release);
-        let mirror = remote.filter(|remote| remote.kind == RemoteLogKind::Mirror);
-        self.bucket_end.store(mirror.map_or(-1, |mirror| mirror.uploaded_end()), Ordering::Release);
+        let followed = remote.filter(|remote| remote.kind == RemoteLogKind::Followed);
+        self.bucket_end.store(followed.map_or(-1, |remote| remote.uploaded_end()), Ordering::Release);
         self.log.set_uploaded(remote.map_or(0, |remote| match remote.kind {
             // Compaction beyond the recovery point would remove values that a restore needs.
             RemoteLogKind::Snapshot => remote.recovery_offset,
             // Only `allow_local_retention` raises it.
-            RemoteLogKind::Tier | RemoteLogKind::Mirror => remote.uploaded_end().min(self.log.uploaded()),
+            RemoteLogKind::Tier | RemoteLogKind::Followed => remote.uploaded_end().min(self.log.uploaded()),
         }));
     }
 

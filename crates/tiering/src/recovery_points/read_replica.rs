@@ -22,13 +22,13 @@ use crate::uploads::Uploader;
 const POLL_MIN_MS: u64 = 250;
 const POLL_MAX_MS: u64 = 10_000;
 
-fn is_mirrored(topic: &Topic) -> bool {
+fn is_followable(topic: &Topic) -> bool {
     !is_internal(&topic.name) && is_tiered(&topic.name, &topic.configs)
 }
 
-/// Returns a mirror that ends where no transaction was open at the cut of recovery point `number`.
-fn mirror_of(source: RemoteLog, cut: &PartitionCut, number: u64, reads_bundles: bool) -> RemoteLog {
-    let mut log = RemoteLog { kind: RemoteLogKind::Mirror, version: 1, ..source };
+/// Returns a followed log that ends where no transaction was open at the cut of recovery point `number`.
+fn followed_log(source: RemoteLog, cut: &PartitionCut, number: u64, reads_bundles: bool) -> RemoteLog {
+    let mut log = RemoteLog { kind: RemoteLogKind::Followed, version: 1, ..source };
     if let Some(tail) = cut.tail.filter(|tail| reads_bundles && tail.end() > source.end) {
         if source.start >= source.end {
             (log.manifest, log.start) = (0, cut.start);
@@ -40,7 +40,7 @@ fn mirror_of(source: RemoteLog, cut: &PartitionCut, number: u64, reads_bundles: 
     log
 }
 
-/// Returns the command that brings a mirror up to date, unless it is.
+/// Returns the command that brings a followed topic up to date, unless it is.
 fn import(
     context: &TieringContext,
     image: &Image,
@@ -57,7 +57,7 @@ fn import(
     let mut partitions = Vec::new();
     for (index, cut) in (0..).zip(point.cuts.get(&topic.id).into_iter().flatten()) {
         let source = source_log(point, topic, index);
-        let log = Some(mirror_of(source, cut, point.number, context.has_bundle_format()));
+        let log = Some(followed_log(source, cut, point.number, context.has_bundle_format()));
         let is_new = usize::try_from(index).is_ok_and(|index| index >= known);
         if is_new || image.remote_log(topic.id, index) != log {
             let replicas = if is_new { added.next().unwrap_or_default() } else { Vec::new() };
@@ -70,7 +70,7 @@ fn import(
             });
         }
     }
-    // A read replica uploads nothing, and a mirror has no local records.
+    // A read replica uploads nothing, and a followed topic has no local records.
     let mut configs = if known == 0 {
         effective_configs(point, topic, &context.settings.now().settings)
     } else {
@@ -115,7 +115,7 @@ impl ReadReplica {
         }
     }
 
-    /// Returns whether a new cluster should wait for its other nodes, so that the mirrors get their replicas.
+    /// Returns whether a new cluster should wait for its other nodes, so that the followed topics get their replicas.
     fn awaits_voters(&self) -> bool {
         const WAIT_MS: u64 = 30_000;
         self.context.metadata.image().brokers().count() < self.context.settings.fixed.peers.len()
@@ -143,8 +143,8 @@ impl ReadReplica {
             None => {
                 // With `auto`, a second cluster in the bucket does not end the following of the first.
                 let image = self.context.metadata.image();
-                let mirrors = image.remote_logs().filter(|(_, log)| log.kind == RemoteLogKind::Mirror);
-                let followed = mirrors.map(|(_, log)| log.cluster).find(|cluster| !cluster.is_zero());
+                let logs = image.remote_logs().filter(|(_, log)| log.kind == RemoteLogKind::Followed);
+                let followed = logs.map(|(_, log)| log.cluster).find(|cluster| !cluster.is_zero());
                 let wanted = source.parse::<Uuid>().ok().or(followed);
                 (choose_cluster(&self.context, &*store, wanted, "remote.storage.follow").await?, 0)
             }
@@ -161,19 +161,19 @@ impl ReadReplica {
         let own = point
             .image
             .topics()
-            .filter(|topic| is_mirrored(topic))
+            .filter(|topic| is_followable(topic))
             .filter_map(|topic| image.topic(&topic.name));
-        let own = Vec::from_iter(own.filter(|own| !image.is_mirror(own.id)));
+        let own = Vec::from_iter(own.filter(|own| !image.is_followed(own.id)));
         for topic in own {
             self.delete_if_unused(topic).await;
         }
-        self.mirror(point).await?;
-        forget(&self.context, |_, log| log.kind == RemoteLogKind::Mirror).await?;
+        self.import_topics(point).await?;
+        forget(&self.context, |_, log| log.kind == RemoteLogKind::Followed).await?;
         Ok(status)
     }
 
-    /// Deletes a topic without settings and records, as a consumer creates when it subscribes before the mirror exists.
-    /// After any failure the topic stays, which [`ReadReplica::mirror`] reports.
+    /// Deletes a topic without settings and records, as a consumer creates when it subscribes before the followed topic exists.
+    /// After any failure the topic stays, which [`ReadReplica::import_topics`] reports.
     async fn delete_if_unused(&self, topic: &Topic) {
         // This rejects all writes, so that none is lost between the last check and the deletion.
         const SEAL: (&str, &str) = ("max.message.bytes", "0");
@@ -191,7 +191,7 @@ impl ReadReplica {
         }
         let is_closed = metadata.commit(seal(Some(SEAL.1))).await.iter().all(Result::is_ok);
         if is_closed && self.is_empty(topic).await {
-            tracing::info!(topic = %topic.name, "replacing an unused topic with its mirror");
+            tracing::info!(topic = %topic.name, "replacing an unused topic with the source's");
             metadata.commit(vec![Command::DeleteTopic { id: topic.id }]).await;
         } else {
             metadata.commit(seal(None)).await;
@@ -209,22 +209,22 @@ impl ReadReplica {
     }
 
     /// Applies as much as possible, and returns the first failure.
-    async fn mirror(&self, point: &RecoveryPoint) -> Result<(), String> {
+    async fn import_topics(&self, point: &RecoveryPoint) -> Result<(), String> {
         let image = self.context.metadata.image();
         let is_gone = |topic: &Topic| {
-            image.is_mirror(topic.id)
-                && point.image.topic_by_id(&topic.id).is_none_or(|source| !is_mirrored(source))
+            image.is_followed(topic.id)
+                && point.image.topic_by_id(&topic.id).is_none_or(|source| !is_followable(source))
         };
         let gone = image.topics().filter(|topic| is_gone(topic));
         let mut commands: Vec<_> = gone.map(|topic| Command::DeleteTopic { id: topic.id }).collect();
         let (limit, mut promised, mut failure) =
             (self.context.settings.now().config.max_partitions_per_node, 0, None);
-        for topic in point.image.topics().filter(|topic| is_mirrored(topic)) {
+        for topic in point.image.topics().filter(|topic| is_followable(topic)) {
             let known = image.topic_by_id(&topic.id).map_or(0, |known| known.partitions.len());
             let more = topic.partitions.len().saturating_sub(known);
             let command = match self.context.broker.check_room(&image, promised, more, limit) {
-                _ if image.topic(&topic.name).is_some_and(|own| !image.is_mirror(own.id)) => Err(format!(
-                    "this cluster has its own topic {}: delete it to mirror the source's",
+                _ if image.topic(&topic.name).is_some_and(|own| !image.is_followed(own.id)) => Err(format!(
+                    "this cluster has its own topic {}: delete it to follow the source's",
                     topic.name
                 )),
                 Err(error) if more > 0 => Err(error),

@@ -24,7 +24,7 @@ const VERIFY_MS: u64 = 2_000;
 const DAMAGED_MAX: usize = 1_000;
 
 fn uses_store(image: &Image, topic: &Topic) -> bool {
-    is_tiered(&topic.name, &topic.configs) || image.is_mirror(topic.id)
+    is_tiered(&topic.name, &topic.configs) || image.is_followed(topic.id)
 }
 
 fn check_topic(image: &Image, name: Option<&str>) -> Result<(), String> {

@@ -188,17 +188,18 @@ pub async fn follow(world: &'static World) {
         let points = [load(first).await, load(last).await];
         for partition in [Topic::Events, Topic::Ledger].into_iter().flat_map(Topic::partitions) {
             let topic = world.key_of(partition).topic_id;
-            let mirror = image.remote_log(topic, partition.index).or_fail("a mirror is missing");
+            let followed = image.remote_log(topic, partition.index).or_fail("a followed log is missing");
             let [least, most] =
                 points.each_ref().map(|point| point.cuts[&topic][partition.index as usize].stable());
             ensure!(
-                mirror.end <= most,
-                "the mirror of {partition} passes the last stable offset {most}: {mirror:?}"
+                followed.end <= most,
+                "the followed log of {partition} passes the last stable offset {most}: {followed:?}"
             );
             expected.ends.entry(partition).and_modify(|end| *end = least.min(*end));
             expected.check_offsets(
                 partition,
-                &read_copy(world, replica, partition.topic.name(), partition, mirror.start..mirror.end).await,
+                &read_copy(world, replica, partition.topic.name(), partition, followed.start..followed.end)
+                    .await,
             );
         }
     }

@@ -28,7 +28,7 @@ fn pipelined_writes_keep_their_order_with_any_acks() {
     assert_eq!(orders_by_offset(source), expected);
 
     let trim = target.attempt("topic trim orders --to-offset 1 --dry-run");
-    assert_contains(&String::from_utf8_lossy(&trim.stderr), "cannot be trimmed: it is a mirror");
+    assert_contains(&String::from_utf8_lossy(&trim.stderr), "cannot be trimmed: it is a read-only copy");
 }
 
 #[test]

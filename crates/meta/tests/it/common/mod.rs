@@ -77,7 +77,8 @@ fn remote_log() -> impl Strategy<Value = RemoteLog> {
             first_bytes,
             first_timestamp,
             max_timestamp,
-            kind: [RemoteLogKind::Tier, RemoteLogKind::Snapshot, RemoteLogKind::Mirror][(bytes % 3) as usize],
+            kind: [RemoteLogKind::Tier, RemoteLogKind::Snapshot, RemoteLogKind::Followed]
+                [(bytes % 3) as usize],
             cluster: Uuid([bytes as u8; 16]),
             segments: first_bytes / 2,
             inherited_end: end / 2,
