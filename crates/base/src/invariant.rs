@@ -1,4 +1,4 @@
-//! Checks that hold in release builds too.
+//! Checks of what must hold whatever input, disks and peers do.
 
 /// Ends the process unless `holds`, because continuing could corrupt data. No input may be able to violate it.
 #[inline]
@@ -6,6 +6,15 @@
 pub fn invariant(holds: bool, what: &'static str) {
     if !holds {
         violated(what);
+    }
+}
+
+/// Like [`invariant`], for a check that is too slow for a release build. Tests and the simulations run it.
+#[inline]
+#[track_caller]
+pub fn debug_invariant(holds: impl FnOnce() -> bool, what: &'static str) {
+    if cfg!(debug_assertions) {
+        invariant(holds(), what);
     }
 }
 

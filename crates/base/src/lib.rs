@@ -34,7 +34,7 @@ pub use clock::{Clock, ManualClock, Timestamp};
 pub use error_code::ErrorCode;
 pub use format::DATA_FORMAT_VERSION;
 pub use ids::{NodeId, TopicId, TopicPartition, Uuid, UuidParseError};
-pub use invariant::invariant;
+pub use invariant::{debug_invariant, invariant};
 pub use lag::consumer_lag;
 pub use log_limit::{KeyedLogLimiter, LogKeyOverflow, LogLimiter};
 pub use names::{link_name_problem, topic_name, topic_name_problem};

@@ -120,6 +120,12 @@ pub(crate) struct Manifest {
 }
 
 impl Manifest {
+    /// Returns whether the extents are as their field describes. A manifest from the bucket need not be.
+    pub(crate) fn is_well_formed(&self) -> bool {
+        self.extents.first().is_none_or(|first| !first.is_page())
+            && self.extents.is_sorted_by(|one, next| one.end <= next.base)
+    }
+
     /// Marks the objects as those of `cluster`, unless they are yet another cluster's.
     pub(crate) fn owned_by(mut self, cluster: Uuid) -> Self {
         self.extents.iter_mut().for_each(|extent| extent.origin = extent.origin.or(Some(HexId(cluster))));

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use chronik_base::debug_invariant;
 use chronik_meta::{RemoteLog, RemoteLogKind};
 use chronik_store::{ObjectStore, StoreError};
 
@@ -66,6 +67,9 @@ impl RemoteWriter {
             return partition.commit(next).await.map_err(RemoteError::Local);
         }
         let mut draft = self.successor(&before, step != Step::Rewrite).await?;
+        let (was_well_formed, end) = (draft.manifest.is_well_formed(), draft.manifest.end);
+        let was_well_formed =
+            was_well_formed && draft.manifest.extents.last().is_none_or(|last| last.end <= end);
         match step {
             Step::Trim => draft.trim(policy, local, wall_ms).await?,
             Step::Erase => draft.erase_deleted().await?,
@@ -79,6 +83,14 @@ impl RemoteWriter {
             }
         }
         let mut manifest = draft.manifest;
+        debug_invariant(
+            || !was_well_formed || manifest.is_well_formed(),
+            "a manifest keeps its segments in order",
+        );
+        debug_invariant(
+            || step == Step::Rewrite || !was_well_formed || manifest.end >= end,
+            "only a rewrite shortens a remote log",
+        );
         while let Some(found) = self.create(&manifest).await? {
             let is_own = found.writer == self.incarnation && found.leader_epoch == self.leader_epoch;
             if is_own && found.previous == before.manifest {

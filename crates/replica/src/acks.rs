@@ -2,6 +2,8 @@
 
 use std::collections::VecDeque;
 
+use chronik_base::debug_invariant;
+
 /// The waiters of one partition, ordered by the offset that they wait for.
 ///
 /// `T` identifies a waiter, for example a produce request. The queue returns it when its offset is reached, when the
@@ -48,6 +50,16 @@ impl<T> AckQueue<T> {
             self.waiting.partition_point(|other| other.end_offset <= end_offset)
         };
         self.waiting.insert(at, waiter);
+        let next = || self.waiting.get(at + 1);
+        debug_invariant(
+            || next().is_none_or(|next| end_offset < next.end_offset),
+            "waiters are in offset order",
+        );
+    }
+
+    /// Returns whether every waiter needs more than `offset`.
+    pub(crate) fn is_above(&self, offset: i64) -> bool {
+        self.waiting.front().is_none_or(|first| first.end_offset > offset)
     }
 
     /// Completes all waits for `offset` and below, in order.

@@ -1,6 +1,6 @@
 //! The follower of a partition: subscribing, receiving batches and acknowledging them.
 
-use chronik_base::NodeId;
+use chronik_base::{NodeId, invariant};
 
 use crate::subscription::{
     EpochLog, StreamId, SubscriptionRefusal, SubscriptionRequest, SubscriptionResponse,
@@ -272,6 +272,7 @@ impl Follower {
         if self.flushed <= self.acked {
             return None;
         }
+        invariant(self.flushed <= self.log_end, "a follower acknowledges only records that it has");
         self.acked = self.flushed;
         Some(Ack { epoch: self.epoch, stream, flushed_end: self.flushed })
     }

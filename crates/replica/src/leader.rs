@@ -1,7 +1,7 @@
 //! The leader of a partition. Tracks the offsets that the in-sync replicas hold, and derives the high watermark from
 //! them.
 
-use chronik_base::{NodeId, invariant};
+use chronik_base::{NodeId, debug_invariant, invariant};
 
 use crate::acks::{AckQueue, AckTimeout};
 use crate::member::FollowerTracker;
@@ -528,6 +528,7 @@ impl<T> Leader<T> {
         // The records may have been queued before the election. The high watermark and the followers must reach this offset.
         self.epoch_start = self.epoch_start.min(log_end);
         self.followers.iter_mut().for_each(|member| member.on_truncated(log_end));
+        invariant(self.flushed <= self.written, "a failed write removes no fsynced record");
     }
 
     /// Returns the offset after the last append that has not been reported as failed.
@@ -570,6 +571,13 @@ impl<T> Leader<T> {
     fn settle(&mut self, to: impl FnMut(T)) -> WatermarkProgress {
         let advanced = self.advance();
         self.on_commit.acknowledge(self.high_watermark, to);
+        invariant(self.flushed <= self.written, "a leader's fsynced records are written");
+        invariant(self.written <= self.appended, "a leader's written records are appended");
+        debug_invariant(|| self.on_write.is_above(self.written), "no request waits for a written record");
+        debug_invariant(
+            || self.on_commit.is_above(self.high_watermark),
+            "no request waits for a committed record",
+        );
         WatermarkProgress { high_watermark: self.high_watermark, advanced }
     }
 

@@ -5,7 +5,7 @@
 //! longer be accepted: either it was rejected and no other copy of it is in flight, or its partition epoch is
 //! superseded. A removal takes effect only after the quorum has committed it.
 
-use chronik_base::NodeId;
+use chronik_base::{NodeId, debug_invariant};
 
 use crate::leader::Leader;
 use crate::member::FollowerTracker;
@@ -74,6 +74,10 @@ impl<T> Leader<T> {
         for member in &mut self.followers {
             member.maybe_in_isr |= !member.in_isr && isr.iter().any(|(node, _)| *node == member.node);
         }
+        debug_invariant(
+            || isr.iter().skip(1).all(|(node, _)| self.waits_for(*node)),
+            "the high watermark waits for every replica of a proposed ISR",
+        );
         self.proposals.in_flight = true;
         Some(IsrProposal { leader_epoch: self.epoch, partition_epoch: self.partition_epoch, isr })
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_base::{ErrorCode, Timestamp};
+use chronik_base::{ErrorCode, Timestamp, debug_invariant};
 
 use super::member::Member;
 use super::subscription::subscribed_topics;
@@ -130,6 +130,10 @@ impl ClassicGroup {
     }
 
     pub(crate) fn enter(&mut self, state: ClassicState, now: Timestamp) {
+        debug_invariant(
+            || self.awaiting_join == self.members().filter(|member| member.join.is_some()).count(),
+            "a group counts the members that wait for its rebalance",
+        );
         self.state = state;
         self.state_since = Some(now);
     }

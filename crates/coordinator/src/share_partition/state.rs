@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use chronik_base::{Capacity, Timestamp};
+use chronik_base::{Capacity, Timestamp, debug_invariant};
 use chronik_protocol::messages::share_group_records::{
     PageSummary, PendingRange, SharePage, ShareStateValue, ShareTotals,
 };
@@ -114,6 +114,13 @@ impl SharePartition {
 
     /// Returns the state and the changed pages. The caller must store them before it calls this again.
     pub fn next_write(&mut self) -> (ShareStateValue, Vec<SharePage>) {
+        debug_invariant(
+            || {
+                let active = self.ranges.iter().map(|(first, range)| range.last - first + 1);
+                active.sum::<i64>() == self.stored.count(StoredState::Active)
+            },
+            "the available and acquired records are stored as incomplete",
+        );
         let mut state = ShareStateValue {
             end_offset: self.end,
             pending: Vec::new(),
@@ -269,6 +276,7 @@ impl SharePartition {
         self.revision += 1;
         let from = self.overlapping(first, last).next().map(|(from, _)| *from);
         let Some((from, old)) = from.and_then(|from| self.ranges.remove_entry(&from)) else { return 0 };
+        debug_invariant(|| from <= first && last <= old.last, "a change of records stays within their range");
         if from < first {
             self.ranges.insert(from, ActiveRange { last: first - 1, ..old.clone() });
         }
@@ -285,6 +293,7 @@ impl SharePartition {
         response_max: u16,
         state: RecordState,
     ) {
+        debug_invariant(|| self.overlapping(first, last).next().is_none(), "a record has one delivery state");
         self.stored.set(StoredRange::new(first, last, deliveries, StoredState::Active));
         let joinable = ActiveRange { last: first - 1, deliveries, response_max, state };
         match self.ranges.range_mut(..first).next_back() {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use chronik_base::{ErrorCode, Timestamp, TopicPartition};
+use chronik_base::{ErrorCode, Timestamp, TopicPartition, debug_invariant, invariant};
 
 use super::event::{EndingId, TransactionAction, TransactionEvent, TransactionRequest, TransactionResponse};
 use super::record::{TransactionRecord, TransactionState, TransactionValue};
@@ -359,6 +359,8 @@ impl TransactionCoordinator {
         reply: Option<(RequestId, TransactionResponse)>,
     ) -> RequestOutcome {
         if let Some(transaction) = self.transactions.get_mut(id) {
+            invariant(!transaction.is_changing, "a transaction has one change at a time");
+            invariant(!transaction.value.state.is_ending(), "the decision to commit or abort is final");
             transaction.is_changing = true;
         }
         let record = TransactionRecord { transactional_id: id.clone(), value: Some(value.clone()) };
@@ -463,6 +465,10 @@ impl TransactionCoordinator {
                 }
             }
         }
+        debug_invariant(
+            || transaction.ending.as_ref().is_none_or(|(_, left)| left.is_subset(&value.partitions)),
+            "markers are written only to the transaction's partitions",
+        );
         if value.state.is_ending() && transaction.ending.is_none() {
             let ending = EndingId(self.next_ending);
             self.next_ending += 1;
@@ -494,6 +500,7 @@ impl TransactionCoordinator {
         if !left.is_empty() {
             return;
         }
+        invariant(transaction.value.state.is_ending(), "only a decided transaction completes");
         self.endings.remove(&ending);
         transaction.ending = None;
         transaction.set_value(transaction.value.completed(self.now.wall_ms));

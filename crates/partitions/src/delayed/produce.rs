@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI16, AtomicUsize, Ordering};
 use std::task::{Context, Poll, Waker};
 
-use chronik_base::ErrorCode;
+use chronik_base::{ErrorCode, invariant};
 
 use super::stages::Stages;
 use super::wakers::WakerSlot;
@@ -74,7 +74,9 @@ impl ProduceWait {
             // Record this before the request can observe completion.
             stages.acknowledged();
         }
-        if self.remaining.fetch_sub(1, Ordering::AcqRel) == 1 { self.waker.take() } else { None }
+        let remaining = self.remaining.fetch_sub(1, Ordering::AcqRel);
+        invariant(remaining > 0, "each batch of a request is settled once");
+        if remaining == 1 { self.waker.take() } else { None }
     }
 
     /// Settles the request's own waiter. Returns whether the wait is complete.

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use chronik_base::invariant;
+use chronik_base::{debug_invariant, invariant};
 
 use super::fsyncs::PendingFsyncs;
 use crate::entry::{JournalPosition, TruncationPoint};
@@ -399,6 +399,10 @@ impl LogSegments {
             self.sealed.insert(index, new);
         }
         self.fsyncs.forget_writes(is_old);
+        debug_invariant(
+            || self.sealed.is_sorted_by_key(|segment| segment.base),
+            "compaction keeps the segments in order",
+        );
     }
 
     fn subtract(&mut self, sealed_bytes: u64) {

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use chronik_base::invariant;
+use chronik_base::{debug_invariant, invariant};
 
 use crate::counters::{LogCounters, uncount};
 
@@ -77,6 +77,10 @@ impl LogTail {
         invariant(
             self.batches.back().is_none_or(|last| last.last_offset <= batch.base_offset),
             "batches are written in offset order",
+        );
+        debug_invariant(
+            || self.batches.back().is_none_or(|last| last.segment <= batch.segment),
+            "batches are written in the order of their segments",
         );
         self.batches.push_back(batch);
     }
