@@ -24,7 +24,6 @@ pub struct Package {
     pub authors: Vec<String>,
     pub manifest_path: PathBuf,
     pub license: Option<String>,
-    pub license_file: Option<PathBuf>,
     pub dependencies: Vec<Dependency>,
     pub features: BTreeMap<String, Vec<String>>,
 }

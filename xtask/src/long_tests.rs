@@ -83,7 +83,7 @@ const PARTS: [(&str, &[Step]); 11] = [
     ("ecosystem", &[Step::Frameworks]),
     ("migrations", &[Step::Links]),
     ("http", &[Step::RouteCost, Step::Clients, Step::Avro, Step::JsonSchema]),
-    ("install", &[Step::InstallSuites, Step::Release]),
+    ("install", &[Step::Licences, Step::InstallSuites, Step::Release]),
     ("packages", &[Step::Dist]),
 ];
 
@@ -118,6 +118,8 @@ enum Step {
     Clients,
     /// Kafka Connect, Flink, Keycloak, and Confluent's client for Node.js (needs Java, Maven, Python, Node.js and a C++ compiler).
     Frameworks,
+    /// The licences of all dependencies (needs cargo-deny, from `.ci/install --long`).
+    Licences,
     /// The packages, images, chart, wheel and npm package, made from the debug binary (needs `.ci/install`).
     InstallSuites,
     /// `cargo xtask dist`, and the installation suites with its artifacts and their long tests (needs `.ci/install --long`).
@@ -280,6 +282,7 @@ impl Step {
             }
             Self::Clients => run_with_debug_binary(HTTP_SUITES),
             Self::Frameworks => run_with_debug_binary(FRAMEWORK_SUITES),
+            Self::Licences => run_command(name, shell::cargo()?.args(["deny", "--locked", "check", "licenses"])),
             Self::InstallSuites => run_with_debug_binary(INSTALL_SUITES),
             Self::Dist => install_artifacts(),
             Self::Crash => xtask(&["crash", "--rounds", "100", "--seed", seed_text]),

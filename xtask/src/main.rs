@@ -56,7 +56,7 @@ enum Command {
         #[arg(long)]
         check: bool,
     },
-    /// Checks dependency rules, banned crates and calls, licences, file lengths, terminology and links.
+    /// Checks dependency rules, banned crates and calls, file lengths, terminology and links.
     Tidy,
     /// Runs the unit, property and end-to-end tests and the client suites; with --long, the checks that CI skips.
     Test(test_run::Args),

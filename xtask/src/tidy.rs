@@ -3,7 +3,6 @@
 mod cycles;
 mod dependencies;
 mod features;
-mod licence;
 mod links;
 mod modules;
 mod portability;
@@ -53,10 +52,6 @@ pub fn run() -> Result<()> {
         Finding {
             rule: "simulated crates use the threads and channels of chronik_base",
             violations: files.unsimulated_waits(),
-        },
-        Finding {
-            rule: "every dependency has an allowed licence",
-            violations: dependencies::licences(&metadata),
         },
         Finding {
             rule: "modules have only allowed dependencies within their crate",

@@ -1,6 +1,5 @@
 //! Dependency rules for workspace crates and third-party crates.
 
-use super::licence;
 use crate::crate_graph::{Metadata, Package};
 
 /// The workspace crates that each workspace crate may depend on.
@@ -583,27 +582,6 @@ pub fn banned(metadata: &Metadata) -> Vec<String> {
         .iter()
         .filter(|package| BANNED.contains(&package.name.as_str()))
         .map(|package| format!("{} {}: see `cargo tree --invert {0}`", package.name, package.version))
-        .collect()
-}
-
-pub fn licences(metadata: &Metadata) -> Vec<String> {
-    metadata
-        .packages
-        .iter()
-        .filter_map(|package| {
-            let package_id = format!("{} {}", package.name, package.version);
-            match (&package.license, &package.license_file) {
-                (Some(expression), _) => match licence::allowed(expression) {
-                    Ok(true) => None,
-                    Ok(false) => Some(format!("{package_id}: {expression}")),
-                    Err(error) => Some(format!("{package_id}: {expression}: {error}")),
-                },
-                (None, Some(file)) => {
-                    Some(format!("{package_id}: has only a licence file, {}", file.display()))
-                }
-                (None, None) => Some(format!("{package_id}: declares no licence")),
-            }
-        })
         .collect()
 }
 
