@@ -282,7 +282,9 @@ impl Step {
             }
             Self::Clients => run_with_debug_binary(HTTP_SUITES),
             Self::Frameworks => run_with_debug_binary(FRAMEWORK_SUITES),
-            Self::Licences => run_command(name, shell::cargo()?.args(["deny", "--locked", "check", "licenses"])),
+            Self::Licences => {
+                run_command(name, shell::cargo()?.args(["deny", "--locked", "check", "licenses"]))
+            }
             Self::InstallSuites => run_with_debug_binary(INSTALL_SUITES),
             Self::Dist => install_artifacts(),
             Self::Crash => xtask(&["crash", "--rounds", "100", "--seed", seed_text]),

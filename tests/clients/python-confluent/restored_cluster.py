@@ -7,9 +7,10 @@ import subprocess
 import urllib.request
 
 import pytest
-from chronik_pytest import reserve_address, until
+from chronik_pytest import until
 from confluent_kafka import OFFSET_BEGINNING, ConsumerGroupTopicPartitions, KafkaError, TopicPartition
 from conftest import Client, done
+from nodes import create_nodes, launch_member
 
 TIERED = {"remote_storage_enable": "true", "retention_ms": -1}
 FLAGS = ["--remote-segment-bytes=2048", "--log-retention-check-interval-ms=100", "--checkpoint-interval-ms=100"]
@@ -20,29 +21,24 @@ WITH_ACLS += ["--super-users=User:ANONYMOUS"]
 
 
 class Cluster(Client):
-    def __init__(self, folder, url, addresses, flags):
-        self.folder, self.url, self.addresses = folder, url, addresses
+    def __init__(self, stack, folder, url, count, flags):
+        self.folder, self.url, self.flags = folder, url, flags
         folder.mkdir(exist_ok=True)
-        self.flags, self.processes = flags, {}
-        for id in range(1, len(addresses) + 1):
+        self.nodes = create_nodes(stack, count, lambda id: folder / str(id))
+        self.addresses = [node.address for node in self.nodes.values()]
+        for id in self.nodes:
             self.launch(id)
         self.bootstrap = ",".join(self.addresses)
-        until("a ready cluster", lambda: all(self.is_ready(address) for address in self.addresses))
+        until("a ready cluster", lambda: all(node.is_ready() for node in self.nodes.values()))
         super().__init__(self.bootstrap)
         self.config["log_level"] = 0
 
     def launch(self, id, url=None):
-        peers = ",".join(f"{id}@{address}" for id, address in enumerate(self.addresses, 1))
-        mode = ["raft-cluster", f"--node-id={id}", f"--peers={peers}"] if len(self.addresses) > 1 else ["standalone"]
-        own = [f"--listen={self.addresses[id - 1]}", f"--data-dir={self.folder / str(id)}"]
-        own += [f"--remote-storage-url={url or self.url}", "--until-stdin-closes"]
         flags = {flag.partition("=")[0]: flag for flag in [*FLAGS, *self.flags]}.values()
-        with open(self.folder / f"{id}.log", "a") as log:
-            command = [os.environ["BROKER"], *mode, *own, *flags]
-            self.processes[id] = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=log, stderr=log)
+        launch_member(self.nodes, id, f"--remote-storage-url={url or self.url}", *flags)
 
     def stop(self, id):
-        self.processes.pop(id).communicate(timeout=60)
+        self.nodes[id].stop()
 
     def problems(self):
         """Returns the problems and notices of `cluster status`, as one text."""
@@ -53,12 +49,6 @@ class Cluster(Client):
         request.add_header("Content-Type", "application/json")
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
         return json.load(opener.open(request, None if body is None else json.dumps(body).encode()))
-
-    def is_ready(self, address):
-        try:
-            return self.http("/health/ready", address=address)
-        except OSError:
-            return False
 
     def attempt(self, *words):
         command = [os.environ["BROKER"], *words, "--bootstrap-server", self.bootstrap]
@@ -108,11 +98,8 @@ class Cluster(Client):
         return {(one.topic, one.partition): one.offset for one in result.topic_partitions}
 
     def kill(self):
-        for process in self.processes.values():
-            process.kill()
-        for process in self.processes.values():
-            process.wait()
-            process.stdin.close()
+        for node in self.nodes.values():
+            node.kill()
         self.admin = None
 
 
@@ -123,13 +110,10 @@ def bucket_path(tmp_path):
 
 @pytest.fixture
 def start(tmp_path, bucket_path):
-    if "BROKER" not in os.environ:
-        pytest.skip("needs BROKER, the binary to start")
-    clusters, ports = [], contextlib.ExitStack()
+    clusters, stack = [], contextlib.ExitStack()
 
     def start(name, *flags, nodes=1, url=f"file://{bucket_path}"):
-        addresses = [reserve_address(ports) for _ in range(nodes)]
-        clusters.append(Cluster(tmp_path / name, url, addresses, flags))
+        clusters.append(Cluster(stack, tmp_path / name, url, nodes, flags))
         return clusters[-1]
 
     yield start
@@ -137,7 +121,7 @@ def start(tmp_path, bucket_path):
         for consumer in cluster.consumers:
             consumer.close()
         cluster.kill()
-    ports.close()
+    stack.close()
 
 
 def numbered(first, count):

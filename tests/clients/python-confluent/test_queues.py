@@ -65,8 +65,7 @@ class Queue:
         return sum(float(line.split()[-1]) for line in self.page("/metrics").splitlines() if line.startswith(start))
 
     def restart(self):
-        self.cluster.processes[1].kill()
-        self.cluster.stop(1)
+        self.cluster.nodes[1].kill()
         self.cluster.launch(1)
         self.cluster.run("cluster", "status", "--wait")
 

@@ -2,8 +2,9 @@
 
 import pytest
 from conftest import done
+from nodes import Node
 from object_stores import SECRET_KEY, Bucket, S3Server
-from tiered_cluster import TIERED, Node, TieredCluster, eventually, numbered
+from tiered_cluster import TIERED, TieredCluster, eventually, numbered
 
 pytest_plugins = ["tiered_fixtures"]
 

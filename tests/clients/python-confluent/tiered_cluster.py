@@ -9,12 +9,12 @@ import subprocess
 import time
 from collections import namedtuple
 
-import pytest
-from chronik_pytest import reserve_address, until
+from chronik_pytest import until
 from confluent_kafka import KafkaError, KafkaException, TopicCollection, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic, OffsetSpec
 from conftest import Client, done
-from object_stores import http_get, responds
+from nodes import create_nodes, launch_member
+from object_stores import http_get
 
 # Records stay local after their upload.
 UPLOADED = {"remote_storage_enable": "true", "retention_ms": -1}
@@ -52,43 +52,12 @@ def eventually(what, attempt):
     return until(what, lambda: attempt() or time.sleep(0.05), 90)
 
 
-class Node:
-    """A node that keeps its address and its data across restarts."""
-
-    def __init__(self, stack, folder):
-        if "BROKER" not in os.environ:
-            pytest.skip("needs BROKER, the binary to start")
-        self.address, self.data, self.log = reserve_address(stack), folder, folder.with_suffix(".log")
-        self.process = None
-        stack.callback(self.kill)
-
-    def launch(self, *arguments):
-        own = [f"--listen={self.address}", f"--data-dir={self.data}", "--until-stdin-closes"]
-        with open(self.log, "a") as log:
-            command = [os.environ["BROKER"], *arguments, *own]
-            self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=log, stderr=log)
-
-    def is_ready(self):
-        assert self.process.poll() is None, f"the node exited: {self.log.read_text()}"
-        return responds(self.address, "/health/ready")
-
-    def kill(self):
-        if self.process:
-            self.process.kill()
-            self.process.communicate()
-            self.process = None
-
-    def samples(self, name, label=""):
-        lines = (line for line in http_get(self.address, "/metrics").splitlines() if label in line)
-        return [float(line.split()[-1]) for line in lines if line.startswith((name + " ", name + "{"))]
-
-
 class TieredCluster(Client):
     """Runs until `stack` closes. Methods that take a topic use its partition 0."""
 
     def __init__(self, stack, folder, store, nodes=1, **settings):
         self.store, self.settings, self.topic_ids = store, SETTINGS | settings, {}
-        self.nodes = {number: Node(stack, folder / f"node-{number}") for number in range(1, nodes + 1)}
+        self.nodes = create_nodes(stack, nodes, lambda id: folder / f"node-{id}")
         # The clients would log every connection that a killed node refuses, and reconnect slowly.
         self.config = {"log_level": 0, "reconnect.backoff.max.ms": 200}
         self.consumers = []
@@ -102,10 +71,8 @@ class TieredCluster(Client):
 
     def start(self):
         flags = [f"--{name.replace('_', '-')}={value}" for name, value in self.settings.items()]
-        peers = ",".join(f"{number}@{node.address}" for number, node in self.nodes.items())
-        for number, node in self.nodes.items():
-            mode = ["raft-cluster", f"--peers={peers}"] if len(self.nodes) > 1 else ["standalone"]
-            node.launch(*mode, f"--node-id={number}", *self.store.flags(), *flags)
+        for id in self.nodes:
+            launch_member(self.nodes, id, *self.store.flags(), *flags)
         eventually("the nodes are ready", lambda: all(node.is_ready() for node in self.nodes.values()))
         self.connect()
 

@@ -1,6 +1,7 @@
 //! Launches `chronik` as a process, for tests, the demo, crash and chaos tests, and benchmarks.
 
 mod binary;
+mod cluster;
 mod http;
 mod node;
 mod polling;
@@ -8,6 +9,7 @@ mod ports;
 mod skips;
 
 pub use binary::{beside_this_test, chronik, output, without_settings};
+pub use cluster::ClusterLayout;
 pub use http::get;
 pub use node::Node;
 pub use polling::poll;

@@ -4,7 +4,7 @@ use super::cpus::{self, CoreAssignment};
 use super::rows::Row;
 use crate::apache_kafka::KafkaCluster;
 use anyhow::{Context, Result, ensure};
-use chronik_node_launcher::{Node, free_ports};
+use chronik_node_launcher::{ClusterLayout, Node};
 use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -15,21 +15,19 @@ const DELETING_THREADS: usize = 64;
 
 /// Starts a new Chronik cluster for a row. Dropping the nodes kills them.
 pub fn start_chronik(binary: &Path, row: &Row, cores: &CoreAssignment, home: &Path) -> Result<Vec<Node>> {
-    let first = free_ports(row.nodes)?;
-    let address = |id: u16| format!("127.0.0.1:{}", first + id - 1);
-    let peers: Vec<_> = (1..=row.nodes).map(|id| format!("{id}@{}", address(id))).collect();
+    let layout = ClusterLayout::new(row.nodes)?;
     let mut nodes = Vec::new();
     for id in 1..=row.nodes {
         let mut command = cpus::command(binary, cores.broker(nodes.len()));
         match row.nodes {
             1 => command.arg("standalone"),
-            _ => command.args(["raft-cluster", "--node-id", &id.to_string(), "--peers", &peers.join(",")]),
+            _ => command.args(layout.arguments(id)),
         };
         if row.is_long() {
             // With the default of five minutes, retention would run only once.
             command.args(["--log-retention-check-interval-ms", "5000"]);
         }
-        let mut node = Node::new(&command, &address(id), &home.join(format!("node{id}")))?;
+        let mut node = Node::new(&command, &layout.address(id), &home.join(format!("node{id}")))?;
         node.wipe()?;
         node.spawn()?;
         nodes.push(node);

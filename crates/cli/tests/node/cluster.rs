@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use chronik_client::{Client, ClientOptions, To};
-use chronik_node_launcher::{free_ports, poll};
+use chronik_node_launcher::{ClusterLayout, free_ports, poll};
 use chronik_protocol::Str;
 use chronik_protocol::messages::create_acls::{AclCreation, CreateAclsRequest};
 use chronik_protocol::messages::create_partitions::{CreatePartitionsRequest, CreatePartitionsTopic};
@@ -46,11 +46,11 @@ pub fn three_nodes_with(directory: &TempDir, further: impl Fn(u16) -> Vec<String
 
 /// Starts one of three nodes, which use consecutive ports from `first`.
 pub fn start_of_three(directory: &TempDir, first: u16, at: u16, further: &[String]) -> Node {
-    let peers: Vec<String> = (0..3).map(|at| format!("{}@127.0.0.1:{}", at + 1, first + at)).collect();
+    let layout = ClusterLayout::from_port(first, 3);
     let mut command = chronik();
     command
-        .args(["raft-cluster", "--node-id", &(at + 1).to_string(), "--peers", &peers.join(",")])
-        .args(["--listen", &format!("127.0.0.1:{}", first + at)])
+        .args(layout.arguments(at + 1))
+        .args(["--listen", &layout.address(at + 1)])
         .arg("--data-dir")
         .arg(directory.path().join(format!("data-{at}")))
         .args(further);

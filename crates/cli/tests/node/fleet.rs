@@ -6,7 +6,7 @@ use std::process::Output;
 use std::time::Duration;
 
 use chronik_client::{Client, ClientError, ClientOptions, ConfigOwner};
-use chronik_node_launcher::{Signal, free_ports, poll};
+use chronik_node_launcher::{ClusterLayout, Signal, poll};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -17,14 +17,14 @@ pub struct Fleet {
     pub nodes: BTreeMap<u16, Node>,
     pub voters: u16,
     directory: TempDir,
-    first_port: u16,
+    addresses: Vec<String>,
 }
 
 impl Fleet {
     /// No node runs yet.
     pub fn new(voters: u16) -> Self {
-        let (directory, first_port) = (TempDir::new().unwrap(), free_ports(6).unwrap());
-        Self { nodes: BTreeMap::new(), voters, directory, first_port }
+        let (directory, addresses) = (TempDir::new().unwrap(), ClusterLayout::new(6).unwrap().addresses);
+        Self { nodes: BTreeMap::new(), voters, directory, addresses }
     }
 
     /// A healthy cluster of `nodes` nodes.
@@ -40,11 +40,15 @@ impl Fleet {
 
     /// Gives all nodes new addresses for their next start.
     pub fn change_addresses(&mut self) {
-        self.first_port = free_ports(6).unwrap();
+        self.addresses = ClusterLayout::new(6).unwrap().addresses;
     }
 
     pub fn address(&self, id: u16) -> String {
-        format!("127.0.0.1:{}", self.first_port + id - 1)
+        self.layout().address(id)
+    }
+
+    pub fn layout(&self) -> ClusterLayout {
+        ClusterLayout { addresses: self.addresses.clone(), voters: self.voters }
     }
 
     /// The addresses of the running nodes.
@@ -61,13 +65,8 @@ impl Fleet {
     }
 
     pub fn start_with(&mut self, id: u16, flags: &[&str]) {
-        let peers: Vec<String> = (1..=self.voters).map(|id| format!("{id}@{}", self.address(id))).collect();
-        let cluster = if id <= self.voters {
-            format!("--peers={}", peers.join(","))
-        } else {
-            format!("--join={}", self.address(1))
-        };
-        self.launch("raft-cluster", id, &[&[cluster.as_str()], flags].concat());
+        let [mode, _, cluster] = self.layout().arguments(id);
+        self.launch(&mode, id, &[&[cluster.as_str()], flags].concat());
     }
 
     /// Starts a node in any mode.

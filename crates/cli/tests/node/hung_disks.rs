@@ -166,18 +166,9 @@ fn partitions_fail_over_from_the_hung_disk_of_the_metadata_leader() {
 fn one_of_two_disks_hangs(index: usize) {
     let mut fleet = Fleet::new(3);
     let mounts = [1, 2, 3].map(|id| ["a", "b"].map(|name| LoopMount::new(&fleet.data_dir(id).join(name))));
-    let peers = [1, 2, 3].map(|id| format!("{id}@{}", fleet.address(id))).join(",");
     for (id, [first, second]) in (1..).zip(&mounts) {
         let mut command = crate::common::chronik();
-        command.args([
-            "raft-cluster",
-            "--node-id",
-            &id.to_string(),
-            "--listen",
-            &fleet.address(id),
-            "--peers",
-            &peers,
-        ]);
+        command.args(fleet.layout().arguments(id)).args(["--listen", &fleet.address(id)]);
         command.args(FLAGS).arg(format!("--log-dirs={},{}", first.path.display(), second.path.display()));
         fleet.nodes.insert(id, Node::start_command(&mut command));
     }

@@ -7,7 +7,7 @@ use chronik_client::protocol::messages::describe_cluster::DescribeClusterRequest
 use chronik_client::protocol::messages::find_coordinator::FindCoordinatorRequest;
 use chronik_client::protocol::{Str, messages::metadata::MetadataResponse};
 use chronik_client::{Client, ClientOptions, To};
-use chronik_node_launcher::free_ports;
+use chronik_node_launcher::{ClusterLayout, free_ports};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -21,11 +21,11 @@ const NODES: u16 = 3;
 /// Starts a Raft cluster with the inner listeners at the first ports, and the outer ones at the next. The outer
 /// listeners advertise `localhost`.
 fn cluster(directory: &TempDir, first: u16) -> Vec<Node> {
-    let peers: Vec<String> = (0..NODES).map(|at| format!("{}@127.0.0.1:{}", at + 1, first + at)).collect();
+    let layout = ClusterLayout::from_port(first, NODES);
     let start = |at: u16| {
         let (inner, outer) = (first + at, first + NODES + at);
         let mut command = chronik();
-        command.args(["raft-cluster", "--node-id", &(at + 1).to_string(), "--peers", &peers.join(",")]);
+        command.args(layout.arguments(at + 1));
         command.args(["--listeners", &format!("OUTER://localhost:{outer},INTERNAL://127.0.0.1:{inner}")]);
         command.args(["--advertised-listeners", &format!("OUTER://localhost:{outer}")]);
         command.env("CHRONIK_INTER_BROKER_LISTENER_NAME", "INTERNAL");

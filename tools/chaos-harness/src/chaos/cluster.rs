@@ -7,7 +7,7 @@ use super::tiered::Bucket;
 use super::{Mode, TOPIC};
 use crate::admin;
 use anyhow::{Context, Result, bail};
-use chronik_node_launcher::{self as launch, Node, chronik, output};
+use chronik_node_launcher::{self as launch, ClusterLayout, Node, chronik, output};
 use rdkafka::ClientConfig;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -218,17 +218,9 @@ fn home_of(home: &Path, number: usize) -> PathBuf {
 
 fn arguments(mode: Mode, number: usize, addresses: &[String]) -> Vec<String> {
     let words = match mode {
-        Mode::Raft => {
-            let peers = (1..).zip(addresses).map(|(id, address)| format!("{id}@{address}"));
-            let peers = peers.collect::<Vec<_>>().join(",");
-            vec![
-                "raft-cluster".to_owned(),
-                "--node-id".to_owned(),
-                number.to_string(),
-                "--peers".to_owned(),
-                peers,
-            ]
-        }
+        Mode::Raft => ClusterLayout { addresses: addresses.to_vec(), voters: addresses.len() as u16 }
+            .arguments(number as u16)
+            .to_vec(),
         Mode::Followers if number == 1 => {
             let mut words = vec!["standalone".to_owned()];
             let followers = addresses.get(1..addresses.len() - 1).unwrap_or_default().join(",");

@@ -5,7 +5,7 @@ use std::process::Stdio;
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use chronik_node_launcher::{Node, beside_this_test, free_ports, output};
+use chronik_node_launcher::{ClusterLayout, Node, beside_this_test, output};
 use tempfile::TempDir;
 
 /// The timeout for every wait, generous enough for a busy machine.
@@ -26,36 +26,35 @@ pub struct Nodes {
 impl Nodes {
     /// Creates a Raft cluster without starting it.
     pub fn raft(count: u16, settings: &[&str]) -> Self {
-        Self::new(count, |at, addresses| {
-            let peers: Vec<String> =
-                (1..).zip(addresses).map(|(id, address)| format!("{id}@{address}")).collect();
-            let id = (at + 1).to_string();
-            let mode = ["raft-cluster", "--node-id", &id, "--peers", &peers.join(",")].map(str::to_owned);
-            mode.into_iter().chain(settings.iter().map(|&setting| setting.to_owned())).collect()
+        Self::new(count, |id, layout| {
+            layout
+                .arguments(id)
+                .into_iter()
+                .chain(settings.iter().map(|&setting| setting.to_owned()))
+                .collect()
         })
     }
 
     /// Creates a standalone node (the first) with followers on the next ports, without starting them.
     pub fn with_followers(followers: u16, settings: &[&str]) -> Self {
-        Self::new(followers + 1, |at, addresses| {
+        Self::new(followers + 1, |id, layout| {
             let mut args = vec!["standalone".to_owned()];
-            if at == 0 && followers > 0 {
-                args.extend(["--replication-followers".to_owned(), addresses[1..].join(",")]);
+            if id == 1 && followers > 0 {
+                args.extend(["--replication-followers".to_owned(), layout.addresses[1..].join(",")]);
             }
             args.extend(settings.iter().map(|&setting| setting.to_owned()));
             args
         })
     }
 
-    fn new(count: u16, args: impl Fn(usize, &[String]) -> Vec<String>) -> Self {
+    fn new(count: u16, args: impl Fn(u16, &ClusterLayout) -> Vec<String>) -> Self {
         let home = tempfile::tempdir().unwrap();
-        let first = free_ports(count).unwrap();
-        let addresses: Vec<String> = (first..first + count).map(|port| format!("127.0.0.1:{port}")).collect();
-        let node = |(at, address): (usize, &String)| {
-            let home = home.path().join(format!("node-{}", at + 1));
-            Node::new(command().args(args(at, &addresses)), address, &home).unwrap()
+        let layout = ClusterLayout::new(count).unwrap();
+        let node = |id: u16| {
+            let home = home.path().join(format!("node-{id}"));
+            Node::new(command().args(args(id, &layout)), &layout.address(id), &home).unwrap()
         };
-        Self { nodes: addresses.iter().enumerate().map(node).collect(), _home: home }
+        Self { nodes: (1..=count).map(node).collect(), _home: home }
     }
 
     pub fn start(mut self) -> Self {
