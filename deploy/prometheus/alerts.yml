@@ -89,7 +89,7 @@ groups:
           summary: "{{ $labels.instance }} reports that the nodes have different security settings"
           description: "A Deny may not apply on every node. Run `chronik cluster status` to see the settings and the nodes."
       - alert: ChronikQuarantinedLogs
-        expr: chronik_log_quarantine_entries{reason=~"stray|committed"} > 0
+        expr: chronik_log_quarantine_entries{reason=~"stray|committed|corrupt"} > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has quarantined {{ $value }} logs with records that the cluster has lost"

@@ -65,7 +65,7 @@ families! {
     LOG_UNCLEANABLE = gauge "chronik_log_uncleanable_partitions" [], "Partitions whose compaction failed and is retried every ten minutes";
     LOG_DAMAGED = gauge "chronik_log_corrupt_partitions" [], "Partitions whose log on this node is corrupt: it is offline, or the scrubber found unreadable \
          records", formerly "chronik_log_damaged_partitions";
-    LOG_QUARANTINED = gauge "chronik_log_quarantine_entries" ["reason"], "Quarantine entries on this node that wait for an operator: stray logs, committed records that the leader lacks, and other truncated records";
+    LOG_QUARANTINED = gauge "chronik_log_quarantine_entries" ["reason"], "Quarantine entries on this node that wait for an operator: stray logs, committed records that the leader lacks, records after a corrupt batch, and other truncated records";
     LOG_SCRUBBED = counter "chronik_log_scrubbed_bytes" [], "Bytes of segments that the scrubber has checked";
     LOG_SCRUB_PASSES = counter "chronik_log_scrub_passes" [], "Completed passes of the scrubber over all logs";
     LOG_SCRUB_DAMAGE = counter "chronik_log_scrub_corrupt_ranges" [], "Ranges of corrupt records that the scrubber has found, repaired or not", formerly "chronik_log_scrub_damaged_ranges";

@@ -5,21 +5,23 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 use std::path::{Path, PathBuf};
 
 use chronik_records::Batch;
 
-use crate::disk::{self, Disk, OpenMode};
+use crate::disk::{self, Disk, DiskFile, OpenMode};
 use crate::error::LogError;
 use crate::ids::PartitionKey;
-use crate::segment::{Scanner, parse_log_name};
+use crate::segment::{ScanFault, Scanner, log_name, parse_log_name};
 
 const DIR: &str = "quarantine";
 /// The directory of the copies that a follower saves before it truncates.
 pub(crate) const COPIES: &str = "truncated";
 const DESCRIPTION: &str = "entry.txt";
 const DESCRIPTION_BYTES: u64 = 4 << 10;
+/// The bytes that are copied at a time.
+const COPIED_BYTES: usize = 256 << 10;
 /// The suffix of an entry that is being created or discarded.
 const UNFINISHED: &str = ".tmp";
 /// The suffix of a file of record batches.
@@ -34,13 +36,15 @@ pub enum QuarantineReason {
     Committed,
     /// A follower truncated records that an unclean election gave up, or that were committed if its leader went back in time.
     Truncated,
+    /// Recovery without a checkpoint truncated the log at a corrupt batch, which these records followed.
+    Corrupt,
     /// A follower truncated records without such a sign, or its topic allows their loss. The entry expires.
     Diverged,
 }
 
 impl QuarantineReason {
     /// The reasons of the entries that only an operator removes.
-    pub const PERMANENT: [Self; 3] = [Self::Stray, Self::Committed, Self::Truncated];
+    pub const PERMANENT: [Self; 4] = [Self::Stray, Self::Committed, Self::Truncated, Self::Corrupt];
 
     /// Returns the name in descriptions and in output.
     pub fn name(self) -> &'static str {
@@ -48,6 +52,7 @@ impl QuarantineReason {
             Self::Stray => "stray",
             Self::Truncated => "truncated",
             Self::Committed => "committed",
+            Self::Corrupt => "corrupt",
             Self::Diverged => "diverged",
         }
     }
@@ -96,8 +101,7 @@ impl QuarantineEntry {
             let Some(mut entry) = Self::named(dir.join(name), name, QuarantineReason::Stray) else {
                 continue;
             };
-            let description = disk::read_file(disk, &entry.path.join(DESCRIPTION), DESCRIPTION_BYTES);
-            entry.read_description(&String::from_utf8_lossy(&description.unwrap_or_default()));
+            entry.read_description(&entry.stored_description(disk));
             entry.bytes = entry.files(disk)?.iter().filter_map(|(_, file)| disk.file_len(file).ok()).sum();
             entries.push(entry);
         }
@@ -126,6 +130,20 @@ impl QuarantineEntry {
         root.join(DIR).join(format!("{key}-{:020}-{:010}", start_offset.max(0), serial.max(0)))
     }
 
+    fn stored_description(&self, disk: &dyn Disk) -> String {
+        let bytes = disk::read_file(disk, &self.path.join(DESCRIPTION), DESCRIPTION_BYTES);
+        String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned()
+    }
+
+    /// Returns whether its files had more bytes when it was created.
+    fn has_shrunk(&self, disk: &dyn Disk) -> bool {
+        let description = self.stored_description(disk);
+        description
+            .lines()
+            .filter_map(|line| line.strip_prefix("bytes ")?.parse().ok())
+            .any(|bytes| self.bytes < bytes)
+    }
+
     fn read_description(&mut self, text: &str) {
         let fields: BTreeMap<&str, &str> = text.lines().filter_map(|line| line.split_once(' ')).collect();
         let number = |name| fields.get(name).and_then(|value| value.parse::<i64>().ok());
@@ -139,24 +157,59 @@ impl QuarantineEntry {
         (self.time_ms, self.end_offset) = (number("time-ms").unwrap_or(0), number("end-offset"));
     }
 
-    fn description(&self) -> String {
+    fn description(&self, bytes: u64) -> String {
         let topic = self.topic.as_ref();
         let topic = topic.map(|topic| format!("topic {}\npartitions {}\n", topic.name, topic.partitions));
         let end = self.end_offset.map(|end| format!("end-offset {end}\n"));
         let (topic, end) = (topic.unwrap_or_default(), end.unwrap_or_default());
-        format!("reason {}\ntime-ms {}\n{topic}{end}", self.reason.name(), self.time_ms)
+        format!("reason {}\ntime-ms {}\nbytes {bytes}\n{topic}{end}", self.reason.name(), self.time_ms)
     }
 
     /// Durably and atomically creates this entry, with links to fsynced files. Each gets the name beside it.
     pub(crate) fn create(&self, disk: &dyn Disk, files: &[(String, PathBuf)]) -> Result<(), LogError> {
+        self.create_with(disk, |dir| {
+            files.iter().try_for_each(|(name, file)| disk.link(file, &dir.join(name)))?;
+            files.iter().map(|(_, file)| disk.file_len(file)).sum()
+        })
+    }
+
+    /// Like [`QuarantineEntry::create`], with a copy of the batches from byte `start` of a file.
+    pub(crate) fn create_with_copy(
+        &self,
+        disk: &dyn Disk,
+        from: &dyn DiskFile,
+        start: u64,
+    ) -> Result<(), LogError> {
+        self.create_with(disk, |dir| {
+            let copy = disk.open(&dir.join(log_name(self.start_offset)), OpenMode::Create)?;
+            let (mut piece, mut bytes) = (vec![0; COPIED_BYTES], 0);
+            while let read @ 1.. = from.read_at(&mut piece, start + bytes)? {
+                copy.write_all_at(piece.get(..read).unwrap_or_default(), bytes)?;
+                bytes += read as u64;
+            }
+            disk::flush(&*copy).map(|()| bytes)
+        })
+    }
+
+    /// `fill` puts the files of record batches into a directory, and returns their size.
+    fn create_with(
+        &self,
+        disk: &dyn Disk,
+        fill: impl FnOnce(&Path) -> io::Result<u64>,
+    ) -> Result<(), LogError> {
         let (unfinished, dir) = (self.unfinished_path(), self.path.parent().unwrap_or(&self.path));
         let write = || {
             if !disk.exists(&self.path)? {
                 disk.remove_dir_all(&unfinished)?;
                 disk.create_dir_all(&unfinished)?;
-                files.iter().try_for_each(|(name, file)| disk.link(file, &unfinished.join(name)))?;
+                let bytes = fill(&unfinished)?;
                 // This also fsyncs the directory, and thus the links.
-                disk::replace_file(disk, &unfinished.join(DESCRIPTION), self.description().as_bytes(), true)?;
+                disk::replace_file(
+                    disk,
+                    &unfinished.join(DESCRIPTION),
+                    self.description(bytes).as_bytes(),
+                    true,
+                )?;
                 disk.rename(&unfinished, &self.path)?;
             }
             disk.sync_dir(dir)?;
@@ -192,8 +245,8 @@ impl QuarantineEntry {
     }
 
     /// Calls `visit` with each batch in offset order, after checking its CRC. The first may begin before
-    /// [`QuarantineEntry::start_offset`]. After an error, which `visit` gets too, the rest of that file is skipped.
-    /// Returns the value with which `visit` breaks.
+    /// [`QuarantineEntry::start_offset`]. `visit` also gets an error in place of corrupt or missing batches. Returns
+    /// the value with which `visit` breaks.
     pub fn walk<B>(
         &self,
         disk: &dyn Disk,
@@ -203,34 +256,18 @@ impl QuarantineEntry {
             Ok(files) => files,
             Err(error) => return visit(Err(error)),
         };
-        let (end, mut next, mut has_failed) = (self.end_offset.unwrap_or(i64::MAX), self.start_offset, false);
+        let end = self.end_offset.unwrap_or(i64::MAX);
+        let mut walk =
+            EntryWalk { entry: self, next: self.start_offset, has_shrunk: self.has_shrunk(disk), visit };
         // A segment may end in bytes that were rolled back or truncated.
         let limits = files.iter().skip(1).map(|(base, _)| *base).chain([end]).map(|limit| limit.min(end));
-        for ((_, path), limit) in files.iter().zip(limits) {
-            let mut scan = || {
-                let file = disk.open(path, OpenMode::Read).map_err(LogError::io("open", path))?;
-                let mut scanner = Scanner::new(&*file, 0, file.len().map_err(LogError::io("stat", path))?);
-                while next < limit
-                    && let Some((_, batch)) =
-                        scanner.next_batch_from(next).map_err(|fault| fault.into_error(path))?
-                    && batch.header().base_offset < limit
-                {
-                    next = batch.header().next_offset();
-                    if let ControlFlow::Break(with) = visit(Ok(&batch)) {
-                        return Ok(ControlFlow::Break(with));
-                    }
-                }
-                Ok(ControlFlow::Continue(()))
-            };
-            let scanned = scan();
-            has_failed = scanned.is_err();
-            scanned.unwrap_or_else(|error| visit(Err(error)))?;
+        for ((base, path), limit) in files.iter().zip(limits) {
+            walk.file(disk, path, *base..limit).unwrap_or_else(|error| walk.skip_to(limit, error))?;
         }
-        if self.end_offset.is_some() && next < end && !has_failed {
-            let missing = format!("the records from offset {next} up to {end} are missing");
-            return visit(Err(LogError::io("read", &self.path)(io::Error::other(missing))));
+        match walk.next < end && (self.end_offset.is_some() || walk.has_shrunk) {
+            true => walk.skip_missing(end),
+            false => ControlFlow::Continue(()),
         }
-        ControlFlow::Continue(())
     }
 
     /// Erases the entry. Blocks on disk I/O.
@@ -257,6 +294,71 @@ impl QuarantineEntry {
         let mut name = self.path.file_name().unwrap_or_default().to_owned();
         name.push(BATCHES);
         self.path.ancestors().nth(2).unwrap_or(&self.path).join(COPIES).join(name)
+    }
+}
+
+/// The progress of [`QuarantineEntry::walk`].
+struct EntryWalk<'a, B> {
+    entry: &'a QuarantineEntry,
+    /// The first offset that `visit` has not got, in a batch or an error.
+    next: i64,
+    /// Otherwise a gap between two files is from compaction.
+    has_shrunk: bool,
+    visit: &'a mut dyn FnMut(Result<&Batch<'_>, LogError>) -> ControlFlow<B>,
+}
+
+impl<B> EntryWalk<'_, B> {
+    /// Visits the batches of a file, which has these `offsets` at most.
+    fn file(
+        &mut self,
+        disk: &dyn Disk,
+        path: &Path,
+        mut offsets: Range<i64>,
+    ) -> Result<ControlFlow<B>, LogError> {
+        let file = disk.open(path, OpenMode::Read).map_err(LogError::io("open", path))?;
+        let mut scanner = Scanner::new(&*file, 0, file.len().map_err(LogError::io("stat", path))?);
+        let mut flow = match self.has_shrunk && self.next < offsets.start.min(offsets.end) {
+            true => self.skip_missing(offsets.start.min(offsets.end)),
+            false => ControlFlow::Continue(()),
+        };
+        while flow.is_continue() && self.next < offsets.end {
+            match scanner.next_batch_from(self.next..offsets.end) {
+                Ok(Some((_, batch))) if batch.header().base_offset < offsets.end => {
+                    (self.next, offsets.start) = (batch.header().next_offset(), batch.header().next_offset());
+                    flow = (self.visit)(Ok(&batch));
+                }
+                Ok(_) => break,
+                Err(ScanFault::Bad { position, what }) => {
+                    let intact =
+                        scanner.skip_damage(position, &offsets).map_err(|fault| fault.into_error(path))?;
+                    let end = intact.map_or(offsets.end, |(_, header)| header.base_offset);
+                    // Damage in deleted records costs nothing.
+                    if end > self.next {
+                        let what = format!("{what}, in {}", self.records_until(end));
+                        flow = self.skip_to(end, LogError::Damaged { path: path.to_owned(), position, what });
+                    }
+                }
+                Err(fault) => return Err(fault.into_error(path)),
+            }
+        }
+        Ok(flow)
+    }
+
+    fn skip_missing(&mut self, end: i64) -> ControlFlow<B> {
+        let missing = io::Error::other(format!("{} are missing", self.records_until(end)));
+        self.skip_to(end, LogError::io("read", &self.entry.path)(missing))
+    }
+
+    fn skip_to(&mut self, end: i64, error: LogError) -> ControlFlow<B> {
+        self.next = self.next.max(end);
+        (self.visit)(Err(error))
+    }
+
+    fn records_until(&self, end: i64) -> String {
+        match end {
+            i64::MAX => format!("the records from offset {} on", self.next),
+            end => format!("the records from offset {} up to {end}", self.next),
+        }
     }
 }
 

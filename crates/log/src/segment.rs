@@ -142,20 +142,37 @@ impl<'a> Scanner<'a> {
         Ok(Some((position, batch)))
     }
 
-    /// Returns the next batch that ends at or above `offset`. Earlier ones are skipped unread, because a power loss may
-    /// have corrupted batches below the log start offset.
-    pub(crate) fn next_batch_from(&mut self, offset: i64) -> Result<Option<(u64, Batch<'_>)>, ScanFault> {
+    /// Returns the next batch that ends at or above the start of `offsets`, which end with the file. Earlier ones are
+    /// skipped unread, because a power loss may have corrupted batches below the log start offset.
+    pub(crate) fn next_batch_from(
+        &mut self,
+        offsets: Range<i64>,
+    ) -> Result<Option<(u64, Batch<'_>)>, ScanFault> {
+        let mut skipped = None;
         loop {
-            let Some((position, header)) = self.next_header()? else { return Ok(None) };
-            if header.last_offset() >= offset {
-                self.position = position;
-                return self.next_batch();
+            let next = self.next_header()?;
+            if next.is_some_and(|(_, header)| header.last_offset() < offsets.start) {
+                skipped = next;
+                continue;
             }
+            if next.map_or(offsets.end, |(_, header)| header.base_offset) > offsets.start {
+                skipped
+                    .iter()
+                    .try_for_each(|(position, header)| verify_before_gap(self.file, *position, header))?;
+            }
+            let Some((position, _)) = next else { return Ok(None) };
+            self.position = position;
+            return self.next_batch();
         }
     }
 
-    /// Seeks from the damage at `position` to the next intact batch that begins within `offsets`, or to the end.
-    pub(crate) fn skip_damage(&mut self, position: u64, offsets: &Range<i64>) -> Result<(), ScanFault> {
+    /// Seeks from the damage at `position` to the next intact batch that begins within `offsets`, and returns it with its
+    /// position. Without one, it seeks to the end.
+    pub(crate) fn skip_damage(
+        &mut self,
+        position: u64,
+        offsets: &Range<i64>,
+    ) -> Result<Option<(u64, BatchHeader)>, ScanFault> {
         self.position = position + 1;
         while self.position + HEADER_SIZE as u64 <= self.end {
             let (position, header) = (self.position, BatchHeader::parse(self.bytes(HEADER_SIZE)?));
@@ -167,7 +184,7 @@ impl<'a> Scanner<'a> {
             self.position = match self.next_batch().map(drop) {
                 Ok(()) => {
                     self.position = position;
-                    return Ok(());
+                    return Ok(Some((position, header)));
                 }
                 // No byte is checked twice.
                 Err(ScanFault::Bad { .. }) if after <= self.end => after,
@@ -176,7 +193,7 @@ impl<'a> Scanner<'a> {
             };
         }
         self.position = self.end;
-        Ok(())
+        Ok(None)
     }
 
     /// Returns `count` bytes at the current position, or fewer at the end of the file.
@@ -196,6 +213,16 @@ impl<'a> Scanner<'a> {
         let to = (from + count).min(self.window.len());
         Ok(self.window.get(from..to).unwrap_or_default())
     }
+}
+
+/// Checks the CRC of a batch that was skipped by its header, and that a gap in the offsets follows. Compaction leaves gaps,
+/// but so does a corrupt length or offset delta, which hides records.
+pub(crate) fn verify_before_gap(
+    file: &dyn DiskFile,
+    position: u64,
+    header: &BatchHeader,
+) -> Result<(), ScanFault> {
+    verify_crcs(file, position, position + header.total_size() as u64, |_| Ok(()))
 }
 
 /// Reads a range that begins with a batch, and checks each header, and the CRC of each batch that ends in it. Memory does

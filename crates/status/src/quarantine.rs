@@ -17,7 +17,8 @@ pub struct QuarantineStatus {
     /// The absolute path of the log directory.
     pub directory: String,
     /// `stray` for whole logs that the metadata neither has nor deleted, `committed` for committed records that the
-    /// leader lacks, and `truncated` for records that an unclean election gave up, or that may have been committed.
+    /// leader lacks, `truncated` for records that an unclean election gave up, or that may have been committed, and
+    /// `corrupt` for records after a corrupt batch in a log whose checkpoint was lost.
     pub reason: String,
     /// The number of entries.
     pub entries: u64,
@@ -58,6 +59,9 @@ impl QuarantineStatus {
             "truncated" => (Severity::Notice, format!("records of {topics} ({size}) that the leader lacks")),
             "committed" => {
                 (Severity::Failing, format!("committed records of {topics} ({size}) that the leader lacks"))
+            }
+            "corrupt" => {
+                (Severity::Failing, format!("records of {topics} ({size}) that follow a corrupt batch"))
             }
             _ => (Severity::Failing, format!("{logs} of {topics} ({size}) that the metadata has lost")),
         };

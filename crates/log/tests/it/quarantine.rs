@@ -93,7 +93,7 @@ fn an_entry_has_the_records_of_its_log_without_a_copy() {
     assert_eq!((entry.start_offset, entry.end_offset, &entry.topic), (5, Some(53), &None));
     assert_eq!(offsets(&OsDisk, entry), Vec::from_iter((4..=50).step_by(2)));
 
-    // Corruption is reported, and hides only the rest of its file.
+    // Corruption is reported, and hides no other file.
     std::fs::write(segments.iter().min().unwrap(), [7; 100]).unwrap();
     let found = offsets(&OsDisk, entry);
     assert!(found[0] == -1 && found[1] > 4 && found.ends_with(&[48, 50]), "{found:?}");
@@ -103,6 +103,30 @@ fn an_entry_has_the_records_of_its_log_without_a_copy() {
     assert_eq!(manager.quarantined().unwrap()[0].reason, QuarantineReason::Stray);
     entry.discard(&OsDisk).unwrap();
     assert_eq!(std::fs::read_dir(path.parent().unwrap()).unwrap().count(), 0);
+}
+
+#[test]
+fn a_damaged_entry_reports_what_it_lacks_and_yields_the_rest() {
+    let disk = SimulatedDisk::new(0);
+    let (manager, ..) = open_on(Arc::new(disk.clone()), Path::new(ROOT), small_options());
+    let log = filled(&manager);
+    log.delete_records(4).unwrap();
+    let path = manager.quarantine(&log, None).unwrap();
+    let found = || offsets(&disk, &manager.quarantined().unwrap()[0]);
+    let size = batch(2, 100, 0).len();
+    let (count, segment) = (2_000 / size as i64, |base: i64| path.join(format!("{base:020}.log")));
+    let mut expected = Vec::from_iter((4..60).step_by(2));
+
+    // The length of a deleted batch, and the records of a live one.
+    assert!(disk.flip(&segment(0), 8, 6));
+    assert_eq!(found(), expected);
+    assert!(disk.flip(&segment(0), 3 * size + 100, 0));
+    expected[1] = -1;
+    assert_eq!(found(), expected);
+
+    disk.remove(&segment(2 * count)).unwrap();
+    expected.splice(count as usize - 2..2 * count as usize - 2, [-1]);
+    assert_eq!(found(), expected);
 }
 
 #[test]

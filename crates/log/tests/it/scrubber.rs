@@ -1,5 +1,6 @@
 //! The scrubber finds corruption in stored segments, and only the corrupt batches are lost.
 
+use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -8,7 +9,8 @@ use crate::common::*;
 use chronik_base::ErrorCode;
 use chronik_log::disk::{Disk, OpenMode};
 use chronik_log::{
-    CleanupPolicy, LogError, LogManager, PartitionLog, PartitionOptions, Patch, ReadRequest, ScrubberOptions,
+    CleanupPolicy, LogError, LogManager, PartitionLog, PartitionOptions, Patch, QuarantineReason,
+    ReadRequest, ScrubberOptions,
 };
 use chronik_records::Batch;
 use chronik_simulated_disk::{Crash, SimulatedDisk};
@@ -137,6 +139,50 @@ fn a_flipped_bit_anywhere_costs_its_batch_and_no_other() {
     // The file was restored.
     stored.manager.scrub();
     assert!(!stored.log.is_damaged() && stored.unreadable().is_empty());
+}
+
+/// The log starts in the middle of batch 15 or 25. A header below that is not verified, unless it could hide records.
+#[test]
+fn a_corrupt_header_near_the_log_start_hides_no_record() {
+    let length_of = |batches: usize| ((batches * batch(2, 20, 0).len() - 12) as u32).to_be_bytes();
+    // The batch, the position of its offset delta or length, the new value, and whether live records are corrupt.
+    let cases = [(5, 23, [0; 4], true), (4, 8, length_of(3), false), (2, 8, length_of(8), false)];
+    for (segment, has_index, (index, position, value, is_live)) in
+        [(10, true), (10, false), (20, true), (20, false)]
+            .into_iter()
+            .flat_map(|(segment, has_index)| cases.map(|case| (segment, has_index, case)))
+    {
+        let (stored, start) = (stored(20), 2 * segment + 11);
+        let (path, case) = (stored.segment(segment), format!("batch {}, {has_index}", segment + index));
+        stored.log.delete_records(start).unwrap();
+        stored.manager.close().unwrap();
+        let stored = stored.restart(Crash::Kill);
+        let file = stored.disk.open(&path, OpenMode::Write).unwrap();
+        file.write_all_at(&value, (index as usize * stored.batch_size + position) as u64).unwrap();
+        if !has_index {
+            stored.disk.remove(&path.with_extension("index")).unwrap();
+        }
+        let stored = stored.restart(Crash::Kill);
+        if let Ok(plan) = stored.log.read(start, 1, 2 * BATCHES, true) {
+            assert_eq!(plan.next_offset, start + 1, "{case}");
+        }
+        stored.manager.scrub();
+        assert_eq!(stored.unreadable(), Vec::from_iter(is_live.then_some(start)), "{case}");
+        assert_eq!(stored.log.is_damaged(), is_live, "{case}");
+    }
+}
+
+#[test]
+fn a_corrupt_header_in_a_segment_without_an_index_costs_only_its_batch() {
+    for batch in [15, 25] {
+        let stored = stored(20);
+        stored.flip(batch, 8, 6);
+        stored.disk.remove(&stored.segment(batch).with_extension("index")).unwrap();
+        let stored = stored.restart(Crash::Kill);
+        stored.manager.scrub();
+        assert_eq!(stored.damage(), [(2 * batch, 2 * batch + 2)]);
+        assert_eq!(stored.unreadable(), [2 * batch, 2 * batch + 1]);
+    }
 }
 
 #[test]
@@ -362,6 +408,28 @@ fn a_log_is_confirmed_only_after_all_of_it_was_verified() {
         assert!(!damaged.log.confirm_intact());
         damaged.log.is_damaged()
     });
+}
+
+#[test]
+fn the_batches_after_a_corrupt_one_are_quarantined_if_the_checkpoint_is_lost() {
+    for (batch, kept) in [(22, 7), (29, 0)] {
+        let stored = stored(20);
+        stored.disk.journal();
+        stored.flip(batch, 70, 0);
+        stored.manager.close().unwrap();
+        stored.disk.remove(Path::new("/data/checkpoint")).unwrap();
+        let stored = stored.restart(Crash::Kill).restart(Crash::PowerLoss);
+        assert_eq!(stored.log.log_end_offset(), 2 * batch);
+        let mut found = Vec::new();
+        for entry in stored.manager.quarantined().unwrap() {
+            assert_eq!((entry.reason, entry.start_offset), (QuarantineReason::Corrupt, 2 * batch + 2));
+            let _ = entry.walk::<()>(&stored.disk, &mut |batch| {
+                found.push(batch.unwrap().header().base_offset);
+                ControlFlow::Continue(())
+            });
+        }
+        assert_eq!(found, Vec::from_iter((BATCHES - kept..BATCHES).map(|batch| 2 * batch)));
+    }
 }
 
 #[test]

@@ -50,7 +50,7 @@ impl OffsetMap {
             let log_start = partition.log_start_offset();
             let aborted = segments::aborted_ranges(partition, segment.base, segment.end)?;
             while let Some((_, batch)) = scanner
-                .next_batch_from(log_start)
+                .next_batch_from(log_start..segment.end)
                 .map_err(|f| on_read_error_since(partition, cleanable_range.version, f.into_error(&path)))?
             {
                 let header = *batch.header();

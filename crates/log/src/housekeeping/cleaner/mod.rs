@@ -223,9 +223,11 @@ impl Cleaner {
                     .map_err(LogError::io("open", &path))?;
                 let aborted = segments::aborted_ranges(partition, segment.base, segment.end)?;
                 let mut scanner = Scanner::new(&*file, 0, segment.size);
-                while let Some((_, batch)) = scanner.next_batch_from(round.log_start).map_err(|f| {
-                    on_read_error_since(partition, cleanable_range.version, f.into_error(&path))
-                })? {
+                while let Some((_, batch)) =
+                    scanner.next_batch_from(round.log_start..segment.end).map_err(|f| {
+                        on_read_error_since(partition, cleanable_range.version, f.into_error(&path))
+                    })?
+                {
                     if !throttle.spend(batch.header().total_size()) {
                         output.abandon();
                         return Ok(false);

@@ -124,11 +124,11 @@ impl<'a> SegmentScan<'a> {
         }
         integrity::epoch_check(self.log)(&header).map_err(bad)?;
         *read += size;
-        if last >= self.log_start && size <= STEP.get() {
+        let needs_crc = last >= self.log_start || self.may_hide_records(scanner, position + size);
+        if needs_crc && size <= STEP.get() {
             scanner.back_to(position);
             scanner.next_batch()?;
-        } else if last >= self.log_start && crc_of(file, position, size).map_err(ScanFault::Io)? != header.crc
-        {
+        } else if needs_crc && crc_of(file, position, size).map_err(ScanFault::Io)? != header.crc {
             return Err(bad("batch CRC mismatch".to_owned()));
         }
         // A gap comes from compaction or from a corrupted, increased base offset. Only the latter overlaps the next
@@ -141,6 +141,15 @@ impl<'a> SegmentScan<'a> {
             }
         }
         Ok(header)
+    }
+
+    /// Returns whether the deleted batch that ends at byte `end` is not followed by the batch with the log start offset,
+    /// or by an earlier one. Its length or offset delta may then be corrupt.
+    fn may_hide_records(&self, scanner: &mut Scanner<'_>, end: u64) -> bool {
+        let next =
+            scanner.next_header().map(|next| next.map_or(self.segment.end, |(_, next)| next.base_offset));
+        scanner.back_to(end);
+        !next.is_ok_and(|offset| offset <= self.log_start)
     }
 
     /// Searches byte by byte for the end of the corruption, because the corrupt batch's length cannot be trusted.

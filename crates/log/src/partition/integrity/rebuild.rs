@@ -6,7 +6,7 @@ use std::sync::Arc;
 use chronik_records::{Batch, BatchHeader};
 
 use crate::decision::{LogCoverage, RecoveryAction, RecoveryFinding, decide};
-use crate::disk::OpenMode;
+use crate::disk::{DiskFile, OpenMode};
 use crate::error::LogError;
 use crate::index;
 use crate::index::IndexCursor;
@@ -17,6 +17,7 @@ use crate::partition::segments::{
 };
 use crate::partition::state::{ActiveSegment, LeaderEpochCache, StoredEnd};
 use crate::producers::PartitionProducers;
+use crate::quarantine::{QuarantineEntry, QuarantineReason};
 use crate::segment::{ScanFault, Scanner, Sealed, index_name, parse_log_name};
 
 /// Returns the next verified batch and its position. Below the log start offset only the header is read, because a
@@ -128,6 +129,7 @@ pub(crate) fn rebuild(log: &Arc<PartitionLog>, journalled: bool) -> Result<Optio
                 if decide(flaw, extent, false) == RecoveryAction::Truncate =>
             {
                 let left = length - position;
+                quarantine_intact_rest(log, &mut scanner, &*file, position, stored.end)?;
                 truncation = Some(format!(
                     "partition {} was truncated at offset {}: dropped {left} bytes of {} from byte \
                          {position}: {what}",
@@ -166,6 +168,39 @@ pub(crate) fn rebuild(log: &Arc<PartitionLog>, journalled: bool) -> Result<Optio
     log.publish_unstable(&mut state);
     log.recount(&state);
     Ok(truncation)
+}
+
+/// Saves the rest of the last segment if an intact batch follows the damage at `position`, where offset `end` should be.
+/// The damage is then no torn write, and the later records may have been acknowledged.
+///
+/// # Errors
+/// They cannot be saved. The error is that of damage, so that only this log goes offline.
+fn quarantine_intact_rest(
+    log: &PartitionLog,
+    scanner: &mut Scanner<'_>,
+    file: &dyn DiskFile,
+    position: u64,
+    end: i64,
+) -> Result<(), LogError> {
+    let intact =
+        scanner.skip_damage(position, &(end..i64::MAX)).map_err(|fault| fault.into_error(&log.dir()))?;
+    let Some((from, first)) = intact else { return Ok(()) };
+    let (disk, root) = (&*log.shared.disk, &log.shared.root);
+    let entry = QuarantineEntry {
+        // A repeated recovery finds the same entry.
+        path: QuarantineEntry::path_in(root, log.key(), first.base_offset, first.crc.into()),
+        key: log.key(),
+        topic: None,
+        reason: QuarantineReason::Corrupt,
+        time_ms: log.shared.clock.wall_ms(),
+        start_offset: first.base_offset,
+        end_offset: None,
+        bytes: 0,
+    };
+    entry.create_with_copy(disk, file, from).map_err(|error| {
+        let what = format!("the batch is corrupt, and the later ones cannot be quarantined: {error}");
+        LogError::Damaged { path: log.dir(), position, what }
+    })
 }
 
 /// Finds the end of a log whose rebuild has failed, from the headers in its last segment. The log stays offline, but

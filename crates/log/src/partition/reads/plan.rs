@@ -4,7 +4,7 @@ use bytes::BytesMut;
 use chronik_base::{Capacity, Chunk};
 use chronik_records::BatchHeader;
 
-use crate::disk::{DiskFile, OpenMode};
+use crate::disk::{DiskFile, NoFile, OpenMode};
 use crate::error::{LogError, OffsetOutOfRange, ReadError};
 use crate::files::FileKind;
 use crate::index;
@@ -17,7 +17,7 @@ use crate::partition::segments::{
     locate, segment_file, try_index, with_index, would_block,
 };
 use crate::partition::state::{ReadHint, StoredSegment, TailBatch};
-use crate::segment::Scanner;
+use crate::segment::{Scanner, verify_before_gap};
 
 /// The batches for a [`ReadRequest`] and, if it is for committed records, the aborted transactions among them.
 pub type ReadOutcome = Result<(ReadPlan, Vec<AbortedTransaction>), ReadError>;
@@ -268,6 +268,12 @@ fn look_up<T>(
 ) -> Result<T, LogError> {
     match mode {
         ReadMode::Cached { .. } => try_index(log, mode, segment, &lookup).map_err(|_| would_block()),
+        // A rebuild would fail at the damage, so the read scans the intact part instead.
+        _ if log.lock().integrity.has_live_damage(segment.base, log.log_start_offset()) => {
+            try_index(log, mode, segment, &lookup)
+                .or_else(|_| lookup(&SegmentIndex::new(&NoFile, segment.base, 0)))
+                .or_else(|_| with_index(log, segment, lookup))
+        }
         ReadMode::Blocking | ReadMode::Repair => with_index(log, segment, lookup),
     }
 }
@@ -284,7 +290,7 @@ fn first_from(
 ) -> Result<Option<(u64, BatchHeader)>, LogError> {
     let path = log.segment_path(segment.base);
     let mut scanner = Scanner::sparse(file, position, segment.size);
-    let mut found = None;
+    let (mut found, mut skipped) = (None, None);
     while let Some((position, header)) = scanner.next_header().map_err(|f| f.into_error(&path))? {
         // The CRC does not cover the offset. A batch that appeared to be above the readable range would block its
         // readers forever.
@@ -305,7 +311,14 @@ fn first_from(
         }
         if header.last_offset() >= offset {
             found = Some((position, header));
+        } else {
+            skipped = Some((position, header));
         }
+    }
+    if let Some((position, header)) = skipped
+        && found.is_none_or(|(_, first)| first.base_offset > offset)
+    {
+        verify_before_gap(file, position, &header).map_err(|fault| fault.into_error(&path))?;
     }
     Ok(found)
 }

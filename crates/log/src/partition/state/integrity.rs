@@ -124,6 +124,11 @@ impl LogIntegrity {
         self.is_suspect(segment) || self.ranges.iter().any(|range| range.segment == segment)
     }
 
+    /// Returns whether a segment has a corrupt range with records from `log_start` on.
+    pub(crate) fn has_live_damage(&self, segment: i64, log_start: i64) -> bool {
+        self.ranges.iter().any(|range| range.segment == segment && range.next_offset > log_start)
+    }
+
     fn error(&self, range: &DamagedRange) -> LogError {
         let (path, first, next) = (range.path.clone(), range.first_offset, range.next_offset);
         LogError::Corrupt { path, first, next, is_repairing: !self.is_unrepairable }
