@@ -89,6 +89,15 @@ impl ManifestDraft<'_> {
         }
     }
 
+    /// Removes the records from `end` on. The segments are objects of `source`.
+    pub(crate) async fn truncate(&mut self, source: PartitionPrefix, end: i64) -> Result<(), RemoteError> {
+        if let Some(last) = manifests::truncate(self.store, &source, &mut self.manifest, end).await? {
+            self.append_part(source, last, last.base..end).await?;
+            self.manifest.end = end;
+        }
+        Ok(())
+    }
+
     /// Replaces the first segment with one that has no batches below the log start offset.
     pub(crate) async fn erase_deleted(&mut self) -> Result<(), RemoteError> {
         let start = self.manifest.start;

@@ -79,6 +79,9 @@ pub enum Step {
     Commit(RemoteLog),
     /// Write a manifest without the deleted and expired segments.
     Trim,
+    /// Close the gap between the uploaded records and the local log. The bucket may have those records, if the metadata
+    /// has lost uploads. Otherwise they expired or were lost before their upload, and the gap is committed.
+    Bridge,
     /// Upload a segment.
     Upload,
     /// Replace all segments of a snapshot with the compacted local log.
@@ -119,7 +122,11 @@ pub fn next_step(
     let uploads =
         policy.is_enabled && policy.copies && is_due && upload_start(remote, local.start) < local.stable;
     let kind = if policy.is_compacted { RemoteLogKind::Snapshot } else { RemoteLogKind::Tier };
+    let is_tiering = policy.is_enabled && kind == RemoteLogKind::Tier;
     let Some(remote) = remote else {
+        if is_tiering && local.start > 0 {
+            return Some(Step::Bridge);
+        }
         // The metadata names a partition before it has objects, so that deleting its topic finds them.
         let (start, end) = (local.start, local.start);
         let empty = RemoteLog { version: 1, start, end, end_epoch: -1, kind, ..RemoteLog::default() };
@@ -150,7 +157,10 @@ pub fn next_step(
         }
     }
     // A recovery point must not wait for records that were deleted before their upload.
-    if remote.uploaded_end() < local.awaited.min(local.start) {
+    let has_gap = remote.kind == RemoteLogKind::Tier
+        && (is_tiering || remote.start < remote.end)
+        && remote.uploaded_end() < local.start;
+    if remote.uploaded_end() < local.awaited.min(local.start) && !has_gap {
         return match remote.start < remote.end {
             true => Some(Step::Commit(RemoteLog { recovery_offset: local.start, ..next })),
             false => moved(local.start, remote.end),
@@ -180,6 +190,9 @@ pub fn next_step(
         {
             return moved(remote.first_end, remote.end);
         }
+    }
+    if has_gap {
+        return Some(Step::Bridge);
     }
     if remote.bytes > 0 && remote.start >= remote.first_end.min(remote.end) {
         return Some(Step::Trim);
@@ -294,11 +307,19 @@ mod tests {
                 keep,
                 RemoteLog { start: 20, ..remote },
                 LocalLog { start: 25, awaited: 25, ..local },
-                moved(25, 20),
+                Some(Step::Bridge),
+            ),
+            (keep, remote, LocalLog { start: 21, awaited: 25, ..waited }, Some(Step::Bridge)),
+            (keep, RemoteLog { recovery_offset: 21, ..remote }, LocalLog { start: 21, ..local }, None),
+            (
+                TieringPolicy { retention_ms: 999, ..keep },
+                remote,
+                LocalLog { start: 21, ..local },
+                moved(20, 20),
             ),
             (keep, RemoteLog { start: 9, ..remote }, local, None),
             (keep, RemoteLog { start: 10, ..remote }, waited, Some(Step::Trim)),
-            (keep, RemoteLog { start: 5, end: 5, ..remote }, waited, Some(Step::Trim)),
+            (keep, RemoteLog { start: 15, end: 15, ..remote }, waited, Some(Step::Trim)),
         ];
         for (row, (policy, remote, local, expected)) in table.into_iter().enumerate() {
             assert_eq!(next_step(&policy, Some(&remote), &local, 3_000), expected, "row {row}");
@@ -333,8 +354,9 @@ mod tests {
         for (row, (remote, local, expected)) in table.into_iter().enumerate() {
             assert_eq!(next_step(&compact, Some(&remote), &local, 3_000), expected, "compacted row {row}");
         }
-        assert_eq!(next_step(&keep, None, &local, 3_000), None);
-        let Some(Step::Commit(first)) = next_step(&keep, None, &waited, 3_000) else { panic!() };
+        assert_eq!(next_step(&keep, None, &local, 3_000), Some(Step::Bridge));
+        assert_eq!(next_step(&keep, None, &LocalLog { start: 0, ..local }, 3_000), None);
+        let Some(Step::Commit(first)) = next_step(&compact, None, &waited, 3_000) else { panic!() };
         assert_eq!((first.version, first.start, first.end), (1, 15, 15));
     }
 }

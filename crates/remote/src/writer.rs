@@ -66,12 +66,23 @@ impl RemoteWriter {
         if let Step::Commit(next) = step {
             return partition.commit(next).await.map_err(RemoteError::Local);
         }
-        let mut draft = self.successor(&before, step != Step::Rewrite).await?;
+        let mut draft = match step {
+            Step::Bridge => match self.lost_uploads(&before, local.start).await? {
+                Some(draft) => draft,
+                None => {
+                    return partition
+                        .commit(with_gap(&before, local.start))
+                        .await
+                        .map_err(RemoteError::Local);
+                }
+            },
+            _ => self.successor(&before, step != Step::Rewrite).await?,
+        };
         let (was_well_formed, end) = (draft.manifest.is_well_formed(), draft.manifest.end);
         let was_well_formed =
             was_well_formed && draft.manifest.extents.last().is_none_or(|last| last.end <= end);
         match step {
-            Step::Trim => draft.trim(policy, local, wall_ms).await?,
+            Step::Bridge | Step::Trim => draft.trim(policy, local, wall_ms).await?,
             Step::Erase => draft.erase_deleted().await?,
             Step::Detach => _ = draft.copy_inherited(self.prefix).await?,
             Step::Rewrite => {
@@ -123,24 +134,45 @@ impl RemoteWriter {
             number => manifests::load_foreign(store, &owner, number).await?,
         };
         let is_later = previous.number > before.manifest;
-        let manifest = Manifest {
-            number: before.manifest + 1,
-            previous: before.manifest,
-            leader_epoch: self.leader_epoch,
-            writer: self.incarnation.clone(),
-            start: before.start,
-            end: before.end,
-            end_epoch: before.end_epoch,
-            ..previous
-        };
-        let mut draft = ManifestDraft { store, prefix: self.prefix, manifest };
-        if is_later
-            && let Some(last) = manifests::truncate(store, &owner, &mut draft.manifest, before.end).await?
-        {
-            draft.append_part(owner, last, last.base..before.end).await?;
-            draft.manifest.end = before.end;
+        let manifest =
+            Manifest { start: before.start, end: before.end, end_epoch: before.end_epoch, ..previous };
+        let mut draft = self.draft(before, before.manifest + 1, manifest);
+        if is_later {
+            draft.truncate(owner, before.end).await?;
         }
         Ok(draft)
+    }
+
+    /// Starts the next manifest with the segments below `local_start` of a later one, if that has further records. The
+    /// local log decides from there on, so no record is replaced.
+    async fn lost_uploads(
+        &self,
+        before: &RemoteLog,
+        local_start: i64,
+    ) -> Result<Option<ManifestDraft<'_>>, RemoteError> {
+        let (store, owner) = (&*self.store, self.prefix.of(before));
+        let number = manifests::newest_number(store, &owner, before.manifest).await?;
+        if number == before.manifest {
+            return Ok(None);
+        }
+        let later = manifests::load(store, &owner, number).await?;
+        // A deposed leader's manifest may list objects that have been swept.
+        if later.previous < before.manifest || later.end <= before.uploaded_end() {
+            return Ok(None);
+        }
+        let (start, end) = (before.start.max(later.start.min(local_start)), later.end.min(local_start));
+        let end_epoch = if end == later.end { later.end_epoch } else { -1 };
+        let later = if owner == self.prefix { later } else { later.owned_by(owner.cluster) };
+        let mut draft = self.draft(before, number + 1, Manifest { start, end, end_epoch, ..later });
+        draft.truncate(owner, end).await?;
+        Ok(Some(draft))
+    }
+
+    /// Starts this leader's manifest `number`, with the records of `contents`.
+    fn draft(&self, before: &RemoteLog, number: u64, contents: Manifest) -> ManifestDraft<'_> {
+        let (leader_epoch, writer) = (self.leader_epoch, self.incarnation.clone());
+        let manifest = Manifest { number, previous: before.manifest, leader_epoch, writer, ..contents };
+        ManifestDraft { store: &*self.store, prefix: self.prefix, manifest }
     }
 
     /// Creates a manifest. Returns the existing one if its number is taken.
@@ -153,6 +185,16 @@ impl RemoteWriter {
             }
             Err(error) => Err(error.into()),
         }
+    }
+}
+
+/// Returns the successor of a remote log that will never have the records up to the local log's `start`.
+fn with_gap(before: &RemoteLog, start: i64) -> RemoteLog {
+    let next = RemoteLog { version: before.version + 1, ..*before };
+    match before.version {
+        0 => RemoteLog { start, end: start, end_epoch: -1, ..next },
+        _ if before.start < before.end => RemoteLog { recovery_offset: start, ..next },
+        _ => RemoteLog { start, ..next },
     }
 }
 

@@ -46,6 +46,9 @@ pub struct StorageStatus {
     /// Why tiered storage is failing on the node; absent if it works or is not used.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub remote_problem: Option<String>,
+    /// The records that are only in uploads that the metadata has lost; absent if the node leads none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lost_uploads: Option<String>,
     /// The risks to tiered or restored records.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub remote_notices: Vec<RemoteNotice>,
@@ -158,6 +161,18 @@ impl StorageStatus {
                  replicas (docs/guides/disks.md#stalled-disk). This clears a minute after the pauses"
             ),
             advice: Advice::RepairDisk,
+        }));
+        problems.extend(self.lost_uploads.as_ref().map(|records| Problem {
+            severity: Severity::Failing,
+            kind: ProblemKind::NotReady,
+            what: format!("consumers cannot read {records}: they are only in uploads that the metadata has lost"),
+            action: format!(
+                "stop all nodes, and adopt the uploads with `chronik cluster recover` on node {node} \
+                 (docs/guides/disaster-recovery.md). Instead of a standalone node, start a new one, and run \
+                 `chronik cluster restore` there. `chronik cluster new-id` keeps these records only in partitions \
+                 that still list earlier uploads"
+            ),
+            advice: Advice::Inspect,
         }));
         problems.extend(self.remote_problem.as_ref().map(|problem| Problem {
             severity: Severity::AtRisk,

@@ -112,6 +112,11 @@ impl RemoteStorage {
         self.state.tiering_problem()
     }
 
+    /// Describes the records that are only in uploads that the metadata has lost, if this node leads any.
+    pub fn lost_uploads(&self) -> Option<String> {
+        self.state.lost_uploads()
+    }
+
     /// Returns the risks that stop nothing, such as a dependence on another cluster's objects.
     pub fn notices(&self) -> Vec<RemoteNotice> {
         self.state.notices()

@@ -188,6 +188,30 @@ impl TieringState {
         notices
     }
 
+    /// Describes the records of led partitions that are neither local nor in their remote log, but in uploads that the
+    /// metadata has lost.
+    pub(crate) fn lost_uploads(&self) -> Option<String> {
+        let later = self.uploader.as_ref()?.store.later_logs.lock().clone();
+        let mut lost =
+            later.iter().filter(|(_, log)| log.kind == RemoteLogKind::Tier).filter_map(|(key, log)| {
+                let partition = self.context.hosted(*key).filter(|partition| partition.is_leader())?;
+                let offsets = log.start.max(partition.uploaded_end())..log.end.min(partition.local_start());
+                (!offsets.is_empty()).then_some((partition, offsets))
+            });
+        let (first, offsets) = lost.next()?;
+        let others = match lost.count() as u64 {
+            0 => String::new(),
+            more => format!(", and records of {}", count(more, "other partition", "other partitions")),
+        };
+        Some(format!(
+            "offsets {} to {} of {}-{}{others}",
+            offsets.start,
+            offsets.end - 1,
+            first.topic,
+            first.index
+        ))
+    }
+
     /// Returns why tiered storage is failing on this node, if it is.
     pub(crate) fn tiering_problem(&self) -> Option<String> {
         let Some(uploader) = &self.uploader else {

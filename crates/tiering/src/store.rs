@@ -8,7 +8,8 @@ use chronik_base::sync::Mutex;
 use chronik_base::{Timestamp, Uuid, random};
 use chronik_context::{BorrowingFuture, Metadata, Node, NodeSettings};
 use chronik_identity::DirectoryOrigin;
-use chronik_meta::Lineage;
+use chronik_log::PartitionKey;
+use chronik_meta::{Lineage, RemoteLog};
 use chronik_remote::{DiskCache, RecoveryPoint, RemoteError, RemoteReader};
 use chronik_store::{ObjectStore, ProbeError, StoreError, StoreOptions};
 use tokio::sync::Notify;
@@ -36,6 +37,8 @@ pub struct TieredStore {
     /// The last failure of those checks.
     pub(crate) problem: Mutex<Option<String>>,
     pub(crate) needs_check: Notify,
+    /// The remote logs of the latest recovery point, while that is from a later state of this cluster.
+    pub(crate) later_logs: Mutex<Vec<(PartitionKey, RemoteLog)>>,
     /// The recovery point of the quorum that `chronik cluster recover` has replaced.
     pub(crate) recovered_point: Option<u64>,
     /// When the directory of a `file://` bucket was created.
@@ -99,6 +102,7 @@ impl TieredStore {
                 is_writable: AtomicBool::new(false),
                 problem: Mutex::default(),
                 needs_check: Notify::new(),
+                later_logs: Mutex::default(),
                 recovered_point,
                 created_ms,
                 recorded_place: Mutex::new(recorded_place),
@@ -143,6 +147,9 @@ impl TieredStore {
     }
 
     pub(crate) fn set_writable(&self, is_writable: bool) {
+        if is_writable {
+            *self.later_logs.lock() = Vec::new();
+        }
         if self.is_writable.swap(is_writable, Ordering::AcqRel) && !is_writable {
             self.needs_check.notify_one();
         }
@@ -247,6 +254,11 @@ impl TieredStore {
             return Ok(());
         }
         self.set_writable(false);
+        let logs = point
+            .image
+            .remote_logs()
+            .map(|((topic_id, partition), log)| (PartitionKey { topic_id, partition }, log));
+        *self.later_logs.lock() = logs.collect();
         Err(format!(
             "the bucket has a later state of cluster {cluster}, so this cluster is a copy, or has lost metadata, and \
              writes nothing there; stop its nodes. Then `chronik cluster new-id` keeps this state, without the later \

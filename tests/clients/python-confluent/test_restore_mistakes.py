@@ -187,6 +187,42 @@ def test_a_copy_that_starts_first_neither_harms_nor_fences_the_original(start, b
     assert "later state" in copy.fails("storage", "claim")
 
 
+@pytest.mark.parametrize("uploaded", [30, 0])
+def test_uploads_that_restored_metadata_has_lost_are_reported_and_never_skipped(start, tmp_path, uploaded):
+    cluster, data = start("cluster", ONLY_ON_SYNC), tmp_path / "cluster" / "1"
+    cluster.create("events", local_retention_ms=1, **TIERED)
+
+    def upload(first, count):
+        cluster.produce("events", numbered(first, count))
+        cluster.run("storage", "sync")
+        eventually("only remote records", lambda: cluster.usage("events")["local_bytes"] == 0)
+
+    if uploaded:
+        upload(0, uploaded)
+    cluster.stop(1)
+    shutil.copytree(data / "meta", tmp_path / "meta")
+    cluster = start("cluster", ONLY_ON_SYNC)
+    upload(uploaded, 30)
+    cluster.stop(1)
+    shutil.rmtree(data / "meta")
+    shutil.copytree(tmp_path / "meta", data / "meta")
+
+    cluster = start("cluster", ONLY_ON_SYNC)
+    lost = f"cannot read offsets {uploaded} to {uploaded + 29} of events-0"
+    eventually("the lost uploads are reported", lambda: lost in cluster.problems())
+    if uploaded:
+        assert "KAFKA_STORAGE_ERROR" in cluster.fails("consume", "events", "--timeout", "3")
+    cluster.stop(1)
+    if uploaded:
+        subprocess.run([os.environ["BROKER"], "cluster", "new-id", "--data-dir", data], check=True)
+        cluster = start("cluster", ONLY_ON_SYNC)
+    else:
+        cluster = start("restored", ONLY_ON_SYNC)
+        cluster.restore()
+    assert cluster.values("events") == numbered(0, uploaded + 30)
+    assert "cannot read" not in cluster.problems()
+
+
 def test_a_moved_cluster_uploads_again_after_it_claims_the_bucket(start, tmp_path):
     original = start("original", ONLY_ON_SYNC)
     original.produce(original.create("events", **TIERED), numbered(0, 30))

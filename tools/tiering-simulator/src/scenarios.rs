@@ -86,6 +86,26 @@ async fn a_manifest_from_another_writer_stops_the_leader_and_nothing_is_deleted(
 }
 
 #[tokio::test(start_paused = true)]
+async fn uploads_that_the_metadata_has_lost_fill_the_gap_below_the_local_log() {
+    for known in [0, 3] {
+        let (simulation, mut leader) = uploaded(known).await;
+        let restored = simulation.model.lock().remote;
+        simulation.produce(6);
+        leader.settle().await;
+        {
+            let model = &mut *simulation.model.lock();
+            (model.remote, model.local_start) = (restored, model.batches[4].end);
+        }
+        let mut leader = simulation.elect();
+        assert_eq!(leader.step().await, Ok(Some(Step::Bridge)));
+        assert_eq!(simulation.committed().end, simulation.model.lock().local_start);
+        leader.settle().await;
+        assert_eq!((simulation.committed().start, simulation.committed().recovery_offset), (0, 0));
+        simulation.check_remote_log().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn any_flipped_byte_in_a_segment_is_an_error() {
     let (simulation, _) = uploaded(1).await;
     let (remote, objects) = (simulation.committed(), simulation.model.lock().objects.clone());

@@ -97,6 +97,7 @@ impl StatusReporter {
             loss_report: self.replicas.loss_report().map(|path| path.display().to_string()),
             quarantine: self.replicas.quarantined().into_iter().map(quarantine_status).collect(),
             remote_notices: self.remote_storage.notices(),
+            lost_uploads: self.remote_storage.lost_uploads(),
             remote_problem: self.remote_storage.problem(),
             ..StorageStatus::default()
         };

@@ -125,10 +125,16 @@ impl Partition {
         }
         Some(match offset < remote.end {
             true => Ok(RemoteLocation::Remote(remote)),
-            false if self.is_leader() => Ok(RemoteLocation::Skipped(local)),
             false if offset < remote.uploaded_end() => {
                 Ok(RemoteLocation::Skipped(remote.uploaded_end().min(local)))
             }
+            // The metadata may have lost the upload. The leader looks for it, and commits either it or the gap.
+            false if self.is_leader() => Err(LogError::Remote(format!(
+                "offsets {} to {} are not local, and the metadata has no upload of them; retry, and see `chronik cluster status`",
+                remote.uploaded_end(),
+                local - 1
+            ))
+            .into()),
             // A follower can learn of its leader's local log start before it learns of the upload.
             false => Err(LogError::Remote("this replica's metadata is behind; retry".to_owned()).into()),
         })
