@@ -317,17 +317,25 @@ impl<B> EntryWalk<'_, B> {
     ) -> Result<ControlFlow<B>, LogError> {
         let file = disk.open(path, OpenMode::Read).map_err(LogError::io("open", path))?;
         let mut scanner = Scanner::new(&*file, 0, file.len().map_err(LogError::io("stat", path))?);
+        // A copy begins with the batch that contains its first offset.
+        let is_copy = !matches!(self.entry.reason, QuarantineReason::Stray | QuarantineReason::Corrupt);
+        let first = match scanner.next_header() {
+            Ok(Some((_, first))) if is_copy && first.last_offset() >= offsets.start => first.base_offset,
+            _ => offsets.start,
+        };
+        scanner.back_to(0);
+        let mut scanner = scanner.expecting(first.min(offsets.start));
         let mut flow = match self.has_shrunk && self.next < offsets.start.min(offsets.end) {
             true => self.skip_missing(offsets.start.min(offsets.end)),
             false => ControlFlow::Continue(()),
         };
-        while flow.is_continue() && self.next < offsets.end {
+        while flow.is_continue() && self.next.max(offsets.start) < offsets.end {
             match scanner.next_batch_from(self.next..offsets.end) {
-                Ok(Some((_, batch))) if batch.header().base_offset < offsets.end => {
+                Ok(Some((_, batch))) => {
                     (self.next, offsets.start) = (batch.header().next_offset(), batch.header().next_offset());
                     flow = (self.visit)(Ok(&batch));
                 }
-                Ok(_) => break,
+                Ok(None) => break,
                 Err(ScanFault::Bad { position, what }) => {
                     let intact =
                         scanner.skip_damage(position, &offsets).map_err(|fault| fault.into_error(path))?;

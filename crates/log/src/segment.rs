@@ -63,6 +63,8 @@ pub(crate) struct Scanner<'a> {
     /// The size of the next read.
     read_bytes: usize,
     is_sparse: bool,
+    /// The lowest offset at which [`Scanner::next_in_order`] accepts a batch.
+    expected: i64,
 }
 
 impl<'a> Scanner<'a> {
@@ -76,12 +78,44 @@ impl<'a> Scanner<'a> {
             window_start: 0,
             read_bytes: WINDOW.get(),
             is_sparse: false,
+            expected: 0,
         }
     }
 
     /// Creates a scanner that reads little more than the headers, for short scans and for data that is cached.
     pub(crate) fn sparse(file: &'a dyn DiskFile, position: u64, end: u64) -> Self {
         Self { read_bytes: SPARSE_BYTES.get(), is_sparse: true, ..Self::new(file, position, end) }
+    }
+
+    /// Makes [`Scanner::next_in_order`] reject a first batch that begins below `offset`.
+    pub(crate) fn expecting(self, offset: i64) -> Self {
+        Self { expected: offset, ..self }
+    }
+
+    /// Like [`Scanner::next_header`], for a scan that acts on the offsets, which no CRC covers. The batch must fit
+    /// between its neighbours, and end before offset `end`.
+    pub(crate) fn next_in_order(&mut self, end: i64) -> Result<Option<(u64, BatchHeader)>, ScanFault> {
+        let Some((position, header)) = self.next_header()? else { return Ok(None) };
+        let (expected, first, last) = (self.expected, header.base_offset, header.last_offset());
+        let bad = |what: String| Err(ScanFault::Bad { position, what });
+        if first < expected {
+            return bad(format!("batch has base offset {first}, expected at least {expected}"));
+        }
+        if !(first..end).contains(&last) {
+            return bad(format!("batch has offsets {first} to {last}, but must end before {end}"));
+        }
+        // A gap comes from compaction or from a raised base offset. Only the latter overlaps the next batch, which
+        // leaves room for it in the gap.
+        if first > expected {
+            let (after, next) = (self.position, self.next_header());
+            self.position = after;
+            let overlaps = |next: i64| next <= last && next - expected > last - first;
+            if matches!(next, Ok(Some((_, next))) if overlaps(next.base_offset)) {
+                return bad(format!("batch at offset {first} overlaps the next batch"));
+            }
+        }
+        self.expected = header.next_offset();
+        Ok(Some((position, header)))
     }
 
     /// Returns the next header and its position, or `None` at the end. The records are not read.
@@ -142,23 +176,25 @@ impl<'a> Scanner<'a> {
         Ok(Some((position, batch)))
     }
 
-    /// Returns the next batch that ends at or above the start of `offsets`, which end with the file. Earlier ones are
-    /// skipped unread, because a power loss may have corrupted batches below the log start offset.
+    /// Returns the next batch in order that ends at or above the start of `offsets`, which end with the file. Earlier
+    /// ones are skipped unread, because a power loss may have corrupted batches below the log start offset.
     pub(crate) fn next_batch_from(
         &mut self,
         offsets: Range<i64>,
     ) -> Result<Option<(u64, Batch<'_>)>, ScanFault> {
-        let mut skipped = None;
+        let (file, mut skipped) = (self.file, None);
+        let verify = |skipped: Option<(u64, BatchHeader)>| {
+            skipped.map_or(Ok(()), |(position, header)| verify_before_gap(file, position, &header))
+        };
         loop {
-            let next = self.next_header()?;
+            // A corrupt header in the skipped batch makes the next one look corrupt.
+            let next = self.next_in_order(offsets.end).or_else(|fault| verify(skipped).and(Err(fault)))?;
             if next.is_some_and(|(_, header)| header.last_offset() < offsets.start) {
                 skipped = next;
                 continue;
             }
             if next.map_or(offsets.end, |(_, header)| header.base_offset) > offsets.start {
-                skipped
-                    .iter()
-                    .try_for_each(|(position, header)| verify_before_gap(self.file, *position, header))?;
+                verify(skipped)?;
             }
             let Some((position, _)) = next else { return Ok(None) };
             self.position = position;
@@ -183,7 +219,7 @@ impl<'a> Scanner<'a> {
             let after = position + header.total_size() as u64;
             self.position = match self.next_batch().map(drop) {
                 Ok(()) => {
-                    self.position = position;
+                    (self.position, self.expected) = (position, header.base_offset);
                     return Ok(Some((position, header)));
                 }
                 // No byte is checked twice.

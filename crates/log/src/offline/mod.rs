@@ -260,7 +260,7 @@ impl OfflineLogs {
             let file = OsDisk.open(path, OpenMode::Read).map_err(LogError::io("open", path))?;
             let mut scanner = Scanner::new(&*file, 0, file.len().map_err(LogError::io("stat", path))?);
             while let Some((_, batch)) =
-                scanner.next_batch_from(range.clone()).map_err(|fault| fault.into_error(path))?
+                scanner.next_batch_from(range.start..i64::MAX).map_err(|fault| fault.into_error(path))?
             {
                 if batch.header().base_offset >= range.end {
                     break;

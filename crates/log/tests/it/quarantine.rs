@@ -130,6 +130,23 @@ fn a_damaged_entry_reports_what_it_lacks_and_yields_the_rest() {
 }
 
 #[test]
+fn a_corrupt_base_offset_in_an_entry_is_reported_and_costs_only_its_batch() {
+    let size = batch(2, 100, 0).len();
+    let count = 2_000 / size;
+    for (index, (byte, bit)) in
+        [0, 3, count - 1].into_iter().flat_map(|i| [(7, 1), (7, 4), (6, 0)].map(|b| (i, b)))
+    {
+        let disk = SimulatedDisk::new(0);
+        let (manager, ..) = open_on(Arc::new(disk.clone()), Path::new(ROOT), small_options());
+        let path = manager.quarantine(&filled(&manager), None).unwrap();
+        assert!(disk.flip(&path.join(format!("{:020}.log", 2 * count)), index * size + byte, bit));
+        let mut expected = Vec::from_iter((0..60).step_by(2));
+        expected[count + index] = -1;
+        assert_eq!(offsets(&disk, &manager.quarantined().unwrap()[0]), expected, "{index}, {byte}, {bit}");
+    }
+}
+
+#[test]
 fn only_the_copies_of_committed_records_outlive_a_week_and_their_partition() {
     let disk = SimulatedDisk::new(0);
     let (manager, ..) = open_on(Arc::new(disk.clone()), Path::new(ROOT), small_options());

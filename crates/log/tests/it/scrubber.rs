@@ -432,6 +432,66 @@ fn the_batches_after_a_corrupt_one_are_quarantined_if_the_checkpoint_is_lost() {
     }
 }
 
+/// Bits of a base offset, by byte: they raise or lower it a little, within its segment, and far beyond it.
+const OFFSET_BITS: [(usize, u8); 6] = [(7, 0), (7, 1), (7, 2), (7, 3), (7, 4), (6, 0)];
+
+/// Returns each of the batches with each of [`OFFSET_BITS`].
+fn offset_flips<const N: usize>(batches: [i64; N]) -> impl Iterator<Item = (i64, usize, u8)> {
+    batches.into_iter().flat_map(|batch| OFFSET_BITS.map(|(byte, bit)| (batch, byte, bit)))
+}
+
+#[test]
+fn a_corrupt_base_offset_and_a_lost_checkpoint_erase_no_other_batch() {
+    for (batch, byte, bit) in offset_flips([19, 20, 22, 27]) {
+        let stored = stored(20);
+        stored.disk.journal();
+        stored.flip(batch, byte, bit);
+        stored.manager.close().unwrap();
+        let (last, case) = (stored.bytes(20), format!("batch {batch}, byte {byte}, bit {bit}"));
+        stored.disk.remove(Path::new("/data/checkpoint")).unwrap();
+        let stored = stored.restart(Crash::Kill);
+        if batch < 20 {
+            assert!(stored.log.offline().is_some() && stored.bytes(20) == last, "{case}");
+            continue;
+        }
+        assert_eq!(stored.log.log_end_offset(), 2 * batch, "{case}");
+        let (entries, mut found) = (stored.manager.quarantined().unwrap(), Vec::new());
+        let _ = entries[0].walk::<()>(&stored.disk, &mut |batch| {
+            found.push(batch.unwrap().header().base_offset);
+            ControlFlow::Continue(())
+        });
+        assert_eq!(found, Vec::from_iter((batch + 1..BATCHES).map(|batch| 2 * batch)), "{case}");
+    }
+}
+
+#[test]
+fn compaction_leaves_a_segment_with_a_corrupt_base_offset_alone() {
+    for (start, (batch, byte, bit)) in [0, 20, 24]
+        .into_iter()
+        .flat_map(|start| offset_flips([10, 12, 13, 19]).map(move |flip| (start, flip)))
+    {
+        let (stored, case) = (stored(20), format!("start {start}, batch {batch}, byte {byte}, bit {bit}"));
+        stored.log.delete_records(start).unwrap();
+        stored.manager.checkpoint().unwrap();
+        stored.flip(batch, byte, bit);
+        let before = stored.bytes(batch);
+        let cleanup = CleanupPolicy { delete: false, compact: true };
+        stored.log.set_options(topic(PartitionOptions { cleanup, ..(*stored.log.options()).clone() }));
+        stored.manager.clean(10_000);
+        assert!(stored.bytes(batch) == before, "{case}");
+    }
+}
+
+#[test]
+fn a_truncation_does_not_stop_at_a_raised_base_offset() {
+    let stored = stored(20);
+    stored.flip(12, 6, 0);
+    let before = stored.bytes(12);
+    assert!(stored.log.save_copy_from(20).is_err());
+    assert!(stored.log.truncate_to(36).is_err());
+    assert!(stored.log.offline().is_some() && stored.bytes(12) == before);
+}
+
 #[test]
 fn a_missing_segment_is_noticed_without_a_manifest_or_without_a_checkpoint() {
     let (damaged, intact) = (stored(20), stored(20));

@@ -46,7 +46,7 @@ impl OffsetMap {
             let path = partition.segment_path(segment.base);
             let file = segments::segment_file(partition, segment.base, OpenMode::Read)
                 .map_err(LogError::io("open", &path))?;
-            let mut scanner = Scanner::new(&*file, 0, segment.size);
+            let mut scanner = Scanner::new(&*file, 0, segment.size).expecting(segment.base);
             let log_start = partition.log_start_offset();
             let aborted = segments::aborted_ranges(partition, segment.base, segment.end)?;
             while let Some((_, batch)) = scanner

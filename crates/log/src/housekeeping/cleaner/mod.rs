@@ -222,7 +222,7 @@ impl Cleaner {
                 let file = segments::segment_file(partition, segment.base, OpenMode::Read)
                     .map_err(LogError::io("open", &path))?;
                 let aborted = segments::aborted_ranges(partition, segment.base, segment.end)?;
-                let mut scanner = Scanner::new(&*file, 0, segment.size);
+                let mut scanner = Scanner::new(&*file, 0, segment.size).expecting(segment.base);
                 while let Some((_, batch)) =
                     scanner.next_batch_from(round.log_start..segment.end).map_err(|f| {
                         on_read_error_since(partition, cleanable_range.version, f.into_error(&path))

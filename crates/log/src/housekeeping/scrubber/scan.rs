@@ -88,7 +88,7 @@ impl<'a> SegmentScan<'a> {
     }
 
     fn check_batches(&mut self, file: &dyn DiskFile, read: &mut u64) -> io::Result<()> {
-        let mut scanner = Scanner::new(file, self.position, self.segment.size);
+        let mut scanner = Scanner::new(file, self.position, self.segment.size).expecting(self.expected);
         while *read < STEP.get() && !self.is_done() {
             match self.check_batch(file, &mut scanner, read) {
                 Ok(header) => {
@@ -115,13 +115,9 @@ impl<'a> SegmentScan<'a> {
         read: &mut u64,
     ) -> Result<BatchHeader, ScanFault> {
         let bad = |what: String| ScanFault::Bad { position: self.position, what };
-        let (position, header) = scanner.next_header()?.ok_or_else(|| bad("no batch".to_owned()))?;
-        let (first, last, size) = (header.base_offset, header.last_offset(), header.total_size() as u64);
-        // The CRC does not cover the base offset.
-        if first < self.expected || first >= self.segment.end || last >= self.segment.end {
-            let (from, to) = (self.expected, self.segment.end - 1);
-            return Err(bad(format!("batch offsets {first} to {last} are outside the range {from} to {to}")));
-        }
+        let next = scanner.next_in_order(self.segment.end)?;
+        let (position, header) = next.ok_or_else(|| bad("no batch".to_owned()))?;
+        let (last, size) = (header.last_offset(), header.total_size() as u64);
         integrity::epoch_check(self.log)(&header).map_err(bad)?;
         *read += size;
         let needs_crc = last >= self.log_start || self.may_hide_records(scanner, position + size);
@@ -130,15 +126,6 @@ impl<'a> SegmentScan<'a> {
             scanner.next_batch()?;
         } else if needs_crc && crc_of(file, position, size).map_err(ScanFault::Io)? != header.crc {
             return Err(bad("batch CRC mismatch".to_owned()));
-        }
-        // A gap comes from compaction or from a corrupted, increased base offset. Only the latter overlaps the next
-        // batch.
-        if first > self.expected {
-            let overlaps = matches!(scanner.next_header(), Ok(Some((_, next))) if next.base_offset <= last);
-            scanner.back_to(position + size);
-            if overlaps {
-                return Err(bad(format!("batch at offset {first} overlaps the next batch")));
-            }
         }
         Ok(header)
     }
@@ -168,7 +155,7 @@ impl<'a> SegmentScan<'a> {
             if !BatchHeader::parse(bytes).is_ok_and(is_plausible) {
                 continue;
             }
-            let mut scanner = Scanner::new(file, position, end);
+            let mut scanner = Scanner::new(file, position, end).expecting(self.expected);
             // A record's value may be a whole batch, but no header follows that one.
             let checked = self.check_batch(file, &mut scanner, read);
             match checked.and_then(|header| scanner.next_header().map(|_| header)) {

@@ -26,7 +26,7 @@ fn next_checked<'a>(
     scanner: &'a mut Scanner<'_>,
     log_start: i64,
 ) -> Result<Option<(u64, BatchHeader, Option<Batch<'a>>)>, ScanFault> {
-    let Some((position, header)) = scanner.next_header()? else { return Ok(None) };
+    let Some((position, header)) = scanner.next_in_order(i64::MAX)? else { return Ok(None) };
     if header.last_offset() < log_start && !header.attributes.is_control() {
         return Ok(Some((position, header, None)));
     }
@@ -82,7 +82,7 @@ pub(crate) fn rebuild(log: &Arc<PartitionLog>, journalled: bool) -> Result<Optio
     // Offset after the last batch.
     let mut reached = first;
     let mut truncation = None;
-    for base in bases {
+    for (&base, &next_base) in bases.iter().zip(bases.iter().skip(1).chain([&i64::MAX])) {
         if stored.position > 0 {
             let max_timestamp = Some(stored.index.max_timestamp);
             sealed.push(Sealed { base: stored.segment, size: stored.position, max_timestamp });
@@ -98,13 +98,15 @@ pub(crate) fn rebuild(log: &Arc<PartitionLog>, journalled: bool) -> Result<Optio
         let is_end_known = journalled && base == before.segment;
         let length = if is_end_known { before.position } else { length };
         let mut entries = Vec::new();
-        let mut scanner = Scanner::new(&*file, 0, length);
+        let mut scanner = Scanner::new(&*file, 0, length).expecting(stored.end);
         let fault = loop {
             match next_checked(&mut scanner, log_start) {
                 Ok(None) => break None,
                 Ok(Some((position, header, batch))) => {
-                    if header.base_offset < stored.end {
-                        let what = format!("found offset {}, expected {}", header.base_offset, stored.end);
+                    // Without a gap, the next segment is left over from a truncation.
+                    if header.base_offset > stored.end && header.last_offset() >= next_base {
+                        let what =
+                            format!("batch at offset {} overlaps the next segment", header.base_offset);
                         break Some(ScanFault::Bad { position, what });
                     }
                     // As in an append, the epoch may have started in the preceding gap.

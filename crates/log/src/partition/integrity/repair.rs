@@ -105,10 +105,11 @@ fn find_piece(
     .flatten();
     let entry = entry.filter(|e| e.position < segment.size && index::confirm(&*file, e).is_ok());
     let start = entry.map_or(begin, |entry| entry.position.max(begin));
-    let mut scanner = Scanner::new(&*file, start, segment.size);
+    let expected = entry.map_or(segment.base, |entry| entry.offset);
+    let mut scanner = Scanner::new(&*file, start, segment.size).expecting(expected);
     let mut piece = start..start;
     loop {
-        let (position, header) = match scanner.next_header() {
+        let (position, header) = match scanner.next_in_order(segment.end) {
             Ok(Some(next)) => next,
             Err(ScanFault::Io(error)) => return Err(LogError::io("read", path)(error)),
             Err(ScanFault::Bad { position, what }) if piece.is_empty() => {

@@ -14,7 +14,7 @@ use crate::partition::segments::{
     ensure_listed_locked, reindex, remove_segment, segment_file, truncate_segment, unlist_segments,
     update_manifest,
 };
-use crate::partition::state::{LogState, PendingTruncation};
+use crate::partition::state::{LogState, PendingTruncation, StoredSegment};
 use crate::queue::QueueItem;
 use crate::segment::Scanner;
 
@@ -117,22 +117,19 @@ fn find_truncation_point(log: &PartitionLog, end: i64) -> Result<TruncationPoint
             let (segment, position) = (batch.segment, batch.position);
             return Ok(TruncationPoint { end: end.min(batch.base_offset), segment, position });
         }
-        let mut segments: Vec<(i64, u64)> =
-            state.segments.sealed().iter().map(|s| (s.base, s.size)).collect();
-        segments.push((state.segments.stored().segment, state.segments.stored().position));
-        segments
+        Vec::from_iter(state.segments.all_sealed().chain([state.segments.last()]))
     };
-    let after = segments.partition_point(|(base, _)| *base <= end);
-    let Some((base, size)) = segments.get(after.saturating_sub(1)).copied() else {
+    let after = segments.partition_point(|segment| segment.base <= end);
+    let Some(&StoredSegment { base, size, end: limit, .. }) = segments.get(after.saturating_sub(1)) else {
         return Ok(TruncationPoint { end, segment: end, position: 0 });
     };
     let path = log.segment_path(base);
     if size > 0 {
         let file = segment_file(log, base, OpenMode::Read)
             .map_err(|e| offline_if_damaged(log, LogError::io("open", &path)(e)))?;
-        let mut scanner = Scanner::new(&*file, 0, size);
+        let mut scanner = Scanner::new(&*file, 0, size).expecting(base);
         while let Some((position, header)) =
-            scanner.next_header().map_err(|f| offline_if_damaged(log, f.into_error(&path)))?
+            scanner.next_in_order(limit).map_err(|f| offline_if_damaged(log, f.into_error(&path)))?
         {
             if header.last_offset() >= end {
                 return Ok(TruncationPoint { end: end.min(header.base_offset), segment: base, position });
