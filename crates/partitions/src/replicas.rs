@@ -120,7 +120,8 @@ impl Replicas {
         let moves = Moves::new(&context, &subscriptions, &events);
         let quarantine = Quarantine::open(&context, &lost, &absent);
         let hosting = Hosting::new(&context, &lost, &roles, &absent, &moves, &quarantine, is_replaying);
-        let truncations = Truncations::new(&context, &lost, &subscriptions, &roles, &quarantine);
+        let truncations =
+            Truncations::new(&context, &lost, &subscriptions, &roles, &quarantine, &reader.remote);
         let follower = FollowerHandler::new(&context, &subscriptions, &truncations);
         let targets = Arc::new(EventTargets {
             context: context.clone(),

@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import signal
 import socket
 import struct
 import subprocess
@@ -192,17 +193,12 @@ def test_uploads_that_restored_metadata_has_lost_are_reported_and_never_skipped(
     cluster, data = start("cluster", ONLY_ON_SYNC), tmp_path / "cluster" / "1"
     cluster.create("events", local_retention_ms=1, **TIERED)
 
-    def upload(first, count):
-        cluster.produce("events", numbered(first, count))
-        cluster.run("storage", "sync")
-        eventually("only remote records", lambda: cluster.usage("events")["local_bytes"] == 0)
-
     if uploaded:
-        upload(0, uploaded)
+        upload(cluster, numbered(0, uploaded), [1])
     cluster.stop(1)
     shutil.copytree(data / "meta", tmp_path / "meta")
     cluster = start("cluster", ONLY_ON_SYNC)
-    upload(uploaded, 30)
+    upload(cluster, numbered(uploaded, 30), [1])
     cluster.stop(1)
     shutil.rmtree(data / "meta")
     shutil.copytree(tmp_path / "meta", data / "meta")
@@ -221,6 +217,71 @@ def test_uploads_that_restored_metadata_has_lost_are_reported_and_never_skipped(
         cluster.restore()
     assert cluster.values("events") == numbered(0, uploaded + 30)
     assert "cannot read" not in cluster.problems()
+
+
+def snapshot_two_of_three(start):
+    """Returns a cluster with 30 uploaded records, and snapshots of nodes 1 and 2."""
+    cluster = start("cluster", ONLY_ON_SYNC, "--broker-session-timeout-ms=4000", nodes=3)
+    create_on(cluster, "events", "1,2,3", "local.retention.ms=1", "retention.ms=-1")
+    upload(cluster, numbered(0, 30), [1, 2, 3])
+    for id in (1, 2):
+        cluster.nodes[id].process.send_signal(signal.SIGSTOP)
+        shutil.copytree(cluster.nodes[id].data, cluster.folder / f"snapshot-{id}")
+        cluster.nodes[id].process.send_signal(signal.SIGCONT)
+    return cluster
+
+
+def upload(cluster, values, nodes):
+    """Produces and uploads `values`, and waits until `nodes` have deleted them."""
+    end = cluster.produce("events", values)[-1].offset() + 1
+    cluster.run("storage", "sync")
+    for id in nodes:
+        data = cluster.nodes[id].data
+        eventually("only remote records", lambda data=data: all(int(path.stem) >= end for path in data.glob("partitions/*/*.log")))
+
+
+def commit_on_node_3(cluster, value):
+    end = cluster.produce("events", [value])[0].offset() + 1
+    checkpoint = cluster.nodes[3].data / "high-watermarks.txt"
+    eventually("node 3 knows of the commit", lambda: checkpoint.exists() and f" 0 {end} " in checkpoint.read_text())
+
+
+def restore_two_of_three(cluster):
+    cluster.kill()
+    for id in (1, 2):
+        data = cluster.nodes[id].data
+        # A volume snapshot keeps the creation time of `journal`.
+        subprocess.run(["find", data, "-mindepth", "1", "-depth", "!", "-path", data / "journal", "-delete"], check=True)
+        shutil.copytree(cluster.folder / f"snapshot-{id}", data, dirs_exist_ok=True)
+        cluster.launch(id)
+    eventually("the restored nodes serve", lambda: cluster.values("events") == numbered(0, 30))
+
+
+@pytest.mark.parametrize(("has_local_record", "has_new_record"), [(False, False), (False, True), (True, True)])
+def test_a_replica_without_a_batch_in_common_with_restored_ones_loses_nothing_silently(start, has_local_record, has_new_record):
+    cluster = snapshot_two_of_three(start)
+    upload(cluster, numbered(30, 60), [3])
+    if has_local_record:
+        commit_on_node_3(cluster, b"old")
+    restore_two_of_three(cluster)
+    if has_new_record:
+        cluster.produce("events", [b"new"])
+    cluster.launch(3)
+    if has_new_record:
+        eventually("the loss is reported", lambda: "committed records of events" in cluster.problems())
+        assert cluster.values("events") == [*numbered(0, 30), b"new"]
+    else:
+        eventually("node 3 takes over", lambda: "cannot read offsets 30 to 89 of events-0" in cluster.problems())
+
+
+def test_records_that_differ_from_the_uploads_of_restored_nodes_are_quarantined(start):
+    cluster = snapshot_two_of_three(start)
+    commit_on_node_3(cluster, b"only on node 3")
+    restore_two_of_three(cluster)
+    upload(cluster, [b"new", b"newer"], [1, 2])
+    cluster.launch(3)
+    eventually("the loss is reported", lambda: "committed records of events" in cluster.problems())
+    assert is_stored(cluster.nodes[3].data / "quarantine", b"only on node 3")
 
 
 def test_a_moved_cluster_uploads_again_after_it_claims_the_bucket(start, tmp_path):

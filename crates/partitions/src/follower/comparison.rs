@@ -7,59 +7,89 @@ use std::time::Duration;
 
 use chronik_base::{CallError, NodeId, Transport};
 use chronik_context::node_calls::{GET_LOG_POSITIONS, READ_FOR_REPAIR};
+use chronik_log::LogError;
+use chronik_meta::RemoteLog;
 use chronik_records::BatchHeader;
+use chronik_remote::RemoteRead;
 
 use crate::context::ReplicaContext;
 use crate::partition::state::Partition;
+use crate::reader::remote::{RemoteReads, log_error};
 use crate::wire;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Returns the first offset from `start` on at which the leader lacks this log's record, or else the log end offset.
-/// It may be too low if the logs are corrupt, or were compacted differently.
+/// Returns the first offset at which the leader lacks this log's record and has not deleted it, or else the log end offset.
+/// Below the leader's local log, which begins at `leaders_start`, its records are those of the remote log. The result may
+/// be too low if a log is unreadable, or if they were compacted differently.
 ///
 /// # Errors
 /// The leader does not respond, or rejects the call because it is version 0.2.0 or earlier.
 pub(crate) async fn first_difference(
     context: &ReplicaContext,
+    remote: &RemoteReads,
     partition: &Arc<Partition>,
     leader: NodeId,
-    start: i64,
+    leaders_start: i64,
 ) -> Result<i64, CallError> {
     let request = wire::encode_keys(&[partition.key()]);
     let positions = context.peers.call(leader, GET_LOG_POSITIONS, request, CALL_TIMEOUT).await?;
     let leaders_end =
         wire::decode_positions(positions).ok().and_then(|mut all| all.pop()).map_or(0, |(_, at)| at.log_end);
+    let tier = partition.tier();
+    let start = tier.map_or(leaders_start, |tier| tier.start.min(leaders_start));
     let end = leaders_end.min(partition.log.written_offset());
     let mut unknown = start.max(partition.log.log_start_offset()).min(end)..end;
     // Usually one log continues the other.
     let mut offset = end - 1;
     while !unknown.is_empty() {
-        if has_same_batch(context, partition, leader, offset..leaders_end).await? {
+        let leaders = match tier.filter(|_| offset < leaders_start) {
+            None => leaders_batch(context, partition, leader, offset..leaders_end).await?,
+            Some(tier) if offset >= tier.end => None,
+            Some(tier) => match uploaded_batch(remote, partition, tier, offset).await {
+                Ok(batch) => batch,
+                // Each further read could take as long to fail.
+                Err(_) => return Ok(unknown.start.max(start)),
+            },
+        };
+        if leaders.is_some() && own_batch(partition, offset).await == leaders {
             unknown.start = offset + 1;
         } else {
             unknown.end = offset;
         }
         offset = unknown.start.midpoint(unknown.end);
     }
-    Ok(unknown.end)
+    Ok(unknown.end.max(start))
 }
 
-/// Compares the batches that hold the first of the leader's `offsets`.
-async fn has_same_batch(
+/// Returns the header of the leader's batch with the first of `offsets`, unless it has none that it can read.
+async fn leaders_batch(
     context: &ReplicaContext,
-    partition: &Arc<Partition>,
+    partition: &Partition,
     leader: NodeId,
     offsets: Range<i64>,
-) -> Result<bool, CallError> {
-    let request = wire::encode_repair_read(partition.key(), offsets.clone());
-    let leaders = match context.peers.call(leader, READ_FOR_REPAIR, request, CALL_TIMEOUT).await {
-        Err(CallError::Refused { .. }) => return Ok(false),
-        response => BatchHeader::parse(&response?).ok(),
-    };
+) -> Result<Option<BatchHeader>, CallError> {
+    let request = wire::encode_repair_read(partition.key(), offsets);
+    match context.peers.call(leader, READ_FOR_REPAIR, request, CALL_TIMEOUT).await {
+        Err(CallError::Refused { .. }) => Ok(None),
+        response => Ok(BatchHeader::parse(&response?).ok()),
+    }
+}
+
+async fn uploaded_batch(
+    remote: &RemoteReads,
+    partition: &Partition,
+    tier: RemoteLog,
+    offset: i64,
+) -> Result<Option<BatchHeader>, LogError> {
+    let (reader, prefix) = remote.source(partition.key())?;
+    let read = RemoteRead { offset, upper_bound: tier.end, max_bytes: 1, at_least_one: true };
+    let read = reader.read(&prefix, &tier, read).await.map_err(log_error)?;
+    Ok(BatchHeader::parse(&read.bytes).ok())
+}
+
+async fn own_batch(partition: &Partition, offset: i64) -> Option<BatchHeader> {
     let log = partition.log.clone();
-    let own =
-        chronik_tasks::spawn_blocking(move || log.read_for_repair(offsets.start..log.written_offset())).await;
-    let own = own.ok().and_then(|read| BatchHeader::parse(&read.ok()?).ok());
-    Ok(own.is_some() && own == leaders)
+    let read = chronik_tasks::spawn_blocking(move || log.read_for_repair(offset..log.written_offset())).await;
+    BatchHeader::parse(&read.ok()?.ok()?).ok()
 }

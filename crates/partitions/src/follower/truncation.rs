@@ -22,6 +22,7 @@ use crate::dir_threads::DirThreads;
 use crate::hosting::quarantine::Quarantine;
 use crate::hosting::roles::Roles;
 use crate::partition::state::Partition;
+use crate::reader::remote::RemoteReads;
 use crate::recovery::lost::{Loss, LostRecords, is_across_histories};
 use crate::subscriptions::Subscriptions;
 use crate::wire;
@@ -56,6 +57,12 @@ fn was_given_up(state: &chronik_meta::Partition, log: &PartitionLog) -> bool {
     state.unclean_epoch > log.latest_epoch().unwrap_or(0)
 }
 
+/// Returns whether the local log may lack records only because they are uploaded.
+fn is_tiered(partition: &Partition) -> bool {
+    let tiering = partition.settings().tiering;
+    tiering.is_enabled && !tiering.is_compacted
+}
+
 /// What the truncations of all partitions share.
 pub(crate) struct Truncations {
     context: Arc<ReplicaContext>,
@@ -63,6 +70,7 @@ pub(crate) struct Truncations {
     subscriptions: Arc<Subscriptions>,
     roles: Arc<Roles>,
     quarantine: Arc<Quarantine>,
+    remote: Arc<RemoteReads>,
     threads: DirThreads,
     log_line: LogLimiter,
 }
@@ -74,6 +82,7 @@ impl Truncations {
         subscriptions: &Arc<Subscriptions>,
         roles: &Arc<Roles>,
         quarantine: &Arc<Quarantine>,
+        remote: &Arc<RemoteReads>,
     ) -> Arc<Self> {
         Arc::new(Self {
             context: context.clone(),
@@ -81,6 +90,7 @@ impl Truncations {
             subscriptions: subscriptions.clone(),
             roles: roles.clone(),
             quarantine: quarantine.clone(),
+            remote: remote.clone(),
             threads: DirThreads::new(THREADS_MAX),
             log_line: LogLimiter::with_burst(20),
         })
@@ -99,7 +109,9 @@ impl Truncations {
                 self.start_truncation(truncation, TruncationVerdict::Truncate, committed);
             } else if has_other_history {
                 tokio::spawn(self.clone().check_by_comparison(truncation));
-            } else if let Some(request) = offset.and_then(|offset| self.request_for(partition, offset)) {
+            } else if let Some(request) = offset.and_then(|offset| {
+                self.request_for(partition, offset, offset.max(partition.log.log_start_offset()))
+            }) {
                 checked.push((truncation, request));
             } else {
                 self.start_truncation(truncation, TruncationVerdict::Truncate, None);
@@ -130,8 +142,9 @@ impl Truncations {
             return self.start_truncation(truncation, TruncationVerdict::Truncate, None);
         };
         let permit = self.threads.of(&partition.log).acquire_owned().await;
-        let request = match first_difference(&self.context, partition, *leader, log_start).await {
-            Ok(offset) => self.request_for(partition, offset.max(log_start)),
+        let request = match first_difference(&self.context, &self.remote, partition, *leader, log_start).await
+        {
+            Ok(offset) => self.request_after_comparison(partition, offset, log_start),
             Err(CallError::Refused { .. }) => None,
             Err(_) => return self.start_truncation(truncation, TruncationVerdict::Retry, None),
         };
@@ -174,10 +187,28 @@ impl Truncations {
         verdicts
     }
 
-    /// Returns `None` if the log has no records from `offset` on.
-    fn request_for(&self, partition: &Partition, offset: i64) -> Option<TruncationRequest> {
+    /// Returns the request for a log in which a comparison found the first difference at `offset`.
+    fn request_after_comparison(
+        &self,
+        partition: &Partition,
+        offset: i64,
+        leaders_start: i64,
+    ) -> Option<TruncationRequest> {
+        let start = partition.log.log_start_offset();
+        if offset > start {
+            return self.request_for(partition, offset, offset);
+        }
+        // No batch is in both logs, so the leader's earlier records may differ too. Only uploaded ones would survive a
+        // handover. The records below a tiered log may be in uploads that the metadata has lost.
+        let (uploaded, first) =
+            if is_tiered(partition) { (partition.uploaded_end(), offset) } else { (0, start) };
+        self.request_for(partition, leaders_start.max(uploaded).min(offset), first)
+    }
+
+    /// Returns the request for logs that differ from `offset` on, or `None` if this replica has no records from `first` on.
+    fn request_for(&self, partition: &Partition, offset: i64, first: i64) -> Option<TruncationRequest> {
         let (log, image) = (&partition.log, self.context.metadata.image());
-        let (first, state) = (offset.max(log.log_start_offset()), state_of(&image, partition.key())?);
+        let state = state_of(&image, partition.key())?;
         let is_clean = match image.level() {
             UNCLEAN_EPOCH_LEVEL.. => !was_given_up(state, log),
             // Unclean elections are only counted, for the whole cluster.
@@ -216,7 +247,7 @@ impl Truncations {
             chronik_tasks::spawn_blocking(move || {
                 let partition = &truncation.partition;
                 let is_preserved = offset.is_none_or(|offset| this.preserve(&truncation, verdict, offset));
-                let is_done = truncates && is_preserved && this.truncate(&truncation, producers);
+                let is_done = truncates && is_preserved && this.truncate(&truncation, offset, producers);
                 this.roles.finish_truncation(partition);
                 match is_done {
                     true => this.subscriptions.enqueue(partition.key()),
@@ -293,8 +324,13 @@ impl Truncations {
         !must_keep
     }
 
-    /// Returns whether it succeeded. Blocks on disk I/O.
-    fn truncate(&self, truncation: &Truncation, producers: Option<LeaderProducers>) -> bool {
+    /// Returns whether it succeeded. `checked` is the offset of the request, if there was one. Blocks on disk I/O.
+    fn truncate(
+        &self,
+        truncation: &Truncation,
+        checked: Option<i64>,
+        producers: Option<LeaderProducers>,
+    ) -> bool {
         let Truncation { partition, leader, response, action } = truncation;
         let (key, log, leader) = (partition.key(), &partition.log, *leader);
         let (start, end, committed) =
@@ -314,8 +350,10 @@ impl Truncations {
                     if let Some(producers) = producers {
                         producers.import(partition, leader);
                     }
+                    // A suspect's uploads may be lost with its records.
+                    let has_uploads = is_tiered(partition) && self.lost.is_suspect(key);
                     self.lost.on_emptied(key);
-                    start
+                    checked.filter(|_| has_uploads).map_or(start, |offset| offset.min(start))
                 })
             }
             FollowerAction::TruncateTo(offset) => {

@@ -78,7 +78,7 @@ impl Partition {
     }
 
     /// Returns the remote log, if it has records that a replica need not keep.
-    pub(super) fn tier(&self) -> Option<RemoteLog> {
+    pub(crate) fn tier(&self) -> Option<RemoteLog> {
         self.remote().filter(|remote| remote.kind == RemoteLogKind::Tier && remote.start < remote.end)
     }
 

@@ -65,7 +65,7 @@ impl RemoteResult {
     }
 }
 
-pub(super) fn log_error(error: RemoteError) -> LogError {
+pub(crate) fn log_error(error: RemoteError) -> LogError {
     LogError::Remote(error.to_string())
 }
 

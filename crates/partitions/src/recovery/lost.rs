@@ -295,7 +295,7 @@ pub fn check_log_exists(host: &Host, directory: &Path) -> Result<(), String> {
 fn committed(log: &PartitionLog, entry: Option<WatermarkEntry>) -> i64 {
     let stored =
         entry.and_then(|entry| Some(entry.high_watermark.min(log.end_offset_for_epoch(entry.epoch)?.1)));
-    log.high_watermark().max(stored.unwrap_or(0)).min(log.log_end_offset())
+    log.high_watermark().max(stored.unwrap_or(0)).max(log.log_start_offset()).min(log.log_end_offset())
 }
 
 fn unclean_elections_of(entries: &WatermarkEntries) -> BTreeMap<PartitionKey, u64> {
