@@ -93,7 +93,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Like [`Scanner::next_header`], for a scan that acts on the offsets, which no CRC covers. The batch must fit
-    /// between its neighbours, and end before offset `end`.
+    /// between the adjacent ones, and end before offset `end`.
     pub(crate) fn next_in_order(&mut self, end: i64) -> Result<Option<(u64, BatchHeader)>, ScanFault> {
         let Some((position, header)) = self.next_header()? else { return Ok(None) };
         let (expected, first, last) = (self.expected, header.base_offset, header.last_offset());

@@ -274,8 +274,11 @@ def test_a_replica_without_a_batch_in_common_with_restored_ones_loses_nothing_si
         eventually("node 3 takes over", lambda: "cannot read offsets 30 to 89 of events-0" in cluster.problems())
 
 
-def test_records_that_differ_from_the_uploads_of_restored_nodes_are_quarantined(start):
+@pytest.mark.parametrize("has_later_metadata", [False, True])
+def test_records_that_differ_from_the_uploads_of_restored_nodes_are_quarantined(start, has_later_metadata):
     cluster = snapshot_two_of_three(start)
+    if has_later_metadata:
+        cluster.create("later")
     commit_on_node_3(cluster, b"only on node 3")
     restore_two_of_three(cluster)
     upload(cluster, [b"new", b"newer"], [1, 2])

@@ -1,5 +1,6 @@
 //! Finds where a log diverges from its leader's by comparing batches. That is for logs from before a discarded metadata
-//! history, a promotion or a recovery of the quorum, whose leader epochs may have been reused for other records.
+//! history, a promotion or a recovery of the quorum, whose leader epochs may have been reused for other records, and for
+//! records of which the leader has only the uploads, and thus no epochs.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -60,6 +61,30 @@ pub(crate) async fn first_difference(
         offset = unknown.start.midpoint(unknown.end);
     }
     Ok(unknown.end.max(start))
+}
+
+/// Returns the first of `offsets` at which the remote log is known to have another batch than this log.
+///
+/// # Errors
+/// The remote log is unreadable.
+pub(crate) async fn first_other_upload(
+    remote: &RemoteReads,
+    partition: &Partition,
+    tier: RemoteLog,
+    offsets: Range<i64>,
+) -> Result<Option<i64>, LogError> {
+    let (mut unknown, mut offset) = (offsets.clone(), offsets.end - 1);
+    while !unknown.is_empty() {
+        // The remote log has a gap where records expired before their upload.
+        let uploaded = uploaded_batch(remote, partition, tier, offset).await?;
+        let uploaded = uploaded.filter(|batch| batch.base_offset <= offset);
+        match uploaded.zip(own_batch(partition, offset).await) {
+            Some((uploaded, own)) if uploaded != own => unknown.end = offset,
+            _ => unknown.start = offset + 1,
+        }
+        offset = unknown.start.midpoint(unknown.end);
+    }
+    Ok(Some(unknown.end).filter(|offset| offsets.contains(offset)))
 }
 
 /// Returns the header of the leader's batch with the first of `offsets`, unless it has none that it can read.

@@ -4,18 +4,19 @@
 //! have committed records at the same offsets, either log would lose some, and the follower stays out of sync until an
 //! operator decides. Where it cannot be known whether the records were committed, the follower saves a copy.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_base::{CallError, LogLimiter, NodeId, Transport};
 use chronik_context::node_calls::CHECK_TRUNCATIONS;
 use chronik_log::{LogError, PartitionKey, PartitionLog, QuarantineReason};
-use chronik_meta::UNCLEAN_EPOCH_LEVEL;
+use chronik_meta::{RemoteLog, UNCLEAN_EPOCH_LEVEL};
 use chronik_replica::{
     CommitEvidence, FollowerAction, SubscriptionResponse, TruncationRequest, TruncationVerdict,
 };
 
-use super::comparison::first_difference;
+use super::comparison::{first_difference, first_other_upload};
 use super::producer_transfer::{LeaderProducers, fetch_producers};
 use crate::context::{ReplicaContext, state_of};
 use crate::dir_threads::DirThreads;
@@ -98,6 +99,74 @@ impl Truncations {
 
     /// Starts the truncations that one response of `leader` requires.
     pub(crate) fn truncate_logs(self: &Arc<Self>, leader: NodeId, truncations: Vec<Truncation>) {
+        let mut others = Vec::new();
+        for truncation in truncations {
+            match self.unverified_uploads(&truncation) {
+                Some((tier, offsets)) => {
+                    drop(tokio::spawn(self.clone().check_uploads(truncation, tier, offsets)))
+                }
+                None => others.push(truncation),
+            }
+        }
+        self.check_with_leader(leader, others);
+    }
+
+    /// Returns the committed offsets that a truncation gives up for their uploads, unless leader epochs show that those
+    /// have the same records. A leader that went back in time may have uploaded others.
+    fn unverified_uploads(&self, truncation: &Truncation) -> Option<(RemoteLog, Range<i64>)> {
+        let (partition, log) = (&truncation.partition, &truncation.partition.log);
+        let leaders_start = match truncation.response {
+            SubscriptionResponse::Reset { log_start } => log_start,
+            SubscriptionResponse::Diverged { log_start, .. }
+                if truncation.divergence_point() == Some(log_start) =>
+            {
+                log_start
+            }
+            _ => return None,
+        };
+        let tier =
+            partition.tier().filter(|_| log.offline().is_none() && !self.lost.is_suspect(log.key()))?;
+        let offsets =
+            tier.start.max(log.log_start_offset())..tier.end.min(leaders_start).min(self.lost.committed(log));
+        (!offsets.is_empty() && log.epoch_at(offsets.end - 1) != Some(tier.end_epoch))
+            .then_some((tier, offsets))
+    }
+
+    /// Compares `offsets` with their uploads. If those are unreadable, the replica catches up only after it has saved a copy.
+    async fn check_uploads(self: Arc<Self>, truncation: Truncation, tier: RemoteLog, offsets: Range<i64>) {
+        let (partition, first) = (truncation.partition.clone(), offsets.start);
+        let permit = self.threads.of(&partition.log).acquire_owned().await;
+        let may_truncate = match first_other_upload(&self.remote, &partition, tier, offsets).await {
+            Ok(Some(offset)) => {
+                return self.start_truncation(truncation, TruncationVerdict::Truncate, Some(offset));
+            }
+            Ok(None) => true,
+            Err(error) => {
+                let this = self.clone();
+                let save = move || this.save_unverified(&partition, first, &error);
+                chronik_tasks::spawn_blocking(save).await.unwrap_or(false)
+            }
+        };
+        drop(permit);
+        match may_truncate {
+            true => self.check_with_leader(truncation.leader, vec![truncation]),
+            false => self.start_truncation(truncation, TruncationVerdict::Retry, None),
+        }
+    }
+
+    /// Quarantines the records from `offset` on. Returns whether the log may give them up. Blocks on disk I/O.
+    fn save_unverified(&self, partition: &Partition, offset: i64, error: &LogError) -> bool {
+        let image = self.context.metadata.image();
+        let Some(topic) = image.topic_by_id(&partition.key().topic_id) else { return true };
+        if let Some(suppressed) = self.log_line.allow(self.context.node.now_ms()) {
+            tracing::warn!(topic = %partition.topic, partition = partition.index, offset, %error, suppressed, "cannot compare records with their uploads; quarantining them before the log is truncated");
+        }
+        let saved = self.quarantine.save_from(&partition.log, offset, topic, QuarantineReason::Truncated);
+        !saved.as_ref().is_err_and(LogError::is_transient)
+    }
+
+    /// Starts truncations once `leader` has checked those that may cost committed records.
+    fn check_with_leader(self: &Arc<Self>, leader: NodeId, truncations: Vec<Truncation>) {
         let mut checked = Vec::new();
         for truncation in truncations {
             let (partition, offset) = (&truncation.partition, truncation.divergence_point());
