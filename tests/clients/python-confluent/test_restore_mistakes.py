@@ -233,11 +233,14 @@ def snapshot_two_of_three(start):
 
 def upload(cluster, values, nodes):
     """Produces and uploads `values`, and waits until `nodes` have deleted them."""
-    end = cluster.produce("events", values)[-1].offset() + 1
+    cluster.produce("events", values)
     cluster.run("storage", "sync")
-    for id in nodes:
-        data = cluster.nodes[id].data
-        eventually("only remote records", lambda data=data: all(int(path.stem) >= end for path in data.glob("partitions/*/*.log")))
+
+    def size(id):
+        dirs = cluster.run("cluster", "log-dirs", f"--node={id}", "--topic=events")
+        return dirs[0]["replicas"][0]["size_bytes"]
+
+    eventually("only remote records", lambda: not any(map(size, nodes)))
 
 
 def commit_on_node_3(cluster, value):

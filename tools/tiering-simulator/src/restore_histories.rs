@@ -83,7 +83,7 @@ impl Restore {
         // A partial restore may have only the start of such an upload, whose state the model cannot predict.
         let point = self.point();
         let was_empty =
-            |remote: RemoteLog| remote.kind == RemoteLogKind::Snapshot && remote.start > remote.end;
+            |remote: RemoteLog| remote.kind == RemoteLogKind::Snapshot && remote.start >= remote.end;
         if point.remote.is_some_and(was_empty) && inherited.lacks_offsets && inherited.log.end < point.cut.end
         {
             return None;
