@@ -69,6 +69,11 @@ impl PartitionPrefix {
         key.rsplit('-').nth(2)?.parse().ok()
     }
 
+    /// Returns the leader epoch in the key of a segment or page.
+    pub(crate) fn epoch_of(key: &str) -> Option<i32> {
+        key.rsplit('-').nth(3)?.parse().ok()
+    }
+
     /// Returns the manifest number in a key, or `None` if the object is not one of this partition's.
     pub(crate) fn number_of(&self, key: &str) -> Option<u64> {
         let name = key.strip_prefix(&self.directory())?.strip_prefix('/')?;

@@ -116,7 +116,7 @@ async fn ten_million_segments_are_extended_swept_trimmed_and_read_through_few_ob
         writer.execute(&led, (step, led.remote().unwrap()), (&policy, &local), SEGMENTS).await.unwrap();
     }
     let remote = led.remote().unwrap();
-    crate::sweep(&*store, &prefix, None, remote.manifest).await.unwrap();
+    crate::sweep(&*store, &prefix, None, &remote).await.unwrap();
     assert_eq!((remote.start, remote.end), (200, SEGMENTS + 1));
     let keys = store.list(prefix.directory(), None, usize::MAX).await.unwrap();
     assert!(!keys.contains(&orphan));

@@ -2,14 +2,18 @@
 //!
 //! A manifest lists only what its predecessor listed, and new objects, which are numbered above that predecessor. So an
 //! object numbered up to a committed manifest that it does not list is never listed again.
+//!
+//! Once a sweep has deleted a manifest, a deposed leader's delayed request can create another with its number. An equally
+//! delayed sweep must not trust that one: it differs in size, or is from an earlier leader epoch.
 
 use std::collections::BTreeSet;
 
 use chronik_base::{Capacity, TopicId, Uuid};
+use chronik_meta::RemoteLog;
 use chronik_store::ObjectStore;
 
 use crate::error::RemoteError;
-use crate::format::Manifest;
+use crate::format::{Manifest, total_bytes};
 use crate::manifests;
 use crate::names::PartitionPrefix;
 
@@ -28,7 +32,7 @@ pub(crate) async fn delete_all(store: &dyn ObjectStore, keys: Vec<String>) -> Re
     Ok(keys.len() as u64)
 }
 
-/// Deletes a partition's objects that neither the committed manifest `oldest` nor any later one lists, and returns
+/// Deletes a partition's objects that neither the manifest of `committed` nor any later one lists, and returns
 /// their number. With `swept`, the manifest of an earlier call that succeeded, older objects are not listed again.
 ///
 /// # Errors
@@ -37,9 +41,13 @@ pub async fn sweep(
     store: &dyn ObjectStore,
     prefix: &PartitionPrefix,
     swept: Option<u64>,
-    oldest: u64,
+    committed: &RemoteLog,
 ) -> Result<u64, RemoteError> {
+    let oldest = committed.manifest;
     let (manifest, mut after, mut deleted) = (manifests::load(store, prefix, oldest).await?, None, 0);
+    if total_bytes(&manifest.extents) != committed.bytes {
+        return Ok(0);
+    }
     if let Some(swept) = swept {
         match delete_removed(store, prefix, swept, &manifest).await {
             Ok((previous, count)) => (after, deleted) = (Some(prefix.numbered(previous)), count),
@@ -90,13 +98,14 @@ async fn delete_removed(
     Ok((previous, deleted))
 }
 
-/// Returns the keys that `manifest` does not list. Only the pages that cover their offsets are read.
+/// Returns the keys that `manifest` does not list, except those of later leader epochs. Only the pages that cover their offsets are read.
 async fn unlisted(
     store: &dyn ObjectStore,
     prefix: &PartitionPrefix,
     manifest: &Manifest,
-    keys: Vec<String>,
+    mut keys: Vec<String>,
 ) -> Result<BTreeSet<String>, RemoteError> {
+    keys.retain(|key| PartitionPrefix::epoch_of(key) <= Some(manifest.leader_epoch.max(0)));
     let mut left = BTreeSet::from_iter(keys.into_iter().map(|key| (PartitionPrefix::base_of(&key), key)));
     let mut unvisited = manifest.extents.clone();
     while let Some(extent) = unvisited.pop() {

@@ -119,10 +119,10 @@ async fn collect(
     swept: &Mutex<Option<u64>>,
     remote: Option<RemoteLog>,
 ) -> Result<(), RemoteError> {
-    let Some(RemoteLog { manifest: manifest @ 1.., .. }) = remote else { return Ok(()) };
+    let Some(remote @ RemoteLog { manifest: manifest @ 1.., .. }) = remote else { return Ok(()) };
     let since = swept.lock().take();
     if since != Some(manifest) {
-        sweep(store, &prefix, since, manifest).await?;
+        sweep(store, &prefix, since, &remote).await?;
     }
     *swept.lock() = Some(manifest);
     Ok(())

@@ -106,6 +106,28 @@ async fn uploads_that_the_metadata_has_lost_fill_the_gap_below_the_local_log() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_late_sweep_does_not_trust_a_manifest_that_a_deposed_leader_has_created_again() {
+    // The deposed leader's has other records, or as many bytes and an earlier epoch.
+    for (seed, elections) in [(1, 0), (0, 1)] {
+        let (deposed, _) = uploaded(1).await;
+        let simulation = Simulation::new(seed);
+        (0..elections).for_each(|_| drop(simulation.elect()));
+        let (mut leader, mut first) = (simulation.elect(), None);
+        for _ in 0..3 {
+            simulation.produce(1);
+            leader.settle().await;
+            first.get_or_insert(simulation.committed());
+        }
+        let first = first.unwrap();
+        assert_eq!(first.bytes == deposed.committed().bytes, seed == 0);
+        let manifest = deposed.model.lock().objects[&manifest_key(1)].clone();
+        assert_eq!(simulation.model.lock().objects.insert(manifest_key(1), manifest), None);
+        assert_eq!(sweep(&simulation, &prefix(), None, &first).await, Ok(0));
+        simulation.check_remote_log().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn any_flipped_byte_in_a_segment_is_an_error() {
     let (simulation, _) = uploaded(1).await;
     let (remote, objects) = (simulation.committed(), simulation.model.lock().objects.clone());

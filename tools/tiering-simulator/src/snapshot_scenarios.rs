@@ -42,7 +42,9 @@ async fn a_rewrite_up_to_the_last_stable_offset_of_a_cut_leaves_it_restorable() 
     cluster.state.lock().leader.remote = Some(before);
     let local = cluster.state.lock().leader.observe(Some(&before), 0);
     writer.execute(&cluster.leader(), (Step::Rewrite, before), (&COMPACT, &local), 0).await.unwrap();
-    sweep(&cluster.simulation, &prefix(), None, source.manifest + 1).await.unwrap();
+    let rewritten = cluster.state.lock().leader.remote.unwrap();
+    assert_eq!(rewritten.manifest, source.manifest + 1);
+    sweep(&cluster.simulation, &prefix(), None, &rewritten).await.unwrap();
     let restore = async |end, open, extends| {
         let (prefix, cut) = (prefix(), PartitionCut { start: 0, end, open, ..PartitionCut::default() });
         let found = InheritedLog::find(

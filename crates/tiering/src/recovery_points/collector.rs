@@ -169,9 +169,7 @@ impl Collector {
         let mut sweeps = Vec::new();
         for (id, state, since) in due_sweeps(swept, &horizon.image, &image) {
             let (objects, prefix) = (objects.clone(), PartitionPrefix::new(cluster, id.0, id.1));
-            sweeps.push(
-                async move { Ok((id, state, sweep(&*objects, &prefix, since, state.0.manifest).await)) },
-            );
+            sweeps.push(async move { Ok((id, state, sweep(&*objects, &prefix, since, &state.0).await)) });
         }
         let mut failure = None;
         for (id, state, outcome) in concurrently(sweeps).await? {
