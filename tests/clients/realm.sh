@@ -57,7 +57,10 @@ configure 0
 
 # The KDC cannot choose a port itself. These are below the ephemeral ones, and above those of the other tests.
 for _ in $(seq 20); do
-  configure $((32000 + RANDOM % 700))
+  port=$((32000 + RANDOM % 700))
+  # A KDC sets SO_REUSEPORT, so it would share a port with that of another test.
+  if (: <>"/dev/tcp/127.0.0.1/$port") 2>/dev/null; then continue; fi
+  configure "$port"
   : >kdc.log
   krb5kdc -n -r CHRONIK.TEST -r PARTNER.TEST >>setup.log 2>&1 </dev/null &
   kdc=$!
