@@ -1,6 +1,9 @@
 //! The sparse segment index: maps offsets and timestamps to positions, with an entry every `index.interval.bytes`.
 //!
 //! Each entry has its own checksum, so corruption is detected on use and the index is rebuilt.
+//!
+//! The batches on both sides of a gap in the offsets have entries too. No CRC covers a base offset, so only these show
+//! whether a batch has moved into the gap.
 
 use std::io::{self, IoSlice};
 use std::ops::Range;
@@ -9,7 +12,6 @@ use chronik_base::Capacity;
 use chronik_records::{BatchHeader, HEADER_SIZE};
 
 use crate::disk::DiskFile;
-use crate::segment::{ScanFault, Scanner};
 
 /// Size of an entry.
 pub(crate) const ENTRY_SIZE: u64 = 16;
@@ -68,6 +70,7 @@ pub(crate) enum IndexFault {
 }
 
 /// A view of an index file.
+#[derive(Clone, Copy)]
 pub(crate) struct SegmentIndex<'a> {
     file: &'a dyn DiskFile,
     base: i64,
@@ -89,7 +92,8 @@ impl<'a> SegmentIndex<'a> {
         IndexEntry::decode(self.base, &bytes).ok_or(IndexFault::Bad)
     }
 
-    /// Returns the last entry whose `key` is at most `target`. Keys ascend from `origin`.
+    /// Returns the last entry whose `key` is at most `target`, and the number of entries up to it. Keys ascend from
+    /// `origin`.
     ///
     /// Each step reads a block. The first is the last of the file, and the next is where the target would be if the keys
     /// grew evenly, so two reads usually suffice. Every other step bisects, which bounds the reads for any keys.
@@ -98,7 +102,7 @@ impl<'a> SegmentIndex<'a> {
         key: fn(&IndexEntry) -> i64,
         origin: i64,
         target: i64,
-    ) -> Result<Option<IndexEntry>, IndexFault> {
+    ) -> Result<(Option<IndexEntry>, u64), IndexFault> {
         let (mut low, mut high, mut found) = (0, self.count, None);
         let (mut low_key, mut high_key) = (origin, i64::MAX);
         let (mut guess, mut interpolates) = (high, true);
@@ -127,22 +131,26 @@ impl<'a> SegmentIndex<'a> {
             };
             (guess, interpolates) = (low + ((high - low) as f64 * fraction) as u64, !interpolates);
         }
-        Ok(found)
+        Ok((found, low))
     }
 
     /// Returns the last entry at or before `offset`.
     pub(crate) fn by_offset(&self, offset: i64) -> Result<Option<IndexEntry>, IndexFault> {
-        self.search(|e| e.offset, self.base, offset)
+        Ok(self.search(|e| e.offset, self.base, offset)?.0)
     }
 
     /// Returns the last entry at or before `position`.
     pub(crate) fn by_position(&self, position: u64) -> Result<Option<IndexEntry>, IndexFault> {
+        Ok(self.search_position(position)?.0)
+    }
+
+    fn search_position(&self, position: u64) -> Result<(Option<IndexEntry>, u64), IndexFault> {
         self.search(|e| e.position.cast_signed(), 0, i64::try_from(position).unwrap_or(i64::MAX))
     }
 
     /// Returns the entry from which to search for the first batch with a timestamp of at least `timestamp`.
     pub(crate) fn by_timestamp(&self, timestamp: i64) -> Result<Option<IndexEntry>, IndexFault> {
-        self.search(|e| e.max_timestamp_before, -1, timestamp.min(TIME_MAX).saturating_sub(1))
+        Ok(self.search(|e| e.max_timestamp_before, -1, timestamp.min(TIME_MAX).saturating_sub(1))?.0)
     }
 
     /// Returns the position within `bytes` of `log` from which to scan for what a lookup has `found`. It is their start,
@@ -175,6 +183,50 @@ impl<'a> SegmentIndex<'a> {
             n => self.entry(n - 1).map(Some),
         }
     }
+
+    /// Verifies the entries of these batches, which are given by position and base offset.
+    pub(crate) fn confirm_batches(self, batches: &[(u64, i64)]) -> Result<(), IndexFault> {
+        let mut indexed = IndexedOffsets::new(self);
+        for &(position, offset) in batches {
+            if indexed.at(position)?.is_some_and(|indexed| indexed != offset) {
+                return Err(IndexFault::Bad);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The base offsets that an index has for the batches of a scan. It reads a block of entries at a time.
+pub(crate) struct IndexedOffsets<'a> {
+    index: SegmentIndex<'a>,
+    /// All entries at these positions.
+    block: Vec<IndexEntry>,
+    positions: Range<u64>,
+}
+
+impl<'a> IndexedOffsets<'a> {
+    pub(crate) fn new(index: SegmentIndex<'a>) -> Self {
+        Self { index, block: Vec::new(), positions: 0..0 }
+    }
+
+    /// Returns the base offset of the batch at `position`, if it has an entry.
+    pub(crate) fn at(&mut self, position: u64) -> Result<Option<i64>, IndexFault> {
+        if !self.positions.contains(&position) {
+            let SegmentIndex { file, base, count } = self.index;
+            let first = self.index.search_position(position)?.1.saturating_sub(1);
+            let entries = BLOCK_ENTRIES.get().min(count - first);
+            let mut bytes = vec![0; (entries * ENTRY_SIZE) as usize];
+            if entries > 0 {
+                file.read_at(&mut bytes, first * ENTRY_SIZE).map_err(IndexFault::Io)?;
+            }
+            let block = bytes.as_chunks().0.iter().map(|bytes| IndexEntry::decode(base, bytes));
+            self.block = block.collect::<Option<_>>().ok_or(IndexFault::Bad)?;
+            let last = self.block.last().filter(|_| first + entries < count);
+            self.positions = position..last.map_or(u64::MAX, |last| last.position + 1);
+        }
+        let found = self.block.binary_search_by_key(&position, |entry| entry.position);
+        Ok(found.ok().and_then(|at| self.block.get(at)).map(|entry| entry.offset))
+    }
 }
 
 /// Verifies that the entry's batch is at the stated position. The index is not fsynced, so a power loss may restore
@@ -199,6 +251,14 @@ pub(crate) struct IndexCursor {
     pub(crate) max_timestamp: i64,
 }
 
+/// The entries that an [`IndexCursor`] has added.
+#[derive(Default)]
+pub(crate) struct NewEntries {
+    pub(crate) bytes: Vec<u8>,
+    /// The last batch, if it has no entry.
+    unindexed: Option<IndexEntry>,
+}
+
 impl Default for IndexCursor {
     fn default() -> Self {
         Self { count: 0, last_position: 0, max_timestamp: -1 }
@@ -207,70 +267,57 @@ impl Default for IndexCursor {
 
 impl IndexCursor {
     /// Accounts for a batch, and appends an entry to `out` if one is due.
-    pub(crate) fn batch(
-        &mut self,
-        base: i64,
-        offset: i64,
-        position: u64,
-        max_timestamp: i64,
-        interval: u64,
-        out: &mut Vec<u8>,
-    ) {
-        if position >= self.last_position + interval.max(1) {
-            self.put(base, offset, position, out);
+    pub(crate) fn batch(&mut self, base: i64, batch: IndexedBatch, interval: u64, out: &mut NewEntries) {
+        let IndexedBatch { offset, position, max_timestamp, follows_gap } = batch;
+        if follows_gap {
+            self.before_gap(base, out);
+        }
+        let entry = IndexEntry { offset, position, max_timestamp_before: self.max_timestamp };
+        out.unindexed = Some(entry);
+        if follows_gap || position >= self.last_position + interval.max(1) {
+            self.put(base, entry, out);
         }
         self.max_timestamp = self.max_timestamp.max(max_timestamp);
     }
 
-    /// Appends the final entry of a sealed segment's index.
-    pub(crate) fn seal(&mut self, base: i64, next_offset: i64, size: u64, out: &mut Vec<u8>) {
-        self.put(base, next_offset, size, out);
+    /// Appends the final entry of a sealed segment's index. Its batches end at `next_offset`, and it ends at `end`.
+    pub(crate) fn seal(&mut self, base: i64, next_offset: i64, end: i64, size: u64, out: &mut NewEntries) {
+        if next_offset < end {
+            self.before_gap(base, out);
+        }
+        let max_timestamp_before = self.max_timestamp;
+        self.put(base, IndexEntry { offset: next_offset, position: size, max_timestamp_before }, out);
     }
 
-    fn put(&mut self, base: i64, offset: i64, position: u64, out: &mut Vec<u8>) {
-        let entry = IndexEntry { offset, position, max_timestamp_before: self.max_timestamp };
-        out.extend_from_slice(&entry.encode(base));
+    /// Gives the last batch an entry, because a gap may follow it.
+    pub(crate) fn before_gap(&mut self, base: i64, out: &mut NewEntries) {
+        if let Some(entry) = out.unindexed {
+            self.put(base, entry, out);
+        }
+    }
+
+    fn put(&mut self, base: i64, entry: IndexEntry, out: &mut NewEntries) {
+        out.bytes.extend_from_slice(&entry.encode(base));
         self.count += 1;
-        self.last_position = position;
+        (self.last_position, out.unindexed) = (entry.position, None);
     }
 }
 
-/// Rebuilds the index for these `bytes` of a segment whose batches are below offset `end`. Returns the index
-/// bytes and the cursor. `sealed` adds the final entry.
-pub(crate) fn rebuild(
-    log: &dyn DiskFile,
-    base: i64,
-    end: i64,
-    bytes: std::ops::Range<u64>,
-    interval: u64,
-    sealed: bool,
-) -> Result<(Vec<u8>, IndexCursor), ScanFault> {
-    let mut cursor = IndexCursor::default();
-    let mut out = Vec::new();
-    let mut next_offset = base;
-    let mut scanner = Scanner::new(log, bytes.start, bytes.end);
-    while let Some((position, header)) = scanner.next_header()? {
-        if header.base_offset < next_offset {
-            let what =
-                format!("offset {} is out of order after offset {}", header.base_offset, next_offset - 1);
-            return Err(ScanFault::Bad { position, what });
-        }
-        if header.last_offset() >= end {
-            let what = format!(
-                "batch ends at offset {}, but its segment must end before {end}",
-                header.last_offset()
-            );
-            return Err(ScanFault::Bad { position, what });
-        }
-        // The first batch after skipped bytes gets an entry, so that no lookup starts in those.
-        let interval = if position > 0 && position == bytes.start { 0 } else { interval };
-        cursor.batch(base, header.base_offset, position, header.max_timestamp, interval, &mut out);
-        next_offset = header.next_offset();
+/// What an index needs to know about a batch.
+#[derive(Clone, Copy)]
+pub(crate) struct IndexedBatch {
+    pub(crate) offset: i64,
+    pub(crate) position: u64,
+    pub(crate) max_timestamp: i64,
+    pub(crate) follows_gap: bool,
+}
+
+impl IndexedBatch {
+    /// Describes the batch at `position`. It follows a gap if it begins above offset `expected`.
+    pub(crate) fn new(header: &BatchHeader, position: u64, expected: i64) -> Self {
+        let (offset, max_timestamp) = (header.base_offset, header.max_timestamp);
+        Self { offset, position, max_timestamp, follows_gap: offset > expected }
     }
-    if sealed {
-        cursor.seal(base, next_offset, bytes.end, &mut out);
-    }
-    Ok((out, cursor))
 }
 
 /// Writes a whole index.

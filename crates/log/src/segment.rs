@@ -9,6 +9,7 @@ use chronik_records::{Batch, BatchHeader, CRC_COVERS_FROM, HEADER_SIZE};
 
 use crate::disk::DiskFile;
 use crate::error::LogError;
+use crate::index::{IndexedOffsets, SegmentIndex};
 
 /// Returns the file name of the segment with base offset `base`.
 pub(crate) fn log_name(base: i64) -> String {
@@ -65,6 +66,8 @@ pub(crate) struct Scanner<'a> {
     is_sparse: bool,
     /// The lowest offset at which [`Scanner::next_in_order`] accepts a batch.
     expected: i64,
+    /// The segment's index, and the offset at which the segment ends.
+    indexed: Option<(IndexedOffsets<'a>, i64)>,
 }
 
 impl<'a> Scanner<'a> {
@@ -79,6 +82,7 @@ impl<'a> Scanner<'a> {
             read_bytes: WINDOW.get(),
             is_sparse: false,
             expected: 0,
+            indexed: None,
         }
     }
 
@@ -90,6 +94,12 @@ impl<'a> Scanner<'a> {
     /// Makes [`Scanner::next_in_order`] reject a first batch that begins below `offset`.
     pub(crate) fn expecting(self, offset: i64) -> Self {
         Self { expected: offset, ..self }
+    }
+
+    /// Makes [`Scanner::next_in_order`] reject a batch that has moved into a gap, according to the index of its segment.
+    /// That ends at offset `end`.
+    pub(crate) fn checked_by(self, index: SegmentIndex<'a>, end: i64) -> Self {
+        Self { indexed: Some((IndexedOffsets::new(index), end)), ..self }
     }
 
     /// Like [`Scanner::next_header`], for a scan that acts on the offsets, which no CRC covers. The batch must fit
@@ -106,16 +116,35 @@ impl<'a> Scanner<'a> {
         }
         // A gap comes from compaction or from a raised base offset. Only the latter overlaps the next batch, which
         // leaves room for it in the gap.
-        if first > expected {
-            let (after, next) = (self.position, self.next_header());
-            self.position = after;
-            let overlaps = |next: i64| next <= last && next - expected > last - first;
-            if matches!(next, Ok(Some((_, next))) if overlaps(next.base_offset)) {
-                return bad(format!("batch at offset {first} overlaps the next batch"));
-            }
+        let overlaps = |next: i64| next <= last && next - expected > last - first;
+        if first > expected && self.peek_offset().is_some_and(overlaps) {
+            return bad(format!("batch at offset {first} overlaps the next batch"));
+        }
+        // An entry for which there is no room is stale.
+        if let Some((indexed, end)) = self.indexed_offset(position).filter(|(indexed, _)| *indexed != first)
+            && (expected..self.peek_offset().unwrap_or(end) - (last - first)).contains(&indexed)
+        {
+            return bad(format!("batch has base offset {first}, but was stored with {indexed}"));
         }
         self.expected = header.next_offset();
         Ok(Some((position, header)))
+    }
+
+    /// Returns the base offset of the next batch, if it has a valid header.
+    fn peek_offset(&mut self) -> Option<i64> {
+        let (position, next) = (self.position, self.next_header());
+        self.position = position;
+        next.ok().flatten().map(|(_, header)| header.base_offset)
+    }
+
+    /// Returns the index's offset for the batch at `position`, and the segment's end. A corrupt index proves nothing.
+    fn indexed_offset(&mut self, position: u64) -> Option<(i64, i64)> {
+        let (indexed, end) = self.indexed.as_mut()?;
+        let Ok(offset) = indexed.at(position) else {
+            self.indexed = None;
+            return None;
+        };
+        Some((offset?, *end))
     }
 
     /// Returns the next header and its position, or `None` at the end. The records are not read.

@@ -21,6 +21,7 @@ mod known_faults;
 
 mod mirrors;
 mod mixed_load;
+mod moved_offsets;
 mod newer;
 mod producer_limit;
 mod quarantine;

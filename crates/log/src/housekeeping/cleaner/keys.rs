@@ -11,7 +11,6 @@ use crate::disk::OpenMode;
 use crate::error::LogError;
 use crate::partition::faults::on_read_error_since;
 use crate::partition::{CleanableRange, PartitionLog, segments};
-use crate::segment::Scanner;
 
 /// Memory per key: 16 bytes of hash, 8 of offset, and the hash table's unused capacity.
 const BYTES_PER_KEY: usize = 56;
@@ -46,7 +45,8 @@ impl OffsetMap {
             let path = partition.segment_path(segment.base);
             let file = segments::segment_file(partition, segment.base, OpenMode::Read)
                 .map_err(LogError::io("open", &path))?;
-            let mut scanner = Scanner::new(&*file, 0, segment.size).expecting(segment.base);
+            let index = segments::FoundIndex::open(partition, segment);
+            let mut scanner = index.scanner(&*file, 0);
             let log_start = partition.log_start_offset();
             let aborted = segments::aborted_ranges(partition, segment.base, segment.end)?;
             while let Some((_, batch)) = scanner

@@ -20,7 +20,6 @@ use crate::error::LogError;
 use crate::listener::LogListener;
 use crate::partition::faults::on_read_error_since;
 use crate::partition::{CleanableRange, CleanerProgress, LogShared, PartitionLog, StoredSegment, segments};
-use crate::segment::Scanner;
 use crate::storage::NodeStorage;
 use keys::OffsetMap;
 use output::{CleanedSegment, group_segments};
@@ -222,7 +221,8 @@ impl Cleaner {
                 let file = segments::segment_file(partition, segment.base, OpenMode::Read)
                     .map_err(LogError::io("open", &path))?;
                 let aborted = segments::aborted_ranges(partition, segment.base, segment.end)?;
-                let mut scanner = Scanner::new(&*file, 0, segment.size).expecting(segment.base);
+                let index = segments::FoundIndex::open(partition, segment);
+                let mut scanner = index.scanner(&*file, 0);
                 while let Some((_, batch)) =
                     scanner.next_batch_from(round.log_start..segment.end).map_err(|f| {
                         on_read_error_since(partition, cleanable_range.version, f.into_error(&path))

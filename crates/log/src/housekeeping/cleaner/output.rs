@@ -10,7 +10,7 @@ use chronik_records::BatchHeader;
 use crate::counters::count;
 use crate::disk::{DiskFile, OpenMode};
 use crate::error::LogError;
-use crate::index::IndexCursor;
+use crate::index::{IndexCursor, IndexedBatch, NewEntries};
 use crate::partition::{LogShared, PartitionLog, StoredSegment, segments};
 use crate::swap::{cleaned_name, swap_name};
 
@@ -44,7 +44,7 @@ pub(super) struct CleanedSegment {
     buffer: Vec<u8>,
     written: u64,
     index: IndexCursor,
-    entries: Vec<u8>,
+    entries: NewEntries,
     next_offset: i64,
     /// Whether all batches so far are unchanged.
     is_unchanged: bool,
@@ -74,7 +74,7 @@ impl CleanedSegment {
             buffer: Vec::with_capacity(BUFFER.get()),
             written: 0,
             index: IndexCursor::default(),
-            entries: Vec::new(),
+            entries: NewEntries::default(),
             next_offset: base,
             is_unchanged: true,
         })
@@ -93,8 +93,8 @@ impl CleanedSegment {
     pub(super) fn batch(&mut self, bytes: &[u8], is_unchanged: bool) -> Result<(), LogError> {
         self.is_unchanged &= is_unchanged;
         let Ok(header) = BatchHeader::parse(bytes) else { return Ok(()) };
-        let (offset, position, time) = (header.base_offset, self.position(), header.max_timestamp);
-        self.index.batch(self.base, offset, position, time, self.interval, &mut self.entries);
+        let indexed = IndexedBatch::new(&header, self.position(), self.next_offset);
+        self.index.batch(self.base, indexed, self.interval, &mut self.entries);
         self.buffer.extend_from_slice(bytes);
         self.next_offset = header.next_offset();
         if self.buffer.len() >= BUFFER.get() { self.write() } else { Ok(()) }
@@ -141,10 +141,10 @@ impl CleanedSegment {
         count(&self.shared.counters.segment_bytes, self.written);
         let size = self.written;
         if size > 0 {
-            self.index.seal(self.base, self.next_offset, size, &mut self.entries);
+            self.index.seal(self.base, self.next_offset, last.end, size, &mut self.entries);
         }
         let swap = partition.dir().join(swap_name(first.base, last.base));
-        let index = Bytes::from(std::mem::take(&mut self.entries));
+        let index = Bytes::from(std::mem::take(&mut self.entries.bytes));
         let replaced =
             segments::replace_segments(partition, old, &self.path, &swap, size, self.index, &index)?;
         if !replaced {

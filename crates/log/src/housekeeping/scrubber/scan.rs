@@ -7,6 +7,7 @@ use chronik_base::Capacity;
 use chronik_records::{BatchHeader, CRC_COVERS_FROM, HEADER_SIZE};
 
 use crate::disk::DiskFile;
+use crate::partition::segments::FoundIndex;
 use crate::partition::{DamagedRange, PartitionLog, RANGES_MAX, StoredSegment, integrity};
 use crate::segment::{ScanFault, Scanner};
 
@@ -57,11 +58,11 @@ impl<'a> SegmentScan<'a> {
 
     /// Checks the next part of the file. Returns the number of bytes read.
     pub(super) fn step(&mut self, file: &dyn DiskFile) -> io::Result<u64> {
-        let mut read = 0;
+        let (index, mut read) = (FoundIndex::open(self.log, &self.segment), 0);
         if self.is_in_damage {
-            self.find_intact_batch(file, &mut read)?;
+            self.find_intact_batch(file, &index, &mut read)?;
         } else {
-            self.check_batches(file, &mut read)?;
+            self.check_batches(file, &index, &mut read)?;
         }
         Ok(read)
     }
@@ -87,8 +88,8 @@ impl<'a> SegmentScan<'a> {
         self.position = if self.found.len() < RANGES_MAX { self.position + 1 } else { self.segment.size };
     }
 
-    fn check_batches(&mut self, file: &dyn DiskFile, read: &mut u64) -> io::Result<()> {
-        let mut scanner = Scanner::new(file, self.position, self.segment.size).expecting(self.expected);
+    fn check_batches(&mut self, file: &dyn DiskFile, index: &FoundIndex, read: &mut u64) -> io::Result<()> {
+        let mut scanner = index.scanner(file, self.position).expecting(self.expected);
         while *read < STEP.get() && !self.is_done() {
             match self.check_batch(file, &mut scanner, read) {
                 Ok(header) => {
@@ -140,7 +141,12 @@ impl<'a> SegmentScan<'a> {
     }
 
     /// Searches byte by byte for the end of the corruption, because the corrupt batch's length cannot be trusted.
-    fn find_intact_batch(&mut self, file: &dyn DiskFile, read: &mut u64) -> io::Result<()> {
+    fn find_intact_batch(
+        &mut self,
+        file: &dyn DiskFile,
+        index: &FoundIndex,
+        read: &mut u64,
+    ) -> io::Result<()> {
         let (from, end) = (self.position, self.segment.size);
         let count = STEP.get().min(end - from);
         let mut window = vec![0; count as usize + HEADER_SIZE];
@@ -155,7 +161,7 @@ impl<'a> SegmentScan<'a> {
             if !BatchHeader::parse(bytes).is_ok_and(is_plausible) {
                 continue;
             }
-            let mut scanner = Scanner::new(file, position, end).expecting(self.expected);
+            let mut scanner = index.scanner(file, position).expecting(self.expected);
             // A record's value may be a whole batch, but no header follows that one.
             let checked = self.check_batch(file, &mut scanner, read);
             match checked.and_then(|header| scanner.next_header().map(|_| header)) {

@@ -9,13 +9,13 @@ use crate::decision::{LogCoverage, RecoveryAction, RecoveryFinding, decide};
 use crate::disk::{DiskFile, OpenMode};
 use crate::error::LogError;
 use crate::index;
-use crate::index::IndexCursor;
+use crate::index::{IndexCursor, IndexedBatch, NewEntries};
 use crate::partition::log::PartitionLog;
 use crate::partition::segments::{
-    check_manifest, index_file, leave_segment, remove_aborted_files, remove_reset_segments, remove_segment,
-    segment_file, truncate_segment,
+    FoundIndex, check_manifest, index_file, leave_segment, remove_aborted_files, remove_reset_segments,
+    remove_segment, segment_file, truncate_segment,
 };
-use crate::partition::state::{ActiveSegment, LeaderEpochCache, StoredEnd};
+use crate::partition::state::{ActiveSegment, LeaderEpochCache, StoredEnd, StoredSegment};
 use crate::producers::PartitionProducers;
 use crate::quarantine::{QuarantineEntry, QuarantineReason};
 use crate::segment::{ScanFault, Scanner, Sealed, index_name, parse_log_name};
@@ -97,8 +97,13 @@ pub(crate) fn rebuild(log: &Arc<PartitionLog>, journalled: bool) -> Result<Optio
         let length = file.len().map_err(LogError::io("stat", &path))?;
         let is_end_known = journalled && base == before.segment;
         let length = if is_end_known { before.position } else { length };
-        let mut entries = Vec::new();
-        let mut scanner = Scanner::new(&*file, 0, length).expecting(stored.end);
+        let mut entries = NewEntries::default();
+        // The last segment's index may be stale.
+        let segment = StoredSegment { base, size: length, end: next_base, sealed: true };
+        let index = (base != last).then(|| FoundIndex::open(log, &segment));
+        let scanner =
+            index.as_ref().map_or(Scanner::new(&*file, 0, length), |index| index.scanner(&*file, 0));
+        let mut scanner = scanner.expecting(stored.end);
         let fault = loop {
             match next_checked(&mut scanner, log_start) {
                 Ok(None) => break None,
@@ -116,8 +121,8 @@ pub(crate) fn rebuild(log: &Arc<PartitionLog>, journalled: bool) -> Result<Optio
                         Some(batch) => producers.note_batch(&batch, now_ms),
                         None => producers.note(&header, now_ms),
                     }
-                    let (offset, time) = (header.base_offset, header.max_timestamp);
-                    stored.index.batch(base, offset, position, time, interval, &mut entries);
+                    let indexed = IndexedBatch::new(&header, position, stored.end);
+                    stored.index.batch(base, indexed, interval, &mut entries);
                     stored.position = position + header.total_size() as u64;
                     stored.end = header.next_offset();
                 }
@@ -145,9 +150,10 @@ pub(crate) fn rebuild(log: &Arc<PartitionLog>, journalled: bool) -> Result<Optio
             None => {}
         }
         if base != last {
-            stored.index.seal(base, stored.end, stored.position, &mut entries);
+            stored.index.seal(base, stored.end, next_base, stored.position, &mut entries);
         }
-        write_rebuilt(log, base, &entries).map_err(LogError::io("write", dir.join(index_name(base))))?;
+        write_rebuilt(log, base, &entries.bytes)
+            .map_err(LogError::io("write", dir.join(index_name(base))))?;
     }
     if stored.position == 0 && stored.segment < stored.end {
         // The segment does not continue the log: it is left over from a truncation.

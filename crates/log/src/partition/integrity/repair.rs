@@ -15,9 +15,11 @@ use crate::files::FileKind;
 use crate::index;
 use crate::index::SegmentIndex;
 use crate::partition::log::PartitionLog;
-use crate::partition::segments::{ReadLocation, ReadMode, file_key, locate, segment_file, try_index};
+use crate::partition::segments::{
+    FoundIndex, ReadLocation, ReadMode, file_key, locate, remove_contradicted_index, segment_file, try_index,
+};
 use crate::partition::state::{DamagedRange, StoredSegment};
-use crate::segment::{ScanFault, Scanner};
+use crate::segment::ScanFault;
 
 /// Bytes that are read at a time, unless one batch is larger.
 const PIECE: Capacity = Capacity::new(4 << 20, 150);
@@ -106,7 +108,8 @@ fn find_piece(
     let entry = entry.filter(|e| e.position < segment.size && index::confirm(&*file, e).is_ok());
     let start = entry.map_or(begin, |entry| entry.position.max(begin));
     let expected = entry.map_or(segment.base, |entry| entry.offset);
-    let mut scanner = Scanner::new(&*file, start, segment.size).expecting(expected);
+    let index = FoundIndex::open(log, segment);
+    let mut scanner = index.scanner(&*file, start).expecting(expected);
     let mut piece = start..start;
     loop {
         let (position, header) = match scanner.next_in_order(segment.end) {
@@ -154,6 +157,11 @@ pub(crate) fn apply_patch(log: &PartitionLog, patch: &mut Patch, bytes: &[u8]) -
                 log.note_read_failure(&error.to_string());
             }
         })?;
+        let written = Batches::new(bytes).flatten().scan(patch.position, |next, batch| {
+            let position = std::mem::replace(next, *next + batch.bytes().len() as u64);
+            Some((position, batch.header().base_offset))
+        });
+        remove_contradicted_index(log, range.segment, &Vec::from_iter(written))?;
         if patch.pieces.is_empty() {
             let _io = log.lock_io();
             let mut state = log.lock();

@@ -1,6 +1,8 @@
 //! Verifies on first read, once per process, that a stored segment's batches are contiguous up to its end. A CRC covers
 //! neither a batch's offset nor missing batches.
 
+use std::ops::Range;
+
 use chronik_records::{BatchHeader, HEADER_SIZE};
 
 use crate::disk::DiskFile;
@@ -48,23 +50,53 @@ pub(crate) fn header_check(log: &PartitionLog, end: i64) -> impl FnMut(&BatchHea
     }
 }
 
+/// Collects the batches of a scan that have a gap on either side, and so may have moved.
+#[derive(Default)]
+pub(crate) struct BesideGaps {
+    /// Their positions and base offsets.
+    pub(crate) batches: Vec<(u64, i64)>,
+    /// The last batch, unless it is among them.
+    previous: Option<(u64, i64)>,
+    expected: Option<i64>,
+}
+
+impl BesideGaps {
+    /// Begins with a gap unless the first batch has this base offset.
+    pub(crate) fn after(offset: i64) -> Self {
+        Self { expected: Some(offset), ..Self::default() }
+    }
+
+    pub(crate) fn note(&mut self, position: u64, header: &BatchHeader) {
+        let (batch, follows_gap) = ((position, header.base_offset), self.end_at(header.base_offset));
+        self.batches.extend(follows_gap.then_some(batch));
+        (self.previous, self.expected) = ((!follows_gap).then_some(batch), Some(header.next_offset()));
+    }
+
+    /// Notes the offset that follows the last batch, and returns whether there is a gap in between.
+    pub(crate) fn end_at(&mut self, offset: i64) -> bool {
+        let is_gap = self.expected.is_some_and(|expected| offset > expected);
+        self.batches.extend(self.previous.take_if(|_| is_gap));
+        is_gap
+    }
+}
+
 /// Verifies the batches between two positions of a stored segment, which must end before `next_offset`. Parts
-/// already verified at this `version` of the files are not read again.
+/// already verified at this `version` of the files are not read again. `confirm` checks the batches beside gaps.
 pub(crate) fn check_range(
     log: &PartitionLog,
     segment: &StoredSegment,
     version: u64,
     file: &ReadFile,
-    from: u64,
-    to: u64,
+    Range { start: from, end: to }: Range<u64>,
     next_offset: i64,
+    confirm: impl FnOnce(&BesideGaps) -> Result<(), LogError>,
 ) -> Result<(), LogError> {
-    let (mut at, mut expected) = (from, segment.base);
+    let (mut at, mut expected, mut gaps) = (from, segment.base, BesideGaps::default());
     if let Some(known) = log.lock().reads.checked_part(segment.base, from) {
         if to <= known.to {
             return Ok(());
         }
-        (at, expected) = (known.to, known.next);
+        (at, expected, gaps) = (known.to, known.next, BesideGaps::after(known.next));
     }
     let path = log.segment_path(segment.base);
     let bad = |position: u64, what: String| LogError::Damaged { path: path.clone(), position, what };
@@ -74,8 +106,10 @@ pub(crate) fn check_range(
     while let Some((position, header)) = scanner.next_header().map_err(|f| f.into_error(&path))? {
         follows(&header, expected).map_err(|what| bad(position, what))?;
         if position >= to {
+            gaps.end_at(header.base_offset);
             break;
         }
+        gaps.note(position, &header);
         if !file.verifies() {
             check_epoch(&header).map_err(|what| bad(position, what))?;
             scanner.verify_if_small(position, &header).map_err(|f| f.into_error(&path))?;
@@ -87,6 +121,10 @@ pub(crate) fn check_range(
     if expected > next_offset {
         return Err(bad(to, format!("batches end at offset {expected}, expected {next_offset}")));
     }
+    if to == segment.size {
+        gaps.end_at(segment.end);
+    }
+    confirm(&gaps)?;
     if let Some(part) = part {
         let mut state = log.lock();
         if state.reads.version() == version {

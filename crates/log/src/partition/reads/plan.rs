@@ -10,7 +10,9 @@ use crate::files::FileKind;
 use crate::index;
 use crate::index::{IndexEntry, IndexFault, SegmentIndex};
 use crate::partition::faults::{ATTEMPTS, on_read_error_since};
-use crate::partition::integrity::{check_range, follows, header_check, verify_direct, verify_length};
+use crate::partition::integrity::{
+    BesideGaps, check_range, follows, header_check, verify_direct, verify_length,
+};
 use crate::partition::log::PartitionLog;
 use crate::partition::segments::{
     AbortedTransaction, ReadLocation, ReadMode, aborted_transactions_in, file_for_read, floor_position,
@@ -165,7 +167,7 @@ fn first_of_segment(
     let path = log.segment_path(segment.base);
     let file = segment_file(log, segment.base, OpenMode::Read).map_err(LogError::io("open", &path))?;
     let position = floor_position(log, segment, &*file, |index| index.by_offset(offset))?;
-    let first = first_from(log, segment, &*file, position, offset, segment.base)?;
+    let first = first_from(log, ReadMode::Blocking, segment, &*file, position, offset, segment.base)?;
     Ok(first.map(|(_, header)| header.base_offset))
 }
 
@@ -192,8 +194,8 @@ fn read_stored(
     };
     let start = match hint {
         // An earlier read ended at this position.
-        Some(position) => first_from(log, segment, &file, position, offset, offset)?,
-        None => first_from(log, segment, &file, floor(offset)?, offset, segment.base)?,
+        Some(position) => first_from(log, mode, segment, &file, position, offset, offset)?,
+        None => first_from(log, mode, segment, &file, floor(offset)?, offset, segment.base)?,
     };
     let Some((start, first)) = start else { return Ok(None) };
     let empty = ReadPlan { next_offset: offset, ..ReadPlan::default() };
@@ -240,7 +242,9 @@ fn read_stored(
     verify_length(log, segment.base, &file, end)?;
     file.prepare(start..end, segment.size, header_check(log, segment.end))
         .map_err(|fault| fault.into_error(&path))?;
-    check_range(log, segment, version, &file, start, end, next_offset)?;
+    check_range(log, segment, version, &file, start..end, next_offset, |gaps| {
+        confirm(log, mode, segment, gaps)
+    })?;
     if end < segment.size {
         let is_cold = file.has_cold_backlog(start..end, segment.size);
         let mut state = log.lock();
@@ -278,10 +282,24 @@ fn look_up<T>(
     }
 }
 
+/// Fails if one of the batches has moved. If the index disagrees, its rebuild decides which of them is wrong.
+fn confirm(
+    log: &PartitionLog,
+    mode: ReadMode,
+    segment: &StoredSegment,
+    gaps: &BesideGaps,
+) -> Result<(), LogError> {
+    if gaps.batches.is_empty() {
+        return Ok(());
+    }
+    look_up(log, mode, segment, |index| index.confirm_batches(&gaps.batches))
+}
+
 /// Returns the first batch at or after `position` that ends at or after `offset`. The batch at `position` must
 /// start at or above `expected`.
 fn first_from(
     log: &PartitionLog,
+    mode: ReadMode,
     segment: &StoredSegment,
     file: &dyn DiskFile,
     position: u64,
@@ -290,6 +308,7 @@ fn first_from(
 ) -> Result<Option<(u64, BatchHeader)>, LogError> {
     let path = log.segment_path(segment.base);
     let mut scanner = Scanner::sparse(file, position, segment.size);
+    let mut gaps = BesideGaps::after(if position == 0 { segment.base } else { offset });
     let (mut found, mut skipped) = (None, None);
     while let Some((position, header)) = scanner.next_header().map_err(|f| f.into_error(&path))? {
         // The CRC does not cover the offset. A batch that appeared to be above the readable range would block its
@@ -309,6 +328,7 @@ fn first_from(
         if found.is_some() {
             break;
         }
+        gaps.note(position, &header);
         if header.last_offset() >= offset {
             found = Some((position, header));
         } else {
@@ -320,6 +340,10 @@ fn first_from(
     {
         verify_before_gap(file, position, &header).map_err(|fault| fault.into_error(&path))?;
     }
+    if found.is_none() {
+        gaps.end_at(segment.end);
+    }
+    confirm(log, mode, segment, &gaps)?;
     Ok(found)
 }
 

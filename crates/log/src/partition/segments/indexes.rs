@@ -1,18 +1,19 @@
 //! Looks up positions and timestamps in segment indexes, and rebuilds an index that is missing or corrupt.
 
 use std::io;
+use std::sync::Arc;
 
-use super::files::{index_file, segment_file};
+use super::files::{index_file, remove_index, segment_file};
 use super::read_file::{ReadMode, file_for_read};
-use crate::disk::{DiskFile, OpenMode};
+use crate::disk::{DiskFile, NoFile, OpenMode};
 use crate::error::LogError;
 use crate::files::FileKind;
 use crate::index;
-use crate::index::{ENTRY_SIZE, IndexEntry, IndexFault, SegmentIndex};
+use crate::index::{ENTRY_SIZE, IndexCursor, IndexEntry, IndexFault, IndexedBatch, NewEntries, SegmentIndex};
 use crate::partition::faults::{ATTEMPTS, on_read_error};
 use crate::partition::log::PartitionLog;
 use crate::partition::state::StoredSegment;
-use crate::segment::index_name;
+use crate::segment::{ScanFault, Scanner, index_name};
 
 /// Runs a lookup on a stored segment's index, rebuilding the index if it is missing or corrupt.
 pub(crate) fn with_index<T>(
@@ -52,7 +53,7 @@ pub(crate) fn try_index<T>(
         (active, state.segments.find_sealed(segment.base).map(|s| s.size))
     };
     if active == Some(0) {
-        return lookup(&SegmentIndex::new(&crate::disk::NoFile, segment.base, 0));
+        return lookup(&SegmentIndex::new(&NoFile, segment.base, 0));
     }
     let file = file_for_read(log, mode, segment.base, FileKind::Index).map_err(IndexFault::Io)?;
     if let Some(count) = active {
@@ -65,6 +66,56 @@ pub(crate) fn try_index<T>(
         return Err(IndexFault::Bad);
     }
     lookup(&index)
+}
+
+/// A segment's index as it is found, against which scans check the base offsets. One that is unusable has no entries.
+pub(crate) struct FoundIndex {
+    file: Arc<dyn DiskFile>,
+    count: u64,
+    segment: StoredSegment,
+}
+
+impl FoundIndex {
+    pub(crate) fn open(log: &PartitionLog, segment: &StoredSegment) -> Self {
+        let open = || {
+            let file =
+                log.shared.disk.open(&log.dir().join(index_name(segment.base)), OpenMode::Read).ok()?;
+            let count = file.len().ok()? / ENTRY_SIZE;
+            if segment.sealed {
+                let last = SegmentIndex::new(&*file, segment.base, count).last().ok()??;
+                return (last.position == segment.size).then_some((file, count));
+            }
+            let stored = *log.lock().segments.stored();
+            (stored.segment == segment.base && !stored.reindex)
+                .then_some((file, count.min(stored.index.count)))
+        };
+        let (file, count) = open().unwrap_or_else(|| (Arc::new(NoFile), 0));
+        Self { file, count, segment: *segment }
+    }
+
+    fn entries(&self) -> SegmentIndex<'_> {
+        SegmentIndex::new(&*self.file, self.segment.base, self.count)
+    }
+
+    /// Scans the segment's `file` from `position` on.
+    pub(crate) fn scanner<'a>(&'a self, file: &'a dyn DiskFile, position: u64) -> Scanner<'a> {
+        let StoredSegment { base, size, end, .. } = self.segment;
+        Scanner::new(file, position, size).expecting(base).checked_by(self.entries(), end)
+    }
+}
+
+/// Removes a segment's index unless it agrees with these repaired batches, which would otherwise stay corrupt forever.
+pub(crate) fn remove_contradicted_index(
+    log: &PartitionLog,
+    base: i64,
+    batches: &[(u64, i64)],
+) -> Result<(), LogError> {
+    let _io = log.lock_io();
+    let Some(segment) = log.lock().segments.find(base) else { return Ok(()) };
+    match FoundIndex::open(log, &segment).entries().confirm_batches(batches) {
+        Ok(()) => Ok(()),
+        Err(_) => remove_index(log, base).map_err(LogError::io("remove", log.dir().join(index_name(base)))),
+    }
 }
 
 /// Rebuilds a segment's index, if the segment is still part of the log.
@@ -84,9 +135,8 @@ fn rebuild_index_locked(log: &PartitionLog, base: i64) -> Result<(), LogError> {
     };
     tracing::warn!(path = %path.display(), "rebuilding segment index");
     let file = segment_file(log, base, OpenMode::Read).map_err(LogError::io("open", &path))?;
-    let (bytes, cursor) =
-        index::rebuild(&*file, base, segment.end, begin..segment.size, interval, segment.sealed)
-            .map_err(|fault| fault.into_error(&path))?;
+    let (bytes, cursor) = build_index(&FoundIndex::open(log, &segment), &*file, begin, interval)
+        .map_err(|fault| fault.into_error(&path))?;
     let index_path = log.dir().join(index_name(base));
     let written = index_file(log, base, OpenMode::Create)
         .and_then(|file| index::write(&*file, &bytes))
@@ -96,6 +146,28 @@ fn rebuild_index_locked(log: &PartitionLog, base: i64) -> Result<(), LogError> {
         log.lock().segments.set_index(cursor);
     }
     written
+}
+
+/// Returns the entries for a segment's batches from byte `begin` on, and the cursor. It fails at a batch that has moved
+/// according to the `old` index, because the new one would hide that.
+fn build_index(
+    old: &FoundIndex,
+    file: &dyn DiskFile,
+    begin: u64,
+    interval: u64,
+) -> Result<(Vec<u8>, IndexCursor), ScanFault> {
+    let StoredSegment { base, size, end, sealed } = old.segment;
+    let (mut cursor, mut entries, mut next_offset) = (IndexCursor::default(), NewEntries::default(), base);
+    let mut scanner = old.scanner(file, begin);
+    // Skipped bytes are a gap too. So the first batch after them gets an entry, and no lookup starts in them.
+    while let Some((position, header)) = scanner.next_in_order(end)? {
+        cursor.batch(base, IndexedBatch::new(&header, position, next_offset), interval, &mut entries);
+        next_offset = header.next_offset();
+    }
+    if sealed {
+        cursor.seal(base, next_offset, end, size, &mut entries);
+    }
+    Ok((entries.bytes, cursor))
 }
 
 /// Rebuilds the index if a replay left it incomplete.

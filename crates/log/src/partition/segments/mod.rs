@@ -23,7 +23,10 @@ pub(crate) use compaction::{CleanableRange, cleanable_range, replace_segments};
 pub(crate) use files::{
     file_key, index_file, remove_segment, segment_file, sync_new_files, truncate_segment,
 };
-pub(crate) use indexes::{floor_position, max_timestamp_of, reindex, reindex_locked, try_index, with_index};
+pub(crate) use indexes::{
+    FoundIndex, floor_position, max_timestamp_of, reindex, reindex_locked, remove_contradicted_index,
+    try_index, with_index,
+};
 pub(crate) use leftovers::{
     compare_length, flush_unsettled, leave_segment, remove_leftovers, remove_reset_segments,
 };

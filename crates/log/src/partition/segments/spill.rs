@@ -1,5 +1,6 @@
 //! Writes the tail's batches to their segments, and rolls segments.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::io::IoSlice;
 use std::sync::Arc;
@@ -11,7 +12,7 @@ use crate::counters::{count, uncount};
 use crate::disk::{OpenMode, flush};
 use crate::error::LogError;
 use crate::files::FileKind;
-use crate::index::{ENTRY_SIZE, IndexCursor};
+use crate::index::{ENTRY_SIZE, IndexCursor, IndexedBatch, NewEntries};
 use crate::options::FlushMode;
 use crate::partition::log::PartitionLog;
 use crate::partition::state::{StoredEnd, TailBatch};
@@ -102,15 +103,17 @@ fn write_batches(
 ) -> io::Result<Spilled> {
     let mut sealed = Vec::new();
     let mut touched = Vec::new();
-    let mut index = Vec::new();
+    let mut with_gaps = BTreeSet::new();
+    let mut index = NewEntries::default();
     let mut index_from = stored.index.count;
     let mut run: Vec<&TailBatch> = Vec::new();
     for batch in batches {
         if batch.segment != stored.segment {
             write_run(log, &mut run, piece_bytes)?;
             if stored.position > 0 {
-                stored.index.seal(stored.segment, stored.end, stored.position, &mut index);
-                end_index(log, stored.segment, index_from, &mut index)?;
+                stored.index.seal(stored.segment, stored.end, batch.segment, stored.position, &mut index);
+                with_gaps.extend((stored.end < batch.segment && !stored.reindex).then_some(stored.segment));
+                end_index(log, stored.segment, index_from, &mut index.bytes)?;
                 truncate_segment(log, stored.segment, stored.position)?;
                 // The truncation needs an fsync too, because the file length now defines the segment's end.
                 touched.push(stored.segment);
@@ -142,13 +145,24 @@ fn write_batches(
         } else {
             run.push(batch);
         }
-        let (base, offset, position) = (batch.segment, batch.base_offset, batch.position);
-        stored.index.batch(base, offset, position, batch.max_timestamp, interval, &mut index);
+        let (offset, position, max_timestamp) = (batch.base_offset, batch.position, batch.max_timestamp);
+        let follows_gap = offset > if position == 0 { batch.segment } else { stored.end };
+        with_gaps.extend(follows_gap.then_some(batch.segment));
+        let indexed = IndexedBatch { offset, position, max_timestamp, follows_gap };
+        stored.index.batch(batch.segment, indexed, interval, &mut index);
         stored.end = batch.last_offset + 1;
         stored.position = batch.end_position();
     }
     write_run(log, &mut run, piece_bytes)?;
-    write_index(log, stored.segment, index_from, &mut index)?;
+    if with_gaps.contains(&stored.segment) {
+        // The next spill does not know this batch.
+        stored.index.before_gap(stored.segment, &mut index);
+    }
+    write_index(log, stored.segment, index_from, &mut index.bytes)?;
+    // A power loss could bring back the entries of truncated batches. Beside a gap, those would look like corruption.
+    for segment in with_gaps {
+        flush(&*index_file(log, segment, OpenMode::Create)?)?;
+    }
     Ok(Spilled { stored, sealed, touched })
 }
 
@@ -160,9 +174,9 @@ fn seal_stored(log: &Arc<PartitionLog>, mut stored: StoredEnd) -> io::Result<boo
         // The index is rebuilt on demand.
         remove_index(log, segment)?;
     } else {
-        let mut index = Vec::new();
-        stored.index.seal(segment, stored.end, stored.position, &mut index);
-        end_index(log, segment, from, &mut index)?;
+        let mut index = NewEntries::default();
+        stored.index.seal(segment, stored.end, stored.end, stored.position, &mut index);
+        end_index(log, segment, from, &mut index.bytes)?;
     }
     remove_stale(log, segment, stored.end)?;
     let file = segment_file(log, segment, OpenMode::Create)?;

@@ -11,12 +11,11 @@ use crate::fault::StorageFault;
 use crate::partition::faults::offline_if_damaged;
 use crate::partition::log::PartitionLog;
 use crate::partition::segments::{
-    ensure_listed_locked, reindex, remove_segment, segment_file, truncate_segment, unlist_segments,
-    update_manifest,
+    FoundIndex, ensure_listed_locked, reindex, remove_segment, segment_file, truncate_segment,
+    unlist_segments, update_manifest,
 };
 use crate::partition::state::{LogState, PendingTruncation, StoredSegment};
 use crate::queue::QueueItem;
-use crate::segment::Scanner;
 
 pub(crate) fn truncate_end(log: &Arc<PartitionLog>, end: i64, is_urgent: bool) -> Result<(), AppendError> {
     let _one_at_a_time = log.truncations.lock();
@@ -120,14 +119,16 @@ fn find_truncation_point(log: &PartitionLog, end: i64) -> Result<TruncationPoint
         Vec::from_iter(state.segments.all_sealed().chain([state.segments.last()]))
     };
     let after = segments.partition_point(|segment| segment.base <= end);
-    let Some(&StoredSegment { base, size, end: limit, .. }) = segments.get(after.saturating_sub(1)) else {
+    let Some(segment @ &StoredSegment { base, size, end: limit, .. }) = segments.get(after.saturating_sub(1))
+    else {
         return Ok(TruncationPoint { end, segment: end, position: 0 });
     };
     let path = log.segment_path(base);
     if size > 0 {
         let file = segment_file(log, base, OpenMode::Read)
             .map_err(|e| offline_if_damaged(log, LogError::io("open", &path)(e)))?;
-        let mut scanner = Scanner::new(&*file, 0, size).expecting(base);
+        let index = FoundIndex::open(log, segment);
+        let mut scanner = index.scanner(&*file, 0);
         while let Some((position, header)) =
             scanner.next_in_order(limit).map_err(|f| offline_if_damaged(log, f.into_error(&path)))?
         {
