@@ -36,7 +36,7 @@ pub enum QuarantineReason {
     Committed,
     /// A follower truncated records that an unclean election gave up, or that were committed if its leader went back in time.
     Truncated,
-    /// Recovery without a checkpoint truncated the log at a corrupt batch, which these records followed.
+    /// Recovery without a checkpoint truncated the log at a corrupt batch, with which these records begin.
     Corrupt,
     /// A follower truncated records without such a sign, or its topic allows their loss. The entry expires.
     Diverged,

@@ -290,6 +290,40 @@ pub(crate) fn verify_before_gap(
     verify_crcs(file, position, position + header.total_size() as u64, |_| Ok(()))
 }
 
+/// Computes the CRC of the batch of `size` bytes at `position`, reading it in pieces.
+pub(crate) fn crc_of(file: &dyn DiskFile, position: u64, size: u64) -> io::Result<u32> {
+    let (mut crc, mut piece, end) = (0, Vec::new(), position + size);
+    for at in (position + CRC_COVERS_FROM as u64..end).step_by(WINDOW.get()) {
+        piece.resize((WINDOW.get() as u64).min(end - at) as usize, 0);
+        let length = file.read_at(&mut piece, at)?;
+        crc = crc32c::crc32c_append(crc, piece.get(..length).unwrap_or_default());
+    }
+    Ok(crc)
+}
+
+/// Returns whether the bytes from `position` to the end of a file are only the start of a batch, or zeros, as after an
+/// unfinished write. Any other bytes may hold acknowledged records.
+pub(crate) fn is_torn(file: &dyn DiskFile, position: u64) -> Result<bool, ScanFault> {
+    let end = file.len().map_err(ScanFault::Io)?;
+    let (mut scanner, left) = (Scanner::new(file, position, end), end.saturating_sub(position));
+    if left < HEADER_SIZE as u64 {
+        return Ok(true);
+    }
+    let Ok(header) = BatchHeader::parse(scanner.bytes(HEADER_SIZE)?) else {
+        for at in (position..end).step_by(WINDOW.get()) {
+            scanner.back_to(at);
+            if scanner.bytes(WINDOW.get())?.iter().any(|byte| *byte != 0) {
+                return Ok(false);
+            }
+        }
+        return Ok(true);
+    };
+    // A batch with a corrupt length has its CRC, or intact ones after it.
+    Ok(header.total_size() as u64 > left
+        && crc_of(file, position, left).map_err(ScanFault::Io)? != header.crc
+        && scanner.skip_damage(position, &(0..i64::MAX))?.is_none())
+}
+
 /// Reads a range that begins with a batch, and checks each header, and the CRC of each batch that ends in it. Memory does
 /// not depend on the size of the batches. Sequential reads also fill the page cache with less CPU than `POSIX_FADV_WILLNEED`.
 pub(crate) fn verify_crcs(

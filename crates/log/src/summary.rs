@@ -19,6 +19,8 @@ pub struct RecoverySummary {
     pub rebuilt: usize,
     /// A description of each truncation.
     pub cut: Vec<String>,
+    /// Partitions that were truncated at a corrupt batch, from which on their records are in the quarantine.
+    pub quarantined: Vec<PartitionKey>,
     /// Partitions that are offline, and why.
     pub offline: Vec<(PartitionKey, String)>,
     /// A marker file for each directory that has lost a journal file. It stays until it is removed.

@@ -18,7 +18,7 @@ pub struct QuarantineStatus {
     pub directory: String,
     /// `stray` for whole logs that the metadata neither has nor deleted, `committed` for committed records that the
     /// leader lacks, `truncated` for records that an unclean election gave up, or that may have been committed, and
-    /// `corrupt` for records after a corrupt batch in a log whose checkpoint was lost.
+    /// `corrupt` for the records from a corrupt batch on, in a log whose checkpoint was lost.
     pub reason: String,
     /// The number of entries.
     pub entries: u64,
@@ -60,9 +60,7 @@ impl QuarantineStatus {
             "committed" => {
                 (Severity::Failing, format!("committed records of {topics} ({size}) that the leader lacks"))
             }
-            "corrupt" => {
-                (Severity::Failing, format!("records of {topics} ({size}) that follow a corrupt batch"))
-            }
+            "corrupt" => (Severity::Failing, format!("records of {topics} ({size}) from a corrupt batch on")),
             _ => (Severity::Failing, format!("{logs} of {topics} ({size}) that the metadata has lost")),
         };
         let dir = quoted(&self.directory);

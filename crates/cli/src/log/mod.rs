@@ -233,6 +233,9 @@ fn verify(
     for partition in partitions {
         let Verified { log_start_offset, log_end_offset, batches, records, bytes, fault } =
             logs.verify(&partition.key)?;
+        let truncation = recovery.quarantined.contains(&partition.key).then(|| {
+            format!("the next startup truncates the log at the corrupt batch at offset {log_end_offset}, and quarantines the rest")
+        });
         verified.push(VerifiedPartition {
             topic: &partition.topic,
             partition: partition.key.partition,
@@ -241,7 +244,7 @@ fn verify(
             batches,
             records,
             bytes,
-            problem: fault,
+            problem: fault.or(truncation),
         });
     }
     for marker in &recovery.lost_journals {

@@ -149,6 +149,7 @@ impl RecoverySummary {
         self.batches += other.batches;
         self.rebuilt += other.rebuilt;
         self.cut.extend(other.cut);
+        self.quarantined.extend(other.quarantined);
         self.offline.extend(other.offline);
         self.lost_journals.extend(other.lost_journals);
         self.elapsed_ms = self.elapsed_ms.max(other.elapsed_ms);

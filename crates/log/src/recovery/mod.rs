@@ -355,7 +355,10 @@ fn rebuild_all(
     let all = partitions.len();
     for (done, (key, partition)) in partitions.iter().enumerate() {
         match integrity::rebuild(partition, known.contains(key)) {
-            Ok(Some(cut)) => summary.cut.push(cut),
+            Ok(Some(truncation)) => {
+                summary.quarantined.extend(truncation.is_quarantined.then_some(*key));
+                summary.cut.push(truncation.description);
+            }
             Ok(None) => {}
             Err(LogError::Io { source, action, path }) if source.kind() != io::ErrorKind::NotFound => {
                 return Err(LogError::Io { source, action, path });

@@ -88,6 +88,23 @@ impl Stored {
         bytes
     }
 
+    /// Checks that the only entry has all bytes from this corrupt batch on, and yields an error in its place.
+    fn assert_quarantined_from(&self, batch: i64, case: &str) {
+        let ([entry], mut found) =
+            (<[_; 1]>::try_from(self.manager.quarantined().unwrap()).unwrap(), Vec::new());
+        let bytes = (BATCHES - batch) as u64 * self.batch_size as u64;
+        assert_eq!(
+            (entry.reason, entry.start_offset, entry.bytes),
+            (QuarantineReason::Corrupt, 2 * batch, bytes)
+        );
+        let _ = entry.walk::<()>(&self.disk, &mut |batch| {
+            found.push(batch.ok().map(|batch| batch.header().base_offset));
+            ControlFlow::Continue(())
+        });
+        let intact = (batch + 1..BATCHES).map(|batch| Some(2 * batch));
+        assert_eq!(found, Vec::from_iter([None].into_iter().chain(intact)), "{case}");
+    }
+
     /// Reads from every offset. Returns those that fail, and checks what the others return.
     fn unreadable(&self) -> Vec<i64> {
         let fails = |offset: &i64| {
@@ -411,24 +428,31 @@ fn a_log_is_confirmed_only_after_all_of_it_was_verified() {
 }
 
 #[test]
-fn the_batches_after_a_corrupt_one_are_quarantined_if_the_checkpoint_is_lost() {
-    for (batch, kept) in [(22, 7), (29, 0)] {
+fn the_batches_from_a_corrupt_one_on_are_quarantined_if_the_checkpoint_is_lost() {
+    // In the length, the magic byte and the records.
+    for (batch, byte) in [22, 29].into_iter().flat_map(|batch| [9, 16, 70].map(|byte| (batch, byte))) {
         let stored = stored(20);
         stored.disk.journal();
-        stored.flip(batch, 70, 0);
+        stored.flip(batch, byte, 0);
         stored.manager.close().unwrap();
         stored.disk.remove(Path::new("/data/checkpoint")).unwrap();
         let stored = stored.restart(Crash::Kill).restart(Crash::PowerLoss);
         assert_eq!(stored.log.log_end_offset(), 2 * batch);
-        let mut found = Vec::new();
-        for entry in stored.manager.quarantined().unwrap() {
-            assert_eq!((entry.reason, entry.start_offset), (QuarantineReason::Corrupt, 2 * batch + 2));
-            let _ = entry.walk::<()>(&stored.disk, &mut |batch| {
-                found.push(batch.unwrap().header().base_offset);
-                ControlFlow::Continue(())
-            });
-        }
-        assert_eq!(found, Vec::from_iter((BATCHES - kept..BATCHES).map(|batch| 2 * batch)));
+        stored.assert_quarantined_from(batch, &format!("batch {batch}, byte {byte}"));
+    }
+}
+
+#[test]
+fn a_torn_write_is_not_quarantined() {
+    for (kept, zeros) in [(10, 0), (70, 0), (0, 500)] {
+        let stored = stored(20);
+        stored.manager.close().unwrap();
+        let (file, size) =
+            (stored.disk.open(&stored.segment(29), OpenMode::Write).unwrap(), 9 * stored.batch_size);
+        [size + kept, size + kept + zeros].into_iter().for_each(|size| file.set_len(size as u64).unwrap());
+        stored.disk.remove(Path::new("/data/checkpoint")).unwrap();
+        let stored = stored.restart(Crash::Kill);
+        assert_eq!((stored.log.log_end_offset(), stored.manager.quarantined().unwrap()), (58, Vec::new()));
     }
 }
 
@@ -455,12 +479,7 @@ fn a_corrupt_base_offset_and_a_lost_checkpoint_erase_no_other_batch() {
             continue;
         }
         assert_eq!(stored.log.log_end_offset(), 2 * batch, "{case}");
-        let (entries, mut found) = (stored.manager.quarantined().unwrap(), Vec::new());
-        let _ = entries[0].walk::<()>(&stored.disk, &mut |batch| {
-            found.push(batch.unwrap().header().base_offset);
-            ControlFlow::Continue(())
-        });
-        assert_eq!(found, Vec::from_iter((batch + 1..BATCHES).map(|batch| 2 * batch)), "{case}");
+        stored.assert_quarantined_from(batch, &case);
     }
 }
 

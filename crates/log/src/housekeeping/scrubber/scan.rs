@@ -4,12 +4,12 @@ use std::io;
 use std::path::PathBuf;
 
 use chronik_base::Capacity;
-use chronik_records::{BatchHeader, CRC_COVERS_FROM, HEADER_SIZE};
+use chronik_records::{BatchHeader, HEADER_SIZE};
 
 use crate::disk::DiskFile;
 use crate::partition::segments::FoundIndex;
 use crate::partition::{DamagedRange, PartitionLog, RANGES_MAX, StoredSegment, integrity};
-use crate::segment::{ScanFault, Scanner};
+use crate::segment::{ScanFault, Scanner, crc_of};
 
 /// Bytes read per step, unless one batch is larger. This also bounds memory, because a corrupt length field can claim
 /// the rest of the segment.
@@ -191,15 +191,4 @@ fn cause_of(fault: ScanFault) -> io::Result<String> {
         ScanFault::Io(error) if crate::disk::is_unreadable(&error) => Ok(error.to_string()),
         ScanFault::Io(error) => Err(error),
     }
-}
-
-/// Computes the CRC of the batch of `size` bytes at `position`, reading it in pieces.
-fn crc_of(file: &dyn DiskFile, position: u64, size: u64) -> io::Result<u32> {
-    let (mut crc, mut piece, end) = (0, Vec::new(), position + size);
-    for at in (position + CRC_COVERS_FROM as u64..end).step_by(STEP.get() as usize) {
-        piece.resize(STEP.get().min(end - at) as usize, 0);
-        let length = file.read_at(&mut piece, at)?;
-        crc = crc32c::crc32c_append(crc, piece.get(..length).unwrap_or_default());
-    }
-    Ok(crc)
 }

@@ -18,7 +18,7 @@ use crate::partition::segments::{
 use crate::partition::state::{ActiveSegment, LeaderEpochCache, StoredEnd, StoredSegment};
 use crate::producers::PartitionProducers;
 use crate::quarantine::{QuarantineEntry, QuarantineReason};
-use crate::segment::{ScanFault, Scanner, Sealed, index_name, parse_log_name};
+use crate::segment::{ScanFault, Scanner, Sealed, crc_of, index_name, is_torn, parse_log_name};
 
 /// Returns the next verified batch and its position. Below the log start offset only the header is read, because a
 /// power loss may have corrupted the records.
@@ -34,12 +34,21 @@ fn next_checked<'a>(
     Ok(scanner.next_batch()?.map(|(_, batch)| (position, header, Some(batch))))
 }
 
-/// Reads all segments and verifies every batch. `journalled` is whether the journal determined the log end. Returns
-/// a description of any truncation.
+/// The truncation of a last segment at its first invalid batch.
+pub(crate) struct RebuildTruncation {
+    pub(crate) description: String,
+    /// False for a torn write.
+    pub(crate) is_quarantined: bool,
+}
+
+/// Reads all segments and verifies every batch. `journalled` is whether the journal determined the log end.
 ///
 /// # Errors
 /// There is corruption before the log end.
-pub(crate) fn rebuild(log: &Arc<PartitionLog>, journalled: bool) -> Result<Option<String>, LogError> {
+pub(crate) fn rebuild(
+    log: &Arc<PartitionLog>,
+    journalled: bool,
+) -> Result<Option<RebuildTruncation>, LogError> {
     let _io = log.lock_io();
     let dir = log.dir();
     crate::swap::finish_swaps(&*log.shared.disk, &dir).map_err(LogError::io("list", &dir))?;
@@ -136,14 +145,15 @@ pub(crate) fn rebuild(log: &Arc<PartitionLog>, journalled: bool) -> Result<Optio
                 if decide(flaw, extent, false) == RecoveryAction::Truncate =>
             {
                 let left = length - position;
-                quarantine_intact_rest(log, &mut scanner, &*file, position, stored.end)?;
-                truncation = Some(format!(
+                let is_quarantined = quarantine_rest(log, &*file, position, stored.end)?;
+                let description = format!(
                     "partition {} was truncated at offset {}: dropped {left} bytes of {} from byte \
                          {position}: {what}",
                     log.key(),
                     stored.end,
                     path.display()
-                ));
+                );
+                truncation = Some(RebuildTruncation { description, is_quarantined });
                 truncate_segment(log, base, position).map_err(LogError::io("truncate", &path))?;
             }
             Some(fault) => return Err(fault.into_error(&path)),
@@ -178,35 +188,40 @@ pub(crate) fn rebuild(log: &Arc<PartitionLog>, journalled: bool) -> Result<Optio
     Ok(truncation)
 }
 
-/// Saves the rest of the last segment if an intact batch follows the damage at `position`, where offset `end` should be.
-/// The damage is then no torn write, and the later records may have been acknowledged.
+/// Saves the rest of the last segment from the damage at `position`, where offset `end` should be, unless it is a torn
+/// write. Returns whether it did.
 ///
 /// # Errors
-/// They cannot be saved. The error is that of damage, so that only this log goes offline.
-fn quarantine_intact_rest(
+/// It cannot be saved. The error is that of damage, so that only this log goes offline.
+fn quarantine_rest(
     log: &PartitionLog,
-    scanner: &mut Scanner<'_>,
     file: &dyn DiskFile,
     position: u64,
     end: i64,
-) -> Result<(), LogError> {
-    let intact =
-        scanner.skip_damage(position, &(end..i64::MAX)).map_err(|fault| fault.into_error(&log.dir()))?;
-    let Some((from, first)) = intact else { return Ok(()) };
+) -> Result<bool, LogError> {
+    if is_torn(file, position).map_err(|fault| fault.into_error(&log.dir()))? {
+        return Ok(false);
+    }
+    let crc = file.len().and_then(|length| crc_of(file, position, length - position));
     let (disk, root) = (&*log.shared.disk, &log.shared.root);
     let entry = QuarantineEntry {
         // A repeated recovery finds the same entry.
-        path: QuarantineEntry::path_in(root, log.key(), first.base_offset, first.crc.into()),
+        path: QuarantineEntry::path_in(
+            root,
+            log.key(),
+            end,
+            crc.map_err(LogError::io("read", log.dir()))?.into(),
+        ),
         key: log.key(),
         topic: None,
         reason: QuarantineReason::Corrupt,
         time_ms: log.shared.clock.wall_ms(),
-        start_offset: first.base_offset,
+        start_offset: end,
         end_offset: None,
         bytes: 0,
     };
-    entry.create_with_copy(disk, file, from).map_err(|error| {
-        let what = format!("the batch is corrupt, and the later ones cannot be quarantined: {error}");
+    entry.create_with_copy(disk, file, position).map(|()| true).map_err(|error| {
+        let what = format!("the batch is corrupt, and it cannot be quarantined: {error}");
         LogError::Damaged { path: log.dir(), position, what }
     })
 }
