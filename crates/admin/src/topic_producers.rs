@@ -11,14 +11,16 @@ use crate::output;
 use crate::topic_offsets::TopicPartitionsArgs;
 
 #[derive(PartialEq, Eq, PartialOrd, Ord, Serialize)]
-struct ActiveProducerRow {
+pub(crate) struct ActiveProducerRow {
     partition: i32,
-    producer_id: i64,
-    producer_epoch: i32,
+    pub(crate) producer_id: i64,
+    pub(crate) producer_epoch: i32,
     last_sequence: i32,
     last_timestamp: Option<i64>,
     /// The first offset of an open transaction, where `read_committed` consumers stop.
-    transaction_start_offset: Option<i64>,
+    pub(crate) transaction_start_offset: Option<i64>,
+    #[serde(skip)]
+    pub(crate) coordinator_epoch: i32,
 }
 
 /// Runs the command.
@@ -51,7 +53,7 @@ pub async fn run(
     Ok(ExitCode::SUCCESS)
 }
 
-async fn producers(
+pub(crate) async fn producers(
     client: &Client,
     topic: &str,
     partition: i32,
@@ -72,6 +74,7 @@ async fn producers(
             last_sequence: producer.last_sequence,
             last_timestamp: known(producer.last_timestamp),
             transaction_start_offset: known(producer.current_txn_start_offset),
+            coordinator_epoch: producer.coordinator_epoch,
         }));
     }
     Ok(rows)

@@ -3,11 +3,15 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use chronik_client::{Client, ClientError};
+use anyhow::{Context, ensure};
+use chronik_client::{Client, ClientError, To};
+use chronik_protocol::messages::write_txn_markers::{
+    WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest,
+};
 use clap::{Args, Subcommand};
 
 use crate::connect::{self, ConnectArgs, RejectionCounter};
-use crate::{arg_parsers, output};
+use crate::{arg_parsers, output, topic_producers};
 
 const EXAMPLES: &str =
     "An open transaction blocks read_committed consumers. It is aborted when it times out; `abort` aborts it
@@ -17,7 +21,8 @@ Examples:
   chronik transaction list --open
   chronik transaction list --longer-than 5m
   chronik transaction describe payments
-  chronik transaction abort payments";
+  chronik transaction abort payments
+  chronik transaction abort --topic orders --partition 0 --start-offset 1200";
 
 /// Arguments of `chronik transaction`.
 #[derive(Args)]
@@ -49,8 +54,17 @@ enum TransactionCommand {
     /// Abort the open transaction of a transactional id. Its producer is fenced and must be restarted
     Abort {
         /// Transactional ids
-        #[arg(required = true)]
+        #[arg(required_unless_present = "topic", conflicts_with_all = ["topic", "partition", "start_offset"])]
         ids: Vec<String>,
+        /// Instead, abort a hanging transaction, which no coordinator knows, in a partition of this topic
+        #[arg(long, requires_all = ["partition", "start_offset"])]
+        topic: Option<String>,
+        /// The partition of the hanging transaction
+        #[arg(long, value_name = "N", requires = "topic")]
+        partition: Option<i32>,
+        /// Its first offset, which `chronik topic producers` shows
+        #[arg(long, value_name = "OFFSET", requires = "topic")]
+        start_offset: Option<i64>,
     },
 }
 
@@ -66,7 +80,13 @@ pub fn run(args: &TransactionArgs) -> ExitCode {
         match &args.action {
             TransactionCommand::List { open, longer_than } => list(args, &client, *open, *longer_than).await,
             TransactionCommand::Describe { ids } => describe(args, &client, ids).await,
-            TransactionCommand::Abort { ids } => abort(args, &client, ids).await,
+            TransactionCommand::Abort {
+                topic: Some(topic),
+                partition: Some(partition),
+                start_offset: Some(offset),
+                ..
+            } => abort_hanging(args, &client, topic, *partition, *offset).await,
+            TransactionCommand::Abort { ids, .. } => abort(args, &client, ids).await,
         }
     })
 }
@@ -146,4 +166,53 @@ async fn abort(args: &TransactionArgs, client: &Client, ids: &[String]) -> anyho
         aborted.iter().for_each(|id| output::line(&format!("aborted the transaction of {id}")));
     }
     Ok(rejections.exit_code())
+}
+
+/// Writes an abort marker to one partition, as Kafka's `kafka-transactions.sh abort` does (KIP-664).
+async fn abort_hanging(
+    args: &TransactionArgs,
+    client: &Client,
+    topic: &str,
+    partition: i32,
+    start_offset: i64,
+) -> anyhow::Result<ExitCode> {
+    let (name, producers) =
+        (format!("{topic}-{partition}"), topic_producers::producers(client, topic, partition).await?);
+    let producer = producers.iter().find(|producer| producer.transaction_start_offset == Some(start_offset));
+    let producer = producer.with_context(|| {
+        format!("no open transaction of {name} starts at offset {start_offset}; `chronik topic producers {topic}` shows them")
+    })?;
+    // A coordinator would commit the transaction in its other partitions.
+    let open = client.transactions(true, None).await?;
+    open.rejections.into_iter().next().map_or(Ok(()), Err)?;
+    for known in open.transactions.iter().filter(|known| known.producer_id == producer.producer_id) {
+        let id = &known.transactional_id;
+        ensure!(
+            !client.describe_transaction(id).await?.partitions.contains(&name),
+            "the transaction is not hanging: transactional id {id} has it in the state {}. To abort it, run \
+             `chronik transaction abort {id}`",
+            known.state
+        );
+    }
+    let marker = WritableTxnMarker {
+        producer_id: producer.producer_id,
+        producer_epoch: i16::try_from(producer.producer_epoch)?,
+        transaction_result: false,
+        topics: vec![WritableTxnMarkerTopic { name: topic.into(), partition_indexes: vec![partition] }],
+        coordinator_epoch: producer.coordinator_epoch.max(0),
+        ..WritableTxnMarker::default()
+    };
+    let leader = To::Broker(client.leader(topic, partition).await?);
+    let response = client.send(leader, &WriteTxnMarkersRequest { markers: vec![marker] }).await?;
+    let results =
+        response.markers.iter().flat_map(|marker| &marker.topics).flat_map(|topic| &topic.partitions);
+    for result in results {
+        ClientError::check(result.error_code, None, || name.clone())?;
+    }
+    if args.cluster.json {
+        output::json(producer);
+    } else {
+        output::line(&format!("aborted the transaction of producer {} in {name}", producer.producer_id));
+    }
+    Ok(ExitCode::SUCCESS)
 }

@@ -51,6 +51,8 @@ use crate::topics::TopicRegistry;
 
 /// The default of Kafka's `replica.high.watermark.checkpoint.interval.ms`.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
+/// The time that a coordinator gets to abort a transaction that has timed out, as for Kafka's late transactions.
+const LATE_TRANSACTION_MARGIN_MS: i64 = 5 * 60_000;
 
 /// All local replicas, and their replication with other nodes. It has no state apart from its components.
 pub struct Replicas {
@@ -460,6 +462,19 @@ impl Replicas {
             producer.current_txn_start_offset >= 0
                 || now_ms.saturating_sub(producer.last_timestamp) <= expire_ms
         })
+    }
+
+    /// Returns the first offset of the oldest transaction that every coordinator would have ended by now, if this node
+    /// leads the partition. A mirror's transactions end at the source.
+    pub fn hanging_transaction(&self, partition: &Partition) -> Option<i64> {
+        let is_own = partition.is_leader() && partition.write_source() != crate::WriteSource::Link;
+        if !is_own || partition.log.open_transactions(1).is_empty() {
+            return None;
+        }
+        let timeout_ms = i64::from(self.context.settings.fixed.transaction_max_timeout_ms);
+        let late_ms = self.context.node.wall_ms() - timeout_ms - timeout_ms.min(LATE_TRANSACTION_MARGIN_MS);
+        let late = partition.log.producers().into_iter().filter(|producer| producer.last_timestamp < late_ms);
+        late.map(|producer| producer.current_txn_start_offset).filter(|offset| *offset >= 0).min()
     }
 
     /// Runs until the node stops.

@@ -57,7 +57,9 @@ pub use remote::{
 };
 pub use security::{NodeRun, SettingComparison, SettingDigests, mistaken_acls};
 pub use stop::StopCheck;
-pub use storage::{ConflictingLog, DAMAGED_MAX, DamagedLog, LogDirStatus, PausingDisk, StorageStatus};
+pub use storage::{
+    ConflictingLog, DAMAGED_MAX, DamagedLog, HangingTransaction, LogDirStatus, PausingDisk, StorageStatus,
+};
 pub use text::{bytes, count, duration, names};
 pub use topic::TopicSummary;
 pub use upgrade::{FeatureStatus, UpgradeStatus};

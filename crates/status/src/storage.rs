@@ -28,6 +28,9 @@ pub struct StorageStatus {
     /// The replicas that have other committed records than their leader; at most [`DAMAGED_MAX`] entries.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub conflicts: Vec<ConflictingLog>,
+    /// The oldest hanging transaction of each partition that the node leads; at most [`DAMAGED_MAX`] entries.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub hanging_transactions: Vec<HangingTransaction>,
     /// The marker file of each log directory that has lost a journal file, and perhaps the only copy of records.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub lost_journals: Vec<String>,
@@ -64,6 +67,18 @@ pub struct ConflictingLog {
     pub partition: i32,
     /// The first offset at which the logs differ.
     pub offset: i64,
+}
+
+/// A transaction that is open in a partition although it must have timed out, as after its marker was lost.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct HangingTransaction {
+    /// The topic.
+    pub topic: String,
+    /// The partition.
+    pub partition: i32,
+    /// The offset of its first record.
+    pub start_offset: i64,
 }
 
 /// A disk whose pauses are too short for `log.dir.io.timeout.ms`.
@@ -116,6 +131,7 @@ impl StorageStatus {
     pub(crate) fn damage(&self, node: NodeId) -> Vec<Problem> {
         let mut problems: Vec<Problem> = self.damaged.iter().map(|log| log.problem(node)).collect();
         problems.extend(self.conflicts.iter().map(|log| log.problem(node)));
+        problems.extend(self.hanging_transactions.iter().map(HangingTransaction::problem));
         problems.extend(self.quarantine.iter().map(|logs| logs.problem(node)));
         problems.extend(self.lost_journals.iter().map(|marker| Problem {
             severity: Severity::Failing,
@@ -232,6 +248,25 @@ impl ConflictingLog {
     }
 }
 
+impl HangingTransaction {
+    fn problem(&self) -> Problem {
+        let Self { topic, partition, start_offset } = self;
+        Problem {
+            severity: Severity::Failing,
+            kind: ProblemKind::NotReady,
+            what: format!(
+                "a transaction has outlasted transaction.max.timeout.ms in {topic}-{partition}, and blocks \
+                 read_committed consumers at offset {start_offset}"
+            ),
+            action: format!(
+                "run `chronik transaction abort --topic {topic} --partition {partition} --start-offset {start_offset}` \
+                 (docs/guides/troubleshooting.md#hanging-transactions)"
+            ),
+            advice: Advice::Inspect,
+        }
+    }
+}
+
 impl DamagedLog {
     fn problem(&self, node: NodeId) -> Problem {
         let name = format!("{}-{}", self.topic, self.partition);
@@ -268,14 +303,14 @@ impl DamagedLog {
             }
             Some((_, next)) => format!(
                 "there is no other replica; all other records are readable. Stop the node, and restore the \
-                 file named in its log from a backup (`chronik log restore`), or give up a missing or short \
-                 one (`chronik log accept-loss`). Until then, consumers can move to offset {next} \
+                 file named in its log from a backup (`chronik log restore`), or give these records \
+                 up (`chronik log accept-loss`). Until then, consumers can move to offset {next} \
                  (`chronik group reset-offsets`)"
             ),
             None => format!(
                 "there is no other replica: stop node {node}, and restore the file named in its log from a \
-                 backup (`chronik log restore`), or keep what its files have (`chronik log rebuild`), as in \
-                 docs/guides/disks.md#offline-partitions; or run `chronik topic delete {}`",
+                 backup (`chronik log restore`), or keep what its files have (`chronik log accept-loss`, then \
+                 `chronik log rebuild`), as in docs/guides/disks.md#offline-partitions; or run `chronik topic delete {}`",
                 self.topic
             ),
         };

@@ -14,8 +14,8 @@ use chronik_log::{LogDir, StorageState};
 use chronik_partitions::Replicas;
 use chronik_peer::Peers;
 use chronik_status::{
-    ConflictingLog, DAMAGED_MAX, DamagedLog, LogDirStatus, QUARANTINED_TOPICS_MAX, QuarantineStatus,
-    SettingComparison, StorageStatus,
+    ConflictingLog, DAMAGED_MAX, DamagedLog, HangingTransaction, LogDirStatus, QUARANTINED_TOPICS_MAX,
+    QuarantineStatus, SettingComparison, StorageStatus,
 };
 use chronik_tiering::RemoteStorage;
 
@@ -107,6 +107,12 @@ impl StatusReporter {
             if let Some(offset) = partition.conflict().filter(|_| status.conflicts.len() < DAMAGED_MAX) {
                 let (topic, partition) = (partition.topic.to_string(), partition.index);
                 status.conflicts.push(ConflictingLog { topic, partition, offset });
+            }
+            if status.hanging_transactions.len() < DAMAGED_MAX
+                && let Some(start_offset) = self.replicas.hanging_transaction(partition)
+            {
+                let (topic, partition) = (partition.topic.to_string(), partition.index);
+                status.hanging_transactions.push(HangingTransaction { topic, partition, start_offset });
             }
             let Some(repair) = self.replicas.repair_of(partition) else { continue };
             let log = DamagedLog {

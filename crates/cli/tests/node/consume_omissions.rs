@@ -100,6 +100,8 @@ fn open_transactions_and_markers_are_reported() {
     for command in ["consume t", "consume t --until 2", "consume t --until latest", "consume t -g g"] {
         assert_explains(&node, command, "0\n", "blocks the records of t-0 from offset 1");
     }
+    let abort = exits(&node, 1, "transaction abort --topic t --partition 0 --start-offset 1", "");
+    assert!(abort.1.contains("not hanging"), "{abort:?}");
     assert_eq!(quiet(&node, "consume t --until 1", ""), "0\n");
     assert_eq!(quiet(&node, "consume t --uncommitted", ""), "0\n1\n");
     producer.commit_transaction(limit).unwrap();
