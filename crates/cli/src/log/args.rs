@@ -67,7 +67,7 @@ pub(super) enum LogCommand {
         #[command(flatten)]
         consent: Consent,
     },
-    /// Give up the records of missing or short segments, so that consumers skip them
+    /// Give up the missing and corrupt records of all segments but the last, so that consumers skip them
     AcceptLoss {
         /// Instead, accept that a journal file was lost. The node may be running
         #[arg(long, conflicts_with_all = ["topic", "partition"])]

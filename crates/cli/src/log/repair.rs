@@ -147,16 +147,24 @@ pub(super) fn accept_loss(
     for partition in partitions {
         let Some((repair, lost)) = logs.plan_loss(&partition.key)? else { continue };
         note_replicas(&mut report, partition);
-        report.losses.extend(lost.iter().map(|lost| {
+        report.losses.extend(lost.offsets.iter().map(|lost| {
             format!("{}: {}; consumers skip them, and nothing repairs them", name(partition), offsets(lost))
+        }));
+        report.losses.extend(lost.undecided.iter().map(|records| {
+            format!(
+                "{}: the transaction within {}, which is aborted because its marker may be lost",
+                name(partition),
+                offsets(records)
+            )
         }));
         repairs.push(repair);
         changed.push(partition);
     }
     ensure!(
         !repairs.is_empty(),
-        "no sealed segment is missing or short. For an offline log, use `chronik log rebuild`; for a lost journal, add --journal; \
-         `chronik log verify` shows other damage"
+        "no sealed segment is missing, short or corrupt. For an offline log, use `chronik log rebuild`; for a lost journal, add \
+         --journal. Corrupt records in a last segment can be given up once it has rolled (segment.ms), or with all earlier ones \
+         by `chronik topic trim`"
     );
     let logs = logs.preview(&repairs)?;
     changed.into_iter().try_for_each(|partition| report.verify(&logs, partition))?;
@@ -194,6 +202,16 @@ pub(super) fn accept_lost_journals(args: &LogArgs, consent: &Consent) -> anyhow:
     report.finish(args, consent, || Ok(lost.iter().try_for_each(LostJournal::accept)?))
 }
 
+/// Warns of the oldest transaction that is open at the end of a log that has lost records.
+fn open_transaction(logs: &OfflineLogs, partition: &StoredPartition) -> Option<String> {
+    let (_, offset) = logs.log(&partition.key).ok()?.open_transactions(1).pop()?;
+    Some(format!(
+        "{}: a transaction is open from offset {offset} on. If its marker is lost, abort it before its producer runs again \
+         (docs/guides/troubleshooting.md#hanging-transactions)",
+        name(partition)
+    ))
+}
+
 pub(super) fn rebuild(
     args: &LogArgs,
     consent: &Consent,
@@ -204,7 +222,7 @@ pub(super) fn rebuild(
         args.topic.is_none() && args.partition.is_none(),
         "a rebuild changes all logs of a log directory: remove --topic and --partition"
     );
-    let (mut report, repairs) = (RepairReport::default(), logs.plan_rebuild());
+    let (mut report, mut repairs) = (RepairReport::default(), logs.plan_rebuild());
     ensure!(
         !repairs.is_empty(),
         "no log is offline, so none needs a rebuild; `chronik log verify` shows other damage"
@@ -216,10 +234,13 @@ pub(super) fn rebuild(
     let state = |logs: &OfflineLogs, partition: &StoredPartition| {
         logs.log(&partition.key).ok().map(|log| (log.log_start_offset()..log.log_end_offset(), log.offline()))
     };
-    let before =
-        Vec::from_iter(partitions.iter().map(|partition| state(&logs, partition).unwrap_or_default()));
+    let before = Vec::from_iter(
+        partitions
+            .iter()
+            .map(|partition| (state(&logs, partition).unwrap_or_default(), logs.log(&partition.key).ok())),
+    );
     let (logs, mut is_useful) = (logs.preview(&repairs)?, false);
-    for (partition, (before, was_offline)) in partitions.iter().zip(before) {
+    for (partition, ((before, was_offline), old_log)) in partitions.iter().zip(before) {
         // A log without files starts again at offset 0.
         let (name, (after, offline)) = (name(partition), state(&logs, partition).unwrap_or_default());
         if after.end < before.end {
@@ -227,6 +248,19 @@ pub(super) fn rebuild(
             report
                 .losses
                 .push(format!("{name}: {}, which new records then reuse", offsets(&(after.end..before.end))));
+            // Another replica would have other records at the markers' offsets.
+            let markers =
+                old_log.filter(|_| partition.replicas == 1).map(|old_log| logs.plan_markers(&old_log));
+            match markers.transpose()?.flatten() {
+                Some(markers) => {
+                    report
+                        .changes
+                        .push(format!("{name} gets the lost markers of its remaining transactions again"));
+                    // The checkpoint has the outcomes, so it is removed last.
+                    repairs.insert(0, markers);
+                }
+                None => report.remaining.extend(open_transaction(&logs, partition)),
+            }
         }
         if after.start > before.start {
             report.losses.push(format!("{name}: {}", offsets(&(before.start..after.start))));
@@ -259,8 +293,8 @@ pub(super) fn rebuild(
     }
     ensure!(
         is_useful,
-        "nothing was changed, because a rebuild brings no log online: {}. Restore a corrupt segment with `chronik log restore`. \
-         If the journal is corrupt, start and stop the node, which sets that file aside, and repeat the command",
+        "nothing was changed, because a rebuild brings no log online: {}. Restore a corrupt segment with `chronik log restore`, \
+         or give its records up with `chronik log accept-loss`. If the journal is corrupt, start and stop the node, which sets that file aside, and repeat the command",
         report.remaining.join("; ")
     );
     report.finish(args, consent, || apply(logs, &repairs))

@@ -5,8 +5,11 @@ use std::io::Write;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::process::Stdio;
+use std::time::Duration;
 
 use chronik_node_launcher::Signal;
+use rdkafka::ClientConfig;
+use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use tempfile::TempDir;
 
 use crate::common::{Node, chronik, data_dir, stderr, stdout};
@@ -25,16 +28,52 @@ fn produce(node: &Node, value: usize) {
     assert!(node.admin_with_input(&["produce", "orders"], format!("{value:0400}\n")).status.success());
 }
 
+/// Runs one transaction for each value, and aborts those of odd values.
+fn transact(node: &Node, values: &[usize]) {
+    let (mut config, limit) = (ClientConfig::new(), Duration::from_secs(60));
+    let producer: BaseProducer =
+        config.set("bootstrap.servers", &node.bootstrap).set("transactional.id", "x").create().unwrap();
+    producer.init_transactions(limit).unwrap();
+    for value in values {
+        producer.begin_transaction().unwrap();
+        producer.send(BaseRecord::<str, str>::to("orders").payload(&format!("{value:02}"))).unwrap();
+        producer.flush(limit).unwrap();
+        if value % 2 == 0 { producer.commit_transaction(limit) } else { producer.abort_transaction(limit) }
+            .unwrap();
+    }
+    wait_until("the marker is written", || !ok(node, "transaction list --open").contains("Prepare"));
+}
+
+/// The bytes of a batch with one value of [`transact`], and of its marker.
+const RECORD: u64 = 70;
+const MARKER: u64 = 78;
+
 impl StoppedNode {
     fn new() -> Self {
+        Self::with(1024, |node| (0..6).for_each(|value| produce(node, value)))
+    }
+
+    /// The transactions 0 to 4 each have the offsets of their record, and then of their marker.
+    fn with_transactions(segment_bytes: u64) -> Self {
+        Self::with(segment_bytes, |node| transact(node, &[0, 1, 2, 3, 4]))
+    }
+
+    fn with(segment_bytes: u64, fill: impl FnOnce(&Node)) -> Self {
         let dir = TempDir::new().unwrap();
         let data = data_dir(&dir);
         let mut node = Node::start(&["--data-dir", &data]);
-        ok(&node, "topic create orders -p 1 --config segment.bytes=1024");
-        (0..6).for_each(|value| produce(&node, value));
+        ok(&node, &format!("topic create orders -p 1 --config segment.bytes={segment_bytes}"));
+        fill(&node);
         node.signal(Signal::TERM);
         node.wait();
-        let partition = fs::read_dir(format!("{data}/partitions")).unwrap().next().unwrap().unwrap().path();
+        // Its first record has the value 0, and no headers.
+        let mut partitions =
+            fs::read_dir(format!("{data}/partitions")).unwrap().map(|dir| dir.unwrap().path());
+        let is_orders = |dir: &PathBuf| {
+            fs::read(dir.join(format!("{:020}.log", 0)))
+                .is_ok_and(|bytes| bytes.windows(3).any(|it| it == b"00\0"))
+        };
+        let partition = partitions.find(is_orders).unwrap();
         Self { data, partition, dir }
     }
 
@@ -50,6 +89,19 @@ impl StoppedNode {
 
     fn shorten(&self, base: i64, bytes: u64) {
         fs::File::options().write(true).open(self.segment(base)).unwrap().set_len(bytes).unwrap();
+    }
+
+    fn corrupt(&self, base: i64, position: u64) {
+        fs::File::options()
+            .write(true)
+            .open(self.segment(base))
+            .unwrap()
+            .write_all_at(b"X", position)
+            .unwrap();
+    }
+
+    fn lose_checkpoint(&self) {
+        fs::remove_file(format!("{}/checkpoint", self.data)).unwrap();
     }
 
     /// Returns the command's output. It must change the files only if it succeeds, and is no dry run.
@@ -68,12 +120,14 @@ impl StoppedNode {
 
     fn assert_serves(&self, expected: &[usize]) {
         assert!(log(&["verify"], &self.data).status.success());
-        let node = Node::start(&["--data-dir", &self.data]);
+        let mut node = Node::start(&["--data-dir", &self.data]);
         ok(&node, "cluster status --wait");
         assert_eq!(
             Vec::from_iter(ok(&node, "consume orders").lines().map(|line| line.parse::<usize>().unwrap())),
             expected
         );
+        node.signal(Signal::TERM);
+        node.wait();
     }
 }
 
@@ -250,4 +304,88 @@ fn the_produce_command_outlasts_a_crash_of_the_node() {
     let node = Node::start_command(chronik().args(again));
     assert!(producer.wait().unwrap().success());
     assert!(ok(&node, "consume orders").ends_with("5\n6\n7\n"));
+}
+
+#[test]
+fn a_corrupt_batch_is_given_up_alone() {
+    for is_offline in [false, true] {
+        let stopped = StoppedNode::new();
+        stopped.corrupt(2, 200);
+        if is_offline {
+            stopped.lose_checkpoint();
+            let mut node = Node::start(&["--data-dir", &stopped.data]);
+            node.signal(Signal::TERM);
+            node.wait();
+            assert!(stopped.run("rebuild --yes", 1).contains("chronik log accept-loss"));
+        }
+        assert!(stopped.run("accept-loss", 1).contains("LOST: orders-0: offsets 2 to 2;"));
+        stopped.run("accept-loss --yes", 0);
+        if is_offline {
+            stopped.run("rebuild --yes", 0);
+        }
+        stopped.assert_serves(&[0, 1, 3, 4, 5]);
+    }
+}
+
+#[test]
+fn transactions_keep_their_outcomes_if_their_markers_are_given_up() {
+    // Each batch has its own segment.
+    let cases: [(&[i64], &[usize]); 4] =
+        [(&[1], &[0, 2, 4]), (&[3], &[0, 2, 4]), (&[1, 2, 3], &[0, 2, 4]), (&[3, 4, 5], &[0, 4])];
+    for (lost, expected) in cases {
+        let node = StoppedNode::with_transactions(100);
+        lost.iter().for_each(|base| fs::remove_file(node.segment(*base)).unwrap());
+        assert!(!node.run("accept-loss --yes", 0).contains("still damaged"));
+        node.assert_serves(expected);
+        node.lose_checkpoint();
+        node.assert_serves(expected);
+    }
+}
+
+#[test]
+fn a_transaction_whose_outcome_is_lost_is_named_and_aborted() {
+    let node = StoppedNode::with_transactions(100);
+    node.corrupt(3, 70);
+    node.lose_checkpoint();
+    assert!(
+        node.run("accept-loss --yes", 0).contains("the transaction within offsets 2 to 2, which is aborted")
+    );
+    node.assert_serves(&[0, 2, 4]);
+}
+
+#[test]
+fn a_rebuild_ends_the_transactions_whose_markers_it_loses() {
+    for (kept, expected) in [(1, [0, 6].as_slice()), (2, &[0, 2, 6])] {
+        let stopped = StoppedNode::with_transactions(1 << 20);
+        stopped.shorten(0, kept * (RECORD + MARKER) + RECORD + 5);
+        stopped.run("rebuild --yes", 0);
+        let mut node = Node::start(&["--data-dir", &stopped.data]);
+        transact(&node, &[6, 7]);
+        node.signal(Signal::TERM);
+        node.wait();
+        stopped.assert_serves(expected);
+    }
+}
+
+#[test]
+fn a_hanging_transaction_fails_the_status_until_it_is_aborted() {
+    let stopped = StoppedNode::with_transactions(1 << 20);
+    stopped.corrupt(0, 4 * (RECORD + MARKER) + RECORD + 70);
+    stopped.lose_checkpoint();
+    let verified = log(&["verify"], &stopped.data);
+    assert!(!verified.status.success() && stdout(&verified).contains("the corrupt batch at offset 9"));
+    let node = Node::start(&["--data-dir", &stopped.data, "--transaction-max-timeout-ms", "100"]);
+    produce(&node, 6);
+    let remedy = "transaction abort --topic orders --partition 0 --start-offset 8";
+    let is_reported = || stdout(&node.admin(&["cluster", "status"])).contains(remedy);
+    wait_until("the status has the remedy", is_reported);
+    assert!(
+        stderr(&node.admin(&Vec::from_iter(remedy.replace('8', "6").split(' '))))
+            .contains("no open transaction")
+    );
+    wait_until("the coordinator has loaded", || {
+        node.admin(&Vec::from_iter(remedy.split(' '))).status.success()
+    });
+    assert!(!is_reported());
+    assert_eq!(ok(&node, "consume orders"), format!("00\n02\n{:0400}\n", 6));
 }

@@ -1,5 +1,7 @@
 //! Inspection of a stopped node's data directory. Recovery runs in memory, so only an applied [`FileRepair`] changes files.
 
+mod loss;
+mod markers;
 mod repair;
 
 use std::collections::BTreeMap;
@@ -27,6 +29,7 @@ use crate::segment::Scanner;
 use crate::storage::StorageState;
 use crate::summary::RecoverySummary;
 
+pub use loss::LostRecords;
 pub use repair::{FileRepair, LostJournal, RestoredSegment};
 
 /// Bytes read at a time.
@@ -41,6 +44,8 @@ pub struct OfflineLogs {
     pub offline_dirs: Vec<String>,
     /// The partitions whose directory is offline or lost.
     pub absent: Vec<PartitionKey>,
+    /// Whether the journal has batches that recovery writes to their positions in the segments.
+    has_replayed: bool,
 }
 
 /// Why a data directory cannot be inspected.
@@ -69,6 +74,11 @@ pub enum OfflineError {
         /// What does not fit.
         why: String,
     },
+    /// A segment cannot be rewritten, because recovery would write the journal's batches over it.
+    #[error(
+        "the journal still has batches of {0}; start the node, stop it with SIGTERM, and repeat the command"
+    )]
+    InJournal(PathBuf),
     /// There is no such partition.
     #[error("the data directory has no log for partition {0}")]
     NoPartition(PartitionKey),
@@ -156,7 +166,8 @@ impl OfflineLogs {
             dirs.push((house, dir));
         }
         absent.retain(|key| !logs.contains_key(key));
-        Ok((Self { logs, dirs, offline_dirs, absent }, total.unwrap_or_default()))
+        let total = total.unwrap_or_default();
+        Ok((Self { logs, dirs, offline_dirs, absent, has_replayed: total.batches > 0 }, total))
     }
 
     /// Recovers one log directory of another disk, which it changes.
@@ -165,9 +176,16 @@ impl OfflineLogs {
     /// The directory cannot be read or written.
     pub fn recover_on(disk: Arc<dyn Disk>, path: &Path) -> Result<Self, OfflineError> {
         let dir = DataDir::unlocked(path);
-        let (house, _) = recover(&dir, disk)?;
+        let (house, summary) = recover(&dir, disk)?;
+        let has_replayed = summary.batches > 0;
         let logs = house.partitions.all().into_iter().map(|log| (log.key(), log)).collect();
-        Ok(Self { logs, dirs: vec![(house, dir)], offline_dirs: Vec::new(), absent: Vec::new() })
+        Ok(Self {
+            logs,
+            dirs: vec![(house, dir)],
+            offline_dirs: Vec::new(),
+            absent: Vec::new(),
+            has_replayed,
+        })
     }
 
     /// Returns the paths of the directories that were read.

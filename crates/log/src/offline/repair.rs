@@ -5,14 +5,16 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::loss::{LostRecords, SegmentRewrite, plan_rewrites};
+use super::markers::{LostPart, OpenTransactions};
 use super::{OfflineError, OfflineLogs, READ_BYTES, recover};
 use crate::disk::{self, Disk, OpenMode, OsDisk};
 use crate::error::LogError;
 use crate::ids::PartitionKey;
 use crate::journal::LOST_JOURNAL;
 use crate::overlay::OverlayDisk;
-use crate::partition::{ACCEPT_LOSS, segments};
-use crate::segment::{ScanFault, Scanner, index_name, log_name, parse_log_name};
+use crate::partition::{ACCEPT_LOSS, PartitionLog, segments};
+use crate::segment::{ScanFault, Scanner, is_torn, log_name, parse_log_name};
 use crate::swap::MANIFEST;
 
 /// A change to the files of one log directory.
@@ -24,10 +26,15 @@ pub struct FileRepair {
 
 #[derive(Clone, Debug)]
 enum FileChange {
-    /// Each segment that is missing or short has its base offset, and the size of its whole batches.
     AcceptLoss {
         dir: PathBuf,
-        segments: Vec<(i64, u64)>,
+        segments: Vec<SegmentRewrite>,
+    },
+    /// Replaces a torn tail.
+    AppendMarkers {
+        segment: PathBuf,
+        position: u64,
+        markers: Vec<u8>,
     },
     Restore {
         backup: PathBuf,
@@ -35,9 +42,6 @@ enum FileChange {
     },
     RemoveCheckpoint,
 }
-
-/// The offsets of lost records, for each segment.
-type LostOffsets = Vec<Range<i64>>;
 
 /// What a backup of a segment would change.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -98,6 +102,9 @@ impl FileRepair {
             FileChange::AcceptLoss { dir, segments } => {
                 accept_loss(disk, dir, segments).map_err(LogError::io("change", dir))
             }
+            FileChange::AppendMarkers { segment, position, markers } => {
+                append_markers(disk, segment, *position, markers).map_err(LogError::io("write", segment))
+            }
             FileChange::Restore { backup, segment } => {
                 overwrite(disk, backup, segment).map_err(LogError::io("write", segment))
             }
@@ -114,20 +121,17 @@ fn create_dir(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     disk.sync_dir(dir.parent().unwrap_or(dir))
 }
 
-fn accept_loss(disk: &dyn Disk, dir: &Path, segments: &[(i64, u64)]) -> io::Result<()> {
+fn accept_loss(disk: &dyn Disk, dir: &Path, segments: &[SegmentRewrite]) -> io::Result<()> {
     create_dir(disk, dir)?;
-    for &(base, size) in segments {
-        disk.remove(&dir.join(index_name(base)))?;
-        let path = dir.join(log_name(base));
-        if size == 0 {
-            disk.remove(&path)?;
-        } else {
-            let file = disk.open(&path, OpenMode::Write)?;
-            file.set_len(size)?;
-            file.sync_data()?;
-        }
-    }
+    segments.iter().try_for_each(|segment| segment.apply_to(disk, dir))?;
     disk::replace_file(disk, &dir.join(MANIFEST), ACCEPT_LOSS, true)
+}
+
+fn append_markers(disk: &dyn Disk, segment: &Path, position: u64, markers: &[u8]) -> io::Result<()> {
+    let file = disk.open(segment, OpenMode::Write)?;
+    file.set_len(position)?;
+    file.write_all_at(markers, position)?;
+    file.sync_data()
 }
 
 /// Keeps the segment's later bytes, which recovery may have written from the journal.
@@ -178,31 +182,42 @@ fn scan(
 }
 
 impl OfflineLogs {
-    /// Plans to accept that sealed segments of a log are missing or short. Also returns the offsets that are then skipped.
-    /// The result is `None` if no segment is lost.
+    /// Plans to give up the missing and corrupt batches in the sealed segments of a log. The result is `None` if it has none.
     ///
     /// # Errors
-    /// The partition has no log, or its files cannot be read.
-    pub fn plan_loss(&self, key: &PartitionKey) -> Result<Option<(FileRepair, LostOffsets)>, OfflineError> {
+    /// The partition has no log, its files cannot be read, or the journal still covers a damaged one.
+    pub fn plan_loss(&self, key: &PartitionKey) -> Result<Option<(FileRepair, LostRecords)>, OfflineError> {
         let log = self.log(key)?;
-        let (mut segments, mut lost) = (Vec::new(), Vec::new());
-        for segment in segments::stored_segments(&log)?.0.iter().filter(|segment| segment.sealed) {
-            let path = log.segment_path(segment.base);
-            if OsDisk.file_len(&path).is_ok_and(|size| size >= segment.size) {
-                continue;
-            }
-            let (mut size, mut next) = (0, segment.base);
-            scan(&path, None, |position, offsets, bytes| {
-                (size, next) = (position + bytes.len() as u64, offsets.end);
-                Ok(())
-            })?;
-            segments.push((segment.base, size));
-            lost.extend(
-                Some(next.max(log.log_start_offset())..segment.end).filter(|offsets| !offsets.is_empty()),
-            );
+        let (segments, lost) = plan_rewrites(&log)?;
+        let Some(last) = segments.last() else { return Ok(None) };
+        if self.has_replayed && (log.offline().is_some() || last.base >= log.lock().segments.settled_base()) {
+            return Err(OfflineError::InJournal(log.segment_path(last.base)));
         }
         let change = FileChange::AcceptLoss { dir: log.dir(), segments };
-        Ok((!lost.is_empty()).then(|| (FileRepair { root: log.root().to_owned(), change }, lost)))
+        Ok(Some((FileRepair { root: log.root().to_owned(), change }, lost)))
+    }
+
+    /// Plans to write the markers again that a log had `before` a previewed rebuild, and that the rebuild loses. Their
+    /// transactions would otherwise stay open. No other replica may have records at the log's new end.
+    ///
+    /// # Errors
+    /// The log's files cannot be read.
+    pub fn plan_markers(&self, before: &PartitionLog) -> Result<Option<FileRepair>, OfflineError> {
+        let Ok(log) = self.log(&before.key()) else { return Ok(None) };
+        let (stored, lost) = (*log.lock().segments.stored(), log.log_end_offset()..before.log_end_offset());
+        if lost.is_empty() || log.offline().is_some() || stored.position == 0 {
+            return Ok(None);
+        }
+        let segment = log.segment_path(stored.segment);
+        let file = OsDisk.open(&segment, OpenMode::Read).map_err(LogError::io("open", &segment))?;
+        // Anything else must reach the quarantine.
+        if !is_torn(&*file, stored.position).map_err(|fault| fault.into_error(&segment))? {
+            return Ok(None);
+        }
+        let markers = OpenTransactions::of(&log).end_in(before, lost, LostPart::End)?.batches;
+        let is_needed = !markers.is_empty();
+        let change = FileChange::AppendMarkers { segment, position: stored.position, markers };
+        Ok(is_needed.then(|| FileRepair { root: log.root().to_owned(), change }))
     }
 
     /// Plans to write a backup over the segment of the same name.
