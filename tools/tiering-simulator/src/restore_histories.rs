@@ -131,7 +131,12 @@ impl Restore {
             );
         }
         // The log must have all that was uploaded at the recovery point, unless DeleteRecords has removed it since.
-        let uploaded = point.remote.map_or(0, |remote| remote.uploaded_end()).min(cut.end);
+        let uploaded = point.remote.map_or(0, |at_point| {
+            // If it passed the uploads after the cut, the last records were never uploaded, and the restore must say so.
+            let is_partial = lacks_offsets && at_point.start > at_point.end && remote.end == at_point.end;
+            if is_partial { at_point.end } else { at_point.uploaded_end() }
+        });
+        let uploaded = uploaded.min(cut.end);
         let (start, mut end) = (remote.start.min(source.start), uploaded);
         if remote.start < remote.end {
             end = end.max(remote.end);
@@ -234,4 +239,9 @@ pub async fn simulate(seed: u64) -> BTreeMap<String, Bytes> {
 #[tokio::test(start_paused = true)]
 async fn a_drill_is_partial_if_its_source_has_deleted_the_records() {
     simulate(1_798_852_915).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_is_partial_if_records_were_deleted_between_the_cut_and_their_upload() {
+    simulate(1_799_034_438).await;
 }
