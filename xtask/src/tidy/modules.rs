@@ -33,10 +33,10 @@ const LOG: DependencyTable = &[
     ("policy", &["entry", "options"]),
     ("pool", &[]),
     ("queue", &["entry", "fault"]),
-    ("segment", &["disk", "error"]),
+    ("segment", &["disk", "error", "index"]),
     ("parallel", &["error"]),
     ("quarantine", &["disk", "error", "ids", "segment"]),
-    ("index", &["disk", "segment"]),
+    ("index", &["disk"]),
     ("swap", &["disk", "segment"]),
     ("checkpoint", &["disk", "entry", "error", "ids", "index", "producers"]),
     (

@@ -27,9 +27,11 @@ pub struct LostRecords {
 #[derive(Clone, Debug)]
 pub(super) struct SegmentRewrite {
     pub(super) base: i64,
-    /// Intact bytes of the old file, each with the markers that follow them.
-    parts: Vec<(Range<u64>, Vec<u8>)>,
+    parts: Vec<IntactPart>,
 }
+
+/// Intact bytes of the old file, and the markers that follow them.
+type IntactPart = (Range<u64>, Vec<u8>);
 
 impl SegmentRewrite {
     pub(super) fn apply_to(&self, disk: &dyn Disk, dir: &Path) -> io::Result<()> {
@@ -71,13 +73,13 @@ pub(super) fn plan_rewrites(log: &PartitionLog) -> Result<(Vec<SegmentRewrite>, 
     Ok((rewrites, lost))
 }
 
-/// Returns [`SegmentRewrite::parts`], and adds what lies between them to `lost`.
+/// Returns the intact parts of a segment, and adds what lies between them to `lost`.
 fn intact_parts(
     log: &PartitionLog,
     segment: &StoredSegment,
     open: &mut OpenTransactions,
     lost: &mut LostRecords,
-) -> Result<Vec<(Range<u64>, Vec<u8>)>, LogError> {
+) -> Result<Vec<IntactPart>, LogError> {
     let (path, log_start) = (log.segment_path(segment.base), log.log_start_offset());
     let file = match log.shared().disk.open(&path, OpenMode::Read) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => std::sync::Arc::new(NoFile),

@@ -1,4 +1,4 @@
-//! No CRC covers a base offset. A batch that moves into a gap fits between its neighbours, and must be noticed anyway.
+//! No CRC covers a base offset. A batch that moves into a gap fits between the adjacent ones, and must be noticed anyway.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -184,7 +184,7 @@ fn a_rebuild_does_not_adopt_a_wrong_offset() {
     }
 }
 
-/// Its index then has the wrong offset too, so nothing can tell.
+/// Its index then has the wrong offset too, so nothing shows the move.
 #[test]
 fn a_repair_ends_even_if_the_replica_has_copied_the_wrong_offset() {
     let (gapped, other) = (Gapped::copied(), Gapped::copied());
