@@ -29,6 +29,7 @@ use crate::hosting::open_log::OpenLog;
 use crate::hosting::quarantine::{Quarantine, QuarantinedLogs};
 use crate::hosting::reconcile::Hosting;
 use crate::hosting::roles::{Roles, TopicWatcher};
+use crate::hosting::upload_check::UploadCheck;
 use crate::hosting::yielding::Yielding;
 use crate::leader::balancing::Balancing;
 use crate::leader::feed::FeedSource;
@@ -118,9 +119,15 @@ impl Replicas {
         let absent = AbsentReplicas::new(&context, &lost);
         let yielding = Yielding::new(&context, &subscriptions, &repairs, &absent);
         let downloads = Downloads::new(&context, &reader);
-        let roles = Roles::new(&context, &lost, &subscriptions, &yielding, &isr, &timeouts, &downloads);
-        let moves = Moves::new(&context, &subscriptions, &events);
         let quarantine = Quarantine::open(&context, &lost, &absent);
+        let uploads = UploadCheck {
+            context: context.clone(),
+            lost: lost.clone(),
+            quarantine: quarantine.clone(),
+            remote: reader.remote.clone(),
+        };
+        let roles = Roles::new(uploads, &subscriptions, &yielding, &isr, &timeouts, &downloads);
+        let moves = Moves::new(&context, &subscriptions, &events);
         let hosting = Hosting::new(&context, &lost, &roles, &absent, &moves, &quarantine, is_replaying);
         let truncations =
             Truncations::new(&context, &lost, &subscriptions, &roles, &quarantine, &reader.remote);

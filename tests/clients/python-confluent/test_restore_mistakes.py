@@ -244,9 +244,13 @@ def upload(cluster, values, nodes):
 
 
 def commit_on_node_3(cluster, value):
-    end = cluster.produce("events", [value])[0].offset() + 1
-    checkpoint = cluster.nodes[3].data / "high-watermarks.txt"
-    eventually("node 3 knows of the commit", lambda: checkpoint.exists() and f" 0 {end} " in checkpoint.read_text())
+    commit_on(cluster, 3, [value])
+
+
+def commit_on(cluster, id, values):
+    end = max(message.offset() for message in cluster.produce("events", values)) + 1
+    checkpoint = cluster.nodes[id].data / "high-watermarks.txt"
+    eventually(f"node {id} knows of the commit", lambda: checkpoint.exists() and f" 0 {end} " in checkpoint.read_text())
 
 
 def restore_two_of_three(cluster):
@@ -288,6 +292,42 @@ def test_records_that_differ_from_the_uploads_of_restored_nodes_are_quarantined(
     cluster.launch(3)
     eventually("the loss is reported", lambda: "committed records of events" in cluster.problems())
     assert is_stored(cluster.nodes[3].data / "quarantine", b"only on node 3")
+
+
+def test_a_replica_that_cannot_read_the_uploads_does_not_continue_them(start, bucket_path):
+    cluster = snapshot_two_of_three(start)
+    for value in (b"first on node 3", b"second on node 3"):
+        commit_on_node_3(cluster, value)
+    restore_two_of_three(cluster)
+    upload(cluster, [b"new"], [1, 2])
+    segments = {path: path.read_bytes() for path in bucket_path.rglob("*.segment")}
+    for path in segments:
+        path.write_bytes(b"")
+    cluster.launch(3)
+    eventually("the loss is reported", lambda: "committed records of events" in cluster.problems())
+    for path, content in segments.items():
+        path.write_bytes(content)
+    assert cluster.values("events") == [*numbered(0, 30), b"new"]
+    assert is_stored(cluster.nodes[3].data / "quarantine", b"first on node 3")
+
+
+@pytest.mark.parametrize("written", [1, 40])
+def test_a_recovery_quarantines_the_records_that_adopted_uploads_replace(start, written):
+    cluster = snapshot_two_of_three(start)
+    upload(cluster, numbered(30, 30), [1, 2, 3])
+    restore_two_of_three(cluster)
+    commit_on(cluster, 1, [b"after the restore"] * written)
+    data = cluster.nodes[1].data
+    cluster.kill()
+    subprocess.run([os.environ["BROKER"], "cluster", "recover", "--data-dir", data, "--voters-are-gone"], check=True)
+    cluster.launch(1)
+
+    def is_reported():
+        cluster.attempt("topic", "elect", "events", "--unclean")
+        return "committed records of events" in cluster.problems()
+
+    eventually("the loss is reported", is_reported)
+    assert is_stored(data / "quarantine", b"after the restore")
 
 
 def test_a_moved_cluster_uploads_again_after_it_claims_the_bucket(start, tmp_path):

@@ -10,13 +10,12 @@ use std::time::Duration;
 
 use chronik_base::{CallError, LogLimiter, NodeId, Transport};
 use chronik_context::node_calls::CHECK_TRUNCATIONS;
-use chronik_log::{LogError, PartitionKey, PartitionLog, QuarantineReason};
+use chronik_log::{LogError, PartitionKey, QuarantineReason};
 use chronik_meta::{RemoteLog, UNCLEAN_EPOCH_LEVEL};
 use chronik_replica::{
     CommitEvidence, FollowerAction, SubscriptionResponse, TruncationRequest, TruncationVerdict,
 };
 
-use super::comparison::{first_difference, first_other_upload};
 use super::producer_transfer::{LeaderProducers, fetch_producers};
 use crate::context::{ReplicaContext, state_of};
 use crate::dir_threads::DirThreads;
@@ -24,7 +23,8 @@ use crate::hosting::quarantine::Quarantine;
 use crate::hosting::roles::Roles;
 use crate::partition::state::Partition;
 use crate::reader::remote::RemoteReads;
-use crate::recovery::lost::{Loss, LostRecords, is_across_histories};
+use crate::recovery::comparison::{first_difference, first_other_upload};
+use crate::recovery::lost::{Loss, LostRecords, is_across_histories, was_given_up};
 use crate::subscriptions::Subscriptions;
 use crate::wire;
 
@@ -51,11 +51,6 @@ impl Truncation {
         };
         Some(offset.max(log_start))
     }
-}
-
-/// Returns whether an unclean election has accepted the loss of a log's last records.
-fn was_given_up(state: &chronik_meta::Partition, log: &PartitionLog) -> bool {
-    state.unclean_epoch > log.latest_epoch().unwrap_or(0)
 }
 
 /// Returns whether the local log may lack records only because they are uploaded.
@@ -132,26 +127,26 @@ impl Truncations {
             .then_some((tier, offsets))
     }
 
-    /// Compares `offsets` with their uploads. If those are unreadable, the replica catches up only after it has saved a copy.
+    /// Compares `offsets` with their uploads. If those are unreadable, the replica saves a copy and follows the leader. It
+    /// must not take over with its later records, which may continue other ones.
     async fn check_uploads(self: Arc<Self>, truncation: Truncation, tier: RemoteLog, offsets: Range<i64>) {
         let (partition, first) = (truncation.partition.clone(), offsets.start);
+        let has_later_commits =
+            truncation.divergence_point().is_some_and(|offset| self.lost.committed(&partition.log) > offset);
         let permit = self.threads.of(&partition.log).acquire_owned().await;
-        let may_truncate = match first_other_upload(&self.remote, &partition, tier, offsets).await {
-            Ok(Some(offset)) => {
-                return self.start_truncation(truncation, TruncationVerdict::Truncate, Some(offset));
-            }
-            Ok(None) => true,
+        let (verdict, offset) = match first_other_upload(&self.remote, &partition, tier, offsets).await {
+            Ok(None) => return self.check_with_leader(truncation.leader, vec![truncation]),
+            Ok(offset) => (TruncationVerdict::Truncate, offset),
+            Err(_) if has_later_commits => (TruncationVerdict::Truncate, Some(first)),
             Err(error) => {
                 let this = self.clone();
                 let save = move || this.save_unverified(&partition, first, &error);
-                chronik_tasks::spawn_blocking(save).await.unwrap_or(false)
+                let is_saved = chronik_tasks::spawn_blocking(save).await.unwrap_or(false);
+                (if is_saved { TruncationVerdict::Truncate } else { TruncationVerdict::Retry }, None)
             }
         };
         drop(permit);
-        match may_truncate {
-            true => self.check_with_leader(truncation.leader, vec![truncation]),
-            false => self.start_truncation(truncation, TruncationVerdict::Retry, None),
-        }
+        self.start_truncation(truncation, verdict, offset);
     }
 
     /// Quarantines the records from `offset` on. Returns whether the log may give them up. Blocks on disk I/O.

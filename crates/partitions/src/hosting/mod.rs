@@ -8,4 +8,5 @@ pub(crate) mod open_log;
 pub(crate) mod quarantine;
 pub(crate) mod reconcile;
 pub(crate) mod roles;
+pub(crate) mod upload_check;
 pub(crate) mod yielding;

@@ -9,6 +9,7 @@ use chronik_log::AppendError;
 use chronik_meta::Image;
 
 use super::download::Downloads;
+use super::upload_check::{ReplacedRecords, UploadCheck};
 use super::yielding::Yielding;
 use crate::context::ReplicaContext;
 use crate::delayed::wakers::Wakers;
@@ -40,13 +41,13 @@ pub(crate) struct Roles {
     isr: Arc<IsrChanges>,
     timeouts: Arc<TimeoutSweeper>,
     downloads: Arc<Downloads>,
+    uploads: UploadCheck,
     watchers: RwLock<Vec<Weak<dyn TopicWatcher>>>,
 }
 
 impl Roles {
     pub(crate) fn new(
-        context: &Arc<ReplicaContext>,
-        lost: &Arc<LostRecords>,
+        uploads: UploadCheck,
         subscriptions: &Arc<Subscriptions>,
         yielding: &Arc<Yielding>,
         isr: &Arc<IsrChanges>,
@@ -54,8 +55,9 @@ impl Roles {
         downloads: &Arc<Downloads>,
     ) -> Arc<Self> {
         Arc::new(Self {
-            context: context.clone(),
-            lost: lost.clone(),
+            context: uploads.context.clone(),
+            lost: uploads.lost.clone(),
+            uploads,
             subscriptions: subscriptions.clone(),
             yielding: yielding.clone(),
             isr: isr.clone(),
@@ -149,8 +151,8 @@ impl Roles {
         }
     }
 
-    /// Completes a failed truncation, or brings the log up to the remote one, before this node leads the partition.
-    /// Retries until it succeeds or another node leads.
+    /// Completes a failed truncation, or compares the log with the remote one and brings it up to that, before this node
+    /// leads the partition. Retries until it succeeds or another node leads.
     fn truncate_before_leading(self: &Arc<Self>, partition: &Arc<Partition>) {
         let (this, partition) = (self.clone(), partition.clone());
         self.context.runtime.spawn(async move {
@@ -158,13 +160,20 @@ impl Roles {
                 Some(snapshot) => Some(this.downloads.download_snapshot(&partition, &snapshot).await),
                 None => None,
             };
-            let _ = chronik_tasks::spawn_blocking(move || this.prepare_log(&partition, downloaded)).await;
+            let epoch = partition.role.lock().next.as_ref().map_or(-1, |next| next.leader_epoch);
+            let replaced = this.uploads.compare(&partition, epoch).await;
+            let _ = chronik_tasks::spawn_blocking(move || {
+                this.prepare_log(&partition, epoch, replaced, downloaded)
+            })
+            .await;
         });
     }
 
     fn prepare_log(
         self: &Arc<Self>,
         partition: &Arc<Partition>,
+        epoch: i32,
+        replaced: Option<ReplacedRecords>,
         downloaded: Option<Result<(), AppendError>>,
     ) {
         let (end, uploaded) = (partition.log_end(), partition.uploaded_end());
@@ -172,7 +181,8 @@ impl Roles {
             Some(_) => "failed to download the compacted log before becoming leader; retrying",
             None => "failed to truncate the log before becoming leader; retrying",
         };
-        let done = match downloaded {
+        let saved = replaced.map_or(Ok(()), |records| self.uploads.save(partition, epoch, records));
+        let done = saved.map_err(AppendError::Log).and_then(|()| match downloaded {
             Some(downloaded) => downloaded,
             None if end < uploaded => {
                 if end > 0 {
@@ -181,8 +191,9 @@ impl Roles {
                 partition.log.reset_to(uploaded)
             }
             None => partition.log.truncate_to(partition.log.log_end_offset()),
-        };
+        });
         let Err(error) = done else {
+            partition.role.lock().compared_epoch = Some(epoch);
             return self.finish_truncation(partition);
         };
         self.subscriptions.log_failure(partition, self.context.node.id, what, &error);

@@ -39,6 +39,8 @@ pub(crate) struct RoleState {
     pub(crate) unconfirmed_end: Option<i64>,
     /// See [`crate::Partition::conflict`].
     pub(crate) conflict: Option<i64>,
+    /// The leader epoch in which this node may lead without [comparing](crate::Partition::doubtful_uploads) its log.
+    pub(crate) compared_epoch: Option<i32>,
     /// Produce requests whose stages are timed.
     pub(crate) timed: TimedRequests,
     /// `None` unless a cluster link has created the topic.

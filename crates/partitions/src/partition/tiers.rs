@@ -1,11 +1,23 @@
 //! A partition's bounds as clients see them: the remote log, followed by the local one.
 
+use std::ops::Range;
 use std::sync::atomic::Ordering;
 
 use chronik_log::{LogError, OffsetOutOfRange, ReadError};
 use chronik_meta::{RemoteLog, RemoteLogKind};
+use chronik_replica::FollowerState;
 
+use super::role::ReplicaRole;
 use super::state::Partition;
+
+/// Discarding a metadata history, as a promotion or a recovery of the quorum does, raises leader epochs by 10,000 or more.
+/// That history may have used some of those.
+const FORCED_EPOCH_GAP: i32 = 5_000;
+
+/// Returns whether no metadata history was discarded between two leader epochs.
+pub(crate) fn are_of_one_history(earlier: i32, later: i32) -> bool {
+    (0..FORCED_EPOCH_GAP).contains(&later.saturating_sub(earlier))
+}
 
 /// Where an offset below the local log start is.
 pub(crate) enum RemoteLocation {
@@ -69,12 +81,35 @@ impl Partition {
         }));
     }
 
-    /// Lets local retention delete the uploaded records, if this node has verified that it can read them remotely.
+    /// Lets local retention delete the uploaded records, if this node has verified that it can read them remotely. It must
+    /// also lead or follow: until then, its records at those offsets may be others.
     pub fn allow_local_retention(&self, is_store_verified: bool) {
+        let is_allowed = is_store_verified && self.is_reconciled();
         if let Some(tier) = self.remote.lock().as_deref().filter(|remote| remote.kind == RemoteLogKind::Tier)
         {
-            self.log.set_uploaded(if is_store_verified { tier.uploaded_end() } else { 0 });
+            self.log.set_uploaded(if is_allowed { tier.uploaded_end() } else { 0 });
         }
+    }
+
+    fn is_reconciled(&self) -> bool {
+        let state = self.role.lock();
+        !state.is_truncating
+            && match &state.role {
+                ReplicaRole::Follower(follower) => follower.state() == FollowerState::Streaming,
+                role => matches!(role, ReplicaRole::Leader(_)),
+            }
+    }
+
+    /// Returns the offsets that are both local and uploaded, unless leader epochs show that the records are the same. A
+    /// recovered quorum adopts the uploads of a history that may have used the same epochs.
+    pub(crate) fn doubtful_uploads(&self, leader_epoch: i32) -> Option<(RemoteLog, Range<i64>)> {
+        let tier = self.tier().filter(|_| self.log.offline().is_none())?;
+        let offsets = tier.start.max(self.log.log_start_offset())..tier.end.min(self.log_end());
+        // A mirror has its source's epochs.
+        let is_one_history =
+            are_of_one_history(tier.end_epoch, leader_epoch) || self.write_source() == WriteSource::Link;
+        let is_same = || is_one_history && self.log.epoch_at(offsets.end - 1) == Some(tier.end_epoch);
+        (!offsets.is_empty() && !is_same()).then_some((tier, offsets))
     }
 
     /// Returns the remote log, if it has records that a replica need not keep.

@@ -65,7 +65,12 @@ impl Partition {
             // that must still be truncated.
             // A log that ends before the remote one, after a lost disk or an unclean election, would reuse its offsets.
             let is_ready = || self.log.prepare_to_lead() && self.log_end() >= self.uploaded_end();
-            if now.leader == context.node && context.is_registered && !is_ready() {
+            let leads = now.leader == context.node && context.is_registered;
+            let is_compared = || {
+                state.compared_epoch == Some(now.leader_epoch)
+                    || self.doubtful_uploads(now.leader_epoch).is_none()
+            };
+            if leads && !(is_ready() && is_compared()) {
                 if let ReplicaRole::Follower(follower) = &mut state.role {
                     // A late response from an earlier leader must not truncate the log once this node leads.
                     follower.on_disconnected();
@@ -74,6 +79,7 @@ impl Partition {
                 state.next = Some(Box::new(now.clone()));
                 return RoleChange::MustTruncate;
             }
+            state.compared_epoch = leads.then_some(now.leader_epoch);
             let change = self.apply_role(&mut state.role, now, link, context, wakers);
             if let Some(replica) = &mut state.link {
                 replica.is_unreconciled |= change == RoleChange::Follows;

@@ -18,6 +18,7 @@ use chronik_quorum::Host;
 
 use crate::context::{ReplicaContext, state_of};
 use crate::partition::state::Partition;
+use crate::partition::tiers::are_of_one_history;
 
 const CHECKPOINT: &str = "high-watermarks.txt";
 /// Enough for a million replicas.
@@ -29,13 +30,14 @@ const REPORT_BYTES: u64 = 8 << 20;
 /// The maximum number of log lines in five seconds. The report has every entry.
 const LOGGED: u64 = 20;
 
-/// Discarding a metadata history, as a promotion or a recovery of the quorum does, raises leader epochs by 10,000 or more.
-/// That history may have used some of those.
-const FORCED_EPOCH_GAP: i32 = 5_000;
-
 /// Returns whether a metadata history was discarded between the log's latest epoch and `leader_epoch`.
 pub(crate) fn is_across_histories(log: &PartitionLog, leader_epoch: i32) -> bool {
-    log.latest_epoch().is_some_and(|own| !(0..FORCED_EPOCH_GAP).contains(&leader_epoch.saturating_sub(own)))
+    log.latest_epoch().is_some_and(|own| !are_of_one_history(own, leader_epoch))
+}
+
+/// Returns whether an unclean election has accepted the loss of a log's last records.
+pub(crate) fn was_given_up(state: &chronik_meta::Partition, log: &PartitionLog) -> bool {
+    state.unclean_epoch > log.latest_epoch().unwrap_or(0)
 }
 
 /// The checkpointed state of a replica.
