@@ -1,6 +1,6 @@
 //! `chronik log restore`, `accept-loss` and `rebuild`. Each tries its change in memory, and says what it would lose.
 
-use std::ops::Range;
+use std::ops::{ControlFlow, Range};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::ExitCode;
@@ -15,6 +15,8 @@ use serde::Serialize;
 
 use super::args::{Consent, LogArgs};
 use super::topics::StoredPartition;
+
+const GAPS_NAMED_MAX: usize = 20;
 
 /// What a repair does, as sentences.
 #[derive(Default, Serialize)]
@@ -143,6 +145,7 @@ pub(super) fn accept_loss(
     logs: OfflineLogs,
     partitions: &[StoredPartition],
 ) -> anyhow::Result<ExitCode> {
+    ensure!(!partitions.is_empty(), "no log matches; `chronik log verify` lists them");
     let (mut report, mut repairs, mut changed) = (RepairReport::default(), Vec::new(), Vec::new());
     for partition in partitions {
         let Some((repair, lost)) = logs.plan_loss(&partition.key)? else { continue };
@@ -152,7 +155,7 @@ pub(super) fn accept_loss(
         }));
         report.losses.extend(lost.undecided.iter().map(|records| {
             format!(
-                "{}: the transaction within {}, which is aborted because its marker may be lost",
+                "{}: the outcome of the transaction within {}, if its marker is lost: it then gets that of its producer's next one",
                 name(partition),
                 offsets(records)
             )
@@ -167,7 +170,14 @@ pub(super) fn accept_loss(
          by `chronik topic trim`"
     );
     let logs = logs.preview(&repairs)?;
-    changed.into_iter().try_for_each(|partition| report.verify(&logs, partition))?;
+    for partition in changed {
+        match logs.log(&partition.key)?.offline() {
+            Some(_) => report
+                .remaining
+                .push(format!("{} stays offline until you run `chronik log rebuild`", name(partition))),
+            None => report.verify(&logs, partition)?,
+        }
+    }
     report.finish(args, consent, || apply(logs, &repairs))
 }
 
@@ -200,6 +210,21 @@ pub(super) fn accept_lost_journals(args: &LogArgs, consent: &Consent) -> anyhow:
     };
     let report = RepairReport { losses: lost.iter().map(loss).collect(), ..RepairReport::default() };
     report.finish(args, consent, || Ok(lost.iter().try_for_each(LostJournal::accept)?))
+}
+
+/// Describes the offsets from `next` on that have no batch. The log's state may not have known all of its files' sizes.
+fn gaps(logs: &OfflineLogs, partition: &StoredPartition, mut next: i64) -> anyhow::Result<Option<String>> {
+    let (mut named, mut count) = (Vec::new(), 0);
+    logs.walk::<()>(&partition.key, next..i64::MAX, |batch| {
+        let gap = std::mem::replace(&mut next, batch.header().next_offset())..batch.header().base_offset;
+        count += u64::from(!gap.is_empty());
+        named.extend((!gap.is_empty() && named.len() < GAPS_NAMED_MAX).then(|| offsets(&gap)));
+        ControlFlow::Continue(())
+    })?;
+    let more = count - named.len() as u64;
+    named.extend((more > 0).then(|| format!("and {more} more ranges")));
+    let listed = named.join(", ");
+    Ok((count > 0).then(|| format!("{}: {listed}, unless compaction has removed them", name(partition))))
 }
 
 /// Warns of the oldest transaction that is open at the end of a log that has lost records.
@@ -243,6 +268,7 @@ pub(super) fn rebuild(
     for (partition, ((before, was_offline), old_log)) in partitions.iter().zip(before) {
         // A log without files starts again at offset 0.
         let (name, (after, offline)) = (name(partition), state(&logs, partition).unwrap_or_default());
+        let cleaned_end = old_log.as_ref().map_or(0, |old_log| old_log.cleaned().0);
         if after.end < before.end {
             note_replicas(&mut report, partition);
             report
@@ -277,6 +303,7 @@ pub(super) fn rebuild(
             (Some(why), None) => {
                 is_useful = true;
                 report.changes.push(format!("{name} comes back online"));
+                report.losses.extend(gaps(&logs, partition, after.start.max(cleaned_end))?);
                 // A corrupt journal does not show where the log ended.
                 if after.end >= before.end {
                     note_replicas(&mut report, partition);

@@ -343,14 +343,28 @@ fn transactions_keep_their_outcomes_if_their_markers_are_given_up() {
 }
 
 #[test]
-fn a_transaction_whose_outcome_is_lost_is_named_and_aborted() {
+fn a_transaction_whose_outcome_is_lost_is_named() {
     let node = StoppedNode::with_transactions(100);
     node.corrupt(3, 70);
     node.lose_checkpoint();
-    assert!(
-        node.run("accept-loss --yes", 0).contains("the transaction within offsets 2 to 2, which is aborted")
-    );
-    node.assert_serves(&[0, 2, 4]);
+    assert!(node.run("accept-loss", 1).contains("the outcome of the transaction within offsets 2 to 2"));
+}
+
+#[test]
+fn a_batch_with_a_corrupt_leader_epoch_is_given_up() {
+    let node = StoppedNode::new();
+    node.corrupt(2, 15);
+    assert!(node.run("accept-loss --yes", 0).contains("LOST: orders-0: offsets 2 to 2;"));
+    node.assert_serves(&[0, 1, 3, 4, 5]);
+}
+
+#[test]
+fn a_rebuild_names_the_offsets_that_a_segment_lacks_without_a_manifest() {
+    let node = StoppedNode::new();
+    node.shorten(2, fs::metadata(node.segment(2)).unwrap().len() / 2);
+    fs::remove_file(node.partition.join("segments.cleaned")).unwrap();
+    node.shorten(4, 600);
+    assert!(node.run("rebuild", 1).contains("LOST: orders-0: offsets 3 to 3, unless"));
 }
 
 #[test]
@@ -379,6 +393,9 @@ fn a_hanging_transaction_fails_the_status_until_it_is_aborted() {
     let remedy = "transaction abort --topic orders --partition 0 --start-offset 8";
     let is_reported = || stdout(&node.admin(&["cluster", "status"])).contains(remedy);
     wait_until("the status has the remedy", is_reported);
+    wait_until("it names the entry", || {
+        stdout(&node.admin(&["cluster", "status"])).contains("records of orders")
+    });
     assert!(
         stderr(&node.admin(&Vec::from_iter(remedy.replace('8', "6").split(' '))))
             .contains("no open transaction")

@@ -4,12 +4,14 @@ use std::io;
 use std::ops::Range;
 use std::path::Path;
 
+use chronik_records::{EndTransaction, NO_TIMESTAMP, TimestampType, set_position};
+
 use super::READ_BYTES;
-use super::markers::{LostPart, OpenTransactions};
+use super::markers::{OpenTransaction, RecordedOutcomes, RestoredMarker, TransactionScan};
 use crate::disk::{Disk, NoFile, OpenMode};
 use crate::error::LogError;
-use crate::partition::segments::{self, FoundIndex};
-use crate::partition::{PartitionLog, StoredSegment};
+use crate::partition::segments::{self, FoundIndex, ReadMode};
+use crate::partition::{PartitionLog, StoredSegment, integrity};
 use crate::segment::{ScanFault, index_name, log_name};
 use crate::swap::cleaned_name;
 
@@ -18,8 +20,8 @@ use crate::swap::cleaned_name;
 pub struct LostRecords {
     /// The offsets that consumers then skip.
     pub offsets: Vec<Range<i64>>,
-    /// The offsets from the first to the last record of each transaction that is aborted, because its marker may be
-    /// among the lost offsets and nothing else has its outcome.
+    /// The offsets from the first to the last record of each transaction whose marker may be lost, if nothing else has its
+    /// outcome. It then gets that of its producer's next transaction.
     pub undecided: Vec<Range<i64>>,
 }
 
@@ -30,20 +32,26 @@ pub(super) struct SegmentRewrite {
     parts: Vec<IntactPart>,
 }
 
-/// Intact bytes of the old file, and the markers that follow them.
-type IntactPart = (Range<u64>, Vec<u8>);
+#[derive(Clone, Debug)]
+struct IntactPart {
+    /// Its position in the old file.
+    bytes: Range<u64>,
+    /// The lost offsets after it, and the batches that take their place.
+    lost: Range<i64>,
+    markers: Vec<u8>,
+}
 
 impl SegmentRewrite {
     pub(super) fn apply_to(&self, disk: &dyn Disk, dir: &Path) -> io::Result<()> {
         let (path, unfinished) = (dir.join(log_name(self.base)), dir.join(cleaned_name(self.base)));
         disk.remove(&dir.join(index_name(self.base)))?;
-        if self.parts.iter().all(|(intact, markers)| intact.is_empty() && markers.is_empty()) {
+        if self.parts.iter().all(|part| part.bytes.is_empty() && part.markers.is_empty()) {
             return disk.remove(&path);
         }
         disk.remove(&unfinished)?;
         let (new, mut size, mut piece) = (disk.open(&unfinished, OpenMode::Create)?, 0, Vec::new());
         let mut append = |bytes: &[u8]| new.write_all_at(bytes, size).map(|()| size += bytes.len() as u64);
-        for (intact, markers) in &self.parts {
+        for IntactPart { bytes: intact, markers, .. } in &self.parts {
             for position in intact.clone().step_by(READ_BYTES) {
                 piece.resize((intact.end - position).min(READ_BYTES as u64) as usize, 0);
                 if disk.open(&path, OpenMode::Read)?.read_at(&mut piece, position)? < piece.len() {
@@ -60,25 +68,58 @@ impl SegmentRewrite {
     }
 }
 
-/// Reads all sealed segments, and returns those that have lost records.
+/// Reads all segments, and returns the sealed ones that have lost records.
 pub(super) fn plan_rewrites(log: &PartitionLog) -> Result<(Vec<SegmentRewrite>, LostRecords), LogError> {
-    let (mut rewrites, mut lost, mut open) =
-        (Vec::new(), LostRecords::default(), OpenTransactions::default());
-    let is_live = |segment: &&StoredSegment| segment.sealed && segment.end > log.log_start_offset();
-    for segment in segments::stored_segments(log)?.0.iter().filter(is_live) {
-        let known = lost.offsets.len();
-        let parts = intact_parts(log, segment, &mut open, &mut lost)?;
-        rewrites.extend((lost.offsets.len() > known).then_some(SegmentRewrite { base: segment.base, parts }));
+    segments::spill(log).map_err(LogError::io("read the journal's batches of", log.dir()))?;
+    let (mut rewrites, mut scan) = (Vec::new(), TransactionScan::default());
+    for segment in segments::stored_segments(log)?.0.iter().filter(|it| it.end > log.log_start_offset()) {
+        let parts = intact_parts(log, segment, &mut scan)?;
+        if parts.iter().any(|part| !part.lost.is_empty()) {
+            rewrites.push(SegmentRewrite { base: segment.base, parts });
+        }
     }
-    Ok((rewrites, lost))
+    let mut undecided = Vec::new();
+    if log.offline().is_some() {
+        // Its recovery has not learned the outcomes.
+        undecided.extend(scan.interrupted().map(|(open, _)| open.offsets.clone()));
+    } else if let Some(first) = scan.lost.first() {
+        let markers = scan.markers(&recorded_outcomes(log, first.start)?);
+        for part in
+            rewrites.iter_mut().flat_map(|rewrite| &mut rewrite.parts).filter(|it| !it.lost.is_empty())
+        {
+            part.markers = encode_markers(log, markers.range(part.lost.clone()))?;
+        }
+    }
+    Ok((rewrites, LostRecords { offsets: scan.lost, undecided }))
 }
 
-/// Returns the intact parts of a segment, and adds what lies between them to `lost`.
+/// Returns the outcomes of the transactions that end at or after offset `from`.
+pub(super) fn recorded_outcomes(log: &PartitionLog, from: i64) -> Result<RecordedOutcomes, LogError> {
+    let aborted = segments::aborted_between(log, ReadMode::Blocking, from, i64::MAX)?;
+    Ok(RecordedOutcomes::new(aborted, log.open_transactions(usize::MAX)))
+}
+
+/// Returns the batches of markers, with the leader epochs that `log` has at their offsets.
+pub(super) fn encode_markers<'a>(
+    log: &PartitionLog,
+    markers: impl IntoIterator<Item = (&'a i64, &'a RestoredMarker)>,
+) -> Result<Vec<u8>, LogError> {
+    let mut bytes = Vec::new();
+    for (&offset, &RestoredMarker { producer_id, epoch, commit }) in markers {
+        let marker = EndTransaction { commit, coordinator_epoch: 0 };
+        let batch = marker.to_batch(producer_id, epoch, NO_TIMESTAMP, TimestampType::CreateTime);
+        let mut batch = batch.map_err(|e| LogError::io("write", log.dir())(io::Error::other(e)))?.to_vec();
+        set_position(&mut batch, offset, log.epoch_at(offset).unwrap_or(-1));
+        bytes.extend(batch);
+    }
+    Ok(bytes)
+}
+
+/// Returns the intact parts of a segment. Only a sealed one has lost offsets.
 fn intact_parts(
     log: &PartitionLog,
     segment: &StoredSegment,
-    open: &mut OpenTransactions,
-    lost: &mut LostRecords,
+    scan: &mut TransactionScan,
 ) -> Result<Vec<IntactPart>, LogError> {
     let (path, log_start) = (log.segment_path(segment.base), log.log_start_offset());
     let file = match log.shared().disk.open(&path, OpenMode::Read) {
@@ -88,31 +129,31 @@ fn intact_parts(
     let size = file.len().map_err(LogError::io("stat", &path))?.min(segment.size);
     let index = FoundIndex::open(log, &StoredSegment { size, ..*segment });
     let (mut scanner, mut parts) = (index.scanner(&*file, 0), Vec::new());
+    // An offline log may not know its epochs.
+    let (knows_epochs, mut check_epoch) = (log.offline().is_none(), integrity::epoch_check(log));
     let (mut intact, mut next) = (0..0, segment.base);
     while intact.end < segment.size {
-        let batch = match scanner.next_batch_from(0..segment.end) {
+        let header = match scanner.next_batch_from(0..segment.end) {
             Err(fault @ ScanFault::Io(_)) => return Err(fault.into_error(&path)),
-            batch => batch.ok().flatten(),
+            batch => batch.ok().flatten().map(|(_, batch)| *batch.header()),
         };
-        if let Some((position, batch)) = batch {
-            (intact.end, next) = (position + batch.bytes().len() as u64, batch.header().next_offset());
-            if next > log_start {
-                open.note(batch.header());
+        if let Some(header) = header.filter(|header| !knows_epochs || check_epoch(header).is_ok()) {
+            (intact.end, next) = (intact.end + header.total_size() as u64, header.next_offset());
+            if header.attributes.is_transactional() && next > log_start {
+                let (producer_id, epoch, offsets) =
+                    (header.producer_id, header.producer_epoch, header.base_offset..next);
+                scan.note(OpenTransaction { producer_id, epoch, offsets }, header.attributes.is_control());
             }
             continue;
         }
         let found = scanner.skip_damage(intact.end, &(next..segment.end)).map_err(|f| f.into_error(&path))?;
         let (position, offset) = found.map_or((segment.size, segment.end), |(at, it)| (at, it.base_offset));
-        let (offsets, mut markers) = (next.max(log_start)..offset, Vec::new());
-        if !offsets.is_empty() {
-            let ended = open.end_in(log, offsets.clone(), LostPart::Middle)?;
-            markers = ended.batches;
-            lost.undecided.extend(ended.undecided);
-            lost.offsets.push(offsets);
-        }
-        parts.push((std::mem::replace(&mut intact, position..position), markers));
+        let lost = if segment.sealed { next.max(log_start)..offset } else { 0..0 };
+        scan.lost.extend((!lost.is_empty()).then(|| lost.clone()));
+        let bytes = std::mem::replace(&mut intact, position..position);
+        parts.push(IntactPart { bytes, lost, markers: Vec::new() });
         next = offset;
     }
-    parts.push((intact, Vec::new()));
+    parts.push(IntactPart { bytes: intact, lost: 0..0, markers: Vec::new() });
     Ok(parts)
 }

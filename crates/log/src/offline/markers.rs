@@ -1,115 +1,225 @@
-//! Writes the transaction markers again that were among lost records.
+//! Decides which transaction markers must be written again because they were among lost records. It does no I/O.
 //!
 //! A consumer hides a producer's records from the start of an aborted transaction until it reads an abort marker. And
 //! without any marker, a transaction stays open, and gets the outcome of the producer's next one.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::io;
 use std::ops::Range;
 
-use chronik_records::{BatchHeader, EndTransaction, TimestampType, set_position};
+use crate::producers::aborted::Aborted;
 
-use crate::error::LogError;
-use crate::partition::PartitionLog;
-use crate::partition::segments::{ReadMode, aborted_between};
+/// Markers by offset.
+pub(super) type RestoredMarkers = BTreeMap<i64, RestoredMarker>;
 
-/// Where records are lost.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum LostPart {
-    /// Records follow, and the log keeps its index of aborted transactions. So abort markers keep their offsets.
-    Middle,
-    /// The log is rebuilt from its batches, so the markers directly follow the last one.
-    End,
+#[derive(Clone, Copy, Debug)]
+pub(super) struct RestoredMarker {
+    pub(super) producer_id: i64,
+    pub(super) epoch: i16,
+    pub(super) commit: bool,
 }
 
-/// The transactions that are open at some point of a log, by producer id.
-#[derive(Default)]
-pub(super) struct OpenTransactions(BTreeMap<i64, OpenTransaction>);
-
-struct OpenTransaction {
-    epoch: i16,
-    offsets: Range<i64>,
+/// The surviving records of a transaction up to some point of the log.
+#[derive(Clone, Debug)]
+pub(super) struct OpenTransaction {
+    pub(super) producer_id: i64,
+    pub(super) epoch: i16,
+    pub(super) offsets: Range<i64>,
 }
 
-/// The markers for a range of lost offsets.
-#[derive(Default)]
-pub(super) struct RestoredMarkers {
-    pub(super) batches: Vec<u8>,
-    /// See [`super::LostRecords::undecided`].
-    pub(super) undecided: Vec<Range<i64>>,
+/// What a log has recorded about its transactions, apart from their markers.
+pub(super) struct RecordedOutcomes {
+    /// By producer id, in log order.
+    aborted: HashMap<i64, Vec<Aborted>>,
+    /// The first offset of each producer's open transaction.
+    open: HashMap<i64, i64>,
 }
 
-impl OpenTransactions {
-    /// Returns those at the end of a log.
-    pub(super) fn of(log: &PartitionLog) -> Self {
-        let open = log.producers().into_iter().filter(|producer| producer.current_txn_start_offset >= 0);
-        let open = open.map(|producer| {
-            let offsets = producer.current_txn_start_offset..log.log_end_offset();
-            (producer.producer_id, OpenTransaction { epoch: producer.producer_epoch, offsets })
-        });
-        Self(open.collect())
+enum Outcome {
+    Open,
+    Aborted,
+    /// Before this offset, at which the producer's next aborted or open transaction begins.
+    CommittedBefore(i64),
+}
+
+impl RecordedOutcomes {
+    /// `all` are in log order, and `open` has producer ids and first offsets.
+    pub(super) fn new(all: Vec<Aborted>, open: Vec<(i64, i64)>) -> Self {
+        let mut aborted = HashMap::<i64, Vec<Aborted>>::new();
+        all.into_iter().for_each(|one| aborted.entry(one.producer_id).or_default().push(one));
+        Self { aborted, open: HashMap::from_iter(open) }
     }
 
-    /// Advances past a batch.
-    pub(super) fn note(&mut self, batch: &BatchHeader) {
-        if batch.attributes.is_control() {
-            self.0.remove(&batch.producer_id);
-        } else if batch.attributes.is_transactional() {
-            let first = self.0.get(&batch.producer_id).map_or(batch.base_offset, |open| open.offsets.start);
-            let open = OpenTransaction { epoch: batch.producer_epoch, offsets: first..batch.next_offset() };
-            self.0.insert(batch.producer_id, open);
+    fn of(&self, transaction: &OpenTransaction) -> Outcome {
+        let (id, end) = (transaction.producer_id, transaction.offsets.end);
+        let aborted =
+            self.aborted.get(&id).and_then(|all| all.get(all.partition_point(|one| one.marker < end)));
+        match (aborted.map_or(i64::MAX, |one| one.first), self.open.get(&id).copied().unwrap_or(i64::MAX)) {
+            (aborted, _) if aborted < end => Outcome::Aborted,
+            (_, open) if open < end => Outcome::Open,
+            (aborted, open) => Outcome::CommittedBefore(aborted.min(open)),
         }
     }
 
-    /// Advances past the `lost` offsets, and returns markers for them with the outcomes that `log` has recorded. A
-    /// transaction that was committed only later gets one too, which changes nothing.
-    pub(super) fn end_in(
-        &mut self,
-        log: &PartitionLog,
-        lost: Range<i64>,
-        part: LostPart,
-    ) -> Result<RestoredMarkers, LogError> {
-        let aborted = aborted_between(log, ReadMode::Blocking, lost.start, lost.end)?;
-        let (mut markers, mut restored) = (BTreeMap::new(), RestoredMarkers::default());
-        // Each producer's first aborted transaction that ends in the lost offsets or after them.
-        let mut first_aborted = HashMap::new();
-        for one in aborted {
-            first_aborted.entry(one.producer_id).or_insert(one);
-            if part == LostPart::Middle && lost.contains(&one.marker) {
-                let epoch = self.0.get(&one.producer_id).map_or(0, |open| open.epoch);
-                markers.insert(one.marker, (one.producer_id, epoch, false));
-            }
-        }
-        let still_open = HashMap::<i64, i64>::from_iter(log.open_transactions(usize::MAX));
-        // A failed rebuild leaves a log offline, and without the outcomes.
-        let is_known = part == LostPart::End || log.offline().is_none();
-        // A commit marker must precede the producer's next abort marker.
-        let mut ended = BTreeSet::new();
-        self.0.retain(|&id, open| {
-            let (aborted, end) = (first_aborted.get(&id), open.offsets.end);
-            let own = aborted.filter(|aborted| aborted.first < end);
-            if still_open.get(&id).is_some_and(|first| *first < end) {
-                return true;
-            }
-            if let Some(own) = own.filter(|_| part == LostPart::Middle) {
-                return own.marker >= lost.end;
-            }
-            restored.undecided.extend((!is_known).then(|| open.offsets.clone()));
-            let deadline = aborted.map_or(i64::MAX, |aborted| aborted.marker);
-            ended.insert((deadline, id, open.epoch, is_known && own.is_none()));
-            false
+    /// Returns the markers of the transactions that are `open` in a log that has lost its records from offset `end` on.
+    pub(super) fn markers_at_end(&self, open: &[OpenTransaction], end: i64) -> RestoredMarkers {
+        let markers = open.iter().filter_map(|one| match self.of(one) {
+            Outcome::Open => None,
+            outcome => Some(one.marker(!matches!(outcome, Outcome::Aborted))),
         });
-        let taken = BTreeSet::from_iter(markers.keys().copied());
-        let free = lost.filter(|offset| !taken.contains(offset));
-        markers.extend(free.zip(ended).map(|(offset, (_, id, epoch, commit))| (offset, (id, epoch, commit))));
-        for (offset, (id, epoch, commit)) in markers {
-            let marker = EndTransaction { commit, coordinator_epoch: 0 };
-            let batch = marker.to_batch(id, epoch, -1, TimestampType::CreateTime);
-            let mut batch =
-                batch.map_err(|e| LogError::io("write", log.dir())(io::Error::other(e)))?.to_vec();
-            set_position(&mut batch, offset, log.epoch_at(offset).unwrap_or(-1));
-            restored.batches.extend(batch);
+        (end..).zip(markers).collect()
+    }
+}
+
+impl OpenTransaction {
+    fn marker(&self, commit: bool) -> RestoredMarker {
+        RestoredMarker { producer_id: self.producer_id, epoch: self.epoch, commit }
+    }
+}
+
+/// Follows the transactions through the surviving batches and the lost offsets of a log, in order.
+#[derive(Default)]
+pub(super) struct TransactionScan {
+    pub(super) lost: Vec<Range<i64>>,
+    open: BTreeMap<i64, OpenTransaction>,
+    /// Those that lost offsets follow, each with the offset of its producer's next surviving batch.
+    interrupted: Vec<(OpenTransaction, i64)>,
+}
+
+impl TransactionScan {
+    /// Advances past a transactional batch or a marker.
+    pub(super) fn note(&mut self, mut batch: OpenTransaction, is_marker: bool) {
+        match self.open.remove(&batch.producer_id) {
+            Some(open) if self.is_interrupted(&open) => self.interrupted.push((open, batch.offsets.start)),
+            Some(open) => batch.offsets.start = open.offsets.start,
+            None => {}
         }
-        Ok(restored)
+        if !is_marker {
+            self.open.insert(batch.producer_id, batch);
+        }
+    }
+
+    fn is_interrupted(&self, open: &OpenTransaction) -> bool {
+        self.lost.last().is_some_and(|lost| lost.start >= open.offsets.end)
+    }
+
+    /// Returns the transactions whose marker may be lost, once the whole log is scanned.
+    pub(super) fn interrupted(&self) -> impl Iterator<Item = (&OpenTransaction, i64)> {
+        let last = self.open.values().filter(|open| self.is_interrupted(open)).map(|open| (open, i64::MAX));
+        self.interrupted.iter().map(|(open, next)| (open, *next)).chain(last)
+    }
+
+    /// Returns the markers that give every surviving record its outcome. Abort markers keep their offsets, which the log's
+    /// index has. A commit marker is omitted if the producer's next transaction is committed too.
+    pub(super) fn markers(&self, outcomes: &RecordedOutcomes) -> RestoredMarkers {
+        let is_lost = |offset: i64| {
+            self.lost
+                .get(self.lost.partition_point(|lost| lost.end <= offset))
+                .is_some_and(|it| it.start <= offset)
+        };
+        let aborted = outcomes.aborted.values().flatten().filter(|one| is_lost(one.marker));
+        // A marker never lowers its producer's epoch.
+        let abort = |one: &Aborted| RestoredMarker { producer_id: one.producer_id, epoch: 0, commit: false };
+        let mut markers = RestoredMarkers::from_iter(aborted.map(|one| (one.marker, abort(one))));
+        let mut commits =
+            Vec::from_iter(self.interrupted().filter_map(|(open, next)| match outcomes.of(open) {
+                Outcome::CommittedBefore(deadline) if next >= deadline => Some((open, deadline)),
+                _ => None,
+            }));
+        commits.sort_by_key(|(open, _)| std::cmp::Reverse(open.offsets.end));
+        // Each had a lost offset before its deadline, so the earliest deadline first finds one for all.
+        let mut due = BTreeSet::new();
+        for lost in &self.lost {
+            while let Some((open, deadline)) = commits.pop_if(|(open, _)| open.offsets.end <= lost.start) {
+                due.insert((deadline, open.producer_id, open.epoch));
+            }
+            for offset in lost.clone() {
+                if !markers.contains_key(&offset) {
+                    let Some((_, producer_id, epoch)) = due.pop_first() else { break };
+                    markers.insert(offset, RestoredMarker { producer_id, epoch, commit: true });
+                }
+            }
+        }
+        markers
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    /// A producer's record, or its marker with the outcome.
+    type Entry = (i64, Option<bool>);
+
+    /// Returns the outcome of each record: that of its producer's next marker.
+    fn outcomes(log: &BTreeMap<i64, Entry>) -> BTreeMap<i64, Option<bool>> {
+        let outcome =
+            |offset: i64, id| log.range(offset..).find_map(|(_, (of, end))| end.filter(|_| *of == id));
+        log.iter()
+            .filter(|(_, entry)| entry.1.is_none())
+            .map(|(at, (id, _))| (*at, outcome(*at, *id)))
+            .collect()
+    }
+
+    fn recorded(log: &BTreeMap<i64, Entry>) -> RecordedOutcomes {
+        let (mut open, mut aborted) = (BTreeMap::new(), Vec::new());
+        for (&offset, &(producer_id, end)) in log {
+            match end {
+                None => drop(open.entry(producer_id).or_insert(offset)),
+                Some(commit) => {
+                    let first = open.remove(&producer_id).filter(|_| !commit);
+                    aborted.extend(first.map(|first| Aborted { producer_id, first, marker: offset }));
+                }
+            }
+        }
+        RecordedOutcomes::new(aborted, Vec::from_iter(open))
+    }
+
+    /// Scans the entries that are not lost, and returns them.
+    fn scan(entries: &[(Entry, bool)]) -> (TransactionScan, BTreeMap<i64, Entry>) {
+        let (mut scan, mut left) = (TransactionScan::default(), BTreeMap::new());
+        for (offset, &((producer_id, end), is_lost)) in (0..).zip(entries) {
+            match scan.lost.last_mut() {
+                Some(lost) if is_lost && lost.end == offset => lost.end += 1,
+                _ if is_lost => scan.lost.push(offset..offset + 1),
+                _ => {
+                    scan.note(
+                        OpenTransaction { producer_id, epoch: 0, offsets: offset..offset + 1 },
+                        end.is_some(),
+                    );
+                    left.insert(offset, (producer_id, end));
+                }
+            }
+        }
+        (scan, left)
+    }
+
+    fn check(whole: &BTreeMap<i64, Entry>, mut left: BTreeMap<i64, Entry>, markers: RestoredMarkers) {
+        let mut expected = outcomes(whole);
+        expected.retain(|offset, _| left.contains_key(offset));
+        for (offset, marker) in markers {
+            assert!(left.insert(offset, (marker.producer_id, Some(marker.commit))).is_none());
+        }
+        assert_eq!(outcomes(&left), expected);
+    }
+
+    proptest! {
+        #[test]
+        fn surviving_records_keep_their_outcomes(
+            mut entries in prop::collection::vec(((0..4_i64, any::<Option<bool>>()), prop::bool::weighted(0.3)), 0..40),
+            end in 0..40_usize,
+        ) {
+            // A marker ends a transaction with records.
+            let mut open = BTreeSet::new();
+            entries.retain(|((id, end), _)| if end.is_some() { open.remove(id) } else { open.insert(*id); true });
+            let whole = BTreeMap::from_iter((0..).zip(entries.iter().map(|(entry, _)| *entry)));
+            let (scanned, left) = scan(&entries);
+            check(&whole, left, scanned.markers(&recorded(&whole)));
+
+            let (scanned, left) = scan(&Vec::from_iter(entries.iter().take(end).map(|(entry, _)| (*entry, false))));
+            let (open, end) = (Vec::from_iter(scanned.open.into_values()), left.len() as i64);
+            check(&whole, left, recorded(&whole).markers_at_end(&open, end));
+        }
     }
 }

@@ -5,8 +5,8 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::loss::{LostRecords, SegmentRewrite, plan_rewrites};
-use super::markers::{LostPart, OpenTransactions};
+use super::loss::{LostRecords, SegmentRewrite, encode_markers, plan_rewrites, recorded_outcomes};
+use super::markers::OpenTransaction;
 use super::{OfflineError, OfflineLogs, READ_BYTES, recover};
 use crate::disk::{self, Disk, OpenMode, OsDisk};
 use crate::error::LogError;
@@ -214,7 +214,16 @@ impl OfflineLogs {
         if !is_torn(&*file, stored.position).map_err(|fault| fault.into_error(&segment))? {
             return Ok(None);
         }
-        let markers = OpenTransactions::of(&log).end_in(before, lost, LostPart::End)?.batches;
+        let open = log.producers().into_iter().filter(|producer| producer.current_txn_start_offset >= 0);
+        let open = Vec::from_iter(open.map(|producer| OpenTransaction {
+            producer_id: producer.producer_id,
+            epoch: producer.producer_epoch,
+            offsets: producer.current_txn_start_offset..lost.start,
+        }));
+        let markers = encode_markers(
+            before,
+            &recorded_outcomes(before, lost.start)?.markers_at_end(&open, lost.start),
+        )?;
         let is_needed = !markers.is_empty();
         let change = FileChange::AppendMarkers { segment, position: stored.position, markers };
         Ok(is_needed.then(|| FileRepair { root: log.root().to_owned(), change }))

@@ -336,7 +336,7 @@ impl Quarantine {
     /// Lists the entries. A directory that cannot be listed keeps its last result.
     fn list(&self) {
         for dir in self.context.storage.dirs.all().iter().filter(|dir| dir.manager().is_some()) {
-            let Some(listed) = summarize(dir) else {
+            let Some(listed) = summarize(dir, &self.context.metadata.image()) else {
                 self.has_unlisted.store(true, Ordering::Release);
                 continue;
             };
@@ -354,8 +354,12 @@ impl Quarantine {
     }
 }
 
-fn summarize(dir: &LogDir) -> Option<Vec<QuarantinedLogs>> {
-    let entries = dir.manager().filter(|_| dir.state() != StorageState::Stalled)?.quarantined().ok()?;
+fn summarize(dir: &LogDir, image: &Image) -> Option<Vec<QuarantinedLogs>> {
+    let mut entries = dir.manager().filter(|_| dir.state() != StorageState::Stalled)?.quarantined().ok()?;
+    // Recovery does not know the names.
+    for entry in entries.iter_mut().filter(|entry| entry.topic.is_none()) {
+        entry.topic = image.topic_by_id(&entry.key.topic_id).map(|topic| describe(topic));
+    }
     let of_reason = |reason| {
         let entries = Vec::from_iter(entries.iter().filter(|entry| entry.reason == reason));
         (!entries.is_empty()).then(|| QuarantinedLogs {
