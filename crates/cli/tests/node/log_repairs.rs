@@ -369,9 +369,15 @@ fn a_rebuild_names_the_offsets_that_a_segment_lacks_without_a_manifest() {
 
 #[test]
 fn a_rebuild_ends_the_transactions_whose_markers_it_loses() {
-    for (kept, expected) in [(1, [0, 6].as_slice()), (2, &[0, 2, 6])] {
-        let stopped = StoppedNode::with_transactions(1 << 20);
-        stopped.shorten(0, kept * (RECORD + MARKER) + RECORD + 5);
+    let torn_marker = |kept| kept * (RECORD + MARKER) + RECORD + 5;
+    let cases = [
+        (1 << 20, 0, torn_marker(1), [0, 6].as_slice()),
+        (1 << 20, 0, torn_marker(2), &[0, 2, 6]),
+        (100, 9, 5, &[0, 2, 4, 6]),
+    ];
+    for (segment_bytes, segment, size, expected) in cases {
+        let stopped = StoppedNode::with_transactions(segment_bytes);
+        stopped.shorten(segment, size);
         stopped.run("rebuild --yes", 0);
         let mut node = Node::start(&["--data-dir", &stopped.data]);
         transact(&node, &[6, 7]);

@@ -3,6 +3,7 @@
 //! A consumer hides a producer's records from the start of an aborted transaction until it reads an abort marker. And
 //! without any marker, a transaction stays open, and gets the outcome of the producer's next one.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
 
@@ -133,9 +134,9 @@ impl TransactionScan {
                 due.insert((deadline, open.producer_id, open.epoch));
             }
             for offset in lost.clone() {
-                if !markers.contains_key(&offset) {
+                if let Entry::Vacant(free) = markers.entry(offset) {
                     let Some((_, producer_id, epoch)) = due.pop_first() else { break };
-                    markers.insert(offset, RestoredMarker { producer_id, epoch, commit: true });
+                    free.insert(RestoredMarker { producer_id, epoch, commit: true });
                 }
             }
         }
@@ -150,10 +151,10 @@ mod tests {
     use super::*;
 
     /// A producer's record, or its marker with the outcome.
-    type Entry = (i64, Option<bool>);
+    type Stored = (i64, Option<bool>);
 
     /// Returns the outcome of each record: that of its producer's next marker.
-    fn outcomes(log: &BTreeMap<i64, Entry>) -> BTreeMap<i64, Option<bool>> {
+    fn outcomes(log: &BTreeMap<i64, Stored>) -> BTreeMap<i64, Option<bool>> {
         let outcome =
             |offset: i64, id| log.range(offset..).find_map(|(_, (of, end))| end.filter(|_| *of == id));
         log.iter()
@@ -162,11 +163,11 @@ mod tests {
             .collect()
     }
 
-    fn recorded(log: &BTreeMap<i64, Entry>) -> RecordedOutcomes {
+    fn recorded(log: &BTreeMap<i64, Stored>) -> RecordedOutcomes {
         let (mut open, mut aborted) = (BTreeMap::new(), Vec::new());
         for (&offset, &(producer_id, end)) in log {
             match end {
-                None => drop(open.entry(producer_id).or_insert(offset)),
+                None => _ = open.entry(producer_id).or_insert(offset),
                 Some(commit) => {
                     let first = open.remove(&producer_id).filter(|_| !commit);
                     aborted.extend(first.map(|first| Aborted { producer_id, first, marker: offset }));
@@ -177,7 +178,7 @@ mod tests {
     }
 
     /// Scans the entries that are not lost, and returns them.
-    fn scan(entries: &[(Entry, bool)]) -> (TransactionScan, BTreeMap<i64, Entry>) {
+    fn scan(entries: &[(Stored, bool)]) -> (TransactionScan, BTreeMap<i64, Stored>) {
         let (mut scan, mut left) = (TransactionScan::default(), BTreeMap::new());
         for (offset, &((producer_id, end), is_lost)) in (0..).zip(entries) {
             match scan.lost.last_mut() {
@@ -195,7 +196,7 @@ mod tests {
         (scan, left)
     }
 
-    fn check(whole: &BTreeMap<i64, Entry>, mut left: BTreeMap<i64, Entry>, markers: RestoredMarkers) {
+    fn check(whole: &BTreeMap<i64, Stored>, mut left: BTreeMap<i64, Stored>, markers: RestoredMarkers) {
         let mut expected = outcomes(whole);
         expected.retain(|offset, _| left.contains_key(offset));
         for (offset, marker) in markers {

@@ -205,11 +205,14 @@ impl OfflineLogs {
     pub fn plan_markers(&self, before: &PartitionLog) -> Result<Option<FileRepair>, OfflineError> {
         let Ok(log) = self.log(&before.key()) else { return Ok(None) };
         let (stored, lost) = (*log.lock().segments.stored(), log.log_end_offset()..before.log_end_offset());
-        if lost.is_empty() || log.offline().is_some() || stored.position == 0 {
+        if lost.is_empty() || log.offline().is_some() || log.open_transactions(1).is_empty() {
             return Ok(None);
         }
         let segment = log.segment_path(stored.segment);
-        let file = OsDisk.open(&segment, OpenMode::Read).map_err(LogError::io("open", &segment))?;
+        let file = match OsDisk.open(&segment, OpenMode::Read) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            file => file.map_err(LogError::io("open", &segment))?,
+        };
         // Anything else must reach the quarantine.
         if !is_torn(&*file, stored.position).map_err(|fault| fault.into_error(&segment))? {
             return Ok(None);
