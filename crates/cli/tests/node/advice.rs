@@ -390,7 +390,7 @@ fn restore_or_delete(advice: Advice) {
     start_damaged(&mut fleet);
     // `log_repairs.rs` follows the alternatives that need a stopped node.
     let action = advised(&fleet, advice);
-    assert_eq!(commands(&action), ["log restore", "log rebuild", "topic delete orders"]);
+    assert_eq!(commands(&action), ["log restore", "log accept-loss", "log rebuild", "topic delete orders"]);
     fleet.ok("topic delete orders");
     fleet.wait_healthy();
 }
