@@ -294,6 +294,26 @@ def test_records_that_differ_from_the_uploads_of_restored_nodes_are_quarantined(
     assert is_stored(cluster.nodes[3].data / "quarantine", b"only on node 3")
 
 
+def test_records_in_place_of_which_the_metadata_has_lost_uploads_are_quarantined(start):
+    cluster = snapshot_two_of_three(start)
+    cluster.nodes[3].process.send_signal(signal.SIGSTOP)
+    shutil.copytree(cluster.nodes[3].data / "raft", cluster.folder / "snapshot-3" / "raft")
+    cluster.nodes[3].process.send_signal(signal.SIGCONT)
+    commit_on_node_3(cluster, b"only on node 3")
+    restore_two_of_three(cluster)
+    upload(cluster, [b"new", b"newer"], [1, 2])
+    cluster.kill()
+    for id, node in cluster.nodes.items():
+        shutil.rmtree(node.data / "raft")
+        shutil.copytree(cluster.folder / f"snapshot-{id}" / "raft", node.data / "raft")
+    for id in (1, 2):
+        cluster.launch(id)
+    eventually("a leader", lambda: "cannot read offsets 30 to 31" in cluster.problems())
+    cluster.launch(3)
+    eventually("the loss is reported", lambda: "committed records of events" in cluster.problems())
+    assert is_stored(cluster.nodes[3].data / "quarantine", b"only on node 3")
+
+
 def test_a_replica_that_cannot_read_the_uploads_does_not_continue_them(start, bucket_path):
     cluster = snapshot_two_of_three(start)
     for value in (b"first on node 3", b"second on node 3"):

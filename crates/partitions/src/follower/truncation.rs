@@ -97,6 +97,12 @@ impl Truncations {
         let mut others = Vec::new();
         for truncation in truncations {
             match self.unverified_uploads(&truncation) {
+                _ if self
+                    .first_without_upload(&truncation, truncation.partition.uploaded_end())
+                    .is_some() =>
+                {
+                    drop(tokio::spawn(self.clone().check_missing_uploads(truncation)))
+                }
                 Some((tier, offsets)) => {
                     drop(tokio::spawn(self.clone().check_uploads(truncation, tier, offsets)))
                 }
@@ -106,10 +112,9 @@ impl Truncations {
         self.check_with_leader(leader, others);
     }
 
-    /// Returns the committed offsets that a truncation gives up for their uploads, unless leader epochs show that those
-    /// have the same records. A leader that went back in time may have uploaded others.
-    fn unverified_uploads(&self, truncation: &Truncation) -> Option<(RemoteLog, Range<i64>)> {
-        let (partition, log) = (&truncation.partition, &truncation.partition.log);
+    /// Returns the committed offsets that a truncation gives up only because the leader's local log begins after them.
+    fn below_leaders_log(&self, truncation: &Truncation) -> Option<Range<i64>> {
+        let log = &truncation.partition.log;
         let leaders_start = match truncation.response {
             SubscriptionResponse::Reset { log_start } => log_start,
             SubscriptionResponse::Diverged { log_start, .. }
@@ -119,10 +124,53 @@ impl Truncations {
             }
             _ => return None,
         };
-        let tier =
-            partition.tier().filter(|_| log.offline().is_none() && !self.lost.is_suspect(log.key()))?;
-        let offsets =
-            tier.start.max(log.log_start_offset())..tier.end.min(leaders_start).min(self.lost.committed(log));
+        (log.offline().is_none() && !self.lost.is_suspect(log.key()))
+            .then(|| log.log_start_offset()..leaders_start.min(self.lost.committed(log)))
+    }
+
+    /// Returns the first of those offsets that is neither uploaded nor deleted, according to `uploaded_end`. A mirror
+    /// follows its source's deletions before the metadata has them.
+    fn first_without_upload(&self, truncation: &Truncation, uploaded_end: i64) -> Option<i64> {
+        let partition = &truncation.partition;
+        let uploads = is_tiered(partition)
+            && partition.settings().tiering.copies
+            && partition.write_source().accepts_writes();
+        let given_up = self.below_leaders_log(truncation).filter(|_| uploads)?;
+        Some(uploaded_end.max(given_up.start)).filter(|offset| *offset < given_up.end)
+    }
+
+    /// Quarantines records that are in neither the leader's log nor a known upload. The metadata may have lost the
+    /// uploads for which the leader deleted those offsets, and they may have other records.
+    async fn check_missing_uploads(self: Arc<Self>, truncation: Truncation) {
+        let (partition, key) = (truncation.partition.clone(), truncation.partition.key());
+        // Usually this node has only not learned of the upload yet.
+        let is_current = self.context.metadata.quorum().catch_up().await.is_ok();
+        let remote = self.context.metadata.image().remote_log(key.topic_id, key.partition);
+        let first = self.first_without_upload(&truncation, remote.map_or(0, |remote| remote.uploaded_end()));
+        let Some(first) = first.filter(|_| is_current) else {
+            return self.start_truncation(truncation, TruncationVerdict::Retry, None);
+        };
+        let first = self.unverified_uploads(&truncation).map_or(first, |(_, offsets)| offsets.start);
+        let policy = partition.settings().tiering;
+        if policy.retention_ms < 0 && policy.retention_bytes < 0 {
+            return self.start_truncation(truncation, TruncationVerdict::Truncate, Some(first));
+        }
+        let (this, cause) = (self.clone(), "they expired before their upload, or the metadata has lost it");
+        let permit = self.threads.of(&partition.log).acquire_owned().await;
+        let is_saved =
+            chronik_tasks::spawn_blocking(move || this.save_unverified(&partition, first, cause)).await;
+        drop(permit);
+        let verdict =
+            if is_saved.unwrap_or(false) { TruncationVerdict::Truncate } else { TruncationVerdict::Retry };
+        self.start_truncation(truncation, verdict, None);
+    }
+
+    /// Returns the committed offsets that a truncation gives up for their uploads, unless leader epochs show that those
+    /// have the same records. A leader that went back in time may have uploaded others.
+    fn unverified_uploads(&self, truncation: &Truncation) -> Option<(RemoteLog, Range<i64>)> {
+        let (partition, log) = (&truncation.partition, &truncation.partition.log);
+        let (tier, given_up) = (partition.tier()?, self.below_leaders_log(truncation)?);
+        let offsets = tier.start.max(given_up.start)..tier.end.min(given_up.end);
         (!offsets.is_empty() && log.epoch_at(offsets.end - 1) != Some(tier.end_epoch))
             .then_some((tier, offsets))
     }
@@ -140,7 +188,7 @@ impl Truncations {
             Err(_) if has_later_commits => (TruncationVerdict::Truncate, Some(first)),
             Err(error) => {
                 let this = self.clone();
-                let save = move || this.save_unverified(&partition, first, &error);
+                let save = move || this.save_unverified(&partition, first, &error.to_string());
                 let is_saved = chronik_tasks::spawn_blocking(save).await.unwrap_or(false);
                 (if is_saved { TruncationVerdict::Truncate } else { TruncationVerdict::Retry }, None)
             }
@@ -150,7 +198,7 @@ impl Truncations {
     }
 
     /// Quarantines the records from `offset` on. Returns whether the log may give them up. Blocks on disk I/O.
-    fn save_unverified(&self, partition: &Partition, offset: i64, error: &LogError) -> bool {
+    fn save_unverified(&self, partition: &Partition, offset: i64, error: &str) -> bool {
         let image = self.context.metadata.image();
         let Some(topic) = image.topic_by_id(&partition.key().topic_id) else { return true };
         if let Some(suppressed) = self.log_line.allow(self.context.node.now_ms()) {
