@@ -174,6 +174,7 @@ const LOG: DependencyTable = &[
             "options",
             "overlay",
             "partition",
+            "producers",
             "recovery",
             "segment",
             "storage",
