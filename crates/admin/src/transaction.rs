@@ -54,7 +54,7 @@ enum TransactionCommand {
     /// Abort the open transaction of a transactional id. Its producer is fenced and must be restarted
     Abort {
         /// Transactional ids
-        #[arg(required_unless_present = "topic", conflicts_with_all = ["topic", "partition", "start_offset"])]
+        #[arg(required_unless_present = "topic", conflicts_with_all = ["topic", "partition", "start_offset", "force"])]
         ids: Vec<String>,
         /// Instead, abort a hanging transaction, which no coordinator knows, in a partition of this topic
         #[arg(long, requires_all = ["partition", "start_offset"])]
@@ -65,6 +65,9 @@ enum TransactionCommand {
         /// Its first offset, which `chronik topic producers` shows
         #[arg(long, value_name = "OFFSET", requires = "topic")]
         start_offset: Option<i64>,
+        /// Abort it although no transactional id that you may describe has its producer
+        #[arg(long, requires = "topic")]
+        force: bool,
     },
 }
 
@@ -84,8 +87,9 @@ pub fn run(args: &TransactionArgs) -> ExitCode {
                 topic: Some(topic),
                 partition: Some(partition),
                 start_offset: Some(offset),
+                force,
                 ..
-            } => abort_hanging(args, &client, topic, *partition, *offset).await,
+            } => abort_hanging(args, &client, topic, *partition, *offset, *force).await,
             TransactionCommand::Abort { ids, .. } => abort(args, &client, ids).await,
         }
     })
@@ -175,6 +179,7 @@ async fn abort_hanging(
     topic: &str,
     partition: i32,
     start_offset: i64,
+    force: bool,
 ) -> anyhow::Result<ExitCode> {
     let (name, producers) =
         (format!("{topic}-{partition}"), topic_producers::producers(client, topic, partition).await?);
@@ -183,9 +188,18 @@ async fn abort_hanging(
         format!("no open transaction of {name} starts at offset {start_offset}; `chronik topic producers {topic}` shows them")
     })?;
     // A coordinator would commit the transaction in its other partitions.
-    let open = client.transactions(true, None).await?;
-    open.rejections.into_iter().next().map_or(Ok(()), Err)?;
-    for known in open.transactions.iter().filter(|known| known.producer_id == producer.producer_id) {
+    let listing = client.transactions(false, None).await?;
+    listing.rejections.into_iter().next().map_or(Ok(()), Err)?;
+    let known = listing.transactions.iter().find(|known| known.producer_id == producer.producer_id);
+    // The listing silently omits the ids that the caller may not describe.
+    ensure!(
+        known.is_some() || force,
+        "cannot check that the transaction is hanging: no transactional id that you may describe has producer {}. Repeat \
+         the command with Describe on all transactional ids. If you have that, the coordinator has forgotten the \
+         producer: add --force",
+        producer.producer_id
+    );
+    if let Some(known) = known {
         let id = &known.transactional_id;
         ensure!(
             !client.describe_transaction(id).await?.partitions.contains(&name),

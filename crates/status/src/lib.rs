@@ -46,7 +46,7 @@ pub use links::{
     LinkStatusRequest, LinkSyncKind, LinkSyncStatus, MirrorLag, MirrorPartitionStatus, MirrorTopicState,
     MirrorTopicStatus, PlannedMirror,
 };
-pub use problem::{Advice, Problem, ProblemKind, Severity};
+pub use problem::{Advice, HANGING_TRANSACTIONS, Problem, ProblemKind, Severity};
 pub use promote::{PromoteRequest, PromoteResponse, Refusal};
 pub use quarantine::{QUARANTINED_TOPICS_MAX, QuarantineStatus};
 pub use remote::{

@@ -3,6 +3,10 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+/// The advice after any loss of a log's last records.
+pub const HANGING_TRANSACTIONS: &str = "Transactions that have lost their marker stay open: abort those that `chronik topic \
+     producers` shows before their producers run again (docs/guides/troubleshooting.md#hanging-transactions)";
+
 /// A problem in the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Problem {

@@ -4,7 +4,7 @@ use chronik_base::NodeId;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::problem::{Advice, Problem, ProblemKind, Severity};
+use crate::problem::{Advice, HANGING_TRANSACTIONS, Problem, ProblemKind, Severity};
 use crate::text::{bytes, count, names};
 
 /// The maximum number of entries in [`QuarantineStatus::topics`].
@@ -64,14 +64,18 @@ impl QuarantineStatus {
             _ => (Severity::Failing, format!("{logs} of {topics} ({size}) that the metadata has lost")),
         };
         let dir = quoted(&self.directory);
+        let (flag, transactions) = match &*self.reason {
+            "corrupt" => (" --skip-corrupt", format!(". {HANGING_TRANSACTIONS}")),
+            _ => ("", String::new()),
+        };
         Problem {
             severity,
             kind,
             what: format!("node {node} has quarantined {what}"),
             action: format!(
                 "they may be the only copy. On that node, run `chronik quarantine list --data-dir {dir}`, save what \
-                 you need with `chronik quarantine recover ENTRY --to TOPIC --data-dir {dir}`, and then run \
-                 `chronik quarantine discard ENTRY --data-dir {dir}` (docs/guides/quarantine.md)"
+                 you need with `chronik quarantine recover ENTRY --to TOPIC{flag} --data-dir {dir}`, and then run \
+                 `chronik quarantine discard ENTRY --data-dir {dir}` (docs/guides/quarantine.md){transactions}"
             ),
             advice: Advice::RecoverOrDiscard,
         }

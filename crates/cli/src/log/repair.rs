@@ -1,6 +1,6 @@
 //! `chronik log restore`, `accept-loss` and `rebuild`. Each tries its change in memory, and says what it would lose.
 
-use std::ops::{ControlFlow, Range};
+use std::ops::Range;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::ExitCode;
@@ -8,15 +8,15 @@ use std::process::ExitCode;
 use anyhow::{Context, bail, ensure};
 use chronik_admin::output;
 use chronik_client::timestamp::now_ms;
-use chronik_log::offline::{FileRepair, LostJournal, OfflineLogs};
+use chronik_log::offline::{FileRepair, LostJournal, LostRecords, OfflineLogs};
 use chronik_log::{FoundDirs, PartitionKey};
-use chronik_status::duration;
+use chronik_status::{HANGING_TRANSACTIONS, duration};
 use serde::Serialize;
 
 use super::args::{Consent, LogArgs};
 use super::topics::StoredPartition;
 
-const GAPS_NAMED_MAX: usize = 20;
+const RANGES_NAMED_MAX: usize = 20;
 
 /// What a repair does, as sentences.
 #[derive(Default, Serialize)]
@@ -89,6 +89,23 @@ fn offsets(range: &Range<i64>) -> String {
     format!("offsets {} to {}", range.start, range.end - 1)
 }
 
+/// Lists the first ranges, if there are any.
+fn listed(ranges: &[Range<i64>]) -> Option<String> {
+    let mut named = Vec::from_iter(ranges.iter().take(RANGES_NAMED_MAX).map(offsets));
+    let more = ranges.len() - named.len();
+    named.extend((more > 0).then(|| format!("and {more} more ranges")));
+    (!named.is_empty()).then(|| named.join(", "))
+}
+
+/// Describes the transactions whose marker may be among lost records.
+fn undecided(partition: &StoredPartition, lost: &LostRecords) -> Option<String> {
+    Some(format!(
+        "{}: the outcome of each transaction within {}, if its marker is lost: it then gets that of its producer's next one",
+        name(partition),
+        listed(&lost.undecided)?
+    ))
+}
+
 /// Warns that the loss may be needless.
 fn note_replicas(report: &mut RepairReport, partition: &StoredPartition) {
     if partition.replicas > 1 {
@@ -153,20 +170,14 @@ pub(super) fn accept_loss(
         report.losses.extend(lost.offsets.iter().map(|lost| {
             format!("{}: {}; consumers skip them, and nothing repairs them", name(partition), offsets(lost))
         }));
-        report.losses.extend(lost.undecided.iter().map(|records| {
-            format!(
-                "{}: the outcome of the transaction within {}, if its marker is lost: it then gets that of its producer's next one",
-                name(partition),
-                offsets(records)
-            )
-        }));
+        report.losses.extend(undecided(partition, &lost));
         repairs.push(repair);
         changed.push(partition);
     }
     ensure!(
         !repairs.is_empty(),
         "no sealed segment is missing, short or corrupt. For an offline log, use `chronik log rebuild`; for a lost journal, add \
-         --journal. Corrupt records in a last segment can be given up once it has rolled (segment.ms), or with all earlier ones \
+         --journal. Corrupt records in a last segment can be given up once a write has rolled it (segment.ms), or with all earlier ones \
          by `chronik topic trim`"
     );
     let logs = logs.preview(&repairs)?;
@@ -205,34 +216,19 @@ pub(super) fn accept_lost_journals(args: &LogArgs, consent: &Consent) -> anyhow:
         let age = duration(u64::try_from(now_ms().saturating_sub(lost.since_ms)).unwrap_or(0));
         let dir = lost.path.parent().unwrap_or(&lost.path).display();
         format!(
-            "{dir}: the records from about {age} ago until the crash, unless another replica had them; their offsets are reused"
+            "{dir}: the records from about {age} ago until the crash, unless another replica had them; their offsets are reused. \
+             {HANGING_TRANSACTIONS}"
         )
     };
     let report = RepairReport { losses: lost.iter().map(loss).collect(), ..RepairReport::default() };
     report.finish(args, consent, || Ok(lost.iter().try_for_each(LostJournal::accept)?))
 }
 
-/// Describes the offsets from `next` on that have no batch. The log's state may not have known all of its files' sizes.
-fn gaps(logs: &OfflineLogs, partition: &StoredPartition, mut next: i64) -> anyhow::Result<Option<String>> {
-    let (mut named, mut count) = (Vec::new(), 0);
-    logs.walk::<()>(&partition.key, next..i64::MAX, |batch| {
-        let gap = std::mem::replace(&mut next, batch.header().next_offset())..batch.header().base_offset;
-        count += u64::from(!gap.is_empty());
-        named.extend((!gap.is_empty() && named.len() < GAPS_NAMED_MAX).then(|| offsets(&gap)));
-        ControlFlow::Continue(())
-    })?;
-    let more = count - named.len() as u64;
-    named.extend((more > 0).then(|| format!("and {more} more ranges")));
-    let listed = named.join(", ");
-    Ok((count > 0).then(|| format!("{}: {listed}, unless compaction has removed them", name(partition))))
-}
-
 /// Warns of the oldest transaction that is open at the end of a log that has lost records.
 fn open_transaction(logs: &OfflineLogs, partition: &StoredPartition) -> Option<String> {
     let (_, offset) = logs.log(&partition.key).ok()?.open_transactions(1).pop()?;
     Some(format!(
-        "{}: a transaction is open from offset {offset} on. If its marker is lost, abort it before its producer runs again \
-         (docs/guides/troubleshooting.md#hanging-transactions)",
+        "{}: a transaction is open from offset {offset} on. {HANGING_TRANSACTIONS}",
         name(partition)
     ))
 }
@@ -303,7 +299,13 @@ pub(super) fn rebuild(
             (Some(why), None) => {
                 is_useful = true;
                 report.changes.push(format!("{name} comes back online"));
-                report.losses.extend(gaps(&logs, partition, after.start.max(cleaned_end))?);
+                // The log's state may not have known all of its files' sizes.
+                let gaps = logs.gaps(&partition.key, after.start.max(cleaned_end))?;
+                report.losses.extend(
+                    listed(&gaps.offsets)
+                        .map(|gaps| format!("{name}: {gaps}, unless compaction has removed them")),
+                );
+                report.losses.extend(undecided(partition, &gaps));
                 // A corrupt journal does not show where the log ended.
                 if after.end >= before.end {
                     note_replicas(&mut report, partition);
@@ -311,6 +313,7 @@ pub(super) fn rebuild(
                         "{name}: any acknowledged records from offset {} on, whose offsets new records then reuse. It is offline because: {why}",
                         after.end
                     ));
+                    report.remaining.extend(open_transaction(&logs, partition));
                 }
             }
             (Some(_), Some(why)) => report.remaining.push(format!("{name}: {why}")),

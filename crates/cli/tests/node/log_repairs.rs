@@ -28,17 +28,29 @@ fn produce(node: &Node, value: usize) {
     assert!(node.admin_with_input(&["produce", "orders"], format!("{value:0400}\n")).status.success());
 }
 
-/// Runs one transaction for each value, and aborts those of odd values.
-fn transact(node: &Node, values: &[usize]) {
-    let (mut config, limit) = (ClientConfig::new(), Duration::from_secs(60));
+const LIMIT: Duration = Duration::from_secs(60);
+
+fn transactional_producer(node: &Node) -> BaseProducer {
+    let mut config = ClientConfig::new();
     let producer: BaseProducer =
         config.set("bootstrap.servers", &node.bootstrap).set("transactional.id", "x").create().unwrap();
-    producer.init_transactions(limit).unwrap();
+    producer.init_transactions(LIMIT).unwrap();
+    producer
+}
+
+/// Opens a transaction with one record.
+fn begin(producer: &BaseProducer, value: usize) {
+    producer.begin_transaction().unwrap();
+    producer.send(BaseRecord::<str, str>::to("orders").payload(&format!("{value:02}"))).unwrap();
+    producer.flush(LIMIT).unwrap();
+}
+
+/// Runs one transaction for each value, and aborts those of odd values.
+fn transact(node: &Node, values: &[usize]) {
+    let producer = transactional_producer(node);
     for value in values {
-        producer.begin_transaction().unwrap();
-        producer.send(BaseRecord::<str, str>::to("orders").payload(&format!("{value:02}"))).unwrap();
-        producer.flush(limit).unwrap();
-        if value % 2 == 0 { producer.commit_transaction(limit) } else { producer.abort_transaction(limit) }
+        begin(&producer, *value);
+        if value % 2 == 0 { producer.commit_transaction(LIMIT) } else { producer.abort_transaction(LIMIT) }
             .unwrap();
     }
     wait_until("the marker is written", || !ok(node, "transaction list --open").contains("Prepare"));
@@ -268,6 +280,7 @@ fn a_repair_creates_no_file_that_the_node_cannot_write() {
 fn a_rebuild_after_a_corrupt_journal_says_that_later_records_are_lost() {
     let stopped = StoppedNode::new();
     let mut node = Node::start(&["--data-dir", &stopped.data]);
+    begin(&transactional_producer(&node), 0);
     (6..9).for_each(|value| produce(&node, value));
     node.signal(Signal::KILL);
     node.wait();
@@ -283,7 +296,8 @@ fn a_rebuild_after_a_corrupt_journal_says_that_later_records_are_lost() {
     node.signal(Signal::TERM);
     node.wait();
     let printed = stopped.run("rebuild", 1);
-    assert!(printed.contains("LOST: orders-0: any acknowledged records from offset 6 on"), "{printed}");
+    assert!(printed.contains("LOST: orders-0: any acknowledged records from offset 7 on"), "{printed}");
+    assert!(printed.contains("orders-0: a transaction is open from offset 6 on"), "{printed}");
 }
 
 #[test]
@@ -347,7 +361,17 @@ fn a_transaction_whose_outcome_is_lost_is_named() {
     let node = StoppedNode::with_transactions(100);
     node.corrupt(3, 70);
     node.lose_checkpoint();
-    assert!(node.run("accept-loss", 1).contains("the outcome of the transaction within offsets 2 to 2"));
+    assert!(node.run("accept-loss", 1).contains("the outcome of each transaction within offsets 2 to 2,"));
+}
+
+#[test]
+fn a_rebuild_names_the_transaction_whose_marker_a_segment_lacks() {
+    let node = StoppedNode::with_transactions(RECORD + MARKER);
+    node.shorten(2, RECORD);
+    fs::remove_file(node.partition.join("segments.cleaned")).unwrap();
+    node.shorten(8, 5);
+    let printed = node.run("rebuild", 1);
+    assert!(printed.contains("the outcome of each transaction within offsets 2 to 2,"), "{printed}");
 }
 
 #[test]
@@ -402,6 +426,8 @@ fn a_hanging_transaction_fails_the_status_until_it_is_aborted() {
     wait_until("it names the entry", || {
         stdout(&node.admin(&["cluster", "status"])).contains("records of orders")
     });
+    let status = stdout(&node.admin(&["cluster", "status"]));
+    assert!(status.contains("--skip-corrupt") && status.contains("chronik topic producers"), "{status}");
     assert!(
         stderr(&node.admin(&Vec::from_iter(remedy.replace('8', "6").split(' '))))
             .contains("no open transaction")
@@ -411,4 +437,22 @@ fn a_hanging_transaction_fails_the_status_until_it_is_aborted() {
     });
     assert!(!is_reported());
     assert_eq!(ok(&node, "consume orders"), format!("00\n02\n{:0400}\n", 6));
+}
+
+#[test]
+fn a_transaction_of_a_hidden_id_is_aborted_only_by_force() {
+    let node = Node::start(&[
+        "--ephemeral",
+        "--authorizer-class-name",
+        "acl",
+        "--allow-everyone-if-no-acl-found=true",
+    ]);
+    ok(&node, "topic create orders -p 1");
+    let producer = transactional_producer(&node);
+    begin(&producer, 0);
+    ok(&node, "acl deny User:ANONYMOUS describe --transactional-id x");
+    let abort = "transaction abort --topic orders --partition 0 --start-offset 0";
+    let refused = node.admin(&Vec::from_iter(abort.split(' ')));
+    assert!(!refused.status.success() && stderr(&refused).contains("add --force"), "{refused:?}");
+    assert!(ok(&node, &format!("{abort} --force")).contains("aborted the transaction"));
 }

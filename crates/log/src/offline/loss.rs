@@ -1,15 +1,16 @@
 //! Gives up the missing and corrupt batches of sealed segments, by rewriting those without them.
 
 use std::io;
-use std::ops::Range;
+use std::ops::{ControlFlow, Range};
 use std::path::Path;
 
-use chronik_records::{EndTransaction, NO_TIMESTAMP, TimestampType, set_position};
+use chronik_records::{BatchHeader, EndTransaction, NO_TIMESTAMP, TimestampType, set_position};
 
-use super::READ_BYTES;
 use super::markers::{OpenTransaction, RecordedOutcomes, RestoredMarker, TransactionScan};
+use super::{OfflineError, OfflineLogs, READ_BYTES};
 use crate::disk::{Disk, NoFile, OpenMode};
 use crate::error::LogError;
+use crate::ids::PartitionKey;
 use crate::partition::segments::{self, FoundIndex, ReadMode};
 use crate::partition::{PartitionLog, StoredSegment, integrity};
 use crate::segment::{ScanFault, index_name, log_name};
@@ -93,6 +94,33 @@ pub(super) fn plan_rewrites(log: &PartitionLog) -> Result<(Vec<SegmentRewrite>, 
     Ok((rewrites, LostRecords { offsets: scan.lost, undecided }))
 }
 
+impl OfflineLogs {
+    /// Returns the offsets from `from` on that have no batch. A rebuilt log does not know whether it has lost them.
+    ///
+    /// # Errors
+    /// The partition does not exist, is offline, or cannot be read to the end.
+    pub fn gaps(&self, key: &PartitionKey, from: i64) -> Result<LostRecords, OfflineError> {
+        let (mut scan, mut next) = (TransactionScan::default(), from);
+        self.walk::<()>(key, i64::MIN..i64::MAX, |batch| {
+            let header = batch.header();
+            scan.lost.extend((next < header.base_offset).then_some(next..header.base_offset));
+            next = next.max(header.next_offset());
+            note_batch(&mut scan, header);
+            ControlFlow::Continue(())
+        })?;
+        let undecided = Vec::from_iter(scan.interrupted().map(|(open, _)| open.offsets.clone()));
+        Ok(LostRecords { offsets: scan.lost, undecided })
+    }
+}
+
+fn note_batch(scan: &mut TransactionScan, header: &BatchHeader) {
+    if header.attributes.is_transactional() {
+        let (producer_id, epoch, offsets) =
+            (header.producer_id, header.producer_epoch, header.base_offset..header.next_offset());
+        scan.note(OpenTransaction { producer_id, epoch, offsets }, header.attributes.is_control());
+    }
+}
+
 /// Returns the outcomes of the transactions that end at or after offset `from`.
 pub(super) fn recorded_outcomes(log: &PartitionLog, from: i64) -> Result<RecordedOutcomes, LogError> {
     let aborted = segments::aborted_between(log, ReadMode::Blocking, from, i64::MAX)?;
@@ -139,10 +167,8 @@ fn intact_parts(
         };
         if let Some(header) = header.filter(|header| !knows_epochs || check_epoch(header).is_ok()) {
             (intact.end, next) = (intact.end + header.total_size() as u64, header.next_offset());
-            if header.attributes.is_transactional() && next > log_start {
-                let (producer_id, epoch, offsets) =
-                    (header.producer_id, header.producer_epoch, header.base_offset..next);
-                scan.note(OpenTransaction { producer_id, epoch, offsets }, header.attributes.is_control());
+            if next > log_start {
+                note_batch(scan, &header);
             }
             continue;
         }
