@@ -43,4 +43,4 @@ pub use restore::{InheritedLog, RestoreOptions, later_remote_log};
 pub use segments::LocalBatches;
 pub use sweep::{delete_topic, stored_topics, sweep};
 pub use verify::{VerifiedSegments, verify_segments};
-pub use writer::{LedPartition, RemoteWriter};
+pub use writer::{LaterManifest, LedPartition, RemoteWriter};

@@ -33,6 +33,19 @@ pub trait LedPartition: Sync {
     ) -> impl Future<Output = Result<LocalBatches, String>> + Send;
 }
 
+/// The latest manifest above the committed one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LaterManifest {
+    /// The offset after its last record.
+    pub end: i64,
+    /// The leader epoch of that record, or -1.
+    pub end_epoch: i32,
+    /// The leader epoch of its writer.
+    pub leader_epoch: i32,
+    /// Whether it succeeds a commit that the metadata lacks. Otherwise its writer may have failed before its own commit.
+    pub follows_lost_commit: bool,
+}
+
 /// Writes one partition's remote log in one leader epoch.
 pub struct RemoteWriter {
     store: Arc<dyn ObjectStore>,
@@ -121,6 +134,26 @@ impl RemoteWriter {
             .commit(manifest.committed_after(&now, self.prefix.cluster))
             .await
             .map_err(RemoteError::Local)
+    }
+
+    /// Looks for uploads that `committed` does not list. Without any, that costs one read.
+    ///
+    /// # Errors
+    /// A request failed, or the manifest is unreadable.
+    pub async fn later_manifest(&self, committed: &RemoteLog) -> Result<Option<LaterManifest>, RemoteError> {
+        let (store, prefix) = (&*self.store, &self.prefix);
+        let later = match manifests::load(store, prefix, committed.manifest + 1).await {
+            Err(RemoteError::Store(StoreError::NotFound(_))) => return Ok(None),
+            Err(error) => return Err(error),
+            Ok(next) => manifests::load_later(store, prefix, next.number).await?.unwrap_or(next),
+        };
+        let Manifest { end, end_epoch, leader_epoch, previous, .. } = later;
+        Ok(Some(LaterManifest {
+            end,
+            end_epoch,
+            leader_epoch,
+            follows_lost_commit: previous > committed.manifest,
+        }))
     }
 
     /// Starts the next manifest, with the committed one's segments if it `continues` them.

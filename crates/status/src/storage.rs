@@ -181,12 +181,14 @@ impl StorageStatus {
         problems.extend(self.lost_uploads.as_ref().map(|records| Problem {
             severity: Severity::Failing,
             kind: ProblemKind::NotReady,
-            what: format!("consumers cannot read {records}: they are only in uploads that the metadata has lost"),
+            what: format!(
+                "consumers cannot read {records}: they are only in uploads that the metadata has lost"
+            ),
             action: format!(
                 "stop all nodes, and adopt the uploads with `chronik cluster recover` on node {node} \
                  (docs/guides/disaster-recovery.md). Instead of a standalone node, start a new one, and run \
-                 `chronik cluster restore` there. `chronik cluster new-id` keeps these records only in partitions \
-                 that still list earlier uploads"
+                 `chronik cluster restore` there. `chronik cluster new-id` resumes the uploads too, but may \
+                 give these records up"
             ),
             advice: Advice::Inspect,
         }));

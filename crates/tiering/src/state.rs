@@ -191,13 +191,17 @@ impl TieringState {
     /// Describes the records of led partitions that are neither local nor in their remote log, but in uploads that the
     /// metadata has lost.
     pub(crate) fn lost_uploads(&self) -> Option<String> {
-        let later = self.uploader.as_ref()?.store.later_logs.lock().clone();
-        let mut lost =
+        let uploader = self.uploader.as_ref()?;
+        let later = uploader.store.later_logs.lock().clone();
+        let in_point =
             later.iter().filter(|(_, log)| log.kind == RemoteLogKind::Tier).filter_map(|(key, log)| {
                 let partition = self.context.hosted(*key).filter(|partition| partition.is_leader())?;
                 let offsets = log.start.max(partition.uploaded_end())..log.end.min(partition.local_start());
                 (!offsets.is_empty()).then_some((partition, offsets))
             });
+        let in_manifests = uploader.lost_uploads().into_iter();
+        let mut lost = in_point
+            .chain(in_manifests.filter_map(|(key, offsets)| Some((self.context.hosted(key)?, offsets))));
         let (first, offsets) = lost.next()?;
         let others = match lost.count() as u64 {
             0 => String::new(),

@@ -281,6 +281,32 @@ def test_a_replica_without_a_batch_in_common_with_restored_ones_loses_nothing_si
         eventually("node 3 takes over", lambda: "cannot read offsets 30 to 89 of events-0" in cluster.problems())
 
 
+@pytest.mark.parametrize(("segments", "has_new_record"), [(1, False), (3, False), (1, True)])
+def test_lost_uploads_without_a_later_recovery_point_are_reported_and_adopted(start, segments, has_new_record):
+    cluster = snapshot_two_of_three(start)
+    values = [f"full segment {number}".encode().ljust(3000) for number in range(segments)]
+    for value in values:
+        before = cluster.usage("events")["remote_bytes"]
+        cluster.produce("events", [value])
+        eventually("the upload", lambda before=before: cluster.usage("events")["remote_bytes"] > before)
+    restore_two_of_three(cluster)
+    if has_new_record:
+        cluster.produce("events", [b"new".ljust(3000)])
+    lost = f"cannot read offsets 30 to {29 + segments} of events-0"
+    eventually("the lost uploads are reported", lambda: lost in cluster.problems())
+    data = cluster.nodes[1].data
+    cluster.kill()
+    subprocess.run([os.environ["BROKER"], "cluster", "recover", "--data-dir", data, "--voters-are-gone"], check=True)
+    cluster.launch(1)
+
+    def is_adopted():
+        cluster.attempt("topic", "elect", "events", "--unclean")
+        return cluster.values("events") == numbered(0, 30) + values
+
+    eventually("the uploads are adopted", is_adopted)
+    assert "cannot read" not in cluster.problems()
+
+
 @pytest.mark.parametrize("has_later_metadata", [False, True])
 def test_records_that_differ_from_the_uploads_of_restored_nodes_are_quarantined(start, has_later_metadata):
     cluster = snapshot_two_of_three(start)

@@ -1,5 +1,6 @@
 //! Finds the partitions with due steps, and executes those.
 
+use std::ops::Range;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -14,6 +15,7 @@ use chronik_remote::{
 };
 
 use super::led::LedRemoteLog;
+use super::lost::{lost_offsets, may_have_lost_uploads};
 use super::turn_off::needed_from;
 use super::uploader::Uploader;
 use crate::commit::{commit_remote, delete_remote_records};
@@ -26,6 +28,8 @@ const TURN_WAIT: Duration = Duration::from_secs(10);
 const BACKOFF: Backoff = Backoff::from_millis(100, 10_000);
 /// A node writes bundles while this many of its partitions fit into one.
 const BUNDLED_MIN: Capacity = Capacity::new(32, 1);
+/// How many idle partitions look for lost uploads at once.
+const CHECKS_MAX: usize = 64;
 /// How many ticks an upload waits to see whether its deleted topic is forgotten.
 const FORGET_TICKS: u32 = 60;
 
@@ -44,6 +48,7 @@ fn start_due(uploader: &Arc<Uploader>) {
     let (now_ms, wall_ms) = (context.node.now_ms(), context.node.wall_ms());
     let mut all = uploader.led.lock();
     let (mut before, mut has_deleted) = (std::mem::take(&mut *all), false);
+    let mut checks = before.values().filter(|led| led.is_running && !led.has_checked_uploads).count();
     for topic in context.replicas.topics().all() {
         for partition in topic.partitions() {
             let remote = partition.remote();
@@ -75,7 +80,12 @@ fn start_due(uploader: &Arc<Uploader>) {
                 || led.kept_because.is_some()
                 || partition.deleted_at_source().is_some()
                 || next_step(&policy, remote.as_ref(), &local, wall_ms).is_some();
-            if has_work && !led.is_running && now_ms >= led.retry_at_ms {
+            let needs_check = is_verified
+                && !led.has_checked_uploads
+                && checks < CHECKS_MAX
+                && may_have_lost_uploads(partition);
+            if (has_work || needs_check) && !led.is_running && now_ms >= led.retry_at_ms {
+                checks += usize::from(needs_check);
                 led.is_running = true;
                 tokio::spawn(
                     Leadership { uploader: uploader.clone(), partition: partition.clone(), epoch }.run(),
@@ -175,8 +185,13 @@ impl Leadership {
                     turn = tokio::time::timeout(TURN_WAIT, uploader.turns.acquire()).await.ok();
                     continue;
                 }
+                if !matches!(step, Step::Commit(_)) {
+                    self.check_uploads(&writer, &before).await?;
+                }
                 writer.execute(self, (step, before), (&policy, &local), node.wall_ms()).await?;
                 turn = None;
+            } else if uploader.store.is_writable() {
+                self.check_uploads(&writer, &before).await?;
             }
             self.with_state(|led| {
                 led.failure = led.failure.take().filter(|_| matches!(step, Some(Step::Commit(_))));
@@ -194,6 +209,24 @@ impl Leadership {
             }
         }
         Ok(())
+    }
+
+    /// Fails while the bucket has records that the metadata has lost, because the next manifest would abandon them.
+    async fn check_uploads(&self, writer: &RemoteWriter, committed: &RemoteLog) -> Result<(), RemoteError> {
+        if self.with_state(|led| led.has_checked_uploads) != Some(false) {
+            return Ok(());
+        }
+        let is_needed = may_have_lost_uploads(&self.partition);
+        let later = if is_needed { writer.later_manifest(committed).await? } else { None };
+        let image = self.uploader.context.metadata.image();
+        let lost = later.and_then(|later| lost_offsets(&image, &self.partition, later));
+        self.with_state(|led| (led.has_checked_uploads, led.lost_uploads) = (lost.is_none(), lost.clone()));
+        lost.map_or(Ok(()), |Range { start, end }| {
+            let last = end - 1;
+            Err(RemoteError::Local(format!(
+                "offsets {start} to {last} are only in uploads that the metadata has lost; `chronik cluster status` has the remedy"
+            )))
+        })
     }
 }
 

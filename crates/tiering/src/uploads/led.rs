@@ -1,5 +1,7 @@
 //! What a leader remembers of a tiered partition, and how its local log appears to the planner.
 
+use std::ops::Range;
+
 use chronik_meta::{RemoteLog, RemoteLogKind};
 use chronik_partitions::Partition;
 use chronik_remote::{LocalLog, RequestedChange, upload_start};
@@ -53,6 +55,10 @@ pub(super) struct LedRemoteLog {
     pub(super) request_failure: Option<String>,
     /// Why the remote log stays although tiering is turned off.
     pub(super) kept_because: Option<String>,
+    /// Whether the bucket is known to have no records that the metadata has lost.
+    pub(super) has_checked_uploads: bool,
+    /// The offsets of such records.
+    pub(super) lost_uploads: Option<Range<i64>>,
     pub(super) failure: Option<String>,
     /// The consecutive runs that ended in a wait.
     pub(super) waits: u32,

@@ -3,6 +3,7 @@
 pub(crate) mod cuts;
 pub(crate) mod leadership;
 mod led;
+mod lost;
 pub(crate) mod turn_off;
 mod uploader;
 

@@ -1,6 +1,7 @@
 //! The state of the tiered partitions that this node leads, and their figures.
 
 use std::collections::HashMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -45,6 +46,15 @@ impl Uploader {
     /// Returns the failure of one of the partitions, if any is failing.
     pub(crate) fn failure(&self) -> Option<String> {
         self.led.lock().values().filter_map(|led| led.failure.as_ref()).min().cloned()
+    }
+
+    /// Returns the offsets of each partition whose records are only in uploads that the metadata has lost.
+    pub(crate) fn lost_uploads(&self) -> Vec<(PartitionKey, Range<i64>)> {
+        let mut lost = Vec::from_iter(
+            self.led.lock().iter().filter_map(|(key, led)| Some((*key, led.lost_uploads.clone()?))),
+        );
+        lost.sort_by_key(|(key, _)| *key);
+        lost
     }
 
     /// Returns the remote bytes, the pending bytes, and the longest upload lag in milliseconds.
