@@ -49,7 +49,8 @@ def test_small_fetches_of_more_partitions_than_the_cache_holds_download_them_abo
     consumer = cluster.consumer(max_partition_fetch_bytes=128 << 10)
     consumer.assign([TopicPartition(topic, partition, 0) for partition in range(24)])
     cluster.read(consumer, 24 * 16)
-    manifests = 24
+    # Each leader reads its manifest, and looks for a later one.
+    manifests = 2 * 24
     assert cluster.metric("chronik_remote_operations_total", "get") - manifests < 2 * len(cluster.segments(topic))
 
 
