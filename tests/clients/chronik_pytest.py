@@ -3,8 +3,10 @@
 Load it with `pytest -p chronik_pytest`; a test that takes the argument `bootstrap` gets the broker's address.
 """
 
+import contextlib
 import json
 import os
+import signal
 import socket
 import subprocess
 import sys
@@ -79,6 +81,18 @@ def reserve_address(stack):
         # Only Linux lets a server listen on a port that another socket has bound.
         holder.close()
     return address
+
+
+@contextlib.contextmanager
+def paused(process):
+    """Stops a child process for the duration of the block."""
+    process.send_signal(signal.SIGSTOP)
+    try:
+        # On a busy machine its threads run on for a moment.
+        os.waitid(os.P_PID, process.pid, os.WSTOPPED)
+        yield
+    finally:
+        process.send_signal(signal.SIGCONT)
 
 
 def cpu_seconds():

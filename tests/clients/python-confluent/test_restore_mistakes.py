@@ -2,7 +2,6 @@
 
 import os
 import shutil
-import signal
 import socket
 import struct
 import subprocess
@@ -10,7 +9,7 @@ import time
 import urllib.error
 
 import pytest
-from chronik_pytest import until
+from chronik_pytest import paused, until
 from confluent_kafka import ConsumerGroupTopicPartitions, KafkaError, TopicPartition
 from conftest import done
 from restored_cluster import ONLY_ON_SYNC, TIERED, WITH_ACLS, numbered, objects
@@ -225,9 +224,8 @@ def snapshot_two_of_three(start):
     create_on(cluster, "events", "1,2,3", "local.retention.ms=1", "retention.ms=-1")
     upload(cluster, numbered(0, 30), [1, 2, 3])
     for id in (1, 2):
-        cluster.nodes[id].process.send_signal(signal.SIGSTOP)
-        shutil.copytree(cluster.nodes[id].data, cluster.folder / f"snapshot-{id}")
-        cluster.nodes[id].process.send_signal(signal.SIGCONT)
+        with paused(cluster.nodes[id].process):
+            shutil.copytree(cluster.nodes[id].data, cluster.folder / f"snapshot-{id}")
     return cluster
 
 
@@ -322,9 +320,8 @@ def test_records_that_differ_from_the_uploads_of_restored_nodes_are_quarantined(
 
 def test_records_in_place_of_which_the_metadata_has_lost_uploads_are_quarantined(start):
     cluster = snapshot_two_of_three(start)
-    cluster.nodes[3].process.send_signal(signal.SIGSTOP)
-    shutil.copytree(cluster.nodes[3].data / "raft", cluster.folder / "snapshot-3" / "raft")
-    cluster.nodes[3].process.send_signal(signal.SIGCONT)
+    with paused(cluster.nodes[3].process):
+        shutil.copytree(cluster.nodes[3].data / "raft", cluster.folder / "snapshot-3" / "raft")
     commit_on_node_3(cluster, b"only on node 3")
     restore_two_of_three(cluster)
     upload(cluster, [b"new", b"newer"], [1, 2])

@@ -2,10 +2,9 @@
 
 import contextlib
 import os
-import signal
 
 import pytest
-from chronik_pytest import Chronik, until
+from chronik_pytest import Chronik, paused, until
 from confluent_kafka import KafkaException, TopicPartition
 from conftest import Client
 
@@ -96,15 +95,10 @@ def test_no_record_is_lost_after_an_abort_with_a_request_that_timed_out(name: st
         producer.init_transactions(30)
         producer.begin_transaction()
         client.produce(topic, [b"1"], producer, partition=0)
-        broker.process.send_signal(signal.SIGSTOP)
-        try:
-            # On a busy machine the broker's threads run on for a moment, and would respond.
-            os.waitid(os.P_PID, broker.process.pid, os.WSTOPPED)
+        with paused(broker.process):
             producer.produce(topic, b"2", partition=0)
             # The client's only event is that it has closed the connection.
             until("a timeout", lambda: producer.poll(0.05))
-        finally:
-            broker.process.send_signal(signal.SIGCONT)
         assert read(client, topic, 2, "read_uncommitted") == [1, 2]
         producer.abort_transaction(30)
 

@@ -7,6 +7,7 @@ use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
 use chronik_node_launcher::Signal;
+use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
 use tempfile::TempDir;
 
 /// The binary under test.
@@ -101,8 +102,14 @@ impl Node {
         std::fs::read_dir(format!("/proc/{}/fd", self.pid())).unwrap().count()
     }
 
+    /// Sends a signal. After `STOP` it waits for all threads to stop: on a busy machine they run on for a moment.
     pub fn signal(&self, signal: Signal) {
         self.node.signal(signal).unwrap();
+        if signal == Signal::STOP {
+            let pid = Pid::from_raw(self.pid().cast_signed()).unwrap();
+            let options = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+            waitid(WaitId::Pid(pid), options).unwrap();
+        }
     }
 
     /// Waits for the process to exit, and returns the exit code.
