@@ -9,6 +9,7 @@ mod image;
 mod manual;
 mod npm;
 mod rpm;
+mod sbom;
 mod system_root;
 mod tarball;
 mod third_party;
@@ -300,6 +301,20 @@ pub fn python_tools(name: &str, requirements: &[&str]) -> Result<PathBuf> {
         write(&stamp, &expected)?;
     }
     Ok(environment.join("bin"))
+}
+
+/// Installs a pinned program from crates.io into the target directory once, and returns its path.
+pub fn cargo_tool(name: &str, version: &str) -> Result<PathBuf> {
+    let root = shell::target_dir()?.join("dist-tools").join(format!("{name}-{version}"));
+    let program = root.join("bin").join(name);
+    if !program.is_file() {
+        shell::step(&format!("installing {name} {version} into {}", root.display()));
+        let mut cargo = shell::cargo()?;
+        // It runs for seconds, so optimising it would cost more than it saves.
+        cargo.args(["install", "--quiet", "--locked", "--debug", "--config=profile.dev.debug=false"]);
+        shell::run(cargo.arg("--root").arg(&root).arg(format!("{name}@{version}")))?;
+    }
+    Ok(program)
 }
 
 /// Reads a text file.

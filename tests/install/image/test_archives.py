@@ -71,7 +71,7 @@ def test_the_other_architectures_programs_run_with_its_images_libraries(scratch:
     other, name = ("aarch64", "arm64") if platform.machine() == "x86_64" else ("x86_64", "amd64")
     archives = list(Path(os.environ["DIST"]).glob(f"*-{other}{suffix}.docker.tar"))
     if not archives:
-        pytest.skip(f"DIST has no image for {other}; run `cargo xtask test --long dist`")
+        pytest.skip(f"DIST has no image for {other}; run `cargo xtask test --long packages`")
     needs(f"qemu-{other}")
     root = scratch / f"{other}{suffix}"
     root.mkdir()

@@ -41,7 +41,11 @@ def test_it_is_private_and_has_its_documents_and_no_dependencies() -> None:
     assert "Private :: Do Not Upload" in package.metadata.get_all("Classifier", [])
     assert package.read_text("licenses/LICENSE") == (REPOSITORY / "LICENSE").read_text()
     assert "tokio" in (package.read_text("licenses/THIRD-PARTY-NOTICES.txt") or "")
-    assert json.loads(package.read_text("sboms/sbom.cdx.json") or "")["bomFormat"] == "CycloneDX"
+    sbom = package.read_text("sboms/sbom.cdx.json") or ""
+    assert json.loads(sbom)["bomFormat"] == "CycloneDX" and ".staging" not in sbom
+    components = {component["name"]: component for component in json.loads(sbom)["components"]}
+    assert components["tokio"]["hashes"] and components["tokio"]["licenses"]
+    assert "rust-std" in components and "serde_derive" not in components
     assert (Path(chronik.__file__).parent / "docs/guides/troubleshooting.md").is_file()
 
 

@@ -1,10 +1,10 @@
 //! The licence notices and the software bill of materials (CycloneDX) of the crates in the binary.
 
-use super::{Release, binary, read, write};
+use super::{Release, binary, sbom, write};
 use crate::crate_graph::{Metadata, Package};
 use crate::shell;
 use anyhow::{Context, Result, ensure};
-use serde_json::{Value, json};
+use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -20,8 +20,11 @@ pub fn write_documents(release: &Release, directory: &Path) -> Result<()> {
     let rustc = shell::output(Command::new("rustc").current_dir(&release.root).arg("--version"))?;
     let rust_version = rustc.split(' ').nth(1).context("rustc printed no version")?;
     write(&directory.join("THIRD-PARTY-NOTICES.txt"), &notices(&crates, rust_version)?)?;
-    let sbom = sbom(release, &metadata, &crates, rust_version)?;
-    write(&directory.join("sbom.cdx.json"), &format!("{sbom:#}\n"))
+    let standard_library = json!({
+        "type": "library", "bom-ref": "rust-std", "name": "rust-std", "version": rust_version,
+        "licenses": [{"expression": STANDARD_LIBRARY_LICENCE}],
+    });
+    write(&directory.join("sbom.cdx.json"), &sbom::generate(release, &metadata, &crates, standard_library)?)
 }
 
 /// Returns the third-party crates that are linked into the binary, by name. `cargo metadata` alone would also list those
@@ -121,71 +124,9 @@ fn licence_files(directory: &Path) -> Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-fn sbom(release: &Release, metadata: &Metadata, crates: &[&Package], rust_version: &str) -> Result<Value> {
-    let lock = read(&release.root.join("Cargo.lock"))?;
-    let purl =
-        |package: &Package| format!("pkg:cargo/{}@{}", package.name, package.version.replace('+', "%2B"));
-    let purls: BTreeMap<&str, String> =
-        crates.iter().map(|package| (package.id.as_str(), purl(package))).collect();
-    let mut components = vec![json!({
-        "type": "library", "bom-ref": "rust-std", "name": "rust-std", "version": rust_version,
-        "licenses": [{"expression": STANDARD_LIBRARY_LICENCE}],
-    })];
-    for package in crates {
-        let checksum = checksum(&lock, &package.name, &package.version)
-            .with_context(|| format!("Cargo.lock has no checksum for {}", package.name))?;
-        components.push(json!({
-            "type": "library", "bom-ref": purl(package), "name": package.name, "version": package.version,
-            "purl": purl(package), "licenses": [{"expression": licence(package)}],
-            "hashes": [{"alg": "SHA-256", "content": checksum}],
-        }));
-    }
-    // The workspace's crates count as one component.
-    let mut dependencies = BTreeMap::from([("chronik", BTreeSet::from(["rust-std"]))]);
-    let built: BTreeSet<&str> =
-        metadata.built_for("chronik-cli").iter().map(|package| package.id.as_str()).collect();
-    for node in metadata.resolve.nodes.iter().filter(|node| built.contains(node.id.as_str())) {
-        let own = metadata.workspace_members.contains(&node.id).then_some("chronik");
-        let Some(reference) = own.or(purls.get(node.id.as_str()).map(String::as_str)) else { continue };
-        let linked = node.deps.iter().filter(|edge| edge.dep_kinds.iter().any(|kind| kind.kind.is_none()));
-        let linked = linked.filter_map(|edge| purls.get(edge.pkg.as_str())).map(String::as_str);
-        dependencies.entry(reference).or_default().extend(linked);
-    }
-    let dependencies: Vec<Value> =
-        dependencies.iter().map(|(reference, on)| json!({"ref": reference, "dependsOn": on})).collect();
-    Ok(json!({
-        "bomFormat": "CycloneDX", "specVersion": "1.5", "version": 1,
-        "metadata": {
-            "timestamp": release.date("%FT%TZ")?,
-            "component": {
-                "type": "application", "bom-ref": "chronik", "name": "chronik", "version": release.version,
-                "licenses": [{"expression": "Apache-2.0"}],
-                "properties": [
-                    {"name": "chronik:commit", "value": release.commit},
-                    {"name": "chronik:target", "value": release.architecture.target()},
-                ],
-            },
-        },
-        "components": components,
-        "dependencies": dependencies,
-    }))
-}
-
-fn checksum<'a>(lock: &'a str, name: &str, version: &str) -> Option<&'a str> {
-    let (_, entry) = lock.split_once(&format!("\nname = \"{name}\"\nversion = \"{version}\"\n"))?;
-    let mut lines = entry.lines().take_while(|line| !line.is_empty());
-    lines.find_map(|line| line.strip_prefix("checksum = \"")?.strip_suffix('"'))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_checksum_is_that_of_the_exact_version() {
-        let lock = "[[package]]\nname = \"a\"\nversion = \"1\"\n\n[[package]]\nname = \"a\"\nversion = \"2\"\nchecksum = \"ff\"\n";
-        assert_eq!([checksum(lock, "a", "1"), checksum(lock, "a", "2")], [None, Some("ff")]);
-    }
 
     #[test]
     fn the_notices_cover_bundled_c_code_and_no_test_dependencies() {
