@@ -1,6 +1,5 @@
 """`benchmark.py PERCENT`: measures a link beside MirrorMaker 2. docs/benchmarks/running.md describes the method."""
 
-import json
 import os
 import shutil
 import signal
@@ -8,17 +7,18 @@ import sys
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from statistics import median, quantiles
 
+import chronik_pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import NewTopic, OffsetSpec
 
 from benchmark_copiers import BATCH_BYTES, Copier, Link, MirrorMaker
 from clusters import Chronik, Cluster, retried
 from conftest import wait_for_brokers
-from processes import RUN, TIMEOUT, Process, note, running, wait_until
+from processes import RUN, TIMEOUT, note, running, wait_until
 
 PERCENT = int(sys.argv[1])
 BACKLOG = 10_000 * PERCENT
@@ -38,14 +38,14 @@ def add_row(figure: str, copier: str, values: list[float], decimals: int = 0) ->
     table.append(f"| {figure} | {copier} | {' | '.join(cells)} |")
 
 
-def cpu_seconds(processes: list[Process]) -> float:
+def cpu_seconds(pids: list[int]) -> float:
     """Adds up utime and stime."""
-    stats = [Path(f"/proc/{process.child.pid}/stat").read_text().rpartition(")")[2].split() for process in processes]
+    stats = [Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split() for pid in pids]
     return sum(int(fields[11]) + int(fields[12]) for fields in stats) / os.sysconf("SC_CLK_TCK")
 
 
 def resident_mib(chronik: Chronik) -> list[float]:
-    pages = [int(Path(f"/proc/{node.child.pid}/statm").read_text().split()[1]) for node in chronik.nodes.values()]
+    pages = [int(Path(f"/proc/{pid}/statm").read_text().split()[1]) for pid in chronik.pids()]
     return [count * os.sysconf("SC_PAGE_SIZE") / 2**20 for count in pages]
 
 
@@ -89,11 +89,11 @@ def catch_up(copier: Copier, producer: Producer, kafka: Cluster, chronik: Chroni
     # The source's writeback would compete with the destination's fsyncs.
     os.sync()
     assert sum(end_offsets(chronik, copier.topic)) == before, f"{copier.name} copied records while it was paused"
-    started, cpu_before = time.monotonic(), cpu_seconds(copier.processes)
+    started, cpu_before = time.monotonic(), cpu_seconds(copier.pids)
     copier.resume()
     while sum(end_offsets(chronik, copier.topic)) < before + BACKLOG:
         time.sleep(0.025)
-    seconds, cpu = time.monotonic() - started, cpu_seconds(copier.processes) - cpu_before
+    seconds, cpu = time.monotonic() - started, cpu_seconds(copier.pids) - cpu_before
     verify_count(copier.topic, before + BACKLOG, kafka, chronik)
     return BACKLOG / seconds, cpu * 1e6 / BACKLOG
 
@@ -173,11 +173,10 @@ def promotion_pause_ms(topic: str, kafka: Cluster, chronik: Chronik) -> float:
     return max(waits) * 1000
 
 
-def start_idle_source(topics: list[str]) -> Cluster:
-    command = [os.environ["BROKER"], "standalone", "--ephemeral", "--listen", "127.0.0.1:0", "--until-stdin-closes"]
-    node = Process("idle-source", ["env", f"TMPDIR={RUN}", *command])
-    wait_until("the idle source is ready", lambda: "\n" in node.output.read_text())
-    source = Cluster(json.loads(node.output.read_text().splitlines()[0])["bootstrap"])
+def start_idle_source(stack: ExitStack, topics: list[str]) -> Cluster:
+    broker = chronik_pytest.Chronik(os.environ["BROKER"], stack.enter_context((RUN / "idle-source.log").open("a")))
+    stack.callback(broker.process.kill)
+    source = Cluster(broker.bootstrap)
     for creation in source.admin.create_topics([NewTopic(topic, IDLE_PARTITIONS_PER_TOPIC) for topic in topics]).values():
         creation.result()
     producer = source.producer()
@@ -187,9 +186,9 @@ def start_idle_source(topics: list[str]) -> Cluster:
     return source
 
 
-def measure_idle_memory(chronik: Chronik) -> None:
+def measure_idle_memory(stack: ExitStack, chronik: Chronik) -> None:
     topics = [f"idle-{number}" for number in range(IDLE_TOPICS)]
-    source = start_idle_source(topics)
+    source = start_idle_source(stack, topics)
     empty = resident_mib(chronik)
     chronik.run("link", "create", "idle", "--from", source.bootstrap, "--topics", "idle-*", "--replication-factor", "3")
     chronik.run("link", "status", "idle", "--wait")
@@ -205,8 +204,9 @@ def measure_idle_memory(chronik: Chronik) -> None:
 @contextmanager
 def new_destination() -> Iterator[Chronik]:
     """Kills all processes afterwards: MirrorMaker does not exit with this script."""
+    stack = ExitStack()
     try:
-        chronik = Chronik(int(os.environ["FIRST_PORT"]))
+        chronik = Chronik(stack)
         wait_for_brokers(chronik, 3)
         yield chronik
         # Closes the client, which would log the lost connections.
@@ -214,8 +214,9 @@ def new_destination() -> Iterator[Chronik]:
     finally:
         while running:
             running[-1].kill()
+        stack.close()
     for node in chronik.nodes.values():
-        shutil.rmtree(RUN / node.name)
+        shutil.rmtree(node.data)
 
 
 def main() -> None:
@@ -229,8 +230,8 @@ def main() -> None:
             compare_copiers(kafka, chronik)
             pauses = [promotion_pause_ms(f"promoted-{number}", kafka, chronik) for number in range(ROUNDS)]
             add_row("producer's pause at promotion, ms", Link.name, pauses)
-        with new_destination() as chronik:
-            measure_idle_memory(chronik)
+        with new_destination() as chronik, ExitStack() as stack:
+            measure_idle_memory(stack, chronik)
     finally:
         print("", *table, "", sep="\n", flush=True)
     print("All record counts match.")

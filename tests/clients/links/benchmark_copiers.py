@@ -14,7 +14,7 @@ class Link:
 
     def __init__(self, kafka: Cluster, chronik: Chronik) -> None:
         self.chronik = chronik
-        self.processes = list(chronik.nodes.values())
+        self.pids = chronik.pids()
         chronik.run("link", "create", self.name, "--from", kafka.bootstrap, "--topics", self.topic, "--replication-factor", "3")
 
     def pause(self) -> None:
@@ -51,7 +51,7 @@ class MirrorMaker:
         properties.write_text("".join(f"{name}={value}\n" for name, value in settings.items()))
         java = ["java", "-Xms1G", "-Xmx1G", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-cp", f"{os.environ['CLIENT_JARS']}/*"]
         self.process = Process("mirror-maker", [*java, "org.apache.kafka.connect.mirror.MirrorMaker", str(properties)])
-        self.processes = [*chronik.nodes.values(), self.process]
+        self.pids = [*chronik.pids(), self.process.child.pid]
 
     def pause(self) -> None:
         self.process.child.send_signal(signal.SIGSTOP)

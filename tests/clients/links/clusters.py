@@ -3,14 +3,15 @@
 import os
 import subprocess
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import ExitStack, closing
 from itertools import zip_longest
 from typing import NamedTuple, TypeVar
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
+from nodes import create_nodes, launch_member
 
-from processes import ENVIRONMENT, RUN, TIMEOUT, Process, note, wait_until
+from processes import RUN, TIMEOUT, note, wait_until, watched_nodes
 
 T = TypeVar("T")
 
@@ -90,25 +91,25 @@ class Cluster:
 
 
 class Chronik(Cluster):
-    """Three nodes, with default settings."""
+    """Three nodes, with default settings. They end when `stack` closes."""
 
-    def __init__(self, first_port: int) -> None:
-        self.addresses = {node: f"127.0.0.1:{first_port + node - 1}" for node in (1, 2, 3)}
-        self.nodes: dict[int, Process] = {}
-        for node in self.addresses:
+    def __init__(self, stack: ExitStack) -> None:
+        self.nodes = create_nodes(stack, 3, lambda node: RUN / f"chronik{node}")
+        watched_nodes.extend(self.nodes.values())
+        for node in self.nodes:
             self.start(node)
-        super().__init__(",".join(self.addresses.values()))
+        super().__init__(",".join(node.address for node in self.nodes.values()))
 
     def start(self, node: int) -> None:
-        peers = ",".join(f"{peer}@{address}" for peer, address in self.addresses.items())
-        command = [os.environ["BROKER"], "raft-cluster", "--node-id", str(node), "--peers", peers, "--until-stdin-closes"]
-        command += ["--listen", self.addresses[node], "--data-dir", str(RUN / f"chronik{node}")]
-        self.nodes[node] = Process(f"chronik{node}", command)
+        launch_member(self.nodes, node)
+
+    def pids(self) -> list[int]:
+        return [node.process.pid for node in self.nodes.values()]
 
     def attempt(self, *arguments: str) -> subprocess.CompletedProcess[str]:
         note(f"$ chronik {' '.join(arguments)}")
         command = [os.environ["BROKER"], *arguments, "--bootstrap-server", self.bootstrap]
-        result = subprocess.run(command, env=ENVIRONMENT, cwd=RUN, capture_output=True, text=True, check=False)
+        result = subprocess.run(command, cwd=RUN, capture_output=True, text=True, check=False)
         note(f"exit code {result.returncode}\n{result.stdout}{result.stderr}")
         return result
 

@@ -1,5 +1,6 @@
 import os
 from collections.abc import Iterator
+from contextlib import ExitStack
 
 import pytest
 
@@ -24,10 +25,11 @@ def kafka() -> Cluster:
 
 @pytest.fixture(scope="session")
 def chronik(request: pytest.FixtureRequest) -> Iterator[Chronik]:
-    cluster = Chronik(int(os.environ["FIRST_PORT"]))
-    wait_for_brokers(cluster, 3)
-    yield cluster
-    if request.session.testsfailed:
-        print(cluster.attempt("link", "status", "--partitions").stdout)
-    while running:
-        running[-1].kill()
+    with ExitStack() as stack:
+        cluster = Chronik(stack)
+        wait_for_brokers(cluster, 3)
+        yield cluster
+        if request.session.testsfailed:
+            print(cluster.attempt("link", "status", "--partitions").stdout)
+        while running:
+            running[-1].kill()

@@ -6,14 +6,16 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
+from nodes import Node
+
 RUN = Path(os.environ["RUN_DIRECTORY"])
 # Only a failing test waits this long.
 TIMEOUT = 180
-ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith("CHRONIK_")}
 JAVA = ["java", "-Xmx256m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-cp", f"{RUN}:{os.environ['CLIENT_JARS']}/*"]
 JAVA += ["-Dlog4j2.loggerContextFactory=org.apache.logging.log4j.simple.SimpleLoggerContextFactory", "-Dlog4j2.simplelogLevel=INFO"]
 
 running: list["Process"] = []
+watched_nodes: list[Node] = []
 
 
 class Process:
@@ -23,22 +25,23 @@ class Process:
         self.name = name
         self.output, self.log = RUN / f"{name}.out", RUN / f"{name}.log"
         with self.output.open("ab") as output, self.log.open("ab") as log:
-            self.child = subprocess.Popen(command, env=ENVIRONMENT, stdin=subprocess.PIPE, stdout=output, stderr=log)
+            self.child = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=output, stderr=log)
         running.append(self)
 
     def stop(self) -> None:
         note(f"stopping {self.name}")
         self.child.communicate(timeout=TIMEOUT)
         running.remove(self)
-        assert self.child.returncode == 0, self.failure()
+        assert self.child.returncode == 0, failure(self.child, self.log)
 
     def kill(self) -> None:
         self.child.kill()
         self.child.communicate()
         running.remove(self)
 
-    def failure(self) -> str:
-        return f"{self.name} exited with {self.child.returncode}; {self.log} ends with:\n{self.log.read_text()[-2000:]}"
+
+def failure(child: subprocess.Popen[bytes], log: Path) -> str:
+    return f"{log.stem} exited with {child.returncode}; {log} ends with:\n{log.read_text()[-2000:]}"
 
 
 def note(text: str) -> None:
@@ -47,11 +50,13 @@ def note(text: str) -> None:
 
 
 def wait_until(what: str, holds: Callable[[], object]) -> None:
-    """Waits for a condition. Fails at once if a process exits."""
+    """Waits for a condition. Fails at once if a process or a node exits."""
     note(f"waiting until {what}")
     deadline = time.monotonic() + TIMEOUT
     while not holds():
         for process in running:
-            assert process.child.poll() is None, process.failure()
+            assert process.child.poll() is None, failure(process.child, process.log)
+        for node in watched_nodes:
+            assert node.process is None or node.process.poll() is None, failure(node.process, node.log)
         assert time.monotonic() < deadline, f"timed out waiting until {what}; see {RUN}/steps.log"
         time.sleep(0.1)

@@ -3,12 +3,8 @@
 source "$(dirname "$0")/../common.sh"
 [ -n "${RUN_DIRECTORY:-}" ] || die "run this suite with \`cargo xtask link-test\`"
 need javac:default-jdk-headless
-need_python
+source "$here/python.sh"
 
-confluent=$CHRONIK_CLIENTS_DIR/python-confluent
-mkdir -p "$confluent"
-here=$repo/tests/clients/python-confluent work=$confluent \
-  once "$repo/tests/clients/python-confluent/requirements.txt" -- install_python_packages
 enter_go_module
 GOGC=400 go build -gcflags=all=-dwarf=false -o "$RUN_DIRECTORY/worker" ./links
 cd "$here"
@@ -20,7 +16,6 @@ if [ -n "${LONG:-}" ]; then
   # Later versions cannot write the old formats.
   [[ ${SOURCE_VERSION:?} != 2.* ]] || tests+=(test_old_formats.py)
 fi
-export PYTHONDONTWRITEBYTECODE=1
 # librdkafka's threads may log in the middle of a result line.
 counted '(^| )PASSED' ' (FAILED|ERROR) +\[' "$confluent/venv/bin/python" -m pytest -v --exitfirst --tb=short --color=no \
   --disable-warnings --show-capture=stdout -p no:cacheprovider "${tests[@]}"
