@@ -251,6 +251,14 @@ def commit_on(cluster, id, values):
     eventually(f"node {id} knows of the commit", lambda: checkpoint.exists() and f" 0 {end} " in checkpoint.read_text())
 
 
+def recover_from(cluster, id):
+    """Kills all nodes, and starts this one as the only voter."""
+    cluster.kill()
+    data = cluster.nodes[id].data
+    subprocess.run([os.environ["BROKER"], "cluster", "recover", "--data-dir", data, "--voters-are-gone"], check=True)
+    cluster.launch(id)
+
+
 def restore_two_of_three(cluster):
     cluster.kill()
     for id in (1, 2):
@@ -292,10 +300,7 @@ def test_lost_uploads_without_a_later_recovery_point_are_reported_and_adopted(st
         cluster.produce("events", [b"new".ljust(3000)])
     lost = f"cannot read offsets 30 to {29 + segments} of events-0"
     eventually("the lost uploads are reported", lambda: lost in cluster.problems())
-    data = cluster.nodes[1].data
-    cluster.kill()
-    subprocess.run([os.environ["BROKER"], "cluster", "recover", "--data-dir", data, "--voters-are-gone"], check=True)
-    cluster.launch(1)
+    recover_from(cluster, 1)
 
     def is_adopted():
         cluster.attempt("topic", "elect", "events", "--unclean")
@@ -360,17 +365,14 @@ def test_a_recovery_quarantines_the_records_that_adopted_uploads_replace(start, 
     upload(cluster, numbered(30, 30), [1, 2, 3])
     restore_two_of_three(cluster)
     commit_on(cluster, 1, [b"after the restore"] * written)
-    data = cluster.nodes[1].data
-    cluster.kill()
-    subprocess.run([os.environ["BROKER"], "cluster", "recover", "--data-dir", data, "--voters-are-gone"], check=True)
-    cluster.launch(1)
+    recover_from(cluster, 1)
 
     def is_reported():
         cluster.attempt("topic", "elect", "events", "--unclean")
         return "committed records of events" in cluster.problems()
 
     eventually("the loss is reported", is_reported)
-    assert is_stored(data / "quarantine", b"after the restore")
+    assert is_stored(cluster.nodes[1].data / "quarantine", b"after the restore")
 
 
 def test_a_moved_cluster_uploads_again_after_it_claims_the_bucket(start, tmp_path):
@@ -411,10 +413,7 @@ def test_a_recovered_survivor_finds_the_uploads_that_it_missed(start):
             cluster.stop(3)
             cluster.run("topic", "create", "unknown", "-r", "1", "--config=remote.storage.enable=true")
             cluster.produce("unknown", [b"kept"])
-    cluster.kill()
-    recover = [os.environ["BROKER"], "cluster", "recover", f"--data-dir={cluster.folder}/3", "--voters-are-gone"]
-    subprocess.run(recover, check=True)
-    cluster.launch(3)
+    recover_from(cluster, 3)
     eventually("an election", lambda: cluster.attempt("topic", "elect", "events", "--unclean").returncode == 0)
     assert cluster.values("events") == numbered(0, 40)
     cluster.run("storage", "sync")
