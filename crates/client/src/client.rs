@@ -1,4 +1,4 @@
-//! The cluster client: cached metadata (brokers, topics, leaders) and one connection per broker.
+//! The cluster client: cached metadata, and the routing of requests over one connection per broker.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -10,12 +10,12 @@ use chronik_protocol::messages::find_coordinator::{FindCoordinatorRequest, FindC
 use chronik_protocol::messages::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
 use chronik_protocol::{Request, Str};
 use futures_util::future::BoxFuture;
-use tokio::sync::Mutex as AsyncMutex;
 use tokio::time::Instant;
 
 use crate::backoff::RetryBackoff;
 use crate::connection::{BrokerConnection, OpenError};
 use crate::error::is_retriable;
+use crate::pool::{BrokerDialer, BrokerPool, PoolPolicy, PooledConnection};
 use crate::{ClientError, ClientOptions, Unreachable};
 
 /// The key types of FindCoordinator.
@@ -68,23 +68,47 @@ pub struct Client {
 }
 
 struct ClientInner {
-    options: ClientOptions,
-    /// The in-process transport, for a client inside a node.
-    within: Option<Arc<dyn KafkaApi>>,
-    bootstrap: Vec<String>,
-    connections: AsyncMutex<HashMap<String, Arc<AsyncMutex<BrokerConnection>>>>,
+    pool: BrokerPool<ClientDialer>,
     known: Mutex<MetadataCache>,
 }
 
-/// The cached cluster metadata.
+/// The cached cluster metadata. The pool has the brokers.
 #[derive(Default)]
 struct MetadataCache {
-    brokers: BTreeMap<NodeId, String>,
     controller: Option<NodeId>,
     topics: HashMap<String, TopicMetadata>,
-    /// The addresses whose connection broke during a request to any broker, oldest first. They are tried last.
-    broken: Vec<String>,
 }
+
+struct ClientDialer {
+    options: ClientOptions,
+    /// The in-process transport, for a client inside a node.
+    within: Option<Arc<dyn KafkaApi>>,
+}
+
+impl BrokerDialer for ClientDialer {
+    type Error = OpenError;
+
+    fn dial<'a>(
+        &'a self,
+        broker: Option<NodeId>,
+        address: &'a str,
+    ) -> BoxFuture<'a, Result<BrokerConnection, OpenError>> {
+        Box::pin(async move {
+            let opened = match &self.within {
+                Some(api) => {
+                    BrokerConnection::within(Arc::clone(api), broker, &self.options).await.map_err(Into::into)
+                }
+                None => BrokerConnection::open(address, &self.options).await,
+            };
+            opened.map_err(|error| OpenError::new(error, &self.options))
+        })
+    }
+}
+
+/// Requests to a broker keep their order, and a bootstrap server is used for as long as it works: it may be the only
+/// reachable address.
+const POOL_POLICY: PoolPolicy =
+    PoolPolicy { is_serial: true, rotation: Duration::MAX, search_timeout: Duration::MAX };
 
 /// A node that is joining its cluster holds a request for longer than this before it closes the connection. A broker that
 /// requires authentication closes it at once.
@@ -114,13 +138,13 @@ impl Client {
     }
 
     fn new(options: ClientOptions, bootstrap: Vec<String>, within: Option<Arc<dyn KafkaApi>>) -> Self {
-        let (connections, known) = (AsyncMutex::default(), Mutex::default());
-        Self { shared: Arc::new(ClientInner { options, within, bootstrap, connections, known }) }
+        let pool = BrokerPool::new(ClientDialer { options, within }, bootstrap, POOL_POLICY);
+        Self { shared: Arc::new(ClientInner { pool, known: Mutex::default() }) }
     }
 
     /// Returns the client's options.
     pub fn options(&self) -> &ClientOptions {
-        &self.shared.options
+        &self.shared.pool.dialer().options
     }
 
     /// Sends a request in the highest version that both sides support.
@@ -160,7 +184,7 @@ impl Client {
         longer: Duration,
         make: impl FnOnce(i16) -> R,
     ) -> Result<R::Response, ClientError> {
-        self.connection(to).await?.lock().await.call(version_max, longer, make).await
+        self.connection(to).await?.call(version_max, longer, make).await
     }
 
     /// Sends a request that has no response.
@@ -173,14 +197,11 @@ impl Client {
         version_max: i16,
         make: impl FnOnce(i16) -> R,
     ) -> Result<(), ClientError> {
-        self.connection(to).await?.lock().await.send_one_way(version_max, make).await
+        self.connection(to).await?.send_one_way(version_max, make).await
     }
 
     /// Boxed, so that it is compiled once, and not in each crate that sends a request.
-    fn connection<'a>(
-        &'a self,
-        to: To<'a>,
-    ) -> BoxFuture<'a, Result<Arc<AsyncMutex<BrokerConnection>>, ClientError>> {
+    fn connection<'a>(&'a self, to: To<'a>) -> BoxFuture<'a, Result<PooledConnection, ClientError>> {
         Box::pin(async move {
             match to {
                 To::Any => self.any().await,
@@ -198,64 +219,32 @@ impl Client {
         })
     }
 
-    /// Returns the in-process connection to a node, or `None` if the client is external.
-    async fn open_within(
-        &self,
-        node: Option<NodeId>,
-    ) -> Option<Result<Arc<AsyncMutex<BrokerConnection>>, String>> {
-        let api = self.shared.within.as_ref()?;
-        let mut connections = self.shared.connections.lock().await;
-        let key = node.map_or_else(String::new, |node| node.to_string());
-        if let Some(connection) = connections.get(&key) {
-            return Some(Ok(Arc::clone(connection)));
-        }
-        let connection = match BrokerConnection::within(Arc::clone(api), node, &self.shared.options).await {
-            Ok(connection) => Arc::new(AsyncMutex::new(connection)),
-            Err(error) => return Some(Err(error.to_string())),
-        };
-        connections.insert(key, Arc::clone(&connection));
-        Some(Ok(connection))
+    fn is_in_process(&self) -> bool {
+        self.shared.pool.dialer().within.is_some()
     }
 
-    /// Returns the connection to `address`, and opens one if none is usable.
-    async fn open(&self, address: &str) -> Result<Arc<AsyncMutex<BrokerConnection>>, OpenError> {
-        let mut connections = self.shared.connections.lock().await;
-        if let Some(connection) = connections.get(address) {
-            // A locked connection is in use, so it works.
-            if connection.try_lock().map_or(true, |mut connection| connection.is_usable()) {
-                return Ok(Arc::clone(connection));
+    async fn any(&self) -> Result<PooledConnection, ClientError> {
+        let acquired = match self.is_in_process() {
+            true => {
+                let address = "this node";
+                self.shared
+                    .pool
+                    .acquire(None, address)
+                    .await
+                    .map_err(|error| vec![(address.to_owned(), error)])
             }
-            connections.remove(address);
-        }
-        let options = &self.shared.options;
-        let opened = BrokerConnection::open(address, options).await;
-        let connection = Arc::new(AsyncMutex::new(opened.map_err(|error| OpenError::new(error, options))?));
-        connections.insert(address.to_owned(), Arc::clone(&connection));
-        Ok(connection)
-    }
-
-    async fn any(&self) -> Result<Arc<AsyncMutex<BrokerConnection>>, ClientError> {
-        let none = |tried| ClientError::NoBootstrap(Unreachable(tried));
-        if let Some(connection) = self.open_within(None).await {
-            return connection.map_err(|reason| none(vec![("this node".to_owned(), reason)]));
-        }
-        let (mut tried, mut rejected) = (Vec::new(), None);
-        let mut addresses = self.shared.bootstrap.clone();
-        self.known(|known| {
-            addresses.extend(known.brokers.values().cloned());
-            addresses.sort_by_key(|address| known.broken.iter().position(|broken| broken == address));
-        });
-        for address in &addresses {
-            match self.open(address).await {
-                Ok(connection) => return Ok(connection),
-                Err(OpenError::Unreachable(reason)) => tried.push((address.clone(), reason)),
-                Err(OpenError::Rejected(reason)) => {
-                    rejected.get_or_insert(ClientError::Authentication { address: address.clone(), reason });
+            false => self.shared.pool.acquire_any().await,
+        };
+        acquired.map_err(|failures| {
+            let mut tried = Vec::new();
+            for (address, error) in failures {
+                match error {
+                    OpenError::Unreachable(reason) => tried.push((address, reason)),
+                    OpenError::Rejected(reason) => return ClientError::Authentication { address, reason },
                 }
             }
-        }
-        tried.dedup();
-        Err(rejected.unwrap_or_else(|| none(tried)))
+            ClientError::NoBootstrap(Unreachable(tried))
+        })
     }
 
     /// Sends a request to any reachable broker. A broker may have closed the connection since its last response,
@@ -266,19 +255,16 @@ impl Client {
         version_max: i16,
         make: impl Fn(i16) -> R,
     ) -> Result<R::Response, ClientError> {
-        let mut backoff = RetryBackoff::new(self.shared.options.request_timeout);
+        let mut backoff = RetryBackoff::new(self.options().request_timeout);
         let mut attempts = 0;
         loop {
-            let connection = self.connection(To::Any).await?;
+            let mut connection = self.connection(To::Any).await?;
             let began = Instant::now();
-            let result = connection.lock().await.call(version_max, Duration::ZERO, &make).await;
-            let Err(ClientError::Io { address, .. }) = &result else { return result };
-            self.know(|known| {
-                known.broken.retain(|broken| broken != address);
-                known.broken.push(address.clone());
-            });
+            let result = connection.call(version_max, Duration::ZERO, &make).await;
+            drop(connection);
+            let Err(ClientError::Io { .. }) = &result else { return result };
             attempts += 1;
-            let is_repeated = attempts <= self.shared.bootstrap.len().max(1)
+            let is_repeated = attempts <= self.shared.pool.bootstrap_count().max(1)
                 || (began.elapsed() >= HELD_WHILE_JOINING && backoff.pause().await);
             if !is_repeated {
                 return result;
@@ -286,7 +272,7 @@ impl Client {
         }
     }
 
-    async fn controller(&self) -> Result<Arc<AsyncMutex<BrokerConnection>>, ClientError> {
+    async fn controller(&self) -> Result<PooledConnection, ClientError> {
         self.metadata(Some(&[]), false).await?;
         // Brokers that report no controller forward requests themselves.
         match self.known(|known| known.controller) {
@@ -295,28 +281,20 @@ impl Client {
         }
     }
 
-    async fn broker(&self, id: NodeId) -> Result<Arc<AsyncMutex<BrokerConnection>>, ClientError> {
-        let unreachable = |address: String, reason| ClientError::BrokerUnreachable {
-            id,
-            tried: Unreachable(vec![(address, reason)]),
-        };
-        if let Some(connection) = self.open_within(Some(id)).await {
-            return connection.map_err(|reason| unreachable(format!("node {id}"), reason));
-        }
-        let mut address = self.known(|known| known.brokers.get(&id).cloned());
+    async fn broker(&self, id: NodeId) -> Result<PooledConnection, ClientError> {
+        let pool = &self.shared.pool;
+        let mut address = if self.is_in_process() { Some(format!("node {id}")) } else { pool.address(id) };
         if address.is_none() {
             self.metadata(Some(&[]), false).await?;
-            address = self.known(|known| known.brokers.get(&id).cloned());
+            address = pool.address(id);
         }
-        let Some(address) = address else {
-            return Err(ClientError::UnknownBroker {
-                id,
-                known: self.known(|known| known.brokers.keys().copied().collect()),
-            });
-        };
-        self.open(&address).await.map_err(|error| match error {
-            OpenError::Unreachable(reason) => unreachable(address.clone(), reason),
-            OpenError::Rejected(reason) => ClientError::Authentication { address: address.clone(), reason },
+        let address = address.ok_or_else(|| ClientError::UnknownBroker { id, known: pool.broker_ids() })?;
+        let acquired = pool.acquire(Some(id), &address).await;
+        acquired.map_err(|error| match error {
+            OpenError::Unreachable(reason) => {
+                ClientError::BrokerUnreachable { id, tried: Unreachable(vec![(address, reason)]) }
+            }
+            OpenError::Rejected(reason) => ClientError::Authentication { address, reason },
         })
     }
 
@@ -329,7 +307,7 @@ impl Client {
     }
 
     async fn coordinator_of(&self, key_type: i8, name: &str) -> Result<NodeId, ClientError> {
-        let mut backoff = RetryBackoff::new(self.shared.options.request_timeout);
+        let mut backoff = RetryBackoff::new(self.options().request_timeout);
         loop {
             let found: FindCoordinatorResponse = {
                 let make = |version| FindCoordinatorRequest {
@@ -345,7 +323,7 @@ impl Client {
                 None => (found.error_code, found.error_message, found.node_id, found.host, found.port),
             };
             if code == 0 {
-                self.know(|known| known.brokers.insert(id, join(&host, port)));
+                self.shared.pool.add_broker(id, broker_address(&host, port));
                 return Ok(id);
             }
             if !is_retriable(code) || !backoff.pause().await {
@@ -368,16 +346,12 @@ impl Client {
         create: bool,
     ) -> Result<MetadataResponse, ClientError> {
         let make = |version| MetadataRequest {
-            // Version 0 has no null: an empty list means all topics.
-            topics: topics.map(|names| {
-                let named =
-                    |name: &&str| MetadataRequestTopic { name: Some(Str::from(*name)), ..Default::default() };
-                names.iter().map(named).collect()
-            }),
             allow_auto_topic_creation: create && version >= 4,
-            ..Default::default()
+            ..metadata_request(topics)
         };
         let response: MetadataResponse = self.send_to_any(i16::MAX, make).await?;
+        let brokers = response.brokers.iter().map(|one| (one.node_id, broker_address(&one.host, one.port)));
+        self.shared.pool.set_brokers(brokers.collect());
         self.know(|known| known.learn(&response));
         Ok(response)
     }
@@ -390,7 +364,7 @@ impl Client {
         if let Some(topic) = self.known(|known| known.topics.get(name).cloned()) {
             return Ok(topic);
         }
-        let mut backoff = RetryBackoff::new(self.shared.options.request_timeout);
+        let mut backoff = RetryBackoff::new(self.options().request_timeout);
         loop {
             let response = self.metadata(Some(&[name]), create).await?;
             let code =
@@ -413,8 +387,8 @@ impl Client {
     /// [`ClientError::Refused`] if the partition does not exist or has no leader before the timeout;
     /// [`ClientError::BrokerUnreachable`] if an unreachable broker remains the leader.
     pub async fn leader(&self, topic: &str, partition: i32) -> Result<NodeId, ClientError> {
-        let mut backoff = RetryBackoff::new(self.shared.options.request_timeout);
-        let mut until_replaced = RetryBackoff::new(self.shared.options.request_timeout.min(REPLACED_WITHIN));
+        let mut backoff = RetryBackoff::new(self.options().request_timeout);
+        let mut until_replaced = RetryBackoff::new(self.options().request_timeout.min(REPLACED_WITHIN));
         loop {
             let known = self.topic(topic, false).await?;
             let what = || format!("{topic}-{partition}");
@@ -452,8 +426,15 @@ impl Client {
     }
 }
 
+/// Requests the metadata of the named topics, or of all with `None`, without creating any.
+pub fn metadata_request(topics: Option<&[&str]>) -> MetadataRequest {
+    let named = |name: &&str| MetadataRequestTopic { name: Some(Str::from(*name)), ..Default::default() };
+    let topics = topics.map(|names| names.iter().map(named).collect());
+    MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() }
+}
+
 /// Formats a host and port as a connectable address.
-fn join(host: &str, port: i32) -> String {
+pub fn broker_address(host: &str, port: i32) -> String {
     if host.contains(':') && !host.starts_with('[') {
         format!("[{host}]:{port}")
     } else {
@@ -463,8 +444,6 @@ fn join(host: &str, port: i32) -> String {
 
 impl MetadataCache {
     fn learn(&mut self, response: &MetadataResponse) {
-        self.brokers =
-            response.brokers.iter().map(|broker| (broker.node_id, join(&broker.host, broker.port))).collect();
         self.controller = (response.controller_id >= 0).then_some(response.controller_id);
         for topic in &response.topics {
             let Some(name) = topic.name.as_ref().map(|name| name.to_string()) else { continue };

@@ -122,8 +122,8 @@ pub struct BrokerConnection {
     timeout: Duration,
     correlation_id: i32,
     versions: HashMap<i16, RangeInclusive<i16>>,
-    /// True while a response is outstanding. If the caller gave up, the next response would be matched to the wrong
-    /// request.
+    /// True while a response is outstanding, and after an undecodable one. If the caller gave up, the next response would
+    /// be matched to the wrong request.
     in_doubt: bool,
     /// When to replace the connection, because its SASL session is about to expire (KIP-368).
     replace_at: Option<Instant>,
@@ -311,6 +311,11 @@ impl BrokerConnection {
         !self.in_doubt && self.replace_at.is_none_or(|time| Instant::now() < time) && !self.has_ended()
     }
 
+    /// Returns whether the last call failed after it was sent, or was cancelled.
+    pub fn has_failed(&self) -> bool {
+        self.in_doubt
+    }
+
     /// Returns whether the broker has closed the connection since its last response, as it does with idle connections.
     fn has_ended(&mut self) -> bool {
         let BrokerTransport::Stream(stream) = &mut self.way else { return false };
@@ -335,7 +340,7 @@ impl BrokerConnection {
         let request = make(version);
         let reply = self.exchange(version, &request, self.timeout + longer).await?;
         self.last_response_bytes = reply.len();
-        self.decode(R::KEY, version, reply)
+        self.decode(R::KEY, version, reply).inspect_err(|_| self.in_doubt = true)
     }
 
     /// Returns the size of the response to the last [`BrokerConnection::call`], without its header.

@@ -27,6 +27,7 @@ mod oauth_properties;
 mod offset_moves;
 mod options;
 mod partitioner;
+mod pool;
 mod produce;
 mod properties_error;
 mod quotas;
@@ -46,7 +47,7 @@ pub use access_api::AccessApi;
 pub use chronik_auth::{ClientTls, Mechanism, Secret, TlsIdentity, TlsSource, TrustStore, random_id};
 /// The protocol messages, for callers that build requests.
 pub use chronik_protocol as protocol;
-pub use client::{Client, PartitionMetadata, To, TopicMetadata};
+pub use client::{Client, PartitionMetadata, To, TopicMetadata, broker_address, metadata_request};
 pub use client_properties::ClientProperties;
 pub use configs::ConfigOwner;
 pub use connection::{BrokerConnectError, BrokerConnection, greet};
@@ -70,6 +71,7 @@ pub use oauth::{OauthSettings, TokenSource};
 pub use offset_moves::{MoveTo, OffsetMove};
 pub use options::ClientOptions;
 pub use partitioner::partition_for_key;
+pub use pool::{BrokerDialer, BrokerPool, PoolPolicy, PooledConnection};
 pub use produce::ProduceAck;
 pub use properties_error::PropertiesError;
 pub use read::{

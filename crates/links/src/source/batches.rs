@@ -154,7 +154,7 @@ impl Source {
             let (keys, rest) = remaining.split_at(Q::batch_max(version).min(remaining.len()));
             let request = query.request(keys);
             let response = connection.call(version, Duration::ZERO, move |_| request).await;
-            self.release(broker, connection);
+            drop(connection);
             let mut batch = QueryBatch { version, keys, results: BTreeMap::new() };
             Q::read(response?, &mut batch);
             budget.charge(batch.results.values().flatten().map(Q::memory).sum())?;

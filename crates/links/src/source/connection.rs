@@ -1,4 +1,4 @@
-//! Connections to the brokers of a source, with the cluster id check and the limits on responses.
+//! What a link adds to the client's connections: the cluster id check, limits on responses, and its own errors.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -6,15 +6,16 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use chronik_base::{KafkaApi, NodeId};
-use chronik_client::{BrokerConnectError, BrokerConnection, ClientError, ClientOptions};
+use chronik_client::{
+    BrokerConnectError, BrokerConnection, BrokerDialer, ClientError, ClientOptions, PooledConnection,
+    metadata_request,
+};
 use chronik_protocol::messages::metadata::{MetadataRequest, MetadataResponse};
 use chronik_protocol::{ApiKey, Request};
 use futures_util::future::BoxFuture;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::Instant;
 
 use super::error::{SourceError, SourceErrorKind, SourceResult, printable};
-use super::metadata::metadata_request;
 
 /// The first version with leader epochs, from Kafka 2.1.
 const METADATA_VERSION_MIN: i16 = 7;
@@ -60,10 +61,7 @@ impl SourceResponseBudgets {
 
 /// An authenticated connection to a broker of the source, with one request in flight.
 pub struct SourceConnection {
-    inner: BrokerConnection,
-    opened_at: Instant,
-    /// Whether the last call failed or was cancelled.
-    is_broken: bool,
+    inner: PooledConnection,
     budgets: SourceResponseBudgets,
     received_bytes: Arc<AtomicU64>,
 }
@@ -72,16 +70,12 @@ impl SourceConnection {
     /// Returns false once the connection must be replaced: after a failed or cancelled call, when the broker has closed
     /// it, or shortly before its SASL session expires.
     pub fn is_usable(&mut self) -> bool {
-        !self.is_broken && self.inner.is_usable()
+        self.inner.is_usable()
     }
 
     /// Returns whether `dialer` opened this connection. They then share their counter.
     pub(super) fn is_from(&self, dialer: &SourceDialer) -> bool {
         Arc::ptr_eq(&self.received_bytes, &dialer.received_bytes)
-    }
-
-    pub(super) fn age(&self) -> Duration {
-        self.opened_at.elapsed()
     }
 
     /// Returns the highest version of `R` up to `version_max` that both sides support.
@@ -113,18 +107,16 @@ impl SourceConnection {
         make: impl FnOnce(i16) -> R,
     ) -> SourceResult<(R::Response, Option<OwnedSemaphorePermit>)> {
         let version = self.version::<R>(version_max)?;
-        if self.is_broken {
+        if self.inner.has_failed() {
             return Err(SourceError::new(
                 SourceErrorKind::Unreachable,
                 "the connection to the source was lost",
             ));
         }
         self.budgets.limit(&mut self.inner, R::KEY);
-        self.is_broken = true;
         let response = self.inner.call(version, wait, make).await;
         let reservation = self.inner.take_reservation();
         let response = response.map_err(call_failed)?;
-        self.is_broken = false;
         self.received_bytes.fetch_add(self.inner.last_response_bytes() as u64, Ordering::Relaxed);
         Ok((response, reservation))
     }
@@ -132,7 +124,9 @@ impl SourceConnection {
 
 impl fmt::Debug for SourceConnection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SourceConnection").field("is_broken", &self.is_broken).finish_non_exhaustive()
+        f.debug_struct("SourceConnection")
+            .field("has_failed", &self.inner.has_failed())
+            .finish_non_exhaustive()
     }
 }
 
@@ -165,18 +159,13 @@ impl SourceDialer {
         }
     }
 
-    /// Connects to a broker, or with `None` to a bootstrap server, and checks its version and cluster id.
-    ///
-    /// The future is boxed, because its TLS handshake would enlarge the future of every call.
-    pub(super) fn dial<'a>(
-        &'a self,
-        broker: Option<NodeId>,
-        address: &'a str,
-    ) -> BoxFuture<'a, SourceResult<SourceConnection>> {
-        Box::pin(self.open_checked(broker, address))
+    /// Applies the source's limits to a connection that this dialer has opened.
+    pub(super) fn limited(&self, inner: PooledConnection) -> SourceConnection {
+        SourceConnection { inner, budgets: self.budgets.clone(), received_bytes: self.received_bytes.clone() }
     }
 
-    async fn open_checked(&self, broker: Option<NodeId>, address: &str) -> SourceResult<SourceConnection> {
+    /// Connects, and checks the broker's version and cluster id.
+    async fn open_checked(&self, broker: Option<NodeId>, address: &str) -> SourceResult<BrokerConnection> {
         let mut inner = self.open(broker, address).await.map_err(|error| connect_failed(address, error))?;
         if inner.pick_version::<MetadataRequest>(i16::MAX).unwrap_or(0) < METADATA_VERSION_MIN {
             let message = format!(
@@ -189,13 +178,7 @@ impl SourceDialer {
         let response = inner.call(i16::MAX, Duration::ZERO, |_| metadata_request(Some(&[]))).await;
         drop(inner.take_reservation());
         self.check_cluster(address, &response.map_err(|error| connect_failed(address, error.into()))?)?;
-        Ok(SourceConnection {
-            inner,
-            opened_at: Instant::now(),
-            is_broken: false,
-            budgets: self.budgets.clone(),
-            received_bytes: self.received_bytes.clone(),
-        })
+        Ok(inner)
     }
 
     async fn open(
@@ -230,6 +213,18 @@ impl SourceDialer {
             return Err(SourceError::new(SourceErrorKind::DifferentCluster, message));
         }
         Ok(expected)
+    }
+}
+
+impl BrokerDialer for SourceDialer {
+    type Error = SourceError;
+
+    fn dial<'a>(
+        &'a self,
+        broker: Option<NodeId>,
+        address: &'a str,
+    ) -> BoxFuture<'a, SourceResult<BrokerConnection>> {
+        Box::pin(self.open_checked(broker, address))
     }
 }
 

@@ -3,10 +3,7 @@
 use std::collections::BTreeMap;
 
 use chronik_base::{ErrorCode, NodeId, TopicId};
-use chronik_protocol::Str;
-use chronik_protocol::messages::metadata::{
-    MetadataRequest, MetadataRequestTopic, MetadataResponse, MetadataResponseBroker, MetadataResponseTopic,
-};
+use chronik_protocol::messages::metadata::{MetadataResponse, MetadataResponseBroker, MetadataResponseTopic};
 
 use super::error::{ByName, SourceError, SourceErrorKind, SourceResult, printable};
 
@@ -89,13 +86,6 @@ impl SourceMetadata {
     }
 }
 
-/// Requests the named topics, or all.
-pub(super) fn metadata_request(names: Option<&[&str]>) -> MetadataRequest {
-    let named = |name: &&str| MetadataRequestTopic { name: Some(Str::from(*name)), ..Default::default() };
-    let topics = names.map(|names| names.iter().map(named).collect());
-    MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() }
-}
-
 pub(super) fn check_topic_name(name: &str) -> SourceResult<()> {
     match chronik_base::topic_name(name) {
         Ok(_) => Ok(()),
@@ -116,8 +106,8 @@ fn read_brokers(brokers: &[MetadataResponseBroker]) -> SourceResult<BTreeMap<Nod
 }
 
 fn read_broker(broker: &MetadataResponseBroker) -> SourceResult<(NodeId, String)> {
-    let (host, port) = (broker.host.trim_matches(['[', ']']), broker.port);
-    let address = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+    let host = broker.host.trim_matches(['[', ']']);
+    let address = chronik_client::broker_address(host, broker.port);
     if host.len() <= HOST_BYTES_MAX
         && chronik_base::parse_servers(&address).is_ok_and(|all| all == [address.as_str()])
     {

@@ -1,4 +1,5 @@
-//! The client of a link's source: Apache Kafka 2.1 or later, or Chronik.
+//! What a link requests from its source, which is Apache Kafka 2.1 or later, or Chronik. The connections are those of
+//! `chronik_client`.
 //!
 //! The source is untrusted. Every connection checks its cluster id, every response is bounded, and its text reaches an
 //! error only through [`printable`]. No call waits for an election: the caller repeats it with new metadata.

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use chronik_access::Operation;
 use chronik_base::ErrorCode;
+use chronik_client::metadata_request;
 use chronik_protocol::messages::metadata::MetadataRequest;
 
 use super::cluster::Source;
 use super::error::{SourceResult, printable};
-use super::metadata::metadata_request;
 
 /// The last version of Metadata with the cluster's authorized operations.
 const CLUSTER_OPERATIONS_VERSION_MAX: i16 = 10;
@@ -44,7 +44,6 @@ impl Source {
         let mut connection = self.acquire(None).await?;
         let response =
             connection.call(CLUSTER_OPERATIONS_VERSION_MAX, Duration::ZERO, move |_| request).await;
-        self.release(None, connection);
         Ok(allows(response?.cluster_authorized_operations, Operation::Describe))
     }
 }

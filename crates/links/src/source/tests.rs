@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_base::sync::Mutex;
 use chronik_base::{BoxFuture, ErrorCode, KafkaApi, NodeId, TopicPartition, Uuid};
+use chronik_client::metadata_request;
 use chronik_protocol::messages::{
     api_versions, consumer_group_describe, describe_configs, describe_groups, find_coordinator, list_groups,
     list_offsets, metadata, offset_fetch, offset_for_leader_epoch,
@@ -14,7 +15,6 @@ use chronik_protocol::{ApiKey, Decode, Encode, Reader, RequestHeader, ResponseHe
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
-use super::metadata::metadata_request;
 use super::{OffsetBound, Source, SourceConfigOrigin, SourceConnector, SourceEpochEnd, SourceErrorKind};
 
 /// API keys with their highest versions.
@@ -107,7 +107,12 @@ impl FakeState {
             ..Default::default()
         });
         let (name, partitions) = (Some(Str::from("t")), partitions.collect());
-        let broker = |node_id| MetadataResponseBroker { node_id, host: "broker".into(), port: 1, rack: None };
+        let broker = |node_id| MetadataResponseBroker {
+            node_id,
+            host: "broker".into(),
+            port: 1 + node_id,
+            rack: None,
+        };
         MetadataResponse {
             brokers: vec![broker(0), broker(1)],
             cluster_id: Some(self.cluster_id.into()),
