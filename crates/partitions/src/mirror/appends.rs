@@ -1,11 +1,12 @@
 //! Changes the log of a mirror partition, under its role's lock.
 
+use bytes::Bytes;
 use chronik_log::{AppendError, BatchOrigin, StorageFault, TransactionMarker};
 use chronik_replica::Leader;
 
 use super::batches::SourceBatches;
 use crate::delayed::produce::{ProduceWait, ProduceWaiter};
-use crate::partition::role::{ReplicaRole, RoleState};
+use crate::partition::appends::{Acks, AppendTerms, AppendTime, AwaitedEnd};
 use crate::partition::state::Partition;
 use crate::partition::tiers::WriteSource;
 
@@ -56,7 +57,7 @@ impl Partition {
         now_ms: u64,
     ) -> Result<(), MirrorWriteError> {
         let source_epoch = batches.max_epoch();
-        self.append_for_link(WriteSource::Link, epoch, now_ms, |leader| {
+        self.append_for_link(WriteSource::Link, epoch, wall_ms, now_ms, |leader| {
             if source_epoch >= epoch {
                 return Err(MirrorWriteError::EpochTooLow { source_epoch });
             }
@@ -88,7 +89,7 @@ impl Partition {
         wall_ms: i64,
         now_ms: u64,
     ) -> Result<(), MirrorWriteError> {
-        self.append_for_link(WriteSource::Sealing, epoch, now_ms, |_| {
+        self.append_for_link(WriteSource::Sealing, epoch, wall_ms, now_ms, |_| {
             if self.log.open_transactions(1).is_empty() {
                 return Ok(());
             }
@@ -113,7 +114,7 @@ impl Partition {
     /// See [`crate::MirrorWriter::follow_log_start`].
     pub(crate) fn set_source_start(&self, epoch: i32, source_start: i64) -> Result<(), MirrorWriteError> {
         let mut state = self.lock_for_log();
-        self.link_leader(&mut state, WriteSource::Link, epoch)?;
+        self.leader_for(&mut state, WriteSource::Link, Some(epoch)).map_err(|_| MirrorWriteError::Fenced)?;
         if let Some(link) = &mut state.link
             && source_start <= self.log.log_end_offset()
         {
@@ -123,37 +124,27 @@ impl Partition {
         Ok(())
     }
 
-    /// Runs `append`, and has its batches replicated like those of a producer with `acks=all`.
+    /// Runs `write` like a producer's append with `acks=all`. What it appends before it fails is replicated too.
     fn append_for_link(
         &self,
         source: WriteSource,
         epoch: i32,
+        wall_ms: i64,
         now_ms: u64,
-        append: impl FnOnce(&Leader<ProduceWaiter>) -> Result<(), MirrorWriteError>,
+        write: impl FnOnce(&Leader<ProduceWaiter>) -> Result<(), MirrorWriteError>,
     ) -> Result<(), MirrorWriteError> {
-        let mut state = self.lock_for_log();
-        let leader = self.link_leader(&mut state, source, epoch)?;
-        self.log.expect_fsync(true);
-        let outcome = append(leader);
-        let end = self.log.log_end_offset();
-        if end > leader.appended_end() {
-            // Followers fsync at once while there is a waiter. The link reads the result from the high watermark.
-            leader.wait_for_commit(end, now_ms, u64::MAX, ProduceWait::new(1).waiter(0));
-            self.publish(&state.role);
-        }
-        outcome
-    }
-
-    fn link_leader<'a>(
-        &self,
-        state: &'a mut RoleState,
-        source: WriteSource,
-        epoch: i32,
-    ) -> Result<&'a mut Leader<ProduceWaiter>, MirrorWriteError> {
-        let is_writable = !state.is_truncating && self.write_source() == source;
-        match &mut state.role {
-            ReplicaRole::Leader(leader) if is_writable && leader.epoch() == epoch => Ok(leader),
-            _ => Err(MirrorWriteError::Fenced),
-        }
+        let terms = AppendTerms { source, leader_epoch: Some(epoch), acks: Acks::All };
+        let time = AppendTime { wall_ms, now_ms, deadline_ms: u64::MAX, is_isolated: false };
+        // Followers fsync at once while there is a waiter. The link reads the result from the high watermark.
+        let waiter = ProduceWait::new(1).waiter(0);
+        let admitted = self.append_with(Bytes::new(), terms, waiter, time, |leader, _| {
+            let outcome = write(leader);
+            let end = self.log.log_end_offset();
+            Ok((
+                outcome,
+                if end > leader.appended_end() { AwaitedEnd::Appended(end) } else { AwaitedEnd::Nothing },
+            ))
+        });
+        admitted.unwrap_or(Err(MirrorWriteError::Fenced))
     }
 }

@@ -1,17 +1,15 @@
 //! The life of an append: accepted or rejected, written, fsynced, and then acknowledged by followers or failed.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use chronik_base::{ErrorCode, NodeId, Timestamp};
 use chronik_log::{
-    AppendError, BatchOrigin, LogAppendInfo, PartitionLog, PrincipalLookup, ProducedBatch, TransactionMarker,
+    AppendError, BatchOrigin, LogAppendInfo, PrincipalLookup, ProducedBatch, TransactionMarker,
     VerificationGuard,
 };
-use chronik_replica::{Ack, AckOutcome, AckTimeout, LeaderError, StreamId, WaitingOn};
+use chronik_replica::{Ack, AckOutcome, AckTimeout, Leader, LeaderError, StreamId, WaitingOn};
 
 use super::follower_feed::AttachedFeed;
-use super::role::ReplicaRole;
+use super::role::{ReplicaRole, RoleState};
 use super::state::Partition;
 use super::tiers::WriteSource;
 use crate::delayed::produce::ProduceWaiter;
@@ -67,6 +65,36 @@ pub struct BatchSender<'a> {
     pub guard: Option<VerificationGuard>,
     /// A producer id that is new to the partition counts for this principal.
     pub principal: Option<PrincipalLookup<'a>>,
+}
+
+/// The conditions of a leader's append.
+#[derive(Clone, Copy)]
+pub(crate) struct AppendTerms {
+    /// The write source that the partition must have.
+    pub(crate) source: WriteSource,
+    /// The epoch in which this node must lead, or `None` for any.
+    pub(crate) leader_epoch: Option<i32>,
+    pub(crate) acks: Acks,
+}
+
+impl AppendTerms {
+    const COORDINATOR: Self = Self { source: WriteSource::Producers, leader_epoch: None, acks: Acks::All };
+}
+
+/// What an append's waiter waits for.
+pub(crate) enum AwaitedEnd {
+    /// New records, up to this offset.
+    Appended(i64),
+    /// Records that were already in the log. Followers are asked to fsync them, because no new frame does that.
+    Repeated(i64),
+    Nothing,
+}
+
+impl AwaitedEnd {
+    fn after(appended: &LogAppendInfo) -> Self {
+        let end = appended.last_offset + 1;
+        if appended.duplicate { Self::Repeated(end) } else { Self::Appended(end) }
+    }
 }
 
 /// The reason for rejecting an append.
@@ -155,7 +183,7 @@ pub(crate) fn code_of(settled: AckOutcome) -> ErrorCode {
 }
 
 impl Partition {
-    /// See [`PartitionLog::note_rejected`].
+    /// See [`chronik_log::PartitionLog::note_rejected`].
     pub fn note_rejected(&self, batch: &Bytes, code: ErrorCode, wall_ms: Timestamp) {
         self.log.note_rejected(batch, code, wall_ms);
     }
@@ -175,13 +203,14 @@ impl Partition {
         waiter: ProduceWaiter,
         time: AppendTime,
     ) -> Result<LogAppendInfo, PartitionAppendError> {
-        self.append_with(batch, acks, sender.leader_epoch, waiter, time, |log, batch, leader_epoch| {
-            let principal = sender.principal.unwrap_or(&|| None);
+        let terms = AppendTerms { source: WriteSource::Producers, leader_epoch: sender.leader_epoch, acks };
+        self.append_with(batch, terms, waiter, time, |leader, batch| {
+            let (leader_epoch, principal) = (leader.epoch(), sender.principal.unwrap_or(&|| None));
             let produced =
                 ProducedBatch { leader_epoch, now_ms: time.wall_ms, guard: sender.guard, principal };
-            let mut appended = log.append(batch, BatchOrigin::Producer(produced))?;
+            let mut appended = self.log.append(batch, BatchOrigin::Producer(produced))?;
             appended.log_start_offset = self.log_start_with(appended.log_start_offset);
-            Ok((appended, appended.last_offset + 1, appended.duplicate))
+            Ok((appended, AwaitedEnd::after(&appended)))
         })
     }
 
@@ -194,14 +223,14 @@ impl Partition {
         waiter: ProduceWaiter,
         time: AppendTime,
     ) -> Result<bool, PartitionAppendError> {
-        self.append_with(batch, Acks::All, None, waiter, time, |log, batch, epoch| {
+        self.append_with(batch, AppendTerms::COORDINATOR, waiter, time, |leader, batch| {
             // The role's lock excludes all other leader appends.
-            let end = log.log_end_offset();
+            let end = self.log.log_end_offset();
             if end != offset {
-                return Ok((false, end, true));
+                return Ok((false, AwaitedEnd::Repeated(end)));
             }
-            let appended = log.append(batch, BatchOrigin::producer(epoch, time.wall_ms))?;
-            Ok((true, appended.last_offset + 1, appended.duplicate))
+            let appended = self.log.append(batch, BatchOrigin::producer(leader.epoch(), time.wall_ms))?;
+            Ok((true, AwaitedEnd::after(&appended)))
         })
     }
 
@@ -237,9 +266,13 @@ impl Partition {
             waiter.settle_now(ErrorCode::None);
             return Ok(None);
         }
-        self.append_with(Bytes::new(), Acks::All, None, waiter, time, |log, _, epoch| {
-            let appended = log.append_marker(marker, epoch, time.wall_ms)?;
-            Ok((appended, log.log_end_offset(), appended.is_none()))
+        self.append_with(Bytes::new(), AppendTerms::COORDINATOR, waiter, time, |leader, _| {
+            let appended = self.log.append_marker(marker, leader.epoch(), time.wall_ms)?;
+            let end = self.log.log_end_offset();
+            Ok((
+                appended,
+                if appended.is_some() { AwaitedEnd::Appended(end) } else { AwaitedEnd::Repeated(end) },
+            ))
         })
     }
 
@@ -260,87 +293,112 @@ impl Partition {
         }
     }
 
-    /// Appends through `append`, which returns its result, the offset to wait for, and whether the data was a
-    /// duplicate.
-    fn append_with<T>(
+    /// Runs every append of a leader: admits it, lets `write` change the log, and queues `waiter`. `batch` is a
+    /// producer's, or empty.
+    pub(crate) fn append_with<T>(
         &self,
         batch: Bytes,
-        acks: Acks,
-        epoch: Option<i32>,
+        terms: AppendTerms,
         waiter: ProduceWaiter,
         time: AppendTime,
-        append: impl FnOnce(&Arc<PartitionLog>, Bytes, i32) -> Result<(T, i64, bool), AppendError>,
+        write: impl FnOnce(&Leader<ProduceWaiter>, Bytes) -> Result<(T, AwaitedEnd), AppendError>,
     ) -> Result<T, PartitionAppendError> {
         // Write completions take the same lock, so an append is never acknowledged or failed before its waiter is
         // queued.
         let mut state = self.lock_for_log();
-        let led = match &mut state.role {
-            _ if !self.write_source().accepts_writes() => Err(match self.write_source() {
-                WriteSource::Link => PartitionAppendError::Mirrored,
-                WriteSource::Sealing => PartitionAppendError::Sealing,
-                WriteSource::Bucket | WriteSource::Producers => PartitionAppendError::ReadOnly,
-            }),
-            ReplicaRole::Leader(leader) if epoch.is_none_or(|epoch| epoch == leader.epoch()) => {
-                // This includes `acks=1`: the record would be truncated when this node learns of its successor.
-                if time.is_isolated && leader.is_stalled(time.now_ms) {
-                    Err(PartitionAppendError::NotLeader)
-                } else if acks == Acks::All
-                    && let Err(error) = leader.check_in_sync(time.now_ms)
-                {
-                    Err(error.into())
-                } else {
-                    Ok(leader)
-                }
-            }
-            _ => Err(PartitionAppendError::NotLeader),
-        };
-        self.log.expect_fsync(acks == Acks::All);
-        let appended = match led {
+        let admitted = self.admit(&mut state, terms, time);
+        self.log.expect_fsync(terms.acks == Acks::All);
+        let written = match admitted {
             Ok(leader) if batch.len() > REPLICATED_BATCH_BYTES_MAX && leader.has_followers() => {
                 Err(PartitionAppendError::TooLargeToReplicate(batch.len()))
             }
-            Ok(leader) => match append(&self.log, batch, leader.epoch()) {
-                Ok((appended, end, is_duplicate)) => Ok((appended, end, is_duplicate, leader)),
-                Err(error) => Err(error.into()),
-            },
+            Ok(leader) => write(leader, batch).map(|written| (leader, written)).map_err(Into::into),
             Err(error) => {
                 self.log.note_rejected(&batch, error.error_code(), time.wall_ms);
                 Err(error)
             }
         };
-        match appended {
-            Ok((appended, end, is_duplicate, leader)) => {
-                let timed = if acks == Acks::All { waiter.timed() } else { None };
-                let at_once = match acks {
-                    Acks::None => {
-                        leader.on_appended(end, time.now_ms);
-                        Some(waiter)
-                    }
-                    // As in Kafka, the timeout applies only to followers. The write completes or fails shortly, and a
-                    // timeout would make the producer resend the records.
-                    Acks::Leader => leader.wait_for_write(end, time.now_ms, u64::MAX, waiter),
-                    Acks::All => leader.wait_for_commit(end, time.now_ms, time.deadline_ms, waiter),
-                };
-                match at_once {
-                    Some(waiter) => waiter.settle_now(ErrorCode::None),
-                    None if acks == Acks::All => {
-                        if let Some(wait) = timed {
-                            state.timed.push(end, wait);
-                        }
-                        self.publish(&state.role);
-                        drop(state);
-                        if is_duplicate {
-                            self.request_follower_flush();
-                        }
-                    }
-                    None => {}
-                }
-                Ok(appended)
-            }
+        let (leader, (result, awaited)) = match written {
+            Ok(written) => written,
             Err(error) => {
                 waiter.settle_now(error.error_code());
-                Err(error)
+                return Err(error);
             }
+        };
+        let (AwaitedEnd::Appended(end) | AwaitedEnd::Repeated(end)) = awaited else {
+            waiter.settle_now(ErrorCode::None);
+            return Ok(result);
+        };
+        let timed = if terms.acks == Acks::All { waiter.timed() } else { None };
+        let at_once = match terms.acks {
+            Acks::None => {
+                leader.on_appended(end, time.now_ms);
+                Some(waiter)
+            }
+            // As in Kafka, the timeout applies only to followers. The write completes or fails shortly, and a timeout
+            // would make the producer resend the records.
+            Acks::Leader => leader.wait_for_write(end, time.now_ms, u64::MAX, waiter),
+            Acks::All => leader.wait_for_commit(end, time.now_ms, time.deadline_ms, waiter),
+        };
+        match at_once {
+            Some(waiter) => waiter.settle_now(ErrorCode::None),
+            None if terms.acks == Acks::All => {
+                if let Some(wait) = timed {
+                    state.timed.push(end, wait);
+                }
+                self.publish(&state.role);
+                drop(state);
+                if matches!(awaited, AwaitedEnd::Repeated(_)) {
+                    self.request_follower_flush();
+                }
+            }
+            None => {}
+        }
+        Ok(result)
+    }
+
+    /// Returns the leader if it may append on these terms.
+    #[inline]
+    fn admit<'a>(
+        &self,
+        state: &'a mut RoleState,
+        terms: AppendTerms,
+        time: AppendTime,
+    ) -> Result<&'a mut Leader<ProduceWaiter>, PartitionAppendError> {
+        let leader = self.leader_for(state, terms.source, terms.leader_epoch)?;
+        // This includes `acks=1`: the record would be truncated when this node learns of its successor.
+        if time.is_isolated && leader.is_stalled(time.now_ms) {
+            return Err(PartitionAppendError::NotLeader);
+        }
+        // A link has its own rule, and a promotion's markers need none.
+        if terms.acks == Acks::All && terms.source == WriteSource::Producers {
+            leader.check_in_sync(time.now_ms)?;
+        }
+        Ok(leader)
+    }
+
+    /// Returns the leader, unless the write source or the leader epoch is another one.
+    #[inline]
+    pub(crate) fn leader_for<'a>(
+        &self,
+        state: &'a mut RoleState,
+        source: WriteSource,
+        epoch: Option<i32>,
+    ) -> Result<&'a mut Leader<ProduceWaiter>, PartitionAppendError> {
+        match (self.write_source(), &mut state.role) {
+            (actual, _) if actual != source => Err(match actual {
+                WriteSource::Link => PartitionAppendError::Mirrored,
+                WriteSource::Sealing => PartitionAppendError::Sealing,
+                WriteSource::Bucket | WriteSource::Producers => PartitionAppendError::ReadOnly,
+            }),
+            // A link decides what to write from the log's end, which is about to change.
+            _ if state.is_truncating && source != WriteSource::Producers => {
+                Err(PartitionAppendError::NotLeader)
+            }
+            (_, ReplicaRole::Leader(leader)) if epoch.is_none_or(|epoch| epoch == leader.epoch()) => {
+                Ok(leader)
+            }
+            _ => Err(PartitionAppendError::NotLeader),
         }
     }
 
