@@ -20,6 +20,33 @@ use crate::wire;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Bisects a range of offsets for the end of two logs' common prefix.
+struct PrefixSearch {
+    /// The logs are equal below this range, and differ from its end on.
+    unknown: Range<i64>,
+    offset: i64,
+}
+
+impl PrefixSearch {
+    /// Begins at the last offset, because usually one log continues the other.
+    fn new(offsets: Range<i64>) -> Self {
+        Self { offset: offsets.end - 1, unknown: offsets }
+    }
+
+    fn next_offset(&self) -> Option<i64> {
+        (!self.unknown.is_empty()).then_some(self.offset)
+    }
+
+    fn record(&mut self, is_equal: bool) {
+        if is_equal {
+            self.unknown.start = self.offset + 1;
+        } else {
+            self.unknown.end = self.offset;
+        }
+        self.offset = self.unknown.start.midpoint(self.unknown.end);
+    }
+}
+
 /// Returns the first offset at which the leader lacks this log's record and has not deleted it, or else the log end offset.
 /// Below the leader's local log, which begins at `leaders_start`, its records are those of the remote log. The result may
 /// be too low if a log is unreadable, or if they were compacted differently.
@@ -40,27 +67,20 @@ pub(crate) async fn first_difference(
     let tier = partition.tier();
     let start = tier.map_or(leaders_start, |tier| tier.start.min(leaders_start));
     let end = leaders_end.min(partition.log.written_offset());
-    let mut unknown = start.max(partition.log.log_start_offset()).min(end)..end;
-    // Usually one log continues the other.
-    let mut offset = end - 1;
-    while !unknown.is_empty() {
+    let mut search = PrefixSearch::new(start.max(partition.log.log_start_offset()).min(end)..end);
+    while let Some(offset) = search.next_offset() {
         let leaders = match tier.filter(|_| offset < leaders_start) {
             None => leaders_batch(context, partition, leader, offset..leaders_end).await?,
             Some(tier) if offset >= tier.end => None,
             Some(tier) => match uploaded_batch(remote, partition, tier, offset).await {
                 Ok(batch) => batch,
                 // Each further read could take as long to fail.
-                Err(_) => return Ok(unknown.start.max(start)),
+                Err(_) => return Ok(search.unknown.start.max(start)),
             },
         };
-        if leaders.is_some() && own_batch(partition, offset).await == leaders {
-            unknown.start = offset + 1;
-        } else {
-            unknown.end = offset;
-        }
-        offset = unknown.start.midpoint(unknown.end);
+        search.record(leaders.is_some() && own_batch(partition, offset).await == leaders);
     }
-    Ok(unknown.end.max(start))
+    Ok(search.unknown.end.max(start))
 }
 
 /// Returns the first of `offsets` at which the remote log is known to have another batch than this log.
@@ -73,18 +93,16 @@ pub(crate) async fn first_other_upload(
     tier: RemoteLog,
     offsets: Range<i64>,
 ) -> Result<Option<i64>, LogError> {
-    let (mut unknown, mut offset) = (offsets.clone(), offsets.end - 1);
-    while !unknown.is_empty() {
+    let mut search = PrefixSearch::new(offsets.clone());
+    while let Some(offset) = search.next_offset() {
         // The remote log has a gap where records expired before their upload.
         let uploaded = uploaded_batch(remote, partition, tier, offset).await?;
         let uploaded = uploaded.filter(|batch| batch.base_offset <= offset);
-        match uploaded.zip(own_batch(partition, offset).await) {
-            Some((uploaded, own)) if uploaded != own => unknown.end = offset,
-            _ => unknown.start = offset + 1,
-        }
-        offset = unknown.start.midpoint(unknown.end);
+        search.record(
+            uploaded.zip(own_batch(partition, offset).await).is_none_or(|(uploaded, own)| uploaded == own),
+        );
     }
-    Ok(Some(unknown.end).filter(|offset| offsets.contains(offset)))
+    Ok(Some(search.unknown.end).filter(|offset| offsets.contains(offset)))
 }
 
 /// Returns the header of the leader's batch with the first of `offsets`, unless it has none that it can read.
