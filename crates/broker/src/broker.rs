@@ -38,7 +38,7 @@ use chronik_status::{
     PromoteResponse, Refusal, StopCheck, TopicSummary,
 };
 use chronik_store::ObjectStore;
-use chronik_tiering::{RemoteStorage, TieredStore, TieringContext};
+use chronik_tiering::{RemoteStorage, TieredStore, TieringContext, TieringError};
 
 use crate::administration::{Administration, UserGroupAdmin};
 use crate::api;
@@ -111,9 +111,9 @@ pub enum BrokerError {
     /// The topics in the metadata cannot be opened.
     #[error("failed to open the topics: {0}")]
     Topics(String),
-    /// The settings of tiered storage are invalid, or the object store is unsuitable.
+    /// The settings of tiered storage are invalid, the object store is unsuitable, or a recovered node cannot reach it.
     #[error("{0}")]
-    RemoteStorage(String),
+    RemoteStorage(TieringError),
 }
 
 impl Broker {

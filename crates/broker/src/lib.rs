@@ -50,7 +50,7 @@ pub use chronik_security::access::{
     HttpCredentials, HttpRejection, HttpRequester, Passwords, kerberos_service, mock_credentials,
 };
 pub use chronik_security::audit::HttpChange;
-pub use chronik_tiering::{RemoteStorage, mark_recovered};
+pub use chronik_tiering::{RemoteStorage, TieringError, mark_recovered};
 pub use connection::KafkaConnection;
 pub use on_behalf::OnBehalf;
 pub use outcome::{Outcome, Response};

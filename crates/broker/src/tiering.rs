@@ -8,7 +8,7 @@ use chronik_coordination::transactions::{TransactionalIds, Transactions};
 use chronik_coordinator::transactions::{TransactionCoordinator, TransactionEvent};
 use chronik_log::PartitionKey;
 use chronik_meta::{Assignments, Image};
-use chronik_tiering::{PausableCoordinator, TieringBroker};
+use chronik_tiering::{PausableCoordinator, TieringBroker, TieringError};
 
 /// The broker, as tiered storage sees it.
 pub(crate) struct TieringAdapter(pub(crate) Arc<Transactions>);
@@ -25,12 +25,18 @@ impl TieringBroker for TieringAdapter {
         first: usize,
         count: usize,
         replicas: usize,
-    ) -> Result<Assignments, String> {
-        automatic(image, first, count, replicas).map_err(|error| error.message)
+    ) -> Result<Assignments, TieringError> {
+        automatic(image, first, count, replicas).map_err(|error| TieringError::Conflict(error.message))
     }
 
-    fn check_room(&self, image: &Image, promised: usize, more: usize, limit: usize) -> Result<(), String> {
-        check_room(image, promised, more, limit).map_err(|error| error.message)
+    fn check_room(
+        &self,
+        image: &Image,
+        promised: usize,
+        more: usize,
+        limit: usize,
+    ) -> Result<(), TieringError> {
+        check_room(image, promised, more, limit).map_err(|error| TieringError::Conflict(error.message))
     }
 }
 

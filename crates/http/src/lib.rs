@@ -89,7 +89,7 @@ pub use response_text::{ResponseText, stream_json};
 pub use routes::Routes;
 pub use session::SessionHandle;
 pub use slots::{NoSlot, Slot, Slots};
-pub use storage::{RemoteStorageBackend, storage_routes};
+pub use storage::{RemoteStorageBackend, RemoteStorageFailure, storage_routes};
 pub use streaming::{StreamContext, StreamingConnection};
 pub use value_count::has_too_many_values;
 

@@ -22,32 +22,45 @@ use crate::routes::Routes;
 
 /// The timeout of the requests that wait for the object store.
 const STORAGE_TIME_LIMIT: Duration = Duration::from_secs(660);
+const UNAVAILABLE: &str = "The object store, a node or a leader is unavailable, or the request timed out";
 
-/// The cluster's view of the object store. Errors have the cause and the remedy.
+/// Why a request to a [`RemoteStorageBackend`] failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RemoteStorageFailure {
+    /// Whether the cause is an outage, so that the same request may succeed later.
+    pub is_unavailable: bool,
+    /// The cause and the remedy.
+    pub message: String,
+}
+
+/// The cluster's view of the object store.
 pub trait RemoteStorageBackend: Send + Sync + 'static {
     /// Returns the figures by topic, or for the partitions of one topic.
-    fn status(&self, topic: Option<String>) -> BoxFuture<Result<RemoteStatus, String>>;
+    fn status(&self, topic: Option<String>) -> BoxFuture<Result<RemoteStatus, RemoteStorageFailure>>;
 
     /// Writes a recovery point or, on a read replica, reads the latest one.
-    fn sync(&self) -> BoxFuture<Result<RecoveryPointStatus, String>>;
+    fn sync(&self) -> BoxFuture<Result<RecoveryPointStatus, RemoteStorageFailure>>;
 
     /// Checks some remote segments.
-    fn verify(&self, request: VerifyRequest) -> BoxFuture<Result<VerifyResponse, String>>;
+    fn verify(&self, request: VerifyRequest) -> BoxFuture<Result<VerifyResponse, RemoteStorageFailure>>;
 
     /// Restores the cluster, or reports what that would do.
-    fn restore(&self, request: RestoreRequest) -> BoxFuture<Result<RestoreResponse, String>>;
+    fn restore(&self, request: RestoreRequest) -> BoxFuture<Result<RestoreResponse, RemoteStorageFailure>>;
 
     /// Starts restoring a topic, and returns the result or the progress.
-    fn restore_topic(&self, request: TopicRestoreRequest) -> BoxFuture<Result<TopicRestoreResponse, String>>;
+    fn restore_topic(
+        &self,
+        request: TopicRestoreRequest,
+    ) -> BoxFuture<Result<TopicRestoreResponse, RemoteStorageFailure>>;
 
     /// Deletes everything that only the grace period keeps.
-    fn purge(&self) -> BoxFuture<Result<PurgeResponse, String>>;
+    fn purge(&self) -> BoxFuture<Result<PurgeResponse, RemoteStorageFailure>>;
 
     /// Starts copying a source cluster's objects, and returns the progress.
-    fn detach(&self) -> BoxFuture<Result<DetachResponse, String>>;
+    fn detach(&self) -> BoxFuture<Result<DetachResponse, RemoteStorageFailure>>;
 
     /// Lets a copy of a cluster take the original's place in the store.
-    fn claim(&self) -> BoxFuture<Result<(), String>>;
+    fn claim(&self) -> BoxFuture<Result<(), RemoteStorageFailure>>;
 }
 
 type Backend = State<Arc<dyn RemoteStorageBackend>>;
@@ -100,6 +113,7 @@ pub fn storage_routes(backend: Arc<dyn RemoteStorageBackend>) -> Routes {
             )
             .responds::<RecoveryPointStatus>("The recovery point")
             .refuses(409, "No recovery point was written")
+            .refuses(503, UNAVAILABLE)
             .time_limit(STORAGE_TIME_LIMIT)
             .writes(),
             sync,
@@ -113,6 +127,7 @@ pub fn storage_routes(backend: Arc<dyn RemoteStorageBackend>) -> Routes {
             .body::<VerifyRequest>("Repeat the request with `from` until `next` is null")
             .responds::<VerifyResponse>("The missing and corrupt objects")
             .refuses(409, "The segments cannot be checked")
+            .refuses(503, UNAVAILABLE)
             .time_limit(STORAGE_TIME_LIMIT)
             .writes(),
             verify,
@@ -126,6 +141,7 @@ pub fn storage_routes(backend: Arc<dyn RemoteStorageBackend>) -> Routes {
             .body::<RestoreRequest>("The source")
             .responds::<RestoreResponse>("The recovery point of each partition")
             .refuses(409, "The cluster was not restored")
+            .refuses(503, UNAVAILABLE)
             .time_limit(STORAGE_TIME_LIMIT)
             .writes(),
             restore,
@@ -139,6 +155,7 @@ fn with_maintenance(routes: Routes<Arc<dyn RemoteStorageBackend>>) -> Routes<Arc
         Operation::post(path, id, summary)
             .refuses(400, "A parameter is unknown or invalid")
             .refuses(409, "The cause, and the remedy")
+            .refuses(503, UNAVAILABLE)
             .time_limit(STORAGE_TIME_LIMIT)
             .writes()
     };
@@ -174,8 +191,11 @@ fn with_maintenance(routes: Routes<Arc<dyn RemoteStorageBackend>>) -> Routes<Arc
         )
 }
 
-fn conflict(code: &'static str) -> impl FnOnce(String) -> ApiError {
-    move |error| ApiError::new(StatusCode::CONFLICT, code, error)
+fn failed_as(code: &'static str) -> impl FnOnce(RemoteStorageFailure) -> ApiError {
+    move |RemoteStorageFailure { is_unavailable, message }| {
+        let status = if is_unavailable { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::CONFLICT };
+        ApiError::new(status, code, message)
+    }
 }
 
 async fn status(
@@ -183,13 +203,13 @@ async fn status(
     Query(query): Query<StatusQuery>,
 ) -> Result<Json<RemoteStatus>, ApiError> {
     let status = backend.status(query.topic).await;
-    status.map(Json).map_err(conflict("not_tiered"))
+    status.map(Json).map_err(failed_as("not_tiered"))
 }
 
 async fn sync(
     State(backend): Backend,
 ) -> Result<(Extension<AuditDetail>, Json<RecoveryPointStatus>), ApiError> {
-    let point = backend.sync().await.map_err(conflict("not_synced"))?;
+    let point = backend.sync().await.map_err(failed_as("not_synced"))?;
     Ok((Extension(AuditDetail::This(format!("recovery point {}", point.number))), Json(point)))
 }
 
@@ -197,7 +217,7 @@ async fn verify(
     State(backend): Backend,
     Json(request): Json<VerifyRequest>,
 ) -> Result<(Extension<AuditDetail>, Json<VerifyResponse>), ApiError> {
-    let response = backend.verify(request).await.map_err(conflict("not_verified"))?;
+    let response = backend.verify(request).await.map_err(failed_as("not_verified"))?;
     Ok((Extension(AuditDetail::Nothing), Json(response)))
 }
 
@@ -205,7 +225,7 @@ async fn restore(
     State(backend): Backend,
     Json(request): Json<RestoreRequest>,
 ) -> Result<(Extension<AuditDetail>, Json<RestoreResponse>), ApiError> {
-    let response = backend.restore(request).await.map_err(conflict("not_restored"))?;
+    let response = backend.restore(request).await.map_err(failed_as("not_restored"))?;
     let RestoreResponse { recovery_point: point, users, acls, quotas, .. } = &response;
     let detail = match response.done {
         true => AuditDetail::This(format!(
@@ -229,7 +249,7 @@ async fn restore_topic(
         request.new_name.as_ref().unwrap_or(&request.topic)
     );
     let dry_run = request.dry_run;
-    let response = backend.restore_topic(request).await.map_err(conflict("not_restored"))?;
+    let response = backend.restore_topic(request).await.map_err(failed_as("not_restored"))?;
     let detail = match &response.recovery_point {
         _ if dry_run => AuditDetail::Nothing,
         Some(point) => AuditDetail::This(format!("restored {names} from recovery point {}", point.number)),
@@ -243,7 +263,7 @@ async fn purge(
     State(backend): Backend,
     _: NoParameters,
 ) -> Result<(Extension<AuditDetail>, Json<PurgeResponse>), ApiError> {
-    let response = backend.purge().await.map_err(conflict("not_purged"))?;
+    let response = backend.purge().await.map_err(failed_as("not_purged"))?;
     let detail =
         format!("purged: recovery_points={}, objects={}", response.recovery_points, response.objects);
     Ok((Extension(AuditDetail::This(detail)), Json(response)))
@@ -253,7 +273,7 @@ async fn detach(
     State(backend): Backend,
     _: NoParameters,
 ) -> Result<(Extension<AuditDetail>, Json<DetachResponse>), ApiError> {
-    let response = backend.detach().await.map_err(conflict("not_detached"))?;
+    let response = backend.detach().await.map_err(failed_as("not_detached"))?;
     let detail = format!("dependent_partitions={}", response.dependent_partitions);
     Ok((Extension(AuditDetail::This(detail)), Json(response)))
 }
@@ -262,7 +282,7 @@ async fn claim(
     State(backend): Backend,
     _: NoParameters,
 ) -> Result<(Extension<AuditDetail>, Json<RemoteStatus>), ApiError> {
-    backend.claim().await.map_err(conflict("not_claimed"))?;
-    let status = backend.status(None).await.map_err(conflict("not_claimed"))?;
+    backend.claim().await.map_err(failed_as("not_claimed"))?;
+    let status = backend.status(None).await.map_err(failed_as("not_claimed"))?;
     Ok((Extension(AuditDetail::This("claimed the object store".to_owned())), Json(status)))
 }

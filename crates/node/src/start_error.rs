@@ -198,7 +198,10 @@ impl From<BrokerError> for StartError {
             BrokerError::Log(error) => matches!(error, LogError::Newer { .. }),
             BrokerError::Metadata(error) => error.is_newer(),
             BrokerError::Topics(_) => false,
-            BrokerError::RemoteStorage(error) => return StartError::Config(error.clone()),
+            BrokerError::RemoteStorage(error) if error.is_unavailable() => {
+                return StartError::System(error.to_string());
+            }
+            BrokerError::RemoteStorage(error) => return StartError::Config(error.to_string()),
         };
         if is_newer {
             return StartError::NewerFormat(error.to_string());
@@ -211,7 +214,16 @@ impl From<BrokerError> for StartError {
 mod tests {
     use std::collections::HashSet;
 
+    use chronik_broker::TieringError;
+
     use super::*;
+
+    #[test]
+    fn an_unavailable_object_store_is_not_an_invalid_setting() {
+        let start = |error| StartError::from(BrokerError::RemoteStorage(error));
+        assert_eq!(start(TieringError::Unavailable(String::new())).exit_code(), 1);
+        assert!(matches!(start(TieringError::Conflict(String::new())), StartError::Config(_)));
+    }
 
     #[test]
     fn causes_have_their_own_codes() {

@@ -51,7 +51,7 @@ impl ConsoleBackend for ConsoleNode {
         topic: Option<String>,
     ) -> BoxFuture<Result<chronik_status::RemoteStatus, String>> {
         let storage = self.0.remote_storage().clone();
-        Box::pin(async move { storage.status(topic).await })
+        Box::pin(async move { Ok(storage.status(topic).await?) })
     }
 
     fn has_remote_logs(&self) -> bool {

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use chronik_base::BoxFuture;
-use chronik_broker::{Broker, RemoteStorage};
-use chronik_http::{RemoteStorageBackend, Routes};
+use chronik_broker::{Broker, RemoteStorage, TieringError};
+use chronik_http::{RemoteStorageBackend, RemoteStorageFailure, Routes};
 use chronik_status::{
     DetachResponse, PurgeResponse, RecoveryPointStatus, RemoteStatus, RestoreRequest, RestoreResponse,
     TopicRestoreRequest, TopicRestoreResponse, VerifyRequest, VerifyResponse,
@@ -16,46 +16,53 @@ pub(crate) fn routes(broker: &Broker) -> Routes {
     chronik_http::storage_routes(Arc::new(BrokerStorage(broker.remote_storage().clone())))
 }
 
+fn failure(error: TieringError) -> RemoteStorageFailure {
+    RemoteStorageFailure { is_unavailable: error.is_unavailable(), message: error.into() }
+}
+
 impl RemoteStorageBackend for BrokerStorage {
-    fn status(&self, topic: Option<String>) -> BoxFuture<Result<RemoteStatus, String>> {
+    fn status(&self, topic: Option<String>) -> BoxFuture<Result<RemoteStatus, RemoteStorageFailure>> {
         let storage = self.0.clone();
-        Box::pin(async move { storage.status(topic).await })
+        Box::pin(async move { storage.status(topic).await.map_err(failure) })
     }
 
-    fn sync(&self) -> BoxFuture<Result<RecoveryPointStatus, String>> {
+    fn sync(&self) -> BoxFuture<Result<RecoveryPointStatus, RemoteStorageFailure>> {
         let storage = self.0.clone();
-        Box::pin(async move { storage.sync().await })
+        Box::pin(async move { storage.sync().await.map_err(failure) })
     }
 
-    fn verify(&self, request: VerifyRequest) -> BoxFuture<Result<VerifyResponse, String>> {
+    fn verify(&self, request: VerifyRequest) -> BoxFuture<Result<VerifyResponse, RemoteStorageFailure>> {
         let storage = self.0.clone();
-        Box::pin(async move { storage.verify(request).await })
+        Box::pin(async move { storage.verify(request).await.map_err(failure) })
     }
 
-    fn restore_topic(&self, request: TopicRestoreRequest) -> BoxFuture<Result<TopicRestoreResponse, String>> {
+    fn restore_topic(
+        &self,
+        request: TopicRestoreRequest,
+    ) -> BoxFuture<Result<TopicRestoreResponse, RemoteStorageFailure>> {
         let storage = self.0.clone();
-        Box::pin(async move { storage.restore_topic(request).await })
+        Box::pin(async move { storage.restore_topic(request).await.map_err(failure) })
     }
 
-    fn purge(&self) -> BoxFuture<Result<PurgeResponse, String>> {
+    fn purge(&self) -> BoxFuture<Result<PurgeResponse, RemoteStorageFailure>> {
         let storage = self.0.clone();
-        Box::pin(async move { storage.purge().await })
+        Box::pin(async move { storage.purge().await.map_err(failure) })
     }
 
-    fn detach(&self) -> BoxFuture<Result<DetachResponse, String>> {
+    fn detach(&self) -> BoxFuture<Result<DetachResponse, RemoteStorageFailure>> {
         let storage = self.0.clone();
-        Box::pin(async move { storage.detach().await })
+        Box::pin(async move { storage.detach().await.map_err(failure) })
     }
 
-    fn claim(&self) -> BoxFuture<Result<(), String>> {
+    fn claim(&self) -> BoxFuture<Result<(), RemoteStorageFailure>> {
         let storage = self.0.clone();
-        Box::pin(async move { storage.claim().await })
+        Box::pin(async move { storage.claim().await.map_err(failure) })
     }
 
-    fn restore(&self, request: RestoreRequest) -> BoxFuture<Result<RestoreResponse, String>> {
+    fn restore(&self, request: RestoreRequest) -> BoxFuture<Result<RestoreResponse, RemoteStorageFailure>> {
         let storage = self.0.clone();
         // The restore is completed even if the connection breaks.
-        let work = tokio::spawn(async move { storage.restore(request).await });
-        Box::pin(async move { work.await.unwrap_or_else(|error| Err(error.to_string())) })
+        let work = tokio::spawn(async move { storage.restore(request).await.map_err(failure) });
+        Box::pin(async move { work.await.unwrap_or_else(|error| Err(failure(error.into()))) })
     }
 }

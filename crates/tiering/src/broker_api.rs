@@ -5,6 +5,8 @@ use std::sync::Arc;
 use chronik_log::PartitionKey;
 use chronik_meta::{Assignments, Image};
 
+use crate::error::TieringError;
+
 /// The broker's transaction coordinators, and its rules for new partitions.
 pub trait TieringBroker: Send + Sync {
     /// Returns the transaction coordinators that this node runs.
@@ -20,13 +22,19 @@ pub trait TieringBroker: Send + Sync {
         first: usize,
         count: usize,
         replicas: usize,
-    ) -> Result<Assignments, String>;
+    ) -> Result<Assignments, TieringError>;
 
     /// Checks that `more` partitions fit under `limit`, besides the existing and the `promised` ones.
     ///
     /// # Errors
     /// The limit and the remedy.
-    fn check_room(&self, image: &Image, promised: usize, more: usize, limit: usize) -> Result<(), String>;
+    fn check_room(
+        &self,
+        image: &Image,
+        promised: usize,
+        more: usize,
+        limit: usize,
+    ) -> Result<(), TieringError>;
 }
 
 /// A transaction coordinator, whose commits a recovery point delays.

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use chronik_base::NodeId;
-use chronik_context::node_calls::{JsonCall, REMOTE_STORAGE, json_response};
+use chronik_context::node_calls::{JsonCall, REMOTE_STORAGE, json_payload, json_response};
 use chronik_identity::DirectoryOrigin;
 use chronik_remote::{BundledTail, PartitionCut, RequestedChange};
 use chronik_status::TopicRestoreRequest;
@@ -11,6 +12,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::context::{TICK, TieringContext};
+use crate::error::TieringError;
 
 /// The timeout of a call that makes at most one request to the object store.
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(3);
@@ -100,27 +102,62 @@ pub(crate) struct StoreView {
     pub(crate) origin: DirectoryOrigin,
 }
 
+/// The error in a response.
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+enum WireError {
+    /// The only form that version 0.2.0 reads and writes.
+    Text(String),
+    Typed(TieringError),
+}
+
+impl WireError {
+    /// Text has no cause, so it promises no success of a retry.
+    fn decode(self, node: NodeId) -> TieringError {
+        let stuck = TieringError::StuckCommits(node);
+        match self {
+            Self::Typed(error) => error,
+            Self::Text(text) if text == stuck.to_string() => stuck,
+            Self::Text(text) => TieringError::Conflict(text),
+        }
+    }
+}
+
+/// Encodes the response to a call. An error travels as text while the cluster may have nodes of version 0.2.0.
+pub(crate) fn encode_response(
+    context: &TieringContext,
+    outcome: Result<impl Serialize, TieringError>,
+) -> Result<Bytes, String> {
+    json_payload(&outcome.map_err(|error| match context.has_bundle_format() {
+        true => WireError::Typed(error),
+        false => WireError::Text(error.to_string()),
+    }))
+}
+
 pub(crate) async fn call_peer<T: DeserializeOwned + 'static>(
     context: &TieringContext,
     node: NodeId,
     call: &RemoteStorageCall,
     timeout: Duration,
-) -> Result<T, String> {
-    call.send(&context.peers, node, timeout).await.map_err(|error| error.to_string())?
+) -> Result<T, TieringError> {
+    let response: Result<T, WireError> = call.send(&context.peers, node, timeout).await?;
+    response.map_err(|error| error.decode(node))
 }
 
-pub(crate) fn parse_response<T: DeserializeOwned>(node: NodeId, response: &[u8]) -> Result<T, String> {
-    json_response(node, response).map_err(|error| error.to_string())?
+pub(crate) fn parse_response<T: DeserializeOwned>(node: NodeId, response: &[u8]) -> Result<T, TieringError> {
+    json_response::<Result<T, WireError>>(node, response)?.map_err(|error| error.decode(node))
 }
 
 /// Makes a call to the metadata leader, or runs `here` if that is this node. An election only delays it.
-pub(crate) async fn on_leader<T: DeserializeOwned + 'static, F: Future<Output = Result<T, String>>>(
+pub(crate) async fn on_leader<T: DeserializeOwned + 'static, F: Future<Output = Result<T, TieringError>>>(
     context: &TieringContext,
     call: RemoteStorageCall,
     here: impl Fn() -> F,
-) -> Result<T, String> {
+) -> Result<T, TieringError> {
     const ATTEMPTS: usize = 40;
-    let mut outcome = Err("the cluster has no metadata leader: see `chronik cluster status`".to_owned());
+    let mut outcome = Err(TieringError::Unavailable(
+        "the cluster has no metadata leader: see `chronik cluster status`".to_owned(),
+    ));
     for _ in 0..ATTEMPTS {
         if let Some(leader) = context.metadata.quorum().leader() {
             outcome = match leader == context.node.id {
@@ -161,4 +198,30 @@ pub(crate) struct LeaderCut {
     pub(crate) upload_end: Option<i64>,
     /// Whether they go into a bundle.
     pub(crate) is_bundled: bool,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn errors_are_read_with_their_cause_or_as_text() {
+        let stuck = "a transaction coordinator on node 2 is loading, or cannot finish a commit";
+        let (text, down) =
+            (|text: &str| WireError::Text(text.to_owned()), TieringError::Unavailable("down".to_owned()));
+        let table = [
+            (text("down"), r#"{"Err":"down"}"#.to_owned(), TieringError::Conflict("down".to_owned())),
+            (text(stuck), format!(r#"{{"Err":"{stuck}"}}"#), TieringError::StuckCommits(2)),
+            (WireError::Typed(down.clone()), r#"{"Err":{"Unavailable":"down"}}"#.to_owned(), down),
+            (
+                WireError::Typed(TieringError::StuckCommits(3)),
+                r#"{"Err":{"StuckCommits":3}}"#.to_owned(),
+                TieringError::StuckCommits(3),
+            ),
+        ];
+        for (sent, json, received) in table {
+            assert_eq!(json_payload(&Err::<(), _>(sent)).unwrap(), json);
+            assert_eq!(parse_response::<()>(2, json.as_bytes()), Err(received));
+        }
+    }
 }

@@ -16,6 +16,7 @@ use chronik_status::{RecoveryPointStatus, RemoteNotice};
 use tokio::task::JoinSet;
 
 use crate::broker_api::TieringBroker;
+use crate::error::TieringError;
 
 /// How often a node checks whether it is the metadata leader, and whether work is due.
 pub(crate) const TICK: Duration = Duration::from_millis(250);
@@ -30,13 +31,13 @@ const BUNDLE_LEVEL: FeatureLevel = 6;
 
 /// Runs [`CONCURRENCY`] tasks at a time. Returns their results in any order, or the first error.
 pub(crate) async fn concurrently<T: Send + 'static>(
-    tasks: Vec<impl Future<Output = Result<T, String>> + Send + 'static>,
-) -> Result<Vec<T>, String> {
+    tasks: Vec<impl Future<Output = Result<T, TieringError>> + Send + 'static>,
+) -> Result<Vec<T>, TieringError> {
     let (mut due, mut running, mut results) = (tasks.into_iter(), JoinSet::new(), Vec::new());
     loop {
         running.extend(due.by_ref().take(CONCURRENCY - running.len()));
         let Some(done) = running.join_next().await else { return Ok(results) };
-        results.push(done.map_err(|error| error.to_string())??);
+        results.push(done??);
     }
 }
 
@@ -90,12 +91,12 @@ impl TieringContext {
     }
 
     /// Returns the running nodes, unless one has version 0.2.0 or earlier.
-    pub(crate) fn upgraded_nodes(&self) -> Result<Vec<NodeId>, String> {
+    pub(crate) fn upgraded_nodes(&self) -> Result<Vec<NodeId>, TieringError> {
         let nodes = self.running_nodes();
         match nodes.iter().find(|node| self.is_old_node(**node)) {
-            Some(node) => {
-                Err(format!("node {node} runs a version without this feature: complete the rolling upgrade"))
-            }
+            Some(node) => Err(TieringError::Conflict(format!(
+                "node {node} runs a version without this feature: complete the rolling upgrade"
+            ))),
             None => Ok(nodes),
         }
     }

@@ -15,6 +15,7 @@ mod calls;
 mod commit;
 mod context;
 mod counted_store;
+mod error;
 mod origin;
 mod ownership;
 mod recovered;
@@ -27,6 +28,7 @@ mod uploads;
 
 pub use broker_api::{PausableCoordinator, TieringBroker};
 pub use context::TieringContext;
+pub use error::TieringError;
 pub use recovered::mark_recovered;
 pub use remote_storage::RemoteStorage;
 pub use store::TieredStore;

@@ -14,6 +14,7 @@ use chronik_store::StoreError;
 
 use crate::calls::{CALL_TIMEOUT, RemoteStorageCall, StoreView, call_peer};
 use crate::context::{TICK, TieringContext, concurrently};
+use crate::error::TieringError;
 use crate::recovered::lost_topics;
 use crate::store::TieredStore;
 
@@ -66,11 +67,11 @@ pub(crate) async fn run(store: Arc<TieredStore>, weak: Weak<TieringContext>) {
 }
 
 /// The other nodes' responses to a probe. A node of version 0.2.0, or without a store, has no view.
-type PeerViews = Vec<(NodeId, Result<Option<StoreView>, String>)>;
+type PeerViews = Vec<(NodeId, Result<Option<StoreView>, TieringError>)>;
 
 /// Returns the origin of the cluster's directories if this node has its store, or `None` if too few nodes responded.
 /// The cluster's store is that of its verified nodes or, without any, that of a majority.
-fn judge(own: DirectoryOrigin, peers: &PeerViews) -> Result<Option<DirectoryOrigin>, String> {
+fn judge(own: DirectoryOrigin, peers: &PeerViews) -> Result<Option<DirectoryOrigin>, TieringError> {
     let views = || peers.iter().filter_map(|(node, view)| Some((*node, (*view.as_ref().ok()?)?)));
     let agreeing = 1 + peers
         .iter()
@@ -79,10 +80,10 @@ fn judge(own: DirectoryOrigin, peers: &PeerViews) -> Result<Option<DirectoryOrig
     let is_confirmed =
         2 * agreeing > 1 + peers.len() || views().any(|(_, view)| view.sees_probe && view.is_verified);
     match views().find(|(_, view)| !view.sees_probe && (view.is_verified || !is_confirmed)) {
-        Some((node, _)) => Err(format!(
+        Some((node, _)) => Err(TieringError::Conflict(format!(
             "this node's object store is not that of node {node}: give every node the same remote.storage.url and \
              endpoint, and for file:// one shared file system"
-        )),
+        ))),
         None => {
             let origins = peers
                 .iter()
@@ -100,15 +101,15 @@ struct OwnershipCheck<'a> {
 
 impl OwnershipCheck<'_> {
     /// Makes the store writable if all checks pass. It is no error that the cluster is still starting.
-    async fn verify(&self) -> Result<(), String> {
+    async fn verify(&self) -> Result<(), TieringError> {
         let Self { store, context } = *self;
-        store.probe().await.map_err(|error| error.to_string())?;
+        store.probe().await?;
         let image = context.metadata.image();
         if let Some(followed) = image.topics().find(|topic| image.is_followed(topic.id)) {
-            return Err(format!(
+            return Err(TieringError::Conflict(format!(
                 "topic {} follows another cluster, so this cluster is a read replica: set remote.storage.follow, or delete the followed topics",
                 followed.name
-            ));
+            )));
         }
         // The cluster id and the history come with the registration.
         if image.broker(context.node.id).is_none_or(|broker| broker.incarnation != context.node.incarnation) {
@@ -129,7 +130,7 @@ impl OwnershipCheck<'_> {
                     // The next start would not find that again.
                     store.record_place(context, true);
                 }
-                return Err(IS_COPY.to_owned());
+                return Err(TieringError::Conflict(IS_COPY.to_owned()));
             }
             DirectoryOrigin::Unrecorded(created_ms) => {
                 let is_copy =
@@ -137,7 +138,7 @@ impl OwnershipCheck<'_> {
                 let Some(is_copy) = is_copy else { return Ok(()) };
                 if is_copy {
                     store.record_place(context, true);
-                    return Err(IS_COPY.to_owned());
+                    return Err(TieringError::Conflict(IS_COPY.to_owned()));
                 }
             }
             DirectoryOrigin::Uncertain if self.is_owner_running().await? => {
@@ -147,7 +148,9 @@ impl OwnershipCheck<'_> {
                     Some(DirectoryOrigin::Original) => {}
                     Some(_) => {
                         store.record_place(context, true);
-                        return Err(format!("the original is still running: {IS_COPY}"));
+                        return Err(TieringError::Conflict(format!(
+                            "the original is still running: {IS_COPY}"
+                        )));
                     }
                 }
             }
@@ -164,7 +167,7 @@ impl OwnershipCheck<'_> {
                 position: image.position(),
                 ..point
             };
-            point.publish(&*store.objects()).await.map_err(|error| error.to_string())?;
+            point.publish(&*store.objects()).await?;
         }
         store.record_place(context, false);
         store.set_writable(true);
@@ -197,15 +200,15 @@ impl OwnershipCheck<'_> {
     }
 
     /// Returns the latest recovery point if it is that of the quorum that `chronik cluster recover` has replaced.
-    async fn recovered_point(&self) -> Result<Option<RecoveryPoint>, String> {
+    async fn recovered_point(&self) -> Result<Option<RecoveryPoint>, TieringError> {
         let Some(number) = self.store.recovered_point else { return Ok(None) };
         let cluster = self.context.metadata.image().cluster_id();
         let point = RecoveryPoint::newest(&*self.store.objects(), cluster, 0).await;
-        Ok(point.map_err(|error| error.to_string())?.filter(|point| point.number == number))
+        Ok(point?.filter(|point| point.number == number))
     }
 
     /// Returns this history's latest recovery point. Without one, checks that the store has its records.
-    async fn check_contents(&self) -> Result<Option<RecoveryPoint>, String> {
+    async fn check_contents(&self) -> Result<Option<RecoveryPoint>, TieringError> {
         let image = self.context.metadata.image();
         if let Some(point) = self.store.own_recovery_point(&self.context.metadata).await? {
             return Ok(Some(point));
@@ -218,16 +221,16 @@ impl OwnershipCheck<'_> {
         let checked =
             chronik_remote::verify_segments(&self.store.objects(), prefix, &remote, (remote.end, false))
                 .await;
-        match checked.map_err(|error| error.to_string())?.damaged.pop() {
-            Some((.., error)) => {
-                Err(format!("{error}; is remote.storage.url the one that the records were uploaded to?"))
-            }
+        match checked?.damaged.pop() {
+            Some((.., error)) => Err(TieringError::Conflict(format!(
+                "{error}; is remote.storage.url the one that the records were uploaded to?"
+            ))),
             None => Ok(None),
         }
     }
 
     /// Creates an object, and lets the voters and the running brokers look for it. See [`judge`].
-    async fn compare_with_peers(&self) -> Result<Option<DirectoryOrigin>, String> {
+    async fn compare_with_peers(&self) -> Result<Option<DirectoryOrigin>, TieringError> {
         let (context, objects, image) = (self.context, self.store.objects(), self.context.metadata.image());
         let mut nodes =
             BTreeSet::from_iter(context.metadata.quorum().status().voters.iter().map(|voter| voter.node));
@@ -236,20 +239,20 @@ impl OwnershipCheck<'_> {
         let mut views = PeerViews::new();
         if !nodes.is_empty() {
             let key = format!("probe-{}", random::uuid().to_hex());
-            objects.create(key.clone(), vec![PROBE]).await.map_err(|error| error.to_string())?;
+            objects.create(key.clone(), vec![PROBE]).await?;
             let calls =
                 Vec::from_iter(nodes.into_iter().map(|node| view_of(context.clone(), node, key.clone())));
             views = concurrently(calls).await?;
-            objects.delete(vec![key]).await.map_err(|error| error.to_string())?;
+            objects.delete(vec![key]).await?;
         }
         views.sort_by_key(|(node, _)| *node);
         match (
             judge(self.store.origin(context, image.cluster_id()), &views)?,
             views.into_iter().find_map(|(_, view)| view.err()),
         ) {
-            (None, Some(error)) if context.node.now_ms() > SILENCE_MS => {
-                Err(format!("too few nodes have confirmed that they use this node's object store: {error}"))
-            }
+            (None, Some(error)) if context.node.now_ms() > SILENCE_MS => Err(TieringError::Unavailable(
+                format!("too few nodes have confirmed that they use this node's object store: {error}"),
+            )),
             (origin, _) => Ok(origin),
         }
     }
@@ -259,9 +262,9 @@ impl OwnershipCheck<'_> {
     }
 
     /// Creates the object that a running owner deletes, and returns whether one did.
-    async fn is_owner_running(&self) -> Result<bool, String> {
+    async fn is_owner_running(&self) -> Result<bool, TieringError> {
         let (objects, key) = (self.store.objects(), self.challenge_key());
-        objects.create(key.clone(), vec![PROBE]).await.map_err(|error| error.to_string())?;
+        objects.create(key.clone(), vec![PROBE]).await?;
         *self.store.problem.lock() = None;
         tracing::info!(
             wait_s = CHALLENGE_WAIT.as_secs(),
@@ -303,7 +306,7 @@ async fn view_of(
     context: Arc<TieringContext>,
     node: NodeId,
     key: String,
-) -> Result<(NodeId, Result<Option<StoreView>, String>), String> {
+) -> Result<(NodeId, Result<Option<StoreView>, TieringError>), TieringError> {
     let mut view = call_peer(&context, node, &RemoteStorageCall::Probe { key }, CALL_TIMEOUT).await;
     if view.is_err() && context.is_old_node(node) {
         view = Ok(None);
@@ -319,7 +322,7 @@ mod tests {
     #[test]
     fn the_store_is_that_of_the_verified_nodes_or_of_a_majority() {
         let view = |sees_probe, is_verified, origin| Ok(Some(StoreView { sees_probe, is_verified, origin }));
-        let silent = || Err("timed out".to_owned());
+        let silent = || Err(TieringError::Unavailable("timed out".to_owned()));
         let table = [
             (vec![], Ok(Some(Unrecorded(5)))),
             (vec![silent(), silent()], Ok(None)),

@@ -16,6 +16,7 @@ use chronik_store::ObjectStore;
 use serde::{Deserialize, Serialize};
 
 use crate::context::concurrently;
+use crate::error::TieringError;
 
 const FILE: &str = "recovered.json";
 
@@ -48,7 +49,7 @@ pub(crate) async fn adopt_uploads(
     settings: &Settings,
     store: &Arc<dyn ObjectStore>,
     is_copy: impl FnOnce(Uuid) -> bool,
-) -> Result<Option<u64>, String> {
+) -> Result<Option<u64>, TieringError> {
     let dir = QuorumDataDir { host: node.host.clone(), path: node.data_path.clone(), durable: true };
     let bytes = dir.host.read(&dir.path.join(FILE)).ok().flatten().unwrap_or_default();
     let offset = match serde_json::from_slice(&bytes) {
@@ -59,14 +60,16 @@ pub(crate) async fn adopt_uploads(
     let Some(stored) = stored else { return Ok(None) };
     let may_write = !is_copy(stored.image.cluster_id());
     let (image, point) = with_later_uploads(&stored.image, settings, store, may_write).await.map_err(|error| {
-        format!(
+        error.reworded(|error| format!(
             "failed to find the uploads that this recovered node has missed: {error}. Start it again once the object \
              store works, or give those uploads up by deleting {}",
             dir.path.join(FILE).display()
-        )
+        ))
     })?;
-    amend_recovered(&dir, |_| image).map_err(|error| error.to_string())?;
-    write(&dir, &RecoveryMarker { offset, point: Some(point) }).map(|()| Some(point))
+    amend_recovered(&dir, |_| image).map_err(|error| TieringError::Unavailable(error.to_string()))?;
+    write(&dir, &RecoveryMarker { offset, point: Some(point) })
+        .map(|()| Some(point))
+        .map_err(TieringError::Unavailable)
 }
 
 async fn with_later_uploads(
@@ -74,9 +77,9 @@ async fn with_later_uploads(
     settings: &Settings,
     store: &Arc<dyn ObjectStore>,
     may_write: bool,
-) -> Result<(Image, u64), String> {
+) -> Result<(Image, u64), TieringError> {
     let cluster = image.cluster_id();
-    let point = RecoveryPoint::newest(&**store, cluster, 0).await.map_err(|error| error.to_string())?;
+    let point = RecoveryPoint::newest(&**store, cluster, 0).await?;
     let mut searches = Vec::new();
     for topic in image.topics().filter(|topic| is_tiered(&topic.name, &topic.configs)) {
         let is_compacted = TopicConfig::resolve(&topic.configs, settings).cleanup_policy.compact;
@@ -92,7 +95,7 @@ async fn with_later_uploads(
             searches.push(async move {
                 let later =
                     later_remote_log(&*store, PartitionPrefix::new(cluster, id, index), known, tail).await;
-                Ok(later.map_err(|error| error.to_string())?.map(|later| ((id, index), later)))
+                Ok(later?.map(|later| ((id, index), later)))
             });
         }
     }

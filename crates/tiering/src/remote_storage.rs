@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_base::{BoxFuture, ErrorCode, TopicId};
 use chronik_context::BorrowingFuture;
-use chronik_context::node_calls::{JsonCall, json_payload};
+use chronik_context::node_calls::JsonCall;
 use chronik_context::topic_names::is_tiered;
 use chronik_metrics::MetricsPage;
 use chronik_partitions::Partition;
@@ -15,9 +15,10 @@ use chronik_status::{
     RestoreResponse, TopicRestoreRequest, TopicRestoreResponse, VerifyRequest, VerifyResponse,
 };
 
-use crate::calls::{LEADER_TIMEOUT, RemoteStorageCall, on_leader};
+use crate::calls::{LEADER_TIMEOUT, RemoteStorageCall, encode_response, on_leader};
 use crate::commit::delete_remote_records;
 use crate::context::{TICK, TieringContext};
+use crate::error::TieringError;
 use crate::ownership;
 use crate::recovery_points::collector::Collector;
 use crate::recovery_points::maintenance::{PRESERVE_WAIT, StoreMaintenance};
@@ -94,13 +95,13 @@ impl RemoteStorage {
     pub fn handle_peer_call(self: Arc<Self>, payload: Bytes) -> BoxFuture<Result<Bytes, String>> {
         Box::pin(async move {
             match RemoteStorageCall::receive(&payload)? {
-                RemoteStorageCall::Sync => json_payload(&self.publisher.sync_here().await),
+                RemoteStorageCall::Sync => encode_response(&self.context, self.publisher.sync_here().await),
                 RemoteStorageCall::Preserve { topics } => {
-                    json_payload(&self.maintenance.preserve(&topics).await)
+                    encode_response(&self.context, self.maintenance.preserve(&topics).await)
                 }
-                RemoteStorageCall::Purge => json_payload(&self.purge_here().await),
+                RemoteStorageCall::Purge => encode_response(&self.context, self.purge_here().await),
                 RemoteStorageCall::RestoreTopic(request) => {
-                    json_payload(&self.restore_topic_here(request).await)
+                    encode_response(&self.context, self.restore_topic_here(request).await)
                 }
                 call => self.participant.respond(call).await,
             }
@@ -131,7 +132,7 @@ impl RemoteStorage {
     ///
     /// # Errors
     /// The cause.
-    pub fn sync(&self) -> BorrowingFuture<'_, Result<RecoveryPointStatus, String>> {
+    pub fn sync(&self) -> BorrowingFuture<'_, Result<RecoveryPointStatus, TieringError>> {
         Box::pin(self.publisher.sync())
     }
 
@@ -139,7 +140,7 @@ impl RemoteStorage {
     ///
     /// # Errors
     /// The topic does not exist, or is not tiered.
-    pub fn status(&self, topic: Option<String>) -> BorrowingFuture<'_, Result<RemoteStatus, String>> {
+    pub fn status(&self, topic: Option<String>) -> BorrowingFuture<'_, Result<RemoteStatus, TieringError>> {
         Box::pin(self.reporter.status(topic))
     }
 
@@ -147,7 +148,10 @@ impl RemoteStorage {
     ///
     /// # Errors
     /// The topic is unknown, or a request to the store failed.
-    pub fn verify(&self, request: VerifyRequest) -> BorrowingFuture<'_, Result<VerifyResponse, String>> {
+    pub fn verify(
+        &self,
+        request: VerifyRequest,
+    ) -> BorrowingFuture<'_, Result<VerifyResponse, TieringError>> {
         Box::pin(self.reporter.verify(request))
     }
 
@@ -155,7 +159,10 @@ impl RemoteStorage {
     ///
     /// # Errors
     /// The cause and the remedy.
-    pub fn restore(&self, request: RestoreRequest) -> BorrowingFuture<'_, Result<RestoreResponse, String>> {
+    pub fn restore(
+        &self,
+        request: RestoreRequest,
+    ) -> BorrowingFuture<'_, Result<RestoreResponse, TieringError>> {
         Box::pin(self.restorer.restore(request))
     }
 
@@ -167,7 +174,7 @@ impl RemoteStorage {
     pub fn restore_topic(
         &self,
         request: TopicRestoreRequest,
-    ) -> BorrowingFuture<'_, Result<TopicRestoreResponse, String>> {
+    ) -> BorrowingFuture<'_, Result<TopicRestoreResponse, TieringError>> {
         Box::pin(async move {
             self.context.upgraded_nodes()?;
             on_leader(&self.context, RemoteStorageCall::RestoreTopic(request.clone()), || {
@@ -177,7 +184,10 @@ impl RemoteStorage {
         })
     }
 
-    async fn restore_topic_here(&self, request: TopicRestoreRequest) -> Result<TopicRestoreResponse, String> {
+    async fn restore_topic_here(
+        &self,
+        request: TopicRestoreRequest,
+    ) -> Result<TopicRestoreResponse, TieringError> {
         self.topic_restorer.poll(&self.state.uploader()?.store, request).await
     }
 
@@ -185,17 +195,20 @@ impl RemoteStorage {
     ///
     /// # Errors
     /// The cause. Some objects may be deleted.
-    pub fn purge(&self) -> BorrowingFuture<'_, Result<PurgeResponse, String>> {
+    pub fn purge(&self) -> BorrowingFuture<'_, Result<PurgeResponse, TieringError>> {
         Box::pin(async move {
             self.context.upgraded_nodes()?;
             on_leader(&self.context, RemoteStorageCall::Purge, || self.purge_here()).await
         })
     }
 
-    async fn purge_here(&self) -> Result<PurgeResponse, String> {
+    async fn purge_here(&self) -> Result<PurgeResponse, TieringError> {
         let purged = tokio::time::timeout(LEADER_TIMEOUT, self.maintenance.purge()).await;
         purged.map_err(|_| {
-            format!("timed out after {} s; repeat the purge to continue it", LEADER_TIMEOUT.as_secs())
+            TieringError::Unavailable(format!(
+                "timed out after {} s; repeat the purge to continue it",
+                LEADER_TIMEOUT.as_secs()
+            ))
         })?
     }
 
@@ -204,7 +217,7 @@ impl RemoteStorage {
     ///
     /// # Errors
     /// The cause.
-    pub fn detach(&self) -> BorrowingFuture<'_, Result<DetachResponse, String>> {
+    pub fn detach(&self) -> BorrowingFuture<'_, Result<DetachResponse, TieringError>> {
         Box::pin(self.maintenance.detach())
     }
 
@@ -212,7 +225,7 @@ impl RemoteStorage {
     ///
     /// # Errors
     /// Why a node still must not write.
-    pub fn claim(&self) -> BorrowingFuture<'_, Result<(), String>> {
+    pub fn claim(&self) -> BorrowingFuture<'_, Result<(), TieringError>> {
         Box::pin(self.maintenance.claim())
     }
 
@@ -240,8 +253,8 @@ impl RemoteStorage {
                 on_leader(&self.context, RemoteStorageCall::Preserve { topics: topics.clone() }, || {
                     self.maintenance.preserve(&topics)
                 });
-            if let Err(error) = tokio::time::timeout(wait, call).await.unwrap_or(Err("timed out".to_owned()))
-            {
+            let timed_out = |_| Err(TieringError::Unavailable("timed out".to_owned()));
+            if let Err(error) = tokio::time::timeout(wait, call).await.unwrap_or_else(timed_out) {
                 tracing::warn!(%error, "failed to upload the last records of a deleted topic; a restore will lack them");
             }
         })

@@ -16,6 +16,7 @@ use chronik_status::{
 };
 
 use crate::context::TieringContext;
+use crate::error::TieringError;
 use crate::scrubber::RemoteScrubber;
 use crate::store::TieredStore;
 use crate::uploads::Uploader;
@@ -77,12 +78,12 @@ impl TieringState {
         })
     }
 
-    pub(crate) fn uploader(&self) -> Result<&Arc<Uploader>, String> {
+    pub(crate) fn uploader(&self) -> Result<&Arc<Uploader>, TieringError> {
         self.uploader.as_ref().ok_or_else(|| {
-            format!(
+            TieringError::Conflict(format!(
                 "node {} has no object store: set remote.storage.url on every node, and restart them",
                 self.context.node.id
-            )
+            ))
         })
     }
 
@@ -228,8 +229,8 @@ impl TieringState {
                 .then(|| NOT_CONFIGURED.to_owned())
                 .or_else(|| self.context.replicas.download_problem());
         };
-        let problem =
-            uploader.store.problem.lock().clone().or_else(|| self.context.replicas.download_problem());
+        let problem = uploader.store.problem.lock().as_ref().map(TieringError::to_string);
+        let problem = problem.or_else(|| self.context.replicas.download_problem());
         let problem = problem.or_else(|| uploader.failure());
         let problem = problem.or_else(|| self.scrubber.findings(&self.context.metadata.image()).1);
         problem.or_else(|| self.problem.lock().clone()).or_else(|| self.history.lock().problem.clone())

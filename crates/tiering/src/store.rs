@@ -16,6 +16,7 @@ use tokio::sync::Notify;
 
 use crate::context::TieringContext;
 use crate::counted_store::CountedStore;
+use crate::error::TieringError;
 use crate::origin::DirectoryPlace;
 use crate::recovered::adopt_uploads;
 
@@ -35,7 +36,7 @@ pub struct TieredStore {
     /// Nothing is written before the store has passed the probe, and is known to be this cluster's.
     is_writable: AtomicBool,
     /// The last failure of those checks.
-    pub(crate) problem: Mutex<Option<String>>,
+    pub(crate) problem: Mutex<Option<TieringError>>,
     pub(crate) needs_check: Notify,
     /// The remote logs of the latest recovery point, while that is from a later state of this cluster.
     pub(crate) later_logs: Mutex<Vec<(PartitionKey, RemoteLog)>>,
@@ -51,12 +52,12 @@ impl TieredStore {
     /// Opens and probes the store, if `remote.storage.url` is set.
     ///
     /// # Errors
-    /// The settings are invalid, or the store is unsuitable.
+    /// The settings are invalid, the store is unsuitable, or a recovered node cannot reach it.
     pub fn open<'a>(
         settings: &'a NodeSettings,
         node: &'a Node,
         objects: Option<Arc<dyn ObjectStore>>,
-    ) -> BorrowingFuture<'a, Result<Option<Self>, String>> {
+    ) -> BorrowingFuture<'a, Result<Option<Self>, TieringError>> {
         Box::pin(async move {
             let config = &settings.fixed;
             let Some(url) = config.remote_storage_url.clone() else { return Ok(None) };
@@ -77,7 +78,8 @@ impl TieredStore {
                 kms_key_id: config.remote_storage_kms_key_id.clone(),
                 virtual_hosted: config.remote_storage_virtual_hosted,
             };
-            let objects = objects.map_or_else(|| chronik_store::open(&options), Ok)?;
+            let objects =
+                objects.map_or_else(|| chronik_store::open(&options), Ok).map_err(TieringError::Conflict)?;
             let is_copy = |cluster| {
                 let verdict = node.judge_disk(|evidence| {
                     place.in_cluster(cluster).compare(&recorded_place, &mut evidence.place)
@@ -110,9 +112,9 @@ impl TieredStore {
             };
             let error = match tokio::time::timeout(PROBE_WAIT, store.probe()).await {
                 Ok(Ok(())) => return Ok(Some(store)),
-                Ok(Err(ProbeError::Unsuitable(why))) => return Err(why),
-                Ok(Err(error)) => error.to_string(),
-                Err(_) => "the object store has not responded yet".to_owned(),
+                Ok(Err(error @ ProbeError::Unsuitable(_))) => return Err(error.into()),
+                Ok(Err(error)) => error.into(),
+                Err(_) => TieringError::Unavailable("the object store has not responded yet".to_owned()),
             };
             tracing::warn!(%error, "the object store is unavailable; uploads wait for it");
             *store.problem.lock() = Some(error);
@@ -156,10 +158,10 @@ impl TieredStore {
     }
 
     /// Returns whether a small object exists.
-    pub(crate) async fn has(&self, key: String) -> Result<bool, String> {
+    pub(crate) async fn has(&self, key: String) -> Result<bool, TieringError> {
         match self.objects.get(key, None).await {
             Err(StoreError::NotFound(_)) => Ok(false),
-            found => found.map(|_| true).map_err(|error| error.to_string()),
+            found => found.map(|_| true).map_err(TieringError::from),
         }
     }
 
@@ -184,7 +186,7 @@ impl TieredStore {
     }
 
     /// Makes a copy of the data directory the original, unless that still runs or the bucket has a later state.
-    pub(crate) async fn claim(&self, context: &TieringContext) -> Result<(), String> {
+    pub(crate) async fn claim(&self, context: &TieringContext) -> Result<(), TieringError> {
         if !self.is_read_replica && !self.is_writable() {
             context.node.judge_disk(|evidence| evidence.place.is_claimed = true);
             self.needs_check.notify_one();
@@ -203,9 +205,9 @@ impl TieredStore {
     ///
     /// # Errors
     /// Why the node must not write.
-    pub(crate) async fn writable(&self) -> Result<(), String> {
+    pub(crate) async fn writable(&self) -> Result<(), TieringError> {
         if self.is_read_replica {
-            return Err("this cluster is a read replica (remote.storage.follow), and does not change the object store".to_owned());
+            return Err(TieringError::Conflict("this cluster is a read replica (remote.storage.follow), and does not change the object store".to_owned()));
         }
         for _ in 0..CHECK_POLLS {
             if self.is_writable() {
@@ -216,7 +218,7 @@ impl TieredStore {
             }
             tokio::time::sleep(CHECK_POLL).await;
         }
-        Err("the node has not checked the object store yet".to_owned())
+        Err(TieringError::Unavailable("the node has not checked the object store yet".to_owned()))
     }
 
     /// Returns the cluster's latest recovery point. If another history of this cluster wrote it, the node stops writing.
@@ -226,13 +228,13 @@ impl TieredStore {
     pub(crate) async fn own_recovery_point(
         &self,
         metadata: &Metadata,
-    ) -> Result<Option<RecoveryPoint>, String> {
+    ) -> Result<Option<RecoveryPoint>, TieringError> {
         let cluster = metadata.image().cluster_id();
         let point = RecoveryPoint::newest(&*self.objects, cluster, 0).await.map_err(|error| match error {
-            RemoteError::Unreadable { .. } => {
-                format!("{error}; if it is damaged, delete it and run `chronik storage sync`")
-            }
-            error => error.to_string(),
+            RemoteError::Unreadable { .. } => TieringError::Conflict(format!(
+                "{error}; if it is damaged, delete it and run `chronik storage sync`"
+            )),
+            error => error.into(),
         })?;
         if let Some(point) = &point {
             self.check_lineage(metadata, point).await?;
@@ -245,10 +247,10 @@ impl TieredStore {
         &self,
         metadata: &Metadata,
         point: &RecoveryPoint,
-    ) -> Result<(), String> {
+    ) -> Result<(), TieringError> {
         let (Some(position), cluster) = (point.position, point.image.cluster_id()) else { return Ok(()) };
         if metadata.image().lineage_of(position) != Lineage::Contained {
-            metadata.quorum().catch_up().await.map_err(|error| error.to_string())?;
+            metadata.quorum().catch_up().await?;
         }
         if metadata.image().lineage_of(position) == Lineage::Contained {
             return Ok(());
@@ -259,13 +261,13 @@ impl TieredStore {
             .remote_logs()
             .map(|((topic_id, partition), log)| (PartitionKey { topic_id, partition }, log));
         *self.later_logs.lock() = logs.collect();
-        Err(format!(
+        Err(TieringError::Conflict(format!(
             "the bucket has a later state of cluster {cluster}, so this cluster is a copy, or has lost metadata, and \
              writes nothing there; stop its nodes. Then `chronik cluster new-id` keeps this state, without the later \
              uploads, and `chronik storage detach` saves its objects from the other cluster's deletions, within \
              remote.deletion.delay.ms; if the other cluster is gone and this one has had no writes since, `chronik \
              cluster recover` adopts them"
-        ))
+        )))
     }
 
     /// Evicts deleted topics from the read cache. This repeats, because a read may complete after the deletion.

@@ -64,7 +64,11 @@ impl World {
     }
 
     /// Repeats an operator's request to tiered storage until it succeeds.
-    pub async fn with_storage<T: Send + 'static, F: Future<Output = Result<T, String>> + Send + 'static>(
+    pub async fn with_storage<
+        T: Send + 'static,
+        E: Into<String> + Send + 'static,
+        F: Future<Output = Result<T, E>> + Send + 'static,
+    >(
         &self,
         request: impl Fn(Arc<RemoteStorage>) -> F,
     ) -> T {
@@ -73,6 +77,7 @@ impl World {
             run.call("a request to tiered storage", request(broker.remote_storage().clone()))
                 .await
                 .ok_or("the node has exited")?
+                .map_err(Into::into)
         })
         .await
     }

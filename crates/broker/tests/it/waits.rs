@@ -27,6 +27,7 @@ async fn a_sync_that_needs_a_finalized_upgrade_fails_with_the_remedy() {
     assert_eq!(alter(&broker, (TOPIC, "t"), "remote.storage.enable", "true").await, 0);
     produce(&broker, 9, "t", -1).await;
     let error = broker.broker.remote_storage().sync().await.unwrap_err();
-    assert!(error.contains("chronik cluster upgrade finalize"), "{error}");
+    assert!(error.to_string().contains("chronik cluster upgrade finalize"), "{error}");
+    assert!(!error.is_unavailable());
     broker.stop().await;
 }

@@ -2,9 +2,12 @@
 
 mod isolation;
 
-use chronik_client::{Client, ClientOptions, To};
+use std::time::Duration;
+
+use chronik_client::{Client, ClientOptions, HttpError, Security, To, post_json};
 use chronik_protocol::Str;
 use chronik_protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
+use serde_json::{Value, json};
 
 use crate::fleet::{Fleet, wait_until};
 
@@ -89,4 +92,42 @@ fn volumes_at_new_addresses_do_not_take_the_bucket_until_they_claim_it() {
     }
     clone.ok("storage claim");
     wait_until("it uploads", || clone.attempt("storage sync").status.success());
+}
+
+#[test]
+fn every_node_responds_with_409_to_a_mistake_and_with_503_to_an_outage() {
+    let parent = tempfile::tempdir().unwrap();
+    let bucket = parent.path().join("bucket");
+    std::fs::create_dir(&bucket).unwrap();
+    let url = format!("--remote-storage-url=file://{}", bucket.display());
+    let mut fleet = Fleet::new(2);
+    (1..=2).for_each(|id| fleet.start_with(id, &[&url]));
+    fleet.wait_healthy();
+    fleet.ok("topic create events --config remote.storage.enable=true");
+    fleet.produce("events", &lines(0..10));
+    fleet.ok("storage sync");
+    // This waits for the checks of both nodes, which would create the directory again.
+    fleet.ok("storage claim");
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    // One of the nodes forwards the request to the metadata leader.
+    let statuses = |path: &str, body: Value| {
+        [1, 2].map(|id| {
+            let (security, address) = (Security::default(), fleet.address(id));
+            match runtime.block_on(post_json::<Value>(
+                &security,
+                &address,
+                path,
+                &body,
+                Duration::from_secs(90),
+            )) {
+                Err(HttpError::Refused { status, .. }) => status,
+                other => panic!("{other:?}"),
+            }
+        })
+    };
+    assert_eq!(statuses("/v1/storage/restore-topic", json!({"topic": "events"})), [409, 409]);
+
+    std::fs::rename(&bucket, parent.path().join("moved")).unwrap();
+    std::fs::write(&bucket, "not a directory").unwrap();
+    assert_eq!(statuses("/v1/storage/sync", json!({})), [503, 503]);
 }

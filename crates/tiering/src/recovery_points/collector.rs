@@ -7,10 +7,11 @@ use std::sync::Arc;
 
 use chronik_base::{Backoff, Capacity, TopicId};
 use chronik_meta::{Command, Image, RemoteLog};
-use chronik_remote::{PartitionPrefix, RecoveryPoint, RemoteError, delete_topic, stored_topics, sweep};
+use chronik_remote::{PartitionPrefix, RecoveryPoint, delete_topic, stored_topics, sweep};
 use tokio::sync::{Mutex, MutexGuard};
 
 use crate::context::{COMMANDS_MAX, TICK, TieringContext, concurrently};
+use crate::error::TieringError;
 use crate::state::TieringState;
 use crate::store::TieredStore;
 
@@ -34,15 +35,11 @@ pub(crate) struct Collector {
     swept: Mutex<SweptLogs>,
 }
 
-fn text(error: RemoteError) -> String {
-    error.to_string()
-}
-
 /// Removes the remote logs of deleted topics from the metadata.
 pub(crate) async fn forget(
     context: &TieringContext,
     is_due: impl Fn(&TopicId, &RemoteLog) -> bool,
-) -> Result<(), String> {
+) -> Result<(), TieringError> {
     let image = context.metadata.image();
     let due = image
         .remote_logs()
@@ -51,7 +48,7 @@ pub(crate) async fn forget(
         Vec::from_iter(due.map(|((topic, partition), _)| Command::ForgetRemoteLog { topic, partition }));
     for some in commands.chunks(COMMANDS_MAX) {
         if let Some(error) = context.metadata.commit(some.to_vec()).await.into_iter().find_map(Result::err) {
-            return Err(error.to_string());
+            return Err(error.into());
         }
     }
     Ok(())
@@ -99,13 +96,12 @@ impl Collector {
     }
 
     /// Returns the horizon's number if nothing before it is left, and otherwise 0.
-    async fn pass(&self, store: &TieredStore, delay_ms: u64) -> Result<u64, String> {
+    async fn pass(&self, store: &TieredStore, delay_ms: u64) -> Result<u64, TieringError> {
         let (mut swept, objects) = (self.swept.lock().await, store.objects());
         let (cluster, wall_ms) = (self.context.metadata.image().cluster_id(), self.context.node.wall_ms());
         let until_ms = wall_ms.saturating_sub_unsigned(delay_ms);
-        let Some(horizon) = RecoveryPoint::nearest(&*objects, cluster, |point| point.written_ms <= until_ms)
-            .await
-            .map_err(text)?
+        let Some(horizon) =
+            RecoveryPoint::nearest(&*objects, cluster, |point| point.written_ms <= until_ms).await?
         else {
             return Ok(0);
         };
@@ -116,26 +112,24 @@ impl Collector {
         let Some(latest) = store.own_recovery_point(&self.context.metadata).await? else { return Ok(0) };
         // A second point stays, in case the latest is damaged.
         RecoveryPoint::delete_below(&*objects, cluster, horizon.number.min(latest.number.saturating_sub(1)))
-            .await
-            .map_err(text)?;
+            .await?;
         self.delete_objects(store, &mut swept, &horizon, false).await?;
         let is_followed = horizon.written_ms > wall_ms.saturating_sub(FOLLOW_LAG_MS);
         let last = horizon.number.saturating_sub(if is_followed { 2 } else { 0 });
-        let (_, remain) = horizon.delete_bundles(&*objects, last).await.map_err(text)?;
+        let (_, remain) = horizon.delete_bundles(&*objects, last).await?;
         Ok(if remain && is_followed { 0 } else { horizon.number })
     }
 
     /// Deletes everything that the latest recovery point does not need. Returns the number of points and other objects.
-    pub(crate) async fn purge(&self, store: &TieredStore) -> Result<(u64, u64), String> {
+    pub(crate) async fn purge(&self, store: &TieredStore) -> Result<(u64, u64), TieringError> {
         let (mut swept, objects) = (self.swept.lock().await, store.objects());
         let Some(horizon) = store.own_recovery_point(&self.context.metadata).await? else {
             return Ok((0, 0));
         };
         self.state.history.lock().oldest = Some((horizon.number, horizon.time_ms));
-        let points = RecoveryPoint::delete_below(&*objects, horizon.image.cluster_id(), horizon.number)
-            .await
-            .map_err(text)?;
-        let (bundles, _) = horizon.delete_bundles(&*objects, horizon.number).await.map_err(text)?;
+        let points =
+            RecoveryPoint::delete_below(&*objects, horizon.image.cluster_id(), horizon.number).await?;
+        let (bundles, _) = horizon.delete_bundles(&*objects, horizon.number).await?;
         Ok((points, bundles + self.delete_objects(store, &mut swept, &horizon, true).await?))
     }
 
@@ -145,14 +139,13 @@ impl Collector {
         swept: &mut SweptLogs,
         horizon: &RecoveryPoint,
         is_purge: bool,
-    ) -> Result<u64, String> {
+    ) -> Result<u64, TieringError> {
         let (objects, cluster) = (store.objects(), horizon.image.cluster_id());
         // An interrupted topic restore, or lost metadata, leaves objects of unknown topics.
-        let stored =
-            if is_purge { stored_topics(&*objects, cluster).await.map_err(text)? } else { BTreeSet::new() };
-        self.context.metadata.quorum().catch_up().await.map_err(|error| error.to_string())?;
+        let stored = if is_purge { stored_topics(&*objects, cluster).await? } else { BTreeSet::new() };
+        self.context.metadata.quorum().catch_up().await?;
         if !self.context.is_leader() {
-            return Err("the metadata leader has changed".to_owned());
+            return Err(TieringError::Unavailable("the metadata leader has changed".to_owned()));
         }
         let image = self.context.metadata.image();
         let known = BTreeSet::from_iter(image.remote_logs().map(|((topic, _), _)| topic));
@@ -162,7 +155,7 @@ impl Collector {
         expired.retain(|id| image.topic_by_id(id).is_none());
         let mut deleted = 0;
         for &topic in &expired {
-            deleted += delete_topic(&*objects, cluster, topic).await.map_err(text)?;
+            deleted += delete_topic(&*objects, cluster, topic).await?;
         }
         forget(&self.context, |topic, _| expired.contains(topic)).await?;
         swept.retain(|(topic, _), _| !is_purge && horizon.image.topic_by_id(topic).is_some());
@@ -180,7 +173,7 @@ impl Collector {
                 }
                 // Version 0.2.0 deletes the manifests of recovery points. A later point has another.
                 Err(error) if error.is_damage() && !is_purge => {}
-                Err(error) => failure = Some(text(error)),
+                Err(error) => failure = Some(error.into()),
             }
         }
         failure.map_or(Ok(deleted), Err)

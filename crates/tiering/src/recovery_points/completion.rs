@@ -14,6 +14,7 @@ use chronik_remote::{DeletedTopic, PartitionCut, RecoveryPoint};
 use super::participant::{ClusterCut, Participant, has_offline_partition};
 use crate::calls::{BundledTails, LeaderCut, RemoteStorageCall};
 use crate::context::TieringContext;
+use crate::error::TieringError;
 use crate::state::TieringState;
 
 /// A scheduled point goes on without the missing uploads once none has advanced for an interval and at least this long.
@@ -38,7 +39,7 @@ pub(crate) struct PendingPoint<'a> {
 }
 
 impl PendingPoint<'_> {
-    pub(crate) async fn complete(mut self) -> Result<RecoveryPoint, String> {
+    pub(crate) async fn complete(mut self) -> Result<RecoveryPoint, TieringError> {
         let number = self.previous.map_or(0, |point| point.number).saturating_add(1);
         self.write_bundles(number).await?;
         let logs = self.wait_for_uploads().await?;
@@ -83,7 +84,7 @@ impl PendingPoint<'_> {
     }
 
     /// The partitions that end up in no bundle are uploaded as usual.
-    async fn write_bundles(&mut self, number: u64) -> Result<(), String> {
+    async fn write_bundles(&mut self, number: u64) -> Result<(), TieringError> {
         let bundled = self.cut.reports.iter().filter(|(_, report)| report.is_bundled);
         let nodes = Vec::from_iter(BTreeSet::from_iter(bundled.filter_map(|(id, _)| self.leader_of(*id))));
         let call = RemoteStorageCall::Bundle { attempt: self.cut.attempt, number };
@@ -100,7 +101,7 @@ impl PendingPoint<'_> {
     }
 
     /// Returns each partition's first known remote log that reaches the cut. A later one may have lost records.
-    async fn wait_for_uploads(&mut self) -> Result<PointLogs, String> {
+    async fn wait_for_uploads(&mut self) -> Result<PointLogs, TieringError> {
         let (context, ClusterCut { image: at_cut, reports, mode, .. }) = (self.context, &mut self.cut);
         let mut logs = PointLogs::from_iter(at_cut.remote_logs());
         let mut waiting = Vec::from_iter(reports.iter_mut().filter(|(_, report)| report.is_awaited));
@@ -114,7 +115,10 @@ impl PendingPoint<'_> {
                 // Only this leader ends a segment at the cut, and only with these settings.
                 let epoch = topic.partitions.get(index).map(|partition| partition.leader_epoch);
                 if epoch != Some(report.epoch) || topic.configs != before.configs {
-                    return Err(format!("the leader or the settings of {}-{index} have changed", topic.name));
+                    return Err(TieringError::Unavailable(format!(
+                        "the leader or the settings of {}-{index} have changed",
+                        topic.name
+                    )));
                 }
                 let log = image.remote_log(id, index);
                 if let Some(log) = log
@@ -129,7 +133,7 @@ impl PendingPoint<'_> {
             let Some(((id, index), report)) = behind.first() else { return Ok(logs) };
             let is_manual = context.settings.fixed.features_upgrade == FeaturesUpgrade::Manual;
             if is_manual && image.level() < REMOTE_LOG_LEVEL {
-                return Err(MetaError::Held { level: image.level(), needed: REMOTE_LOG_LEVEL }.to_string());
+                return Err(MetaError::Held { level: image.level(), needed: REMOTE_LOG_LEVEL }.into());
             }
             let name = image.topic_by_id(id).map_or("", |topic| &topic.name);
             let (hint, stall_ms) = match report.cut.open.is_empty() {
@@ -149,7 +153,7 @@ impl PendingPoint<'_> {
                 report.upload_end.is_none_or(|end| end > report.cut.stable()) && !report.cut.open.is_empty();
             if awaits_marker && stalled_ms > BLOCKED_MS && has_offline_partition(&image) {
                 self.participant.has_blocked_transactions.store(true, Ordering::Relaxed);
-                return Err(delay);
+                return Err(TieringError::Unavailable(delay));
             }
             self.state.report_delay(delay, !report.cut.open.is_empty());
             if mode.is_scheduled && stalled_ms > context.interval_ms().max(stall_ms) {
@@ -160,12 +164,12 @@ impl PendingPoint<'_> {
             tokio::time::sleep(UPLOAD_POLL).await;
             image = context.metadata.image();
         }
-        Err("the metadata leader has changed".to_owned())
+        Err(TieringError::Unavailable("the metadata leader has changed".to_owned()))
     }
 
     /// Handles the records that were deleted between the cut and their upload. After DeleteRecords, as by Kafka
     /// Streams, the committed offsets of the cut may still need them. Expired ones are no loss.
-    async fn check_deletions(&mut self, logs: &PointLogs) -> Result<(), String> {
+    async fn check_deletions(&mut self, logs: &PointLogs) -> Result<(), TieringError> {
         let has_lost = |id: &(TopicId, i32), LeaderCut { cut, .. }: &LeaderCut| {
             logs.get(id).filter(|_| cut.start < cut.end).is_some_and(|log| {
                 log.start > cut.start || (log.kind == RemoteLogKind::Tier && log.recovery_offset > cut.start)
@@ -192,7 +196,10 @@ impl PendingPoint<'_> {
                 cut.incomplete = true;
             } else {
                 let name = self.cut.image.topic_by_id(&id.0).map_or("", |topic| &topic.name);
-                return Err(format!("records of {name}-{} were deleted during the attempt", id.1));
+                return Err(TieringError::Unavailable(format!(
+                    "records of {name}-{} were deleted during the attempt",
+                    id.1
+                )));
             }
         }
         Ok(())

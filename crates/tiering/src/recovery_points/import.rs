@@ -9,6 +9,7 @@ use chronik_store::ObjectStore;
 
 use crate::broker_api::TieringBroker;
 use crate::context::TieringContext;
+use crate::error::TieringError;
 
 /// The maximum number of clusters that an error lists.
 const LISTED_MAX: usize = 10;
@@ -46,21 +47,23 @@ pub(crate) async fn point_at(
     store: &dyn ObjectStore,
     cluster: Uuid,
     at_ms: Option<i64>,
-) -> Result<RecoveryPoint, String> {
+) -> Result<RecoveryPoint, TieringError> {
     let point = match at_ms {
         Some(at_ms) => RecoveryPoint::nearest(store, cluster, |point| point.time_ms <= at_ms)
             .await
-            .map_err(|error| error.to_string()),
+            .map_err(TieringError::from),
         None => RecoveryPoint::newest(store, cluster, 0).await.map_err(|error| {
-            format!("{error}; if it is damaged, `--at now` uses the previous recovery point")
+            TieringError::from(error).reworded(|error| {
+                format!("{error}; if it is damaged, `--at now` uses the previous recovery point")
+            })
         }),
     };
-    match point?.ok_or_else(|| format!("cluster {cluster} has no recovery point"))? {
-        point if at_ms.is_some_and(|at_ms| at_ms < point.time_ms) => Err(format!(
+    match point?.ok_or_else(|| TieringError::Conflict(format!("cluster {cluster} has no recovery point")))? {
+        point if at_ms.is_some_and(|at_ms| at_ms < point.time_ms) => Err(TieringError::Conflict(format!(
             "no recovery point is that old: the oldest is from {} ago (--at {}). remote.deletion.delay.ms sets how long they stay",
             duration(context.describe(&point, point.time_ms).age_ms),
             point.time_ms
-        )),
+        ))),
         point => Ok(point),
     }
 }
@@ -71,7 +74,7 @@ pub(crate) fn assign(
     image: &Image,
     topic: &Topic,
     first: usize,
-) -> Result<Assignments, String> {
+) -> Result<Assignments, TieringError> {
     let replicas = replication_factor(topic).min(image.data_node_count()).max(1);
     broker.assign(image, first, topic.partitions.len().saturating_sub(first), replicas)
 }
@@ -87,17 +90,16 @@ pub(crate) async fn choose_cluster(
     store: &dyn ObjectStore,
     wanted: Option<Uuid>,
     option: &str,
-) -> Result<Uuid, String> {
-    let mut clusters = RecoveryPoint::clusters(store).await.map_err(|error| error.to_string())?;
+) -> Result<Uuid, TieringError> {
+    let mut clusters = RecoveryPoint::clusters(store).await?;
     clusters.remove(&context.metadata.image().cluster_id());
     let mut matching = clusters.iter().filter(|id| wanted.is_none_or(|wanted| wanted == **id));
     if let (Some(only), None) = (matching.next(), matching.next()) {
         return Ok(*only);
     }
     if clusters.is_empty() {
-        return Err("the bucket has no recovery point of another cluster: check remote.storage.url. A cluster writes \
-                        one in each remote.upload.interval.ms, and with `chronik storage sync`"
-                .to_owned());
+        return Err(TieringError::Conflict("the bucket has no recovery point of another cluster: check remote.storage.url. A cluster writes \
+                        one in each remote.upload.interval.ms, and with `chronik storage sync`".to_owned()));
     }
     let mut listed = Vec::new();
     for id in clusters.iter().take(LISTED_MAX) {
@@ -110,5 +112,8 @@ pub(crate) async fn choose_cluster(
         });
     }
     let more = if clusters.len() > LISTED_MAX { ", and more" } else { "" };
-    Err(format!("choose one of the bucket's clusters with {option}: {}{more}", listed.join(", ")))
+    Err(TieringError::Conflict(format!(
+        "choose one of the bucket's clusters with {option}: {}{more}",
+        listed.join(", ")
+    )))
 }

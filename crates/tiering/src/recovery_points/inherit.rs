@@ -13,6 +13,7 @@ use chronik_store::ObjectStore;
 
 use super::import::{assign, source_log};
 use crate::context::{TieringContext, concurrently};
+use crate::error::TieringError;
 
 /// The source may have used later leader epochs after the recovery point.
 const EPOCH_MARGIN: i32 = 1_000;
@@ -38,7 +39,7 @@ impl Inheritance {
         context: &TieringContext,
         point: &RecoveryPoint,
         topics: &[Arc<Topic>],
-    ) -> Result<(Vec<ImportedTopic>, Vec<RestoredPartition>), String> {
+    ) -> Result<(Vec<ImportedTopic>, Vec<RestoredPartition>), TieringError> {
         let mut tasks = Vec::new();
         for topic in topics {
             for (index, cut) in (0..).zip(point.cuts.get(&topic.id).into_iter().flatten()) {
@@ -49,7 +50,9 @@ impl Inheritance {
                     Ok((
                         (topic.id, index),
                         inherited.map_err(|error| {
-                            format!("nothing was restored: {}-{index}: {error}", topic.name)
+                            error.reworded(|error| {
+                                format!("nothing was restored: {}-{index}: {error}", topic.name)
+                            })
                         })?,
                     ))
                 });
@@ -85,7 +88,7 @@ impl Inheritance {
         index: i32,
         (cluster, source): (Uuid, RemoteLog),
         cut: &PartitionCut,
-    ) -> Result<(RemoteLog, i32, RestoredPartition), String> {
+    ) -> Result<(RemoteLog, i32, RestoredPartition), TieringError> {
         let (is_tiered, mut inherited) =
             (is_tiered(&topic.name, &topic.configs), InheritedLog::empty(cut.end));
         if is_tiered {
@@ -99,25 +102,24 @@ impl Inheritance {
                 cut,
                 RestoreOptions { extends, reads_records: self.skip_damaged && self.copy.is_some() },
             )
-            .await
-            .map_err(|error| error.to_string())?;
+            .await?;
         }
         if let Some(error) = inherited.damage.as_ref().filter(|_| !self.skip_damaged) {
-            return Err(format!(
+            return Err(TieringError::Conflict(format!(
                 "{error}. Put the object back, or restore without the records of such objects with --skip-damaged"
-            ));
+            )));
         }
         let (start, end) = (inherited.log.start, inherited.log.uploaded_end());
         if !(PartitionCut { start, end, ..PartitionCut::default() }).is_valid() {
-            return Err(format!(
+            return Err(TieringError::Conflict(format!(
                 "its manifest has the offsets {start} to {end}. Delete it, and restore with --skip-damaged"
-            ));
+            )));
         }
         if !self.dry_run {
             let (id, copied) =
                 self.copy.as_ref().map_or((topic.id, None), |(id, copied)| (*id, Some(&**copied)));
             let target = PartitionPrefix::new(self.cluster, id, index);
-            inherited.create(&*self.store, target, copied).await.map_err(|error| error.to_string())?;
+            inherited.create(&*self.store, target, copied).await?;
         }
         let InheritedLog { log, leader_epoch, damage, may_lack_keys, lacks_offsets, .. } = inherited;
         let records = match damage {

@@ -12,6 +12,7 @@ use super::participant::{AttemptMode, Participant};
 use super::publish::Publisher;
 use crate::calls::{LEADER_TIMEOUT, LogEnds, RemoteStorageCall};
 use crate::context::{TICK, TieringContext};
+use crate::error::TieringError;
 use crate::state::TieringState;
 
 /// A request to detach returns after this long.
@@ -19,6 +20,8 @@ const DETACH_MS: u64 = 2_000;
 /// The longest time for which a topic's last upload delays its deletion.
 pub(crate) const PRESERVE_WAIT: Duration = Duration::from_secs(10);
 const CLAIM_TIMEOUT: Duration = Duration::from_secs(60);
+const IF_LOST: &str =
+    "if objects are lost, delete the records that `chronik storage verify` lists, and retry";
 
 pub(crate) struct StoreMaintenance {
     pub(crate) context: Arc<TieringContext>,
@@ -30,14 +33,17 @@ pub(crate) struct StoreMaintenance {
 
 impl StoreMaintenance {
     /// Requests a change from all partition leaders, and returns the number of partitions that are still at it.
-    async fn request(&self, id: u64, change: RequestedChange) -> Result<u64, String> {
+    async fn request(&self, id: u64, change: RequestedChange) -> Result<u64, TieringError> {
         let image = self.context.metadata.image();
         for ((topic, index), log) in image.remote_logs() {
             let is_concerned = change == RequestedChange::Erase || log.depends_on_other(image.cluster_id());
             if let Some(topic) = image.topic_by_id(&topic).filter(|_| is_concerned)
                 && topic.partitions.get(index).is_some_and(|partition| partition.leader < 0)
             {
-                return Err(format!("{}-{index} has no leader: see `chronik cluster status`", topic.name));
+                return Err(TieringError::Unavailable(format!(
+                    "{}-{index} has no leader: see `chronik cluster status`",
+                    topic.name
+                )));
             }
         }
         let results = self
@@ -48,15 +54,15 @@ impl StoreMaintenance {
     }
 
     /// See [`crate::RemoteStorage::purge`]. Runs on the metadata leader.
-    pub(crate) async fn purge(&self) -> Result<PurgeResponse, String> {
+    pub(crate) async fn purge(&self) -> Result<PurgeResponse, TieringError> {
         let (uploader, id) = (self.state.uploader()?, random::u64());
         uploader.store.writable().await?;
         let started = tokio::time::Instant::now();
         while let remaining @ 1.. = self.request(id, RequestedChange::Erase).await? {
             if started.elapsed() >= LEADER_TIMEOUT {
-                return Err(format!(
+                return Err(TieringError::Unavailable(format!(
                     "{remaining} partitions are still erasing their deleted records: see `chronik storage status`, and retry"
-                ));
+                )));
             }
             tokio::time::sleep(TICK).await;
         }
@@ -71,15 +77,16 @@ impl StoreMaintenance {
     }
 
     /// See [`crate::RemoteStorage::detach`].
-    pub(crate) async fn detach(&self) -> Result<DetachResponse, String> {
+    pub(crate) async fn detach(&self) -> Result<DetachResponse, TieringError> {
         self.state.uploader()?.store.writable().await?;
-        self.context.metadata.quorum().catch_up().await.map_err(|error| error.to_string())?;
+        self.context.metadata.quorum().catch_up().await?;
         let (id, until_ms) = (random::u64(), self.context.node.now_ms() + DETACH_MS);
         while let dependent_partitions @ 1.. = self.context.dependent_partitions() {
             if self.context.node.now_ms() >= until_ms {
                 return Ok(DetachResponse { dependent_partitions });
             }
-            self.request(id, RequestedChange::Detach).await.map_err(|error| format!("{error}; if objects are lost, delete the records that `chronik storage verify` lists, and retry"))?;
+            let requested = self.request(id, RequestedChange::Detach).await;
+            requested.map_err(|error| error.reworded(|error| format!("{error}; {IF_LOST}")))?;
             tokio::time::sleep(TICK).await;
         }
         // The latest recovery point must not need the other cluster either.
@@ -90,14 +97,14 @@ impl StoreMaintenance {
     }
 
     /// See [`crate::RemoteStorage::preserve`]. Runs on the metadata leader.
-    pub(crate) async fn preserve(&self, topics: &[[u8; 16]]) -> Result<(), String> {
+    pub(crate) async fn preserve(&self, topics: &[[u8; 16]]) -> Result<(), TieringError> {
         let uploader = self.state.uploader()?.clone();
         if self.state.deletion_delay_ms() == Some(0) {
             return Ok(());
         }
         tokio::time::timeout(PRESERVE_WAIT, uploader.store.writable())
             .await
-            .map_err(|_| "the object store is not checked yet")??;
+            .map_err(|_| TieringError::Unavailable("the object store is not checked yet".to_owned()))??;
         let nodes = self.context.upgraded_nodes()?;
         if self.mark_last_cuts(&nodes, topics, false).await? {
             return Ok(());
@@ -107,10 +114,12 @@ impl StoreMaintenance {
             (self.publisher.clone(), AttemptMode { is_scheduled: true, is_lenient: true });
         // A cut must not be cancelled while commits are paused.
         let published = tokio::spawn(async move { publisher.publish(&uploader, mode).await });
-        published.await.map_err(|error| error.to_string())??;
+        published.await??;
         match self.mark_last_cuts(&nodes, topics, true).await? {
             true => Ok(()),
-            false => Err("the topic has newer records than the recovery point".to_owned()),
+            false => Err(TieringError::Unavailable(
+                "the topic has newer records than the recovery point".to_owned(),
+            )),
         }
     }
 
@@ -121,10 +130,10 @@ impl StoreMaintenance {
         nodes: &[NodeId],
         topics: &[[u8; 16]],
         always: bool,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, TieringError> {
         let mut latest = tokio::time::timeout(PRESERVE_WAIT, self.state.latest.lock())
             .await
-            .map_err(|_| "a recovery point is delayed")?;
+            .map_err(|_| TieringError::Unavailable("a recovery point is delayed".to_owned()))?;
         let ends = self
             .participant
             .call_all::<LogEnds>(nodes, &RemoteStorageCall::LogEnds { topics: topics.to_vec() })
@@ -143,10 +152,7 @@ impl StoreMaintenance {
         // After a failure, the next attempt looks the latest point up.
         if let Some(point) = latest.take_if(|point| (has_all || always) && point.cuts != cuts) {
             let point = RecoveryPoint { number: point.number.saturating_add(1), cuts, ..point };
-            point
-                .publish(&*self.state.uploader()?.store.objects())
-                .await
-                .map_err(|error| error.to_string())?;
+            point.publish(&*self.state.uploader()?.store.objects()).await?;
             self.state.note_point(&point, point.time_ms);
             *latest = Some(point);
         }
@@ -154,7 +160,7 @@ impl StoreMaintenance {
     }
 
     /// See [`crate::RemoteStorage::claim`].
-    pub(crate) async fn claim(&self) -> Result<(), String> {
+    pub(crate) async fn claim(&self) -> Result<(), TieringError> {
         self.state.uploader()?;
         let results = self
             .participant

@@ -10,7 +10,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_base::sync::Mutex;
 use chronik_base::{NodeId, TopicId, Uuid, random};
-use chronik_context::node_calls::json_payload;
 use chronik_context::topic_names::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use chronik_log::PartitionKey;
 use chronik_meta::Image;
@@ -20,16 +19,15 @@ use tokio::task::JoinSet;
 use crate::broker_api::PausableCoordinator;
 use crate::calls::{
     CALL_TIMEOUT, CutOptions, CutPhase, LeaderCut, LogEnds, RemoteStorageCall, StoreView, call_peer,
-    parse_response,
+    encode_response, parse_response,
 };
 use crate::context::TieringContext;
+use crate::error::TieringError;
 use crate::state::TieringState;
 use crate::uploads::{cuts, turn_off};
 
 /// The longest time for which commits are delayed. The attempt then fails.
 const PAUSE_MAX_MS: u64 = 2_000;
-/// The end of the error of a node that has paused, but whose decided commits lack markers.
-const STUCK: &str = "is loading, or cannot finish a commit";
 const DRAIN_INTERVAL: Duration = Duration::from_millis(1);
 /// How long a requested recovery point waits for fsyncs. Below `min.insync.replicas`, they commit nothing.
 const FLUSH_WAIT: Duration = Duration::from_secs(2);
@@ -87,7 +85,7 @@ impl Participant {
     ///
     /// # Errors
     /// A partition has no leader, or leadership has changed meanwhile.
-    pub(crate) async fn cut(self: &Arc<Self>, mode: AttemptMode) -> Result<ClusterCut, String> {
+    pub(crate) async fn cut(self: &Arc<Self>, mode: AttemptMode) -> Result<ClusterCut, TieringError> {
         let (attempt, time_ms, before) =
             (random::u64(), self.context.node.wall_ms(), self.context.metadata.image());
         let (mut nodes, mut options) =
@@ -99,7 +97,12 @@ impl Participant {
                     _ if mode.is_lenient => {
                         options.has_stuck_transactions |= &*topic.name == TRANSACTIONS_TOPIC
                     }
-                    _ => return Err(format!("{}-{index} has no leader", topic.name)),
+                    _ => {
+                        return Err(TieringError::Unavailable(format!(
+                            "{}-{index} has no leader",
+                            topic.name
+                        )));
+                    }
                 }
             }
         }
@@ -112,7 +115,9 @@ impl Participant {
                 && may_be_stuck;
         let (mut reports, mut failure) = (BTreeMap::new(), None);
         if options.has_stuck_transactions && !may_be_stuck {
-            return Err(format!("a partition of {TRANSACTIONS_TOPIC} has no leader"));
+            return Err(TieringError::Unavailable(format!(
+                "a partition of {TRANSACTIONS_TOPIC} has no leader"
+            )));
         }
         for phase in [CutPhase::Pause, CutPhase::Offsets, CutPhase::Records, CutPhase::Resume] {
             if failure.is_some() && phase != CutPhase::Resume {
@@ -126,7 +131,7 @@ impl Participant {
                     Ok(cuts) => {
                         reports.extend(cuts.into_iter().map(|cut| ((Uuid(cut.topic), cut.partition), cut)))
                     }
-                    Err(error) if may_be_stuck && error.ends_with(STUCK) => {
+                    Err(TieringError::StuckCommits(_)) if may_be_stuck => {
                         options.has_stuck_transactions = true
                     }
                     Err(error) => failure = failure.or(Some(error)),
@@ -135,7 +140,7 @@ impl Participant {
         }
         failure.map_or(Ok(()), Err)?;
         // Any leader that reported may have been deposed, and a partition may have been created.
-        self.context.metadata.quorum().catch_up().await.map_err(|error| error.to_string())?;
+        self.context.metadata.quorum().catch_up().await?;
         let image = self.context.metadata.image();
         for topic in image.topics() {
             for (index, partition) in topic.partitions.iter() {
@@ -150,7 +155,10 @@ impl Participant {
                     }
                 };
                 if !is_valid {
-                    return Err(format!("the leader of {}-{index} has changed, or is not ready", topic.name));
+                    return Err(TieringError::Unavailable(format!(
+                        "the leader of {}-{index} has changed, or is not ready",
+                        topic.name
+                    )));
                 }
             }
         }
@@ -163,7 +171,7 @@ impl Participant {
         attempt: u64,
         phase: CutPhase,
         options: CutOptions,
-    ) -> Result<Vec<LeaderCut>, String> {
+    ) -> Result<Vec<LeaderCut>, TieringError> {
         let uploader = self.state.uploader()?;
         match phase {
             CutPhase::Pause => self.pause(attempt).await.map(|()| Vec::new()),
@@ -185,7 +193,7 @@ impl Participant {
         }
     }
 
-    async fn pause(&self, attempt: u64) -> Result<(), String> {
+    async fn pause(&self, attempt: u64) -> Result<(), TieringError> {
         let (coordinators, until_ms) =
             (self.context.broker.transaction_coordinators(), self.context.node.now_ms() + PAUSE_MAX_MS);
         {
@@ -196,10 +204,7 @@ impl Participant {
         for coordinator in coordinators {
             while !coordinator.has_finished_commits() {
                 if self.context.node.now_ms() + PAUSE_MAX_MS / 2 >= until_ms {
-                    return Err(format!(
-                        "a transaction coordinator on node {} {STUCK}",
-                        self.context.node.id
-                    ));
+                    return Err(TieringError::StuckCommits(self.context.node.id));
                 }
                 tokio::time::sleep(DRAIN_INTERVAL).await;
             }
@@ -208,7 +213,7 @@ impl Participant {
     }
 
     /// Ends the pause. Reports the coordinators that took part, so that the caller can check that all did.
-    fn resume(&self, attempt: u64) -> Result<Vec<LeaderCut>, String> {
+    fn resume(&self, attempt: u64) -> Result<Vec<LeaderCut>, TieringError> {
         let mut paused = self.paused.lock();
         let pause = paused.take_if(|pause| pause.attempt == attempt);
         let has_lasted = pause.as_ref().is_some_and(|pause| self.context.node.now_ms() < pause.until_ms);
@@ -225,7 +230,9 @@ impl Participant {
         }
         match has_lasted || reports.is_empty() {
             true => Ok(reports),
-            false => Err(format!("the nodes took more than {PAUSE_MAX_MS} ms to report their offsets")),
+            false => Err(TieringError::Unavailable(format!(
+                "the nodes took more than {PAUSE_MAX_MS} ms to report their offsets"
+            ))),
         }
     }
 
@@ -242,7 +249,7 @@ impl Participant {
         self.context.replicas.storage().wait_until_flushed(&waiting, FLUSH_WAIT).await;
     }
 
-    async fn store_view(&self, key: String) -> Result<Option<StoreView>, String> {
+    async fn store_view(&self, key: String) -> Result<Option<StoreView>, TieringError> {
         let Ok(store) = self.state.uploader().map(|uploader| &uploader.store) else { return Ok(None) };
         let (sees_probe, cluster) = (store.has(key).await?, self.context.metadata.image().cluster_id());
         Ok(Some(StoreView {
@@ -252,8 +259,8 @@ impl Participant {
         }))
     }
 
-    async fn log_ends(&self, topics: &[[u8; 16]]) -> Result<LogEnds, String> {
-        self.context.metadata.quorum().catch_up().await.map_err(|error| error.to_string())?;
+    async fn log_ends(&self, topics: &[[u8; 16]]) -> Result<LogEnds, TieringError> {
+        self.context.metadata.quorum().catch_up().await?;
         let topics =
             Vec::from_iter(topics.iter().filter_map(|id| self.context.replicas.topics().by_id(Uuid(*id))));
         let led =
@@ -263,41 +270,47 @@ impl Participant {
 
     /// Responds to a call that any node may get.
     pub(crate) async fn respond(&self, call: RemoteStorageCall) -> Result<Bytes, String> {
+        let context = &self.context;
         match call {
             RemoteStorageCall::Cut { attempt, phase, options } => {
-                json_payload(&self.run_phase(attempt, phase, options).await)
+                encode_response(context, self.run_phase(attempt, phase, options).await)
             }
-            RemoteStorageCall::Published { attempt } => {
-                json_payload(&self.state.uploader().map(|uploader| cuts::on_published(uploader, attempt)))
-            }
+            RemoteStorageCall::Published { attempt } => encode_response(
+                context,
+                self.state.uploader().map(|uploader| cuts::on_published(uploader, attempt)),
+            ),
             RemoteStorageCall::Sync
             | RemoteStorageCall::Preserve { .. }
             | RemoteStorageCall::Purge
             | RemoteStorageCall::RestoreTopic(_) => Err("this call is for the metadata leader".to_owned()),
             RemoteStorageCall::Bundle { attempt, number } => {
-                json_payload(&cuts::write_bundles(self.state.uploader()?, attempt, number).await)
+                let tails = async { cuts::write_bundles(self.state.uploader()?, attempt, number).await };
+                encode_response(context, tails.await)
             }
-            RemoteStorageCall::Undeleted { attempt } => {
-                json_payload(&self.state.uploader().map(|uploader| cuts::undeleted(uploader, attempt)))
-            }
-            RemoteStorageCall::Probe { key } => json_payload(&self.store_view(key).await),
-            RemoteStorageCall::LocalStart { topic, partition } => json_payload(
-                &turn_off::local_start(&self.context, PartitionKey { topic_id: Uuid(topic), partition })
-                    .await,
+            RemoteStorageCall::Undeleted { attempt } => encode_response(
+                context,
+                self.state.uploader().map(|uploader| cuts::undeleted(uploader, attempt)),
             ),
-            RemoteStorageCall::LogEnds { topics } => json_payload(&self.log_ends(&topics).await),
-            RemoteStorageCall::Change { id, change } => {
-                json_payload(&self.state.uploader().and_then(|uploader| uploader.request(id, change)))
-            }
+            RemoteStorageCall::Probe { key } => encode_response(context, self.store_view(key).await),
+            RemoteStorageCall::LocalStart { topic, partition } => encode_response(
+                context,
+                turn_off::local_start(context, PartitionKey { topic_id: Uuid(topic), partition }).await,
+            ),
+            RemoteStorageCall::LogEnds { topics } => encode_response(context, self.log_ends(&topics).await),
+            RemoteStorageCall::Change { id, change } => encode_response(
+                context,
+                self.state.uploader().and_then(|uploader| uploader.request(id, change)),
+            ),
             RemoteStorageCall::Claim => {
-                json_payload(&self.state.uploader()?.store.claim(&self.context).await)
+                let claimed = async { self.state.uploader()?.store.claim(context).await };
+                encode_response(context, claimed.await)
             }
             RemoteStorageCall::Flush => {
                 self.flush_led_partitions().await;
-                json_payload(&Ok::<(), String>(()))
+                encode_response(context, Ok(()))
             }
             RemoteStorageCall::Status { topic } => {
-                json_payload(&Ok::<_, String>(self.state.own_status(topic.as_deref())))
+                encode_response(context, Ok(self.state.own_status(topic.as_deref())))
             }
         }
     }
@@ -308,11 +321,11 @@ impl Participant {
         node: NodeId,
         call: &RemoteStorageCall,
         timeout: Duration,
-    ) -> chronik_base::BoxFuture<Result<T, String>> {
+    ) -> chronik_base::BoxFuture<Result<T, TieringError>> {
         let (this, call) = (self.clone(), call.clone());
         Box::pin(async move {
             match node == this.context.node.id {
-                true => parse_response(node, &this.respond(call).await?),
+                true => parse_response(node, &this.respond(call).await.map_err(TieringError::Conflict)?),
                 false => call_peer(&this.context, node, &call, timeout).await,
             }
         })
@@ -323,7 +336,7 @@ impl Participant {
         self: &Arc<Self>,
         nodes: &[NodeId],
         call: &RemoteStorageCall,
-    ) -> Vec<(NodeId, Result<T, String>)> {
+    ) -> Vec<(NodeId, Result<T, TieringError>)> {
         self.call_all_within(nodes, call, CALL_TIMEOUT).await
     }
 
@@ -332,7 +345,7 @@ impl Participant {
         nodes: &[NodeId],
         call: &RemoteStorageCall,
         timeout: Duration,
-    ) -> Vec<(NodeId, Result<T, String>)> {
+    ) -> Vec<(NodeId, Result<T, TieringError>)> {
         let mut calls = JoinSet::new();
         for &node in nodes {
             let response = self.call(node, call, timeout);

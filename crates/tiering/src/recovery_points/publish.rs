@@ -13,6 +13,7 @@ use super::read_replica::ReadReplica;
 use super::report::Reporter;
 use crate::calls::{LEADER_TIMEOUT, RemoteStorageCall, on_leader};
 use crate::context::{INTERVAL_MIN_MS, TICK, TieringContext, incomplete_partitions};
+use crate::error::TieringError;
 use crate::state::{RecoveryProgress, TieringState};
 use crate::uploads::Uploader;
 
@@ -78,7 +79,7 @@ impl Publisher {
                         now_ms.saturating_add(delay_ms)
                     }
                     Err(error) => {
-                        self.state.report_delay(error, false);
+                        self.state.report_delay(error.to_string(), false);
                         failing_since_ms.get_or_insert(now_ms);
                         self.context.node.now_ms() + backoff.on_failure_ms().min(self.context.interval_ms())
                     }
@@ -90,7 +91,7 @@ impl Publisher {
     }
 
     /// Returns the rest of the previous leader's interval, so that elections cannot postpone recovery points forever.
-    async fn first_delay_ms(&self, uploader: &Uploader, image: &Image) -> Result<u64, String> {
+    async fn first_delay_ms(&self, uploader: &Uploader, image: &Image) -> Result<u64, TieringError> {
         let mut latest = self.state.latest.lock().await;
         *latest = uploader.store.own_recovery_point(&self.context.metadata).await?;
         if let Some(point) = &*latest {
@@ -104,27 +105,30 @@ impl Publisher {
     }
 
     /// See [`crate::RemoteStorage::sync`].
-    pub(crate) async fn sync(&self) -> Result<RecoveryPointStatus, String> {
+    pub(crate) async fn sync(&self) -> Result<RecoveryPointStatus, TieringError> {
         self.state.uploader()?;
         on_leader(&self.context, RemoteStorageCall::Sync, || self.sync_here()).await
     }
 
-    pub(crate) async fn sync_here(&self) -> Result<RecoveryPointStatus, String> {
+    pub(crate) async fn sync_here(&self) -> Result<RecoveryPointStatus, TieringError> {
         let uploader = self.state.uploader()?;
         if let Some(source) = &self.context.settings.fixed.remote_storage_follow {
             let followed =
                 tokio::time::timeout(LEADER_TIMEOUT, self.read_replica.follow(uploader, source)).await;
-            return followed.map_err(|_| format!("timed out after {} s", LEADER_TIMEOUT.as_secs()))?;
+            return followed.map_err(|_| {
+                TieringError::Unavailable(format!("timed out after {} s", LEADER_TIMEOUT.as_secs()))
+            })?;
         }
-        let point = self
-            .publish_now(uploader)
-            .await?
-            .ok_or("the cluster has no topics, so it writes no recovery point")?;
+        let point = self.publish_now(uploader).await?.ok_or_else(|| {
+            TieringError::Conflict("the cluster has no topics, so it writes no recovery point".to_owned())
+        })?;
         self.reporter.check_latest_objects(uploader).await.map_err(|error| {
-            format!(
-                "recovery point {} is written, but a restore may not find all records: {error}",
-                point.number
-            )
+            error.reworded(|error| {
+                format!(
+                    "recovery point {} is written, but a restore may not find all records: {error}",
+                    point.number
+                )
+            })
         })?;
         Ok(point)
     }
@@ -133,7 +137,7 @@ impl Publisher {
     pub(crate) async fn publish_now(
         &self,
         uploader: &Uploader,
-    ) -> Result<Option<RecoveryPointStatus>, String> {
+    ) -> Result<Option<RecoveryPointStatus>, TieringError> {
         // The cut reports a leader that is unreachable.
         self.participant.call_all::<()>(&self.context.running_nodes(), &RemoteStorageCall::Flush).await;
         let attempts = async {
@@ -160,8 +164,10 @@ impl Publisher {
         };
         let outcome = tokio::time::timeout(LEADER_TIMEOUT, attempts).await;
         let delay = self.state.progress.lock().delay.clone().unwrap_or_default();
-        match outcome.map_err(|_| format!("timed out after {} s: {delay}", LEADER_TIMEOUT.as_secs()))?? {
-            Some(point) if point.incomplete_partitions > 0 => Err(delay),
+        match outcome.map_err(|_| {
+            TieringError::Unavailable(format!("timed out after {} s: {delay}", LEADER_TIMEOUT.as_secs()))
+        })?? {
+            Some(point) if point.incomplete_partitions > 0 => Err(TieringError::Unavailable(delay)),
             point => Ok(point),
         }
     }
@@ -171,7 +177,7 @@ impl Publisher {
         &self,
         uploader: &Uploader,
         mode: AttemptMode,
-    ) -> Result<Option<RecoveryPointStatus>, String> {
+    ) -> Result<Option<RecoveryPointStatus>, TieringError> {
         let Self { context, state, participant, .. } = self;
         let mut latest = state.latest.lock().await;
         uploader.store.writable().await?;
@@ -193,7 +199,7 @@ impl Publisher {
                 {
                     Some(last) => latest.insert(last),
                     None => {
-                        point.publish(&*uploader.store.objects()).await.map_err(|error| error.to_string())?;
+                        point.publish(&*uploader.store.objects()).await?;
                         latest.insert(point)
                     }
                 };

@@ -15,6 +15,7 @@ use super::import::{assign, choose_cluster, effective_configs, source_log};
 use super::participant::Participant;
 use crate::calls::{LogEnds, RemoteStorageCall};
 use crate::context::{COMMANDS_MAX, TieringContext};
+use crate::error::TieringError;
 use crate::state::TieringState;
 use crate::uploads::Uploader;
 
@@ -46,7 +47,7 @@ fn import(
     image: &Image,
     point: &RecoveryPoint,
     topic: &Topic,
-) -> Result<Option<Command>, String> {
+) -> Result<Option<Command>, TieringError> {
     let known = image.topic_by_id(&topic.id).map_or(0, |known| known.partitions.len());
     let mut added = if known < topic.partitions.len() {
         assign(&*context.broker, image, topic, known)?
@@ -127,7 +128,7 @@ impl ReadReplica {
         &self,
         uploader: &Uploader,
         source: &str,
-    ) -> Result<RecoveryPointStatus, String> {
+    ) -> Result<RecoveryPointStatus, TieringError> {
         let outcome = self.apply_latest(uploader, source).await;
         let problem = outcome.as_ref().err().map(|error| format!("following the source cluster: {error}"));
         if let (None, Err(error)) = (std::mem::replace(&mut *self.state.problem.lock(), problem), &outcome) {
@@ -136,7 +137,11 @@ impl ReadReplica {
         outcome
     }
 
-    async fn apply_latest(&self, uploader: &Uploader, source: &str) -> Result<RecoveryPointStatus, String> {
+    async fn apply_latest(
+        &self,
+        uploader: &Uploader,
+        source: &str,
+    ) -> Result<RecoveryPointStatus, TieringError> {
         let (store, mut latest) = (uploader.store.objects(), self.state.latest.lock().await);
         let (cluster, known) = match &*latest {
             Some(point) => (point.image.cluster_id(), point.number),
@@ -149,12 +154,12 @@ impl ReadReplica {
                 (choose_cluster(&self.context, &*store, wanted, "remote.storage.follow").await?, 0)
             }
         };
-        if let Some(point) =
-            RecoveryPoint::newest(&*store, cluster, known).await.map_err(|error| error.to_string())?
-        {
+        if let Some(point) = RecoveryPoint::newest(&*store, cluster, known).await? {
             *latest = Some(point);
         }
-        let point = latest.as_ref().ok_or("the recovery point has just been deleted")?;
+        let point = latest.as_ref().ok_or_else(|| {
+            TieringError::Unavailable("the recovery point has just been deleted".to_owned())
+        })?;
         let status = self.context.describe(point, point.time_ms);
         self.state.progress.lock().point = Some(status.clone());
         let image = self.context.metadata.image();
@@ -209,7 +214,7 @@ impl ReadReplica {
     }
 
     /// Applies as much as possible, and returns the first failure.
-    async fn import_topics(&self, point: &RecoveryPoint) -> Result<(), String> {
+    async fn import_topics(&self, point: &RecoveryPoint) -> Result<(), TieringError> {
         let image = self.context.metadata.image();
         let is_gone = |topic: &Topic| {
             image.is_followed(topic.id)
@@ -223,10 +228,12 @@ impl ReadReplica {
             let known = image.topic_by_id(&topic.id).map_or(0, |known| known.partitions.len());
             let more = topic.partitions.len().saturating_sub(known);
             let command = match self.context.broker.check_room(&image, promised, more, limit) {
-                _ if image.topic(&topic.name).is_some_and(|own| !image.is_followed(own.id)) => Err(format!(
-                    "this cluster has its own topic {}: delete it to follow the source's",
-                    topic.name
-                )),
+                _ if image.topic(&topic.name).is_some_and(|own| !image.is_followed(own.id)) => {
+                    Err(TieringError::Conflict(format!(
+                        "this cluster has its own topic {}: delete it to follow the source's",
+                        topic.name
+                    )))
+                }
                 Err(error) if more > 0 => Err(error),
                 _ => import(&self.context, &image, point, topic),
             };
@@ -238,7 +245,7 @@ impl ReadReplica {
         }
         for some in commands.chunks(COMMANDS_MAX) {
             let results = self.context.metadata.commit(some.to_vec()).await;
-            failure = failure.or(results.into_iter().find_map(Result::err).map(|error| error.to_string()));
+            failure = failure.or(results.into_iter().find_map(Result::err).map(TieringError::from));
         }
         failure.map_or(Ok(()), Err)
     }

@@ -16,6 +16,7 @@ use tokio::task::JoinSet;
 use super::participant::Participant;
 use crate::calls::RemoteStorageCall;
 use crate::context::{CONCURRENCY, TieringContext};
+use crate::error::TieringError;
 use crate::state::{TieringState, merged};
 use crate::uploads::Uploader;
 
@@ -27,12 +28,12 @@ fn uses_store(image: &Image, topic: &Topic) -> bool {
     is_tiered(&topic.name, &topic.configs) || image.is_followed(topic.id)
 }
 
-fn check_topic(image: &Image, name: Option<&str>) -> Result<(), String> {
+fn check_topic(image: &Image, name: Option<&str>) -> Result<(), TieringError> {
     match name.map(|name| (name, image.topic(name))) {
-        Some((name, None)) => Err(format!("topic {name:.300} does not exist")),
-        Some((name, Some(topic))) if !uses_store(image, topic) => Err(format!(
+        Some((name, None)) => Err(TieringError::Conflict(format!("topic {name:.300} does not exist"))),
+        Some((name, Some(topic))) if !uses_store(image, topic) => Err(TieringError::Conflict(format!(
             "topic {name} is not tiered: enable it with `chronik topic alter {name} --set remote.storage.enable=true`"
-        )),
+        ))),
         _ => Ok(()),
     }
 }
@@ -54,7 +55,7 @@ impl Reporter {
     }
 
     /// See [`crate::RemoteStorage::status`].
-    pub(crate) async fn status(&self, topic: Option<String>) -> Result<RemoteStatus, String> {
+    pub(crate) async fn status(&self, topic: Option<String>) -> Result<RemoteStatus, TieringError> {
         let image = self.context.metadata.image();
         check_topic(&image, topic.as_deref())?;
         let is_running = |id: &NodeId| {
@@ -64,11 +65,17 @@ impl Reporter {
             image.brokers().map(|broker| broker.id).partition(is_running);
         let mut results =
             self.participant.call_all::<RemoteStatus>(&running, &RemoteStorageCall::Status { topic }).await;
-        results.extend(fenced.into_iter().map(|id| (id, Err(format!("node {id} is fenced")))));
+        results.extend(
+            fenced.into_iter().map(|id| (id, Err(TieringError::Unavailable(format!("node {id} is fenced"))))),
+        );
         let mut all = RemoteStatus::default();
         for (node_id, result) in results {
             let status = result.unwrap_or_else(|error| RemoteStatus {
-                nodes: vec![RemoteNodeStatus { node_id, error: Some(error), ..RemoteNodeStatus::default() }],
+                nodes: vec![RemoteNodeStatus {
+                    node_id,
+                    error: Some(error.to_string()),
+                    ..RemoteNodeStatus::default()
+                }],
                 ..RemoteStatus::default()
             });
             all.recovery_point = all.recovery_point.or(status.recovery_point);
@@ -92,7 +99,7 @@ impl Reporter {
     }
 
     /// Checks each partition's manifest and latest segment.
-    pub(crate) async fn check_latest_objects(&self, uploader: &Uploader) -> Result<(), String> {
+    pub(crate) async fn check_latest_objects(&self, uploader: &Uploader) -> Result<(), TieringError> {
         let image = self.context.metadata.image();
         let mut due = image
             .remote_logs()
@@ -109,26 +116,26 @@ impl Reporter {
                 });
             }
             let Some(done) = running.join_next().await else { return Ok(()) };
-            let (key, remote, checked) = done.map_err(|error| error.to_string())?;
-            let Some((.., error)) = checked.map_err(|error| error.to_string())?.damaged.pop() else {
+            let (key, remote, checked) = done?;
+            let Some((.., error)) = checked?.damaged.pop() else {
                 continue;
             };
             // The leader may have deleted the object meanwhile.
-            self.context.metadata.quorum().catch_up().await.map_err(|error| error.to_string())?;
+            self.context.metadata.quorum().catch_up().await?;
             let now = self.context.metadata.image();
             if let Some(topic) = now.topic_by_id(&key.topic_id)
                 && now.remote_log(topic.id, key.partition) == Some(remote)
             {
-                return Err(format!(
+                return Err(TieringError::Conflict(format!(
                     "{}-{}: {error}; see `chronik storage verify`",
                     topic.name, key.partition
-                ));
+                )));
             }
         }
     }
 
     /// See [`crate::RemoteStorage::verify`].
-    pub(crate) async fn verify(&self, request: VerifyRequest) -> Result<VerifyResponse, String> {
+    pub(crate) async fn verify(&self, request: VerifyRequest) -> Result<VerifyResponse, TieringError> {
         let (store, image) = (self.state.uploader()?.store.objects(), self.context.metadata.image());
         check_topic(&image, request.topic.as_deref())?;
         if request.from.is_none() && request.topic.is_none() && self.state.uploader()?.store.is_writable() {
@@ -136,11 +143,11 @@ impl Reporter {
             if let (None, Some(known)) =
                 (self.state.uploader()?.store.own_recovery_point(&self.context.metadata).await?, known)
             {
-                return Err(format!(
+                return Err(TieringError::Conflict(format!(
                     "recovery point {} is missing from the bucket, so the cluster cannot be restored: write a new one \
                      with `chronik storage sync`",
                     known.number
-                ));
+                )));
             }
         }
         let (from, until_ms) = (request.from.unwrap_or_default(), self.context.node.now_ms() + VERIFY_MS);
@@ -168,10 +175,10 @@ impl Reporter {
                         &remote,
                         (offset.max(remote.start), request.read_records),
                     );
-                    let checked = checked.await.map_err(|error| error.to_string())?;
+                    let checked = checked.await?;
                     if !checked.damaged.is_empty() {
                         // They may have been replaced meanwhile.
-                        self.context.metadata.quorum().catch_up().await.map_err(|error| error.to_string())?;
+                        self.context.metadata.quorum().catch_up().await?;
                         let is_appended = |now: &chronik_meta::RemoteLog| {
                             now.manifest == remote.manifest
                                 || (checked.segments > 0

@@ -13,6 +13,7 @@ use super::import::{choose_cluster, effective_configs, point_at, replication_fac
 use super::inherit::Inheritance;
 use super::report::Reporter;
 use crate::context::{COMMANDS_MAX, TieringContext};
+use crate::error::TieringError;
 use crate::state::TieringState;
 
 /// The source may have used later producer ids after the recovery point.
@@ -37,15 +38,16 @@ impl Restorer {
     }
 
     /// See [`crate::RemoteStorage::restore`].
-    pub(crate) async fn restore(&self, request: RestoreRequest) -> Result<RestoreResponse, String> {
+    pub(crate) async fn restore(&self, request: RestoreRequest) -> Result<RestoreResponse, TieringError> {
         let uploader = self.state.uploader()?;
         let wanted = request
             .cluster_id
             .as_deref()
             .map(|id| Uuid::from_hex(id.trim()).map_or_else(|| id.trim().parse(), Ok))
             .transpose();
-        let wanted = wanted.map_err(|error| format!("invalid cluster id: {error}"))?;
-        self.context.metadata.quorum().catch_up().await.map_err(|error| error.to_string())?;
+        let wanted =
+            wanted.map_err(|error| TieringError::Conflict(format!("invalid cluster id: {error}")))?;
+        self.context.metadata.quorum().catch_up().await?;
         self.check_nodes(&request.from).await?;
         if !request.dry_run {
             uploader.store.writable().await?;
@@ -110,46 +112,46 @@ action: "restore into nodes with the source's log.retention settings".to_owned()
     }
 
     /// Checks that all nodes are running, and use the bucket.
-    async fn check_nodes(&self, url: &str) -> Result<(), String> {
+    async fn check_nodes(&self, url: &str) -> Result<(), TieringError> {
         let image = self.context.metadata.image();
         let voters = self.context.settings.fixed.peers.iter().map(|peer| peer.id);
         let all: BTreeSet<NodeId> = image.brokers().map(|broker| broker.id).chain(voters).collect();
         if let Some(id) = all.iter().find(|id| image.broker(**id).is_none_or(|broker| !broker.may_lead())) {
-            return Err(format!(
+            return Err(TieringError::Unavailable(format!(
                 "node {id} is not ready: start all nodes, and wait with `chronik cluster status --wait`"
-            ));
+            )));
         }
         for node in self.reporter.status(None).await?.nodes {
             let id = node.node_id;
             match (node.error, node.url, node.follows) {
-                (Some(error), ..) => return Err(error),
+                (Some(error), ..) => return Err(TieringError::Unavailable(error)),
                 (.., Some(_)) => {
-                    return Err(format!(
+                    return Err(TieringError::Conflict(format!(
                         "node {id} is a read replica: restore into a cluster without remote.storage.follow"
-                    ));
+                    )));
                 }
                 (_, Some(own), _) if own.trim_end_matches('/') == url.trim().trim_end_matches('/') => {}
                 (_, own, _) => {
-                    return Err(format!(
+                    return Err(TieringError::Conflict(format!(
                         "the remote.storage.url of node {id} is {}: the restored cluster reads its history from the \
                          bucket, so start every node with the URL that you restore from",
                         own.as_deref().unwrap_or("not set")
-                    ));
+                    )));
                 }
             }
         }
         Ok(())
     }
 
-    fn check_unused(&self) -> Result<(), String> {
+    fn check_unused(&self) -> Result<(), TieringError> {
         let image = self.context.metadata.image();
         let audit = self.context.settings.fixed.audit_topic.as_deref();
         if image.remote_logs().any(|(_, log)| log.inherited_end > 0) {
-            return Err(format!(
+            return Err(TieringError::Conflict(format!(
                 "cluster {} has topics that were restored already, and a restore needs a new, empty cluster. If the \
                  earlier restore failed, it may be incomplete; to repeat it, {START_OVER}",
                 image.cluster_id()
-            ));
+            )));
         }
         let used = match image.topics().find(|topic| Some(&*topic.name) != audit) {
             Some(topic) => format!("has the topic {}", topic.name),
@@ -158,18 +160,18 @@ action: "restore into nodes with the source's log.retention settings".to_owned()
             None if image.next_producer_id() > 0 => "has been used by a producer".to_owned(),
             None => return Ok(()),
         };
-        Err(format!(
+        Err(TieringError::Conflict(format!(
             "a restore needs a new, empty cluster, but cluster {} {used}. If it is the new one and holds nothing of \
              value, {START_OVER}",
             image.cluster_id()
-        ))
+        )))
     }
 
     async fn commit_restore(
         &self,
         point: &RecoveryPoint,
         mut imports: Vec<ImportedTopic>,
-    ) -> Result<(), String> {
+    ) -> Result<(), TieringError> {
         let _one_at_a_time = self.state.latest.lock().await;
         self.check_unused()?;
         // No topic may be imported if either fails: without its members, a group's denial has no effect.
@@ -182,12 +184,15 @@ action: "restore into nodes with the source's log.retention settings".to_owned()
         self.commit_all(&commands).await
     }
 
-    async fn commit_all(&self, commands: &[Command]) -> Result<(), String> {
+    async fn commit_all(&self, commands: &[Command]) -> Result<(), TieringError> {
         for some in commands.chunks(COMMANDS_MAX) {
             if let Some(error) =
                 self.context.metadata.commit(some.to_vec()).await.into_iter().find_map(Result::err)
             {
-                return Err(format!("the restore is incomplete: {error}. To repeat it, {START_OVER}"));
+                // Even after an outage, the same request cannot succeed any more.
+                return Err(TieringError::Conflict(format!(
+                    "the restore is incomplete: {error}. To repeat it, {START_OVER}"
+                )));
             }
         }
         Ok(())

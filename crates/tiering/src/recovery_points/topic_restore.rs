@@ -16,6 +16,7 @@ use super::collector::Collector;
 use super::import::{effective_configs, point_at};
 use super::inherit::Inheritance;
 use crate::context::TieringContext;
+use crate::error::TieringError;
 use crate::store::TieredStore;
 
 /// A request returns the progress after this long.
@@ -27,7 +28,7 @@ const RESULT_KEPT: Duration = Duration::from_secs(10);
 struct RunningRestore {
     request: TopicRestoreRequest,
     copied: Arc<AtomicU64>,
-    outcome: watch::Receiver<Option<Result<TopicRestoreResponse, String>>>,
+    outcome: watch::Receiver<Option<Result<TopicRestoreResponse, TieringError>>>,
 }
 
 /// Runs one restore at a time, on the metadata leader.
@@ -47,7 +48,7 @@ impl TopicRestorer {
         self: &Arc<Self>,
         store: &Arc<TieredStore>,
         request: TopicRestoreRequest,
-    ) -> Result<TopicRestoreResponse, String> {
+    ) -> Result<TopicRestoreResponse, TieringError> {
         let RunningRestore { copied, mut outcome, .. } = self.start(store, request)?;
         let finished = async { outcome.wait_for(Option::is_some).await.ok()?.clone() };
         let Ok(result) = tokio::time::timeout(POLL, finished).await else {
@@ -58,7 +59,7 @@ impl TopicRestorer {
             });
         };
         self.forget(&copied);
-        result.ok_or("the node is shutting down")?
+        result.ok_or_else(|| TieringError::Unavailable("the node is shutting down".to_owned()))?
     }
 
     fn forget(&self, copied: &Arc<AtomicU64>) {
@@ -69,15 +70,15 @@ impl TopicRestorer {
         self: &Arc<Self>,
         store: &Arc<TieredStore>,
         request: TopicRestoreRequest,
-    ) -> Result<RunningRestore, String> {
+    ) -> Result<RunningRestore, TieringError> {
         let mut running = self.running.lock();
         match &*running {
             Some(same) if same.request == request => return Ok(same.clone()),
             Some(other) if other.outcome.borrow().is_none() => {
-                return Err(format!(
+                return Err(TieringError::Conflict(format!(
                     "topic {:.300} is being restored: retry when that has ended",
                     other.request.topic
-                ));
+                )));
             }
             _ => {}
         }
@@ -102,7 +103,7 @@ impl TopicRestorer {
         store: &TieredStore,
         request: &TopicRestoreRequest,
         copied: &Arc<AtomicU64>,
-    ) -> Result<TopicRestoreResponse, String> {
+    ) -> Result<TopicRestoreResponse, TieringError> {
         let (context, name) = (&*self.context, request.new_name.as_ref().unwrap_or(&request.topic));
         store.writable().await?;
         let _no_deletions = self.collector.pause().await;
@@ -150,10 +151,11 @@ impl TopicRestorer {
             topic.configs.insert("remote.storage.enable".to_owned(), "true".to_owned());
             // Another leader may have purged the copies.
             if !context.is_leader() {
-                return Err("the metadata leader has changed; retry".to_owned());
+                return Err(TieringError::Unavailable("the metadata leader has changed; retry".to_owned()));
             }
             if let Some(Err(error)) = context.metadata.commit(vec![Command::ImportTopic(topic)]).await.pop() {
-                return Err(format!("failed to create topic {name}: {error}"));
+                return Err(TieringError::from(error)
+                    .reworded(|error| format!("failed to create topic {name}: {error}")));
             }
             tracing::info!(topic = %name, source = %source.name, recovery_point = point.number, "restored a topic from the object store");
         }
@@ -173,7 +175,7 @@ impl TopicRestorer {
         store: &TieredStore,
         image: &Image,
         request: &TopicRestoreRequest,
-    ) -> Result<(RecoveryPoint, Arc<Topic>), String> {
+    ) -> Result<(RecoveryPoint, Arc<Topic>), TieringError> {
         let (objects, name) = (store.objects(), &*request.topic);
         let mut point = point_at(&self.context, &*objects, image.cluster_id(), request.at_ms).await?;
         let tiered = |point: &RecoveryPoint| {
@@ -186,32 +188,35 @@ impl TopicRestorer {
             match RecoveryPoint::load(&*objects, image.cluster_id(), last).await {
                 Ok(earlier) => point = earlier,
                 Err(chronik_remote::RemoteError::Store(chronik_store::StoreError::NotFound(_))) => {}
-                Err(error) => return Err(format!("{error}; --at chooses another recovery point")),
+                Err(error) => {
+                    return Err(TieringError::from(error)
+                        .reworded(|error| format!("{error}; --at chooses another recovery point")));
+                }
             }
         }
         match (tiered(&point), point.image.topic(name).is_some()) {
             (Some(topic), _) => Ok((point, topic)),
-            (None, true) => Err(format!(
+            (None, true) => Err(TieringError::Conflict(format!(
                 "topic {name} was not tiered at recovery point {}; if it was earlier, choose that time with --at",
                 point.number
-            )),
-            (None, false) => Err(format!(
+            ))),
+            (None, false) => Err(TieringError::Conflict(format!(
                 "recovery point {} has no topic {name:.300}. Only tiered topics can be restored, within \
                  remote.deletion.delay.ms: `chronik storage status` lists the deleted ones",
                 point.number
-            )),
+            ))),
         }
     }
 }
 
-fn check_name(image: &Image, name: &str, source: &str) -> Result<(), String> {
+fn check_name(image: &Image, name: &str, source: &str) -> Result<(), TieringError> {
     match topic_name_problem(name) {
-        Some(problem) => Err(format!("invalid topic name {name:.300}: {problem}")),
+        Some(problem) => Err(TieringError::Conflict(format!("invalid topic name {name:.300}: {problem}"))),
         None if is_internal(name) || is_reserved(name) || (name == SCHEMAS_TOPIC && name != source) => {
-            Err(format!("topic {name} is internal: choose another name with --as"))
+            Err(TieringError::Conflict(format!("topic {name} is internal: choose another name with --as")))
         }
         None if image.topic(name).is_some() => {
-            Err(format!("topic {name} exists: choose another name with --as"))
+            Err(TieringError::Conflict(format!("topic {name} exists: choose another name with --as")))
         }
         None => Ok(()),
     }

@@ -8,6 +8,7 @@ use chronik_remote::{BundleBuilder, PartitionCut, upload_start};
 use super::led::{BUNDLED_PART, PendingCut};
 use super::uploader::Uploader;
 use crate::calls::{BundledTails, CutOptions, LeaderCut};
+use crate::error::TieringError;
 
 /// Returns a partition's state for a recovery point. No upload crosses it.
 pub(crate) fn cut(
@@ -72,7 +73,7 @@ pub(crate) async fn write_bundles(
     uploader: &Uploader,
     attempt: u64,
     number: u64,
-) -> Result<BundledTails, String> {
+) -> Result<BundledTails, TieringError> {
     let (context, store) = (&uploader.context, uploader.store.objects());
     let (mut bundle, mut tails) =
         (BundleBuilder::new(context.metadata.image().cluster_id(), number), Vec::new());
@@ -105,10 +106,10 @@ pub(crate) async fn write_bundles(
             }
         }
         if bundle.bytes() >= segment_bytes {
-            bundle.flush(&*store).await.map_err(|error| error.to_string())?;
+            bundle.flush(&*store).await?;
         }
     }
-    bundle.flush(&*store).await.map_err(|error| error.to_string())?;
+    bundle.flush(&*store).await?;
     Ok(tails)
 }
 

@@ -10,8 +10,7 @@ use chronik_log::PartitionKey;
 use chronik_meta::RemoteLog;
 use chronik_partitions::{Partition, WriteSource, prefix_of, read_for_upload, uploadable_end};
 use chronik_remote::{
-    LedPartition, LocalBatches, RemoteError, RemoteWriter, RequestedChange, Step, delete_topic, next_step,
-    upload_start,
+    LedPartition, LocalBatches, RemoteWriter, RequestedChange, Step, delete_topic, next_step, upload_start,
 };
 
 use super::led::LedRemoteLog;
@@ -19,6 +18,7 @@ use super::lost::{lost_offsets, may_have_lost_uploads};
 use super::turn_off::needed_from;
 use super::uploader::Uploader;
 use crate::commit::{commit_remote, delete_remote_records};
+use crate::error::TieringError;
 
 /// The longest interval between checks for due steps.
 const TICK_MS: u64 = 500;
@@ -130,19 +130,20 @@ impl Leadership {
             tracing::warn!(topic = %self.partition.topic, partition = key.partition, %error, suppressed, "tiered storage failed; retrying");
         }
         self.with_state(|led| {
-            led.failure =
-                outcome.err().map(|error| format!("{}-{}: {error}", self.partition.topic, key.partition));
+            let named = |error| format!("{}-{}: {error}", self.partition.topic, key.partition);
+            let failure = outcome.err().map(|error| error.reworded(named));
+            led.failure = failure.as_ref().map(TieringError::to_string);
             let waits = led.failure.is_some() || led.kept_because.is_some();
             let delay_ms = if waits { BACKOFF.after(led.waits).on_failure_ms() } else { 0 };
             led.waits = if waits { led.waits.saturating_add(1) } else { 0 };
             (led.is_running, led.retry_at_ms) = (false, now_ms + delay_ms);
             if led.failure.is_some() && led.requested.take().is_some() {
-                led.request_failure = led.failure.clone();
+                led.request_failure = failure;
             }
         });
     }
 
-    async fn execute_due(&self) -> Result<(), RemoteError> {
+    async fn execute_due(&self) -> Result<(), TieringError> {
         let Self { uploader, partition, epoch } = self;
         let (context, node, cluster) =
             (&*uploader.context, &uploader.context.node, uploader.context.metadata.image().cluster_id());
@@ -181,7 +182,7 @@ impl Leadership {
             let step = next_step(&policy, remote.as_ref(), &local, node.wall_ms());
             if let Some(step) = step {
                 if !matches!(step, Step::Commit(_)) && turn.is_none() {
-                    uploader.store.writable().await.map_err(RemoteError::Local)?;
+                    uploader.store.writable().await?;
                     turn = tokio::time::timeout(TURN_WAIT, uploader.turns.acquire()).await.ok();
                     continue;
                 }
@@ -212,7 +213,7 @@ impl Leadership {
     }
 
     /// Fails while the bucket has records that the metadata has lost, because the next manifest would abandon them.
-    async fn check_uploads(&self, writer: &RemoteWriter, committed: &RemoteLog) -> Result<(), RemoteError> {
+    async fn check_uploads(&self, writer: &RemoteWriter, committed: &RemoteLog) -> Result<(), TieringError> {
         if self.with_state(|led| led.has_checked_uploads) != Some(false) {
             return Ok(());
         }
@@ -223,7 +224,7 @@ impl Leadership {
         self.with_state(|led| (led.has_checked_uploads, led.lost_uploads) = (lost.is_none(), lost.clone()));
         lost.map_or(Ok(()), |Range { start, end }| {
             let last = end - 1;
-            Err(RemoteError::Local(format!(
+            Err(TieringError::Conflict(format!(
                 "offsets {start} to {last} are only in uploads that the metadata has lost; `chronik cluster status` has the remedy"
             )))
         })

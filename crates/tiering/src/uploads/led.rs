@@ -6,6 +6,8 @@ use chronik_meta::{RemoteLog, RemoteLogKind};
 use chronik_partitions::Partition;
 use chronik_remote::{LocalLog, RequestedChange, upload_start};
 
+use crate::error::TieringError;
+
 /// Pending records are bundled for up to this many intervals, while they are at most this part of a segment.
 const BUNDLED_INTERVALS: u64 = 12;
 pub(super) const BUNDLED_PART: u64 = 64;
@@ -52,7 +54,7 @@ pub(super) struct LedRemoteLog {
     /// The last request of an operator: its id, its change until that has ended, and its unreported failure.
     pub(super) request_id: u64,
     pub(super) requested: Option<RequestedChange>,
-    pub(super) request_failure: Option<String>,
+    pub(super) request_failure: Option<TieringError>,
     /// Why the remote log stays although tiering is turned off.
     pub(super) kept_because: Option<String>,
     /// Whether the bucket is known to have no records that the metadata has lost.

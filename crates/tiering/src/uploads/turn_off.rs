@@ -11,13 +11,17 @@ use chronik_remote::TieringPolicy;
 
 use crate::calls::{CALL_TIMEOUT, RemoteStorageCall, call_peer};
 use crate::context::TieringContext;
+use crate::error::TieringError;
 
 /// Returns the local log start of this node's replica, and whether that lacks records within the local retention.
-pub(crate) async fn local_start(context: &TieringContext, key: PartitionKey) -> Result<(i64, bool), String> {
+pub(crate) async fn local_start(
+    context: &TieringContext,
+    key: PartitionKey,
+) -> Result<(i64, bool), TieringError> {
     let (partition, topic) = context
         .hosted(key)
         .zip(context.metadata.image().topic_by_id(&key.topic_id).cloned())
-        .ok_or("it has no replica yet")?;
+        .ok_or_else(|| TieringError::Unavailable("it has no replica yet".to_owned()))?;
     let (most_ms, most_bytes) =
         TopicConfig::resolve(&topic.configs, &context.settings.now().settings).local_retention();
     let start = partition.local_start();

@@ -16,6 +16,7 @@ use tokio::sync::Semaphore;
 
 use super::led::LedRemoteLog;
 use crate::context::TieringContext;
+use crate::error::TieringError;
 use crate::store::TieredStore;
 
 /// The number of partitions that use the store at once. Each holds up to `remote.segment.bytes` in memory.
@@ -94,7 +95,7 @@ impl Uploader {
     }
 
     /// Starts a change in the partitions that have not had request `id` yet. Returns how many are still at it.
-    pub(crate) fn request(&self, id: u64, change: RequestedChange) -> Result<u64, String> {
+    pub(crate) fn request(&self, id: u64, change: RequestedChange) -> Result<u64, TieringError> {
         let (mut busy, mut failure) = (0, None);
         for topic in self.context.replicas.topics().all() {
             for partition in
