@@ -102,11 +102,14 @@ pub(crate) struct StoreView {
     pub(crate) origin: DirectoryOrigin,
 }
 
+/// The first data format whose nodes all read [`WireError::Typed`].
+const TYPED_ERROR_FORMAT: u32 = 7;
+
 /// The error in a response.
 #[derive(Serialize, Deserialize)]
 #[serde(untagged)]
 enum WireError {
-    /// The only form that version 0.2.0 reads and writes.
+    /// The only form before [`TYPED_ERROR_FORMAT`].
     Text(String),
     Typed(TieringError),
 }
@@ -123,12 +126,13 @@ impl WireError {
     }
 }
 
-/// Encodes the response to a call. An error travels as text while the cluster may have nodes of version 0.2.0.
+/// Encodes the response to a call. An error travels as text while the cluster may have nodes that read nothing else.
 pub(crate) fn encode_response(
     context: &TieringContext,
     outcome: Result<impl Serialize, TieringError>,
 ) -> Result<Bytes, String> {
-    json_payload(&outcome.map_err(|error| match context.has_bundle_format() {
+    let is_typed = context.metadata.image().data_format() >= TYPED_ERROR_FORMAT;
+    json_payload(&outcome.map_err(|error| match is_typed {
         true => WireError::Typed(error),
         false => WireError::Text(error.to_string()),
     }))
