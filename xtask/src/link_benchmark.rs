@@ -3,7 +3,6 @@
 use crate::apache_kafka::{KafkaCluster, KafkaDistribution};
 use crate::{maven, shell};
 use anyhow::Result;
-use chronik_node_launcher::free_ports;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -26,7 +25,6 @@ pub fn run(distribution: KafkaDistribution, binary: Option<&Path>, percent: u8) 
     shell::line(format_args!("Kafka {version}, MirrorMaker {MIRROR_MAKER_VERSION}, {percent}% size\n"));
     let mut script = Command::new(shell::root()?.join("tests/clients/links/benchmark.sh"));
     script.arg(percent.to_string()).env_remove("BOOTSTRAP").env("CHRONIK_BIN", broker);
-    script.env("SOURCE_BOOTSTRAP", kafka.bootstrap()).env("FIRST_PORT", free_ports(3)?.to_string());
     shell::run(script.env("CLIENT_JARS", jars).env("RUN_DIRECTORY", &directory))?;
     drop(kafka);
     shell::remove_directory(&directory)

@@ -7,7 +7,6 @@ use crate::progress::Activity;
 use crate::test_build::TestBuild;
 use crate::{link_benchmark, maven, shell};
 use anyhow::{Context, Result, ensure};
-use chronik_node_launcher::free_ports;
 use std::path::{Path, PathBuf};
 
 const NAME: &str = "links";
@@ -102,7 +101,6 @@ fn migrate(args: &Args, broker: &Path) -> Result<Outcome> {
         ("SOURCE_BOOTSTRAP", kafka.bootstrap().into()),
         ("SOURCE_VERSION", version.into()),
         ("SOURCE_NODE_2_PID", pid.to_string().into()),
-        ("FIRST_PORT", free_ports(3)?.to_string().into()),
         ("CLIENT_JARS", jars.into()),
         ("RUN_DIRECTORY", directory.clone().into()),
         ("LONG", if args.long { "1" } else { "" }.into()),
