@@ -18,7 +18,7 @@ mod spec;
 mod tests;
 
 pub use change::{ChangeSummary, ResourceChange, ValueEdit, printable};
-pub use cluster::{ChangeOutcome, ReadResourcesError, TargetCluster};
+pub use cluster::{ChangeOutcome, ReadResourcesError, TargetCluster, ValidationOutcome};
 pub use file::{ExportedFile, InvalidSpec, export};
 pub use plan::{ApplyOptions, ApplyPlan, Operator, PlannedChange, plan};
 pub use resources::ClusterResources;

@@ -6,7 +6,7 @@ mod write;
 use chronik_client::{AccessApi, Client, SchemaRegistry};
 
 pub use self::read::ReadResourcesError;
-pub use self::write::ChangeOutcome;
+pub use self::write::{ChangeOutcome, ValidationOutcome};
 
 /// The clients of the cluster that a file is compared with.
 pub struct TargetCluster {

@@ -38,6 +38,21 @@ pub enum ReadResourcesError {
     UserGroups(HttpError),
 }
 
+impl ReadResourcesError {
+    /// Returns whether the cause is a fault of the cluster, and not of the request.
+    pub fn is_unavailable(&self) -> bool {
+        match self {
+            Self::Broker(error) => error.code().is_none() || error.is_unavailable(),
+            Self::Registry(error) | Self::UserGroups(error) => matches!(
+                error,
+                HttpError::Unreachable { .. }
+                    | HttpError::TimedOut { .. }
+                    | HttpError::Refused { status: 500.., .. }
+            ),
+        }
+    }
+}
+
 impl TargetCluster {
     /// Reads what is needed to plan `spec`.
     ///

@@ -62,9 +62,21 @@ impl ChangeOutcome {
     }
 }
 
+/// The result of validating a plan.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ValidationOutcome {
+    /// The plan has no problems.
+    Valid,
+    /// The planner or the cluster rejected a change.
+    Rejected,
+    /// Nothing was rejected, but a request got no definite response.
+    Unknown,
+}
+
 impl TargetCluster {
-    /// Has the brokers check the changes without making them, and adds their rejections to the plan's problems.
-    pub async fn validate(&self, plan: &mut ApplyPlan) {
+    /// Has the brokers check the changes without making them, and adds each failure to the plan's problems.
+    pub async fn validate(&self, plan: &mut ApplyPlan) -> ValidationOutcome {
+        let mut is_rejected = !plan.problems.is_empty();
         let mut changes = plan.changes.clone();
         for planned in &mut changes {
             if let Some(change) = planned.validated_as.take() {
@@ -74,12 +86,20 @@ impl TargetCluster {
         for batch in batches(&changes) {
             let outcomes = self.send(batch, true).await;
             plan.problems.extend(outcomes.iter().filter_map(ChangeOutcome::error).map(str::to_owned));
+            is_rejected |= outcomes.iter().any(|outcome| matches!(outcome, ChangeOutcome::Failed(_)));
             // Each further request would wait for the timeout too.
             if matches!(outcomes.first(), Some(ChangeOutcome::Unknown(_))) {
                 break;
             }
         }
         plan.problems.dedup();
+        if is_rejected {
+            ValidationOutcome::Rejected
+        } else if plan.problems.is_empty() {
+            ValidationOutcome::Valid
+        } else {
+            ValidationOutcome::Unknown
+        }
     }
 
     /// Makes the changes, and returns the outcome of each. It stops at the first failure, because a change may be safe

@@ -4,6 +4,8 @@
 //! background. Every attempt plans anew, so nodes that race each other find nothing left to do.
 
 mod clients;
+#[cfg(test)]
+mod tests;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -11,7 +13,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use chronik_apply::{
-    ApplyOptions, ApplyPlan, ChangeOutcome, ClusterSpec, Operator, TargetCluster, TopicSpec, printable,
+    ApplyOptions, ApplyPlan, ChangeOutcome, ClusterSpec, Operator, ReadResourcesError, TargetCluster,
+    TopicSpec, ValidationOutcome, printable,
 };
 use chronik_base::Backoff;
 use chronik_broker::Broker;
@@ -53,14 +56,36 @@ enum AttemptError {
     /// Validation failed, and the attempt changed nothing.
     #[error("{0}")]
     Rejected(String),
-    /// A request failed.
+    /// A request was rejected, possibly only because another node made the change first.
     #[error("{0}")]
-    Interrupted(String),
+    Failed(String),
+    /// A request got no definite response, which is not the file's fault.
+    #[error("{0}")]
+    Unavailable(String),
+}
+
+impl From<ReadResourcesError> for AttemptError {
+    fn from(error: ReadResourcesError) -> Self {
+        if error.is_unavailable() { unavailable(error) } else { failed(error) }
+    }
 }
 
 impl AttemptError {
     fn is_persistent(&self, backoff: Duration) -> bool {
         matches!(self, Self::Rejected(_)) || backoff > TRANSIENT_BACKOFF_MAX
+    }
+
+    /// Returns the error with which a node on its own exits.
+    fn into_start_error(self, source: &str) -> StartError {
+        let problem = format!("cannot apply {source}: {self}");
+        match self {
+            Self::Rejected(_) | Self::Failed(_) => {
+                StartError::Config(format!("{problem}; correct it, or start without the setting"))
+            }
+            Self::Unavailable(_) => {
+                StartError::System(format!("{problem}; check the node's log, and start it again"))
+            }
+        }
     }
 
     fn summary(&self) -> String {
@@ -128,10 +153,7 @@ impl StartupApply {
         let mut backoff = BACKOFF;
         while let Err(error) = self.attempt().await {
             if error.is_persistent(backoff.delay()) {
-                let source = &self.spec.source;
-                return Err(StartError::Config(format!(
-                    "cannot apply {source}: {error}; correct it, or start without the setting"
-                )));
+                return Err(error.into_start_error(&self.spec.source));
             }
             sleep(backoff.on_failure()).await;
         }
@@ -171,10 +193,12 @@ impl StartupApply {
         let (source, changes) = (&self.spec.source, outcomes.len());
         if let Some(error) = outcomes.iter().find_map(ChangeOutcome::error) {
             let applied = outcomes.iter().filter(|outcome| **outcome == ChangeOutcome::Applied).count();
-            return Err(interrupted(format!(
+            let problem = format!(
                 "{error} ({} changes remain; the audit log has those that were made)",
                 changes - applied
-            )));
+            );
+            let is_rejected = outcomes.iter().any(|outcome| matches!(outcome, ChangeOutcome::Failed(_)));
+            return Err(if is_rejected { failed(problem) } else { unavailable(problem) });
         }
         for warning in &plan.warnings {
             tracing::warn!(%warning, "check apply.file");
@@ -189,22 +213,13 @@ impl StartupApply {
 
     async fn validated_plan(&self) -> Result<ApplyPlan, AttemptError> {
         // With stale metadata, a change that shortens retention could look harmless.
-        self.broker.quorum().catch_up().await.map_err(interrupted)?;
+        self.broker.quorum().catch_up().await.map_err(unavailable)?;
         let spec = self.with_container_topics();
-        let resources = self.cluster.read(&spec, &[]).await.map_err(interrupted)?;
+        let resources = self.cluster.read(&spec, &[]).await?;
         let options = ApplyOptions { prune: Vec::new(), operator: Operator::Node };
         let planning =
             chronik_tasks::spawn_blocking(move || chronik_apply::plan(&spec, &resources, &options));
-        let mut plan = planning.await.map_err(interrupted)?;
-        self.cluster.validate(&mut plan).await;
-        // Skipping the ACLs instead would leave the cluster more open than declared.
-        let remedy = "allow an administrator to alter the cluster, or set super.users";
-        plan.problems.extend(plan.lockout.as_ref().map(|lockout| format!("{lockout}: {remedy}")));
-        if plan.problems.is_empty() {
-            Ok(plan)
-        } else {
-            Err(AttemptError::Rejected(printable(&plan.problems.join("; "))))
-        }
+        validate(&self.cluster, planning.await.map_err(unavailable)?).await
     }
 
     /// Adds the topics of `container.topics` that neither exist nor are in the file.
@@ -223,6 +238,24 @@ impl StartupApply {
     }
 }
 
-fn interrupted(error: impl ToString) -> AttemptError {
-    AttemptError::Interrupted(printable(&error.to_string()))
+async fn validate(cluster: &TargetCluster, mut plan: ApplyPlan) -> Result<ApplyPlan, AttemptError> {
+    // Skipping the ACLs instead would leave the cluster more open than declared.
+    let remedy = "allow an administrator to alter the cluster, or set super.users";
+    let lockout = plan.lockout.as_ref().map(|lockout| format!("{lockout}: {remedy}"));
+    match (cluster.validate(&mut plan).await, lockout) {
+        (ValidationOutcome::Valid, None) => Ok(plan),
+        (ValidationOutcome::Unknown, None) => Err(unavailable(plan.problems.join("; "))),
+        (_, lockout) => {
+            plan.problems.extend(lockout);
+            Err(AttemptError::Rejected(printable(&plan.problems.join("; "))))
+        }
+    }
+}
+
+fn failed(error: impl ToString) -> AttemptError {
+    AttemptError::Failed(printable(&error.to_string()))
+}
+
+fn unavailable(error: impl ToString) -> AttemptError {
+    AttemptError::Unavailable(printable(&error.to_string()))
 }
