@@ -1,5 +1,6 @@
 //! `chronik login` and `chronik logout`: single sign-on with the device flow.
 
+use std::io::ErrorKind;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -212,9 +213,12 @@ async fn login_settings(security: &Security, servers: &[String]) -> anyhow::Resu
             Err(error) => failure = error.into(),
         }
     }
-    match failure.to_string().contains("tls handshake eof") {
-        true => bail!("{failure}; if the node does not use TLS, omit --tls and --ca"),
-        false => Err(failure),
+    match failure.downcast_ref() {
+        // The node closed the connection during the TLS handshake.
+        Some(HttpError::Unreachable { source, .. }) if source.kind() == ErrorKind::UnexpectedEof => {
+            bail!("{failure}; if the node does not use TLS, omit --tls and --ca")
+        }
+        _ => Err(failure),
     }
 }
 

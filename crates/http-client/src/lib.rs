@@ -7,6 +7,7 @@ use std::sync::Arc;
 use reqwest::header::TRANSFER_ENCODING;
 use reqwest::redirect::Policy;
 use reqwest::{Client, ClientBuilder, Response};
+pub use rustls::CertificateError;
 use rustls::{ClientConfig, RootCertStore};
 
 /// Starts a client that contacts only the host in a request's URL: it ignores `HTTP_PROXY` and follows no redirects.
@@ -53,8 +54,21 @@ pub fn root_cause(error: reqwest::Error) -> io::Error {
         };
         match inner {
             Some(inner) => cause = inner,
-            None => return io::Error::new(kind, cause.to_string()),
+            None => {
+                return match cause.downcast_ref::<rustls::Error>() {
+                    Some(tls) => io::Error::new(kind, tls.clone()),
+                    None => io::Error::new(kind, cause.to_string()),
+                };
+            }
         }
+    }
+}
+
+/// Returns why the server's certificate was rejected, if that caused an error of [`root_cause`].
+pub fn certificate_error(error: &io::Error) -> Option<&CertificateError> {
+    match error.get_ref()?.downcast_ref()? {
+        rustls::Error::InvalidCertificate(cause) => Some(cause),
+        _ => None,
     }
 }
 

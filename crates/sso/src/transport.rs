@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use chronik_auth::{ClientTls, TlsSettings, TlsSource, TrustStore};
 use chronik_base::{BoxFuture, Timestamp};
-use chronik_http_client::{read_body, root_cause};
+use chronik_http_client::{CertificateError, certificate_error, read_body, root_cause};
 use openidconnect::url::{Host, Url};
 use openidconnect::{AsyncHttpClient, HttpRequest, HttpResponse};
 
@@ -64,12 +64,13 @@ impl ProviderTransport {
     pub(crate) async fn send(self, request: HttpRequest) -> io::Result<HttpResponse> {
         let url = request.uri().to_string();
         self.exchange(&url, request).await.map_err(|error| {
-            let cause = error.to_string();
-            let remedy = match cause.contains("UnknownIssuer") {
-                true => format!("; for a private CA, set {}", self.ca_option),
-                false => String::new(),
+            let remedy = match certificate_error(&error) {
+                Some(CertificateError::UnknownIssuer) => {
+                    format!("; for a private CA, set {}", self.ca_option)
+                }
+                _ => String::new(),
             };
-            io::Error::other(format!("{}: {cause}{remedy}", shown(&url)))
+            io::Error::other(format!("{}: {error}{remedy}", shown(&url)))
         })
     }
 

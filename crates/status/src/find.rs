@@ -7,7 +7,7 @@ use chronik_base::NodeId;
 
 use crate::problem::{Advice, Problem, ProblemKind, Severity};
 use crate::text::{advice, bytes, count, duration, names, nodes};
-use crate::{BrokerStatus, ClusterStatus, Mode, PartitionStatus, PeerState};
+use crate::{BrokerStatus, ClusterStatus, FollowerLag, Mode, PartitionStatus, PeerState};
 
 /// An in-sync follower that lags by this much is reported.
 const FOLLOWER_LAG_MS: u64 = 5_000;
@@ -438,14 +438,14 @@ impl ClusterStatus {
             };
             let (advice, action) = if is_offline {
                 (Advice::RepairDisk, restore_directory(&[id]))
-            } else if cause.is_some_and(|cause| cause.contains("disk takes no writes")) {
+            } else if cause == Some(FollowerLag::DISK_REJECTS_WRITES) {
                 (Advice::RepairDisk, format!("it catches up once the disk of node {id} accepts writes"))
             } else {
                 let lift = throttled.and_then(|f| f.unthrottle.as_ref());
                 let lift =
                     lift.map(|command| format!("unless the throttle is intended, run `{command}`; then "));
                 // Only the follower knows that its log conflicts with the leader's.
-                let first = (cause == Some("not subscribed"))
+                let first = (cause == Some(FollowerLag::NOT_SUBSCRIBED))
                     .then(|| format!("unless another problem names a log of node {id}, "));
                 (Advice::WaitForReplicas, lift.or(first).unwrap_or_default() + &wait_for_replicas(&[id]))
             };

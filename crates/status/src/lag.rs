@@ -94,3 +94,11 @@ pub struct FollowerLag {
     /// The cause of the lag, if the leader knows it.
     pub cause: Option<String>,
 }
+
+// The advice for a follower depends on these causes. Other versions read them too, so they never change.
+impl FollowerLag {
+    /// The cause for a follower that has never subscribed to this leader.
+    pub const NOT_SUBSCRIBED: &str = "not subscribed";
+    /// The cause for a follower whose disk rejects writes.
+    pub const DISK_REJECTS_WRITES: &str = "its disk takes no writes";
+}

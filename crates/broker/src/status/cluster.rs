@@ -429,10 +429,10 @@ const CATCHING_UP: &str = "catching up";
 /// Returns why a follower is lagging, as far as its leader knows.
 fn cause(state: MemberState, records: u64, in_sync: bool) -> Option<&'static str> {
     match state {
-        MemberState::NeverSubscribed => Some("not subscribed"),
+        MemberState::NeverSubscribed => Some(FollowerLag::NOT_SUBSCRIBED),
         MemberState::Disconnected => Some("disconnected"),
         MemberState::Refused => Some("connection refused"),
-        MemberState::Unable => Some("its disk takes no writes"),
+        MemberState::Unable => Some(FollowerLag::DISK_REJECTS_WRITES),
         MemberState::CatchingUp if !in_sync => Some(CATCHING_UP),
         MemberState::CatchingUp | MemberState::CaughtUp if !in_sync && records == 0 => {
             Some("caught up, waiting to join the ISR")

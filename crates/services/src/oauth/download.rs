@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use chronik_client::HttpUrl;
-use chronik_http_client::{read_body, root_cause};
+use chronik_http_client::{CertificateError, certificate_error, read_body, root_cause};
 use reqwest::header::ACCEPT;
 use reqwest::redirect::{Action, Attempt, Policy};
 use tokio_rustls::rustls::ClientConfig;
@@ -25,7 +25,9 @@ pub(super) async fn download(
 ) -> Result<Vec<u8>, String> {
     get(tls.map(Arc::as_ref), url, max_bytes).await.map_err(|error| {
         let (address, cause) = (&url.address, error.to_string());
-        if cause.contains("UnknownIssuer") || cause.contains("BadSignature") {
+        if let Some(CertificateError::UnknownIssuer | CertificateError::BadSignature) =
+            certificate_error(&error)
+        {
             format!(
                 "{address}: the server's certificate is not trusted ({cause}): add the provider's CA to \
                  {TRUST_STORE_SETTING}"
