@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use chronik_auth::{ClientTls, TlsSettings, TlsSource, TrustStore};
-use chronik_http_client::root_cause;
+use chronik_http_client::{CertificateError, certificate_error, root_cause};
 use http_body_util::BodyExt;
 use object_store::ClientOptions;
 use object_store::client::{
@@ -99,11 +99,12 @@ fn body_error(error: reqwest::Error) -> HttpError {
 /// Both kinds are retried. That is safe even if the request was sent, since every write is conditional or a deletion.
 fn request_error(error: reqwest::Error, has_proxy: bool) -> HttpError {
     let kind = if error.is_connect() { HttpErrorKind::Connect } else { HttpErrorKind::Request };
-    let mut text = root_cause(error).to_string();
+    let cause = root_cause(error);
+    let mut text = cause.to_string();
     if has_proxy {
         text.push_str(" (with remote.storage.proxy)");
     }
-    if text.contains("UnknownIssuer") {
+    if let Some(CertificateError::UnknownIssuer) = certificate_error(&cause) {
         text.push_str(". Add the object store's CA to remote.storage.ca.file");
     }
     HttpError::new_boxed(kind, text.into())
