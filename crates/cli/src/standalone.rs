@@ -38,7 +38,7 @@ and exits with 0. A second signal exits immediately. SIGHUP is ignored.
 
 Exit codes:
    0  clean shutdown
-   1  another operating system error
+   1  an outage, or another operating system error
    2  invalid flag or setting
   10  the address is in use
   11  cannot listen on the address

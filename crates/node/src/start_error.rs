@@ -83,7 +83,7 @@ impl StartError {
     /// Every exit code with its meaning, for the documentation.
     pub const EXIT_CODES: [(u8, &'static str); 11] = [
         (0, "clean shutdown"),
-        (1, "another operating system error"),
+        (1, "an outage, or another operating system error"),
         (2, "invalid flag or setting"),
         (10, "the address is in use"),
         (11, "cannot listen on the address"),
