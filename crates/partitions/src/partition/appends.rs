@@ -85,7 +85,7 @@ impl AppendTerms {
 pub(crate) enum AwaitedEnd {
     /// New records, up to this offset.
     Appended(i64),
-    /// Records that were already in the log. Followers are asked to fsync them, because no new frame does that.
+    /// Records that were already in the log. No new frame makes the followers fsync them, so a request must.
     Repeated(i64),
     Nothing,
 }
