@@ -152,6 +152,8 @@ fn only_the_copies_of_committed_records_outlive_a_week_and_their_partition() {
     let (manager, ..) = open_on(Arc::new(disk.clone()), Path::new(ROOT), small_options());
     let log = filled(&manager);
     manager.checkpoint().unwrap();
+    // Otherwise the checkpointer, if it starts late, finds a copy from 1970.
+    disk.set_time(i64::MAX / 2);
     log.save_copy_from(10).unwrap();
     // A truncation that fails is repeated.
     (0..2).for_each(|_| _ = log.quarantine_from(56, orders(), QuarantineReason::Truncated).unwrap());
