@@ -16,6 +16,7 @@ use object_store::path::Path;
 use object_store::{CopyMode, CopyOptions, Error, GetOptions, GetResult, PutMode, PutPayload};
 use tokio::time::{Instant, timeout_at};
 
+use crate::directory::StoreDirectory;
 use crate::sas::SasDeleter;
 use crate::{ObjectStore, SizedKeys, StoreError};
 
@@ -53,7 +54,7 @@ pub(crate) struct Backend {
     /// Removed from errors, since a response may quote the request. None is empty.
     pub(crate) secrets: Arc<[String]>,
     /// The root of a `file://` store.
-    pub(crate) directory: Option<Arc<std::path::Path>>,
+    pub(crate) directory: Option<Arc<StoreDirectory>>,
     /// The threads that access that directory.
     pub(crate) threads: ThreadGroup,
     pub(crate) sas_deleter: Option<Arc<SasDeleter>>,
@@ -253,22 +254,28 @@ impl Backend {
         bytes: u64,
         step: impl Future<Output = T> + Send + 'static,
     ) -> Result<T, StoreError> {
-        if self.directory.is_none() {
-            return operation.run(bytes, step).await;
-        }
+        let Some(directory) = &self.directory else { return operation.run(bytes, step).await };
+        let root = Arc::clone(directory);
         // Outside a runtime the file store does its I/O while it is polled, and is pending only to yield.
         let complete = move || {
+            if root.is_gone() {
+                return None;
+            }
             let mut step = pin!(step);
             loop {
                 if let Some(result) = step.as_mut().now_or_never() {
-                    return result;
+                    return Some(result);
                 }
             }
         };
-        operation
-            .run(bytes, self.threads.run(complete))
-            .await?
-            .map_err(|error| operation.failed(&error.to_string()))
+        let completed = operation.run(bytes, self.threads.run(complete)).await?;
+        completed.map_err(|error| operation.failed(&error.to_string()))?.ok_or_else(|| {
+            operation.failed(&format!(
+                "the directory {} is missing, or was replaced by an empty one; mount or move it back or, if it is \
+                 lost for good, restart the node",
+                directory.path.display()
+            ))
+        })
     }
 
     fn keys_per_step(&self) -> usize {
@@ -336,10 +343,10 @@ impl Backend {
     async fn fsync_directories(&self, key: &str) -> Result<(), StoreError> {
         let Some(root) = self.directory.clone() else { return Ok(()) };
         let operation = Operation::start("fsync the directories of", key);
-        let file = root.join(self.path(&operation)?.as_ref());
+        let file = root.path.join(self.path(&operation)?.as_ref());
         let task = self.threads.run(move || {
             let mut directories =
-                file.ancestors().skip(1).take_while(|directory| directory.starts_with(&root));
+                file.ancestors().skip(1).take_while(|directory| directory.starts_with(&root.path));
             directories.try_for_each(|directory| chronik_platform::sync_all(&File::open(directory)?))
         });
         let result = operation.run(0, task).await?.unwrap_or_else(Err);

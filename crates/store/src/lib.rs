@@ -6,6 +6,7 @@
 mod backend;
 mod cloud;
 mod credentials;
+mod directory;
 mod http;
 mod interface;
 mod location;

@@ -16,6 +16,7 @@ use object_store::{BackoffConfig, RetryConfig};
 
 use crate::backend::Backend;
 use crate::credentials::{AwsKeys, Environment, KeyFile, file_error, read_text};
+use crate::directory::StoreDirectory;
 use crate::http::{ConnectionPool, proxies};
 use crate::location::{Cloud, Location, is_name, parse_endpoint};
 use crate::sas::SasDeleter;
@@ -320,7 +321,7 @@ fn directory(path: &Path) -> io::Result<Backend> {
         chronik_platform::sync_all(&File::open(parent)?)?;
     }
     let store = LocalFileSystem::new_with_prefix(path)?.with_fsync(true).with_automatic_cleanup(true);
-    Ok(Backend { directory: Some(path.into()), ..Backend::new(store) })
+    Ok(Backend { directory: Some(StoreDirectory::open(path)?.into()), ..Backend::new(store) })
 }
 
 #[cfg(test)]

@@ -72,6 +72,35 @@ async fn a_directory_meets_the_contract_and_ends_up_empty() {
     assert_eq!(root.read_dir().unwrap().count(), 0);
 }
 
+#[tokio::test]
+async fn a_directory_that_is_no_longer_mounted_is_unavailable() {
+    let temporary = tempfile::tempdir().unwrap();
+    let (root, away) = (temporary.path().join("bucket"), temporary.path().join("away"));
+    let options = StoreOptions { url: format!("file://{}", root.display()), ..StoreOptions::default() };
+    let store = open(&options).unwrap();
+    store.create("a/1".into(), parts(&["1"])).await.unwrap();
+    std::fs::rename(&root, &away).unwrap();
+    // The bucket was a directory of the volume, or its mount point.
+    for is_mount_point in [false, true] {
+        if is_mount_point {
+            std::fs::create_dir(&root).unwrap();
+        }
+        let results = [
+            store.create("a/2".into(), parts(&["2"])).await,
+            store.get("a/1".into(), None).await.map(drop),
+            store.list("a".into(), None, 10).await.map(drop),
+            store.delete(vec!["a/1".into()]).await,
+        ];
+        for result in results {
+            assert!(matches!(&result, Err(StoreError::Failed(text)) if text.contains("mount")), "{result:?}");
+        }
+        assert_eq!(root.read_dir().ok().map(Iterator::count), is_mount_point.then_some(0));
+    }
+    // After another mount, the directory can have another identity.
+    std::fs::rename(away.join("a"), root.join("a")).unwrap();
+    assert_eq!(store.get("a/1".into(), None).await.unwrap(), "1");
+}
+
 fn open_with(url: &str, endpoint: &str, keys: Option<&str>) -> Result<Arc<dyn ObjectStore>, String> {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, keys.unwrap_or_default()).unwrap();
