@@ -26,6 +26,7 @@ pub(crate) const CONCURRENCY: usize = 64;
 pub(crate) const COMMANDS_MAX: usize = 256;
 /// The shortest interval between recovery points.
 pub(crate) const INTERVAL_MIN_MS: u64 = 1_000;
+const JOIN_WAIT: Duration = Duration::from_secs(3);
 /// The metadata level and data format with bundles, merged segments, and the calls that version 0.2.0 rejects.
 const BUNDLE_LEVEL: FeatureLevel = 6;
 
@@ -88,6 +89,21 @@ impl TieringContext {
 
     pub(crate) fn running_nodes(&self) -> Vec<NodeId> {
         self.metadata.image().brokers().filter(|broker| !broker.fenced).map(|broker| broker.id).collect()
+    }
+
+    /// Waits briefly until a node with a new data directory has the metadata. Until then it knows no nodes and no topics,
+    /// and would find nothing wrong with them.
+    pub(crate) async fn wait_until_joined(&self) -> Result<(), TieringError> {
+        let loaded = self.metadata.quorum().wait_for(|_| self.metadata.is_loaded());
+        if self.metadata.is_loaded()
+            || tokio::time::timeout(JOIN_WAIT, loaded).await.is_ok_and(|_| self.metadata.is_loaded())
+        {
+            return Ok(());
+        }
+        Err(TieringError::Unavailable(format!(
+            "node {} has not joined its cluster: use another node, or run `chronik cluster status` for the cause",
+            self.node.id
+        )))
     }
 
     /// Returns the running nodes, unless one has version 0.2.0 or earlier.

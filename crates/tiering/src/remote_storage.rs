@@ -141,7 +141,10 @@ impl RemoteStorage {
     /// # Errors
     /// The topic does not exist, or is not tiered.
     pub fn status(&self, topic: Option<String>) -> BorrowingFuture<'_, Result<RemoteStatus, TieringError>> {
-        Box::pin(self.reporter.status(topic))
+        Box::pin(async move {
+            self.context.wait_until_joined().await?;
+            self.reporter.status(topic).await
+        })
     }
 
     /// Checks remote segments for a few seconds.
@@ -152,7 +155,10 @@ impl RemoteStorage {
         &self,
         request: VerifyRequest,
     ) -> BorrowingFuture<'_, Result<VerifyResponse, TieringError>> {
-        Box::pin(self.reporter.verify(request))
+        Box::pin(async move {
+            self.context.wait_until_joined().await?;
+            self.reporter.verify(request).await
+        })
     }
 
     /// Restores this cluster, which must be empty, or reports what that would do.
@@ -218,7 +224,10 @@ impl RemoteStorage {
     /// # Errors
     /// The cause.
     pub fn detach(&self) -> BorrowingFuture<'_, Result<DetachResponse, TieringError>> {
-        Box::pin(self.maintenance.detach())
+        Box::pin(async move {
+            self.context.wait_until_joined().await?;
+            self.maintenance.detach().await
+        })
     }
 
     /// Lets a cluster that runs on copies of its data directories take the original's place in the store.
@@ -226,7 +235,10 @@ impl RemoteStorage {
     /// # Errors
     /// Why a node still must not write.
     pub fn claim(&self) -> BorrowingFuture<'_, Result<(), TieringError>> {
-        Box::pin(self.maintenance.claim())
+        Box::pin(async move {
+            self.context.wait_until_joined().await?;
+            self.maintenance.claim().await
+        })
     }
 
     /// Uploads the last records of topics that are about to be deleted, so that they can be restored whole. It takes at

@@ -131,3 +131,17 @@ fn every_node_responds_with_409_to_a_mistake_and_with_503_to_an_outage() {
     std::fs::write(&bucket, "not a directory").unwrap();
     assert_eq!(statuses("/v1/storage/sync", json!({})), [503, 503]);
 }
+
+#[test]
+fn a_node_that_has_not_joined_its_cluster_reports_no_success() {
+    let bucket = tempfile::tempdir().unwrap();
+    let mut fleet = Fleet::new(3);
+    fleet.start_with(1, &[&format!("--remote-storage-url=file://{}", bucket.path().display())]);
+    std::thread::scope(|scope| {
+        let (fleet, commands) = (&fleet, ["storage status", "storage verify", "storage claim"]);
+        for printed in commands.map(|command| scope.spawn(move || fleet.fails(command))) {
+            let printed = printed.join().unwrap();
+            assert!(printed.contains("node 1 has not joined its cluster"), "{printed}");
+        }
+    });
+}

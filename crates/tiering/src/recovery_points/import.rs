@@ -52,10 +52,11 @@ pub(crate) async fn point_at(
         Some(at_ms) => RecoveryPoint::nearest(store, cluster, |point| point.time_ms <= at_ms)
             .await
             .map_err(TieringError::from),
-        None => RecoveryPoint::newest(store, cluster, 0).await.map_err(|error| {
-            TieringError::from(error).reworded(|error| {
-                format!("{error}; if it is damaged, `--at now` uses the previous recovery point")
-            })
+        None => RecoveryPoint::newest(store, cluster, 0).await.map_err(|error| match error.into() {
+            TieringError::Conflict(error) => TieringError::Conflict(format!(
+                "{error}; if it is damaged, `--at now` uses the previous recovery point"
+            )),
+            outage => outage,
         }),
     };
     match point?.ok_or_else(|| TieringError::Conflict(format!("cluster {cluster} has no recovery point")))? {
