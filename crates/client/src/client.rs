@@ -8,7 +8,7 @@ use chronik_base::sync::Mutex;
 use chronik_base::{ErrorCode, KafkaApi, NodeId, TopicId};
 use chronik_protocol::messages::find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
 use chronik_protocol::messages::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
-use chronik_protocol::{Request, Str};
+use chronik_protocol::{ApiKey, Request, Str};
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 
@@ -107,8 +107,12 @@ impl BrokerDialer for ClientDialer {
 
 /// Requests to a broker keep their order, and a bootstrap server is used for as long as it works: it may be the only
 /// reachable address.
-const POOL_POLICY: PoolPolicy =
-    PoolPolicy { is_serial: true, rotation: Duration::MAX, search_timeout: Duration::MAX };
+const POOL_POLICY: PoolPolicy = PoolPolicy {
+    is_serial: true,
+    defers_after_failure: false,
+    rotation: Duration::MAX,
+    search_timeout: Duration::MAX,
+};
 
 /// A node that is joining its cluster holds a request for longer than this before it closes the connection. A broker that
 /// requires authentication closes it at once.
@@ -184,7 +188,25 @@ impl Client {
         longer: Duration,
         make: impl FnOnce(i16) -> R,
     ) -> Result<R::Response, ClientError> {
-        self.connection(to).await?.call(version_max, longer, make).await
+        let mut connection = self.connection(to).await?;
+        let version = connection.pick_version::<R>(version_max)?;
+        let request = make(version);
+        // In-process, such an error is a timeout or a missing node, which a second attempt would only prolong.
+        let mut may_repeat = is_read_only(R::KEY) && !self.is_in_process();
+        loop {
+            let result = connection.send(version, longer, &request).await;
+            if !(std::mem::take(&mut may_repeat) && matches!(result, Err(ClientError::Io { .. }))) {
+                return result;
+            }
+            connection.defer();
+            drop(connection);
+            match self.connection(to).await {
+                Ok(next) if next.pick_version::<R>(version).is_ok_and(|picked| picked == version) => {
+                    connection = next
+                }
+                _ => return result,
+            }
+        }
     }
 
     /// Sends a request that has no response.
@@ -250,7 +272,7 @@ impl Client {
     /// Sends a request to any reachable broker. A broker may have closed the connection since its last response,
     /// because the connection was idle or the broker is redirecting its clients. One that has not joined its cluster yet
     /// closes it instead of responding.
-    async fn send_to_any<R: Request>(
+    pub(crate) async fn send_to_any<R: Request>(
         &self,
         version_max: i16,
         make: impl Fn(i16) -> R,
@@ -261,8 +283,9 @@ impl Client {
             let mut connection = self.connection(To::Any).await?;
             let began = Instant::now();
             let result = connection.call(version_max, Duration::ZERO, &make).await;
-            drop(connection);
             let Err(ClientError::Io { .. }) = &result else { return result };
+            connection.defer();
+            drop(connection);
             attempts += 1;
             let is_repeated = attempts <= self.shared.pool.bootstrap_count().max(1)
                 || (began.elapsed() >= HELD_WHILE_JOINING && backoff.pause().await);
@@ -424,6 +447,12 @@ impl Client {
     fn know<T>(&self, change: impl FnOnce(&mut MetadataCache) -> T) -> T {
         change(&mut self.shared.known.lock())
     }
+}
+
+/// Returns whether a request only lists or describes something. Readers repeat their fetches themselves.
+fn is_read_only(api: ApiKey) -> bool {
+    let name = api.name();
+    api == ApiKey::OffsetFetch || name.starts_with("List") || name.contains("Describe")
 }
 
 /// Requests the metadata of the named topics, or of all with `None`, without creating any.

@@ -337,8 +337,17 @@ impl BrokerConnection {
         make: impl FnOnce(i16) -> R,
     ) -> Result<R::Response, ClientError> {
         let version = self.pick_version::<R>(version_max)?;
-        let request = make(version);
-        let reply = self.exchange(version, &request, self.timeout + longer).await?;
+        self.send(version, longer, &make(version)).await
+    }
+
+    /// Like [`BrokerConnection::call`], for a version from [`BrokerConnection::pick_version`].
+    pub(crate) async fn send<R: Request>(
+        &mut self,
+        version: i16,
+        longer: Duration,
+        request: &R,
+    ) -> Result<R::Response, ClientError> {
+        let reply = self.exchange(version, request, self.timeout + longer).await?;
         self.last_response_bytes = reply.len();
         self.decode(R::KEY, version, reply).inspect_err(|_| self.in_doubt = true)
     }

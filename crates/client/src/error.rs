@@ -180,7 +180,7 @@ impl ClientError {
     /// Returns whether the broker's error is a fault of the cluster, and not of the request. Unlike after a temporary
     /// error, the request may have had an effect, and the fault may last.
     pub fn is_unavailable(&self) -> bool {
-        const FAULTS: [ErrorCode; 11] = [
+        const FAULTS: [ErrorCode; 10] = [
             ErrorCode::CorruptMessage,
             ErrorCode::RequestTimedOut,
             ErrorCode::BrokerNotAvailable,
@@ -189,7 +189,6 @@ impl ClientError {
             ErrorCode::NotEnoughReplicasAfterAppend,
             ErrorCode::ConcurrentTransactions,
             ErrorCode::KafkaStorageError,
-            ErrorCode::OffsetNotAvailable,
             ErrorCode::UnstableOffsetCommit,
             ErrorCode::ShareSessionLimitReached,
         ];
@@ -240,6 +239,17 @@ impl fmt::Display for BrokerErrorText<'_> {
     }
 }
 
+/// Returns the cause of an error of a read, for the codes that brokers send without a message.
+pub(crate) fn read_failure_cause(code: i16) -> Option<&'static str> {
+    match ErrorCode::from_code(code)? {
+        ErrorCode::KafkaStorageError => {
+            Some("the broker failed to read its disk or the object store; its log has the cause")
+        }
+        ErrorCode::CorruptMessage => Some("a stored batch is corrupt; see `chronik cluster status`"),
+        _ => None,
+    }
+}
+
 /// Returns whether an error is transient and guarantees that the request had no effect.
 pub(crate) fn is_retriable(code: i16) -> bool {
     matches!(
@@ -255,6 +265,7 @@ pub(crate) fn is_retriable(code: i16) -> bool {
                 | ErrorCode::NotEnoughReplicas
                 | ErrorCode::FencedLeaderEpoch
                 | ErrorCode::UnknownLeaderEpoch
+                | ErrorCode::OffsetNotAvailable
         )
     )
 }

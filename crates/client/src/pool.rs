@@ -37,6 +37,9 @@ pub trait BrokerDialer: Sync {
 pub struct PoolPolicy {
     /// Whether the calls to an address take turns on one connection. Otherwise a call opens another if all are in use.
     pub is_serial: bool,
+    /// Whether a search begins elsewhere after any failed or cancelled call, and not only after
+    /// [`PooledConnection::defer`].
+    pub defers_after_failure: bool,
     /// How long one address serves the requests that any broker can serve, unless it fails.
     pub rotation: Duration,
     /// After this time, a search for any broker tries no further address. The next one continues with the others.
@@ -219,9 +222,10 @@ impl<D: BrokerDialer> BrokerPool<D> {
             true => Some(Arc::clone(&endpoint.turn).lock_owned().await),
             false => None,
         };
-        let search = is_search.then(|| Arc::clone(&self.addresses));
+        let (search, defers_after_failure) =
+            (is_search.then(|| Arc::clone(&self.addresses)), self.policy.defers_after_failure);
         if let Some(connection) = endpoint.take_idle() {
-            return Ok(PooledConnection { connection, _turn: turn, endpoint, search });
+            return Ok(PooledConnection { connection, _turn: turn, endpoint, search, defers_after_failure });
         }
         let rank = endpoint.state.lock().rank;
         if is_search {
@@ -239,7 +243,7 @@ impl<D: BrokerDialer> BrokerPool<D> {
                 state.connections.push(shared);
             }
         }
-        Ok(PooledConnection { connection, _turn: turn, endpoint, search })
+        Ok(PooledConnection { connection, _turn: turn, endpoint, search, defers_after_failure })
     }
 }
 
@@ -251,13 +255,21 @@ pub struct PooledConnection {
     endpoint: Arc<PoolEndpoint>,
     /// The pool's addresses, if this is the result of a search for any broker.
     search: Option<Arc<Mutex<PoolAddresses>>>,
+    defers_after_failure: bool,
 }
 
 impl PooledConnection {
     /// Wraps a connection that belongs to no pool, and closes when this is dropped.
     pub async fn dedicated(connection: BrokerConnection) -> Self {
         let connection = Arc::new(AsyncMutex::new(connection)).lock_owned().await;
-        Self { connection, _turn: None, endpoint: Arc::default(), search: None }
+        Self { connection, _turn: None, endpoint: Arc::default(), search: None, defers_after_failure: false }
+    }
+
+    /// Makes the next search try the other addresses first, if a search found this one.
+    pub fn defer(&self) {
+        if let Some(addresses) = &self.search {
+            addresses.lock().defer(&self.endpoint);
+        }
     }
 }
 
@@ -266,8 +278,8 @@ impl Drop for PooledConnection {
         if self.connection.has_failed() {
             // The others have probably failed too.
             self.endpoint.close_all();
-            if let Some(addresses) = &self.search {
-                addresses.lock().defer(&self.endpoint);
+            if self.defers_after_failure {
+                self.defer();
             }
         }
     }

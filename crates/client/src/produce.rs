@@ -38,7 +38,7 @@ impl Client {
             producer_epoch: -1,
             ..Default::default()
         };
-        let response = self.send(To::Any, &request).await?;
+        let response = self.send_to_any(i16::MAX, |_| request.clone()).await?;
         ClientError::check(response.error_code, None, || "cannot obtain a producer id".to_owned())?;
         Ok((response.producer_id, response.producer_epoch))
     }

@@ -20,7 +20,7 @@ pub use self::partitions::{FetchedPartition, PartitionFailure, PartitionFetch};
 pub use self::request::ReadOptions;
 use self::request::fetch_topic;
 use crate::backoff::RetryBackoff;
-use crate::error::is_retriable;
+use crate::error::{is_retriable, read_failure_cause};
 use crate::{Client, ClientError, To, TopicPartition};
 
 /// Instead of a timestamp: the high watermark, or the last stable offset with `read_committed`.
@@ -380,8 +380,7 @@ impl TopicReader {
     ) -> Result<(), ClientError> {
         let index = partition.partition_index;
         let position = self.positions.get(&index).copied().unwrap_or_default();
-        let why = (partition.error_code == ErrorCode::KafkaStorageError.code())
-            .then_some("the broker failed to read its disk or the object store; its log has the cause");
+        let why = read_failure_cause(partition.error_code);
         ClientError::check(partition.error_code, why, || {
             format!("{}-{index} at offset {position}", self.topic)
         })?;

@@ -3,6 +3,7 @@
 //! | failure | repeated by |
 //! |---|---|
 //! | a node is joining its cluster | every request that any broker can serve |
+//! | the connection broke | once, every request that only lists or describes; a batch with a producer id |
 //! | a coordinator is loading or has moved | [`Client::send_to_coordinator`], and [`Client::retry_transient`] for several requests |
 //! | there is no metadata leader | [`Client::send_until_decided`] |
 //! | a partition has no leader, or another one | reads and writes, for the codes of [`is_retriable`] |

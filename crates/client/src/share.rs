@@ -17,6 +17,7 @@ use chronik_protocol::messages::share_group_heartbeat::ShareGroupHeartbeatReques
 use tokio::time::{Instant, sleep, sleep_until};
 
 pub use self::acquired::{AcknowledgeType, Acknowledgement, AcquiredPartition};
+use crate::error::read_failure_cause;
 use crate::{Client, ClientError, To, random_id};
 
 /// The member epoch that leaves a group, and the session epoch that closes a share session.
@@ -232,7 +233,7 @@ impl ShareReader {
         let is_other_type = code == ErrorCode::GroupIdNotFound.code();
         let message =
             message.or(is_other_type.then_some("the group is not a share group; choose another id"));
-        ClientError::check(code, message, || {
+        ClientError::check(code, message.or(read_failure_cause(code)), || {
             format!("{}-{partition} in share group {}", self.topic, self.group)
         })
     }

@@ -8,8 +8,12 @@ use futures_util::FutureExt;
 use super::*;
 use crate::ClientOptions;
 
-const SERIAL: PoolPolicy =
-    PoolPolicy { is_serial: true, rotation: Duration::MAX, search_timeout: Duration::MAX };
+const SERIAL: PoolPolicy = PoolPolicy {
+    is_serial: true,
+    defers_after_failure: false,
+    rotation: Duration::MAX,
+    search_timeout: Duration::MAX,
+};
 const CONCURRENT: PoolPolicy = PoolPolicy { is_serial: false, ..SERIAL };
 
 /// Offers ListGroups, but responds only to ApiVersions.
@@ -68,14 +72,16 @@ fn dialed(pool: &BrokerPool<RecordingDialer>) -> String {
 
 #[tokio::test]
 async fn a_search_stays_with_an_address_until_it_fails() {
-    let pool = pool("down a b", SERIAL);
-    drop(pool.acquire_any().await.unwrap());
-    let mut connection = pool.acquire_any().await.unwrap();
-    assert_eq!(dialed(&pool), "down a");
-    connection.call(0, Duration::ZERO, |_| ListGroupsRequest::default()).await.unwrap_err();
-    drop(connection);
-    drop(pool.acquire_any().await.unwrap());
-    assert_eq!(dialed(&pool), "b");
+    for (defers_after_failure, next) in [(false, "a"), (true, "b")] {
+        let pool = pool("down a b", PoolPolicy { defers_after_failure, ..SERIAL });
+        drop(pool.acquire_any().await.unwrap());
+        let mut connection = pool.acquire_any().await.unwrap();
+        assert_eq!(dialed(&pool), "down a");
+        connection.call(0, Duration::ZERO, |_| ListGroupsRequest::default()).await.unwrap_err();
+        drop(connection);
+        drop(pool.acquire_any().await.unwrap());
+        assert_eq!(dialed(&pool), next);
+    }
 }
 
 #[tokio::test]

@@ -19,6 +19,7 @@ use chronik_protocol::messages::find_coordinator::{
     Coordinator, FindCoordinatorRequest, FindCoordinatorResponse,
 };
 use chronik_protocol::messages::heartbeat::{HeartbeatRequest, HeartbeatResponse};
+use chronik_protocol::messages::init_producer_id::InitProducerIdResponse;
 use chronik_protocol::messages::list_offsets::{
     ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopicResponse,
 };
@@ -42,7 +43,7 @@ struct FakeBroker {
     port: u16,
     /// The batches of the only partition, each with its end offset.
     log: Vec<(i64, Bytes)>,
-    /// Error codes for the next Produce, OffsetFetch and share group responses.
+    /// Error codes for the next Produce, Fetch, OffsetFetch and share group responses.
     rejections: Vec<ErrorCode>,
     /// Error codes for the next FindCoordinator responses.
     lost_coordinator: Vec<ErrorCode>,
@@ -56,6 +57,8 @@ struct FakeBroker {
     is_joining: bool,
     /// How many more Metadata requests are held for a while, before their connection is closed.
     held: usize,
+    /// The next request for each of these closes its connection.
+    lost: Vec<ApiKey>,
     /// The error code of offset lookups by time.
     time_lookup_error: i16,
 }
@@ -95,6 +98,10 @@ async fn serve(mut stream: TcpStream, state: Shared) {
         if is_metadata && state.lock().unwrap().held > 0 {
             state.lock().unwrap().held -= 1;
             return tokio::time::sleep(Duration::from_millis(1_100)).await;
+        }
+        let is_lost = |key: &mut ApiKey| frame.starts_with(&key.code().to_be_bytes());
+        if state.lock().unwrap().lost.pop_if(is_lost).is_some() {
+            return;
         }
         let is_last =
             state.lock().unwrap().hangs_up && frame.starts_with(&ApiKey::Produce.code().to_be_bytes());
@@ -139,6 +146,7 @@ fn reply(frame: Bytes, state: &mut FakeBroker) -> Vec<Chunk> {
                 (10, 5),
                 (12, 4),
                 (18, 4),
+                (22, 4),
                 (42, 2),
                 (65, 0),
                 (77, 1),
@@ -247,6 +255,7 @@ fn reply(frame: Bytes, state: &mut FakeBroker) -> Vec<Chunk> {
                 .map(|(_, b)| Chunk::Bytes(b.clone()))
                 .collect();
             let partition = PartitionData {
+                error_code: state.rejections.pop().map_or(0, ErrorCode::code),
                 high_watermark: state.log.last().map_or(0, |(next, _)| *next),
                 records: Some(batches),
                 ..Default::default()
@@ -286,6 +295,10 @@ fn reply(frame: Bytes, state: &mut FakeBroker) -> Vec<Chunk> {
                 error_message: None,
             };
             let response = FindCoordinatorResponse { coordinators: vec![coordinator], ..Default::default() };
+            frame(version, &|w| response.encode(w, version))
+        }
+        ApiKey::InitProducerId => {
+            let response = InitProducerIdResponse { producer_id: 7, producer_epoch: 0, ..Default::default() };
             frame(version, &|w| response.encode(w, version))
         }
         ApiKey::Heartbeat => {
@@ -511,4 +524,28 @@ async fn an_offset_fetch_waits_for_its_coordinator() {
         client.committed_offsets("g").await.unwrap_err().code(),
         Some(ErrorCode::GroupAuthorizationFailed)
     );
+}
+
+#[tokio::test]
+async fn a_reader_waits_for_a_new_leaders_high_watermark() {
+    let (log, rejections) = (vec![(1, batch(&["a"]))], vec![ErrorCode::OffsetNotAvailable]);
+    let (_, options) = start(FakeBroker { log, rejections, ..FakeBroker::default() }).await;
+    let client = Client::connect(options).await.unwrap();
+    let mut reader = client.read("t", BTreeMap::from([(0, 0)]), ReadOptions::default());
+    for expected in [0, 1] {
+        assert_eq!(reader.poll(|_, _| true).await.unwrap(), expected);
+    }
+}
+
+#[tokio::test]
+async fn only_a_harmless_request_is_repeated_after_a_broken_connection() {
+    let lost = vec![ApiKey::Produce, ApiKey::OffsetFetch, ApiKey::ListOffsets, ApiKey::InitProducerId];
+    let (broker, options) = start(FakeBroker { lost, ..FakeBroker::default() }).await;
+    let client = Client::connect(options).await.unwrap();
+    assert_eq!(client.producer_id().await.unwrap(), (7, 0));
+    assert_eq!(client.offset_at("t", 0, LATEST).await.unwrap(), Some(0));
+    assert!(client.committed_offsets("g").await.unwrap().is_empty());
+    let produced = client.produce("t", 0, batch(&["a"]), -1, Duration::from_secs(2)).await;
+    assert!(matches!(produced, Err(ClientError::Io { .. })), "{produced:?}");
+    assert!(broker.lock().unwrap().log.is_empty());
 }

@@ -21,6 +21,7 @@ use super::metadata::SourceMetadata;
 /// The rotation ends the use of an isolated broker, whose metadata stays stale.
 const POOL_POLICY: PoolPolicy = PoolPolicy {
     is_serial: false,
+    defers_after_failure: true,
     rotation: Duration::from_secs(60),
     search_timeout: Duration::from_secs(12),
 };
