@@ -56,16 +56,20 @@ pub(crate) async fn promote(
         let has_timed_out = groups.is_err();
         groups.unwrap_or(Ok(()))?;
         let left_ms = timeout_ms.saturating_sub(started.elapsed().as_millis() as u64);
-        reject((left_ms == 0).then(|| {
-            LinkNotice::new(
-                format!("the source did not respond within {timeout_ms} ms"),
-                "raise --timeout or, if the source is lost, use `chronik link failover`",
-            )
-        }))?;
-        reject(
+        reject_as(
+            LinkErrorKind::Source,
+            (left_ms == 0).then(|| {
+                LinkNotice::new(
+                    format!("the source did not respond within {timeout_ms} ms"),
+                    "raise --timeout or, if the source is lost, use `chronik link failover`",
+                )
+            }),
+        )?;
+        reject_as(
+            LinkErrorKind::Source,
             (has_timed_out && !allows_active_groups).then(|| unknown_groups_notice("listing them timed out")),
         )?;
-        reject(mirrors.unwrap_or_else(|_| Some(unknown_topics("listing them timed out"))))?;
+        mirrors.unwrap_or_else(|_| Err(unknown_topics("listing them timed out")))?;
         let now_ms = controller.call::<Timestamp>(ControllerCall::WallClock).await;
         let deadline_ms =
             now_ms.map_err(|error| LinkErrorKind::Unavailable.error(error))?.saturating_add_unsigned(left_ms);
@@ -169,9 +173,15 @@ fn first_stop(link: &str, (topic, linked): MirrorTopic<'_>) -> Option<LinkNotice
 }
 
 fn reject(blocker: Option<LinkNotice>) -> Result<(), LinkError> {
-    blocker.map_or(Ok(()), |notice| {
-        Err(LinkErrorKind::Conflict.error(format!("nothing was promoted: {notice}")))
-    })
+    reject_as(LinkErrorKind::Conflict, blocker)
+}
+
+fn reject_as(kind: LinkErrorKind, blocker: Option<LinkNotice>) -> Result<(), LinkError> {
+    blocker.map_or(Ok(()), |notice| Err(not_promoted(kind, &notice)))
+}
+
+fn not_promoted(kind: LinkErrorKind, notice: &LinkNotice) -> LinkError {
+    kind.error(format!("nothing was promoted: {notice}"))
 }
 
 /// Rejects a promotion that would only block producers until its timeout.
@@ -218,25 +228,26 @@ async fn check_mirrors(
     image: &Image,
     link: &Link,
     patterns: &[String],
-) -> Option<LinkNotice> {
+) -> Result<(), LinkError> {
     if !patterns.iter().any(|pattern| pattern.contains('*')) {
-        return None;
+        return Ok(());
     }
     let metadata = match async { context.sources.of(link)?.metadata(None).await }.await {
         Ok(metadata) => metadata,
-        Err(error) => return Some(unknown_topics(&error.to_string())),
+        Err(error) => return Err(unknown_topics(&error.to_string())),
     };
     let audit_topic = context.settings.fixed.audit_topic.as_deref();
     let new = select_new(image, link, audit_topic, &metadata, &mut LinkSyncStatus::default());
     let causes = new.into_iter().map(|name| (name.to_owned(), "the link has not created it yet".to_owned()));
-    unmirrored_notice(image, link, patterns, &causes.collect())
+    reject(unmirrored_notice(image, link, patterns, &causes.collect()))
 }
 
-fn unknown_topics(cause: &str) -> LinkNotice {
-    LinkNotice::new(
+fn unknown_topics(cause: &str) -> LinkError {
+    let notice = LinkNotice::new(
         format!("the source's topics are unknown: {cause}"),
         "retry, or name the topics without *; if the source is lost, use `chronik link failover`",
-    )
+    );
+    not_promoted(LinkErrorKind::Source, &notice)
 }
 
 /// Rejects a promotion that would leave offsets or consumers behind. The final sync repeats these checks.
@@ -250,7 +261,12 @@ async fn check_groups(
     if link.settings.syncs_offsets {
         reject(hidden_groups(link, &source).await.ok().flatten())?;
     }
-    if allows_active_groups { Ok(()) } else { reject(groups_blocker(link, &source, topics).await) }
+    if allows_active_groups {
+        return Ok(());
+    }
+    groups_blocker(link, &source, topics)
+        .await
+        .map_or(Ok(()), |(kind, notice)| Err(not_promoted(kind, &notice)))
 }
 
 fn change_to(state: MirrorState, topics: Vec<MirrorTransition>) -> Option<LinkCommand> {

@@ -9,6 +9,7 @@ use chronik_status::{ActiveSourceGroup, LateWrites, LinkNotice};
 use super::selection::{origin_of, stop_cause};
 use crate::blockers::{groups_notice, hidden_groups_notice, offsets_between, unknown_groups_notice};
 use crate::context::MirrorTopic;
+use crate::error::{LinkError, LinkErrorKind};
 use crate::source::{OffsetBound, Source, SourceGroup, SourceMetadata, printable};
 use crate::sync::hidden_groups;
 
@@ -17,23 +18,25 @@ const WATCH_MS: i64 = 24 * 60 * 60 * 1_000;
 const CLIENTS_MAX: usize = 5;
 const PRODUCERS_MAX: usize = 20;
 
-/// Returns why promoting these topics could leave consumers behind.
+/// Returns why promoting these topics could leave consumers behind, and whether the source's failure is the cause.
 pub(crate) async fn groups_blocker(
     link: &Link,
     source: &Source,
     topics: &[MirrorTopic<'_>],
-) -> Option<LinkNotice> {
+) -> Option<(LinkErrorKind, LinkNotice)> {
     let selected: BTreeSet<&str> = topics.iter().map(|(topic, _)| &*topic.name).collect();
     let is_selected = |name: &str| selected.contains(name);
     let (groups, failure) = active_groups(source, &is_selected).await;
-    let blocker = groups_notice(&groups).or_else(|| failure.as_deref().map(unknown_groups_notice));
+    let unknown = |error: LinkError| (error.kind, unknown_groups_notice(&error.message));
+    let blocker =
+        groups_notice(&groups).map(|notice| (LinkErrorKind::Conflict, notice)).or(failure.map(unknown));
     // The offset sync has its own check for hidden groups.
     if blocker.is_some() || link.settings.syncs_offsets {
         return blocker;
     }
     match hidden_groups(link, source).await {
-        Ok(hidden) => hidden.map(|_| hidden_groups_notice()),
-        Err(error) => Some(unknown_groups_notice(&error.to_string())),
+        Ok(hidden) => hidden.map(|_| (LinkErrorKind::Conflict, hidden_groups_notice())),
+        Err(error) => Some(unknown(error.into())),
     }
 }
 
@@ -41,10 +44,10 @@ pub(crate) async fn groups_blocker(
 pub(super) async fn active_groups(
     source: &Source,
     is_selected: &(dyn Fn(&str) -> bool + Sync),
-) -> (Vec<ActiveSourceGroup>, Option<String>) {
+) -> (Vec<ActiveSourceGroup>, Option<LinkError>) {
     let listed = match source.list_groups().await {
         Ok(listed) => listed,
-        Err(error) => return (Vec::new(), Some(error.to_string())),
+        Err(error) => return (Vec::new(), Some(error.into())),
     };
     let ids: Vec<&str> = listed
         .groups
@@ -52,11 +55,12 @@ pub(super) async fn active_groups(
         .filter(|(_, group)| !matches!(group.state.as_deref(), Some("Empty" | "Dead")))
         .map(|(id, _)| id.as_str())
         .collect();
-    let (mut described, mut failure) = (BTreeMap::new(), listed.failures.first().map(ToString::to_string));
+    let (mut described, mut failure) =
+        (BTreeMap::new(), listed.failures.first().cloned().map(LinkError::from));
     for (id, group) in source.describe_groups(&ids).await {
         match group {
             Ok(group) => drop(described.insert(id, group)),
-            Err(error) => failure = Some(error.to_string()),
+            Err(error) => failure = Some(error.into()),
         }
     }
     let failure = add_committed_topics(source, &mut described).await.or(failure);
@@ -65,7 +69,10 @@ pub(super) async fn active_groups(
 }
 
 /// Takes the topics of groups without subscriptions from their offsets. Returns why some topics stay unknown.
-async fn add_committed_topics(source: &Source, groups: &mut BTreeMap<String, SourceGroup>) -> Option<String> {
+async fn add_committed_topics(
+    source: &Source,
+    groups: &mut BTreeMap<String, SourceGroup>,
+) -> Option<LinkError> {
     let ids: Vec<&str> =
         groups.iter().filter(|(_, group)| group.has_unknown_topics).map(|(id, _)| id.as_str()).collect();
     let (found, mut failure) = (source.committed_offsets(&ids, false).await, None);
@@ -75,10 +82,11 @@ async fn add_committed_topics(source: &Source, groups: &mut BTreeMap<String, Sou
             Ok(commits) if commits.is_empty() => {
                 let cause =
                     if group.state == "Stable" { "has an unreadable subscription" } else { "is rebalancing" };
-                failure = Some(format!("group {} {cause}, so its topics are unknown", printable(&id)));
+                let message = format!("group {} {cause}, so its topics are unknown", printable(&id));
+                failure = Some(LinkErrorKind::Conflict.error(message));
             }
             Ok(commits) => group.topics.extend(commits.keys().map(|key| key.topic.to_string())),
-            Err(error) => failure = Some(error.to_string()),
+            Err(error) => failure = Some(error.into()),
         }
     }
     failure

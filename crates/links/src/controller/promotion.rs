@@ -108,7 +108,7 @@ async fn advance(
             syncer.sync_final_resources().await?;
             // The offsets come after this check, so they include the last commits of a group that has just left.
             let checks_groups = matches!(state, MirrorState::Draining { allows_active_groups: false, .. });
-            if checks_groups && let Some(notice) = groups_blocker(link, &source, &topics).await {
+            if checks_groups && let Some((_, notice)) = groups_blocker(link, &source, &topics).await {
                 return Err(notice.to_string());
             }
             if link.settings.syncs_offsets

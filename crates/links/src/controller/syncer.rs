@@ -290,6 +290,7 @@ impl LinkSyncer {
             linked.is_some_and(|linked| linked.link == link.id) || link.settings.topics.matches(name)
         };
         let (groups, groups_error) = active_groups(source, &is_selected).await;
+        let groups_error = groups_error.map(|error| error.message);
         let hidden = hidden_groups(link, source).await;
         let (late, late_error) = late_writes(&image, link, source, self.context.node.wall_ms()).await;
         let (count, mut findings) = (groups.len() as u64, self.findings.lock());

@@ -168,6 +168,22 @@ fn a_standby_fails_over_and_back() {
     let mut clusters = clusters.linked();
     clusters.source.nodes.clear();
     let standby = &clusters.target;
+    let (security, address) = (chronik_client::Security::default(), standby.servers());
+    let (body, timeout) = (serde_json::json!({"topics": ["orders"]}), std::time::Duration::from_secs(60));
+    let promotion = with_client(standby, async |_| {
+        chronik_client::post_json::<CutoverResponse>(
+            &security,
+            &address,
+            "/v1/links/old/promote",
+            &body,
+            timeout,
+        )
+        .await
+    });
+    assert!(
+        matches!(promotion, Err(chronik_client::HttpError::Refused { status: 502, .. })),
+        "{promotion:?}"
+    );
     assert_contains(&standby.ok("link failover old --topics *"), "would fail over 1 topic");
     assert_eq!(clusters.orders().state, MirrorTopicState::Mirroring);
     let result: CutoverResponse = json(standby, "link failover old --topics * --execute");
