@@ -39,7 +39,12 @@ pub fn run(args: &ProduceArgs) -> ExitCode {
 /// Sends the input. An error says how many records were sent.
 pub async fn execute(args: &ProduceArgs) -> anyhow::Result<()> {
     let client = args.cluster.connect().await?;
-    let mut sent = ProduceSummary { topic: args.topic.clone(), records: 0, next_offsets: BTreeMap::new() };
+    let mut sent = ProduceSummary {
+        topic: args.topic.clone(),
+        records: 0,
+        next_offsets: BTreeMap::new(),
+        is_in_doubt: false,
+    };
     let outcome = produce(args, &client, &mut sent).await;
     if args.cluster.json {
         output::json(&sent);
@@ -49,7 +54,13 @@ pub async fn execute(args: &ProduceArgs) -> anyhow::Result<()> {
             0 => "nothing was".to_owned(),
             records => chronik_status::count(records, "record was", "records were"),
         };
-        anyhow::anyhow!("{}; {before} sent before the error", connect::error_text(&error))
+        let cause = connect::error_text(&error);
+        match sent.is_in_doubt {
+            true => anyhow::anyhow!(
+                "{cause}; it is unknown whether that batch was written; {before} sent before it"
+            ),
+            false => anyhow::anyhow!("{cause}; {before} sent before the error"),
+        }
     })
 }
 

@@ -31,6 +31,9 @@ pub struct ProduceSummary {
     pub records: u64,
     /// The offset after the last record, by partition.
     pub next_offsets: BTreeMap<i32, i64>,
+    /// Whether the last batch failed without a definite rejection.
+    #[serde(skip)]
+    pub is_in_doubt: bool,
 }
 
 /// Accumulates records and sends them.
@@ -205,7 +208,11 @@ impl<'a> RecordAccumulator<'a> {
                     self.limit = topic_describe::largest_batch(self.client, topic).await.or(self.limit);
                     return Err(self.too_long(&batch, size));
                 }
-                Err(error) => return Err(anyhow!(error).context(batch.source(self.args))),
+                Err(error) => {
+                    // Even a retriable error may follow an attempt whose response was lost.
+                    sent.is_in_doubt = error.code().is_none() || error.is_unavailable();
+                    return Err(anyhow!(error).context(batch.source(self.args)));
+                }
             }
         }
         Ok(())
