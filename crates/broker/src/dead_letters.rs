@@ -32,7 +32,7 @@ impl DeadLetterTopics for DeadLetterAdapter {
     fn create<'a>(&'a self, name: &'a str, configs: BTreeMap<String, String>) -> BorrowingFuture<'a, ()> {
         Box::pin(async move {
             let created = self.administration.create_topics_with(vec![Str::from(name)], &configs).await;
-            self.audit.record(&self.audit.by_node(), created);
+            self.audit.record(&self.audit.by_node(), created.changes);
         })
     }
 

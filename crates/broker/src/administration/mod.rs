@@ -7,13 +7,13 @@ mod new_partitions;
 mod promote;
 mod user_groups;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::random;
-use chronik_base::{NodeId, Timestamp};
+use chronik_base::{ErrorCode, NodeId, Timestamp};
 use chronik_context::assignment::{automatic_uncordoned, check_room};
 use chronik_context::refusal::RequestError;
 use chronik_context::topic_names::is_reserved;
@@ -49,6 +49,15 @@ pub(crate) struct NewPartitions {
 
 /// The timeout of requests that specify none: wait as long as the quorum takes.
 pub(crate) const NO_TIMEOUT: i32 = 0;
+
+/// The result of auto-creating topics.
+#[derive(Default)]
+pub(crate) struct AutoCreation {
+    /// The entries for the audit log.
+    pub(crate) changes: Vec<AuditEntry>,
+    /// The topics about which the metadata quorum did not respond.
+    pub(crate) undecided: HashSet<Str>,
+}
 
 impl Administration {
     pub(crate) fn new(
@@ -166,10 +175,10 @@ impl Administration {
         checked.collect()
     }
 
-    /// Auto-creates topics with the node's defaults, and returns the changes for the audit log. A topic that cannot be
-    /// created, or that a link is about to mirror, is reported to the client as missing.
+    /// Auto-creates topics with the node's defaults. A topic that cannot be created, or that a link is about to mirror,
+    /// is reported to the client as missing.
     #[must_use]
-    pub(crate) async fn create_missing_topics(&self, mut names: Vec<Str>) -> Vec<AuditEntry> {
+    pub(crate) async fn create_missing_topics(&self, mut names: Vec<Str>) -> AutoCreation {
         let requested: Vec<&str> = names.iter().map(|name| &**name).collect();
         let mirrors = self.about_to_mirror(&requested).await;
         names.retain(|name| !mirrors.contains(&**name));
@@ -182,7 +191,7 @@ impl Administration {
         &self,
         names: Vec<Str>,
         configs: &BTreeMap<String, String>,
-    ) -> Vec<AuditEntry> {
+    ) -> AutoCreation {
         let (image, limit) = (self.metadata.image(), self.settings.now().config.max_partitions_per_node);
         let (mut commands, mut planned, mut promised) = (Vec::new(), Vec::new(), 0);
         for name in names {
@@ -197,9 +206,23 @@ impl Administration {
             planned.push(name);
         }
         let results = self.commit_new_partitions(commands, NO_TIMEOUT).await;
-        let done = planned.iter().zip(results).filter(|(_, result)| result.is_ok());
-        let what = "auto-created with the defaults";
-        done.map(|(name, _)| AuditEntry::new(Operation::Create, ResourceKind::Topic, name, 0, what)).collect()
+        let (mut creation, what) = (AutoCreation::default(), "auto-created with the defaults");
+        for (name, result) in planned.into_iter().zip(results) {
+            match result.map_err(|error| error.code()) {
+                Ok(_) => creation.changes.push(AuditEntry::new(
+                    Operation::Create,
+                    ResourceKind::Topic,
+                    &name,
+                    0,
+                    what,
+                )),
+                Err(ErrorCode::RequestTimedOut | ErrorCode::NotController) => {
+                    creation.undecided.insert(name);
+                }
+                Err(_) => {}
+            }
+        }
+        creation
     }
 
     /// Returns the command that creates a topic with the node's defaults, and its partition count.

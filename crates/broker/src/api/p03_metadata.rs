@@ -5,7 +5,8 @@
 //!   version 10. Duplicates are listed once.
 //! - A missing topic is created if both the request and `auto.create.topics.enable` allow it, and the same response
 //!   describes it. If it was just deleted, the first response has no partitions and `LEADER_NOT_AVAILABLE`, as in
-//!   Kafka. A topic that a link is about to mirror is not created.
+//!   Kafka. So has the response while the metadata quorum does not respond. A topic that a link is about to mirror is
+//!   not created.
 //! - Authorized operations are also reported for missing topics, as in Kafka.
 //!
 //! # Brokers and leaders
@@ -99,8 +100,10 @@ pub(crate) fn handle(
             cluster.formed(FORMATION_WAIT).await;
             wait_for_leaders(&cluster, &request).await;
             let missing = query.creation.allowed.iter().filter(|name| !is_internal(name)).cloned().collect();
-            query.requester.now().record(administration.create_missing_topics(missing).await);
-            responder.frame_of(&build_response(&cluster, &request, &query))
+            let undecided = create(&administration, &query, missing).await;
+            let mut response = build_response(&cluster, &request, &query);
+            mark_undecided(&mut response.body, &undecided);
+            responder.frame_of(&response)
         });
     }
     let (internal, missing): (Vec<Str>, Vec<Str>) =
@@ -119,11 +122,10 @@ pub(crate) fn handle(
             };
         }
         let deleted = cluster.take_newly_deleted(&missing);
-        if !missing.is_empty() {
-            query.requester.now().record(administration.create_missing_topics(missing).await);
-        }
+        let undecided = create(&administration, &query, missing).await;
         wait_for_leaders(&cluster, &request).await;
         let mut response = build_response(&cluster, &request, &query);
+        mark_undecided(&mut response.body, &undecided);
         for topic in &mut response.body.topics {
             if topic.error_code == 0 && topic.name.as_ref().is_some_and(|name| deleted.contains(name)) {
                 topic.error_code = ErrorCode::LeaderNotAvailable.code();
@@ -132,6 +134,27 @@ pub(crate) fn handle(
         }
         responder.frame_of(&response)
     })
+}
+
+/// Auto-creates topics, and returns those about which the metadata quorum did not respond.
+async fn create(administration: &Administration, query: &MetadataQuery, names: Vec<Str>) -> HashSet<Str> {
+    if names.is_empty() {
+        return HashSet::new();
+    }
+    let requester = query.requester.now();
+    let creation = administration.create_missing_topics(names).await;
+    requester.record(creation.changes);
+    creation.undecided
+}
+
+/// An outage must not look like a wrong name, for which librdkafka drops its records.
+fn mark_undecided(response: &mut MetadataResponse, undecided: &HashSet<Str>) {
+    for topic in &mut response.topics {
+        let is_missing = topic.error_code == ErrorCode::UnknownTopicOrPartition.code();
+        if is_missing && topic.name.as_ref().is_some_and(|name| undecided.contains(name)) {
+            topic.error_code = ErrorCode::LeaderNotAvailable.code();
+        }
+    }
 }
 
 /// Returns whether this node has just started, and a requested partition has no leader. When a whole cluster restarts,

@@ -279,6 +279,17 @@ fn an_isolated_leader_makes_producers_look_for_another() {
     let said = refused(&bootstrap, &["produce", "t", "--partition", &partition, "--timeout", "8"], "a\n");
     nodes.nodes[1..].iter().for_each(|node| node.signal(Signal::CONT).unwrap());
     assert!(said.contains("NOT_LEADER_OR_FOLLOWER"), "{said}");
+    assert!(said.contains("it is unknown whether that batch was written"), "{said}");
+}
+
+#[test]
+fn a_topic_that_cannot_be_created_without_a_quorum_is_not_called_missing() {
+    let mut nodes = Nodes::raft(3, &[]).start();
+    create_topic(&nodes.bootstrap(), "t", 1, 3, &[]);
+    let bootstrap = nodes.nodes[0].address().to_owned();
+    nodes.nodes.truncate(1);
+    let said = refused(&bootstrap, &["produce", "new", "--timeout", "8"], "a\n");
+    assert!(said.contains("topic new: LEADER_NOT_AVAILABLE"), "{said}");
 }
 
 #[test]
