@@ -58,7 +58,7 @@ pub enum Episode {
     LastReplica,
     /// A topic or another cluster is restored from the bucket, or a read replica follows it.
     Restore,
-    /// A copy of the cluster runs, a survivor is recovered, or one node has another store.
+    /// A survivor is recovered, a copy of the cluster runs, and one node may have another store.
     Ownership,
     /// Tiering is turned off while a new replica leads.
     TurnOff,

@@ -206,11 +206,21 @@ pub async fn follow(world: &'static World) {
     replica.machine(1).kill(Crash::Kill);
 }
 
+/// Few seeds have this episode, so each runs most of its cases.
+pub async fn ownership(world: &'static World) {
+    Box::pin(recover(world)).await;
+    Box::pin(copy_cluster(world)).await;
+    if chance(50) {
+        wait_until_healthy(world).await;
+        Box::pin(wrong_store(world)).await;
+    }
+}
+
 /// Runs a copy of the files while the original is down, or a clone of the volumes beside it.
-pub async fn copy_cluster(world: &'static World) {
+async fn copy_cluster(world: &'static World) {
     next_point(world).await;
     let (copy, is_file_copy) =
-        (world.other_cluster(world.plan.voters, world.protected_bucket(), &[]), chance(70));
+        (world.other_cluster(world.plan.voters, world.protected_bucket(), &[]), chance(50));
     note(format_args!("FAULT a copy of the cluster runs; of its files: {is_file_copy}"));
     world.machines.iter().filter(|_| is_file_copy).for_each(|machine| machine.kill(Crash::Kill));
     for machine in &copy.machines {
@@ -233,7 +243,7 @@ pub async fn copy_cluster(world: &'static World) {
 }
 
 /// Recovers the quorum from a node that has missed uploads, in a branch of the history with its own bucket.
-pub async fn recover(world: &'static World) {
+async fn recover(world: &'static World) {
     let branch = world.other_cluster(1, Default::default(), &[]);
     let survivor = branch.machine(1);
     survivor.clone_disks(world.machine(1));
@@ -260,7 +270,7 @@ pub async fn recover(world: &'static World) {
 }
 
 /// One node starts with an empty store, or with a copy of the bucket.
-pub async fn wrong_store(world: &'static World) {
+async fn wrong_store(world: &'static World) {
     let (machine, partition) = (world.machine(world.any_node()), Topic::Events.partitions()[0]);
     next_point(world).await;
     machine.stop().await;
