@@ -82,8 +82,9 @@ impl Restore {
         }
         // A partial restore may have only the start of such an upload, whose state the model cannot predict.
         let point = self.point();
-        let was_empty =
-            |remote: RemoteLog| remote.kind == RemoteLogKind::Snapshot && remote.start >= remote.end;
+        let was_empty = |remote: RemoteLog| {
+            remote.kind == RemoteLogKind::Snapshot && remote.start.max(point.cut.start) >= remote.end
+        };
         if point.remote.is_some_and(was_empty) && inherited.lacks_offsets && inherited.log.end < point.cut.end
         {
             return None;
@@ -244,4 +245,9 @@ async fn a_drill_is_partial_if_its_source_has_deleted_the_records() {
 #[tokio::test(start_paused = true)]
 async fn a_restore_is_partial_if_records_were_deleted_between_the_cut_and_their_upload() {
     simulate(1_799_034_438).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_is_partial_if_its_snapshot_was_deleted_and_the_next_is_unfinished() {
+    simulate(1_799_072_107).await;
 }
