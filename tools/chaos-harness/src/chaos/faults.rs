@@ -232,7 +232,7 @@ impl Fault {
                 Ok(())
             }
             FaultKind::Reassign => self.reassign(cluster, false),
-            FaultKind::Elect => cluster.command(&["topic", "elect"]).map(drop),
+            FaultKind::Elect => leaders::elect(cluster, &[]),
             FaultKind::Coordinators => leaders::coordinate(cluster, Some(self.node)),
             FaultKind::StoreOutage => cluster.bucket()?.set_available(false),
         }

@@ -4,6 +4,9 @@ use super::cluster::Cluster;
 use super::faults::WHOLE_WITHIN;
 use anyhow::{Context, Result};
 use serde_json::Value;
+use std::time::{Duration, Instant};
+
+const ELIGIBLE_WITHIN: Duration = Duration::from_secs(15);
 
 /// The topics whose partition leaders are the group and transaction coordinators.
 const COORDINATED_BY: [&str; 2] = ["__consumer_offsets", "__transaction_state"];
@@ -13,7 +16,19 @@ pub fn prefer(cluster: &mut Cluster, topic: &str, partitions: usize, leader: usi
     let order = replicas(cluster.nodes.len(), leader);
     reassign(cluster, topic, (0..partitions).map(|partition| (partition, order.clone())))?;
     cluster.wait_in_sync(WHOLE_WITHIN)?;
-    cluster.command(&["topic", "elect", topic]).map(drop)
+    elect(cluster, &[topic])
+}
+
+/// Elects the preferred leaders of these topics, or of all. A node that is in sync may still be ineligible for a moment
+/// after a fault, so only a lasting rejection is an error.
+pub fn elect(cluster: &Cluster, topics: &[&str]) -> Result<()> {
+    let (words, started) = ([&["topic", "elect"], topics].concat(), Instant::now());
+    loop {
+        match cluster.command(&words) {
+            Err(_) if started.elapsed() < ELIGIBLE_WITHIN => std::thread::sleep(Duration::from_millis(500)),
+            result => return result.map(drop),
+        }
+    }
 }
 
 /// Moves all coordinators to one node, or rebalances them.
