@@ -175,7 +175,7 @@ impl Administration {
         checked.collect()
     }
 
-    /// Auto-creates topics with the node's defaults. A topic that cannot be created, or that a link is about to mirror,
+    /// Auto-creates topics with the node's defaults. A topic that is rejected, or that a link is about to mirror,
     /// is reported to the client as missing.
     #[must_use]
     pub(crate) async fn create_missing_topics(&self, mut names: Vec<Str>) -> AutoCreation {

@@ -5,7 +5,7 @@
 //!   version 10. Duplicates are listed once.
 //! - A missing topic is created if both the request and `auto.create.topics.enable` allow it, and the same response
 //!   describes it. If it was just deleted, the first response has no partitions and `LEADER_NOT_AVAILABLE`, as in
-//!   Kafka. So has the response while the metadata quorum does not respond. A topic that a link is about to mirror is
+//!   Kafka. The error is the same if the metadata quorum does not respond. A topic that a link is about to mirror is
 //!   not created.
 //! - Authorized operations are also reported for missing topics, as in Kafka.
 //!
