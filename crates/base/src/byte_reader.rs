@@ -80,10 +80,10 @@ pub trait NumberEncoding: Sized {
 /// Numbers have the width of their type, and lengths 32 bits.
 pub struct FixedWidth<const LITTLE_ENDIAN: bool>;
 
-/// See [`FixedWidth`].
+/// Little-endian numbers with the width of their type, and 32-bit lengths.
 pub type LittleEndian = FixedWidth<true>;
 
-/// See [`FixedWidth`].
+/// Big-endian numbers with the width of their type, and 32-bit lengths.
 pub type BigEndian = FixedWidth<false>;
 
 /// Numbers and lengths are unsigned LEB128, after zigzag if they are signed.

@@ -21,7 +21,7 @@ use crate::partition::segments::{
 use crate::partition::state::{ReadHint, StoredSegment, TailBatch};
 use crate::segment::{Scanner, verify_before_gap};
 
-/// The batches for a [`ReadRequest`] and, if it is for committed records, the aborted transactions among them.
+/// The batches for a read request and, if it is for committed records, the aborted transactions among them.
 pub type ReadOutcome = Result<(ReadPlan, Vec<AbortedTransaction>), ReadError>;
 
 /// Whole record batches, ready to be sent.
