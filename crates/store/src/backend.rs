@@ -16,7 +16,7 @@ use object_store::path::Path;
 use object_store::{CopyMode, CopyOptions, Error, GetOptions, GetResult, PutMode, PutPayload};
 use tokio::time::{Instant, timeout_at};
 
-use crate::directory::StoreDirectory;
+use crate::directory::{DirectoryIdentity, StoreDirectory};
 use crate::sas::SasDeleter;
 use crate::{ObjectStore, SizedKeys, StoreError};
 
@@ -106,6 +106,10 @@ impl ObjectStore for Backend {
 
     fn lists_in_pages(&self) -> bool {
         self.directory.is_none()
+    }
+
+    fn directory(&self) -> Option<DirectoryIdentity> {
+        self.directory.as_deref().map(StoreDirectory::identity)
     }
 
     fn get(&self, key: String, range: Option<Range<u64>>) -> BoxFuture<Result<Bytes, StoreError>> {
@@ -269,13 +273,8 @@ impl Backend {
             }
         };
         let completed = operation.run(bytes, self.threads.run(complete)).await?;
-        completed.map_err(|error| operation.failed(&error.to_string()))?.ok_or_else(|| {
-            operation.failed(&format!(
-                "the directory {} is missing, or was replaced by an empty one; mount or move it back or, if it is \
-                 lost for good, restart the node",
-                directory.path.display()
-            ))
-        })
+        let completed = completed.map_err(|error| operation.failed(&error.to_string()))?;
+        completed.ok_or_else(|| operation.failed(&directory.outage()))
     }
 
     fn keys_per_step(&self) -> usize {

@@ -5,6 +5,8 @@ use std::ops::Range;
 use bytes::Bytes;
 use chronik_base::BoxFuture;
 
+use crate::DirectoryIdentity;
+
 /// A failed request. Its text never contains credentials.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
@@ -60,5 +62,10 @@ pub trait ObjectStore: Send + Sync {
     /// Returns whether a listing costs only the keys that it returns. A `file://` store reads the whole directory.
     fn lists_in_pages(&self) -> bool {
         true
+    }
+
+    /// Returns the directory that a `file://` store uses, for [`crate::StoreOptions::previous_directory`].
+    fn directory(&self) -> Option<DirectoryIdentity> {
+        None
     }
 }

@@ -16,7 +16,7 @@ use object_store::{BackoffConfig, RetryConfig};
 
 use crate::backend::Backend;
 use crate::credentials::{AwsKeys, Environment, KeyFile, file_error, read_text};
-use crate::directory::StoreDirectory;
+use crate::directory::{DirectoryIdentity, StoreDirectory};
 use crate::http::{ConnectionPool, proxies};
 use crate::location::{Cloud, Location, is_name, parse_endpoint};
 use crate::sas::SasDeleter;
@@ -46,7 +46,7 @@ const AWS_ROLE_VARIABLES: &[&str] = &[
 const AZURE_ROLE_VARIABLES: &[&str] =
     &["AZURE_CLIENT_ID", "AZURE_TENANT_ID", "AZURE_FEDERATED_TOKEN_FILE", "AZURE_AUTHORITY_HOST"];
 
-/// The node's settings for the object store. A `file://` store uses only the URL.
+/// The node's settings for the object store. A `file://` store uses only the URL and the previous directory.
 #[derive(Clone, Default)]
 pub struct StoreOptions {
     /// `remote.storage.url`: `file:///path`, `s3://bucket/prefix`, `gs://bucket/prefix` or `az://container/prefix`.
@@ -77,6 +77,9 @@ pub struct StoreOptions {
     pub kms_key_id: Option<String>,
     /// `remote.storage.virtual.hosted`: whether an S3 bucket is part of the host name.
     pub virtual_hosted: bool,
+    /// The directory of the `file://` store that the node used before. While another one without objects is at its
+    /// path, every request fails.
+    pub previous_directory: Option<DirectoryIdentity>,
 }
 
 /// Omits the URLs, which may contain credentials until [`open`](crate::open) has validated them.
@@ -119,7 +122,7 @@ impl StoreOptions {
             return Err("remote.storage.kms.key.id applies only to s3://: remove it, and set the bucket's default key".to_owned());
         }
         match location {
-            Location::Directory(path) => directory(&path).map_err(|error| {
+            Location::Directory(path) => directory(&path, self.previous_directory.as_ref()).map_err(|error| {
                 format!(
                     "remote.storage.url \"{}\" is not a usable directory: {error}. Check the path and its permissions",
                     self.url
@@ -314,14 +317,14 @@ fn role_settings<K: std::str::FromStr>(names: &[&str], environment: Environment)
         .collect()
 }
 
-fn directory(path: &Path) -> io::Result<Backend> {
+fn directory(path: &Path, previous: Option<&DirectoryIdentity>) -> io::Result<Backend> {
     let missing = path.ancestors().take_while(|directory| !directory.exists()).count();
     fs::create_dir_all(path)?;
     for parent in path.ancestors().skip(1).take(missing) {
         chronik_platform::sync_all(&File::open(parent)?)?;
     }
     let store = LocalFileSystem::new_with_prefix(path)?.with_fsync(true).with_automatic_cleanup(true);
-    Ok(Backend { directory: Some(StoreDirectory::open(path)?.into()), ..Backend::new(store) })
+    Ok(Backend { directory: Some(StoreDirectory::open(path, previous)?.into()), ..Backend::new(store) })
 }
 
 #[cfg(test)]

@@ -74,31 +74,44 @@ async fn a_directory_meets_the_contract_and_ends_up_empty() {
 
 #[tokio::test]
 async fn a_directory_that_is_no_longer_mounted_is_unavailable() {
-    let temporary = tempfile::tempdir().unwrap();
-    let (root, away) = (temporary.path().join("bucket"), temporary.path().join("away"));
-    let options = StoreOptions { url: format!("file://{}", root.display()), ..StoreOptions::default() };
-    let store = open(&options).unwrap();
-    store.create("a/1".into(), parts(&["1"])).await.unwrap();
-    std::fs::rename(&root, &away).unwrap();
-    // The bucket was a directory of the volume, or its mount point.
-    for is_mount_point in [false, true] {
-        if is_mount_point {
-            std::fs::create_dir(&root).unwrap();
-        }
+    const CLUSTER: &str = "000102030405060708090a0b0c0d0e0f";
+    let key = |name| format!("{CLUSTER}/{name}");
+    let assert_unavailable = async |store: &dyn ObjectStore| {
         let results = [
-            store.create("a/2".into(), parts(&["2"])).await,
-            store.get("a/1".into(), None).await.map(drop),
-            store.list("a".into(), None, 10).await.map(drop),
-            store.delete(vec!["a/1".into()]).await,
+            store.create(key(2), parts(&["2"])).await,
+            store.get(key(1), None).await.map(drop),
+            store.list(CLUSTER.into(), None, 10).await.map(drop),
+            store.delete(vec![key(1)]).await,
         ];
         for result in results {
             assert!(matches!(&result, Err(StoreError::Failed(text)) if text.contains("mount")), "{result:?}");
         }
-        assert_eq!(root.read_dir().ok().map(Iterator::count), is_mount_point.then_some(0));
-    }
-    // After another mount, the directory can have another identity.
-    std::fs::rename(away.join("a"), root.join("a")).unwrap();
-    assert_eq!(store.get("a/1".into(), None).await.unwrap(), "1");
+    };
+    let temporary = tempfile::tempdir().unwrap();
+    let [root, volume, other] = ["bucket", "volume", "other"].map(|name| temporary.path().join(name));
+    let open_at = |path: &std::path::Path, previous_directory| {
+        let url = format!("file://{}", path.display());
+        open(&StoreOptions { url, previous_directory, ..StoreOptions::default() }).unwrap()
+    };
+    let store = open_at(&root, None);
+    store.create(key(1), parts(&["1"])).await.unwrap();
+    std::fs::rename(&root, &volume).unwrap();
+    assert_unavailable(&*store).await;
+    assert!(!root.exists());
+
+    // The next start finds the mount point, which may have other files. Another path is a new bucket.
+    let restarted = open_at(&root.join(""), store.directory());
+    std::fs::create_dir(root.join("lost+found")).unwrap();
+    assert_unavailable(&*store).await;
+    assert_unavailable(&*restarted).await;
+    assert_eq!(root.read_dir().unwrap().count(), 1);
+    open_at(&other, store.directory()).create(key(1), parts(&["other"])).await.unwrap();
+
+    // A directory that has the objects takes the original's place, even once they are deleted.
+    std::fs::rename(volume.join(CLUSTER), root.join(CLUSTER)).unwrap();
+    assert_eq!(restarted.get(key(1), None).await.unwrap(), "1");
+    restarted.delete(vec![key(1)]).await.unwrap();
+    open_at(&root, restarted.directory()).create(key(2), parts(&["2"])).await.unwrap();
 }
 
 fn open_with(url: &str, endpoint: &str, keys: Option<&str>) -> Result<Arc<dyn ObjectStore>, String> {

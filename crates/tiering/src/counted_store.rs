@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_base::BoxFuture;
-use chronik_store::{ObjectStore, SizedKeys, StoreError};
+use chronik_store::{DirectoryIdentity, ObjectStore, SizedKeys, StoreError};
 use prometheus_client::metrics::counter::Counter;
 
 pub(crate) struct CountedStore {
@@ -54,6 +54,10 @@ impl ObjectStore for CountedStore {
 
     fn lists_in_pages(&self) -> bool {
         self.store.lists_in_pages()
+    }
+
+    fn directory(&self) -> Option<DirectoryIdentity> {
+        self.store.directory()
     }
 
     fn get(&self, key: String, range: Option<Range<u64>>) -> BoxFuture<Result<Bytes, StoreError>> {

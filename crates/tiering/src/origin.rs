@@ -1,8 +1,10 @@
-//! Records where the data directory was when its node last used the store, which helps to distinguish it from its copies.
+//! Records where the data directory was when its node last used the store, which helps to distinguish it from its
+//! copies, and which directory a `file://` store was.
 
 use chronik_base::Uuid;
 use chronik_context::Node;
 use chronik_identity::PlaceEvidence;
+use chronik_store::DirectoryIdentity;
 use serde::{Deserialize, Serialize};
 
 const FILE: &str = "storage-owner.json";
@@ -19,6 +21,7 @@ pub(crate) struct DirectoryPlace {
     boot_id: String,
     /// Whether the node has found that it is a copy.
     pub(crate) is_copy: bool,
+    pub(crate) bucket: Option<DirectoryIdentity>,
 }
 
 impl DirectoryPlace {

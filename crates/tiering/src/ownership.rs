@@ -122,7 +122,7 @@ impl OwnershipCheck<'_> {
             Some(point) => Some(point.clone()),
         };
         // A bucket that is younger than its latest point is itself a copy, which no cluster has used yet.
-        let is_unused = latest.as_ref().is_some_and(|point| store.created_ms > Some(point.time_ms));
+        let is_unused = latest.as_ref().is_some_and(|point| store.created_ms() > Some(point.time_ms));
         match origin {
             _ if is_unused => {}
             DirectoryOrigin::Copy => {

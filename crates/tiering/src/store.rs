@@ -42,8 +42,6 @@ pub struct TieredStore {
     pub(crate) later_logs: Mutex<Vec<(PartitionKey, RemoteLog)>>,
     /// The recovery point of the quorum that `chronik cluster recover` has replaced.
     pub(crate) recovered_point: Option<u64>,
-    /// When the directory of a `file://` bucket was created.
-    pub(crate) created_ms: Option<Timestamp>,
     recorded_place: Mutex<DirectoryPlace>,
     place: DirectoryPlace,
 }
@@ -63,10 +61,6 @@ impl TieredStore {
             let Some(url) = config.remote_storage_url.clone() else { return Ok(None) };
             let is_read_replica = config.remote_storage_follow.is_some();
             let (recorded_place, place) = DirectoryPlace::read(node);
-            let created_ms = url
-                .strip_prefix("file://")
-                .and_then(|path| node.host.disk().created_ns(path.as_ref()))
-                .and_then(|ns| (ns / 1_000_000).try_into().ok());
             let options = StoreOptions {
                 url,
                 endpoint: config.remote_storage_endpoint.clone(),
@@ -77,6 +71,7 @@ impl TieredStore {
                 proxy: config.remote_storage_proxy.clone(),
                 kms_key_id: config.remote_storage_kms_key_id.clone(),
                 virtual_hosted: config.remote_storage_virtual_hosted,
+                previous_directory: recorded_place.bucket.clone(),
             };
             let objects =
                 objects.map_or_else(|| chronik_store::open(&options), Ok).map_err(TieringError::Conflict)?;
@@ -106,7 +101,6 @@ impl TieredStore {
                 needs_check: Notify::new(),
                 later_logs: Mutex::default(),
                 recovered_point,
-                created_ms,
                 recorded_place: Mutex::new(recorded_place),
                 place,
             };
@@ -137,6 +131,11 @@ impl TieredStore {
 
     pub(crate) fn objects(&self) -> Arc<dyn ObjectStore> {
         self.objects.clone()
+    }
+
+    /// Returns when the directory of a `file://` bucket was created.
+    pub(crate) fn created_ms(&self) -> Option<Timestamp> {
+        (self.objects.directory()?.created_ns? / 1_000_000).try_into().ok()
     }
 
     /// Returns the number of operations of each type since the start.
@@ -178,7 +177,7 @@ impl TieredStore {
     pub(crate) fn record_place(&self, context: &TieringContext, is_copy: bool) {
         let (mut place, node) =
             (self.place.in_cluster(context.metadata.image().cluster_id()), context.node.clone());
-        place.is_copy = is_copy;
+        (place.is_copy, place.bucket) = (is_copy, self.objects.directory());
         node.judge_disk(|evidence| evidence.place.is_claimed = false);
         if std::mem::replace(&mut *self.recorded_place.lock(), place.clone()) != place {
             chronik_tasks::spawn_blocking(move || place.write(&node));

@@ -145,3 +145,44 @@ fn a_node_that_has_not_joined_its_cluster_reports_no_success() {
         }
     });
 }
+
+#[test]
+fn a_node_that_starts_without_its_buckets_volume_uploads_only_after_the_mount() {
+    let parent = tempfile::tempdir().unwrap();
+    let [bucket, volume, hidden] = ["bucket", "volume", "hidden"].map(|name| parent.path().join(name));
+    let url = format!("--remote-storage-url=file://{}", bucket.display());
+    let flags = [&*url, "--remote-upload-interval-ms=50"];
+    let mut fleet = Fleet::new(1);
+    fleet.start_with(1, &flags);
+    fleet.wait_healthy();
+    fleet.ok("topic create events --partitions 1 --config remote.storage.enable=true");
+    fleet.ok("storage sync");
+    // The mount point need not be empty.
+    let restart_unmounted = |fleet: &mut Fleet| {
+        crate::restore::power_off(fleet);
+        std::fs::rename(&bucket, &volume).unwrap();
+        std::fs::create_dir_all(bucket.join("logs")).unwrap();
+        fleet.start_with(1, &flags);
+        wait_until("the status names the directory", || fleet.status().to_string().contains("mount"));
+        fleet.fails("cluster status --check");
+    };
+    restart_unmounted(&mut fleet);
+    fleet.produce("events", &lines(0..10));
+    assert_eq!((offset(&fleet, 1, LATEST_TIERED), bucket.read_dir().unwrap().count()), (Some(-1), 1));
+
+    std::fs::rename(&bucket, &hidden).unwrap();
+    std::fs::rename(&volume, &bucket).unwrap();
+    wait_until("the records are uploaded", || offset(&fleet, 1, LATEST_TIERED) == Some(9));
+    fleet.ok("storage verify");
+
+    // The remedy for a volume that is lost.
+    fleet.ok("topic delete events");
+    fleet.ok("topic create events --partitions 1 --config remote.storage.enable=true");
+    restart_unmounted(&mut fleet);
+    let created = bucket.join("recovery-points");
+    assert!(fleet.status().to_string().contains(&format!("create the directory {}", created.display())));
+    std::fs::create_dir(created).unwrap();
+    fleet.produce("events", &lines(0..5));
+    wait_until("the records are uploaded again", || offset(&fleet, 1, LATEST_TIERED) == Some(4));
+    fleet.wait_healthy();
+}
