@@ -63,7 +63,7 @@ enum StorageCommand {
     Purge,
     /// Make a restored cluster independent of its source, by copying the source's objects within the store
     Detach,
-    /// Let a cluster whose data directories were copied here take the place of the original, which must be gone for good
+    /// Let a cluster whose data directories were copied here take the place of the original, or a new file:// directory that of the previous one. The original must be gone for good
     Claim,
 }
 

@@ -185,8 +185,12 @@ fn with_maintenance(routes: Routes<Arc<dyn RemoteStorageBackend>>) -> Routes<Arc
             detach,
         )
         .add(
-            change("/v1/storage/claim", "storage_claim", "Lets a copied cluster replace its original")
-                .responds::<RemoteStatus>("The status afterwards"),
+            change(
+                "/v1/storage/claim",
+                "storage_claim",
+                "Lets a copied cluster, or a new directory of the bucket, replace its original",
+            )
+            .responds::<RemoteStatus>("The status afterwards"),
             claim,
         )
 }

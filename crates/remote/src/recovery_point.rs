@@ -6,7 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use chronik_base::{Timestamp, TopicId, Uuid};
 use chronik_meta::{Configs, HistoryPosition, Image};
-use chronik_store::{ObjectStore, RECOVERY_POINTS, StoreError};
+use chronik_store::{ObjectStore, StoreError};
 use serde::{Deserialize, Serialize};
 
 use crate::bundle::{BundledTail, delete_bundles};
@@ -14,6 +14,7 @@ use crate::error::RemoteError;
 use crate::format::{self, Extent, HexId, is_default};
 use crate::sweep::{delete_all, ids_in};
 
+const DIRECTORY: &str = "recovery-points";
 /// A running cluster may delete a recovery point between its listing and its read.
 const ATTEMPTS: usize = 4;
 
@@ -115,7 +116,7 @@ pub(crate) fn decode_tails(key: &str, bytes: &[u8]) -> Result<TailTable, RemoteE
 }
 
 fn directory(cluster: Uuid) -> String {
-    format!("{RECOVERY_POINTS}/{}", cluster.to_hex())
+    format!("{DIRECTORY}/{}", cluster.to_hex())
 }
 
 pub(crate) fn key(cluster: Uuid, number: u64) -> String {
@@ -138,7 +139,7 @@ impl RecoveryPoint {
     /// # Errors
     /// The request failed.
     pub async fn clusters(store: &dyn ObjectStore) -> Result<BTreeSet<Uuid>, RemoteError> {
-        ids_in(store, RECOVERY_POINTS).await
+        ids_in(store, DIRECTORY).await
     }
 
     /// Loads a recovery point.

@@ -9,14 +9,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::BoxFuture;
-use chronik_tasks::ThreadGroup;
 use futures_util::{FutureExt, StreamExt, stream};
 use object_store::memory::InMemory;
 use object_store::path::Path;
 use object_store::{CopyMode, CopyOptions, Error, GetOptions, GetResult, PutMode, PutPayload};
 use tokio::time::{Instant, timeout_at};
 
-use crate::directory::{DirectoryIdentity, StoreDirectory};
+use crate::directory::StoreDirectory;
 use crate::sas::SasDeleter;
 use crate::{ObjectStore, SizedKeys, StoreError};
 
@@ -35,8 +34,7 @@ const MAX_WHOLE_BYTES: u64 = 256 << 20;
 /// Hashing a larger object on a worker thread would delay that thread's clients.
 const MAX_INLINE_BYTES: u64 = 256 << 10;
 
-/// The number of calls to a `file://` store that run at once, and the number of keys that one call lists or deletes.
-const DIRECTORY_THREADS: usize = 16;
+/// The number of keys that one call to a `file://` store lists or deletes.
 const DIRECTORY_KEYS: usize = 256;
 
 /// A proxy may respond with a whole web page.
@@ -54,9 +52,7 @@ pub(crate) struct Backend {
     /// Removed from errors, since a response may quote the request. None is empty.
     pub(crate) secrets: Arc<[String]>,
     /// The root of a `file://` store.
-    pub(crate) directory: Option<Arc<StoreDirectory>>,
-    /// The threads that access that directory.
-    pub(crate) threads: ThreadGroup,
+    pub(crate) directory: Option<StoreDirectory>,
     pub(crate) sas_deleter: Option<Arc<SasDeleter>>,
 }
 
@@ -108,8 +104,8 @@ impl ObjectStore for Backend {
         self.directory.is_none()
     }
 
-    fn directory(&self) -> Option<DirectoryIdentity> {
-        self.directory.as_deref().map(StoreDirectory::identity)
+    fn directory(&self) -> Option<&StoreDirectory> {
+        self.directory.as_ref()
     }
 
     fn get(&self, key: String, range: Option<Range<u64>>) -> BoxFuture<Result<Bytes, StoreError>> {
@@ -246,12 +242,10 @@ impl Backend {
             secrets: Arc::default(),
             directory: None,
             sas_deleter: None,
-            threads: ThreadGroup::new("remote-store", DIRECTORY_THREADS),
         }
     }
 
-    /// Runs a step of an operation that transfers `bytes`. A directory can hang, as a network mount does, and must not
-    /// occupy the node's blocking pool then.
+    /// Runs a step of an operation that transfers `bytes`. A directory's steps run on its own threads.
     async fn run<T: Send + 'static>(
         &self,
         operation: &Operation<'_>,
@@ -259,22 +253,19 @@ impl Backend {
         step: impl Future<Output = T> + Send + 'static,
     ) -> Result<T, StoreError> {
         let Some(directory) = &self.directory else { return operation.run(bytes, step).await };
-        let root = Arc::clone(directory);
+        let root = directory.clone();
         // Outside a runtime the file store does its I/O while it is polled, and is pending only to yield.
         let complete = move || {
-            if root.is_gone() {
-                return None;
-            }
+            root.check()?;
             let mut step = pin!(step);
             loop {
                 if let Some(result) = step.as_mut().now_or_never() {
-                    return Some(result);
+                    return Ok(result);
                 }
             }
         };
-        let completed = operation.run(bytes, self.threads.run(complete)).await?;
-        let completed = completed.map_err(|error| operation.failed(&error.to_string()))?;
-        completed.ok_or_else(|| operation.failed(&directory.outage()))
+        let completed = operation.run(bytes, directory.threads.run(complete)).await?;
+        completed.unwrap_or_else(Err).map_err(|error| operation.failed(&error.to_string()))
     }
 
     fn keys_per_step(&self) -> usize {
@@ -340,12 +331,13 @@ impl Backend {
     /// The file store fsyncs only the entries that a write creates. A concurrent or interrupted write may have created
     /// the object or one of its directories without an fsync yet.
     async fn fsync_directories(&self, key: &str) -> Result<(), StoreError> {
-        let Some(root) = self.directory.clone() else { return Ok(()) };
+        let Some(directory) = &self.directory else { return Ok(()) };
+        let root = Arc::clone(&directory.path);
         let operation = Operation::start("fsync the directories of", key);
-        let file = root.path.join(self.path(&operation)?.as_ref());
-        let task = self.threads.run(move || {
+        let file = root.join(self.path(&operation)?.as_ref());
+        let task = directory.threads.run(move || {
             let mut directories =
-                file.ancestors().skip(1).take_while(|directory| directory.starts_with(&root.path));
+                file.ancestors().skip(1).take_while(|directory| directory.starts_with(&root));
             directories.try_for_each(|directory| chronik_platform::sync_all(&File::open(directory)?))
         });
         let result = operation.run(0, task).await?.unwrap_or_else(Err);
@@ -402,25 +394,25 @@ fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
 }
 
 /// A call of the store, with one deadline for all its requests and retries.
-struct Operation<'a> {
+pub(crate) struct Operation<'a> {
     verb: &'static str,
     key: &'a str,
     start: Instant,
 }
 
 impl<'a> Operation<'a> {
-    fn start(verb: &'static str, key: &'a str) -> Self {
+    pub(crate) fn start(verb: &'static str, key: &'a str) -> Self {
         Self { verb, key, start: Instant::now() }
     }
 
     /// Awaits `step` until the deadline of an operation that transfers `bytes`.
-    async fn run<T>(&self, bytes: u64, step: impl Future<Output = T>) -> Result<T, StoreError> {
+    pub(crate) async fn run<T>(&self, bytes: u64, step: impl Future<Output = T>) -> Result<T, StoreError> {
         let timeout = BASE_TIMEOUT + Duration::from_secs(bytes / MIN_BYTES_PER_SECOND);
         let result = timeout_at(self.start + timeout, step).await;
         result.map_err(|_| self.failed(&format!("timed out after {} s", timeout.as_secs())))
     }
 
-    fn failed(&self, cause: &str) -> StoreError {
+    pub(crate) fn failed(&self, cause: &str) -> StoreError {
         StoreError::Failed(format!("failed to {} {}: {cause}", self.verb, self.key))
     }
 }

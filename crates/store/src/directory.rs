@@ -1,88 +1,124 @@
-//! The root of a `file://` store, which must stay the directory that has the objects.
+//! The root of a `file://` store, which must stay the directory that has the node's objects.
+//!
+//! After an unmount, the same path leads to another directory, and the next mount hides what is written there. So a
+//! node leaves a mark, an empty directory with a random name, and every request first looks for it.
 
-use std::ffi::OsStr;
-use std::fs;
+use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use chronik_base::sync::Mutex;
+use chronik_base::{Timestamp, random};
+use chronik_tasks::ThreadGroup;
 use serde::{Deserialize, Serialize};
 
-/// The directory of all clusters' recovery points. A cluster's other objects are under its id in hex.
-pub const RECOVERY_POINTS: &str = "recovery-points";
+use crate::StoreError;
+use crate::backend::Operation;
 
-/// Distinguishes a `file://` store's directory from another one at the same path, such as its volume's mount point.
-///
-/// It has no device number, which changes from one mount to the next.
+/// The parent of all nodes' marks.
+const MARKS: &str = ".nodes";
+
+/// The number of calls to the directory that run at once.
+const THREADS: usize = 16;
+
+/// A mark that a node has left in a `file://` store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DirectoryIdentity {
-    path: PathBuf,
-    inode: u64,
-    /// The creation time in nanoseconds since the Unix epoch, if the file system has one.
-    pub created_ns: Option<u128>,
+pub struct DirectoryMark {
+    /// The store's path.
+    pub path: PathBuf,
+    name: String,
 }
 
-impl DirectoryIdentity {
-    fn read(path: &Path) -> io::Result<Self> {
-        let metadata = fs::metadata(path)?;
-        let created = metadata.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
-        Ok(Self {
-            path: path.to_owned(),
-            inode: metadata.ino(),
-            created_ns: created.map(|age| age.as_nanos()),
-        })
-    }
-}
-
-pub(crate) struct StoreDirectory {
-    pub(crate) path: PathBuf,
-    accepted: Mutex<DirectoryIdentity>,
+/// The directory of a `file://` store. Clones share their state.
+#[derive(Clone)]
+pub struct StoreDirectory {
+    pub(crate) path: Arc<Path>,
+    /// The mark's name. Without one, any directory at the path is accepted.
+    mark: Arc<Mutex<Option<String>>>,
+    /// A directory can hang, as a network mount does, and must not occupy the node's blocking pool then.
+    pub(crate) threads: ThreadGroup,
 }
 
 impl StoreDirectory {
-    /// Expects the `previous` directory if that had this path, and otherwise the present one.
-    pub(crate) fn open(path: &Path, previous: Option<&DirectoryIdentity>) -> io::Result<Self> {
-        let present = DirectoryIdentity::read(path)?;
-        let accepted = previous.filter(|previous| previous.path == path).cloned().unwrap_or(present);
-        Ok(Self { path: path.to_owned(), accepted: Mutex::new(accepted) })
+    /// Creates the directory if it is missing, and expects the one of `marks` that has its path.
+    pub(crate) fn open(path: &Path, marks: &[DirectoryMark]) -> io::Result<Self> {
+        create_durably(path)?;
+        let mark = marks.iter().find(|mark| mark.path == path).map(|mark| mark.name.clone());
+        let threads = ThreadGroup::new("remote-store", THREADS);
+        Ok(Self { path: path.into(), mark: Arc::new(Mutex::new(mark)), threads })
     }
 
-    pub(crate) fn identity(&self) -> DirectoryIdentity {
-        self.accepted.lock().clone()
+    /// Returns the mark that requests look for.
+    pub fn current_mark(&self) -> Option<DirectoryMark> {
+        self.mark.lock().clone().map(|name| DirectoryMark { path: self.path.to_path_buf(), name })
     }
 
-    /// Returns whether the directory is missing, or was replaced by one without objects, as after an unmount. A write
-    /// would then put its object where the next mount hides it. A copy that has objects becomes the expected directory.
-    pub(crate) fn is_gone(&self) -> bool {
-        let present = match DirectoryIdentity::read(&self.path) {
-            Ok(present) if present == *self.accepted.lock() => return false,
-            Ok(present) => present,
-            Err(error) => return error.kind() == io::ErrorKind::NotFound,
-        };
-        let has_objects = fs::read_dir(&self.path).is_ok_and(|entries| {
-            entries.map_while(Result::ok).any(|entry| is_for_objects(&entry.file_name()))
-        });
-        if has_objects {
-            *self.accepted.lock() = present;
+    /// Leaves a mark unless there is one, and returns the directory's creation time if the file system has one.
+    ///
+    /// # Errors
+    /// The directory is replaced, cannot be written, or does not respond.
+    pub async fn mark(&self) -> Result<Option<Timestamp>, StoreError> {
+        self.run("mark", |this| {
+            this.check()?;
+            if this.current_mark().is_none() {
+                let name = random::uuid().to_hex().to_string();
+                create_durably(&this.path.join(MARKS).join(&name))?;
+                *this.mark.lock() = Some(name);
+            }
+            let created = fs::metadata(&this.path)?.created().ok();
+            Ok(created.and_then(|time| time.duration_since(UNIX_EPOCH).ok()?.as_millis().try_into().ok()))
+        })
+        .await
+    }
+
+    /// Returns whether the directory is missing, or lacks the mark.
+    ///
+    /// # Errors
+    /// It does not respond.
+    pub async fn is_replaced(&self) -> Result<bool, StoreError> {
+        self.run("check", |this| Ok(this.check().is_err())).await
+    }
+
+    /// Accepts any directory at the path until the next [`Self::mark`], and creates a missing one.
+    ///
+    /// # Errors
+    /// It cannot be created, or does not respond.
+    pub async fn forget_mark(&self) -> Result<(), StoreError> {
+        self.run("create", |this| create_durably(&this.path).map(|()| *this.mark.lock() = None)).await
+    }
+
+    /// Fails if the directory is replaced. Any other failure is left to the request. Blocks on disk I/O.
+    pub(crate) fn check(&self) -> io::Result<()> {
+        let mark = self.mark.lock().as_ref().map(|name| self.path.join(MARKS).join(name));
+        match fs::metadata(mark.as_deref().unwrap_or(&self.path)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Err(io::Error::other(format!(
+                "the directory {} is missing, or is not the one that this node has used, as after an unmount or a \
+                 mount over it; bring that one back or, if it is lost for good or has nothing that you need, run \
+                 `chronik storage claim`",
+                self.path.display()
+            ))),
+            _ => Ok(()),
         }
-        !has_objects
     }
 
-    /// Describes the state that [`Self::is_gone`] finds.
-    pub(crate) fn outage(&self) -> String {
-        format!(
-            "the directory {} is missing, or was replaced by one without objects; mount or move the original back \
-             or, if that is lost for good, create the directory {}",
-            self.path.display(),
-            self.path.join(RECOVERY_POINTS).display()
-        )
+    async fn run<T: Send + 'static>(
+        &self,
+        verb: &'static str,
+        call: impl FnOnce(&Self) -> io::Result<T> + Send + 'static,
+    ) -> Result<T, StoreError> {
+        let (operation, this) = (Operation::start(verb, "the directory of remote.storage.url"), self.clone());
+        let result = operation.run(0, self.threads.run(move || call(&this))).await?;
+        result.unwrap_or_else(Err).map_err(|error| operation.failed(&error.to_string()))
     }
 }
 
-/// Other programs' files and `lost+found` do not show that a directory is a bucket.
-fn is_for_objects(name: &OsStr) -> bool {
-    let is_cluster_id = name.len() == 32 && name.as_encoded_bytes().iter().all(u8::is_ascii_hexdigit);
-    is_cluster_id || name == RECOVERY_POINTS
+fn create_durably(path: &Path) -> io::Result<()> {
+    let missing = path.ancestors().take_while(|directory| !directory.exists()).count();
+    fs::create_dir_all(path)?;
+    path.ancestors()
+        .skip(1)
+        .take(missing)
+        .try_for_each(|parent| chronik_platform::sync_all(&File::open(parent)?))
 }

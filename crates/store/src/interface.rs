@@ -5,7 +5,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use chronik_base::BoxFuture;
 
-use crate::DirectoryIdentity;
+use crate::StoreDirectory;
 
 /// A failed request. Its text never contains credentials.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -64,8 +64,8 @@ pub trait ObjectStore: Send + Sync {
         true
     }
 
-    /// Returns the directory that a `file://` store uses, for [`crate::StoreOptions::previous_directory`].
-    fn directory(&self) -> Option<DirectoryIdentity> {
+    /// Returns the directory of a `file://` store.
+    fn directory(&self) -> Option<&StoreDirectory> {
         None
     }
 }

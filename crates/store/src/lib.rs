@@ -16,7 +16,7 @@ mod sas;
 
 pub use backend::memory;
 pub use cloud::open;
-pub use directory::{DirectoryIdentity, RECOVERY_POINTS};
+pub use directory::{DirectoryMark, StoreDirectory};
 pub use interface::{ObjectStore, SizedKeys, StoreError};
 pub use options::StoreOptions;
 pub use probe::{ProbeError, probe};

@@ -3,7 +3,6 @@
 //! A builder of `object_store` that has no keys requests them from the cloud's instance metadata service. So each
 //! function here passes keys, or calls [`StoreOptions::require_instance_role`].
 
-use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{env, fmt, io};
@@ -16,7 +15,7 @@ use object_store::{BackoffConfig, RetryConfig};
 
 use crate::backend::Backend;
 use crate::credentials::{AwsKeys, Environment, KeyFile, file_error, read_text};
-use crate::directory::{DirectoryIdentity, StoreDirectory};
+use crate::directory::{DirectoryMark, StoreDirectory};
 use crate::http::{ConnectionPool, proxies};
 use crate::location::{Cloud, Location, is_name, parse_endpoint};
 use crate::sas::SasDeleter;
@@ -46,7 +45,7 @@ const AWS_ROLE_VARIABLES: &[&str] = &[
 const AZURE_ROLE_VARIABLES: &[&str] =
     &["AZURE_CLIENT_ID", "AZURE_TENANT_ID", "AZURE_FEDERATED_TOKEN_FILE", "AZURE_AUTHORITY_HOST"];
 
-/// The node's settings for the object store. A `file://` store uses only the URL and the previous directory.
+/// The node's settings for the object store. A `file://` store uses only the URL and the marks.
 #[derive(Clone, Default)]
 pub struct StoreOptions {
     /// `remote.storage.url`: `file:///path`, `s3://bucket/prefix`, `gs://bucket/prefix` or `az://container/prefix`.
@@ -77,9 +76,8 @@ pub struct StoreOptions {
     pub kms_key_id: Option<String>,
     /// `remote.storage.virtual.hosted`: whether an S3 bucket is part of the host name.
     pub virtual_hosted: bool,
-    /// The directory of the `file://` store that the node used before. While another one without objects is at its
-    /// path, every request fails.
-    pub previous_directory: Option<DirectoryIdentity>,
+    /// The marks that the node has left in `file://` stores. While the directory lacks its own, every request fails.
+    pub marks: Vec<DirectoryMark>,
 }
 
 /// Omits the URLs, which may contain credentials until [`open`](crate::open) has validated them.
@@ -122,7 +120,7 @@ impl StoreOptions {
             return Err("remote.storage.kms.key.id applies only to s3://: remove it, and set the bucket's default key".to_owned());
         }
         match location {
-            Location::Directory(path) => directory(&path, self.previous_directory.as_ref()).map_err(|error| {
+            Location::Directory(path) => directory(&path, &self.marks).map_err(|error| {
                 format!(
                     "remote.storage.url \"{}\" is not a usable directory: {error}. Check the path and its permissions",
                     self.url
@@ -317,14 +315,10 @@ fn role_settings<K: std::str::FromStr>(names: &[&str], environment: Environment)
         .collect()
 }
 
-fn directory(path: &Path, previous: Option<&DirectoryIdentity>) -> io::Result<Backend> {
-    let missing = path.ancestors().take_while(|directory| !directory.exists()).count();
-    fs::create_dir_all(path)?;
-    for parent in path.ancestors().skip(1).take(missing) {
-        chronik_platform::sync_all(&File::open(parent)?)?;
-    }
+fn directory(path: &Path, marks: &[DirectoryMark]) -> io::Result<Backend> {
+    let directory = Some(StoreDirectory::open(path, marks)?);
     let store = LocalFileSystem::new_with_prefix(path)?.with_fsync(true).with_automatic_cleanup(true);
-    Ok(Backend { directory: Some(StoreDirectory::open(path, previous)?.into()), ..Backend::new(store) })
+    Ok(Backend { directory, ..Backend::new(store) })
 }
 
 #[cfg(test)]

@@ -74,14 +74,13 @@ async fn a_directory_meets_the_contract_and_ends_up_empty() {
 
 #[tokio::test]
 async fn a_directory_that_is_no_longer_mounted_is_unavailable() {
-    const CLUSTER: &str = "000102030405060708090a0b0c0d0e0f";
-    let key = |name| format!("{CLUSTER}/{name}");
     let assert_unavailable = async |store: &dyn ObjectStore| {
         let results = [
-            store.create(key(2), parts(&["2"])).await,
-            store.get(key(1), None).await.map(drop),
-            store.list(CLUSTER.into(), None, 10).await.map(drop),
-            store.delete(vec![key(1)]).await,
+            store.create("a/2".into(), parts(&["2"])).await,
+            store.get("a/1".into(), None).await.map(drop),
+            store.list("a".into(), None, 10).await.map(drop),
+            store.delete(vec!["a/1".into()]).await,
+            store.directory().unwrap().mark().await.map(drop),
         ];
         for result in results {
             assert!(matches!(&result, Err(StoreError::Failed(text)) if text.contains("mount")), "{result:?}");
@@ -89,29 +88,39 @@ async fn a_directory_that_is_no_longer_mounted_is_unavailable() {
     };
     let temporary = tempfile::tempdir().unwrap();
     let [root, volume, other] = ["bucket", "volume", "other"].map(|name| temporary.path().join(name));
-    let open_at = |path: &std::path::Path, previous_directory| {
+    let open_at = |path: &std::path::Path, marks| {
         let url = format!("file://{}", path.display());
-        open(&StoreOptions { url, previous_directory, ..StoreOptions::default() }).unwrap()
+        open(&StoreOptions { url, marks, ..StoreOptions::default() }).unwrap()
     };
-    let store = open_at(&root, None);
-    store.create(key(1), parts(&["1"])).await.unwrap();
+    let store = open_at(&root, Vec::new());
+    let directory = store.directory().unwrap();
+    directory.mark().await.unwrap();
+    let marks = Vec::from_iter(directory.current_mark());
+    store.create("a/1".into(), parts(&["1"])).await.unwrap();
     std::fs::rename(&root, &volume).unwrap();
     assert_unavailable(&*store).await;
     assert!(!root.exists());
 
-    // The next start finds the mount point, which may have other files. Another path is a new bucket.
-    let restarted = open_at(&root.join(""), store.directory());
-    std::fs::create_dir(root.join("lost+found")).unwrap();
+    // The next start finds the mount point, whatever that contains. Another path is a new bucket.
+    let restarted = open_at(&root.join(""), marks.clone());
+    open_at(&root, Vec::new()).directory().unwrap().mark().await.unwrap();
     assert_unavailable(&*store).await;
     assert_unavailable(&*restarted).await;
-    assert_eq!(root.read_dir().unwrap().count(), 1);
-    open_at(&other, store.directory()).create(key(1), parts(&["other"])).await.unwrap();
+    open_at(&other, marks).create("a/1".into(), parts(&["other"])).await.unwrap();
 
-    // A directory that has the objects takes the original's place, even once they are deleted.
-    std::fs::rename(volume.join(CLUSTER), root.join(CLUSTER)).unwrap();
-    assert_eq!(restarted.get(key(1), None).await.unwrap(), "1");
-    restarted.delete(vec![key(1)]).await.unwrap();
-    open_at(&root, restarted.directory()).create(key(2), parts(&["2"])).await.unwrap();
+    std::fs::remove_dir_all(&root).unwrap();
+    std::fs::rename(&volume, &root).unwrap();
+    assert_eq!(restarted.get("a/1".into(), None).await.unwrap(), "1");
+
+    // Once it is given up, the original is the wrong one.
+    std::fs::rename(&root, &volume).unwrap();
+    assert_eq!(directory.is_replaced().await, Ok(true));
+    directory.forget_mark().await.unwrap();
+    directory.mark().await.unwrap();
+    store.create("a/2".into(), parts(&["2"])).await.unwrap();
+    std::fs::remove_dir_all(&root).unwrap();
+    std::fs::rename(&volume, &root).unwrap();
+    assert_unavailable(&*store).await;
 }
 
 fn open_with(url: &str, endpoint: &str, keys: Option<&str>) -> Result<Arc<dyn ObjectStore>, String> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_base::BoxFuture;
-use chronik_store::{DirectoryIdentity, ObjectStore, SizedKeys, StoreError};
+use chronik_store::{ObjectStore, SizedKeys, StoreDirectory, StoreError};
 use prometheus_client::metrics::counter::Counter;
 
 pub(crate) struct CountedStore {
@@ -56,7 +56,7 @@ impl ObjectStore for CountedStore {
         self.store.lists_in_pages()
     }
 
-    fn directory(&self) -> Option<DirectoryIdentity> {
+    fn directory(&self) -> Option<&StoreDirectory> {
         self.store.directory()
     }
 

@@ -1,13 +1,14 @@
 //! Records where the data directory was when its node last used the store, which helps to distinguish it from its
-//! copies, and which directory a `file://` store was.
+//! copies, and the marks that the node has left in `file://` stores.
 
 use chronik_base::Uuid;
 use chronik_context::Node;
 use chronik_identity::PlaceEvidence;
-use chronik_store::DirectoryIdentity;
+use chronik_store::DirectoryMark;
 use serde::{Deserialize, Serialize};
 
 const FILE: &str = "storage-owner.json";
+const MAX_MARKS: usize = 16;
 
 /// The contents of the file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,7 +22,9 @@ pub(crate) struct DirectoryPlace {
     boot_id: String,
     /// Whether the node has found that it is a copy.
     pub(crate) is_copy: bool,
-    pub(crate) bucket: Option<DirectoryIdentity>,
+    /// The latest first. Those of earlier URLs stay, because a URL may have been a mistake.
+    #[serde(default)]
+    pub(crate) marks: Vec<DirectoryMark>,
 }
 
 impl DirectoryPlace {
@@ -49,6 +52,15 @@ impl DirectoryPlace {
 
     pub(crate) fn in_cluster(&self, cluster: Uuid) -> Self {
         Self { cluster: cluster.to_string(), ..self.clone() }
+    }
+
+    /// Sets the marks to `current`, and those of `recorded` for other paths.
+    pub(crate) fn set_marks(&mut self, current: Option<DirectoryMark>, recorded: &Self) {
+        let others = recorded
+            .marks
+            .iter()
+            .filter(|mark| current.as_ref().is_none_or(|current| current.path != mark.path));
+        self.marks = current.iter().chain(others).take(MAX_MARKS).cloned().collect();
     }
 
     /// Notes how this place differs from the recorded one.

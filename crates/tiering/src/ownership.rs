@@ -121,8 +121,9 @@ impl OwnershipCheck<'_> {
             None => self.check_contents().await?,
             Some(point) => Some(point.clone()),
         };
+        let created_ms = store.mark_directory().await?;
         // A bucket that is younger than its latest point is itself a copy, which no cluster has used yet.
-        let is_unused = latest.as_ref().is_some_and(|point| store.created_ms() > Some(point.time_ms));
+        let is_unused = latest.as_ref().is_some_and(|point| created_ms > Some(point.time_ms));
         match origin {
             _ if is_unused => {}
             DirectoryOrigin::Copy => {
@@ -223,7 +224,11 @@ impl OwnershipCheck<'_> {
                 .await;
         match checked?.damaged.pop() {
             Some((.., error)) => Err(TieringError::Conflict(format!(
-                "{error}; is remote.storage.url the one that the records were uploaded to?"
+                "{error}; is remote.storage.url the one that the records were uploaded to? If they are lost for good, \
+                 `chronik topic trim {} --partition {partition} --to-offset {}` deletes them, and also their local \
+                 copies; uploads resume once that is done for each partition that is named here",
+                image.topic_by_id(&topic).map_or("", |topic| &topic.name),
+                remote.end
             ))),
             None => Ok(None),
         }

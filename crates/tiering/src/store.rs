@@ -11,7 +11,7 @@ use chronik_identity::DirectoryOrigin;
 use chronik_log::PartitionKey;
 use chronik_meta::{Lineage, RemoteLog};
 use chronik_remote::{DiskCache, RecoveryPoint, RemoteError, RemoteReader};
-use chronik_store::{ObjectStore, ProbeError, StoreError, StoreOptions};
+use chronik_store::{ObjectStore, ProbeError, StoreDirectory, StoreError, StoreOptions};
 use tokio::sync::Notify;
 
 use crate::context::TieringContext;
@@ -26,6 +26,8 @@ const PROBE_WAIT: Duration = Duration::from_secs(3);
 const CHECK_POLL: Duration = Duration::from_millis(100);
 const CHECK_POLLS: u32 = 400;
 const CLEAN_INTERVAL: Duration = Duration::from_secs(2);
+
+const NOT_CHECKED: &str = "the node has not checked the object store yet";
 
 /// The node's object store.
 pub struct TieredStore {
@@ -71,7 +73,7 @@ impl TieredStore {
                 proxy: config.remote_storage_proxy.clone(),
                 kms_key_id: config.remote_storage_kms_key_id.clone(),
                 virtual_hosted: config.remote_storage_virtual_hosted,
-                previous_directory: recorded_place.bucket.clone(),
+                marks: recorded_place.marks.clone(),
             };
             let objects =
                 objects.map_or_else(|| chronik_store::open(&options), Ok).map_err(TieringError::Conflict)?;
@@ -133,9 +135,10 @@ impl TieredStore {
         self.objects.clone()
     }
 
-    /// Returns when the directory of a `file://` bucket was created.
-    pub(crate) fn created_ms(&self) -> Option<Timestamp> {
-        (self.objects.directory()?.created_ns? / 1_000_000).try_into().ok()
+    /// Marks the directory of a `file://` bucket, and returns when it was created.
+    pub(crate) async fn mark_directory(&self) -> Result<Option<Timestamp>, TieringError> {
+        let Some(directory) = self.objects.directory() else { return Ok(None) };
+        Ok(directory.mark().await?)
     }
 
     /// Returns the number of operations of each type since the start.
@@ -177,19 +180,28 @@ impl TieredStore {
     pub(crate) fn record_place(&self, context: &TieringContext, is_copy: bool) {
         let (mut place, node) =
             (self.place.in_cluster(context.metadata.image().cluster_id()), context.node.clone());
-        (place.is_copy, place.bucket) = (is_copy, self.objects.directory());
+        place.is_copy = is_copy;
+        place.set_marks(
+            self.objects.directory().and_then(StoreDirectory::current_mark),
+            &self.recorded_place.lock(),
+        );
         node.judge_disk(|evidence| evidence.place.is_claimed = false);
         if std::mem::replace(&mut *self.recorded_place.lock(), place.clone()) != place {
             chronik_tasks::spawn_blocking(move || place.write(&node));
         }
     }
 
-    /// Makes a copy of the data directory the original, unless that still runs or the bucket has a later state.
-    pub(crate) async fn claim(&self, context: &TieringContext) -> Result<(), TieringError> {
-        if !self.is_read_replica && !self.is_writable() {
-            context.node.judge_disk(|evidence| evidence.place.is_claimed = true);
+    /// If the directory of a `file://` bucket is replaced, checks the present one as a new bucket, and returns true.
+    /// Otherwise makes a copy of the data directory the original, unless that still runs or the bucket has a later state.
+    pub(crate) async fn claim(&self, context: &TieringContext) -> Result<bool, TieringError> {
+        if self.is_read_replica {
+            return self.writable().await.map(|()| false);
+        }
+        let is_replaced = self.give_up_replaced_directory().await?;
+        if !self.is_writable() {
+            context.node.judge_disk(|evidence| evidence.place.is_claimed |= !is_replaced);
             self.needs_check.notify_one();
-            // A check that is running may still fail.
+            // A check that is running may still fail, and so may one that comes before another node's claim.
             for _ in 0..CHECK_POLLS / 10 {
                 tokio::time::sleep(CHECK_POLL).await;
                 if self.problem.lock().is_none() {
@@ -197,7 +209,20 @@ impl TieredStore {
                 }
             }
         }
-        self.writable().await
+        self.writable().await.map(|()| is_replaced)
+    }
+
+    async fn give_up_replaced_directory(&self) -> Result<bool, TieringError> {
+        let Some(directory) = self.objects.directory() else { return Ok(false) };
+        if !directory.is_replaced().await? {
+            return Ok(false);
+        }
+        *self.problem.lock() = Some(TieringError::Unavailable(NOT_CHECKED.to_owned()));
+        self.is_probed.store(false, Ordering::Release);
+        self.set_writable(false);
+        tracing::warn!("giving up the previous directory of remote.storage.url");
+        directory.forget_mark().await?;
+        Ok(true)
     }
 
     /// Waits for the checks of a node that has just started.
@@ -217,7 +242,7 @@ impl TieredStore {
             }
             tokio::time::sleep(CHECK_POLL).await;
         }
-        Err(TieringError::Unavailable("the node has not checked the object store yet".to_owned()))
+        Err(TieringError::Unavailable(NOT_CHECKED.to_owned()))
     }
 
     /// Returns the cluster's latest recovery point. If another history of this cluster wrote it, the node stops writing.

@@ -157,16 +157,17 @@ fn a_node_that_starts_without_its_buckets_volume_uploads_only_after_the_mount() 
     fleet.wait_healthy();
     fleet.ok("topic create events --partitions 1 --config remote.storage.enable=true");
     fleet.ok("storage sync");
-    // The mount point need not be empty.
-    let restart_unmounted = |fleet: &mut Fleet| {
-        crate::restore::power_off(fleet);
-        std::fs::rename(&bucket, &volume).unwrap();
-        std::fs::create_dir_all(bucket.join("logs")).unwrap();
-        fleet.start_with(1, &flags);
-        wait_until("the status names the directory", || fleet.status().to_string().contains("mount"));
-        fleet.fails("cluster status --check");
-    };
-    restart_unmounted(&mut fleet);
+    crate::restore::power_off(&mut fleet);
+
+    // Neither leftovers in the mount point nor a start with a mistyped URL make it the bucket.
+    std::fs::rename(&bucket, &volume).unwrap();
+    std::fs::create_dir_all(bucket.join("recovery-points")).unwrap();
+    fleet.start_with(1, &[&format!("{url}s")]);
+    fleet.ok("storage sync");
+    fleet.stop(1);
+    fleet.start_with(1, &flags);
+    wait_until("the status names the directory", || fleet.status().to_string().contains("unmount"));
+    fleet.fails("cluster status --check");
     fleet.produce("events", &lines(0..10));
     assert_eq!((offset(&fleet, 1, LATEST_TIERED), bucket.read_dir().unwrap().count()), (Some(-1), 1));
 
@@ -174,15 +175,36 @@ fn a_node_that_starts_without_its_buckets_volume_uploads_only_after_the_mount() 
     std::fs::rename(&volume, &bucket).unwrap();
     wait_until("the records are uploaded", || offset(&fleet, 1, LATEST_TIERED) == Some(9));
     fleet.ok("storage verify");
+}
 
-    // The remedy for a volume that is lost.
-    fleet.ok("topic delete events");
+#[test]
+fn the_remedies_for_a_lost_directory_work() {
+    let parent = tempfile::tempdir().unwrap();
+    let bucket = parent.path().join("bucket");
+    let url = format!("--remote-storage-url=file://{}", bucket.display());
+    let mut fleet = Fleet::new(2);
+    (1..=2).for_each(|id| fleet.start_with(id, &[&url]));
+    fleet.wait_healthy();
     fleet.ok("topic create events --partitions 1 --config remote.storage.enable=true");
-    restart_unmounted(&mut fleet);
-    let created = bucket.join("recovery-points");
-    assert!(fleet.status().to_string().contains(&format!("create the directory {}", created.display())));
-    std::fs::create_dir(created).unwrap();
-    fleet.produce("events", &lines(0..5));
-    wait_until("the records are uploaded again", || offset(&fleet, 1, LATEST_TIERED) == Some(4));
+    fleet.ok("storage claim");
+    fleet.ok("storage sync");
+    let lose_directory = |name| {
+        std::fs::rename(&bucket, parent.path().join(name)).unwrap();
+        assert!(fleet.fails("storage verify").contains("run `chronik storage claim`"));
+    };
+    lose_directory("first");
+    fleet.ok("storage claim");
+    fleet.produce("events", &lines(0..10));
+    fleet.ok("storage sync");
+
+    // This one has records.
+    lose_directory("second");
+    let trim = "topic trim events --partition 0 --to-offset 10";
+    let printed = fleet.fails("storage claim");
+    assert!(printed.contains(trim), "{printed}");
+    fleet.ok(trim);
+    fleet.produce("events", &lines(10..15));
+    wait_until("it uploads again", || fleet.attempt("storage sync").status.success());
+    fleet.ok("storage verify");
     fleet.wait_healthy();
 }

@@ -302,7 +302,13 @@ impl Participant {
                 self.state.uploader().and_then(|uploader| uploader.request(id, change)),
             ),
             RemoteStorageCall::Claim => {
-                let claimed = async { self.state.uploader()?.store.claim(context).await };
+                let claimed = async {
+                    if self.state.uploader()?.store.claim(context).await? {
+                        // The new directory lacks that point.
+                        *self.state.latest.lock().await = None;
+                    }
+                    Ok(())
+                };
                 encode_response(context, claimed.await)
             }
             RemoteStorageCall::Flush => {
