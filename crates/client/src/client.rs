@@ -8,7 +8,7 @@ use chronik_base::sync::Mutex;
 use chronik_base::{ErrorCode, KafkaApi, NodeId, TopicId};
 use chronik_protocol::messages::find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
 use chronik_protocol::messages::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
-use chronik_protocol::{ApiKey, Request, Str};
+use chronik_protocol::{Request, Str};
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 
@@ -16,6 +16,7 @@ use crate::backoff::RetryBackoff;
 use crate::connection::{BrokerConnection, OpenError};
 use crate::error::is_retriable;
 use crate::pool::{BrokerDialer, BrokerPool, PoolPolicy, PooledConnection};
+use crate::retry::is_read_only;
 use crate::{ClientError, ClientOptions, Unreachable};
 
 /// The key types of FindCoordinator.
@@ -447,12 +448,6 @@ impl Client {
     fn know<T>(&self, change: impl FnOnce(&mut MetadataCache) -> T) -> T {
         change(&mut self.shared.known.lock())
     }
-}
-
-/// Returns whether a request only lists or describes something. Readers repeat their fetches themselves.
-fn is_read_only(api: ApiKey) -> bool {
-    let name = api.name();
-    api == ApiKey::OffsetFetch || name.starts_with("List") || name.contains("Describe")
 }
 
 /// Requests the metadata of the named topics, or of all with `None`, without creating any.

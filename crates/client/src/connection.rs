@@ -21,6 +21,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 
 use crate::oauth::TokenProvider;
+use crate::retry::is_change;
 use crate::security::Stream;
 use crate::{ClientError, ClientOptions};
 
@@ -480,7 +481,7 @@ impl BrokerConnection {
         };
         write(stream, frame).await.map_err(io)?;
         let mut prefix = [0; 4];
-        stream.read_exact(&mut prefix).await.map_err(closed).map_err(io)?;
+        stream.read_exact(&mut prefix).await.map_err(|error| io(closed(api, error)))?;
         let length = match usize::try_from(i32::from_be_bytes(prefix)) {
             Ok(length) if length <= bytes_max => length,
             _ => {
@@ -506,7 +507,7 @@ impl BrokerConnection {
         let mut rest = stream.take(length as u64);
         while reply.len() < length {
             if rest.read_buf(&mut reply).await.map_err(io)? == 0 {
-                return Err(io(closed(io::ErrorKind::UnexpectedEof.into())));
+                return Err(io(closed(api, io::ErrorKind::UnexpectedEof.into())));
             }
         }
         debug_assert_eq!(reply.remaining(), length);
@@ -542,16 +543,16 @@ fn without_length(frame: &[Chunk]) -> Bytes {
     whole.freeze()
 }
 
-/// Adds the likely causes to an unexpected end of stream.
-fn closed(error: io::Error) -> io::Error {
-    if error.kind() == io::ErrorKind::UnexpectedEof {
-        return io::Error::new(
-            error.kind(),
-            "the broker closed the connection without responding; it may require TLS (--ca) or \
-             authentication (--user), or still be joining its cluster",
-        );
+/// Describes an unexpected end of stream. A change follows other requests, which exclude the usual causes.
+fn closed(api: ApiKey, error: io::Error) -> io::Error {
+    if error.kind() != io::ErrorKind::UnexpectedEof {
+        return error;
     }
-    error
+    let causes = match is_change(api) {
+        true => "",
+        false => "; it may require TLS (--ca) or authentication (--user), or still be joining its cluster",
+    };
+    io::Error::new(error.kind(), format!("the broker closed the connection without responding{causes}"))
 }
 
 #[cfg(test)]

@@ -8,6 +8,8 @@ use chronik_base::{BadServer, ErrorCode};
 use chronik_protocol::{ApiKey, DecodeError};
 use chronik_records::{BatchScanError, RecordsError};
 
+use crate::retry::is_change;
+
 /// The addresses that were tried, each with its error.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unreachable(pub Vec<(String, String)>);
@@ -20,6 +22,11 @@ impl fmt::Display for Unreachable {
         }
         Ok(())
     }
+}
+
+/// Returns what to add to the error of a request that got no response.
+fn uncertainty(api: ApiKey) -> &'static str {
+    if is_change(api) { "; the request may have taken effect" } else { "" }
 }
 
 /// Why a request failed.
@@ -63,7 +70,7 @@ pub enum ClientError {
         known: Vec<i32>,
     },
     /// The connection broke.
-    #[error("{api} to {address}: {source}")]
+    #[error("{api} to {address}: {source}{}", uncertainty(*api))]
     Io {
         /// The broker's address.
         address: String,
@@ -83,7 +90,7 @@ pub enum ClientError {
         seen: String,
     },
     /// The request timed out.
-    #[error("{api} to {address} timed out after {timeout:?}")]
+    #[error("{api} to {address} timed out after {timeout:?}{}", uncertainty(*api))]
     TimedOut {
         /// The broker's address.
         address: String,

@@ -549,3 +549,14 @@ async fn only_a_harmless_request_is_repeated_after_a_broken_connection() {
     assert!(matches!(produced, Err(ClientError::Io { .. })), "{produced:?}");
     assert!(broker.lock().unwrap().log.is_empty());
 }
+
+#[tokio::test]
+async fn a_change_without_a_response_may_have_taken_effect() {
+    let lost = vec![ApiKey::OffsetFetch, ApiKey::OffsetFetch, ApiKey::DeleteGroups];
+    let (_, options) = start(FakeBroker { lost, ..FakeBroker::default() }).await;
+    let client = Client::connect(options).await.unwrap();
+    let error = client.delete_group("g").await.unwrap_err().to_string();
+    assert!(error.ends_with("without responding; the request may have taken effect"), "{error}");
+    let error = client.committed_offsets("g").await.unwrap_err().to_string();
+    assert!(!error.contains("effect"), "{error}");
+}
