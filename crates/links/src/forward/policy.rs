@@ -81,7 +81,7 @@ impl ForwardPolicy {
         if header.attributes.is_transactional() {
             return Err(ForwardError::read_only(format!(
                 "this topic is a read-only mirror for transactional producers: write to the source of link {name} \
-                 until `chronik link promote {name}`"
+                 until `chronik link promote {name} --topics TOPIC`"
             )));
         }
         check_forwarding(link)?;
@@ -138,6 +138,6 @@ fn check_forwarding(link: &Link) -> Result<(), ForwardError> {
     let name = &link.name;
     Err(ForwardError::read_only(format!(
         "this topic is a read-only mirror: write to the source of link {name}, or run `chronik link alter {name} \
-         --forward-writes` or `chronik link promote {name}`"
+         --forward-writes` or `chronik link promote {name} --topics TOPIC`"
     )))
 }

@@ -343,8 +343,8 @@ fn writes_that_cannot_be_forwarded_get_a_final_error_with_the_remedy() {
     let transactional = BatchHeader { attributes: Attributes(0x10), ..header(PRODUCER, 0) };
     for (policy, batch, remedy) in [
         (&off, header(PRODUCER, 0), "chronik link alter old --forward-writes"),
-        (&off, transactional, "until `chronik link promote old`"),
-        (&on, transactional, "until `chronik link promote old`"),
+        (&off, transactional, "until `chronik link promote old --topics TOPIC`"),
+        (&on, transactional, "until `chronik link promote old --topics TOPIC`"),
         (&on, header(999, 0), "restart the producer"),
     ] {
         let error = policy.admit(KEY, &batch, 0).unwrap_err();
