@@ -222,7 +222,7 @@ fn print_tables(status: &RemoteStatus) {
         ]
     });
     match status.logs.is_empty() {
-        true => output::line("no topic has remote.storage.enable=true"),
+        true => output::line("no topic has remote.storage.enable=true, or their leaders are unavailable"),
         false => output::table(
             ["TOPIC", "LOCAL", "REMOTE", "SEGMENTS", "NOT UPLOADED", "UPLOAD LAG", "OBJECTS"],
             logs,
@@ -389,7 +389,10 @@ async fn verify(connect: &ConnectArgs, mut request: VerifyRequest) -> anyhow::Re
     }
     if !all.damaged.is_empty() {
         let damaged = count(all.damaged.len() as u64, "object is", "objects are");
-        anyhow::bail!("{damaged} missing or corrupt: see \"Lost objects\" in docs/guides/tiered-storage.md");
+        anyhow::bail!(
+            "{damaged} missing or corrupt: check that remote.storage.url is the one that the records were uploaded \
+             to, and then see \"Lost objects\" in docs/guides/tiered-storage.md"
+        );
     }
     Ok(ExitCode::SUCCESS)
 }

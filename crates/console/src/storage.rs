@@ -64,7 +64,7 @@ fn summary(status: &RemoteStatus, url: &str) -> Markup {
 fn topics(status: &RemoteStatus) -> Markup {
     html! {
         h2 { "Topics" }
-        @if status.logs.is_empty() { p { "No topic has " code { "remote.storage.enable=true" } "." } }
+        @if status.logs.is_empty() { p { "No topic has " code { "remote.storage.enable=true" } ", or their leaders are unavailable." } }
         @else {
             div.scroll {
                 table.sortable {

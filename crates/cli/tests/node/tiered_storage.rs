@@ -208,3 +208,25 @@ fn the_remedies_for_a_lost_directory_work() {
     fleet.ok("storage verify");
     fleet.wait_healthy();
 }
+
+#[test]
+fn neither_a_stopped_leader_nor_a_mistyped_url_is_reported_as_missing_data() {
+    let parent = tempfile::tempdir().unwrap();
+    let url = format!("--remote-storage-url=file://{}/bucket", parent.path().display());
+    let mut fleet = Fleet::new(3);
+    (1..=3).for_each(|id| fleet.start_with(id, &[&url]));
+    fleet.wait_healthy();
+    fleet.topic_on("events", "3");
+    fleet.ok("topic alter events --set remote.storage.enable=true");
+    fleet.produce("events", &lines(0..10));
+    fleet.ok("storage sync");
+    fleet.crash(3);
+    let printed = fleet.ok("storage status");
+    assert!(printed.contains("or their leaders are unavailable"), "{printed}");
+
+    fleet.start_with(3, &[&format!("{url}s")]);
+    let verify = format!("storage verify --bootstrap-server {}", fleet.address(3));
+    wait_until("node 3 has joined", || fleet.broker(3)["fenced"] == false);
+    let printed = fleet.fails(&verify);
+    assert!(printed.contains("missing or corrupt: check that remote.storage.url"), "{printed}");
+}
