@@ -12,11 +12,11 @@ use chronik_protocol::{Request, Str};
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 
+use crate::api_kinds::is_read_only;
 use crate::backoff::RetryBackoff;
 use crate::connection::{BrokerConnection, OpenError};
 use crate::error::is_retriable;
 use crate::pool::{BrokerDialer, BrokerPool, PoolPolicy, PooledConnection};
-use crate::retry::is_read_only;
 use crate::{ClientError, ClientOptions, Unreachable};
 
 /// The key types of FindCoordinator.

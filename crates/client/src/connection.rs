@@ -20,8 +20,8 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, ReadBuf};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 
+use crate::api_kinds::is_change;
 use crate::oauth::TokenProvider;
-use crate::retry::is_change;
 use crate::security::Stream;
 use crate::{ClientError, ClientOptions};
 

@@ -8,7 +8,7 @@ use chronik_base::{BadServer, ErrorCode};
 use chronik_protocol::{ApiKey, DecodeError};
 use chronik_records::{BatchScanError, RecordsError};
 
-use crate::retry::is_change;
+use crate::api_kinds::is_change;
 
 /// The addresses that were tried, each with its error.
 #[derive(Debug, Clone, PartialEq, Eq)]

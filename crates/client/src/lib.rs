@@ -5,6 +5,7 @@
 
 mod access;
 mod access_api;
+mod api_kinds;
 mod backoff;
 mod client;
 mod client_properties;

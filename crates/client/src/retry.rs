@@ -11,6 +11,7 @@
 //! A group's heartbeats in the background and its last request are sent once.
 
 use chronik_base::ErrorCode;
+use chronik_protocol::Request;
 use chronik_protocol::messages::alter_share_group_offsets::AlterShareGroupOffsetsResponse;
 use chronik_protocol::messages::delete_groups::DeleteGroupsResponse;
 use chronik_protocol::messages::delete_share_group_offsets::DeleteShareGroupOffsetsResponse;
@@ -20,34 +21,10 @@ use chronik_protocol::messages::offset_commit::OffsetCommitResponse;
 use chronik_protocol::messages::offset_delete::OffsetDeleteResponse;
 use chronik_protocol::messages::offset_fetch::OffsetFetchResponse;
 use chronik_protocol::messages::share_group_heartbeat::ShareGroupHeartbeatResponse;
-use chronik_protocol::{ApiKey, Request};
 
 use crate::backoff::RetryBackoff;
 use crate::error::is_retriable;
 use crate::{Client, ClientError, To};
-
-/// Returns whether a request only lists or describes something. Readers repeat their fetches themselves.
-pub(crate) fn is_read_only(api: ApiKey) -> bool {
-    let name = api.name();
-    api == ApiKey::OffsetFetch || name.starts_with("List") || name.contains("Describe")
-}
-
-/// Returns whether a request is an administrative change or a commit. Producers report their own uncertainty.
-pub(crate) fn is_change(api: ApiKey) -> bool {
-    const VERBS: [&str; 10] = [
-        "Create",
-        "Delete",
-        "Alter",
-        "Commit",
-        "Elect",
-        "Update",
-        "Unregister",
-        "RaftVoter",
-        "Renew",
-        "Expire",
-    ];
-    VERBS.iter().any(|verb| api.name().contains(verb))
-}
 
 /// The response to a request that is safe to repeat.
 pub(crate) trait RepeatableResponse {

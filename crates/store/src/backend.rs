@@ -5,7 +5,6 @@ use std::fs::File;
 use std::ops::Range;
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::BoxFuture;
@@ -13,15 +12,11 @@ use futures_util::{FutureExt, StreamExt, stream};
 use object_store::memory::InMemory;
 use object_store::path::Path;
 use object_store::{CopyMode, CopyOptions, Error, GetOptions, GetResult, PutMode, PutPayload};
-use tokio::time::{Instant, timeout_at};
 
 use crate::directory::StoreDirectory;
+use crate::operation::Operation;
 use crate::sas::SasDeleter;
 use crate::{ObjectStore, SizedKeys, StoreError};
-
-/// An operation's timeout is this, plus the time for its bytes at [`MIN_BYTES_PER_SECOND`].
-const BASE_TIMEOUT: Duration = Duration::from_secs(30);
-const MIN_BYTES_PER_SECOND: u64 = 256 << 10;
 
 /// What each listed or deleted key counts as for the timeout. Some stores need a request for each deletion.
 const BYTES_PER_LISTED_KEY: u64 = 1 << 10;
@@ -391,28 +386,4 @@ fn summarize(text: &str) -> String {
 
 fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
     xml.split_once(&format!("<{name}>"))?.1.split('<').next()
-}
-
-/// A call of the store, with one deadline for all its requests and retries.
-pub(crate) struct Operation<'a> {
-    verb: &'static str,
-    key: &'a str,
-    start: Instant,
-}
-
-impl<'a> Operation<'a> {
-    pub(crate) fn start(verb: &'static str, key: &'a str) -> Self {
-        Self { verb, key, start: Instant::now() }
-    }
-
-    /// Awaits `step` until the deadline of an operation that transfers `bytes`.
-    pub(crate) async fn run<T>(&self, bytes: u64, step: impl Future<Output = T>) -> Result<T, StoreError> {
-        let timeout = BASE_TIMEOUT + Duration::from_secs(bytes / MIN_BYTES_PER_SECOND);
-        let result = timeout_at(self.start + timeout, step).await;
-        result.map_err(|_| self.failed(&format!("timed out after {} s", timeout.as_secs())))
-    }
-
-    pub(crate) fn failed(&self, cause: &str) -> StoreError {
-        StoreError::Failed(format!("failed to {} {}: {cause}", self.verb, self.key))
-    }
 }

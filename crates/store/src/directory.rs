@@ -15,7 +15,7 @@ use chronik_tasks::ThreadGroup;
 use serde::{Deserialize, Serialize};
 
 use crate::StoreError;
-use crate::backend::Operation;
+use crate::operation::Operation;
 
 /// The parent of all nodes' marks.
 const MARKS: &str = ".nodes";
@@ -81,12 +81,9 @@ impl StoreDirectory {
         self.run("check", |this| Ok(this.check().is_err())).await
     }
 
-    /// Accepts any directory at the path until the next [`Self::mark`], and creates a missing one.
-    ///
-    /// # Errors
-    /// It cannot be created, or does not respond.
-    pub async fn forget_mark(&self) -> Result<(), StoreError> {
-        self.run("create", |this| create_durably(&this.path).map(|()| *this.mark.lock() = None)).await
+    /// Accepts any directory at the path until the next [`Self::mark`].
+    pub fn forget_mark(&self) {
+        *self.mark.lock() = None;
     }
 
     /// Fails if the directory is replaced. Any other failure is left to the request. Blocks on disk I/O.

@@ -10,6 +10,7 @@ mod directory;
 mod http;
 mod interface;
 mod location;
+mod operation;
 mod options;
 mod probe;
 mod sas;

@@ -115,7 +115,8 @@ async fn a_directory_that_is_no_longer_mounted_is_unavailable() {
     // Once it is given up, the original is the wrong one.
     std::fs::rename(&root, &volume).unwrap();
     assert_eq!(directory.is_replaced().await, Ok(true));
-    directory.forget_mark().await.unwrap();
+    std::fs::create_dir(&root).unwrap();
+    directory.forget_mark();
     directory.mark().await.unwrap();
     store.create("a/2".into(), parts(&["2"])).await.unwrap();
     std::fs::remove_dir_all(&root).unwrap();

@@ -16,6 +16,7 @@ mod commit;
 mod context;
 mod counted_store;
 mod error;
+mod lost_objects;
 mod origin;
 mod ownership;
 mod recovered;

@@ -9,12 +9,14 @@ use bytes::Bytes;
 use chronik_base::{Backoff, NodeId, Timestamp, random};
 use chronik_identity::DirectoryOrigin;
 use chronik_log::PartitionKey;
-use chronik_remote::{PartitionPrefix, RecoveryPoint, RemoteError};
+use chronik_partitions::prefix_of;
+use chronik_remote::{RecoveryPoint, RemoteError, verify_segments};
 use chronik_store::StoreError;
 
 use crate::calls::{CALL_TIMEOUT, RemoteStorageCall, StoreView, call_peer};
 use crate::context::{TICK, TieringContext, concurrently};
 use crate::error::TieringError;
+use crate::lost_objects::{live_logs, require_uploads};
 use crate::recovered::lost_topics;
 use crate::store::TieredStore;
 
@@ -214,24 +216,13 @@ impl OwnershipCheck<'_> {
         if let Some(point) = self.store.own_recovery_point(&self.context.metadata).await? {
             return Ok(Some(point));
         }
-        let live = image
-            .remote_logs()
-            .find(|((topic, _), remote)| remote.start < remote.end && image.topic_by_id(topic).is_some());
-        let Some(((topic, partition), remote)) = live else { return Ok(None) };
-        let prefix = PartitionPrefix::new(image.cluster_id(), topic, partition);
-        let checked =
-            chronik_remote::verify_segments(&self.store.objects(), prefix, &remote, (remote.end, false))
-                .await;
-        match checked?.damaged.pop() {
-            Some((.., error)) => Err(TieringError::Conflict(format!(
-                "{error}; is remote.storage.url the one that the records were uploaded to? If they are lost for good, \
-                 `chronik topic trim {} --partition {partition} --to-offset {}` deletes them, and also their local \
-                 copies; uploads resume once that is done for each partition that is named here",
-                image.topic_by_id(&topic).map_or("", |topic| &topic.name),
-                remote.end
-            ))),
-            None => Ok(None),
+        // One manifest identifies the store. Other lost objects stop only their own partitions.
+        let Some((key, remote)) = live_logs(&image).next() else { return Ok(None) };
+        let (objects, prefix) = (self.store.objects(), prefix_of(image.cluster_id(), key));
+        if !verify_segments(&objects, prefix, &remote, (remote.end, false)).await?.damaged.is_empty() {
+            require_uploads(&objects, &image).await?;
         }
+        Ok(None)
     }
 
     /// Creates an object, and lets the voters and the running brokers look for it. See [`judge`].

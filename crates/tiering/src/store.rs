@@ -17,6 +17,7 @@ use tokio::sync::Notify;
 use crate::context::TieringContext;
 use crate::counted_store::CountedStore;
 use crate::error::TieringError;
+use crate::lost_objects::require_uploads;
 use crate::origin::DirectoryPlace;
 use crate::recovered::adopt_uploads;
 
@@ -197,7 +198,7 @@ impl TieredStore {
         if self.is_read_replica {
             return self.writable().await.map(|()| false);
         }
-        let is_replaced = self.give_up_replaced_directory().await?;
+        let is_replaced = self.give_up_replaced_directory(context).await?;
         if !self.is_writable() {
             context.node.judge_disk(|evidence| evidence.place.is_claimed |= !is_replaced);
             self.needs_check.notify_one();
@@ -212,16 +213,22 @@ impl TieredStore {
         self.writable().await.map(|()| is_replaced)
     }
 
-    async fn give_up_replaced_directory(&self) -> Result<bool, TieringError> {
+    /// Changes nothing if the present directory lacks uploads.
+    async fn give_up_replaced_directory(&self, context: &TieringContext) -> Result<bool, TieringError> {
         let Some(directory) = self.objects.directory() else { return Ok(false) };
         if !directory.is_replaced().await? {
             return Ok(false);
         }
+        let url = context.settings.fixed.remote_storage_url.clone().unwrap_or_default();
+        let open = move || chronik_store::open(&StoreOptions { url, ..StoreOptions::default() });
+        let present = chronik_tasks::spawn_blocking(open).await?.map_err(TieringError::Conflict)?;
+        context.metadata.quorum().catch_up().await?;
+        require_uploads(&present, &context.metadata.image()).await?;
         *self.problem.lock() = Some(TieringError::Unavailable(NOT_CHECKED.to_owned()));
         self.is_probed.store(false, Ordering::Release);
         self.set_writable(false);
         tracing::warn!("giving up the previous directory of remote.storage.url");
-        directory.forget_mark().await?;
+        directory.forget_mark();
         Ok(true)
     }
 

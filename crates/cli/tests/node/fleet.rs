@@ -143,8 +143,10 @@ impl Fleet {
         self.ok(&format!("topic reassign {topic} --replicas 0={nodes} --watch"));
     }
 
-    pub fn produce(&self, topic: &str, lines: &str) {
-        let output = self.nodes.values().next().unwrap().admin_with_input(&["produce", topic], lines);
+    /// `words` are the topic, and any flags.
+    pub fn produce(&self, words: &str, lines: &str) {
+        let words = Vec::from_iter(["produce"].into_iter().chain(words.split(' ')));
+        let output = self.nodes.values().next().unwrap().admin_with_input(&words, lines);
         assert!(output.status.success(), "{}", stderr(&output));
     }
 

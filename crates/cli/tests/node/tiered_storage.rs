@@ -195,17 +195,28 @@ fn the_remedies_for_a_lost_directory_work() {
     lose_directory("first");
     fleet.ok("storage claim");
     fleet.produce("events", &lines(0..10));
+    fleet.ok("topic create keys -p 1 --config remote.storage.enable=true --config cleanup.policy=compact");
+    fleet.produce("keys --key k", "v\n");
+    fleet.ok("consume events --group g --max 10");
     fleet.ok("storage sync");
 
-    // This one has records.
+    // The first directory has a recovery point, but not these records. A claim that fails changes nothing.
     lose_directory("second");
-    let trim = "topic trim events --partition 0 --to-offset 10";
+    std::fs::rename(parent.path().join("first"), &bucket).unwrap();
     let printed = fleet.fails("storage claim");
-    assert!(printed.contains(trim), "{printed}");
-    fleet.ok(trim);
-    fleet.produce("events", &lines(10..15));
+    let off = "--set remote.storage.enable=false --set remote.log.delete.on.disable=true";
+    assert!(printed.contains(off) && printed.contains("__consumer_offsets, events, keys"), "{printed}");
+    assert!(fleet.fails("storage verify").contains("run `chronik storage claim`"));
+
+    let topics = ["__consumer_offsets", "events", "keys"];
+    topics.iter().for_each(|topic| drop(fleet.ok(&format!("topic alter {topic} {off}"))));
+    wait_until("the claim succeeds", || fleet.attempt("storage claim").status.success());
+    topics
+        .iter()
+        .for_each(|topic| drop(fleet.ok(&format!("topic alter {topic} --set remote.storage.enable=true"))));
     wait_until("it uploads again", || fleet.attempt("storage sync").status.success());
-    fleet.ok("storage verify");
+    assert!(fleet.ok("storage verify").contains("3 segments"));
+    assert_eq!(fleet.ok("consume events"), lines(0..10));
     fleet.wait_healthy();
 }
 

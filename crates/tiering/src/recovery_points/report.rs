@@ -11,12 +11,12 @@ use chronik_remote::verify_segments;
 use chronik_status::{
     DamagedObject, RemoteNodeStatus, RemoteStatus, VerifyPosition, VerifyRequest, VerifyResponse,
 };
-use tokio::task::JoinSet;
 
 use super::participant::Participant;
 use crate::calls::RemoteStorageCall;
-use crate::context::{CONCURRENCY, TieringContext};
+use crate::context::TieringContext;
 use crate::error::TieringError;
+use crate::lost_objects::{LostObject, find_lost_objects};
 use crate::state::{TieringState, merged};
 use crate::uploads::Uploader;
 
@@ -101,37 +101,25 @@ impl Reporter {
     /// Checks each partition's manifest and latest segment.
     pub(crate) async fn check_latest_objects(&self, uploader: &Uploader) -> Result<(), TieringError> {
         let image = self.context.metadata.image();
-        let mut due = image
-            .remote_logs()
-            .filter(|((topic, _), remote)| remote.start < remote.end && image.topic_by_id(topic).is_some())
-            .collect::<Vec<_>>()
-            .into_iter();
-        let mut running = JoinSet::new();
-        loop {
-            for ((topic_id, partition), remote) in due.by_ref().take(CONCURRENCY - running.len()) {
-                let (store, key) = (uploader.store.objects(), PartitionKey { topic_id, partition });
-                let prefix = prefix_of(image.cluster_id(), key);
-                running.spawn(async move {
-                    (key, remote, verify_segments(&store, prefix, &remote, (remote.end - 1, false)).await)
-                });
-            }
-            let Some(done) = running.join_next().await else { return Ok(()) };
-            let (key, remote, checked) = done?;
-            let Some((.., error)) = checked?.damaged.pop() else {
-                continue;
-            };
-            // The leader may have deleted the object meanwhile.
-            self.context.metadata.quorum().catch_up().await?;
-            let now = self.context.metadata.image();
+        let lost = find_lost_objects(&uploader.store.objects(), &image).await?;
+        if lost.is_empty() {
+            return Ok(());
+        }
+        // The leader may have deleted the object meanwhile.
+        self.context.metadata.quorum().catch_up().await?;
+        let now = self.context.metadata.image();
+        for LostObject { key, remote, error } in lost {
             if let Some(topic) = now.topic_by_id(&key.topic_id)
                 && now.remote_log(topic.id, key.partition) == Some(remote)
             {
+                uploader.store.reader.note_failure(&prefix_of(now.cluster_id(), key), remote.end - 1);
                 return Err(TieringError::Conflict(format!(
                     "{}-{}: {error}; see `chronik storage verify`",
                     topic.name, key.partition
                 )));
             }
         }
+        Ok(())
     }
 
     /// See [`crate::RemoteStorage::verify`].

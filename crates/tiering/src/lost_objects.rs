@@ -1,0 +1,63 @@
+//! Finds the partitions whose latest uploads a store lacks, and names the remedy.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use chronik_log::PartitionKey;
+use chronik_meta::{Image, RemoteLog};
+use chronik_partitions::prefix_of;
+use chronik_remote::{RemoteError, verify_segments};
+use chronik_store::ObjectStore;
+
+use crate::context::concurrently;
+use crate::error::TieringError;
+
+/// The number of topics that an error names.
+const NAMED_MAX: usize = 20;
+
+/// A partition whose manifest or latest segment is missing or corrupt.
+pub(crate) struct LostObject {
+    pub(crate) key: PartitionKey,
+    pub(crate) remote: RemoteLog,
+    pub(crate) error: RemoteError,
+}
+
+/// Returns the remote logs that have records.
+pub(crate) fn live_logs(image: &Image) -> impl Iterator<Item = (PartitionKey, RemoteLog)> {
+    let logs = image
+        .remote_logs()
+        .map(|((topic_id, partition), remote)| (PartitionKey { topic_id, partition }, remote));
+    logs.filter(|(key, remote)| remote.start < remote.end && image.topic_by_id(&key.topic_id).is_some())
+}
+
+/// Checks each partition's manifest and latest segment.
+pub(crate) async fn find_lost_objects(
+    store: &Arc<dyn ObjectStore>,
+    image: &Image,
+) -> Result<Vec<LostObject>, TieringError> {
+    let checks = live_logs(image).map(|(key, remote)| {
+        let (store, prefix) = (store.clone(), prefix_of(image.cluster_id(), key));
+        async move {
+            let mut checked = verify_segments(&store, prefix, &remote, (remote.end - 1, false)).await?;
+            Ok(checked.damaged.pop().map(|(.., error)| LostObject { key, remote, error }))
+        }
+    });
+    Ok(concurrently(Vec::from_iter(checks)).await?.into_iter().flatten().collect())
+}
+
+/// Fails unless a store that is new to the node has the cluster's uploads.
+pub(crate) async fn require_uploads(store: &Arc<dyn ObjectStore>, image: &Image) -> Result<(), TieringError> {
+    let lost = find_lost_objects(store, image).await?;
+    let Some(LostObject { error, .. }) = lost.first() else { return Ok(()) };
+    let topics = BTreeSet::from_iter(
+        lost.iter().filter_map(|lost| Some(&*image.topic_by_id(&lost.key.topic_id)?.name)),
+    );
+    let named = Vec::from_iter(topics.iter().copied().take(NAMED_MAX)).join(", ");
+    let more = if topics.len() > NAMED_MAX { " and others" } else { "" };
+    Err(TieringError::Conflict(format!(
+        "{error}; is remote.storage.url the one that the records were uploaded to, and for file://, is the same volume \
+         mounted? If the uploads are lost for good, keep only the local records of {named}{more}: run `chronik topic \
+         alter TOPIC --set remote.storage.enable=false --set remote.log.delete.on.disable=true` for each, and enable \
+         them again once the store is accepted"
+    )))
+}
