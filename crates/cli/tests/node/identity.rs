@@ -86,18 +86,22 @@ fn live(status: &Value) -> Vec<&str> {
     brokers.map(|broker| broker["address"].as_str().unwrap()).collect()
 }
 
+/// `cluster status` has the metadata leader's readiness, whichever node it asks.
+fn is_ready(node: &Node) -> bool {
+    node.http("GET", "/health/ready").starts_with("HTTP/1.1 200")
+}
+
 /// Waits until exactly `nodes` are the live brokers, each of them knows it, and every replica is in sync.
 fn wait_for_cluster(nodes: &[Node]) -> Value {
     let addresses: Vec<&str> = nodes.iter().map(|node| node.bootstrap.as_str()).collect();
     let is_complete = |status: &Value| {
         live(status) == addresses
-            && status["not_ready"].is_null()
             && status["totals"]["under_replicated"] == 0
             && status["totals"]["offline"] == 0
     };
     let mut status = Value::Null;
     for node in nodes {
-        status = wait_for_status(node, "a complete cluster", is_complete);
+        status = wait_for_status(node, "a complete cluster", |status| is_complete(status) && is_ready(node));
     }
     status
 }
@@ -219,9 +223,7 @@ fn a_partial_or_restarted_copy_neither_dials_nor_names_the_stopped_original() {
         let mut nodes = [copy.voter(1), copy.voter(2)];
         let addresses = [copy.address(1), copy.address(2)];
         for node in &nodes {
-            wait_for_status(node, "two nodes", |status| {
-                live(status) == addresses && status["not_ready"].is_null()
-            });
+            wait_for_status(node, "two nodes", |status| live(status) == addresses && is_ready(node));
             assert_names_nothing_of(node, &original);
         }
         ok(&nodes[0], &["topic", "create", "rehearsal", "-p", "1", "-r", "2", "--if-not-exists"]);
