@@ -86,7 +86,7 @@ fn live(status: &Value) -> Vec<&str> {
     brokers.map(|broker| broker["address"].as_str().unwrap()).collect()
 }
 
-/// `cluster status` has the metadata leader's readiness, whichever node it asks.
+/// `cluster status` has the metadata leader's readiness, whichever node is the bootstrap server.
 fn is_ready(node: &Node) -> bool {
     node.http("GET", "/health/ready").starts_with("HTTP/1.1 200")
 }
