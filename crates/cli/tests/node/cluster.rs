@@ -3,11 +3,13 @@
 use std::time::{Duration, Instant};
 
 use chronik_client::{Client, ClientOptions, To};
-use chronik_node_launcher::{ClusterLayout, free_ports, poll};
+use chronik_node_launcher::{ClusterLayout, Signal, free_ports, poll};
 use chronik_protocol::Str;
 use chronik_protocol::messages::create_acls::{AclCreation, CreateAclsRequest};
 use chronik_protocol::messages::create_partitions::{CreatePartitionsRequest, CreatePartitionsTopic};
-use chronik_protocol::messages::create_topics::{CreatableTopic, CreateTopicsRequest};
+use chronik_protocol::messages::create_topics::{
+    CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest,
+};
 use chronik_protocol::messages::delete_acls::{DeleteAclsFilter, DeleteAclsRequest};
 use chronik_protocol::messages::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
 use chronik_protocol::messages::incremental_alter_configs::{
@@ -148,6 +150,55 @@ async fn a_topic_can_be_created_extended_and_deleted_at_every_node() {
         let deleted = client.send(brokers.next().unwrap(), &delete).await.unwrap();
         assert_eq!(deleted.responses[0].error_code, 0, "round {round}");
     }
+}
+
+/// The follower is paused while the topic is replaced, so the request arrives before it has applied that.
+#[tokio::test]
+async fn a_follower_changes_the_topic_that_has_just_replaced_another() {
+    let directory = TempDir::new().unwrap();
+    let nodes = three_nodes_with(&directory, |_| vec!["--broker-session-timeout-ms=20000".to_owned()]);
+    let status = wait_for_status(&nodes[0], "three healthy nodes", is_healthy);
+    let leader = i32::try_from(status["metadata"]["leader"].as_i64().unwrap()).unwrap();
+    let (follower, paused) = (To::Broker(leader % 3 + 1), &nodes[leader as usize % 3]);
+    let options = ClientOptions { bootstrap: nodes[0].bootstrap.clone(), ..ClientOptions::default() };
+    let client = Client::connect(options).await.unwrap();
+    let name = Str::from_static("orders");
+    let create = async |to| {
+        let assignments = vec![CreatableReplicaAssignment { partition_index: 0, broker_ids: vec![leader] }];
+        let topic = CreatableTopic {
+            name: name.clone(),
+            num_partitions: -1,
+            replication_factor: -1,
+            assignments,
+            ..CreatableTopic::default()
+        };
+        let request = CreateTopicsRequest { topics: vec![topic], ..CreateTopicsRequest::default() };
+        client.send(to, &request).await.unwrap().topics[0].error_code
+    };
+    let extend = async |to| {
+        let topic = CreatePartitionsTopic { name: name.clone(), count: 2, assignments: None };
+        let request = CreatePartitionsRequest { topics: vec![topic], ..CreatePartitionsRequest::default() };
+        client.send(to, &request).await.unwrap().results[0].error_code
+    };
+    let delete = async |to| {
+        let topic = DeleteTopicState { name: Some(name.clone()), ..DeleteTopicState::default() };
+        let request = DeleteTopicsRequest { topics: vec![topic], ..DeleteTopicsRequest::default() };
+        client.send(to, &request).await.unwrap().responses[0].error_code
+    };
+    let pause_and_replace = async || {
+        paused.signal(Signal::STOP);
+        assert_eq!((delete(To::Broker(leader)).await, create(To::Broker(leader)).await), (0, 0));
+    };
+    let resume = async || {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+        paused.signal(Signal::CONT);
+    };
+    assert_eq!(create(follower).await, 0);
+    pause_and_replace().await;
+    let (extended, ()) = tokio::join!(extend(follower), resume());
+    pause_and_replace().await;
+    let (deleted, ()) = tokio::join!(delete(follower), resume());
+    assert_eq!((extended, deleted), (0, 0));
 }
 
 /// Clients may send configuration changes to any node.
