@@ -196,7 +196,7 @@ impl StorageStatus {
             severity: Severity::AtRisk,
             kind: ProblemKind::NotReady,
             what: format!("tiered storage is failing on node {node}: {problem}"),
-            action: "if the cause names no remedy, check the object store and the node's remote.storage settings; while uploads fail, local retention deletes nothing, so watch the free disk space".to_owned(),
+            action: "if the cause names no remedy, check the object store and the node's remote.storage settings; meanwhile, local retention may be unable to delete records, so watch the free disk space".to_owned(),
             advice: Advice::Inspect,
         }));
         problems.extend(self.remote_notices.iter().cloned().map(|RemoteNotice { what, action }| Problem {

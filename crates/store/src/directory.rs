@@ -7,6 +7,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::UNIX_EPOCH;
 
 use chronik_base::sync::Mutex;
@@ -37,6 +38,8 @@ pub struct StoreDirectory {
     pub(crate) path: Arc<Path>,
     /// The mark's name. Without one, any directory at the path is accepted.
     mark: Arc<Mutex<Option<String>>>,
+    /// The result of the last check.
+    was_replaced: Arc<AtomicBool>,
     /// A directory can hang, as a network mount does, and must not occupy the node's blocking pool then.
     pub(crate) threads: ThreadGroup,
 }
@@ -47,7 +50,12 @@ impl StoreDirectory {
         create_durably(path)?;
         let mark = marks.iter().find(|mark| mark.path == path).map(|mark| mark.name.clone());
         let threads = ThreadGroup::new("remote-store", THREADS);
-        Ok(Self { path: path.into(), mark: Arc::new(Mutex::new(mark)), threads })
+        Ok(Self {
+            path: path.into(),
+            mark: Arc::new(Mutex::new(mark)),
+            was_replaced: Arc::default(),
+            threads,
+        })
     }
 
     /// Returns the mark that requests look for.
@@ -81,6 +89,28 @@ impl StoreDirectory {
         self.run("check", |this| Ok(this.check().is_err())).await
     }
 
+    /// Returns whether anything is at the path.
+    ///
+    /// # Errors
+    /// It cannot be examined, or does not respond.
+    pub async fn exists(&self) -> Result<bool, StoreError> {
+        self.run("check", |this| this.path.try_exists()).await
+    }
+
+    /// Describes the replacement of the directory, if the last request or check found one.
+    pub fn replacement(&self) -> Option<String> {
+        self.was_replaced.load(Ordering::Relaxed).then(|| self.describe_replacement())
+    }
+
+    fn describe_replacement(&self) -> String {
+        format!(
+            "the directory {} is missing, or is not the one that this node has used, as after an unmount or a mount \
+             over it; bring that one back or, if it is lost for good or has nothing that you need, run `chronik storage \
+             claim`",
+            self.path.display()
+        )
+    }
+
     /// Accepts any directory at the path until the next [`Self::mark`].
     pub fn forget_mark(&self) {
         *self.mark.lock() = None;
@@ -89,15 +119,10 @@ impl StoreDirectory {
     /// Fails if the directory is replaced. Any other failure is left to the request. Blocks on disk I/O.
     pub(crate) fn check(&self) -> io::Result<()> {
         let mark = self.mark.lock().as_ref().map(|name| self.path.join(MARKS).join(name));
-        match fs::metadata(mark.as_deref().unwrap_or(&self.path)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Err(io::Error::other(format!(
-                "the directory {} is missing, or is not the one that this node has used, as after an unmount or a \
-                 mount over it; bring that one back or, if it is lost for good or has nothing that you need, run \
-                 `chronik storage claim`",
-                self.path.display()
-            ))),
-            _ => Ok(()),
-        }
+        let found = fs::metadata(mark.as_deref().unwrap_or(&self.path));
+        let is_replaced = found.is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
+        self.was_replaced.store(is_replaced, Ordering::Relaxed);
+        if is_replaced { Err(io::Error::other(self.describe_replacement())) } else { Ok(()) }
     }
 
     async fn run<T: Send + 'static>(

@@ -1,6 +1,7 @@
 //! Finds the partitions whose latest uploads a store lacks, and names the remedy.
 
 use std::collections::BTreeSet;
+use std::fmt::Display;
 use std::sync::Arc;
 
 use chronik_log::PartitionKey;
@@ -47,17 +48,31 @@ pub(crate) async fn find_lost_objects(
 
 /// Fails unless a store that is new to the node has the cluster's uploads.
 pub(crate) async fn require_uploads(store: &Arc<dyn ObjectStore>, image: &Image) -> Result<(), TieringError> {
-    let lost = find_lost_objects(store, image).await?;
-    let Some(LostObject { error, .. }) = lost.first() else { return Ok(()) };
-    let topics = BTreeSet::from_iter(
-        lost.iter().filter_map(|lost| Some(&*image.topic_by_id(&lost.key.topic_id)?.name)),
-    );
+    reject_lost(image, &find_lost_objects(store, image).await?)
+}
+
+/// Fails with the remedy if any objects are lost.
+pub(crate) fn reject_lost(image: &Image, lost: &[LostObject]) -> Result<(), TieringError> {
+    lost.first()
+        .map_or(Ok(()), |first| Err(lost_error(&first.error, image, lost.iter().map(|lost| lost.key))))
+}
+
+/// Fails with the remedy if the cluster has uploads, because the store's directory does not exist.
+pub(crate) fn require_no_uploads(image: &Image) -> Result<(), TieringError> {
+    let cause = "the directory of remote.storage.url does not exist";
+    live_logs(image)
+        .next()
+        .map_or(Ok(()), |_| Err(lost_error(&cause, image, live_logs(image).map(|(key, _)| key))))
+}
+
+fn lost_error(cause: &dyn Display, image: &Image, keys: impl Iterator<Item = PartitionKey>) -> TieringError {
+    let topics = BTreeSet::from_iter(keys.filter_map(|key| Some(&*image.topic_by_id(&key.topic_id)?.name)));
     let named = Vec::from_iter(topics.iter().copied().take(NAMED_MAX)).join(", ");
     let more = if topics.len() > NAMED_MAX { " and others" } else { "" };
-    Err(TieringError::Conflict(format!(
-        "{error}; is remote.storage.url the one that the records were uploaded to, and for file://, is the same volume \
+    TieringError::Conflict(format!(
+        "{cause}; is remote.storage.url the one that the records were uploaded to, and for file://, is the same volume \
          mounted? If the uploads are lost for good, keep only the local records of {named}{more}: run `chronik topic \
          alter TOPIC --set remote.storage.enable=false --set remote.log.delete.on.disable=true` for each, and enable \
          them again once the store is accepted"
-    )))
+    ))
 }

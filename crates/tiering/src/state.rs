@@ -60,7 +60,7 @@ pub(crate) struct TieringState {
     pub(crate) latest: tokio::sync::Mutex<Option<RecoveryPoint>>,
     pub(crate) progress: Mutex<RecoveryProgress>,
     pub(crate) history: Mutex<RestorableHistory>,
-    pub(crate) scrubber: RemoteScrubber,
+    pub(crate) scrubber: Arc<RemoteScrubber>,
     /// Why recovery points are overdue, or a read replica cannot follow them.
     pub(crate) problem: Mutex<Option<String>>,
 }
@@ -73,7 +73,7 @@ impl TieringState {
             latest: tokio::sync::Mutex::default(),
             progress: Mutex::default(),
             history: Mutex::default(),
-            scrubber: RemoteScrubber::default(),
+            scrubber: Arc::default(),
             problem: Mutex::default(),
         })
     }
@@ -230,6 +230,7 @@ impl TieringState {
                 .or_else(|| self.context.replicas.download_problem());
         };
         let problem = uploader.store.problem.lock().as_ref().map(TieringError::to_string);
+        let problem = problem.or_else(|| uploader.store.replacement());
         let problem = problem.or_else(|| self.context.replicas.download_problem());
         let problem = problem.or_else(|| uploader.failure());
         let problem = problem.or_else(|| self.scrubber.findings(&self.context.metadata.image()).1);

@@ -10,6 +10,7 @@ use chronik_context::{BorrowingFuture, Metadata, Node, NodeSettings};
 use chronik_identity::DirectoryOrigin;
 use chronik_log::PartitionKey;
 use chronik_meta::{Lineage, RemoteLog};
+use chronik_partitions::prefix_of;
 use chronik_remote::{DiskCache, RecoveryPoint, RemoteError, RemoteReader};
 use chronik_store::{ObjectStore, ProbeError, StoreDirectory, StoreError, StoreOptions};
 use tokio::sync::Notify;
@@ -17,7 +18,7 @@ use tokio::sync::Notify;
 use crate::context::TieringContext;
 use crate::counted_store::CountedStore;
 use crate::error::TieringError;
-use crate::lost_objects::require_uploads;
+use crate::lost_objects::{find_lost_objects, reject_lost, require_no_uploads, require_uploads};
 use crate::origin::DirectoryPlace;
 use crate::recovered::adopt_uploads;
 
@@ -142,6 +143,19 @@ impl TieredStore {
         Ok(directory.mark().await?)
     }
 
+    /// Looks for a replacement of a `file://` bucket's directory, as every request does.
+    pub(crate) async fn check_directory(&self) {
+        if let Some(directory) = self.objects.directory() {
+            // Requests report a directory that hangs.
+            let _ = directory.is_replaced().await;
+        }
+    }
+
+    /// See [`StoreDirectory::replacement`].
+    pub(crate) fn replacement(&self) -> Option<String> {
+        self.objects.directory()?.replacement()
+    }
+
     /// Returns the number of operations of each type since the start.
     pub(crate) fn operations(&self) -> [(&'static str, u64); 4] {
         self.objects.counts()
@@ -199,7 +213,10 @@ impl TieredStore {
             return self.writable().await.map(|()| false);
         }
         let is_replaced = self.give_up_replaced_directory(context).await?;
-        if !self.is_writable() {
+        if self.is_writable() {
+            // Nothing is left to claim, but an outdated copy of the bucket passes all other checks.
+            self.require_own_uploads(context).await?;
+        } else {
             context.node.judge_disk(|evidence| evidence.place.is_claimed |= !is_replaced);
             self.needs_check.notify_one();
             // A check that is running may still fail, and so may one that comes before another node's claim.
@@ -213,16 +230,30 @@ impl TieredStore {
         self.writable().await.map(|()| is_replaced)
     }
 
+    async fn require_own_uploads(&self, context: &TieringContext) -> Result<(), TieringError> {
+        context.metadata.quorum().catch_up().await?;
+        let image = context.metadata.image();
+        let lost = find_lost_objects(&self.objects(), &image).await?;
+        for lost in &lost {
+            self.reader.note_failure(&prefix_of(image.cluster_id(), lost.key), lost.remote.end - 1);
+        }
+        reject_lost(&image, &lost)
+    }
+
     /// Changes nothing if the present directory lacks uploads.
     async fn give_up_replaced_directory(&self, context: &TieringContext) -> Result<bool, TieringError> {
         let Some(directory) = self.objects.directory() else { return Ok(false) };
         if !directory.is_replaced().await? {
             return Ok(false);
         }
+        context.metadata.quorum().catch_up().await?;
+        if !directory.exists().await? {
+            // Opening the store would create it.
+            require_no_uploads(&context.metadata.image())?;
+        }
         let url = context.settings.fixed.remote_storage_url.clone().unwrap_or_default();
         let open = move || chronik_store::open(&StoreOptions { url, ..StoreOptions::default() });
         let present = chronik_tasks::spawn_blocking(open).await?.map_err(TieringError::Conflict)?;
-        context.metadata.quorum().catch_up().await?;
         require_uploads(&present, &context.metadata.image()).await?;
         *self.problem.lock() = Some(TieringError::Unavailable(NOT_CHECKED.to_owned()));
         self.is_probed.store(false, Ordering::Release);

@@ -2,6 +2,8 @@
 
 mod isolation;
 
+use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 use chronik_client::{Client, ClientOptions, HttpError, Security, To, post_json};
@@ -218,6 +220,65 @@ fn the_remedies_for_a_lost_directory_work() {
     assert!(fleet.ok("storage verify").contains("3 segments"));
     assert_eq!(fleet.ok("consume events"), lines(0..10));
     fleet.wait_healthy();
+}
+
+/// Starts a node whose topic has ten uploaded records that are local too. `older` is its bucket before the last five.
+fn with_uploads(parent: &Path) -> Fleet {
+    let url = format!("--remote-storage-url=file://{}/bucket", parent.display());
+    let mut fleet = Fleet::new(1);
+    fleet.start_with(1, &[&url, "--log-retention-check-interval-ms=100", "--checkpoint-interval-ms=100"]);
+    fleet.wait_healthy();
+    fleet.ok("topic create events --partitions 1 --config remote.storage.enable=true");
+    fleet.produce("events", &lines(0..5));
+    fleet.ok("storage sync");
+    assert!(
+        Command::new("cp").current_dir(parent).args(["-a", "bucket", "older"]).status().unwrap().success()
+    );
+    fleet.produce("events", &lines(5..10));
+    fleet.ok("storage sync");
+    fleet
+}
+
+/// Shortens the local retention. The records stay until `repair` has brought their uploads back.
+fn assert_local_retention_waits(fleet: &Fleet, repair: impl FnOnce()) {
+    // The node needs one check to confirm the loss, and another to hold retention back.
+    std::thread::sleep(Duration::from_secs(2));
+    fleet.ok("topic alter events --set local.retention.ms=1");
+    std::thread::sleep(Duration::from_secs(1));
+    assert_eq!(offset(fleet, 1, EARLIEST_LOCAL), Some(0));
+    repair();
+    wait_until("local retention resumes", || offset(fleet, 1, EARLIEST_LOCAL) == Some(10));
+    assert_eq!(fleet.ok("consume events"), lines(0..10));
+}
+
+#[test]
+fn a_missing_directory_fails_a_claim_and_holds_local_retention_back() {
+    let parent = tempfile::tempdir().unwrap();
+    let (fleet, bucket, away) =
+        (with_uploads(parent.path()), parent.path().join("bucket"), parent.path().join("away"));
+    std::fs::rename(&bucket, &away).unwrap();
+    let printed = fleet.fails("storage claim");
+    let is_reported = fleet.status().to_string().contains("tiered storage is failing");
+    assert_local_retention_waits(&fleet, || {
+        assert!(printed.contains("keep only the local records of events"), "{printed}");
+        assert_eq!((is_reported, bucket.exists()), (true, false));
+        std::fs::rename(&away, &bucket).unwrap();
+    });
+}
+
+#[test]
+fn an_outdated_directory_fails_a_claim_and_holds_local_retention_back() {
+    let parent = tempfile::tempdir().unwrap();
+    let fleet = with_uploads(parent.path());
+    let rename = |from, to| std::fs::rename(parent.path().join(from), parent.path().join(to)).unwrap();
+    rename("bucket", "away");
+    rename("older", "bucket");
+    let printed = fleet.fails("storage claim");
+    assert!(printed.contains("keep only the local records of events"), "{printed}");
+    assert_local_retention_waits(&fleet, || {
+        rename("bucket", "older");
+        rename("away", "bucket");
+    });
 }
 
 #[test]

@@ -19,6 +19,7 @@ use super::turn_off::needed_from;
 use super::uploader::Uploader;
 use crate::commit::{commit_remote, delete_remote_records};
 use crate::error::TieringError;
+use crate::scrubber::RemoteScrubber;
 
 /// The longest interval between checks for due steps.
 const TICK_MS: u64 = 500;
@@ -34,17 +35,18 @@ const CHECKS_MAX: usize = 64;
 const FORGET_TICKS: u32 = 60;
 
 /// Starts the due steps of all partitions. Runs as long as the replicas exist.
-pub(crate) async fn run(weak: Weak<Uploader>) {
+pub(crate) async fn run(weak: Weak<Uploader>, scrubber: Arc<RemoteScrubber>) {
     while let Some(uploader) = weak.upgrade().filter(|uploader| !uploader.context.node.is_closing()) {
-        start_due(&uploader);
+        start_due(&uploader, &scrubber);
         let tick = uploader.context.settings.fixed.remote_upload_interval_ms.min(TICK_MS);
         drop(uploader);
         tokio::time::sleep(Duration::from_millis(tick)).await;
     }
 }
 
-fn start_due(uploader: &Arc<Uploader>) {
+fn start_due(uploader: &Arc<Uploader>, scrubber: &RemoteScrubber) {
     let (context, is_verified) = (&uploader.context, uploader.store.is_writable());
+    let has_store = is_verified && uploader.store.replacement().is_none();
     let (now_ms, wall_ms) = (context.node.now_ms(), context.node.wall_ms());
     let mut all = uploader.led.lock();
     let (mut before, mut has_deleted) = (std::mem::take(&mut *all), false);
@@ -53,7 +55,11 @@ fn start_due(uploader: &Arc<Uploader>) {
         for partition in topic.partitions() {
             let remote = partition.remote();
             if remote.is_some() {
-                partition.allow_local_retention(is_verified);
+                // While uploads may be lost, the local records may be their last copy.
+                let is_failing = before.get(&partition.key()).is_some_and(|led| led.failure.is_some());
+                partition.allow_local_retention(
+                    has_store && !is_failing && !scrubber.has_local_copy(partition.key()),
+                );
             }
             let Some(epoch) = partition.led_epoch() else {
                 has_deleted |= partition.follow_remote_start();
