@@ -121,7 +121,7 @@ pub struct PartitionOptions {
     /// `retention.bytes`; negative means unlimited.
     pub retention_bytes: i64,
     /// With tiered storage, `local.retention.ms` and `local.retention.bytes`; negative means unlimited. They apply only
-    /// below [`PartitionLog::set_uploaded`](crate::PartitionLog::set_uploaded).
+    /// below [`PartitionLog::confirm_uploads`](crate::PartitionLog::confirm_uploads).
     pub local_retention: Option<(i64, i64)>,
     /// Whether compaction stops at [`PartitionLog::set_uploaded`](crate::PartitionLog::set_uploaded).
     pub compacts_only_uploaded: bool,

@@ -15,6 +15,8 @@ pub(crate) struct RequestedWork {
     journal_grew: bool,
     /// Write a checkpoint at once.
     pub(crate) checkpoint: bool,
+    /// Apply retention soon.
+    pub(crate) retention: bool,
     /// Stop. This flag is never cleared.
     pub(crate) stop: bool,
 }
@@ -44,6 +46,11 @@ impl BackgroundRequests {
         self.update(&self.checkpointer, |pending| pending.checkpoint = true);
     }
 
+    /// The checkpointer finds this request at its next tick.
+    pub(crate) fn request_retention(&self) {
+        self.pending.lock().retention = true;
+    }
+
     pub(crate) fn stop(&self) {
         self.update(&self.checkpointer, |pending| pending.stop = true);
         self.spiller.notify_all();
@@ -71,7 +78,7 @@ impl BackgroundRequests {
             pending = self.checkpointer.wait_for(pending, timeout);
         }
         let taken = *pending;
-        (pending.journal_grew, pending.checkpoint) = (false, false);
+        (pending.journal_grew, pending.checkpoint, pending.retention) = (false, false, false);
         taken
     }
 

@@ -82,7 +82,7 @@ impl RemoteStorage {
         if let Ok(uploader) = self.state.uploader() {
             tokio::spawn(TieredStore::clean_cache(uploader.store.reader(), Arc::downgrade(&self.context)));
             if !uploader.store.is_read_replica {
-                tokio::spawn(leadership::run(Arc::downgrade(uploader), self.state.scrubber.clone()));
+                tokio::spawn(leadership::run(Arc::downgrade(uploader)));
                 tokio::spawn(ownership::run(uploader.store.clone(), Arc::downgrade(&self.context)));
             }
         }

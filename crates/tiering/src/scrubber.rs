@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use chronik_base::sync::Mutex;
 use chronik_base::{Backoff, TopicId, random};
-use chronik_log::PartitionKey;
 use chronik_meta::{Image, RemoteLog};
 use chronik_remote::{PartitionPrefix, verify_segments};
 
@@ -26,8 +25,6 @@ struct SuspectOffset {
     offset: i64,
     /// Set once a check has confirmed the failure.
     error: Option<String>,
-    /// Whether this node's replica still has unreadable records, perhaps as their last copy.
-    is_local: bool,
     check_at_ms: u64,
     failures: u32,
 }
@@ -57,11 +54,6 @@ impl RemoteScrubber {
         (all.count() + usize::from(first.is_some()), first)
     }
 
-    /// Returns whether this node's replica has records that are unreadable in the store.
-    pub(crate) fn has_local_copy(&self, key: PartitionKey) -> bool {
-        self.0.lock().get(&(key.topic_id, key.partition)).is_some_and(|suspect| suspect.is_local)
-    }
-
     pub(crate) async fn run(&self, context: &Arc<TieringContext>, store: &TieredStore) {
         let mut sample_at_ms = SAMPLE_MS;
         loop {
@@ -88,7 +80,6 @@ impl RemoteScrubber {
             );
             for (id, offset) in due {
                 let error = check(context, store, id, (offset, true)).await;
-                let is_local = error.is_some() && affects_local_records(context, store, id, offset).await;
                 let mut suspects = self.0.lock();
                 let (Some(before), Some(error)) = (suspects.remove(&id), error) else { continue };
                 if before.error.is_none() && suspects.values().all(|other| other.error.is_none()) {
@@ -97,10 +88,7 @@ impl RemoteScrubber {
                 let mut backoff = RECHECK_BACKOFF.after(before.failures);
                 let check_at_ms = context.node.now_ms() + backoff.on_failure_ms();
                 let failures = backoff.failures();
-                suspects.insert(
-                    id,
-                    SuspectOffset { offset, error: Some(error), is_local, check_at_ms, failures },
-                );
+                suspects.insert(id, SuspectOffset { offset, error: Some(error), check_at_ms, failures });
             }
         }
     }
@@ -119,18 +107,6 @@ fn sample(context: &TieringContext) -> Option<(PartitionId, i64)> {
     let (id, log) = led().nth((random::u64() as usize).checked_rem(led().count())?)?;
     let is_oldest = log.inherited_end > 0 && random::u64().is_multiple_of(2);
     Some((id, log.start + if is_oldest { 0 } else { (random::u64() % log.end.abs_diff(log.start)) as i64 }))
-}
-
-/// Returns whether this node's replica has the unreadable `offset`, or starts with another, as when a manifest is lost.
-async fn affects_local_records(
-    context: &TieringContext,
-    store: &TieredStore,
-    id: PartitionId,
-    offset: i64,
-) -> bool {
-    let key = PartitionKey { topic_id: id.0, partition: id.1 };
-    let Some(start) = context.hosted(key).map(|replica| replica.local_start()) else { return false };
-    start <= offset || check(context, store, id, (start, false)).await.is_some()
 }
 
 /// Returns why the segment with this offset is unreadable, if it is.

@@ -60,7 +60,7 @@ pub(crate) struct TieringState {
     pub(crate) latest: tokio::sync::Mutex<Option<RecoveryPoint>>,
     pub(crate) progress: Mutex<RecoveryProgress>,
     pub(crate) history: Mutex<RestorableHistory>,
-    pub(crate) scrubber: Arc<RemoteScrubber>,
+    pub(crate) scrubber: RemoteScrubber,
     /// Why recovery points are overdue, or a read replica cannot follow them.
     pub(crate) problem: Mutex<Option<String>>,
 }
@@ -73,7 +73,7 @@ impl TieringState {
             latest: tokio::sync::Mutex::default(),
             progress: Mutex::default(),
             history: Mutex::default(),
-            scrubber: Arc::default(),
+            scrubber: RemoteScrubber::default(),
             problem: Mutex::default(),
         })
     }

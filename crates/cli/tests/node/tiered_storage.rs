@@ -239,12 +239,23 @@ fn with_uploads(parent: &Path) -> Fleet {
     fleet
 }
 
+fn swap_directories(parent: &Path) {
+    for (from, to) in [("bucket", "away"), ("older", "bucket"), ("away", "older")] {
+        std::fs::rename(parent.join(from), parent.join(to)).unwrap();
+    }
+}
+
+fn with_outdated_directory(parent: &Path) -> Fleet {
+    let fleet = with_uploads(parent);
+    swap_directories(parent);
+    fleet
+}
+
 /// Shortens the local retention. The records stay until `repair` has brought their uploads back.
 fn assert_local_retention_waits(fleet: &Fleet, repair: impl FnOnce()) {
-    // The node needs one check to confirm the loss, and another to hold retention back.
-    std::thread::sleep(Duration::from_secs(2));
     fleet.ok("topic alter events --set local.retention.ms=1");
-    std::thread::sleep(Duration::from_secs(1));
+    wait_until("the loss is reported", || fleet.status().to_string().contains("tiered storage is failing"));
+    std::thread::sleep(Duration::from_secs(2));
     assert_eq!(offset(fleet, 1, EARLIEST_LOCAL), Some(0));
     repair();
     wait_until("local retention resumes", || offset(fleet, 1, EARLIEST_LOCAL) == Some(10));
@@ -267,18 +278,18 @@ fn a_missing_directory_fails_a_claim_and_holds_local_retention_back() {
 }
 
 #[test]
-fn an_outdated_directory_fails_a_claim_and_holds_local_retention_back() {
+fn an_outdated_directory_fails_a_claim() {
     let parent = tempfile::tempdir().unwrap();
-    let fleet = with_uploads(parent.path());
-    let rename = |from, to| std::fs::rename(parent.path().join(from), parent.path().join(to)).unwrap();
-    rename("bucket", "away");
-    rename("older", "bucket");
+    let fleet = with_outdated_directory(parent.path());
     let printed = fleet.fails("storage claim");
     assert!(printed.contains("keep only the local records of events"), "{printed}");
-    assert_local_retention_waits(&fleet, || {
-        rename("bucket", "older");
-        rename("away", "bucket");
-    });
+}
+
+#[test]
+fn local_retention_finds_a_loss_that_nothing_has_reported() {
+    let parent = tempfile::tempdir().unwrap();
+    let fleet = with_outdated_directory(parent.path());
+    assert_local_retention_waits(&fleet, || swap_directories(parent.path()));
 }
 
 #[test]

@@ -11,6 +11,8 @@ use crate::partition::segments;
 const TICK: Duration = Duration::from_millis(200);
 /// Free space is checked at this interval in milliseconds, because other processes may fill the disk.
 const SPACE_CHECK_MS: u64 = 1_000;
+/// Retention visits every log, so requests for it are collected for this long.
+const RETENTION_GAP_MS: u64 = 1_000;
 
 impl Housekeeping {
     /// Runs the checkpointer until stopped.
@@ -21,7 +23,7 @@ impl Housekeeping {
         self.shared.requests.allow_spills();
         let mut last_checkpoint = self.shared.clock.monotonic_ms();
         let (mut last_retention, last_space_check) = (last_checkpoint, Cell::new(last_checkpoint));
-        let mut full_disk = FullDisk::default();
+        let (mut full_disk, mut wants_retention) = (FullDisk::default(), false);
         let watch_space = || {
             self.shared.close_unused_files();
             let now = self.shared.clock.monotonic_ms();
@@ -64,8 +66,12 @@ impl Housekeeping {
                 last_checkpoint = now;
             }
             self.journal.spares.remove_if_idle(now);
-            if now.saturating_sub(last_retention) >= self.shared.options.retention_check_ms {
-                last_retention = now;
+            wants_retention |= work.retention;
+            let since_retention = now.saturating_sub(last_retention);
+            if since_retention >= self.shared.options.retention_check_ms
+                || (wants_retention && since_retention >= RETENTION_GAP_MS)
+            {
+                (last_retention, wants_retention) = (now, false);
                 self.retain(self.shared.clock.wall_ms());
                 segments::rescue_removed_segments(&self.shared, &self.partitions.all());
             }

@@ -481,14 +481,28 @@ impl PartitionLog {
         state.integrity.offline().is_some() || state.integrity.ranges_above(log_start).next().is_some()
     }
 
-    /// Records that tiered storage has the records below `offset`, so that local retention may delete them.
+    /// Records that tiered storage has the records below `offset`, so that local retention may expire them.
     pub fn set_uploaded(&self, offset: i64) {
-        self.lock().segments.set_uploaded(offset);
+        self.lock().segments.uploads.set_uploaded(offset);
     }
 
     /// Returns the last value passed to [`PartitionLog::set_uploaded`].
     pub fn uploaded(&self) -> i64 {
-        self.lock().segments.uploaded()
+        self.lock().segments.uploads.uploaded()
+    }
+
+    /// Returns the end of the records that local retention has expired, once after each of its passes. They stay until
+    /// [`PartitionLog::confirm_uploads`].
+    pub fn take_expired_uploads(&self) -> Option<i64> {
+        self.lock().segments.uploads.take_expired()
+    }
+
+    /// Lets local retention delete the expired records below `end`, which were just found readable in tiered storage.
+    pub fn confirm_uploads(&self, end: i64) {
+        let has_advanced = self.lock().segments.uploads.confirm(end);
+        if has_advanced {
+            self.shared.requests.request_retention();
+        }
     }
 
     /// Persists the log's state in a checkpoint.

@@ -122,6 +122,22 @@ fn a_segment_is_not_ended_before_a_large_batch_that_comes_meanwhile() {
 }
 
 #[test]
+fn local_retention_deletes_expired_records_only_once_their_uploads_are_confirmed() {
+    let (manager, _, listener) = open_on(Arc::new(SimulatedDisk::new(0)), Path::new("/d"), small_options());
+    let options =
+        PartitionOptions { segment_bytes: 1_500, local_retention: Some((-1, 1)), ..Default::default() };
+    let log = manager.create_partition(key(0), topic(options)).unwrap();
+    (0..5).for_each(|tag| store(&manager, &listener, &log, batch(1, 1_000, tag)));
+    log.set_uploaded(3);
+    let passes = [0, 1, 5].map(|confirmed| {
+        log.confirm_uploads(confirmed);
+        manager.maintain(0);
+        (log.log_start_offset(), log.take_expired_uploads())
+    });
+    assert_eq!(passes, [(0, Some(3)), (1, Some(3)), (3, None)]);
+}
+
+#[test]
 fn without_fsync_a_power_loss_never_restores_the_start_offset_of_removed_segments() {
     for seed in 0..20 {
         let open = |disk: &SimulatedDisk| {
@@ -135,6 +151,7 @@ fn without_fsync_a_power_loss_never_restores_the_start_offset_of_removed_segment
         let log = manager.create_partition(key(0), topic(options)).unwrap();
         (0..3).for_each(|tag| store(&manager, &listener, &log, batch(1, 1_000, tag)));
         log.set_uploaded(2);
+        log.confirm_uploads(2);
         manager.maintain(0);
         assert_eq!(log.log_start_offset(), 2);
         let (manager, ..) = open(&disk.crash(Crash::PowerLoss));

@@ -81,7 +81,7 @@ impl Partition {
         }));
     }
 
-    /// Lets local retention delete the uploaded records, if this node has verified that it can read them remotely. It must
+    /// Lets local retention expire the uploaded records, if this node has verified that it can read them remotely. It must
     /// also lead or follow: until then, its records at those offsets may be others.
     pub fn allow_local_retention(&self, is_store_verified: bool) {
         let is_allowed = is_store_verified && self.is_reconciled();
@@ -89,6 +89,16 @@ impl Partition {
         {
             self.log.set_uploaded(if is_allowed { tier.uploaded_end() } else { 0 });
         }
+    }
+
+    /// See [`PartitionLog::take_expired_uploads`](chronik_log::PartitionLog::take_expired_uploads).
+    pub fn take_expired_uploads(&self) -> Option<i64> {
+        self.log.take_expired_uploads()
+    }
+
+    /// See [`PartitionLog::confirm_uploads`](chronik_log::PartitionLog::confirm_uploads).
+    pub fn confirm_uploads(&self, end: i64) {
+        self.log.confirm_uploads(end);
     }
 
     fn is_reconciled(&self) -> bool {

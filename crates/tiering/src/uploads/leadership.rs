@@ -12,14 +12,15 @@ use chronik_partitions::{Partition, WriteSource, prefix_of, read_for_upload, upl
 use chronik_remote::{
     LedPartition, LocalBatches, RemoteWriter, RequestedChange, Step, delete_topic, next_step, upload_start,
 };
+use tokio::task::JoinHandle;
 
+use super::expired::confirm_expired;
 use super::led::LedRemoteLog;
 use super::lost::{lost_offsets, may_have_lost_uploads};
 use super::turn_off::needed_from;
 use super::uploader::Uploader;
 use crate::commit::{commit_remote, delete_remote_records};
 use crate::error::TieringError;
-use crate::scrubber::RemoteScrubber;
 
 /// The longest interval between checks for due steps.
 const TICK_MS: u64 = 500;
@@ -35,31 +36,32 @@ const CHECKS_MAX: usize = 64;
 const FORGET_TICKS: u32 = 60;
 
 /// Starts the due steps of all partitions. Runs as long as the replicas exist.
-pub(crate) async fn run(weak: Weak<Uploader>, scrubber: Arc<RemoteScrubber>) {
+pub(crate) async fn run(weak: Weak<Uploader>) {
+    let mut confirming = None;
     while let Some(uploader) = weak.upgrade().filter(|uploader| !uploader.context.node.is_closing()) {
-        start_due(&uploader, &scrubber);
+        start_due(&uploader, &mut confirming);
         let tick = uploader.context.settings.fixed.remote_upload_interval_ms.min(TICK_MS);
         drop(uploader);
         tokio::time::sleep(Duration::from_millis(tick)).await;
     }
 }
 
-fn start_due(uploader: &Arc<Uploader>, scrubber: &RemoteScrubber) {
+/// `confirming` is the task that checks expired records. Others wait until it has ended.
+fn start_due(uploader: &Arc<Uploader>, confirming: &mut Option<JoinHandle<()>>) {
     let (context, is_verified) = (&uploader.context, uploader.store.is_writable());
-    let has_store = is_verified && uploader.store.replacement().is_none();
     let (now_ms, wall_ms) = (context.node.now_ms(), context.node.wall_ms());
     let mut all = uploader.led.lock();
     let (mut before, mut has_deleted) = (std::mem::take(&mut *all), false);
     let mut checks = before.values().filter(|led| led.is_running && !led.has_checked_uploads).count();
+    let (may_confirm, mut expired) = (confirming.as_ref().is_none_or(JoinHandle::is_finished), Vec::new());
     for topic in context.replicas.topics().all() {
         for partition in topic.partitions() {
             let remote = partition.remote();
             if remote.is_some() {
-                // While uploads may be lost, the local records may be their last copy.
-                let is_failing = before.get(&partition.key()).is_some_and(|led| led.failure.is_some());
-                partition.allow_local_retention(
-                    has_store && !is_failing && !scrubber.has_local_copy(partition.key()),
-                );
+                partition.allow_local_retention(is_verified);
+                if may_confirm && let Some(end) = partition.take_expired_uploads() {
+                    expired.push((partition.clone(), end));
+                }
             }
             let Some(epoch) = partition.led_epoch() else {
                 has_deleted |= partition.follow_remote_start();
@@ -98,6 +100,9 @@ fn start_due(uploader: &Arc<Uploader>, scrubber: &RemoteScrubber) {
                 );
             }
         }
+    }
+    if !expired.is_empty() {
+        *confirming = Some(tokio::spawn(confirm_expired(uploader.clone(), expired)));
     }
     let are_many = all.values().filter(|led| led.fits_bundle).count() >= BUNDLED_MIN.get();
     let is_scheduled = context.settings.fixed.remote_upload_interval_ms == context.interval_ms();

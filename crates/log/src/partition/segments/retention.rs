@@ -47,8 +47,12 @@ pub(crate) fn apply_retention(
     }
     let settled = log.settled_offset();
     let log_start = log.log_start_offset();
-    let uploaded = log.uploaded();
-    let mut start = log_start;
+    let (uploaded, confirmed) = {
+        let uploads = &log.lock().segments.uploads;
+        (uploads.uploaded(), uploads.confirmed())
+    };
+    // The local records may be the last copy, so those beyond `confirmed` only expire.
+    let (mut start, mut unconfirmed_end) = (log_start, None);
     let mut size = log.size();
     for segment in stored_segments(log)?.0 {
         if segment.end > settled {
@@ -65,14 +69,14 @@ pub(crate) fn apply_retention(
             size = size.saturating_sub(segment.size);
             continue;
         }
-        let mut has_expired = false;
-        for (limits, is_local) in [(total, false), (local, true)] {
-            let Some((most_ms, most_bytes)) = limits else { continue };
+        let exceeds = |limits: Option<(i64, i64)>, is_local| {
+            let Some((most_ms, most_bytes)) = limits else { return Ok(false) };
             let is_over = u64::try_from(most_bytes)
                 .is_ok_and(|most| (segment.sealed || most == 0) && size.saturating_sub(segment.size) >= most);
-            has_expired |= is_over || (most_ms >= 0 && is_old(log, &segment, now_ms, most_ms, is_local)?);
-        }
-        if !has_expired {
+            Ok::<_, LogError>(is_over || (most_ms >= 0 && is_old(log, &segment, now_ms, most_ms, is_local)?))
+        };
+        let leaves_both_tiers = exceeds(total, false)?;
+        if !leaves_both_tiers && !exceeds(local, true)? {
             break;
         }
         if !segment.sealed && !is_disk_full {
@@ -85,8 +89,13 @@ pub(crate) fn apply_retention(
             }
         }
         size = size.saturating_sub(segment.size);
-        start = segment.end;
+        if unconfirmed_end.is_none() && (leaves_both_tiers || segment.end <= confirmed) {
+            start = segment.end;
+        } else {
+            unconfirmed_end = Some(segment.end.min(uploaded));
+        }
     }
+    log.lock().segments.uploads.set_expired(unconfirmed_end);
     if is_disk_full && (by_time || nothing_stays) {
         // On a full disk, unspilled batches may never reach a segment.
         let is_expired = |batch: &TailBatch| {

@@ -9,6 +9,7 @@ mod journal;
 mod read_cache;
 mod segments;
 mod tail;
+mod uploads;
 
 use std::sync::Arc;
 

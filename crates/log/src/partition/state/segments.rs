@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use chronik_base::{debug_invariant, invariant};
 
 use super::fsyncs::PendingFsyncs;
+use super::uploads::UploadProgress;
 use crate::entry::{JournalPosition, TruncationPoint};
 use crate::index::IndexCursor;
 use crate::segment::Sealed;
@@ -70,8 +71,7 @@ pub(crate) struct LogSegments {
     were_truncated: bool,
     /// The offset that the log was reset to, while its directory still holds the old files.
     reset_offset: Option<i64>,
-    /// Tiered storage has the records below this offset.
-    uploaded: i64,
+    pub(crate) uploads: UploadProgress,
     pub(crate) fsyncs: PendingFsyncs,
 }
 
@@ -97,7 +97,7 @@ impl LogSegments {
             storing_segment: i64::MIN,
             were_truncated: false,
             reset_offset: None,
-            uploaded: 0,
+            uploads: UploadProgress::default(),
             fsyncs: PendingFsyncs::default(),
         }
     }
@@ -195,14 +195,6 @@ impl LogSegments {
         if let Some(sealed) = self.index_of(base).and_then(|index| self.sealed.get_mut(index)) {
             sealed.max_timestamp = Some(timestamp);
         }
-    }
-
-    pub(crate) fn uploaded(&self) -> i64 {
-        self.uploaded
-    }
-
-    pub(crate) fn set_uploaded(&mut self, offset: i64) {
-        self.uploaded = offset;
     }
 
     pub(crate) fn manifest(&self) -> ManifestState {
