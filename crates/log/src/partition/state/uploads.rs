@@ -1,8 +1,12 @@
 //! What a log knows of its records in tiered storage, which local retention and compaction must not get ahead of.
 
+/// Most logs have no uploads, and pay only for a pointer.
+#[derive(Default)]
+pub(crate) struct UploadProgress(Option<Box<UploadEnds>>);
+
 /// Each field is an exclusive offset.
 #[derive(Default)]
-pub(crate) struct UploadProgress {
+struct UploadEnds {
     /// The end of the committed uploads.
     uploaded: i64,
     /// The end of those that were found readable after they expired locally. At most `uploaded`.
@@ -13,29 +17,37 @@ pub(crate) struct UploadProgress {
 
 impl UploadProgress {
     pub(crate) fn uploaded(&self) -> i64 {
-        self.uploaded
+        self.0.as_ref().map_or(0, |ends| ends.uploaded)
     }
 
     pub(crate) fn confirmed(&self) -> i64 {
-        self.confirmed
+        self.0.as_ref().map_or(0, |ends| ends.confirmed)
     }
 
     pub(crate) fn set_uploaded(&mut self, offset: i64) {
-        (self.uploaded, self.confirmed) = (offset, self.confirmed.min(offset));
+        if offset > 0 {
+            let ends = self.0.get_or_insert_default();
+            (ends.uploaded, ends.confirmed) = (offset, ends.confirmed.min(offset));
+        } else {
+            self.0 = None;
+        }
     }
 
     pub(crate) fn set_expired(&mut self, end: Option<i64>) {
-        self.expired = end;
+        if let Some(ends) = &mut self.0 {
+            ends.expired = end;
+        }
     }
 
     pub(crate) fn take_expired(&mut self) -> Option<i64> {
-        self.expired.take()
+        self.0.as_mut()?.expired.take()
     }
 
     /// Returns whether more records are confirmed than before.
     pub(crate) fn confirm(&mut self, end: i64) -> bool {
-        let before = self.confirmed;
-        self.confirmed = end.min(self.uploaded).max(before);
-        self.confirmed > before
+        let Some(ends) = &mut self.0 else { return false };
+        let before = ends.confirmed;
+        ends.confirmed = end.min(ends.uploaded).max(before);
+        ends.confirmed > before
     }
 }
