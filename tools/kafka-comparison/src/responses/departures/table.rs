@@ -111,7 +111,12 @@ pub(super) static DEPARTURES: &[Departure] = &[
         rules: &[Rule {
             apis: &[ApiKey::Produce],
             paths: &["responses.partition_responses"],
-            kafka: &["INVALID_PRODUCER_ID_MAPPING", "INVALID_PRODUCER_EPOCH", "INVALID_TXN_STATE"],
+            kafka: &[
+                "INVALID_PRODUCER_ID_MAPPING",
+                "INVALID_PRODUCER_EPOCH",
+                "INVALID_TXN_STATE",
+                "TRANSACTION_ABORTABLE",
+            ],
             chronik: &[
                 "INVALID_RECORD",
                 "CORRUPT_MESSAGE",
