@@ -381,7 +381,7 @@ impl FlushCoordinator {
         let sequence = flushed.sequence.max(std::mem::take(&mut state.skipped));
         let mut at = state.synced.1;
         if let Some(took) = took {
-            state.group_commit.took(took);
+            state.group_commit.took(took, self.shared.clock.monotonic_ms());
             at = flushed.end;
         }
         invariant(sequence <= state.written, "an fsync covers only written entries");
