@@ -7,6 +7,8 @@ use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 
+use base64::Engine;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use chronik_node_launcher::Signal;
 use rdkafka::ClientConfig;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
@@ -26,6 +28,13 @@ struct StoppedNode {
 
 fn produce(node: &Node, value: usize) {
     assert!(node.admin_with_input(&["produce", "orders"], format!("{value:0400}\n")).status.success());
+}
+
+/// The directory of `orders-0`, which is named after the topic id.
+fn orders_directory(node: &Node, data: &str) -> PathBuf {
+    let topics: serde_json::Value = serde_json::from_str(&ok(node, "topic describe orders --json")).unwrap();
+    let id = BASE64_URL_SAFE_NO_PAD.decode(topics[0]["id"].as_str().unwrap()).unwrap();
+    format!("{data}/partitions/{:032x}-0", u128::from_be_bytes(id.try_into().unwrap())).into()
 }
 
 const LIMIT: Duration = Duration::from_secs(60);
@@ -75,17 +84,10 @@ impl StoppedNode {
         let data = data_dir(&dir);
         let mut node = Node::start(&["--data-dir", &data]);
         ok(&node, &format!("topic create orders -p 1 --config segment.bytes={segment_bytes}"));
+        let partition = orders_directory(&node, &data);
         fill(&node);
         node.signal(Signal::TERM);
         node.wait();
-        // Its first record has the value 0, and no headers.
-        let mut partitions =
-            fs::read_dir(format!("{data}/partitions")).unwrap().map(|dir| dir.unwrap().path());
-        let is_orders = |dir: &PathBuf| {
-            fs::read(dir.join(format!("{:020}.log", 0)))
-                .is_ok_and(|bytes| bytes.windows(3).any(|it| it == b"00\0"))
-        };
-        let partition = partitions.find(is_orders).unwrap();
         Self { data, partition, dir }
     }
 
@@ -417,7 +419,8 @@ fn a_hanging_transaction_fails_the_status_until_it_is_aborted() {
     stopped.corrupt(0, 4 * (RECORD + MARKER) + RECORD + 70);
     stopped.lose_checkpoint();
     let verified = log(&["verify"], &stopped.data);
-    assert!(!verified.status.success() && stdout(&verified).contains("the corrupt batch at offset 9"));
+    let printed = stdout(&verified) + &stderr(&verified);
+    assert!(!verified.status.success() && printed.contains("the corrupt batch at offset 9"), "{printed}");
     let node = Node::start(&["--data-dir", &stopped.data, "--transaction-max-timeout-ms", "100"]);
     produce(&node, 6);
     let remedy = "transaction abort --topic orders --partition 0 --start-offset 8";
