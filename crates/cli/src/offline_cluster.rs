@@ -5,6 +5,7 @@ use std::process::ExitCode;
 
 use chronik_admin::{ForgetDirArgs, NewIdArgs, OfflineCommands, RecoverArgs, output};
 use chronik_base::NodeId;
+use chronik_log::ForgottenDir;
 use chronik_log::PartitionKey;
 use chronik_log::offline::OfflineLogs;
 use chronik_meta::{IdentityRole, Image};
@@ -19,19 +20,33 @@ pub const COMMANDS: OfflineCommands = OfflineCommands { recover, new_id, forget_
 /// Maximum number of partitions in one list of the text output. `--json` lists all.
 const NAMED: usize = 20;
 
-/// Gives up a log directory.
+/// Gives up a log directory, or `journal.dir`.
 fn forget_dir(args: &ForgetDirArgs, json: bool) -> anyhow::Result<ExitCode> {
-    let replicas = StoppedNode::open(args.data_dir())?.forget_dir(&args.lost)?;
+    let lost = args.lost.to_string_lossy();
+    let (fields, text) = match StoppedNode::open(args.data_dir())?.forget_dir(&args.lost)? {
+        ForgottenDir::Logs(replicas) => (
+            serde_json::json!({ "log_dir": lost, "lost_replicas": replicas }),
+            format!(
+                "Forgot {lost} with {}. Mount an empty disk there or remove the directory from log.dirs, then start the node.",
+                chronik_status::count(replicas as u64, "replica", "replicas")
+            ),
+        ),
+        ForgottenDir::Journal { was_needed } => (
+            serde_json::json!({ "journal_dir": lost, "may_have_lost_records": was_needed }),
+            format!(
+                "Forgot {lost}. {} Mount an empty volume there or remove journal.dir from the settings, then start the node.",
+                if was_needed {
+                    "The node copies its latest records from other replicas, and `chronik cluster status` fails if there are none."
+                } else {
+                    "It had no records."
+                }
+            ),
+        ),
+    };
     if json {
-        output::json(
-            &serde_json::json!({ "log_dir": args.lost.to_string_lossy(), "lost_replicas": replicas }),
-        );
+        output::json(&fields);
     } else {
-        output::line(&format!(
-            "Forgot {} with {}. Mount an empty disk there or remove the directory from log.dirs, then start the node.",
-            args.lost.display(),
-            chronik_status::count(replicas as u64, "replica", "replicas")
-        ));
+        output::line(&text);
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -62,7 +62,7 @@ fn value_name(setting: &Setting) -> &'static str {
         ("peers", _) => "ID@HOST:PORT,...",
         ("listeners" | "advertised.listeners", _) => "NAME://HOST:PORT,...",
         ("listener.security.protocol.map", _) => "NAME:PROTOCOL,...",
-        ("data.dir", _) => "DIR",
+        ("data.dir" | "journal.dir", _) => "DIR",
         ("log.dirs", _) => "DIR,...",
         (_, ValueType::Bool) => "BOOL",
         (

@@ -156,6 +156,9 @@ node_settings! {
     flush: Flush = "flush", ValueType::Choice(Flush::WORDS), None, Some("disk"), AtStart, Durability;
     /// The maximum delay before records produced with `acks=1` or `acks=0` are fsynced.
     flush_ms: u64 = "flush.ms", ValueType::Long { min: 1, max: 3_600_000 }, Millis, Some("1s"), AtStart, Durability;
+    /// A directory on a separate volume for the journal, the write-ahead log of small batches. By default each log
+    /// directory holds its own. Changes take effect after a clean shutdown.
+    journal_dir: Option<String> = "journal.dir", ValueType::Text, None, None, AtStart, Durability;
     /// Memory for records that are in the journal but not yet in their segments; it also serves tail reads. They
     /// are written there when it is half full, and appends wait when it is full. A replica that is catching up pauses
     /// while this much copied data awaits an fsync. At most 64 MiB take effect per log directory, and less on a small disk.

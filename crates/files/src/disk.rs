@@ -5,7 +5,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, IoSlice};
 use std::os::fd::AsFd;
 use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -110,6 +110,16 @@ pub trait Disk: Send + Sync + 'static {
     /// Gives an fsynced file a second name, which must not exist. Without hard links, that is an fsynced copy.
     fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
         copy_file(&*self.open(from, OpenMode::Read)?, &*self.open(to, OpenMode::Create)?)
+    }
+
+    /// Creates a symbolic link at `path`, which must not exist.
+    fn symlink(&self, _target: &Path, _path: &Path) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    /// Returns the target of a symbolic link, or `None` if `path` is missing or is no link.
+    fn read_link(&self, _path: &Path) -> io::Result<Option<PathBuf>> {
+        Ok(None)
     }
 
     /// Returns the number of free inodes, or `None` if the file system has no limit or does not report it.
@@ -224,6 +234,17 @@ impl Disk for OsDisk {
                 copy_file(&*self.open(from, OpenMode::Read)?, &*self.open(to, OpenMode::Create)?)
             }
             linked => linked,
+        }
+    }
+
+    fn symlink(&self, target: &Path, path: &Path) -> io::Result<()> {
+        std::os::unix::fs::symlink(target, path)
+    }
+
+    fn read_link(&self, path: &Path) -> io::Result<Option<PathBuf>> {
+        match fs::read_link(path) {
+            Err(e) if matches!(e.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidInput) => Ok(None),
+            target => target.map(Some),
         }
     }
 

@@ -24,6 +24,16 @@ pub enum LayoutError {
         /// The process id in the lock file, or "unknown" if there is none.
         pid: String,
     },
+    /// Another process holds the lock of `journal.dir`.
+    #[error(
+        "journal.dir {path} is in use by process {pid}; stop it, or give each node a directory of its own"
+    )]
+    JournalDirInUse {
+        /// The directory.
+        path: PathBuf,
+        /// As for [`LayoutError::InUse`].
+        pid: String,
+    },
     /// A newer version wrote the directory.
     #[error(
         "data directory {path} has storage format {found}; this version supports formats up to \
@@ -95,6 +105,15 @@ impl DataDir {
         let lock = take_lock(&path)?;
         format_of(&Host::default(), &path)?;
         Ok(Self { path, _lock: Some(lock) })
+    }
+
+    /// Creates the directory of `journal.dir` if necessary, and locks it. Its log directories hold the format version.
+    pub(crate) fn open_journal_dir(path: PathBuf) -> Result<Self, LayoutError> {
+        chronik_files::make_folder(&path, true)?;
+        match take_lock(&path) {
+            Err(LayoutError::InUse { path, pid }) => Err(LayoutError::JournalDirInUse { path, pid }),
+            lock => Ok(Self { _lock: Some(lock?), path }),
+        }
     }
 
     fn make(path: PathBuf, flush: bool) -> Result<Self, LayoutError> {

@@ -55,7 +55,8 @@ mod summary;
 mod swap;
 
 pub use directories::{
-    Absence, DirChoice, DirError, DirOptions, DirOwner, FoundDirs, LogDir, LogDirs, LogMove, MoveError,
+    Absence, DirChoice, DirError, DirOptions, DirOwner, ForgottenDir, FoundDirs, LogDir, LogDirs, LogMove,
+    MoveError,
 };
 pub use error::{AppendError, LogError, OffsetOutOfRange, ReadError};
 pub use fault::StorageFault;

@@ -276,6 +276,11 @@ impl LogManager {
     /// # Errors
     /// A write failed. The next startup runs recovery.
     pub fn close(&self) -> Result<(), LogError> {
+        self.close_and_then(|| {})
+    }
+
+    /// Like [`LogManager::close`]. If that succeeds, calls `when_clean` while the directory is still locked.
+    pub(crate) fn close_and_then(&self, when_clean: impl FnOnce()) -> Result<(), LogError> {
         if self.is_stalled() {
             tracing::warn!(path = %self.house.shared.root.display(), "waiting for a stalled disk before shutting down; killing the node loses nothing that was fsynced");
         }
@@ -290,6 +295,9 @@ impl LogManager {
         segments::rescue_removed_segments(&self.house.shared, &self.house.partitions.all());
         let result = if flushed { self.house.checkpoint(true) } else { Err(StorageFault::Unwritten.into()) };
         self.end();
+        if result.is_ok() {
+            when_clean();
+        }
         // Remaining handles to a closed log must not keep the directory locked.
         drop(self.dir.lock().take());
         result

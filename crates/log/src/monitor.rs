@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::fs::File;
 use std::io::{self, IoSlice};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -173,6 +173,14 @@ impl Disk for MonitoredDisk {
     fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
         // This may copy a whole segment, so no duration is too long.
         self.disk.link(from, to)
+    }
+
+    fn symlink(&self, target: &Path, path: &Path) -> io::Result<()> {
+        self.monitor.small.run(|| self.disk.symlink(target, path))
+    }
+
+    fn read_link(&self, path: &Path) -> io::Result<Option<PathBuf>> {
+        self.monitor.small.run(|| self.disk.read_link(path))
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {

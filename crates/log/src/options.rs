@@ -62,8 +62,9 @@ pub struct LogOptions {
     pub keeps_reserve: bool,
     /// Setting `log.dir.io.timeout.ms`; `None` if the disk is not watched.
     pub io_timeout_ms: Option<u64>,
-    /// Whether the node has other log directories, whose producers must not wait for this one.
-    pub has_other_dirs: bool,
+    /// The number of the node's other log directories. Their producers must not wait for this one, and their journals
+    /// may share a volume with its journal.
+    pub other_dirs: u64,
 }
 
 impl Default for LogOptions {
@@ -83,7 +84,7 @@ impl Default for LogOptions {
             is_replicated: false,
             keeps_reserve: false,
             io_timeout_ms: None,
-            has_other_dirs: false,
+            other_dirs: 0,
         }
     }
 }

@@ -132,6 +132,10 @@ impl Disk for OverlayDisk {
         Ok(())
     }
 
+    fn read_link(&self, path: &Path) -> io::Result<Option<PathBuf>> {
+        OsDisk.read_link(path)
+    }
+
     fn free_bytes(&self, _: &Path) -> io::Result<u64> {
         Ok(u64::MAX)
     }

@@ -129,8 +129,11 @@ impl Node {
         let paths: Vec<PathBuf> = [path.clone()].into_iter().chain(others.map(PathBuf::from)).collect();
         FoundDirs::check_paths(&paths)?;
         reject_kafka_data_dir(&path)?;
+        let journal_dir = config.journal_dir.as_ref().filter(|dir| temp_dir.is_none() && !dir.is_empty());
         let durable = !config.ephemeral;
         let data_dir = if durable { DataDir::open(&path)? } else { DataDir::open_ephemeral(&path)? };
+        let journal_dir =
+            journal_dir.map(|dir| FoundDirs::lock_journal_dir(dir.as_ref(), &paths)).transpose()?;
         chronik_broker::check_log_exists(&Host::default(), &path).map_err(StartError::Unusable)?;
         for warning in settings.warnings() {
             tracing::warn!(%warning, "check the configuration");
@@ -146,7 +149,8 @@ impl Node {
         }
         let log_dirs = FoundDirs::find(data_dir, others.unwrap_or_default(), cluster, &OsDisk, &|path| {
             DataDir::open(path)
-        })?;
+        })?
+        .with_journal_dir(journal_dir);
         let mut node_properties: Vec<Endpoint> =
             log_dirs.paths().iter().map(|path| Endpoint::log_dir(&path.to_string_lossy())).collect();
         let topic_defaults = TopicConfig::resolve(&Default::default(), &settings);
@@ -497,20 +501,24 @@ pub(crate) fn reject_kafka_data_dir(path: &Path) -> Result<(), StartError> {
     Ok(())
 }
 
-/// Rejects `ephemeral` combined with a data directory, unless `ephemeral` is a flag and the directory comes from the
+/// Rejects `ephemeral` combined with a directory for data, unless `ephemeral` is a flag and the directory comes from the
 /// file or the environment, where it is meant for other runs.
 fn excludes_data_dir(settings: &Settings, config: &NodeConfig) -> Result<(), StartError> {
-    let (dir, ephemeral) = (settings.source("data.dir"), settings.source("ephemeral"));
-    let is_overridden = *ephemeral == SettingSource::Flag && *dir != SettingSource::Flag;
-    if !config.ephemeral || *dir == SettingSource::Default || is_overridden {
-        return Ok(());
+    let journal_dir = config.journal_dir.as_ref().filter(|dir| !dir.is_empty());
+    for (name, path) in [("data.dir", Some(&config.data_dir)), ("journal.dir", journal_dir)] {
+        let (dir, ephemeral) = (settings.source(name), settings.source("ephemeral"));
+        let is_overridden = *ephemeral == SettingSource::Flag && *dir != SettingSource::Flag;
+        if let Some(path) =
+            path.filter(|_| config.ephemeral && *dir != SettingSource::Default && !is_overridden)
+        {
+            return Err(StartError::Config(format!(
+                "ephemeral = true ({ephemeral}) and {name} = {path:?} ({dir}) are mutually exclusive: an \
+                 ephemeral node stores its data in a temporary directory that is deleted on shutdown; remove \
+                 one of the two"
+            )));
+        }
     }
-    Err(StartError::Config(format!(
-        "ephemeral = true ({ephemeral}) and data.dir = {:?} ({dir}) are mutually exclusive: an \
-         ephemeral node stores its data in a temporary directory that is deleted on shutdown; remove \
-         one of the two",
-        config.data_dir
-    )))
+    Ok(())
 }
 
 fn new_temp_dir() -> Result<TempDir, StartError> {

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use chronik_base::{Clock, Uuid};
 use chronik_files::Host;
-use chronik_log::{DataDir, FoundDirs};
+use chronik_log::{DataDir, ForgottenDir, FoundDirs};
 use chronik_meta::{IdentityRole, NodeIdentity};
 use chronik_quorum::{RecoveryOptions, StoredMetadata, read_metadata};
 
@@ -68,11 +68,11 @@ impl StoppedNode {
         Ok(identity.write(directory.path(), true)?)
     }
 
-    /// Gives up a log directory, and returns the number of replicas that are lost with it.
+    /// Gives up a log directory, or `journal.dir`.
     ///
     /// # Errors
     /// The node has no such directory, or the first cannot be written.
-    pub fn forget_dir(self, path: &Path) -> Result<usize, StartError> {
+    pub fn forget_dir(self, path: &Path) -> Result<ForgottenDir, StartError> {
         Ok(FoundDirs::forget(&self.directory, path)?)
     }
 

@@ -135,7 +135,9 @@ impl StartError {
 impl From<LayoutError> for StartError {
     fn from(error: LayoutError) -> Self {
         match error {
-            LayoutError::InUse { .. } => StartError::DirectoryInUse(error),
+            LayoutError::InUse { .. } | LayoutError::JournalDirInUse { .. } => {
+                StartError::DirectoryInUse(error)
+            }
             LayoutError::NewerFormat { .. } => StartError::NewerFormat(error.to_string()),
             LayoutError::Io { action, path, source } => {
                 let text = format!("failed to {action} {}: {source}", path.display());
@@ -157,9 +159,14 @@ impl From<DirError> for StartError {
             DirError::Invalid(_)
             | DirError::NotFirst(_)
             | DirError::FirstListedLater(_)
+            | DirError::InvalidJournalDir(_)
+            | DirError::JournalElsewhere { .. }
             | DirError::NotForgotten(..)
             | DirError::Removed { .. } => StartError::Config(error.to_string()),
             DirError::Foreign { .. }
+            | DirError::MissingJournal { .. }
+            | DirError::MissingVolume { .. }
+            | DirError::ForeignJournal { .. }
             | DirError::NoTable { .. }
             | DirError::Conflict { .. }
             | DirError::CorruptTable(_) => StartError::Unusable(error.to_string()),

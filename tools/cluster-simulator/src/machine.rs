@@ -21,7 +21,7 @@ use tokio::sync::{Notify, mpsc};
 
 use crate::checks::disks::{check_recovered_logs, fsynced_offsets};
 use crate::host::chance;
-use crate::host::disk::{Mounts, Volume};
+use crate::host::disk::{JOURNAL_DIR, Mounts, Volume};
 use crate::host::executor::Process;
 use crate::host::network::{self, Interface, address_of};
 use crate::host::store::Bucket;
@@ -198,7 +198,8 @@ impl Machine {
         let (first, lock) = (DataDir::unlocked(&paths[0]), |path: &Path| Ok(DataDir::unlocked(path)));
         DataDir::raise_format(&Host::on(disk.clone()), &paths[0], 3, true).or_fail("unusable format");
         let log_dirs = FoundDirs::find(first, &paths[1..], cluster_id.unwrap_or_default(), &*disk, &lock)
-            .or_fail("unusable log directories");
+            .or_fail("unusable log directories")
+            .with_journal_dir(self.plan.has_journal_dir.then(|| DataDir::unlocked(JOURNAL_DIR)));
         let (address, peer_handler) = (address_of(node_id), Arc::new(BrokerPeerHandler::default()));
         let peers = PeersOptions {
             me: Hello {

@@ -176,6 +176,8 @@ pub struct Plan {
     /// The nodes with higher ids are observers.
     pub voters: NodeId,
     pub directories: usize,
+    /// Whether the nodes have a `journal.dir`. It shares the faults of their only volume.
+    pub has_journal_dir: bool,
     pub topics: Vec<Topic>,
     pub groups: Vec<GroupKind>,
     /// How often clients look a destination up although nothing failed. They then meet nodes with other metadata.
@@ -241,6 +243,7 @@ impl Plan {
         ];
         let mut groups = vec![GroupKind::Classic, GroupKind::Consumer, GroupKind::Streams, GroupKind::Share];
         groups.retain(|_| chance(35));
+        let directories = if is_unfinalized { 1 } else { pick(&[1, 1, 2, 2, 3]) };
         let mut plan = Self {
             nodes,
             voters: if is_standalone {
@@ -261,7 +264,8 @@ impl Plan {
                 Compression::Lz4,
                 Compression::Zstd,
             ]),
-            directories: if is_unfinalized { 1 } else { pick(&[1, 1, 2, 2, 3]) },
+            directories,
+            has_journal_dir: directories == 1 && chance(40),
             topics: topics.into_iter().filter_map(|(topic, exists)| exists.then_some(topic)).collect(),
             groups,
             refresh_percent: if episodes.contains(&Episode::StaleCoordinator) {

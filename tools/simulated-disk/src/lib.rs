@@ -16,6 +16,9 @@ use parking_lot::{Mutex, MutexGuard};
 
 pub use crash::Crash;
 
+/// Precedes the target in a file that stands for a symbolic link.
+const LINK: &str = "link to ";
+
 #[derive(Clone, Debug)]
 enum Change {
     Write { position: usize, bytes: Vec<u8> },
@@ -592,6 +595,30 @@ impl Disk for SimulatedDisk {
         let contents = self.contents.lock();
         let capacity = contents.capacity.filter(|_| !contents.is_quota);
         Ok(capacity.map_or(1 << 40, |capacity| capacity.saturating_sub(contents.used()) as u64))
+    }
+
+    /// The link is a file that holds its target. No other operation follows it.
+    fn symlink(&self, target: &Path, path: &Path) -> io::Result<()> {
+        let mut contents = self.contents.lock();
+        if contents.operation()? {
+            return Err(stopped());
+        }
+        if contents.names.contains_key(path) {
+            return Err(io::ErrorKind::AlreadyExists.into());
+        }
+        contents.take_inode()?;
+        let (inode, bytes) = (contents.next_inode, format!("{LINK}{}", target.display()).into_bytes());
+        contents.next_inode += 1;
+        contents.inodes.insert(inode, Inode { now: bytes.clone(), flushed: bytes, ..Inode::default() });
+        contents.names.insert(path.to_owned(), Entry::File(inode));
+        Ok(())
+    }
+
+    fn read_link(&self, path: &Path) -> io::Result<Option<PathBuf>> {
+        let mut contents = self.contents.lock();
+        contents.count_use()?;
+        let inode = contents.inode_of(path).and_then(|id| contents.inodes.get(&id));
+        Ok(inode.and_then(|inode| str::from_utf8(&inode.now).ok()?.strip_prefix(LINK)).map(PathBuf::from))
     }
 
     fn free_inodes(&self, _: &Path) -> Option<u64> {

@@ -141,7 +141,7 @@ enum ClusterCommand {
     Restore(restore::RestoreArgs),
     /// Assign a new cluster id to a stopped node's data directory
     NewId(offline::NewIdArgs),
-    /// Give up a lost log directory of a stopped node; its replicas are then copied from other nodes
+    /// Give up a lost log directory or journal.dir of a stopped node; its records are then copied from other nodes
     ForgetDir(offline::ForgetDirArgs),
 }
 

@@ -62,7 +62,7 @@ impl NewIdArgs {
 /// Arguments of `chronik cluster forget-dir`.
 #[derive(Args)]
 pub struct ForgetDirArgs {
-    /// The lost log directory, as it was in log.dirs
+    /// The lost directory, as it was in log.dirs or journal.dir
     #[arg(value_name = "LOG_DIR")]
     pub lost: PathBuf,
     #[command(flatten)]

@@ -95,7 +95,7 @@ fn read_entries(dirs: &[PathBuf]) -> anyhow::Result<Vec<QuarantineEntry>> {
         let unreadable = || format!("cannot read --data-dir {}", dir.display());
         let dir = dir.canonicalize().with_context(unreadable)?;
         ensure!(
-            dir.join("journal").try_exists().with_context(unreadable)?,
+            dir.join("journal").is_symlink() || dir.join("journal").try_exists().with_context(unreadable)?,
             "--data-dir {} is not a data directory: it has no `journal` directory",
             dir.display()
         );

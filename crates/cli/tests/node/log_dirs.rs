@@ -73,7 +73,7 @@ pub fn ok(node: &Node, words: &str) -> String {
     stdout(&output)
 }
 
-fn stop(mut node: Node) {
+pub fn stop(mut node: Node) {
     node.signal(Signal::TERM);
     assert_eq!(node.wait(), Some(0));
 }

@@ -26,6 +26,7 @@ mod hung_disks;
 mod identity;
 mod isolation;
 mod joining;
+mod journal_dir;
 mod kafka_tools;
 mod kerberos;
 mod kraft_properties;

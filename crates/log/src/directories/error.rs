@@ -85,6 +85,63 @@ pub enum DirError {
          the other replicas (docs/guides/replace-a-node.md)", .0.display()
     )]
     CorruptTable(PathBuf),
+    /// `journal.dir` is invalid.
+    #[error("journal.dir is invalid: {0}; choose an empty directory outside of the log directories")]
+    InvalidJournalDir(String),
+    /// The journal that recovery needs is not in the configured `journal.dir`, but in that of the last run.
+    #[error(
+        "the node did not shut down cleanly, and log directory {} needs its journal in {volume}: start the node with \
+         journal.dir={volume}, and shut it down before you change that setting. If that journal is lost, run \
+         `chronik cluster forget-dir {volume} --data-dir {}`",
+        log_dir.display(), first.display(), volume = volume.display()
+    )]
+    JournalElsewhere {
+        /// The log directory.
+        log_dir: PathBuf,
+        /// The last run's `journal.dir`.
+        volume: PathBuf,
+        /// The first directory.
+        first: PathBuf,
+    },
+    /// The journal that recovery needs is missing.
+    #[error(
+        "the node did not shut down cleanly, and journal.dir {volume} lacks the journal of log directory {}: mount \
+         the right volumes, or restore both from the same backup. If the journal is lost, run `chronik cluster \
+         forget-dir {volume} --data-dir {}`; records that only this node had are then lost",
+        log_dir.display(), first.display(), volume = volume.display()
+    )]
+    MissingJournal {
+        /// The log directory.
+        log_dir: PathBuf,
+        /// `journal.dir`.
+        volume: PathBuf,
+        /// The first directory.
+        first: PathBuf,
+    },
+    /// After a clean shutdown, `journal.dir` is an empty mount point, or another volume.
+    #[error(
+        "journal.dir {volume} is not the volume that this node last used there: mount that. If it was replaced, run \
+         `chronik cluster forget-dir {volume} --data-dir {}`; the node shut down cleanly, so no records are lost",
+        first.display(), volume = volume.display()
+    )]
+    MissingVolume {
+        /// `journal.dir`.
+        volume: PathBuf,
+        /// The first directory.
+        first: PathBuf,
+    },
+    /// `journal.dir` has a journal with records, which no log directory links to.
+    #[error(
+        "{} is the journal of another node or another run, and log directory {} does not use it: mount the right \
+         volumes, and give each node a journal.dir of its own. If you have emptied or restored the log directory on \
+         purpose, remove that journal", journal.display(), log_dir.display()
+    )]
+    ForeignJournal {
+        /// The journal's directory.
+        journal: PathBuf,
+        /// The log directory that it claims to belong to.
+        log_dir: PathBuf,
+    },
     /// A directory cannot be locked, or the first cannot be read or written.
     #[error(transparent)]
     Layout(#[from] LayoutError),

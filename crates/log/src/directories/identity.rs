@@ -6,6 +6,7 @@ use std::path::{Component, Path, PathBuf};
 use chronik_base::{NodeId, Uuid};
 
 use super::error::{DirError, TABLE};
+use super::journal_dir::forget_volume;
 use super::table::{DirTable, KnownDir};
 use crate::disk::{self, Disk, OsDisk};
 use crate::layout::{DataDir, LayoutError};
@@ -48,12 +49,26 @@ pub struct FoundDirs {
     pub(super) others: Vec<FoundDir>,
     /// `None` if the node has never had several directories.
     pub(super) table: Option<DirTable>,
+    /// `journal.dir`.
+    pub(super) journal_dir: Option<DataDir>,
+}
+
+/// What [`FoundDirs::forget`] has given up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ForgottenDir {
+    /// A log directory, with this many replicas.
+    Logs(usize),
+    /// `journal.dir`.
+    Journal {
+        /// Whether recovery needed it, because the node had not shut down cleanly.
+        was_needed: bool,
+    },
 }
 
 impl From<DataDir> for FoundDirs {
     /// Wraps the directory of a node that has never had another.
     fn from(first: DataDir) -> Self {
-        Self { first, others: Vec::new(), table: None }
+        Self { first, others: Vec::new(), table: None, journal_dir: None }
     }
 }
 
@@ -96,6 +111,36 @@ impl FoundDirs {
             Some(first) if first.join(IDENTITY).exists() => Err(DirError::NotFirst(first.clone())),
             _ => Ok(()),
         }
+    }
+
+    /// Checks `journal.dir` against the paths of all log directories, creates it if necessary, and locks it.
+    ///
+    /// # Errors
+    /// It overlaps a log directory, is in use, or cannot be written.
+    pub fn lock_journal_dir(path: &Path, log_dirs: &[PathBuf]) -> Result<DataDir, DirError> {
+        let invalid = |why: String| Err(DirError::InvalidJournalDir(format!("{path:?} {why}")));
+        if path.to_string_lossy().contains(['\n', '\r']) {
+            return invalid("contains a line break".to_owned());
+        }
+        let own = resolve(path, LINKS_MAX);
+        for (log_dir, other) in log_dirs.iter().map(|dir| (dir.display(), resolve(dir, LINKS_MAX))) {
+            if own.starts_with(&other)
+                || other.starts_with(&own)
+                || absolute(path).starts_with(other.join("journal"))
+            {
+                return invalid(format!("overlaps log directory {log_dir}"));
+            }
+        }
+        match ["partitions", "node.toml", "meta.properties"].iter().find(|name| path.join(name).exists()) {
+            Some(name) => invalid(format!("contains `{name}`, so it is the log directory of a node")),
+            None => Ok(DataDir::open_journal_dir(absolute(path))?),
+        }
+    }
+
+    /// Puts the journals into a locked `journal.dir`, whose path is absolute.
+    #[must_use]
+    pub fn with_journal_dir(self, journal_dir: Option<DataDir>) -> Self {
+        Self { journal_dir, ..self }
     }
 
     /// Returns whether `first` lists replicas in other directories.
@@ -217,7 +262,7 @@ impl FoundDirs {
             };
             others.push(FoundDir { path, id, owner, locked });
         }
-        Ok(Self { first, others, table: Some(table) })
+        Ok(Self { first, others, table: Some(table), journal_dir: None })
     }
 
     /// Like [`FoundDirs::find`], for inspection. Without `paths`, the directories are where the node last found them.
@@ -239,16 +284,24 @@ impl FoundDirs {
         first.into_iter().chain(self.others.iter().map(|dir| dir.path.clone())).collect()
     }
 
-    /// Gives up a directory of a stopped node, and returns the number of replicas that are lost with it.
+    /// Gives up a log directory of a stopped node, or its `journal.dir`.
     ///
     /// # Errors
-    /// The node has no such directory, it is present and has replicas, or the first cannot be written.
-    pub fn forget(first: &DataDir, path: &Path) -> Result<usize, DirError> {
+    /// The node has no such directory, it is present and needed, or the log directories cannot be written.
+    pub fn forget(first: &DataDir, path: &Path) -> Result<ForgottenDir, DirError> {
         let mut table = DirTable::read(&OsDisk, first.path())?.unwrap_or_default();
+        let others = table.dirs.iter().map(|known| known.path.clone());
+        let roots = Vec::from_iter([first.path().to_owned()].into_iter().chain(others));
+        if let Some(was_needed) = forget_volume(&OsDisk, &absolute(path), &roots)? {
+            return Ok(ForgottenDir::Journal { was_needed });
+        }
         let Some(id) = table.dirs.iter().find(|known| known.path == absolute(path)).map(|known| known.id)
         else {
             let known: Vec<_> = table.dirs.iter().map(|known| known.path.display().to_string()).collect();
-            let why = format!("the node's directories after the first are [{}]", known.join(", "));
+            let why = format!(
+                "it is not the node's last journal.dir, and its directories after the first are [{}]",
+                known.join(", ")
+            );
             return Err(DirError::NotForgotten(path.to_owned(), why));
         };
         let replicas = table.homes().filter(|(_, dir)| *dir == id).count();
@@ -263,7 +316,7 @@ impl FoundDirs {
         }
         table.forget(id);
         table.write(&OsDisk, first.path())?;
-        Ok(replicas)
+        Ok(ForgottenDir::Logs(replicas))
     }
 
     /// Writes the identities that are missing or outdated, and lists the directories in the table.

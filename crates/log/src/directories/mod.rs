@@ -6,6 +6,7 @@
 
 mod error;
 mod identity;
+mod journal_dir;
 mod moves;
 mod startup;
 mod table;
@@ -25,13 +26,15 @@ use crate::error::LogError;
 use crate::fault::StorageFault;
 use crate::housekeeping::{CleanerOptions, ScrubberOptions};
 use crate::ids::PartitionKey;
+use crate::layout::DataDir;
 use crate::manager::LogManager;
 use crate::options::PartitionOptions;
 use crate::partition::PartitionLog;
 use crate::storage::StorageState;
 use crate::summary::LogStats;
 pub use error::DirError;
-pub use identity::{DirOwner, FoundDirs};
+pub use identity::{DirOwner, ForgottenDir, FoundDirs};
+use journal_dir::JournalPlace;
 pub use moves::{LogMove, MoveError};
 pub use startup::DirOptions;
 use table::{DirTable, FIRST, TableEnd};
@@ -42,6 +45,8 @@ pub struct LogDir {
     path: PathBuf,
     /// The error says why the directory could not be opened.
     manager: Result<Arc<LogManager>, String>,
+    /// Whether its journal is in `journal.dir`.
+    has_separate_journal: bool,
 }
 
 impl LogDir {
@@ -66,6 +71,20 @@ impl LogDir {
     /// Returns whether the directory accepts writes.
     pub fn is_writable(&self) -> bool {
         self.manager().is_some_and(|manager| manager.state() == StorageState::Writable)
+    }
+
+    /// Closes its logs, and removes its journal from `journal.dir`.
+    fn close(&self) -> Result<(), LogError> {
+        let (Some(id), Some(manager)) = (self.id, self.manager()) else { return Ok(()) };
+        // A full disk may have no room for the directory that replaces the link.
+        let (detaches, disk) = (self.has_separate_journal && manager.shortage().is_none(), manager.disk());
+        manager.close_and_then(|| {
+            if detaches
+                && let Err(error) = JournalPlace::read(&*disk, id, &self.path).and_then(|place| place.detach(&*disk))
+            {
+                tracing::warn!(%error, "failed to remove the journal from journal.dir; the next start needs the same setting");
+            }
+        })
     }
 
     /// Returns whether a copy of `log` would leave room for the directory's other logs, or the free space is unknown.
@@ -118,6 +137,8 @@ pub struct LogDirs {
     managers: Vec<Arc<LogManager>>,
     disk: Arc<dyn Disk>,
     first: PathBuf,
+    /// Holds the lock of `journal.dir` until the logs are closed.
+    journal_dir: Mutex<Option<DataDir>>,
     /// `None` without a table. Held while the table is written, and while logs are created or deleted.
     placement: Option<Mutex<Placement>>,
     /// The target of each unfinished move, for readers that must not wait for the disk.
@@ -136,10 +157,14 @@ impl LogDirs {
         &self.managers
     }
 
-    /// Returns when each directory's `journal` was created, in nanoseconds since the Unix epoch, by directory id. It omits
-    /// directories that are offline, and file systems that do not record it. Blocks on disk I/O.
+    /// Returns when each directory's `journal` was created, in nanoseconds since the Unix epoch, by directory id. With
+    /// `journal.dir`, its `partitions` counts. It omits directories that are offline, and file systems that do not record
+    /// it. Blocks on disk I/O.
     pub fn creation_times(&self) -> BTreeMap<Uuid, u128> {
-        let created = |dir: &LogDir| dir.id.zip(dir.manager()?.disk().created_ns(&dir.path.join("journal")));
+        let created = |dir: &LogDir| {
+            let name = if dir.has_separate_journal { "partitions" } else { "journal" };
+            dir.id.zip(dir.manager()?.disk().created_ns(&dir.path.join(name)))
+        };
         self.dirs.iter().filter_map(created).collect()
     }
 
@@ -436,8 +461,10 @@ impl LogDirs {
             placement.table.futures.iter().for_each(|(key, dir)| self.delete_copy(*key, *dir));
         }
         // A stalled directory may never close.
-        let mut managers = self.managers.clone();
-        managers.sort_by_cached_key(|manager| manager.is_stalled());
-        managers.iter().map(|manager| manager.close()).fold(Ok(()), Result::and)
+        let mut dirs = Vec::from_iter(&self.dirs);
+        dirs.sort_by_cached_key(|dir| dir.manager().is_some_and(|manager| manager.is_stalled()));
+        let closed = dirs.iter().map(|dir| dir.close()).fold(Ok(()), Result::and);
+        drop(self.journal_dir.lock().take());
+        closed
     }
 }

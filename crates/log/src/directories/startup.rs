@@ -7,7 +7,8 @@ use chronik_base::thread;
 use chronik_base::{Clock, Uuid};
 
 use super::error::DirError;
-use super::identity::{DirOwner, FoundDirs, absolute};
+use super::identity::{DirOwner, FoundDir, FoundDirs, absolute};
+use super::journal_dir::{JournalPlace, JournalVolume};
 use super::table::{DirTable, FIRST};
 use super::{LogDir, LogDirs, Placement};
 use crate::disk::Disk;
@@ -52,25 +53,38 @@ impl LogDirs {
                 table.write(&*disk, &first)?;
             }
         }
-        let online = 1 + found.others.iter().filter(|dir| dir.locked.is_ok()).count();
-        log.has_other_dirs = online > 1;
+        let first_place = JournalPlace::read(&*disk, FIRST, &absolute(&first))?;
+        let mut all = vec![(Some(FIRST), absolute(&first), Ok((found.first, first_place)))];
+        for FoundDir { id, path, locked, .. } in found.others {
+            let place =
+                || JournalPlace::read(&*disk, id.unwrap_or_default(), &path).map_err(|e| e.to_string());
+            let placed = locked.and_then(|locked| Ok((locked, place()?)));
+            all.push((id, path, placed));
+        }
+        let places = Vec::from_iter(all.iter().filter_map(|(.., dir)| Some(&dir.as_ref().ok()?.1)));
+        let journal_dir = found.journal_dir.as_ref().map(DataDir::path);
+        let volume = JournalVolume::open(&*disk, journal_dir, &places, new_id)?;
+        let (online, run) = (places.len(), volume.as_ref().map(|_| new_id()).unwrap_or_default());
+        log.other_dirs = online as u64 - 1;
         log.journal_memory_bytes /= online as u64;
         log.max_open_files = log.max_open_files.div_ceil(online);
-        let open =
-            |dir: DataDir| LogManager::open(dir, disk.clone(), clock.clone(), log.clone(), listener.clone());
-        let others = found.others.into_iter().map(|dir| (dir.id, dir.path, dir.locked));
-        let all = [(Some(FIRST), absolute(&first), Ok(found.first))].into_iter().chain(others);
+        let open = |(dir, place): (DataDir, JournalPlace)| {
+            let is_separate = place.attach(&*disk, volume.as_ref(), run)?;
+            LogManager::open(dir, disk.clone(), clock.clone(), log.clone(), listener.clone())
+                .map(|(manager, summary)| (manager, summary, is_separate))
+        };
         let opened =
             thread::map_parallel("log-recovery", all, |(id, path, locked)| (id, path, locked.map(open)));
         let (mut dirs, mut summary) = (Vec::new(), RecoverySummary::default());
         for (id, path, opened) in opened {
+            let has_separate_journal = matches!(opened, Ok(Ok((.., true))));
             let manager = match opened {
                 Ok(opened) if dirs.is_empty() => {
                     let manager;
-                    (manager, summary) = opened?;
+                    (manager, summary, _) = opened?;
                     Ok(manager)
                 }
-                Ok(Ok((manager, recovered))) => {
+                Ok(Ok((manager, recovered, _))) => {
                     summary.add(recovered);
                     Ok(manager)
                 }
@@ -81,10 +95,18 @@ impl LogDirs {
             if let Err(error) = &manager {
                 tracing::error!(path = %path.display(), error, "log directory is offline; starting without its replicas. Mount or repair the disk and restart, or replace it (docs/guides/disks.md)");
             }
-            dirs.push(LogDir { id, path, manager });
+            dirs.push(LogDir { id, path, manager, has_separate_journal });
         }
         let managers = dirs.iter().filter_map(LogDir::manager).cloned().collect();
-        let mut opened = Self { dirs, managers, disk, first, placement: None, targets: Mutex::default() };
+        let mut opened = Self {
+            dirs,
+            managers,
+            disk,
+            first,
+            journal_dir: Mutex::new(found.journal_dir),
+            placement: None,
+            targets: Mutex::default(),
+        };
         if let Some(mut table) = found.table {
             opened.reconcile(&mut table, summary.clean)?;
             opened.publish_targets(&table);

@@ -10,7 +10,6 @@ mod scrubber;
 mod spill;
 
 use std::io;
-use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
@@ -27,7 +26,7 @@ use crate::monitor::{DiskMonitor, MonitoredDisk};
 use crate::options::{LogOptions, PartitionOptions};
 use crate::partition::{Housekeeper, LogShared, PartitionLog};
 use crate::queue::JournalQueue;
-use crate::storage::NodeStorage;
+use crate::storage::{DirPaths, NodeStorage};
 
 pub(crate) use cleaner::Cleaner;
 pub use cleaner::CleanerOptions;
@@ -64,7 +63,7 @@ pub(crate) struct Housekeeping {
 impl Housekeeping {
     /// Creates an instance without partitions. The journal starts at file number `first_file`.
     pub(crate) fn new(
-        root: PathBuf,
+        paths: DirPaths,
         disk: Arc<dyn Disk>,
         clock: Arc<dyn Clock>,
         options: LogOptions,
@@ -74,8 +73,8 @@ impl Housekeeping {
     ) -> Arc<Self> {
         let monitor = Arc::<DiskMonitor>::default();
         let disk: Arc<dyn Disk> = Arc::new(MonitoredDisk { disk, monitor: monitor.clone() });
-        let storage =
-            Arc::new(NodeStorage::new(disk.clone(), monitor.clone(), root.clone(), options.keeps_reserve));
+        let root = paths.root.clone();
+        let storage = Arc::new(NodeStorage::new(disk.clone(), monitor.clone(), paths, &options));
         let queue = JournalQueue::new(first_file, storage.journal_file_bytes(&options));
         Arc::new_cyclic(|this: &Weak<Self>| {
             let shared = Arc::new(LogShared::new(root, disk, monitor, clock, options, queue, this.clone()));

@@ -1,12 +1,14 @@
 //! Naming and removal of journal files.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use super::Journal;
 use crate::disk::{self, OpenMode};
 use crate::entry::{FILE_HEADER, JournalFileHeader, decode_file_header, encode_file_header};
 
+/// The journal's directory in a log directory, or a link to it.
+pub(crate) const JOURNAL: &str = "journal";
 /// The header of the newest journal file that is known to be durable, until a checkpoint releases that. It is not fsynced,
 /// and may be outdated or torn.
 const NEWEST: &str = "journal.newest";
@@ -22,7 +24,7 @@ pub(crate) fn parse_journal_name(name: &str) -> Option<u64> {
 impl Journal {
     /// Returns the journal directory.
     pub(crate) fn dir(&self) -> PathBuf {
-        self.shared.root.join("journal")
+        self.storage.linked_journal().map_or_else(|| self.shared.root.join(JOURNAL), Path::to_owned)
     }
 
     /// Returns the path of journal file `file`.

@@ -27,7 +27,7 @@ use crate::listener::{LogListener, LogProgress};
 use crate::partition::LogShared;
 use crate::pool::IoPool;
 use crate::storage::NodeStorage;
-pub(crate) use files::{LOST_JOURNAL, parse_journal_name};
+pub(crate) use files::{JOURNAL, LOST_JOURNAL, parse_journal_name};
 use flusher::FlushCoordinator;
 
 use spares::Spares;

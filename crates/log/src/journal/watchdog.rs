@@ -31,7 +31,7 @@ impl Journal {
         monitor.tick(TICK_MS);
         let (waiting_ms, is_stalled) = (monitor.waiting_ms(), monitor.exceeds(timeout_ms));
         let is_congested = is_stalled || (waiting_ms >= CONGESTED_AFTER_MS && self.is_over_any_limit());
-        let delays_others = self.shared.options.has_other_dirs && waiting_ms >= ISOLATED_AFTER_MS;
+        let delays_others = self.shared.options.other_dirs > 0 && waiting_ms >= ISOLATED_AFTER_MS;
         monitor.is_slow.store(is_stalled || waiting_ms >= ISOLATED_AFTER_MS, SeqCst);
         monitor.is_congested.store(is_congested, SeqCst);
         monitor.rejects_producers.store(is_stalled || (is_congested && delays_others), SeqCst);

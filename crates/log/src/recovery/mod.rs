@@ -7,7 +7,7 @@ mod replay;
 use std::cmp::Ordering;
 use std::collections::HashMap;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use crate::disk::{self, Disk, OpenMode};
 use crate::error::LogError;
 use crate::housekeeping::Housekeeping;
 use crate::ids::PartitionKey;
-use crate::journal::parse_journal_name;
+use crate::journal::{JOURNAL, parse_journal_name};
 use crate::layout::DataDir;
 use crate::listener::LogListener;
 use crate::options::LogOptions;
@@ -27,6 +27,7 @@ use crate::parallel::map_chunks;
 use crate::partition::record::restore_log;
 use crate::partition::replay::{begins_with_hole, unknown_log};
 use crate::partition::{PartitionLog, SHORT_SEGMENT, integrity, segments, truncation};
+use crate::storage::DirPaths;
 use crate::summary::RecoverySummary;
 use replay::Replay;
 
@@ -83,7 +84,8 @@ fn recover(
 ) -> Result<(Arc<Housekeeping>, RecoverySummary), LogError> {
     let began = clock.instant();
     let root = dir.path().to_owned();
-    let journal_dir = root.join("journal");
+    let paths = DirPaths { root: root.clone(), linked_journal: linked_journal(&*disk, &root)? };
+    let journal_dir = paths.linked_journal.clone().unwrap_or_else(|| root.join(JOURNAL));
     for folder in [&journal_dir, &root.join("partitions")] {
         if !disk.exists(folder).map_err(LogError::io("stat", folder))? {
             disk.create_dir_all(folder).map_err(LogError::io("create", folder))?;
@@ -100,7 +102,7 @@ fn recover(
     // skip that many entries of the new file.
     let covered = loaded.records.values().map(|record| record.applied.file);
     let first_file = covered.chain(files.last().copied()).fold(loaded.replay_from, u64::max) + 1;
-    let house = Housekeeping::new(root, disk, clock.clone(), options, listener, first_file, checkpoint);
+    let house = Housekeeping::new(paths, disk, clock.clone(), options, listener, first_file, checkpoint);
     let journal = &house.journal;
 
     journal.spares.remove_old(&journal.dir(), &names);
@@ -191,6 +193,19 @@ fn recover(
         tracing::warn!(detail = %cut, "recovery skipped or truncated unreadable data");
     }
     Ok((house, summary))
+}
+
+/// Returns the journal's directory, if the log directory has only a link to it.
+fn linked_journal(disk: &dyn Disk, root: &Path) -> Result<Option<PathBuf>, LogError> {
+    let link = root.join(JOURNAL);
+    let Some(target) = disk.read_link(&link).map_err(LogError::io("read", &link))? else { return Ok(None) };
+    let target = root.join(target);
+    if !disk.exists(&target).map_err(LogError::io("stat", &target))? {
+        let why =
+            format!("it links to {}, which is missing; mount the journal's volume there", target.display());
+        return Err(LogError::io("open", link)(io::Error::new(io::ErrorKind::NotFound, why)));
+    }
+    Ok(Some(target))
 }
 
 /// A last segment whose file length differs from the checkpoint.

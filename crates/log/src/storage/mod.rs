@@ -4,7 +4,7 @@ mod reserve;
 mod space;
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
@@ -31,6 +31,8 @@ pub enum Shortage {
     Quota,
     /// File descriptors.
     OpenFiles,
+    /// Free bytes or inodes on the journal's own volume.
+    JournalSpace,
 }
 
 impl Shortage {
@@ -50,6 +52,7 @@ impl Shortage {
                 "raise the node's open file limit (`ulimit -n`), or lower max.open.files or \
                  max.connections"
             }
+            Shortage::JournalSpace => "remove other files from the volume of journal.dir, or enlarge it",
         }
     }
 }
@@ -61,6 +64,7 @@ impl std::fmt::Display for Shortage {
             Shortage::Inodes => "too few free inodes",
             Shortage::Quota => "disk quota exceeded",
             Shortage::OpenFiles => "too many open files",
+            Shortage::JournalSpace => "too little free space for the journal",
         })
     }
 }
@@ -94,11 +98,22 @@ impl StorageState {
 const FULL: u8 = 1;
 const POISONED: u8 = 2;
 
+/// Where the files of a log directory are.
+pub(crate) struct DirPaths {
+    pub(crate) root: PathBuf,
+    /// The journal's directory, if it is not in `root`.
+    pub(crate) linked_journal: Option<PathBuf>,
+}
+
 /// The storage state, and the disk space that it depends on.
 pub(crate) struct NodeStorage {
     disk: Arc<dyn Disk>,
     root: PathBuf,
     space: Space,
+    /// The directory and the space of a journal that is not in `root`.
+    linked_journal: Option<(PathBuf, Space)>,
+    /// The number of journals that may use that space.
+    journals: u64,
     monitor: Arc<DiskMonitor>,
     /// See [`LogOptions::keeps_reserve`].
     keeps_reserve: bool,
@@ -112,26 +127,34 @@ pub(crate) struct NodeStorage {
 }
 
 impl NodeStorage {
-    /// Creates writable storage under the directory `root`.
+    /// Creates writable storage.
     pub(crate) fn new(
         disk: Arc<dyn Disk>,
         monitor: Arc<DiskMonitor>,
-        root: PathBuf,
-        keeps_reserve: bool,
+        DirPaths { root, linked_journal }: DirPaths,
+        options: &LogOptions,
     ) -> Self {
         let space = Space::new(&*disk, &root);
+        let linked_journal = linked_journal.map(|dir| (dir.clone(), Space::new(&*disk, &dir)));
         let state = StorageState::Writable;
         Self {
             disk,
             root,
             monitor,
             space,
-            keeps_reserve,
+            linked_journal,
+            journals: options.other_dirs + 1,
+            keeps_reserve: options.keeps_reserve,
             shortage: Mutex::default(),
             code: AtomicU8::new(state.code()),
             state: Mutex::new(state),
             notifying: Mutex::default(),
         }
+    }
+
+    /// Returns the journal's directory, if it is not in the log directory.
+    pub(crate) fn linked_journal(&self) -> Option<&Path> {
+        self.linked_journal.as_ref().map(|(dir, _)| dir.as_path())
     }
 
     pub(crate) fn state(&self) -> StorageState {
@@ -198,6 +221,7 @@ impl NodeStorage {
             Some(error) if error.kind() == io::ErrorKind::QuotaExceeded => Shortage::Quota,
             Some(error) if are_too_many_open(error) => Shortage::OpenFiles,
             _ if self.free_inodes() < MIN_FREE_INODES => Shortage::Inodes,
+            _ if self.look().is_ok() && self.check_journal_space(2).is_err() => Shortage::JournalSpace,
             _ => Shortage::Bytes,
         };
         *self.shortage.lock() = (shortage, cause.to_owned());
@@ -216,8 +240,21 @@ impl NodeStorage {
             (Err(free), _) => {
                 Err(format!("{free} bytes are free, and {} must stay free", self.min_free_bytes()))
             }
-            (Ok(_), _) => Ok(()),
+            (Ok(_), _) => self.check_journal_space(2),
         }
+    }
+
+    /// Checks that the volume of a linked journal has so many halves of its minimum free space.
+    fn check_journal_space(&self, halves: u64) -> Result<(), String> {
+        let Some((dir, space)) = &self.linked_journal else { return Ok(()) };
+        let (Ok(bytes) | Err(bytes)) = space.look(&*self.disk, dir);
+        let inodes = self.disk.free_inodes(dir).unwrap_or(u64::MAX);
+        for (free, unit, min) in [(bytes, "bytes", space.reserve()), (inodes, "inodes", MIN_FREE_INODES)] {
+            if free < min / 2 * halves {
+                return Err(format!("{free} {unit} are free in {}, and {min} must stay free", dir.display()));
+            }
+        }
+        Ok(())
     }
 
     /// Returns whether a full disk has enough space again. This requires more than the minimum, or the next journal
@@ -225,6 +262,7 @@ impl NodeStorage {
     pub(crate) fn has_room_to_resume(&self) -> bool {
         self.look().is_ok_and(|free| free >= self.min_free_bytes() / 2 * 3)
             && self.free_inodes() >= 2 * MIN_FREE_INODES
+            && self.check_journal_space(3).is_ok()
     }
 
     /// Returns the bytes that may still be appended to a full disk, given that the reserve is claimed and about to be
@@ -239,19 +277,24 @@ impl NodeStorage {
         }
     }
 
-    /// Returns the size at which the journal rolls.
+    /// Returns the size at which the journal rolls. On a small disk the journal must leave space for the segments.
     pub(crate) fn journal_file_bytes(&self, options: &LogOptions) -> u64 {
-        self.space.journal_file_bytes(options)
+        options.journal_segment_bytes.min(self.journal_allowance()).max(256 << 10)
     }
 
-    /// See [`Space::journal_allowance`].
+    /// Returns the disk space that the journal may use to make checkpoints cheaper.
     pub(crate) fn journal_allowance(&self) -> u64 {
-        self.space.journal_allowance()
+        match &self.linked_journal {
+            Some((_, space)) => space.journal_allowance() / self.journals,
+            None => self.space.journal_allowance(),
+        }
     }
 
     /// Accounts for written bytes, and checks free space if due. Returns `Some(free)` if it is below the minimum.
     pub(crate) fn wrote(&self, bytes: u64) -> Option<u64> {
-        self.space.wrote(&*self.disk, &self.root, bytes)
+        let in_journal =
+            self.linked_journal.as_ref().and_then(|(dir, space)| space.wrote(&*self.disk, dir, bytes));
+        self.space.wrote(&*self.disk, &self.root, bytes).or(in_journal)
     }
 
     /// Checks free space. Returns `Err(free)` if it is below the minimum.

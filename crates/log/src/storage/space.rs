@@ -4,7 +4,6 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::disk::Disk;
-use crate::options::LogOptions;
 
 /// Minimum free space on the smallest disks: enough for a checkpoint and the rest of a group.
 const RESERVE_MIN: u64 = 1 << 20;
@@ -40,14 +39,9 @@ impl Space {
         (self.most_free.load(Ordering::Relaxed) / 8).clamp(RESERVE_MIN, RESERVE_MAX)
     }
 
-    /// Returns the disk space that the journal may use to make checkpoints cheaper.
+    /// Returns the share of this disk that journals may use to make checkpoints cheaper.
     pub(crate) fn journal_allowance(&self) -> u64 {
         self.most_free.load(Ordering::Relaxed) / 32
-    }
-
-    /// Returns the size at which the journal rolls. On a small disk the journal must leave space for the segments.
-    pub(crate) fn journal_file_bytes(&self, options: &LogOptions) -> u64 {
-        options.journal_segment_bytes.min(self.journal_allowance()).max(256 << 10)
     }
 
     /// Records the space that would be available if the logs were empty.

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use chronik_base::Uuid;
@@ -14,18 +14,26 @@ use chronik_simulated_disk::{Crash, SimulatedDisk};
 
 use crate::common::{Appends, Listener, RealClock, batch, key, read_all, small_options, sum_of_seeds};
 
-fn new_disk(seed: u64) -> SimulatedDisk {
+pub fn new_disk(seed: u64) -> SimulatedDisk {
     let disk = SimulatedDisk::new(seed);
     // A deletion renames a directory.
     disk.journal();
-    ["/a", "/b", "/c"].iter().for_each(|path| disk.create_dir_all(Path::new(path)).unwrap());
+    ["/a", "/b", "/c", "/j", "/k"].iter().for_each(|path| disk.create_dir_all(Path::new(path)).unwrap());
     disk.sync_dir(Path::new("/")).unwrap();
     disk
 }
 
 /// Opens `/a` and `others`.
 fn try_open(disk: &SimulatedDisk, others: &[&str]) -> Result<LogDirs, DirError> {
-    static IDS: AtomicU8 = AtomicU8::new(0);
+    open_with_journal_dir(disk, others, None)
+}
+
+pub fn open_with_journal_dir(
+    disk: &SimulatedDisk,
+    others: &[&str],
+    journal_dir: Option<&str>,
+) -> Result<LogDirs, DirError> {
+    static IDS: AtomicU64 = AtomicU64::new(1);
     let others: Vec<PathBuf> = others.iter().map(PathBuf::from).collect();
     let lock = |path: &Path| Ok(DataDir::unlocked(path));
     let found = FoundDirs::find(DataDir::unlocked("/a"), &others, Uuid::ZERO, disk, &lock)?;
@@ -35,23 +43,23 @@ fn try_open(disk: &SimulatedDisk, others: &[&str]) -> Result<LogDirs, DirError> 
         log: small_options(),
         listener: Arc::new(Listener::default()),
         owner: DirOwner { node: 1, cluster: Uuid::ZERO },
-        new_id: &|| Uuid::from_random([IDS.fetch_add(1, Ordering::Relaxed); 16]),
+        new_id: &|| Uuid::from_random(u128::from(IDS.fetch_add(1, Ordering::Relaxed)).to_be_bytes()),
     };
-    LogDirs::open(found, options).map(|(dirs, _)| dirs)
+    LogDirs::open(found.with_journal_dir(journal_dir.map(DataDir::unlocked)), options).map(|(dirs, _)| dirs)
 }
 
-fn create(dirs: &LogDirs, partition: i32, choice: DirChoice<'_>) -> Arc<PartitionLog> {
+pub fn create(dirs: &LogDirs, partition: i32, choice: DirChoice<'_>) -> Arc<PartitionLog> {
     let log = dirs.create_partition(key(partition), Arc::default(), choice).unwrap();
     dirs.persist_new().unwrap();
     log
 }
 
-fn place(dir: usize) -> DirChoice<'static> {
+pub fn place(dir: usize) -> DirChoice<'static> {
     DirChoice { preferred: Some(dir), cordoned: &[] }
 }
 
 /// Appends a small and a direct batch, and raises `acknowledged` to the offset that is durable.
-fn write(log: &Arc<PartitionLog>, acknowledged: &mut i64) -> Option<()> {
+pub fn write(log: &Arc<PartitionLog>, acknowledged: &mut i64) -> Option<()> {
     for size in [50, 5_000] {
         log.append_leader(batch(1, size, log.log_end_offset() as u64), 0, 0).ok()?;
     }

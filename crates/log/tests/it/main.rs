@@ -17,6 +17,7 @@ mod faults;
 mod follower;
 mod full_disk;
 mod idle_producers;
+mod journal_dir;
 mod known_faults;
 
 mod mirrors;

@@ -17,7 +17,7 @@ fn a_hung_disk_rejects_appends_instead_of_pausing_connections_and_loses_none() {
         let disk = SimulatedDisk::new(1);
         let options = LogOptions {
             io_timeout_ms: Some(timeout_ms),
-            has_other_dirs,
+            other_dirs: u64::from(has_other_dirs),
             journal_memory_bytes: 0,
             ..small_options()
         };
@@ -43,7 +43,7 @@ fn a_hung_disk_rejects_appends_instead_of_pausing_connections_and_loses_none() {
 #[test]
 fn a_long_queue_of_a_hung_disk_neither_pauses_nor_rejects_producers_before_memory_is_full() {
     let disk = SimulatedDisk::new(1);
-    let options = LogOptions { io_timeout_ms: Some(600_000), has_other_dirs: true, ..small_options() };
+    let options = LogOptions { io_timeout_ms: Some(600_000), other_dirs: 1, ..small_options() };
     let (manager, _, listener) = open_on(Arc::new(disk.clone()), Path::new("/data"), options);
     let log = manager.create_partition(key(0), Arc::default()).unwrap();
     manager.checkpoint().unwrap();

@@ -199,7 +199,7 @@ async fn hit_leader(world: &'static World) {
 
 /// Promotes or fails over, while the mirror lags and has an open transaction. Returns the offsets that it had before.
 async fn cut_over(source: &ModelSource) -> Vec<i64> {
-    let (world, is_failover, mirrored) = (source.world, chance(50), catch_up(source).await);
+    let (world, is_failover, mirrored) = (source.world, chance(40), catch_up(source).await);
     (0..within(0..30)).for_each(|_| source.write(pick(&PARTITIONS)));
     let last_commit = source.log(EVENTS).end;
     let synced_commit = source.group_offset.replace(last_commit);
@@ -250,7 +250,7 @@ async fn catch_up(source: &ModelSource) -> Vec<i64> {
 /// A promotion must wait for the source's transactions, and for producers that have not stopped. In a failover, the source is lost or still written.
 async fn leave_source(source: &ModelSource, is_failover: bool) {
     if !is_failover {
-        let (keeps_writing, pause_ms) = (chance(60), pick(&[200, 1_200]));
+        let (keeps_writing, pause_ms) = (chance(80), pick(&[200, 1_200]));
         sleep_ms(if keeps_writing { 0 } else { within(0..2_500) }).await;
         source.end_transactions();
         let end_us = after_ms(within(1_000..6_000));

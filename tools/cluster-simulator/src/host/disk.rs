@@ -17,6 +17,8 @@ use super::{chance, executor, within};
 
 /// The free space that a volume reports unless it is full. The log sizes its journal files and its reserve by it.
 const FREE_BYTES: u64 = 12 << 20;
+/// The `journal.dir` of a node that has one, on its first volume.
+pub const JOURNAL_DIR: &str = "/journal";
 const EIO: i32 = 5;
 const ENOSPC: i32 = 28;
 
@@ -61,7 +63,9 @@ impl Volume {
     pub fn wipe(&self) {
         let contents = SimulatedDisk::new(within(0..u64::MAX));
         contents.journal();
-        contents.create_dir_all(&self.root).or_fail("cannot format a volume");
+        for dir in [&self.root, Path::new(JOURNAL_DIR)] {
+            contents.create_dir_all(dir).or_fail("cannot format a volume");
+        }
         *self.state.lock() = VolumeState { contents, created_ns: now_us().into(), ..VolumeState::default() };
     }
 
@@ -188,6 +192,14 @@ impl Disk for Mounts {
 
     fn set_modified_ms(&self, path: &Path, ms: i64) -> io::Result<()> {
         self.perform(path, |disk| disk.set_modified_ms(path, ms))
+    }
+
+    fn symlink(&self, target: &Path, path: &Path) -> io::Result<()> {
+        self.perform(path, |disk| disk.symlink(target, path))
+    }
+
+    fn read_link(&self, path: &Path) -> io::Result<Option<PathBuf>> {
+        self.perform(path, |disk| disk.read_link(path))
     }
 
     /// A local file system knows its free space without the disk.
