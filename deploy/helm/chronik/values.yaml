@@ -42,6 +42,13 @@ persistence:
   annotations: {}
   labels: {}
 
+# A second volume per pod for the journal, which otherwise takes half of the first volume's bandwidth. It has the
+# annotations and labels of persistence. These values are fixed after installation.
+journalVolume:
+  enabled: false
+  size: 16Gi
+  storageClass: ""
+
 # The node sizes its memory pools and threads from the limits. Unused memory serves as page cache.
 resources:
   # Kubernetes sets the memory request to the limit.

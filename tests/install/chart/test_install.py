@@ -76,6 +76,8 @@ def test_install_and_upgrade(release: Release, name: str) -> None:
     ("replicaCount=3", "replicaCount"),
     ("tls.enable=true", "enable"),
     ("persistence.size=10GB", "size"),
+    ("journalVolume.enabled=true,persistence.enabled=false", "needs persistence.enabled"),
+    ("config.journal.dir=/tmp", "from journalVolume"),
     ("listeners.internal.port=80", "port"),
     ("listeners.internal.port=9093", "are both 9093"),
     ("listeners.internal.protocol=SSL", "needs a certificate"),
@@ -249,6 +251,7 @@ def test_changes_that_would_break_the_cluster_are_rejected(release: Release) -> 
     for values, reason in [
         ({"persistence.size": "40Gi"}, "enlarge-the-volumes"),
         ({"persistence.annotations": {"a": "b"}}, "enlarge-the-volumes"),
+        ({"journalVolume.enabled": True}, "journalVolume cannot change"),
         ({"listeners.peer.port": 9099}, "cannot change from 9093 to 9099"),
         ({"fullnameOverride": "other"}, "would start a new cluster"),
     ]:

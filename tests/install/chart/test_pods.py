@@ -178,6 +178,16 @@ def test_an_upgrade_reverts_a_drain_whose_pods_were_never_removed(release: Relea
 
 
 @pytest.mark.long
+def test_the_journal_has_its_own_volume(release: Release) -> None:
+    with start(release, {"replicas": 1, "journalVolume.enabled": True}) as traffic:
+        replace_pod(release, "chronik-0")
+        until("pod 0", lambda: release.pod("chronik-0").is_ready)
+        check(release, traffic, 1, 1)
+        pod = release.pod("chronik-0")
+        assert (pod.volume("data") / "data/journal").resolve().is_relative_to(pod.volume("journal").resolve())
+
+
+@pytest.mark.long
 def test_pod_0_loses_its_volume_after_scaling_up(release: Release) -> None:
     with start(release, {"replicas": 1}) as traffic:
         release.apply({"replicas": 3})

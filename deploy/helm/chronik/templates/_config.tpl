@@ -35,6 +35,9 @@
   "listener.name.peer.sasl.enabled.mechanisms" "SCRAM-SHA-512"
   "admin.password.file" "/etc/chronik/secrets/admin-password"
   "cluster.secret.file" "/etc/chronik/secrets/cluster-secret" -}}
+{{- if ($values.journalVolume).enabled -}}
+{{- $_ := set $settings "journal.dir" "/var/lib/chronik-journal/journal" -}}
+{{- end -}}
 {{- if $values.auth.enabled -}}
 {{- $_ := set $settings "security" "required" -}}
 {{- end -}}
@@ -58,7 +61,7 @@
   "node.id" "the pod's name" "broker.id" "the pod's name" "peers" "replicas" "join" "replicas"
   "listen" "listeners" "advertise" "listeners" "advertised.listeners" "listeners" "broker.rack" "rack"
   "default.replication.factor" "replicationFactor" "min.insync.replicas" "minInsyncReplicas"
-  "security" "auth.enabled" "tls.required" "tls.enabled" "log.dirs" "persistence" "ephemeral" "persistence" -}}
+  "security" "auth.enabled" "tls.required" "tls.enabled" "log.dirs" "persistence" "journal.dir" "journalVolume" "ephemeral" "persistence" -}}
 {{- $config := dict -}}
 {{- include "chronik.flatten" (list $config "" ($values.config | default dict)) -}}
 {{- range $name, $value := $config -}}

@@ -198,11 +198,17 @@ internal peer{{ if .Values.listeners.external.enabled }} external{{ end }}{{ if 
 {{ .Release.Namespace }}/{{ include "chronik.fullname" . }}
 {{- end -}}
 
+{{/* The size and the class of the journal's volume, as JSON. Empty without one. With --reuse-values, the chart's defaults may be missing. */}}
+{{- define "chronik.journalVolume" -}}
+{{- $volume := .Values.journalVolume | default dict -}}
+{{- ternary (dict "size" ($volume.size | default "16Gi") "storageClass" ($volume.storageClass | default "")) dict (not (not $volume.enabled)) | toJson -}}
+{{- end -}}
+
 {{/* The values that an installed release cannot change, as JSON. */}}
 {{- define "chronik.fixedValues" -}}
 {{- $persistence := omit .Values.persistence "annotations" "labels" -}}
 {{- range $field, $entries := pick .Values.persistence "annotations" "labels" -}}
 {{- if $entries }}{{ $_ := set $persistence $field $entries }}{{ end -}}
 {{- end -}}
-{{ dict "persistence" $persistence "clusterDomain" .Values.clusterDomain "listeners.peer.port" .Values.listeners.peer.port | toJson }}
+{{ dict "persistence" $persistence "journalVolume" (include "chronik.journalVolume" . | fromJson | default "") "clusterDomain" .Values.clusterDomain "listeners.peer.port" .Values.listeners.peer.port | toJson }}
 {{- end -}}

@@ -1,6 +1,7 @@
 {{- $name := include "chronik.fullname" . }}
 {{- $readsNode := and .Values.rack.enabled (eq .Values.rack.source "node") }}
 {{- $declared := (.Values.apply).file | default "" }}
+{{- $journal := include "chronik.journalVolume" . | fromJson }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -110,6 +111,9 @@ spec:
           resources: {{- toYaml .Values.resources | nindent 12 }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/chronik}
+            {{- if $journal }}
+            - {name: journal, mountPath: /var/lib/chronik-journal}
+            {{- end }}
             - {name: config, mountPath: /etc/chronik/config, readOnly: true}
             - {name: secrets, mountPath: /etc/chronik/secrets, readOnly: true}
             - {name: replay-cache, mountPath: /var/cache/krb5}
@@ -155,10 +159,12 @@ spec:
   {{- if .Values.persistence.enabled }}
   volumeClaimTemplates:
     # These fields are immutable, so they contain neither a version nor commonLabels.
+    {{- range $claim, $volume := dict "data" .Values.persistence "journal" $journal }}
+    {{- if $volume }}
     - apiVersion: v1
       kind: PersistentVolumeClaim
       metadata:
-        name: data
+        name: {{ $claim }}
         {{- range $field := list "annotations" "labels" }}
         {{- with get $.Values.persistence $field }}
         {{ $field }}: {{ toJson . }}
@@ -166,9 +172,11 @@ spec:
         {{- end }}
       spec:
         accessModes: [ReadWriteOnce]
-        {{- with .Values.persistence.storageClass }}
+        {{- with $volume.storageClass }}
         storageClassName: {{ quote . }}
         {{- end }}
         resources:
-          requests: {storage: {{ quote .Values.persistence.size }}}
+          requests: {storage: {{ quote $volume.size }}}
+    {{- end }}
+    {{- end }}
   {{- end }}

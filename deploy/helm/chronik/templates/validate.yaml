@@ -10,6 +10,10 @@
 {{- fail "tls.existingSecret, tls.certManager and tls.clientAuth have no effect without TLS: set tls.enabled=true, or remove them" -}}
 {{- end -}}
 
+{{- if and (.Values.journalVolume).enabled (not .Values.persistence.enabled) -}}
+{{- fail "journalVolume.enabled needs persistence.enabled, because a journal must not outlive its logs" -}}
+{{- end -}}
+
 {{- $ports := dict -}}
 {{- range $name := include "chronik.listeners" . | splitList " " -}}
 {{- $listener := get $.Values.listeners $name -}}
@@ -107,7 +111,7 @@
 {{- range $key, $wanted := include "chronik.fixedValues" $ | fromJson -}}
 {{- $current := get (fromJson $installed) $key | toJson -}}
 {{- if ne $current (toJson $wanted) -}}
-{{- $remedy := ternary ". To enlarge or annotate the volumes, see docs/guides/kubernetes.md#enlarge-the-volumes" "" (eq $key "persistence") -}}
+{{- $remedy := ternary ". To enlarge or annotate the volumes, see docs/guides/kubernetes.md#enlarge-the-volumes" "" (has $key (list "persistence" "journalVolume")) -}}
 {{- fail (printf "%s cannot change from %s to %s after installation: restore it%s" $key $current (toJson $wanted) $remedy) -}}
 {{- end -}}
 {{- end -}}

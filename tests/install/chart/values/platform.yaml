@@ -7,6 +7,7 @@ rack: {enabled: true}
 persistence:
   annotations: {example.com/backup: daily}
   labels: {tier: gold}
+journalVolume: {enabled: true, storageClass: fast}
 service:
   annotations: {example.com/for: chronik}
   httpAnnotations: {example.com/for: chronik-http}
