@@ -324,16 +324,41 @@ impl LogDirs {
         // The logs first: after a crash, a listed log that does not exist counts as lost.
         let homes: BTreeSet<Uuid> =
             placement.unpersisted.iter().map(|key| placement.table.home(key)).collect();
-        for manager in homes.into_iter().filter_map(|home| self.manager(home)) {
+        let mut failed = None;
+        for (home, manager) in homes.into_iter().filter_map(|home| Some((home, self.manager(home)?))) {
             // A log on a disk that hangs has no durable records to lose.
-            manager.flush_if_responsive();
+            if !manager.flush_if_responsive()
+                && home != FIRST
+                && let StorageState::Poisoned(why) = manager.state()
+            {
+                // These logs may not exist after the restart, so the next attempt places them elsewhere.
+                let Placement { table, unpersisted, .. } = &mut *placement;
+                let keys = Vec::from_iter(unpersisted.extract_if(.., |key| table.home(key) == home));
+                for key in keys {
+                    table.set_home(key, FIRST);
+                    manager.delete_partition(&key);
+                    failed.get_or_insert_with(|| (BTreeSet::new(), why.clone())).0.insert(key);
+                }
+            }
+        }
+        if let Err(error) = self.list_new(&mut placement) {
+            let (keys, _) = failed.unwrap_or_default();
+            return Err((&keys | &placement.unpersisted, error.to_string()));
+        }
+        failed.map_or(Ok(()), Err)
+    }
+
+    /// Adds the new logs to the table on disk.
+    fn list_new(&self, placement: &mut Placement) -> Result<(), FileError> {
+        if placement.unpersisted.is_empty() {
+            return Ok(());
         }
         let end = placement.end.take().filter(|_| !placement.is_closed);
         if let Some(end) = end {
             let mut new = DirTable::default();
             placement.unpersisted.iter().for_each(|key| new.set_home(*key, placement.table.home(key)));
             placement.end = self
-                .write_in_first(&mut placement, move |disk, first| new.append(disk, first, end))
+                .write_in_first(placement, move |disk, first| new.append(disk, first, end))
                 .ok()
                 .flatten();
         }
@@ -341,7 +366,7 @@ impl LogDirs {
             placement.unpersisted.clear();
             return Ok(());
         }
-        self.write(&mut placement).map_err(|error| (placement.unpersisted.clone(), error.to_string()))
+        self.write(placement)
     }
 
     /// Deletes all copies of a partition, and forgets where it was. Does not wait for the disk.

@@ -68,6 +68,23 @@ pub fn write(log: &Arc<PartitionLog>, acknowledged: &mut i64) -> Option<()> {
     Some(())
 }
 
+#[test]
+fn a_new_log_whose_directory_fails_is_placed_again() {
+    let disk = new_disk(1);
+    let dirs = try_open(&disk, &["/b"]).unwrap();
+    disk.fail_writes(true);
+    dirs.create_partition(key(0), Arc::default(), place(1)).unwrap();
+    while dirs.all()[1].is_writable() {
+        std::thread::yield_now();
+    }
+    disk.fail_writes(false);
+    assert_eq!(Vec::from_iter(dirs.persist_new().unwrap_err().0), [key(0)]);
+    let log = create(&dirs, 0, place(1));
+    assert_eq!(dirs.dir_of(&log).unwrap().0, 0);
+    let restarted = try_open(&disk.crash(Crash::Kill), &["/b"]).unwrap();
+    assert!(restarted.partition(&key(0)).is_some() && restarted.absent().is_empty());
+}
+
 fn copy_all(copy: &LogMove) -> Option<()> {
     while copy.copy(6_000).ok()? > 0 {}
     Some(())
