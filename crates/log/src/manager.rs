@@ -111,7 +111,10 @@ impl LogManager {
         let deleted = self.house.delete_partition(key);
         if deleted {
             self.house.shared.queue.kick();
-            self.house.shared.requests.request_checkpoint();
+            if self.house.storage.is_full() {
+                self.request_checkpoint();
+            }
+            self.house.shared.requests.wake_checkpointer();
         }
         deleted
     }
@@ -145,7 +148,7 @@ impl LogManager {
     /// See [`LogDirs::delete_orphans`](crate::LogDirs::delete_orphans).
     pub(crate) fn delete_orphans(&self, is_selected: &dyn Fn(&PartitionKey) -> bool) {
         if self.house.partitions.delete_orphans(is_selected) {
-            self.house.shared.requests.request_checkpoint();
+            self.house.shared.requests.request_paced_checkpoint();
         }
     }
 
@@ -352,7 +355,12 @@ impl LogManager {
         self.house.journal.flush_if_responsive()
     }
 
-    /// Returns whether a deleted log of this partition still has files, so that creating it would wait for the disk.
+    /// Has the checkpointer write a checkpoint at once.
+    pub(crate) fn request_checkpoint(&self) {
+        self.house.shared.requests.request_checkpoint();
+    }
+
+    /// Returns whether no checkpoint has the deletion of this partition yet, so that creating it would wait for the disk.
     pub(crate) fn is_deleting(&self, key: &PartitionKey) -> bool {
         self.house.partitions.is_deleted(key)
     }
@@ -393,6 +401,7 @@ pub(crate) mod tests {
     use super::*;
     use crate::disk::OsDisk;
     use crate::listener::LogProgress;
+    use crate::options::CleanupPolicy;
 
     struct Deaf;
 
@@ -420,14 +429,18 @@ pub(crate) mod tests {
         (folder, manager, log)
     }
 
+    /// Opens a directory without starting any threads.
+    pub(crate) fn recover(folder: &tempfile::TempDir) -> (Arc<Housekeeping>, RecoverySummary) {
+        let (dir, clock) = (DataDir::unlocked(folder.path()), Arc::new(ManualClock::new(0)));
+        recovery::open(&dir, Arc::new(OsDisk), clock, LogOptions::default(), Arc::new(Deaf)).unwrap()
+    }
+
     /// Storage without any threads, and `count` logs that each have one written record.
     pub(crate) fn without_threads(
         count: i32,
     ) -> (tempfile::TempDir, Arc<Housekeeping>, Vec<Arc<PartitionLog>>) {
         let folder = tempfile::tempdir().unwrap();
-        let (dir, clock) = (DataDir::unlocked(folder.path()), Arc::new(ManualClock::new(0)));
-        let (house, _) =
-            recovery::open(&dir, Arc::new(OsDisk), clock, LogOptions::default(), Arc::new(Deaf)).unwrap();
+        let (house, _) = recover(&folder);
         let create =
             |partition| house.create_partition(PartitionKey { partition, ..KEY }, Arc::default()).unwrap();
         let logs = (0..count).map(create).inspect(|log| append(log, 100)).collect();
@@ -514,6 +527,45 @@ pub(crate) mod tests {
         assert!(manager.delete_partition(&log.key()));
         manager.checkpoint().unwrap();
         assert_eq!(journal.tails(), 0);
+    }
+
+    #[test]
+    fn a_deletion_frees_the_files_without_a_checkpoint_and_survives_a_crash() {
+        let (folder, manager, log) = a_log();
+        (0..2).for_each(|_| append(&log, 100));
+        manager.checkpoint().unwrap();
+        // The replay meets each kind of entry without its files.
+        [100, 300_000, 100].into_iter().for_each(|size| append(&log, size));
+        log.truncate_quickly(4).unwrap();
+        log.delete_records(1).unwrap();
+        append(&log, 300_000);
+        assert!(manager.flush_and_wait());
+        let (checkpoints, memory) = (manager.stats().checkpoints, Arc::downgrade(&log));
+        drop(log);
+        assert!(manager.delete_partition(&KEY));
+        let began = std::time::Instant::now();
+        while memory.strong_count() > 0 || folder.path().join("partitions").read_dir().unwrap().count() > 0 {
+            assert!(began.elapsed().as_secs() < 60, "the log stays");
+            std::thread::sleep(std::time::Duration::from_millis(1));
+        }
+        assert_eq!(manager.stats().checkpoints, checkpoints);
+        drop(manager);
+        let (house, summary) = recover(&folder);
+        assert_eq!((house.partitions.count(), summary.offline, summary.cut), (0, vec![], vec![]));
+    }
+
+    #[test]
+    fn the_cleaner_requests_only_a_paced_checkpoint() {
+        let (_folder, house, logs) = without_threads(1);
+        let cleanup = CleanupPolicy { compact: true, delete: false };
+        logs[0].set_options(Arc::new(PartitionOptions {
+            cleanup,
+            max_compaction_lag_ms: 1,
+            ..Default::default()
+        }));
+        assert!(segments::cleanable_range(&logs[0], 1_000).unwrap().is_none());
+        let requested = house.shared.requests.pending();
+        assert_eq!((requested.paced_checkpoint, requested.checkpoint), (true, false));
     }
 
     #[test]

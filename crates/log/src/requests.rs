@@ -11,8 +11,10 @@ pub(crate) struct RequestedWork {
     spill: bool,
     /// Whether spilling has been allowed. This flag is never cleared.
     may_spill: bool,
-    /// Check whether the journal is due for a checkpoint.
-    journal_grew: bool,
+    /// Check whether the journal is due for a checkpoint, and whether logs were deleted.
+    has_news: bool,
+    /// Write a paced checkpoint, after any that is in progress.
+    pub(crate) paced_checkpoint: bool,
     /// Write a checkpoint at once.
     pub(crate) checkpoint: bool,
     /// Apply retention soon.
@@ -38,8 +40,12 @@ impl BackgroundRequests {
         self.update(&self.spiller, |pending| pending.may_spill = true);
     }
 
-    pub(crate) fn note_journal_growth(&self) {
-        self.update(&self.checkpointer, |pending| pending.journal_grew = true);
+    pub(crate) fn wake_checkpointer(&self) {
+        self.update(&self.checkpointer, |pending| pending.has_news = true);
+    }
+
+    pub(crate) fn request_paced_checkpoint(&self) {
+        self.update(&self.checkpointer, |pending| pending.paced_checkpoint = true);
     }
 
     pub(crate) fn request_checkpoint(&self) {
@@ -74,11 +80,17 @@ impl BackgroundRequests {
     /// Waits for a request to the checkpointer, for at most `timeout`.
     pub(crate) fn wait(&self, timeout: Duration) -> RequestedWork {
         let mut pending = self.pending.lock();
-        if !pending.journal_grew && !pending.checkpoint && !pending.stop {
+        if !(pending.has_news || pending.paced_checkpoint || pending.checkpoint || pending.stop) {
             pending = self.checkpointer.wait_for(pending, timeout);
         }
         let taken = *pending;
-        (pending.journal_grew, pending.checkpoint, pending.retention) = (false, false, false);
+        // Only the spiller's requests and the stop remain.
+        *pending = RequestedWork {
+            spill: taken.spill,
+            may_spill: taken.may_spill,
+            stop: taken.stop,
+            ..RequestedWork::default()
+        };
         taken
     }
 

@@ -256,11 +256,13 @@ impl LogDirs {
         let home = placement.as_ref().map_or(FIRST, |placement| placement.table.home(&key));
         let manager =
             self.manager(home).filter(|_| self.absence_in(&key, home).is_none()).ok_or_else(absent)?;
+        let is_in_the_way = |dir: &&Arc<LogManager>| {
+            dir.is_deleting(&key) && (Arc::ptr_eq(dir, manager) || dir.state() == StorageState::Writable)
+        };
         if manager.partition(&key).is_none()
-            && self.managers.iter().any(|dir| {
-                dir.is_deleting(&key) && (Arc::ptr_eq(dir, manager) || dir.state() == StorageState::Writable)
-            })
+            && let Some(dir) = self.managers.iter().find(is_in_the_way)
         {
+            dir.request_checkpoint();
             return Err(StorageFault::Deleting.into());
         }
         let Some(placement) = placement.as_mut().filter(|_| manager.partition(&key).is_none()) else {

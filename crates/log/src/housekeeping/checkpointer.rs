@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::full_disk::FullDisk;
 use super::{DELETED, Housekeeping};
+use crate::checkpoint::CheckpointFile;
 use crate::partition::segments;
 
 /// How often the checkpointer wakes without a request.
@@ -23,7 +24,9 @@ impl Housekeeping {
         self.shared.requests.allow_spills();
         let mut last_checkpoint = self.shared.clock.monotonic_ms();
         let (mut last_retention, last_space_check) = (last_checkpoint, Cell::new(last_checkpoint));
-        let (mut full_disk, mut wants_retention) = (FullDisk::default(), false);
+        let mut full_disk = FullDisk::default();
+        // These requests stay until they are served.
+        let (mut is_requested, mut wants_retention) = (false, false);
         let watch_space = || {
             self.shared.close_unused_files();
             let now = self.shared.clock.monotonic_ms();
@@ -40,11 +43,16 @@ impl Housekeeping {
                 return;
             }
             watch_space();
+            if !self.deleting.lock().is_empty() {
+                self.free_deleted_logs(&self.checkpoint.lock());
+            }
             let now = self.shared.clock.monotonic_ms();
             let (age, interval) =
                 (now.saturating_sub(last_checkpoint), self.shared.options.checkpoint_interval_ms);
-            let is_due =
-                self.journal.is_checkpoint_due() || (age >= interval && self.partitions.has_changes());
+            is_requested |= work.paced_checkpoint;
+            let is_due = is_requested
+                || self.journal.is_checkpoint_due()
+                || (age >= interval && self.partitions.has_changes());
             let wants_checkpoint = work.checkpoint || is_due;
             let attempted = if self.storage.is_full() {
                 self.handle_full_disk(&mut full_disk, wants_checkpoint);
@@ -63,7 +71,7 @@ impl Housekeeping {
                 tracing::warn!(error = %e, "checkpoint failed; the journal keeps growing");
             }
             if attempted.unwrap_or(true) {
-                last_checkpoint = now;
+                (last_checkpoint, is_requested) = (now, false);
             }
             self.journal.spares.remove_if_idle(now);
             wants_retention |= work.retention;
@@ -76,6 +84,15 @@ impl Housekeeping {
                 segments::rescue_removed_segments(&self.shared, &self.partitions.all());
             }
             self.journal.check_relief();
+        }
+    }
+
+    /// Frees the memory and the files of deleted logs. A checkpoint would fsync all changed logs for that, and the
+    /// journal's fsyncs would wait behind it. A full disk has [its own way](Housekeeping::handle_full_disk).
+    pub(super) fn free_deleted_logs(&self, _no_checkpoint: &CheckpointFile) {
+        if !self.storage.is_full() && !self.storage.is_poisoned() && self.finish_deletions() {
+            self.remove_deleted();
+            self.journal.forget_deleted_tails();
         }
     }
 

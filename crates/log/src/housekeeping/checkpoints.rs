@@ -52,7 +52,7 @@ impl Housekeeping {
         file
     }
 
-    /// Returns whether a truncation, a deletion, a full disk or a shutdown would have to wait for a paced checkpoint.
+    /// Returns whether a truncation, a recreated log, a full disk or a shutdown would have to wait for a paced checkpoint.
     fn has_urgent_work(&self) -> bool {
         let requested = self.shared.requests.pending();
         requested.checkpoint || requested.stop || self.checkpoint_waiters.load(Ordering::Relaxed) > 0
@@ -88,7 +88,7 @@ impl Housekeeping {
         let changed = dirty.clone();
         let partitions = if all { self.partitions.all() } else { dirty };
         let stored = match pacing {
-            Some(in_pause) => self.store_paced(&partitions, in_pause),
+            Some(in_pause) => self.store_paced(file, &partitions, in_pause),
             None => self.store(&partitions).map(Some),
         };
         let written = stored.and_then(|stored| {
@@ -222,6 +222,7 @@ impl Housekeeping {
     /// Like [`Housekeeping::store`], on a schedule. Returns `None` if there is more urgent work.
     fn store_paced(
         &self,
+        file: &CheckpointFile,
         partitions: &[Arc<PartitionLog>],
         in_pause: &dyn Fn(),
     ) -> Result<Option<Vec<CheckpointEntry>>, LogError> {
@@ -234,6 +235,7 @@ impl Housekeeping {
             if self.has_urgent_work() {
                 return Ok(None);
             }
+            self.free_deleted_logs(file);
             let due = (schedule.due(self.journal.replay_bytes(), pauses) + 1).min(work) as usize;
             if let Some(some) = partitions.get(done..due).filter(|some| !some.is_empty()) {
                 records.extend(self.store(some)?);
@@ -253,7 +255,7 @@ mod tests {
     use std::time::{Duration, Instant};
 
     use super::*;
-    use crate::manager::tests::{a_log, append, without_threads};
+    use crate::manager::tests::{a_log, append, recover, without_threads};
     use crate::partition::head;
 
     #[test]
@@ -281,6 +283,30 @@ mod tests {
             let before = pending();
             assert!(!house.paced_checkpoint(&|| cause(&house)).unwrap());
             assert_eq!((pending(), house.partitions.take_changed().len()), (before, logs.len()));
+        }
+    }
+
+    #[test]
+    fn a_log_that_is_deleted_during_a_paced_checkpoint_is_gone_at_once_and_after_a_crash() {
+        // The first log is stored before the first pause, and the last after it.
+        for deleted in [0, 3] {
+            let (folder, manager, first) = a_log();
+            let house = &manager.house;
+            let create = |partition| {
+                manager.create_partition(PartitionKey { partition, ..first.key() }, Arc::default())
+            };
+            let logs = Vec::from_iter((0..4).map(|partition| create(partition).unwrap()));
+            for _ in 0..2 {
+                house.checkpoint(false).unwrap();
+                logs.iter().for_each(|log| append(log, 100));
+            }
+            assert!(house.paced_checkpoint(&|| _ = house.delete_partition(&logs[deleted].key())).unwrap());
+            assert_eq!(std::fs::read_dir(folder.path().join("partitions")).unwrap().count(), 3);
+            drop(manager);
+            let (recovered, summary) = recover(&folder);
+            assert_eq!((summary.offline, summary.cut), (vec![], vec![]));
+            let ends = Vec::from_iter(recovered.partitions.all().iter().map(|log| log.log_end_offset()));
+            assert_eq!(ends, [2; 3]);
         }
     }
 

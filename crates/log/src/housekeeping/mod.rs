@@ -112,8 +112,8 @@ impl Housekeeping {
         self.partitions.create(&self.shared, key, options)
     }
 
-    /// Deletes a partition without waiting for the disk. The next checkpoint removes its files. Returns false if it does
-    /// not exist.
+    /// Deletes a partition without waiting for the disk. The checkpointer removes its files, and its next checkpoint
+    /// lets the partition be created again. Returns false if it does not exist.
     pub(crate) fn delete_partition(&self, key: &PartitionKey) -> bool {
         let Some(partition) = self.partitions.get(key).filter(|log| log.delete()) else { return false };
         // First, so that a checkpoint that sees the deletion also completes it.
@@ -121,10 +121,12 @@ impl Housekeeping {
         self.partitions.remove(key)
     }
 
-    /// Frees the memory of deleted logs, and renames their directories. The caller holds the checkpoint lock.
-    fn finish_deletions(&self) {
+    /// Frees the memory of deleted logs, and renames their directories. The caller holds the checkpoint lock. Returns
+    /// whether there were any.
+    fn finish_deletions(&self) -> bool {
         let deleting = std::mem::take(&mut *self.deleting.lock());
-        for partition in deleting {
+        self.partitions.forget_changes(&deleting);
+        for partition in &deleting {
             partition.release();
             let dir = partition.dir();
             let mut to = dir.clone().into_os_string();
@@ -135,6 +137,7 @@ impl Housekeeping {
                 tracing::warn!(path = %dir.display(), %error, "failed to rename the directory of a deleted partition");
             }
         }
+        !deleting.is_empty()
     }
 }
 

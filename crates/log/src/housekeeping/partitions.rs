@@ -98,6 +98,12 @@ impl PartitionLogs {
         self.changed.lock().push(log.clone());
     }
 
+    /// Removes deleted logs from the list of changed ones.
+    pub(super) fn forget_changes(&self, deleted: &[Arc<PartitionLog>]) {
+        let serials = BTreeSet::from_iter(deleted.iter().map(|log| log.serial()));
+        self.changed.lock().retain(|log| !serials.contains(&log.serial()));
+    }
+
     pub(super) fn changed_count(&self) -> u64 {
         self.changed.lock().len() as u64
     }

@@ -130,7 +130,7 @@ impl Journal {
     /// Checks the limits that a write may have reached.
     fn after_write(&self, written: u64) {
         if self.is_checkpoint_due() {
-            self.shared.requests.note_journal_growth();
+            self.shared.requests.wake_checkpointer();
         }
         if self.needs_spill() {
             self.shared.requests.request_spill();

@@ -295,8 +295,10 @@ impl PartitionLog {
     /// deleted already.
     pub(crate) fn delete(self: &Arc<Self>) -> bool {
         let mut state = self.lock();
-        // If storage is rejecting writes, the next checkpoint records the deletion.
-        let _ = self.queue(&mut state, &QueueItem::Delete);
+        if self.queue(&mut state, &QueueItem::Delete).is_err() {
+            // That records the deletion instead.
+            self.shared.requests.request_checkpoint();
+        }
         let was_deleted = std::mem::replace(&mut state.deleted, true);
         self.count_producers(&mut state);
         !was_deleted

@@ -63,7 +63,7 @@ pub(crate) fn cleanable_range(
     };
     if in_memory_since.is_some_and(late) {
         // Batches must be in a segment before they can be cleaned.
-        log.shared.requests.request_checkpoint();
+        log.shared.requests.request_paced_checkpoint();
     }
     let lacks_its_end = lacks_its_end(log)?;
     let (mut segments, mut version) = stored_segments(log)?;
@@ -96,7 +96,7 @@ pub(crate) fn cleanable_range(
         }
         if segment.base >= settled_segment {
             // The journal still covers this segment, and recovery would replay it over the cleaned data.
-            log.shared.requests.request_checkpoint();
+            log.shared.requests.request_paced_checkpoint();
             break;
         }
         let young = options.min_compaction_lag_ms > 0
