@@ -32,6 +32,17 @@ impl PartitionProducers {
         }
     }
 
+    /// Rejects a duplicate of a batch whose transaction has ended, and may have been aborted. No client retries one after
+    /// a commit.
+    pub(crate) fn check_not_ended(&self, header: &BatchHeader) -> Result<(), SequenceError> {
+        let (producer_id, found) = (header.producer_id, header.base_sequence);
+        let known = self.by_id.get(producer_id).filter(|_| header.attributes.is_transactional());
+        match known.is_some_and(|known| known.ended_at(found).is_some()) {
+            true => Err(SequenceError::OfAbortedTransaction { producer_id, found }),
+            false => Ok(()),
+        }
+    }
+
     /// Checks a batch for a link's source. A mirror lags, so only the source can call a sequence out of order.
     pub(crate) fn judge_forwarded(
         &self,

@@ -144,3 +144,19 @@ fn a_transaction_is_refused_the_sequence_of_an_aborted_one() {
     log.append_marker(&marker_of(7, 0, false, 0), 0, 1_000).unwrap().unwrap();
     assert_eq!(send(&log, 1, 0, 2), Ok(false));
 }
+
+/// The log start offset also advances when the records move to tiered storage.
+#[test]
+fn the_sequence_of_an_aborted_batch_stays_rejected_when_its_records_are_gone() {
+    let (manager, log) = open(&SimulatedDisk::new(1));
+    let send = || {
+        let appended =
+            log.append_transactional(transactional(7, 0, 0, 2), 0, 1_000, log.begin_verification(7, 0, 0, 0));
+        appended.map(|appended| appended.duplicate).map_err(|error| error.error_code())
+    };
+    assert_eq!(send(), Ok(false));
+    log.append_marker(&marker_of(7, 0, false, 0), 0, 1_000).unwrap().unwrap();
+    manager.checkpoint().unwrap();
+    log.delete_records(3).unwrap();
+    assert_eq!(send(), Err(ErrorCode::UnknownProducerId));
+}

@@ -137,6 +137,10 @@ fn append_produced(
     match judged? {
         SequenceVerdict::Append => {}
         SequenceVerdict::Duplicate { base_offset, last_offset } => {
+            if base_offset < log_start_offset || state.options.cleanup.compact {
+                // An abort is forgotten with its records.
+                state.head.producers.check_not_ended(&header)?;
+            }
             return Ok(LogAppendInfo {
                 base_offset,
                 last_offset,
