@@ -23,6 +23,7 @@ const QUICK_TESTS: &[&str] = &[
     "a_kill_loses_nothing",
     "files_are_sent_whole",
     "a_file_that_is_too_short",
+    "through_writebacks",
     // Replicas that catch up from segments.
     "files_and_memory_arrive",
     "a_node_that_is_still_copying",

@@ -32,6 +32,14 @@ pub trait DiskFile: Send + Sync + 'static {
     /// Blocks until all written data is durable (`fdatasync`).
     fn sync_data(&self) -> io::Result<()>;
 
+    /// Starts writing the changes below `end` to the disk, if possible. They are durable only after
+    /// [`DiskFile::sync_data`], which also reports any failure.
+    fn start_writeback(&self, end: u64) {
+        if let Some(file) = self.os_file() {
+            chronik_platform::start_writeback(file, end);
+        }
+    }
+
     /// Returns the file's length in bytes.
     fn len(&self) -> io::Result<u64>;
 

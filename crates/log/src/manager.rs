@@ -412,7 +412,7 @@ pub(crate) mod tests {
         fn on_state(&self, _: &StorageState) {}
     }
 
-    const KEY: PartitionKey = PartitionKey { topic_id: Uuid([7; 16]), partition: 0 };
+    pub(crate) const KEY: PartitionKey = PartitionKey { topic_id: Uuid([7; 16]), partition: 0 };
 
     fn open(folder: &tempfile::TempDir) -> Arc<LogManager> {
         let dir = DataDir::open(folder.path()).unwrap();
@@ -431,8 +431,15 @@ pub(crate) mod tests {
 
     /// Opens a directory without starting any threads.
     pub(crate) fn recover(folder: &tempfile::TempDir) -> (Arc<Housekeeping>, RecoverySummary) {
-        let (dir, clock) = (DataDir::unlocked(folder.path()), Arc::new(ManualClock::new(0)));
-        recovery::open(&dir, Arc::new(OsDisk), clock, LogOptions::default(), Arc::new(Deaf)).unwrap()
+        recover_on(Arc::new(OsDisk), folder.path())
+    }
+
+    pub(crate) fn recover_on(
+        disk: Arc<dyn Disk>,
+        path: &std::path::Path,
+    ) -> (Arc<Housekeeping>, RecoverySummary) {
+        let (dir, clock) = (DataDir::unlocked(path), Arc::new(ManualClock::new(0)));
+        recovery::open(&dir, disk, clock, LogOptions::default(), Arc::new(Deaf)).unwrap()
     }
 
     /// Storage without any threads, and `count` logs that each have one written record.

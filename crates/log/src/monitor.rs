@@ -248,6 +248,10 @@ impl DiskFile for MonitoredFile {
         self.monitor.bulk.run(|| self.file.sync_data()).inspect_err(|_| *has_failed = true)
     }
 
+    fn start_writeback(&self, end: u64) {
+        self.monitor.bulk.run(|| self.file.start_writeback(end));
+    }
+
     fn len(&self) -> io::Result<u64> {
         self.file.len()
     }

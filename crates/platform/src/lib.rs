@@ -96,6 +96,13 @@ pub fn sync_all(file: &File) -> io::Result<()> {
     dispatch!(sync_all(file))
 }
 
+/// Starts writing the changed pages of `file` below `end`, which is not 0, and waits only for room in the disk's queue
+/// (`sync_file_range`). Nothing becomes durable, and the next fsync reports any failure. The fallback does nothing.
+#[inline]
+pub fn start_writeback(file: &File, end: u64) {
+    dispatch!(start_writeback(file, end))
+}
+
 /// Writes the start of at most 1,024 `slices` at `position`, and returns the number of bytes (`pwritev`). The fallback
 /// copies small slices into one buffer.
 ///

@@ -5,7 +5,7 @@ mod port_owner;
 use std::cell::Cell;
 use std::fs::{self, File};
 use std::io::{self, IoSlice, IoSliceMut};
-use std::os::fd::BorrowedFd;
+use std::os::fd::{AsRawFd, BorrowedFd};
 
 use nix::sys::socket::setsockopt;
 use nix::{setsockopt_impl, sockopt_impl};
@@ -44,6 +44,14 @@ pub(crate) fn sync_data(file: &File) -> io::Result<()> {
 #[inline]
 pub(crate) fn sync_all(file: &File) -> io::Result<()> {
     file.sync_all()
+}
+
+#[inline]
+#[allow(unsafe_code, reason = "neither rustix nor nix has this call")]
+pub(crate) fn start_writeback(file: &File, end: u64) {
+    // A flag that waits would consume the error that the next fsync must report.
+    // SAFETY: the call takes no pointer, and `file` keeps the descriptor open.
+    unsafe { libc::sync_file_range(file.as_raw_fd(), 0, end.cast_signed(), libc::SYNC_FILE_RANGE_WRITE) };
 }
 
 #[inline]

@@ -75,6 +75,8 @@ pub(crate) fn read_cached(file: BorrowedFd<'_>, target: &mut [u8], position: u64
     Ok(retry_on_intr(|| pread(file, &mut *target, position))?)
 }
 
+pub(crate) fn start_writeback(_file: &File, _end: u64) {}
+
 pub(crate) fn skip_access_time(_file: &File) {}
 
 pub(crate) fn evict_from_cache(_file: &File) {}

@@ -32,6 +32,8 @@ struct Inode {
     since_flush: Vec<Change>,
     /// The most bytes written by one flush.
     largest_flush: usize,
+    /// The ends of the writebacks that were started. They make nothing durable.
+    writebacks: Vec<u64>,
     modified_ms: i64,
 }
 
@@ -316,6 +318,13 @@ impl SimulatedDisk {
         let files = contents.names.keys().filter(|path| path.to_string_lossy().contains(part));
         let inodes = files.filter_map(|path| contents.inodes.get(&contents.inode_of(path)?));
         inodes.map(|inode| inode.largest_flush).max().unwrap_or(0)
+    }
+
+    /// Returns the ends of the writebacks that were started for a file.
+    pub fn writebacks(&self, path: &Path) -> Vec<u64> {
+        let contents = self.contents.lock();
+        let inode = contents.inode_of(path).and_then(|id| contents.inodes.get(&id));
+        inode.map(|inode| inode.writebacks.clone()).unwrap_or_default()
     }
 
     /// Returns the number of flushes of a directory.
@@ -708,6 +717,12 @@ impl DiskFile for SimulatedFile {
             changes.iter().for_each(|change| apply(&mut inode.flushed, change));
         }
         Ok(())
+    }
+
+    fn start_writeback(&self, end: u64) {
+        if let Some(inode) = self.contents.lock().inodes.get_mut(&self.inode) {
+            inode.writebacks.push(end);
+        }
     }
 
     fn len(&self) -> io::Result<u64> {

@@ -169,7 +169,7 @@ impl Housekeeping {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::manager::tests::{append, without_threads};
+    use crate::manager::tests::{KEY, append, recover_on, without_threads};
 
     fn fill(house: &Housekeeping, log: &Arc<PartitionLog>, bytes: u64) {
         (0..bytes / 4_000).for_each(|_| append(log, 4_000));
@@ -197,6 +197,31 @@ mod tests {
             pass.pauses
         };
         assert_eq!([0, 512 << 10, 24 << 20, 0].map(pauses_for_a_mebibyte), [13, 0, 0, 0]);
+    }
+
+    #[test]
+    fn small_spills_start_their_writeback() {
+        let disk = chronik_simulated_disk::SimulatedDisk::new(1);
+        let (house, _) = recover_on(Arc::new(disk.clone()), "/data".as_ref());
+        let log = house.create_partition(KEY, Arc::default()).unwrap();
+        for _ in 0..32 {
+            fill(&house, &log, 16_000);
+            segments::spill_piece(&log, 512 << 10).unwrap();
+        }
+        let ends = disk.writebacks(&log.segment_path(0));
+        assert!((3..=4).contains(&ends.len()) && ends.iter().all(|end| end % 4096 == 0), "{ends:?}");
+        assert_eq!(disk.largest_flush(".log"), 0);
+    }
+
+    #[test]
+    fn a_segment_keeps_its_records_through_writebacks() {
+        let (_folder, house, logs) = without_threads(1);
+        for _ in 0..32 {
+            fill(&house, &logs[0], 16_000);
+            segments::spill_piece(&logs[0], 512 << 10).unwrap();
+        }
+        let bytes = std::fs::read(logs[0].segment_path(0)).unwrap();
+        assert_eq!(bytes.split(|byte| *byte != 7).filter(|value| value.len() >= 4_000).count(), 32 * 4);
     }
 
     /// Recovery skips the journal entries before that position.

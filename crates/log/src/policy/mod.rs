@@ -10,7 +10,7 @@ mod tests;
 use crate::entry::MAX_PAYLOAD;
 use crate::options::{FlushHeuristic, LogOptions};
 pub(crate) use group_commit::GroupCommit;
-pub(crate) use pace::{PAUSE, Schedule};
+pub(crate) use pace::{PAUSE, Schedule, writeback_end};
 
 /// The queue length at which bulk producers wait: 1 MiB.
 const BACKLOG_UNITS: u64 = 16;

@@ -16,6 +16,7 @@ use crate::index::{ENTRY_SIZE, IndexCursor, IndexedBatch, NewEntries};
 use crate::options::FlushMode;
 use crate::partition::log::PartitionLog;
 use crate::partition::state::{StoredEnd, TailBatch};
+use crate::policy::writeback_end;
 use crate::segment::Sealed;
 
 /// Bytes of a segment that are written and fsynced at a time.
@@ -35,19 +36,28 @@ pub(crate) fn spill(log: &PartitionLog) -> io::Result<()> {
 }
 
 /// Spills about `most` bytes at most, and returns their memory. From a quarter of that size they are fsynced, so that
-/// little is left for the checkpoint. Smaller writes accumulate in the page cache.
+/// little is left for the checkpoint. Smaller writes accumulate in the page cache until [`writeback_end`].
 pub(crate) fn spill_piece(log: &PartitionLog, most: u64) -> io::Result<u64> {
     let _io = log.lock_io();
+    let before = *log.lock().segments.stored();
     let memory = spill_up_to(log, most, u64::MAX)?;
-    if memory >= most / 4 && log.shared.options.flush == FlushMode::Disk {
-        let segment = log.lock().segments.stored().segment;
-        let file = log.shared.files.get_if_open(file_key(log, segment, FileKind::Log));
-        // Under the I/O lock: a checkpoint's later fsync would succeed.
-        if let Some(Err(error)) = file.map(|file| flush(&*file))
-            && let Ok(housekeeper) = log.shared.housekeeper()
+    let after = *log.lock().segments.stored();
+    let file = || log.shared.files.get_if_open(file_key(log, after.segment, FileKind::Log));
+    if log.shared.options.flush == FlushMode::Os {
+        return Ok(memory);
+    }
+    if memory < most / 4 {
+        let from = if after.segment == before.segment { before.position } else { 0 };
+        if let Some(end) = writeback_end(from..after.position, log.serial)
+            && let Some(file) = file()
         {
-            housekeeper.storage_failed(&format!("writing segments of partition {} failed: {error}", log.key));
+            file.start_writeback(end);
         }
+    } else if let Some(Err(error)) = file().map(|file| flush(&*file))
+        && let Ok(housekeeper) = log.shared.housekeeper()
+    {
+        // Under the I/O lock: a checkpoint's later fsync would succeed.
+        housekeeper.storage_failed(&format!("writing segments of partition {} failed: {error}", log.key));
     }
     Ok(memory)
 }
