@@ -96,6 +96,7 @@ const LOG: DependencyTable = &[
             "options",
             "partition",
             "policy",
+            "pool",
             "queue",
             "segment",
             "parallel",

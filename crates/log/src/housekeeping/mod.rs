@@ -25,6 +25,7 @@ use crate::listener::LogListener;
 use crate::monitor::{DiskMonitor, MonitoredDisk};
 use crate::options::{LogOptions, PartitionOptions};
 use crate::partition::{Housekeeper, LogShared, PartitionLog};
+use crate::pool::IoPool;
 use crate::queue::JournalQueue;
 use crate::storage::{DirPaths, NodeStorage};
 
@@ -36,6 +37,9 @@ pub use scrubber::ScrubberOptions;
 
 /// Suffix of a deleted partition's directory.
 const DELETED: &str = ".deleted";
+
+/// The threads that assist the spiller when memory is running out, so that one core does not limit a log directory.
+const SPILL_THREADS: usize = 3;
 
 /// A partition waiting for a checkpoint of its own.
 struct PendingCheckpoint {
@@ -58,6 +62,7 @@ pub(crate) struct Housekeeping {
     /// Deleted logs that still have their memory and their directory name.
     deleting: Mutex<Vec<Arc<PartitionLog>>>,
     scrubber: Arc<scrubber::ScrubberMailbox>,
+    spillers: IoPool,
 }
 
 impl Housekeeping {
@@ -88,6 +93,7 @@ impl Housekeeping {
                 checkpoint_waiters: AtomicU64::new(0),
                 deleting: Mutex::default(),
                 scrubber: Arc::default(),
+                spillers: IoPool::new("log-spill-pool", SPILL_THREADS),
             }
         })
     }

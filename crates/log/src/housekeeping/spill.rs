@@ -1,5 +1,6 @@
 //! The spiller thread: writes batches from memory to their segments.
 
+use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -9,6 +10,7 @@ use chronik_base::Capacity;
 
 use super::Housekeeping;
 use crate::disk::is_full;
+use crate::journal::Journal;
 use crate::partition::{PartitionLog, head, segments};
 use crate::policy::{PAUSE, Schedule};
 
@@ -30,6 +32,31 @@ struct Pass {
     /// The memory that it has spilled.
     spilled: u64,
     pauses: u64,
+}
+
+/// How fast the next pieces are spilled.
+#[derive(Clone, Copy, PartialEq)]
+enum SpillSpeed {
+    /// One small piece.
+    Paced,
+    /// Large pieces of several logs at once.
+    Urgent,
+}
+
+/// A log that is spilled up to offset `end`.
+struct LogSpill {
+    log: Arc<PartitionLog>,
+    end: i64,
+    journal: Arc<Journal>,
+}
+
+impl LogSpill {
+    /// Spills the next piece, and returns its memory.
+    fn advance(self, most: u64) -> (Self, io::Result<u64>) {
+        let spilled = segments::spill_piece(&self.log, most);
+        self.journal.check_relief();
+        (self, spilled)
+    }
 }
 
 impl Housekeeping {
@@ -74,9 +101,9 @@ impl Housekeeping {
     /// Runs a pass. Returns `None` if spilling must stop.
     fn spill_in_turn(&self, logs: &[Arc<PartitionLog>]) -> Option<()> {
         let mut pass = self.begin_pass();
-        for (done, log) in (1..).zip(logs) {
-            self.spill_log(log, &mut pass)?;
-            if done % BUSY_CHECK_INTERVAL == 0 {
+        for some in logs.chunks(BUSY_CHECK_INTERVAL) {
+            self.spill_logs(some, &mut pass)?;
+            if some.len() == BUSY_CHECK_INTERVAL {
                 self.spill_busy(logs.len(), &mut pass)?;
             }
         }
@@ -94,37 +121,58 @@ impl Housekeeping {
         }
         pass.checked_at = self.journal_bytes();
         let much = 4 * self.shared.counters.unspilled.load(Ordering::Relaxed) / count as u64;
-        self.partitions.those(|log| head::holds_more_than(log, much)).iter().try_for_each(|log| {
-            // Evict previously spilled batches to make room in the cache.
-            log.evict(i64::MAX);
-            self.spill_log(log, pass)
-        })
+        let busy = self.partitions.those(|log| head::holds_more_than(log, much));
+        // Evict previously spilled batches to make room in the cache.
+        busy.iter().for_each(|log| log.evict(i64::MAX));
+        self.spill_logs(&busy, pass)
     }
 
-    /// Spills what a log holds when its turn comes.
-    fn spill_log(&self, log: &PartitionLog, pass: &mut Pass) -> Option<()> {
-        let end = log.written_offset();
-        loop {
-            let most = self.await_turn(pass)?;
-            let spilled = self.check_spill(log, segments::spill_piece(log, most))?;
-            pass.spilled += spilled;
-            self.journal.check_relief();
-            if spilled == 0 || log.lock().segments.stored().end >= end {
-                return Some(());
+    /// Spills what the logs hold now.
+    fn spill_logs(&self, logs: &[Arc<PartitionLog>], pass: &mut Pass) -> Option<()> {
+        let spill = |log: &Arc<PartitionLog>| LogSpill {
+            log: log.clone(),
+            end: log.written_offset(),
+            journal: self.journal.clone(),
+        };
+        let mut left = VecDeque::from_iter(logs.iter().map(spill));
+        while !left.is_empty() {
+            let results = match self.await_turn(pass)? {
+                SpillSpeed::Paced => {
+                    Vec::from_iter(left.pop_front().map(|one| one.advance(PIECE_BYTES.get())))
+                }
+                SpillSpeed::Urgent => {
+                    let threads = left.len() - 1;
+                    self.spillers
+                        .run(left.drain(..).collect(), threads, |one| one.advance(URGENT_PIECE_BYTES.get()))?
+                }
+            };
+            // A full disk must not hide a failed one.
+            let mut has_failed = false;
+            for (one, result) in results {
+                let spilled = self.check_spill(&one.log, result);
+                has_failed |= spilled.is_none();
+                pass.spilled += spilled.unwrap_or(0);
+                if spilled > Some(0) && one.log.lock().segments.stored().end < one.end {
+                    left.push_front(one);
+                }
+            }
+            if has_failed {
+                return None;
             }
         }
+        Some(())
     }
 
-    /// Waits until the next piece is due, and returns its size.
-    fn await_turn(&self, pass: &mut Pass) -> Option<u64> {
+    /// Waits until the next piece is due.
+    fn await_turn(&self, pass: &mut Pass) -> Option<SpillSpeed> {
         while !(self.shared.requests.pending().stop || self.storage.is_full() || self.storage.is_poisoned()) {
             // Producers must wait for an overdue checkpoint, or the journal would grow without limit.
             if !self.journal.is_checkpoint_overdue() {
                 if self.journal.is_spill_urgent() {
-                    return Some(URGENT_PIECE_BYTES.get());
+                    return Some(SpillSpeed::Urgent);
                 }
                 if pass.spilled <= pass.schedule.due(self.journal_bytes() - pass.began_at, pass.pauses) {
-                    return Some(PIECE_BYTES.get());
+                    return Some(SpillSpeed::Paced);
                 }
             }
             chronik_base::thread::sleep(PAUSE);
@@ -197,6 +245,31 @@ mod tests {
             pass.pauses
         };
         assert_eq!([0, 512 << 10, 24 << 20, 0].map(pauses_for_a_mebibyte), [13, 0, 0, 0]);
+    }
+
+    #[test]
+    fn a_log_that_blocks_does_not_delay_the_others_when_memory_runs_out() {
+        let (_folder, house, logs) = without_threads(4);
+        logs.iter().for_each(|log| fill(&house, log, house.journal.memory_limit() / 4));
+        for blocked in [0, 3] {
+            std::thread::scope(|scope| {
+                let _io = logs[blocked].lock_io();
+                let before = Vec::from_iter(logs.iter().map(|log| log.lock().segments.stored().end));
+                scope.spawn(|| house.spill_in_turn(&logs).unwrap());
+                let began = std::time::Instant::now();
+                while logs
+                    .iter()
+                    .zip(&before)
+                    .filter(|(log, end)| log.lock().segments.stored().end > **end)
+                    .count()
+                    < 3
+                {
+                    assert!(began.elapsed() < Duration::from_secs(60), "they wait for log {blocked}");
+                    std::thread::sleep(Duration::from_millis(1));
+                }
+            });
+            logs.iter().for_each(|log| fill(&house, log, house.journal.memory_limit() / 4));
+        }
     }
 
     #[test]
