@@ -219,6 +219,13 @@ groups:
         annotations:
           summary: "Log directory {{ $labels.dir }} of {{ $labels.instance }} has less than 10% free space"
           description: "Move replicas to another directory, or reduce retention."
+      - alert: ChronikJournalDirNearlyFull
+        expr: chronik_journal_dir_free_bytes / chronik_journal_dir_size_bytes < 0.2
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The volume of journal.dir on {{ $labels.instance }} has less than 20% free space"
+          description: "Remove other files from it, or enlarge it."
       - alert: ChronikCoordinatorLimit
         expr: chronik_coordinator_usage / chronik_coordinator_limit > 0.9
         for: 5m

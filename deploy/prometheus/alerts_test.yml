@@ -117,6 +117,20 @@ tests:
               summary: "Log directory /b of a has less than 10% free space"
               description: "Move replicas to another directory, or reduce retention."
 
+  - name: the journal's volume fills up
+    interval: 30s
+    input_series:
+      - {series: 'chronik_journal_dir_free_bytes{instance="a"}', values: '15x20'}
+      - {series: 'chronik_journal_dir_size_bytes{instance="a"}', values: '100x20'}
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: ChronikJournalDirNearlyFull
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: a}
+            exp_annotations:
+              summary: "The volume of journal.dir on a has less than 20% free space"
+              description: "Remove other files from it, or enlarge it."
+
   - name: a full disk and an unclean leader election
     interval: 30s
     input_series:

@@ -73,6 +73,8 @@ families! {
     LOG_DIR_STATE = gauge "chronik_log_dir_state" ["dir", "state"], "1 for the current state of each of several log directories: writable, full, stalled or failed (which includes offline)";
     LOG_DIR_SIZE = gauge "chronik_log_dir_size_bytes" ["dir"], "Size of the log directory's file system";
     LOG_DIR_FREE = gauge "chronik_log_dir_free_bytes" ["dir"], "Free bytes in the log directory's file system";
+    JOURNAL_DIR_SIZE = gauge "chronik_journal_dir_size_bytes" ["dir"], "Size of the file system of `journal.dir`";
+    JOURNAL_DIR_FREE = gauge "chronik_journal_dir_free_bytes" ["dir"], "Free bytes in the file system of `journal.dir`";
     LOG_DIR_LOGS = gauge "chronik_log_dir_replicas" ["dir"], "Replicas in the log directory, including the copy of a move";
     LOG_DIR_APPENDED = counter "chronik_log_dir_appended_bytes" ["dir"], "Bytes of record batches appended in the log directory";
     LOG_DIR_FLUSHES = counter "chronik_log_dir_fsyncs" ["dir"], "Number of fsyncs in the log directory";

@@ -160,6 +160,7 @@ impl From<DirError> for StartError {
             | DirError::NotFirst(_)
             | DirError::FirstListedLater(_)
             | DirError::InvalidJournalDir(_)
+            | DirError::UnusableJournalDir { .. }
             | DirError::JournalElsewhere { .. }
             | DirError::NotForgotten(..)
             | DirError::Removed { .. } => StartError::Config(error.to_string()),
@@ -167,6 +168,7 @@ impl From<DirError> for StartError {
             | DirError::MissingJournal { .. }
             | DirError::MissingVolume { .. }
             | DirError::ForeignJournal { .. }
+            | DirError::SharedJournal { .. }
             | DirError::NoTable { .. }
             | DirError::Conflict { .. }
             | DirError::CorruptTable(_) => StartError::Unusable(error.to_string()),

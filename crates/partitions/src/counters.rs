@@ -157,8 +157,14 @@ fn states(storage: &StorageState) -> [(&'static str, f64); 4] {
     ["writable", "full", "stalled", "failed"].map(|state| (state, f64::from(u8::from(state == now))))
 }
 
-/// Writes the series of each log directory, if there are several.
+/// Writes the series of `journal.dir`, and those of each log directory if there are several.
 pub(crate) fn write_dirs(log: &LogDirs, page: &mut MetricsPage) {
+    let journal = log.all().iter().find_map(|dir| {
+        let path = dir.journal_dir()?;
+        Some(([path.display().to_string()], dir.manager()?.disk().space(path)?))
+    });
+    page.lines(&families::JOURNAL_DIR_SIZE, journal.clone().map(|(dir, (_, size, _))| (dir, size as f64)));
+    page.lines(&families::JOURNAL_DIR_FREE, journal.map(|(dir, (.., free))| (dir, free as f64)));
     let dirs = if log.all().len() > 1 { log.all() } else { &[] };
     let name = |dir: &LogDir| dir.path().display().to_string();
     let of_dir =

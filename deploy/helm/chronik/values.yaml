@@ -43,7 +43,7 @@ persistence:
   labels: {}
 
 # A second volume per pod for the journal, which otherwise takes half of the first volume's bandwidth. It has the
-# annotations and labels of persistence. These values are fixed after installation.
+# annotations and labels of persistence. A later change needs a new StatefulSet.
 journalVolume:
   enabled: false
   size: 16Gi

@@ -73,7 +73,10 @@ impl StatusReporter {
                  rebalance and commit only until the remaining space is used up",
                 self.replicas.storage().shortage()
             )),
-            StorageState::Stalled => Some(format!("{STALLED}: {}", self.node.data_path.display())),
+            StorageState::Stalled => {
+                let journal = self.replicas.storage().log_dirs().first().map(or_journal).unwrap_or_default();
+                Some(format!("{STALLED}: {}{journal}", self.node.data_path.display()))
+            }
             StorageState::Poisoned(error) => Some(format!("storage failed: {error}")),
         }
     }
@@ -177,6 +180,13 @@ fn quarantine_status(logs: chronik_partitions::QuarantinedLogs) -> QuarantineSta
     }
 }
 
+/// Names the other volume that a stalled directory may be waiting for.
+fn or_journal(dir: &LogDir) -> String {
+    dir.journal_dir()
+        .map(|path| format!(" (or the volume of journal.dir, {})", path.display()))
+        .unwrap_or_default()
+}
+
 fn pausing_disk(dir: &LogDir) -> Option<chronik_status::PausingDisk> {
     let chronik_log::DiskPauses { count, longest_ms } = dir.manager()?.pauses()?;
     Some(chronik_status::PausingDisk { path: absolute(dir.path()), pauses: count, longest_ms })
@@ -194,7 +204,7 @@ fn dir_status(dir: &LogDir) -> LogDirStatus {
             let remedy = format!("move replicas to another log directory, or {}", shortage.remedy());
             Some((format!("the disk is full ({shortage})"), remedy))
         }
-        StorageState::Stalled => Some((STALLED.to_owned(), STALLED_REMEDY.to_owned())),
+        StorageState::Stalled => Some((format!("{STALLED}{}", or_journal(dir)), STALLED_REMEDY.to_owned())),
 StorageState::Poisoned(error) => {
             let remedy = "mount or repair the disk, and restart the node. If its data is lost, stop the node, run \
                           `chronik cluster forget-dir`, and start it (docs/guides/disks.md)";

@@ -195,7 +195,7 @@ pub(super) fn accept_loss(
 pub(super) fn accept_lost_journals(args: &LogArgs, consent: &Consent) -> anyhow::Result<ExitCode> {
     let dir = &args.data_dir;
     ensure!(
-        dir.join("journal").is_dir(),
+        dir.join("journal").is_dir() || dir.join("journal").is_symlink(),
         "--data-dir {} is not a data directory: it has no `journal` directory",
         dir.display()
     );

@@ -1,7 +1,9 @@
 //! `journal.dir`, with real links and volumes.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
+use std::process::Command;
 
 use chronik_node_launcher::{Signal, can_mount_or_skip, in_mount_namespace};
 use tempfile::TempDir;
@@ -29,7 +31,13 @@ impl Volumes {
     }
 
     fn start(&self) -> Node {
-        Node::start(&["--data-dir", &self.data, "--journal-dir", &self.journal])
+        Node::start(&[
+            "--data-dir",
+            &self.data,
+            "--journal-dir",
+            &self.journal,
+            "--checkpoint-interval-ms=3600000",
+        ])
     }
 
     /// Replaces the journal's volume with an empty mount point, and returns where its files are.
@@ -116,12 +124,65 @@ fn a_volume_is_replaced_without_loss_after_a_clean_shutdown() {
 }
 
 #[test]
+fn a_copy_of_a_crashed_node_needs_a_copy_of_its_journal() {
+    let (volumes, node) = Volumes::with_node();
+    kill(node);
+    let shell = |script: &str| assert!(Command::new("sh").args(["-ec", script]).status().unwrap().success());
+    let (data, journal) = (format!("{}-copy", volumes.data), format!("{}-copy", volumes.journal));
+    shell(&format!("cp -a {} {data}", volumes.data));
+    let verify = || run(&["log", "verify", "--data-dir", &data]);
+    let error = stderr(&verify());
+    for error in [&error, &rejection(&data, &journal), &rejection(&data, &volumes.journal)] {
+        assert!(error.contains("is a copy of"), "{error}");
+    }
+    let link = error.split('`').nth(1).unwrap().replace("COPY", &journal);
+    shell(&format!("rm -r {journal}; cp -a {} {journal}; {link}", volumes.journal));
+    assert!(verify().status.success());
+    assert!(rejection(&data, &volumes.journal).contains("is a copy of"));
+    for node in [Node::start(&["--data-dir", &data, "--journal-dir", &journal]), volumes.start()] {
+        assert_eq!(ok(&node, "consume orders"), "first\n");
+    }
+}
+
+#[test]
+fn records_are_saved_if_the_journal_is_removed_under_a_running_node() {
+    let (volumes, node) = Volumes::with_node();
+    let checkpoint = || fs::read(format!("{}/checkpoint", volumes.data)).unwrap();
+    let before = checkpoint();
+    volumes.unmount();
+    wait_until("a checkpoint", || checkpoint() != before);
+    stop(node);
+    assert!(succeeds(&volumes.remedy("is not the volume")));
+    let node = volumes.start();
+    ok(&node, "cluster status --wait");
+    assert_eq!(ok(&node, "consume orders"), "first\n");
+}
+
+#[test]
+fn forgetting_a_volume_keeps_the_owner_of_the_journal() {
+    let (volumes, node) = Volumes::with_node();
+    kill(node);
+    volumes.unmount();
+    let forget = volumes.remedy("lacks the journal");
+    if std::os::unix::fs::chown(&volumes.data, Some(65_534), None).is_err() {
+        return chronik_node_launcher::skip("needs root to change a file's owner");
+    }
+    let mistyped = run(&["cluster", "forget-dir", "/none", "--data-dir", &volumes.data]);
+    assert!(stderr(&mistyped).contains(&format!("its journal.dir is {}", volumes.journal)));
+    assert!(succeeds(&forget));
+    assert_eq!(fs::metadata(format!("{}/journal", volumes.data)).unwrap().uid(), 65_534);
+}
+
+#[test]
 fn a_directory_that_has_another_use_is_rejected() {
     let (volumes, _node) = Volumes::with_node();
     let second = volumes.dir.path().join("second").display().to_string();
     for (journal, cause) in [
         (volumes.journal.clone(), "give each node a directory of its own"),
         (volumes.data.clone(), "it is the log directory of a node"),
+        (format!("{}/lock", volumes.data), "choose another with --journal-dir"),
+        (format!("{}/lock/below", volumes.data), "choose another with --journal-dir"),
+        (volumes.dir.path().join("x".repeat(300)).display().to_string(), "choose another with --journal-dir"),
         (format!("{second}/journal"), "overlaps log directory"),
         (volumes.dir.path().display().to_string(), "overlaps log directory"),
     ] {
@@ -144,6 +205,8 @@ fn a_full_volume_is_reported_until_it_has_space() {
     let produce =
         |lines: &str| assert!(node.admin_with_input(&["produce", "orders"], lines).status.success());
     produce("first\n");
+    let size = format!("chronik_journal_dir_size_bytes{{dir=\"{}\"}} 16777216", journal.path().display());
+    assert!(node.http("GET", "/metrics").contains(&size));
     let filler = format!("/proc/{}/root{}/filler", node.pid(), journal.path().display());
     fs::write(&filler, vec![1; 15 << 20]).unwrap();
     wait_until("the status has the remedy", || {

@@ -88,6 +88,35 @@ pub enum DirError {
     /// `journal.dir` is invalid.
     #[error("journal.dir is invalid: {0}; choose an empty directory outside of the log directories")]
     InvalidJournalDir(String),
+    /// `journal.dir` cannot be created or locked.
+    #[error(
+        "journal.dir is unusable: failed to {action} {}: {source}; it must be a directory that the node's user can \
+         write, so change its owner or mode, or choose another with --journal-dir", path.display()
+    )]
+    UnusableJournalDir {
+        /// The operation.
+        action: &'static str,
+        /// The file or directory.
+        path: PathBuf,
+        /// The underlying error.
+        source: std::io::Error,
+    },
+    /// A copy of a crashed node's log directory would use the journal of the original.
+    #[error(
+        "log directory {log_dir} is a copy of {original}, which still needs the journal {}: copy journal.dir too, set \
+         journal.dir to that copy, and run `ln -sfn COPY/{} {log_dir}/journal`. If {original} is obsolete, rename or \
+         remove it instead",
+        journal.display(), journal.file_name().unwrap_or_default().display(), log_dir = log_dir.display(),
+        original = original.display()
+    )]
+    SharedJournal {
+        /// The copy.
+        log_dir: PathBuf,
+        /// The original.
+        original: PathBuf,
+        /// The journal's directory.
+        journal: PathBuf,
+    },
     /// The journal that recovery needs is not in the configured `journal.dir`, but in that of the last run.
     #[error(
         "the node did not shut down cleanly, and log directory {} needs its journal in {volume}: start the node with \
@@ -132,9 +161,10 @@ pub enum DirError {
     },
     /// `journal.dir` has a journal with records, which no log directory links to.
     #[error(
-        "{} is the journal of another node or another run, and log directory {} does not use it: mount the right \
-         volumes, and give each node a journal.dir of its own. If you have emptied or restored the log directory on \
-         purpose, remove that journal", journal.display(), log_dir.display()
+        "{} has records, but log directory {} does not link to it. It is the journal of another node or another run, or \
+         one that was given up: mount the right volumes, and give each node a journal.dir of its own. To start without \
+         these records, move it out of journal.dir; docs/reference/disks.md describes how to use it again",
+        journal.display(), log_dir.display()
     )]
     ForeignJournal {
         /// The journal's directory.

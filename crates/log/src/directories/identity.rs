@@ -6,7 +6,7 @@ use std::path::{Component, Path, PathBuf};
 use chronik_base::{NodeId, Uuid};
 
 use super::error::{DirError, TABLE};
-use super::journal_dir::forget_volume;
+use super::journal_dir::{forget_volume, last_volume_path};
 use super::table::{DirTable, KnownDir};
 use crate::disk::{self, Disk, OsDisk};
 use crate::layout::{DataDir, LayoutError};
@@ -52,6 +52,15 @@ pub struct FoundDirs {
     /// `journal.dir`.
     pub(super) journal_dir: Option<DataDir>,
 }
+
+/// The errors of a path that no retry can use.
+const WRONG_PATH: [ErrorKind; 5] = [
+    ErrorKind::PermissionDenied,
+    ErrorKind::ReadOnlyFilesystem,
+    ErrorKind::NotADirectory,
+    ErrorKind::AlreadyExists,
+    ErrorKind::InvalidFilename,
+];
 
 /// What [`FoundDirs::forget`] has given up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -133,7 +142,12 @@ impl FoundDirs {
         }
         match ["partitions", "node.toml", "meta.properties"].iter().find(|name| path.join(name).exists()) {
             Some(name) => invalid(format!("contains `{name}`, so it is the log directory of a node")),
-            None => Ok(DataDir::open_journal_dir(absolute(path))?),
+            None => DataDir::open_journal_dir(absolute(path)).map_err(|error| match error {
+                LayoutError::Io { action, path, source } if WRONG_PATH.contains(&source.kind()) => {
+                    DirError::UnusableJournalDir { action, path, source }
+                }
+                error => error.into(),
+            }),
         }
     }
 
@@ -298,9 +312,14 @@ impl FoundDirs {
         let Some(id) = table.dirs.iter().find(|known| known.path == absolute(path)).map(|known| known.id)
         else {
             let known: Vec<_> = table.dirs.iter().map(|known| known.path.display().to_string()).collect();
+            let journal_dir = last_volume_path(&OsDisk, first.path())?;
             let why = format!(
-                "it is not the node's last journal.dir, and its directories after the first are [{}]",
-                known.join(", ")
+                "the node's directories after the first are [{}], and {}",
+                known.join(", "),
+                journal_dir.map_or_else(
+                    || "it has no journal.dir, or that is already forgotten".to_owned(),
+                    |path| format!("its journal.dir is {}", path.display())
+                )
             );
             return Err(DirError::NotForgotten(path.to_owned(), why));
         };

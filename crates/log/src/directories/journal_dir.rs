@@ -5,6 +5,7 @@
 //! journal of another run. A clean shutdown removes both, and leaves the log directory self-contained.
 
 use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use chronik_base::Uuid;
@@ -13,11 +14,11 @@ use super::error::DirError;
 use super::table::FIRST;
 use crate::disk::{self, Disk};
 use crate::error::LogError;
-use crate::journal::{JOURNAL, LOST_JOURNAL};
+use crate::journal::{FSYNCED_END, JOURNAL, record_loss};
 
 /// The link to the journal's new name, while that is changed.
 const NEXT_LINK: &str = "journal.next";
-/// In a log directory, the id and the path of the volume that it last used.
+/// In a log directory, the id and the path of the volume that it last used, and its own path at that time.
 const RECORD: &str = "journal.txt";
 /// On the volume, its id. An empty mount point has none.
 const VOLUME_ID: &str = "volume.txt";
@@ -34,6 +35,7 @@ pub(super) struct JournalPlace {
     dir: Uuid,
     root: PathBuf,
     last_volume: Option<JournalVolume>,
+    last_root: Option<PathBuf>,
     /// The targets of the link, and of its successor.
     target: Option<PathBuf>,
     next_target: Option<PathBuf>,
@@ -93,7 +95,9 @@ impl JournalVolume {
         let mut linked = Vec::new();
         for place in places {
             let (log_dir, journal) = (place.root.clone(), path.map(|path| place.find(disk, path)));
-            match (journal.transpose()?.flatten(), place.volume_path()) {
+            let journal = journal.transpose()?.flatten();
+            place.check_unshared(disk, journal.as_deref())?;
+            match (journal, place.volume_path()) {
                 (Some(journal), _) => linked.push(journal),
                 (None, Some(volume)) if place.is_missing(disk, volume)? && Some(volume) == path => {
                     let (volume, first) = (volume.to_owned(), first());
@@ -143,7 +147,25 @@ impl JournalPlace {
             Ok::<_, LogError>(target.filter(|target| owner_of(target).is_some()))
         };
         let (target, next_target) = (target(JOURNAL)?, target(NEXT_LINK)?);
-        Ok(Self { dir, root: root.to_owned(), last_volume: volume(), target, next_target })
+        let last_root = value("directory ").map(PathBuf::from);
+        Ok(Self { dir, root: root.to_owned(), last_volume: volume(), last_root, target, next_target })
+    }
+
+    /// Fails if this is a copy of a log directory that still needs `journal`, which by default is the linked one.
+    fn check_unshared(&self, disk: &dyn Disk, journal: Option<&Path>) -> Result<(), DirError> {
+        let Some(journal) = journal.or(self.target.as_deref()) else { return Ok(()) };
+        let Some(original) = self.last_root.as_ref().filter(|last| **last != self.root) else {
+            return Ok(());
+        };
+        // Two paths may lead to one directory.
+        let is_other = disk.created_ns(original) != disk.created_ns(&self.root);
+        if is_other
+            && disk.read_link(&original.join(JOURNAL)).is_ok_and(|link| link.as_deref() == Some(journal))
+        {
+            let (log_dir, original, journal) = (self.root.clone(), original.clone(), journal.to_owned());
+            return Err(DirError::SharedJournal { log_dir, original, journal });
+        }
+        Ok(())
     }
 
     /// Returns the `journal.dir` of the last run.
@@ -189,8 +211,9 @@ impl JournalPlace {
             tracing::warn!(path = %link.display(), "the journal has files of the last run, so it stays in place; journal.dir takes effect after the next clean shutdown");
             return Ok(false);
         }
-        if self.last_volume.as_ref() != Some(volume) {
-            write_text(disk, &record, &format!("volume {}\npath {}\n", volume.id, volume.path.display()))?;
+        if self.last_volume.as_ref() != Some(volume) || self.last_root.as_ref() != Some(&self.root) {
+            let (path, root) = (volume.path.display(), self.root.display());
+            write_text(disk, &record, &format!("volume {}\npath {path}\ndirectory {root}\n", volume.id))?;
         }
         let mut journal = volume.path.join(format!("{}.{}", self.dir.to_hex(), run.to_hex()));
         match self.find(disk, &volume.path)? {
@@ -215,12 +238,7 @@ impl JournalPlace {
         }
         sync(disk, &self.root)?;
         remove(disk, &self.root.join(NEXT_LINK))?;
-        // An interrupted start or shutdown leaves an unused journal.
-        for other in list(disk, &volume.path)?.iter().map(|name| volume.path.join(name)) {
-            if other != journal && owner_of(&other) == Some(self.dir) {
-                remove(disk, &other)?;
-            }
-        }
+        tracing::info!(path = %self.root.display(), journal = %journal.display(), "the journal is in journal.dir");
         Ok(true)
     }
 
@@ -260,6 +278,9 @@ impl JournalPlace {
     /// Removes the linked journal, which a clean shutdown has emptied.
     pub(super) fn detach(&self, disk: &dyn Disk) -> Result<(), LogError> {
         let Some(journal) = &self.target else { return Ok(()) };
+        if !disk.exists(journal).map_err(LogError::io("stat", journal))? {
+            return self.unlink(disk);
+        }
         if !is_unused(disk, journal)? {
             return Ok(());
         }
@@ -274,10 +295,23 @@ impl JournalPlace {
     fn unlink(&self, disk: &dyn Disk) -> Result<(), LogError> {
         let link = self.root.join(JOURNAL);
         remove(disk, &self.root.join(NEXT_LINK))?;
+        let end = self.root.join(FSYNCED_END);
+        disk.remove(&end).map_err(LogError::io("remove", end))?;
         remove(disk, &link)?;
         disk.create_dir_all(&link).map_err(LogError::io("create", link))?;
         sync(disk, &self.root)
     }
+}
+
+/// Fails if the log directory `root` is a copy that links to the journal of its original.
+pub(crate) fn check_own_journal(disk: &dyn Disk, root: &Path) -> Result<(), DirError> {
+    JournalPlace::read(disk, FIRST, &std::path::absolute(root).map_err(LogError::io("open", root))?)?
+        .check_unshared(disk, None)
+}
+
+/// Returns the `journal.dir` that a log directory last used, unless it was given up.
+pub(super) fn last_volume_path(disk: &dyn Disk, root: &Path) -> Result<Option<PathBuf>, LogError> {
+    Ok(JournalPlace::read(disk, FIRST, root)?.volume_path().map(Path::to_owned))
 }
 
 /// Gives up the `journal.dir` at `volume`, for the log directories `roots` of a stopped node. Returns whether one of
@@ -298,12 +332,12 @@ pub(super) fn forget_volume(
             continue;
         }
         if place.target.is_some() {
-            let marker = root.join(LOST_JOURNAL);
-            write_text(disk, &marker, "")?;
-            // Its age shows which records are affected.
-            let _ =
-                disk.modified_ms(&root.join("checkpoint")).and_then(|ms| disk.set_modified_ms(&marker, ms));
+            record_loss(disk, root).map_err(LogError::io("write to", root))?;
             place.unlink(disk)?;
+            // The command may run as root.
+            let (owner, journal) = (std::fs::metadata(root), root.join(JOURNAL));
+            let _ = owner
+                .and_then(|owner| std::os::unix::fs::lchown(journal, Some(owner.uid()), Some(owner.gid())));
         }
         let record = root.join(RECORD);
         disk.remove(&record).map_err(LogError::io("remove", record))?;

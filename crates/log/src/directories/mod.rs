@@ -35,6 +35,7 @@ use crate::summary::LogStats;
 pub use error::DirError;
 pub use identity::{DirOwner, ForgottenDir, FoundDirs};
 use journal_dir::JournalPlace;
+pub(crate) use journal_dir::check_own_journal;
 pub use moves::{LogMove, MoveError};
 pub use startup::DirOptions;
 use table::{DirTable, FIRST, TableEnd};
@@ -45,14 +46,19 @@ pub struct LogDir {
     path: PathBuf,
     /// The error says why the directory could not be opened.
     manager: Result<Arc<LogManager>, String>,
-    /// Whether its journal is in `journal.dir`.
-    has_separate_journal: bool,
+    /// `journal.dir`, if its journal is there.
+    journal_dir: Option<PathBuf>,
 }
 
 impl LogDir {
     /// Returns the absolute path.
     pub fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// Returns `journal.dir`, if the directory's journal is there.
+    pub fn journal_dir(&self) -> Option<&Path> {
+        self.journal_dir.as_deref()
     }
 
     /// Returns the directory's logs, unless it is offline.
@@ -77,7 +83,7 @@ impl LogDir {
     fn close(&self) -> Result<(), LogError> {
         let (Some(id), Some(manager)) = (self.id, self.manager()) else { return Ok(()) };
         // A full disk may have no room for the directory that replaces the link.
-        let (detaches, disk) = (self.has_separate_journal && manager.shortage().is_none(), manager.disk());
+        let (detaches, disk) = (self.journal_dir.is_some() && manager.shortage().is_none(), manager.disk());
         manager.close_and_then(|| {
             if detaches
                 && let Err(error) = JournalPlace::read(&*disk, id, &self.path).and_then(|place| place.detach(&*disk))
@@ -162,7 +168,7 @@ impl LogDirs {
     /// it. Blocks on disk I/O.
     pub fn creation_times(&self) -> BTreeMap<Uuid, u128> {
         let created = |dir: &LogDir| {
-            let name = if dir.has_separate_journal { "partitions" } else { "journal" };
+            let name = if dir.journal_dir.is_some() { "partitions" } else { "journal" };
             dir.id.zip(dir.manager()?.disk().created_ns(&dir.path.join(name)))
         };
         self.dirs.iter().filter_map(created).collect()

@@ -1,5 +1,6 @@
 //! Opens the log directories, and removes the copies that an interrupted move or deletion left.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use chronik_base::sync::Mutex;
@@ -77,7 +78,8 @@ impl LogDirs {
             thread::map_parallel("log-recovery", all, |(id, path, locked)| (id, path, locked.map(open)));
         let (mut dirs, mut summary) = (Vec::new(), RecoverySummary::default());
         for (id, path, opened) in opened {
-            let has_separate_journal = matches!(opened, Ok(Ok((.., true))));
+            let journal_dir =
+                journal_dir.filter(|_| matches!(opened, Ok(Ok((.., true))))).map(Path::to_owned);
             let manager = match opened {
                 Ok(opened) if dirs.is_empty() => {
                     let manager;
@@ -95,7 +97,7 @@ impl LogDirs {
             if let Err(error) = &manager {
                 tracing::error!(path = %path.display(), error, "log directory is offline; starting without its replicas. Mount or repair the disk and restart, or replace it (docs/guides/disks.md)");
             }
-            dirs.push(LogDir { id, path, manager, has_separate_journal });
+            dirs.push(LogDir { id, path, manager, journal_dir });
         }
         let managers = dirs.iter().filter_map(LogDir::manager).cloned().collect();
         let mut opened = Self {

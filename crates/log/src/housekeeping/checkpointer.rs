@@ -38,11 +38,17 @@ impl Housekeeping {
             }
         };
         loop {
-            let work = self.shared.requests.wait(TICK);
+            let mut work = self.shared.requests.wait(TICK);
             if work.stop {
                 return;
             }
             watch_space();
+            self.journal.record_fsynced_end();
+            if !self.storage.is_poisoned() && self.journal.is_removed(|| self.checkpoint.lock().replay_from())
+            {
+                tracing::warn!(path = %self.journal.dir().display(), "the newest journal file was removed; saving its records with a checkpoint");
+                work.checkpoint = true;
+            }
             if !self.deleting.lock().is_empty() {
                 self.free_deleted_logs(&self.checkpoint.lock());
             }

@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::Journal;
-use crate::disk::{self, OpenMode};
+use crate::disk::{self, Disk, OpenMode};
 use crate::entry::{FILE_HEADER, JournalFileHeader, decode_file_header, encode_file_header};
 
 /// The journal's directory in a log directory, or a link to it.
@@ -19,6 +19,17 @@ pub(crate) const LOST_JOURNAL: &str = "journal.lost";
 pub(crate) fn parse_journal_name(name: &str) -> Option<u64> {
     let digits = name.strip_suffix(".journal")?;
     (digits.len() == 16).then(|| u64::from_str_radix(digits, 16).ok()).flatten()
+}
+
+/// Records that the journal of the log directory `root` has lost entries since the checkpoint. Returns the record's path.
+pub(crate) fn record_loss(disk: &dyn Disk, root: &Path) -> io::Result<PathBuf> {
+    let marker = root.join(LOST_JOURNAL);
+    if !disk.exists(&marker)? {
+        disk::replace_file(disk, &marker, &[], true)?;
+        // Its age shows which records are affected.
+        let _ = disk.modified_ms(&root.join("checkpoint")).and_then(|ms| disk.set_modified_ms(&marker, ms));
+    }
+    Ok(marker)
 }
 
 impl Journal {

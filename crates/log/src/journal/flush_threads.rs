@@ -73,10 +73,12 @@ impl Journal {
     /// Fsyncs the journal.
     fn sync(&self, unflushed: &PendingFlush) -> Result<(), String> {
         unflushed.journals.iter().try_for_each(|(number, file)| {
-            file.sync_data().map_err(|e| format!("fsync of journal file {number} failed: {e}"))?;
+            file.sync_data()
+                .map_err(|e| format!("fsync of journal file {} failed: {e}", self.path(*number).display()))?;
             if self.flush.is_new_journal(*number) {
-                sync_names(&self.flush.is_over, || self.shared.disk.sync_dir(&self.dir()))
-                    .map_err(|e| format!("fsync of the journal directory failed: {e}"))?;
+                sync_names(&self.flush.is_over, || self.shared.disk.sync_dir(&self.dir())).map_err(|e| {
+                    format!("fsync of the journal directory {} failed: {e}", self.dir().display())
+                })?;
                 self.note_newest(*number);
             }
             Ok(())

@@ -9,6 +9,7 @@ mod failures;
 mod files;
 mod flush_threads;
 mod flusher;
+mod fsynced_end;
 mod growth;
 mod pressure;
 mod spares;
@@ -27,8 +28,9 @@ use crate::listener::{LogListener, LogProgress};
 use crate::partition::LogShared;
 use crate::pool::IoPool;
 use crate::storage::NodeStorage;
-pub(crate) use files::{JOURNAL, LOST_JOURNAL, parse_journal_name};
+pub(crate) use files::{JOURNAL, LOST_JOURNAL, parse_journal_name, record_loss};
 use flusher::FlushCoordinator;
+pub(crate) use fsynced_end::FSYNCED_END;
 
 use spares::Spares;
 
@@ -93,6 +95,8 @@ pub(crate) struct Journal {
     refusing: Mutex<()>,
     /// Held while the record of the newest journal file is changed.
     newest: Mutex<()>,
+    /// The position in [`FSYNCED_END`].
+    recorded_end: Mutex<JournalPosition>,
 }
 
 impl Journal {
@@ -117,6 +121,7 @@ impl Journal {
             pressed: Default::default(),
             refusing: Mutex::default(),
             newest: Mutex::default(),
+            recorded_end: Mutex::default(),
         }
     }
 

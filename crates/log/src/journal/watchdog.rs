@@ -46,7 +46,8 @@ impl Journal {
         }
         let path = self.shared.root.display();
         if is_stalled {
-            tracing::error!(%path, timeout_ms, "the disk has not responded within log.dir.io.timeout.ms; rejecting writes until it does");
+            let journal = self.storage.linked_journal().map(|dir| tracing::field::display(dir.display()));
+            tracing::error!(%path, journal, timeout_ms, "the disk has not responded within log.dir.io.timeout.ms; rejecting writes until it does");
         } else {
             tracing::info!(%path, "the disk is responding again");
         }

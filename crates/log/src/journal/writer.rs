@@ -173,7 +173,7 @@ impl Journal {
         journal: &mut JournalFile,
         group: &AppendGroup<PartitionLog>,
     ) -> Result<u64, WriteFailure> {
-        let failed = |e: io::Error| (format!("writing journal file {}", group.file), e);
+        let failed = |e: io::Error| (format!("writing journal file {}", self.path(group.file).display()), e);
         if journal.file.is_none() || journal.at.file != group.file {
             let OpenedJournalFile { file, length } =
                 match self.spares.reuse(group.file, &self.path(group.file)) {

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use chronik_base::{Chunk, ManualClock};
 use chronik_records::{Batch, BatchHeader, DEFAULT_MAX_DECOMPRESSED_BYTES, RecordsError};
 
-use crate::directories::{DirError, FoundDirs};
+use crate::directories::{DirError, FoundDirs, check_own_journal};
 use crate::disk::{Disk, OpenMode, OsDisk};
 use crate::error::{LogError, ReadError};
 use crate::housekeeping::Housekeeping;
@@ -155,6 +155,7 @@ impl OfflineLogs {
         let (mut logs, mut dirs) = (BTreeMap::new(), Vec::new());
         let mut total: Option<RecoverySummary> = None;
         for (dir, is_authoritative) in readable {
+            check_own_journal(&OsDisk, dir.path())?;
             let (house, mut summary) = recover(&dir, Arc::new(OverlayDisk::default()))?;
             let found = house.partitions.all().into_iter().map(|log| (log.key(), log));
             logs.extend(found.filter(|(key, _)| is_authoritative(*key)));

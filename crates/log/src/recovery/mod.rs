@@ -16,10 +16,11 @@ use chronik_base::Clock;
 use crate::checkpoint::{CheckpointFile, LoadedCheckpoint};
 use crate::decision::{LogCoverage, RecoveryAction, RecoveryFinding, decide};
 use crate::disk::{self, Disk, OpenMode};
+use crate::entry::JournalPosition;
 use crate::error::LogError;
 use crate::housekeeping::Housekeeping;
 use crate::ids::PartitionKey;
-use crate::journal::{JOURNAL, parse_journal_name};
+use crate::journal::{JOURNAL, parse_journal_name, record_loss};
 use crate::layout::DataDir;
 use crate::listener::LogListener;
 use crate::options::LogOptions;
@@ -29,7 +30,7 @@ use crate::partition::replay::{begins_with_hole, unknown_log};
 use crate::partition::{PartitionLog, SHORT_SEGMENT, integrity, segments, truncation};
 use crate::storage::DirPaths;
 use crate::summary::RecoverySummary;
-use replay::Replay;
+use replay::{JournalReplayOutcome, Replay};
 
 /// Number of threads that fsync segments during recovery.
 const FLUSHERS: usize = 8;
@@ -131,6 +132,19 @@ fn recover(
     let odd = MismatchedSegment::find(&partitions);
     let had_journal = !files.is_empty();
     let replayed = Replay::new(&house, partitions, lost, &mut summary).run(&files)?;
+    let fsynced_end = journal.last_fsynced_end();
+    if !lost
+        && summary.lost_journals.is_empty()
+        && lacks_entries(&replayed, &files, loaded.replay_from, fsynced_end)
+    {
+        tracing::error!(path = %journal_dir.display(), "the journal lacks entries that were fsynced, so the logs may lack records; it may be from another snapshot than the log directory");
+        summary
+            .lost_journals
+            .push(record_loss(&*house.shared.disk, &root).map_err(LogError::io("write to", &root))?);
+    }
+    if fsynced_end.is_some() {
+        journal.remove_fsynced_end().map_err(LogError::io("write to", &root))?;
+    }
     partitions = replayed.partitions;
     if lost && (had_journal || loaded.broken || !partitions_on_disk(&house)?.is_empty()) {
         tracing::warn!(
@@ -193,6 +207,18 @@ fn recover(
         tracing::warn!(detail = %cut, "recovery skipped or truncated unreadable data");
     }
     Ok((house, summary))
+}
+
+/// Returns whether the replayed `files` lack fsynced entries from file `replay_from` on: they end before `fsynced_end`,
+/// or refer to a file that is gone.
+fn lacks_entries(
+    replayed: &JournalReplayOutcome,
+    files: &[u64],
+    replay_from: u64,
+    fsynced_end: Option<JournalPosition>,
+) -> bool {
+    fsynced_end.is_some_and(|end| end.file >= replay_from && end > replayed.end)
+        || replayed.fsynced_files.range(replay_from..).any(|file| files.binary_search(file).is_err())
 }
 
 /// Returns the journal's directory, if the log directory has only a link to it.

@@ -1,6 +1,6 @@
 //! Journal replay: applies every entry written after the last checkpoint, in order.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::io;
 use std::sync::Arc;
 
@@ -50,6 +50,10 @@ pub(crate) struct JournalReplayOutcome {
     pub(crate) rolled_back: bool,
     /// The segments in which truncations ended. Retention may have removed them since.
     pub(crate) truncated_segments: Vec<(PartitionKey, i64)>,
+    /// The end of the last entry.
+    pub(crate) end: JournalPosition,
+    /// The files that flush marks refer to.
+    pub(crate) fsynced_files: BTreeSet<u64>,
 }
 
 /// A direct batch that is missing from its segment. This is corruption unless a later entry explains it.
@@ -82,6 +86,8 @@ pub(crate) struct Replay<'a> {
     truncated_segments: Vec<(PartitionKey, i64)>,
     /// The position up to which the journal had been fsynced.
     flushed: JournalPosition,
+    fsynced_files: BTreeSet<u64>,
+    end: JournalPosition,
     summary: &'a mut RecoverySummary,
     next_progress: u64,
     /// Batches are spilled once memory usage reaches both this size and the configured limit.
@@ -109,6 +115,8 @@ impl<'a> Replay<'a> {
             shortened: HashSet::new(),
             truncated_segments: Vec::new(),
             flushed: JournalPosition::default(),
+            fsynced_files: BTreeSet::new(),
+            end: JournalPosition::default(),
             summary,
             next_progress: PROGRESS,
             relieve_at: 0,
@@ -133,8 +141,16 @@ impl<'a> Replay<'a> {
         let faults = !self.faults.is_empty();
         let damaged = self.judge();
         let rolled_back = self.rolled_back || !self.shortened.is_empty();
-        let Self { partitions, truncated_segments, .. } = self;
-        Ok(JournalReplayOutcome { partitions, faults, damaged, rolled_back, truncated_segments })
+        let Self { partitions, truncated_segments, end, fsynced_files, .. } = self;
+        Ok(JournalReplayOutcome {
+            partitions,
+            faults,
+            damaged,
+            rolled_back,
+            truncated_segments,
+            end,
+            fsynced_files,
+        })
     }
 
     fn truncate(&mut self, partition: &PartitionLog, point: TruncationPoint) -> Result<(), LogError> {
@@ -208,6 +224,7 @@ impl<'a> Replay<'a> {
             let end = JournalPosition { file: number, position: reader.at };
             self.entry(&mut slots, kind, slot, payload, at, end)?;
             self.relieve(end)?;
+            self.end = end;
         }
         self.summary.journal_bytes += length;
         Ok(())
@@ -261,6 +278,7 @@ impl<'a> Replay<'a> {
                 let position = number().map_or(0, |n| n.max(0) as u64);
                 let file = end.file.saturating_sub(u64::from(slot));
                 self.flushed = self.flushed.max(JournalPosition { file, position });
+                self.fsynced_files.insert(file);
                 return Ok(());
             }
             _ => {}

@@ -6,7 +6,7 @@ use chronik_log::disk::{Disk, OpenMode};
 use chronik_log::{DirError, LogDirs};
 use chronik_simulated_disk::{Crash, SimulatedDisk};
 
-use crate::common::{key, read_all, sum_of_seeds};
+use crate::common::{key, read_all, sum_of_seeds, until};
 use crate::directories::{create, new_disk, open_with_journal_dir, place, write};
 
 fn open(disk: &SimulatedDisk, journal_dir: Option<&str>) -> Result<LogDirs, DirError> {
@@ -156,6 +156,58 @@ fn volumes_from_different_runs_or_nodes_are_rejected_and_stay_unchanged() {
         assert!(error.contains(expected), "{error}");
         assert_eq!(in_journal_dir(), before);
     }
+}
+
+fn has_lost_journal(disk: &SimulatedDisk) -> bool {
+    let _dirs = open(disk, Some("/j")).unwrap();
+    disk.exists(Path::new("/a/journal.lost")).unwrap()
+}
+
+#[test]
+fn an_earlier_snapshot_of_the_journal_is_a_lost_journal() {
+    let disk = new_disk(1);
+    let (dirs, mut acknowledged) = running(&disk, Some("/j"));
+    let recorded =
+        || chronik_log::disk::read_file(&disk, Path::new("/a/journal.end"), 100).unwrap_or_default();
+    until("recorded", || !recorded().is_empty());
+    let earlier = disk.copy(Crash::Kill);
+    for _ in 0..2 {
+        let before = recorded();
+        write_to_both(&dirs, &mut acknowledged).unwrap();
+        until("updated", || recorded() != before);
+    }
+    let (intact, skewed) = (disk.copy(Crash::Kill), disk.copy(Crash::Kill));
+    restore(&skewed, &earlier, "/j");
+    assert_eq!([intact, skewed].map(|disk| has_lost_journal(&disk)), [false, true]);
+}
+
+#[test]
+fn a_log_directory_from_before_a_checkpoint_has_a_lost_journal() {
+    let disk = new_disk(1);
+    let (dirs, mut acknowledged) = running(&disk, Some("/j"));
+    dirs.managers()[0].checkpoint().unwrap();
+    let earlier = disk.copy(Crash::Kill);
+    write_to_both(&dirs, &mut acknowledged).unwrap();
+    dirs.managers()[0].checkpoint().unwrap();
+    write_to_both(&dirs, &mut acknowledged).unwrap();
+    let (intact, skewed) = (disk.copy(Crash::Kill), earlier);
+    restore(&skewed, &intact, "/j");
+    assert_eq!([intact, skewed].map(|disk| has_lost_journal(&disk)), [false, true]);
+}
+
+#[test]
+fn the_idle_journal_of_another_node_is_kept() {
+    let disk = new_disk(1);
+    let (dirs, acknowledged) = running(&disk, Some("/j"));
+    dirs.managers().iter().for_each(|manager| manager.checkpoint().unwrap());
+    let (crashed, other) = (disk.copy(Crash::Kill), new_disk(2));
+    let journals =
+        ["/a/journal", "/b/journal"].map(|link| crashed.read_link(Path::new(link)).unwrap().unwrap());
+    restore(&other, &crashed, "/j");
+    journals.iter().for_each(|journal| other.create_dir_all(journal).unwrap());
+    open(&other, Some("/j")).unwrap().close().unwrap();
+    assert!(journals.iter().all(|journal| other.exists(journal).unwrap()));
+    assert_has(&open(&crashed, Some("/j")).unwrap(), acknowledged);
 }
 
 #[test]
