@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use chronik_base::sync::MutexGuard;
+use chronik_base::{Capacity, thread};
 
 use super::partitions::each_once;
 use super::{DELETED, Housekeeping, PendingCheckpoint};
@@ -22,6 +23,10 @@ use crate::policy::{PAUSE, Schedule};
 const FLUSHERS: usize = 4;
 /// Under a light load, a paced checkpoint takes this long for each log.
 const MS_PER_LOG: u64 = 30;
+/// A paced checkpoint of more logs than this fsyncs several in each step. They then share a commit of the file system's
+/// own journal, which would otherwise take most of a cloud volume's operations.
+const STEPS: Capacity<u64> = Capacity::new(96, 3);
+const TOGETHER_MAX: u64 = 16;
 
 /// What a paced checkpoint calls in its pauses. `None` if the checkpoint runs at full speed.
 type Pacing<'a> = Option<&'a dyn Fn()>;
@@ -230,18 +235,24 @@ impl Housekeeping {
         let time =
             Duration::from_millis((work * MS_PER_LOG).min(self.shared.options.checkpoint_interval_ms / 2));
         let schedule = Schedule { work, bytes: self.journal.checkpoint_spread(), time };
+        let together = (work / STEPS.get()).clamp(1, TOGETHER_MAX);
         let (mut records, mut done, mut pauses) = (Vec::with_capacity(partitions.len()), 0, 0);
         while done < partitions.len() {
             if self.has_urgent_work() {
                 return Ok(None);
             }
             self.free_deleted_logs(file);
-            let due = (schedule.due(self.journal.replay_bytes(), pauses) + 1).min(work) as usize;
+            let due = (schedule.due(self.journal.replay_bytes(), pauses) + 1)
+                .next_multiple_of(together)
+                .min(work) as usize;
             if let Some(some) = partitions.get(done..due).filter(|some| !some.is_empty()) {
-                records.extend(self.store(some)?);
+                let shares = some.chunks(some.len().div_ceil(together as usize));
+                for stored in thread::map_parallel("log-segment-io", shares, |share| self.store(share)) {
+                    records.extend(stored?);
+                }
                 done = due;
             } else {
-                chronik_base::thread::sleep(PAUSE);
+                thread::sleep(PAUSE);
                 pauses += 1;
                 in_pause();
             }
@@ -268,6 +279,22 @@ mod tests {
         count_stored();
         stored.borrow_mut().dedup();
         assert_eq!(stored.take(), [1, 2, 3, 4]);
+    }
+
+    #[test]
+    fn a_paced_checkpoint_of_many_logs_stores_several_in_each_step() {
+        let (_folder, house, logs) = without_threads(3 * STEPS.get() as i32);
+        let stored = || logs.iter().filter(|log| !head::holds_more_than(log, 0)).count();
+        let counts = std::cell::RefCell::new(Vec::new());
+        let in_pause = || {
+            counts.borrow_mut().push(stored());
+            if stored() >= 6 {
+                house.shared.requests.stop();
+            }
+        };
+        assert!(!house.paced_checkpoint(&in_pause).unwrap());
+        counts.borrow_mut().dedup();
+        assert_eq!(counts.take(), [3, 6]);
     }
 
     #[test]
