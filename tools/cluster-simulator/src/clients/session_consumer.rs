@@ -46,20 +46,17 @@ pub async fn run(world: &'static World) {
         let _ = consumer.poll().await;
         sleep_ms(within(0..400)).await;
     }
-    // A session must return new records of a partition that its requests no longer name.
-    eventually(60_000, async || {
-        let result = consumer.poll().await;
-        let is_behind = |one: &&Position| {
-            one.partition.topic == Topic::Events
-                && one.in_session.is_some()
-                && one.offset < world.history.borrow_mut().partition(one.partition).end()
-        };
-        let behind = consumer.positions.iter().find(is_behind);
-        behind.map_or(Ok(()), |one| {
-            Err(format!("a fetch session stays at {} of {}: {result:?}", one.offset, one.partition))
+    // A session must return new records of a partition that its requests no longer name. Tiny remote segments can
+    // take any time to read, so only the time without progress is limited.
+    while let Some(read) = consumer.behind().map(|_| consumer.events_read()) {
+        eventually(60_000, async || {
+            let result = consumer.poll().await;
+            consumer.behind().filter(|_| consumer.events_read() == read).map_or(Ok(()), |one| {
+                Err(format!("a fetch session stays at {} of {}: {result:?}", one.offset, one.partition))
+            })
         })
-    })
-    .await;
+        .await;
+    }
 }
 
 impl Position {
@@ -93,6 +90,20 @@ impl Position {
 }
 
 impl SessionConsumer {
+    fn events(&self) -> impl Iterator<Item = &Position> {
+        self.positions.iter().filter(|one| one.partition.topic == Topic::Events)
+    }
+
+    fn events_read(&self) -> i64 {
+        self.events().map(|one| one.offset).sum()
+    }
+
+    /// Returns a partition of the session that has more records.
+    fn behind(&self) -> Option<&Position> {
+        let end = |one: &Position| self.client.world.history.borrow_mut().partition(one.partition).end();
+        self.events().find(|one| one.in_session.is_some() && one.offset < end(one))
+    }
+
     async fn poll(&mut self) -> Reply {
         let world = self.client.world;
         let (node, session_id, session_epoch) = match self.session.take().filter(|_| chance(97)) {
