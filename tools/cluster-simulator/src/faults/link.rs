@@ -199,7 +199,7 @@ async fn hit_leader(world: &'static World) {
 
 /// Promotes or fails over, while the mirror lags and has an open transaction. Returns the offsets that it had before.
 async fn cut_over(source: &ModelSource) -> Vec<i64> {
-    let (world, is_failover, mirrored) = (source.world, chance(40), catch_up(source).await);
+    let (world, is_failover, mirrored) = (source.world, chance(25), catch_up(source).await);
     (0..within(0..30)).for_each(|_| source.write(pick(&PARTITIONS)));
     let last_commit = source.log(EVENTS).end;
     let synced_commit = source.group_offset.replace(last_commit);
