@@ -37,8 +37,8 @@ const QUICK_TESTS: &[&str] = &[
     "http_shares_the_port",
 ];
 
-/// The fallbacks that a node uses only after a failed fsync, so that only a unit test reaches them.
-const UNIT_TESTED: &[&str] = &["evict_from_cache"];
+/// The fallbacks that a node uses only after a failed fsync or under a long load, so that only a unit test reaches them.
+const UNIT_TESTED: &[&str] = &["evict_from_cache", "start_writeback"];
 
 /// Runs a subset of the tests, and three rounds of the crash test.
 pub fn quick_suite(build: &TestBuild, jobs: Option<usize>) -> Result<Outcome> {
