@@ -33,8 +33,10 @@ pub const SUITE: &str = "system call counts";
 const STRACE_OPTIONS: [&str; 7] = ["-D", "-f", "-Y", "-y", "-qq", "-s", "0"];
 /// Makes the node independent of the number of CPUs, and keeps its timers from doing I/O.
 const SETTINGS: &str = "--worker-threads 2 --flush-ms 3600000 --checkpoint-interval-ms 3600000";
-/// Makes [`FILL_BYTES`] far more than fits into memory, and too little to start a checkpoint.
-const FETCH_SETTINGS: &str = "--journal-memory-bytes 4194304 --journal-segment-bytes 268435456";
+/// Makes [`FILL_BYTES`] far more than fits into memory, and too little to start a checkpoint. All its batches are
+/// direct: by default that depends on when the fsyncs end, and each one in between costs a fetch more calls.
+const FETCH_SETTINGS: &str =
+    "--journal-memory-bytes 4194304 --journal-segment-bytes 268435456 --journal-direct-bytes 8192";
 
 const PARTITIONS: usize = 6;
 /// Round trips of a Produce scenario. Together they are too small to start a checkpoint.
