@@ -44,7 +44,8 @@ pub fn discard(fleet: &Fleet, id: u16, topic: &str) {
     succeeds(&quarantine(fleet, id, &format!("discard {topic}")));
 }
 
-fn wait_until_recorded(fleet: &Fleet, id: u16, topic: &str) {
+/// Until then, a node that crashes can neither prove the deletion of the topic nor name it in the quarantine.
+pub fn wait_until_recorded(fleet: &Fleet, id: u16, topic: &str) {
     wait_until("the assignment is recorded", || file(fleet, id, "assignments.txt").contains(topic));
 }
 
@@ -237,6 +238,7 @@ fn a_replaced_voter_keeps_the_topic_that_only_it_had() {
     fleet.ok("topic create late -p 1 -r 1");
     fleet.produce("late", "only copy\n");
     fleet.produce("lossy", "only copy\n");
+    wait_until_recorded(&fleet, 1, "late");
     fleet.nodes.clear();
     fleet.launch("standalone", 2, &[&join, "--http-writes=on"]);
     wait_until("the promotion", || {

@@ -16,7 +16,7 @@ use serde_json::Value;
 use crate::common::{run, stderr, stdout};
 use crate::disk_faults::partition;
 use crate::fleet::{Fleet, wait_until};
-use crate::quarantine::{discard, entries};
+use crate::quarantine::{discard, entries, wait_until_recorded};
 use crate::runbook::Runbook;
 
 /// `tests/clients/python-docs` runs the first.
@@ -239,6 +239,7 @@ fn staggered_backups(fleet: &mut Fleet) -> Runbook {
         fleet.produce(&format!("topic-{id}"), "first\n");
         fleet.produce("orders", &format!("{id}\n"));
         wait_for_checkpoint(fleet, id, "orders", usize::from(id));
+        wait_until_recorded(fleet, id, &format!("topic-{id}"));
         back_up(fleet, id);
     }
     fleet.ok("topic delete orders");
