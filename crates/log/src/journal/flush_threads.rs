@@ -18,7 +18,7 @@ impl Journal {
     pub(crate) fn run_flusher(&self) {
         let os = self.shared.options.flush == FlushMode::Os;
         let flush_ms = self.shared.options.flush_ms.max(1);
-        while let Some(mut unflushed) = self.flush.take(flush_ms, os, || self.write_one()) {
+        while let Some(mut unflushed) = self.flush.take(flush_ms, os) {
             if os {
                 self.flush.finish(&unflushed, None);
                 continue;

@@ -50,8 +50,6 @@ struct FlushState {
     /// Entries up to this sequence number were rolled back.
     skipped: u64,
     waits: bool,
-    /// Whether the flusher was woken to write the queue.
-    writes: bool,
     /// The flusher waits until this many requests are written and unflushed.
     enough: u64,
     group_commit: GroupCommit,
@@ -133,23 +131,6 @@ impl FlushCoordinator {
                 self.wake.notify_one();
             }
         }
-    }
-
-    /// Wakes a sleeping flusher to write the entries that await an fsync, which saves waking the writer first. Returns
-    /// false if that is left to the writer.
-    pub(crate) fn wake_to_write(&self) -> bool {
-        let requested = self.requested.load(Ordering::SeqCst);
-        if requested <= self.synced.load(Ordering::SeqCst) {
-            return false;
-        }
-        let mut state = self.state.lock();
-        if state.writes || !state.waits || requested <= state.written {
-            return state.writes;
-        }
-        (state.waits, state.writes) = (false, true);
-        drop(state);
-        self.wake.notify_one();
-        true
     }
 
     /// Returns whether the flusher is sleeping and has work. The caller must release the lock before waking it, or it
@@ -336,18 +317,11 @@ impl FlushCoordinator {
     }
 
     /// Waits for data to flush; returns `None` when stopped. With `os`, nothing is handed to the bulk flusher.
-    /// Calls `write` after [`FlushCoordinator::wake_to_write`].
-    pub(super) fn take(&self, flush_ms: u64, os: bool, write: impl Fn()) -> Option<PendingFlush> {
+    pub(super) fn take(&self, flush_ms: u64, os: bool) -> Option<PendingFlush> {
         let mut state = self.state.lock();
         loop {
             if state.stop || state.failed {
                 return None;
-            }
-            if std::mem::take(&mut state.writes) {
-                drop(state);
-                write();
-                state = self.state.lock();
-                continue;
             }
             let something = state.written > state.synced.0;
             let requested = self.requested.load(Ordering::SeqCst) > state.synced.0;

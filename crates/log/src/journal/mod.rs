@@ -65,8 +65,7 @@ impl Backpressure {
     const ALL: [Self; 3] = [Self::Memory, Self::History, Self::Backlog];
 }
 
-/// The write-ahead log. One thread writes it, two flush it, and the listener is notified of both. An idle flusher
-/// also writes what it is about to flush.
+/// The write-ahead log. One thread writes it, two flush it, and the listener is notified of both.
 pub(crate) struct Journal {
     shared: Arc<LogShared>,
     storage: Arc<NodeStorage>,
@@ -137,10 +136,8 @@ impl Journal {
 
     /// Wakes the writer and the flusher if they have work.
     pub(crate) fn kick(&self) {
-        if !self.flush.wake_to_write() {
-            self.shared.queue.kick();
-            self.flush.kick();
-        }
+        self.shared.queue.kick();
+        self.flush.kick();
     }
 
     /// Flushes everything appended so far, and waits for it. Returns false on failure.

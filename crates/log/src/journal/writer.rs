@@ -48,16 +48,6 @@ impl Journal {
         }
     }
 
-    /// Writes the next group, and leaves any others to the writer.
-    pub(super) fn write_one(&self) {
-        if let Some(mut journal) = self.file.try_lock()
-            && let Some(group) = self.shared.queue.take()
-        {
-            self.write_group(&mut journal, group);
-        }
-        self.shared.queue.kick();
-    }
-
     fn write_group(&self, journal: &mut JournalFile, mut group: AppendGroup<PartitionLog>) {
         if self.storage.is_poisoned() {
             self.fail_group(group);
