@@ -188,7 +188,8 @@ impl Agent {
             self.context.problems.note(self.context.me(), ProblemCategory::Registration, None);
         }
         let heartbeat = self.context.heartbeat(epoch);
-        let leader = self.authority.leader()?;
+        // Contact with the leader can lapse and return between two of Raft's ticks, which wakes no task.
+        let Some(leader) = self.authority.leader() else { return Some(self.context.timing.heartbeat) };
         let response = if leader == self.context.me() {
             Ok(self.controller.on_heartbeat(leader, heartbeat))
         } else {

@@ -359,3 +359,48 @@ impl Authority {
 fn unreadable(node: NodeId, error: &CodecError) -> CallError {
     CallError::Disconnected { node, problem: format!("cannot decode the response: {error}") }
 }
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::{sleep, timeout};
+
+    use super::*;
+    use crate::options::QuorumMode;
+    use crate::testing;
+
+    /// Lets the tasks find no leader, and ends that without waking them. That is what they see if Raft's lease lapses
+    /// between two of its ticks.
+    async fn lapse_until(authority: &Authority, has_resumed: impl Fn() -> bool) {
+        let before = authority.read(Clone::clone);
+        authority.state.lock().role = QuorumRole::Observer;
+        authority.state.lock().view.leader = None;
+        authority.context.turn();
+        sleep(Duration::from_millis(50)).await;
+        authority.context.presence.last_response_ms.store(0, Ordering::Release);
+        assert!(!has_resumed());
+        *authority.state.lock() = before;
+        let resumed = async {
+            while !has_resumed() {
+                sleep(Duration::from_millis(10)).await;
+            }
+        };
+        timeout(Duration::from_secs(20), resumed).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn heartbeats_resume_after_an_unannounced_lapse() {
+        let (quorum, _folder) = testing::node(QuorumMode::Single).await;
+        let presence = &quorum.parts.context.presence;
+        lapse_until(&quorum.parts.authority, || presence.last_response_ms.load(Ordering::Acquire) > 0).await;
+        quorum.close().await;
+    }
+
+    #[tokio::test]
+    async fn the_controller_resumes_after_an_unannounced_lapse() {
+        let (quorum, _folder) = testing::node(QuorumMode::Single).await;
+        // This ends the heartbeats, which would wake it. A cluster without an id has none.
+        quorum.parts.authority.is_diverged.store(true, Ordering::Release);
+        lapse_until(&quorum.parts.authority, || quorum.parts.controller.leading.lock().is_some()).await;
+        quorum.close().await;
+    }
+}

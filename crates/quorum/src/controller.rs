@@ -207,7 +207,7 @@ impl Controller {
         LeadershipState { term, sessions, offsets: BTreeMap::new(), stopping: BTreeMap::new() }
     }
 
-    /// Watches the sessions while this node leads. No timer runs while there is no other broker to watch.
+    /// Watches the sessions while this node leads. No timer runs on a leader without another broker to watch.
     pub(crate) async fn watch_sessions(self: Arc<Self>) {
         let period = (self.context.timing.heartbeat / 2).max(Duration::from_millis(10));
         loop {
@@ -241,8 +241,9 @@ impl Controller {
                 () = changed => {}
                 _ = turns.changed() => {}
                 () = sleep(period), if leads && others => {}
-                // The cluster id was proposed, but may have been rejected.
-                () = sleep(self.context.timing.session), if leads && image.cluster_id().is_zero() => {}
+                // The lease can lapse and return between two of Raft's ticks, which wakes no task. And the cluster id
+                // may have been rejected.
+                () = sleep(self.context.timing.session), if !leads || image.cluster_id().is_zero() => {}
             }
         }
     }
