@@ -114,8 +114,8 @@ impl Replicas {
         let propagator = OffsetPropagator::new(&context);
         let timeouts = TimeoutSweeper::new(&context, &isr, &propagator);
         let leader = LeaderHandler::new(&context, &lost, &feed_source, &isr, &timeouts, &propagator);
-        let repairs = Repairs::new(&context);
         let subscriptions = Subscriptions::new(&context, &lost);
+        let repairs = Repairs::new(&context, &subscriptions);
         let absent = AbsentReplicas::new(&context, &lost);
         let yielding = Yielding::new(&context, &subscriptions, &repairs, &absent);
         let downloads = Downloads::new(&context, &reader);

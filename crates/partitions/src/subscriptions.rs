@@ -126,6 +126,7 @@ impl Subscriptions {
         // If a leader added this replica to the ISR, its producers would wait for a disk that rejects writes.
         let is_unable = |partition: Arc<Partition>| {
             !self.context.storage.can_write(&partition)
+                || partition.is_leaving_isr.load(Ordering::Acquire)
                 || (partition.log.offline().is_some() && !self.needs_full_copy(&partition))
         };
         let (mut later, pending): (Vec<_>, Vec<_>) =

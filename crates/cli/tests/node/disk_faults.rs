@@ -135,18 +135,38 @@ fn an_offline_log_is_replaced_only_after_it_has_repaired_the_other_replica() {
     consume_all(&fleet);
 }
 
-#[test]
-fn a_log_that_was_compacted_differently_is_copied_again() {
+/// A cluster in which only node 1, which is stopped, has compacted the first segment. Returns that segment too.
+fn compacted_differently() -> (Fleet, PathBuf) {
     let mut fleet = stopped("1,2", " -c cleanup.policy=compact");
     let path = segment(&fleet, 1, 0);
     fleet.start_with(1, &["--log-cleaner-backoff-ms=100"]);
-    (2..=3).for_each(|id| fleet.start_with(id, &["--log-cleaner-enable=false"]));
+    (2..=3).for_each(|id| fleet.start_with(id, &["--log-cleaner-enable=false", FLAGS[0]]));
     wait_until("the log is compacted", || fs::metadata(&path).is_ok_and(|file| file.len() < 500_000));
     fleet.stop(1);
+    (fleet, path)
+}
+
+#[test]
+fn a_log_that_was_compacted_differently_is_copied_again() {
+    let (mut fleet, path) = compacted_differently();
     fs::remove_file(&path).unwrap();
     fleet.start_with(1, &["--log-cleaner-enable=false"]);
     wait_for_file(&path, &fs::read(segment(&fleet, 2, 0)).unwrap());
     fleet.wait_healthy();
+}
+
+#[test]
+fn a_log_that_must_be_copied_again_is_never_offline_while_electable() {
+    let (mut fleet, path) = compacted_differently();
+    fleet.start_with(1, &["--log-cleaner-enable=false", FLAGS[0], FLAGS[1]]);
+    wait_for_leader(&fleet, 1);
+    fs::remove_file(&path).unwrap();
+    consume_all(&fleet);
+    wait_for_file(&path, &fs::read(segment(&fleet, 2, 0)).unwrap());
+    wait_for_leader(&fleet, 1);
+    // An offline log that is electable yields the partition, unless the other replica fails first.
+    let log = fleet.nodes[&1].log_lines().join("\n");
+    assert!(log.contains("so the log is copied again") && !log.contains("yielded partitions"), "{log}");
 }
 
 #[test]

@@ -52,6 +52,8 @@ pub struct Partition {
     published: PublishedRole,
     /// Failed subscriptions in the current leader epoch.
     pub(crate) failed_subscriptions: AtomicU32,
+    /// Whether the replica is leaving the ISR in order to be replaced, so that it must not subscribe.
+    pub(crate) is_leaving_isr: AtomicBool,
     /// The feeds to which a leader sends written records.
     pub(crate) feeds: RwLock<Arc<[AttachedFeed]>>,
     /// Whether the partition is queued for an offset update to its followers.
@@ -103,6 +105,7 @@ impl Partition {
                 wants_flush: AtomicBool::new(false),
             },
             failed_subscriptions: AtomicU32::new(0),
+            is_leaving_isr: AtomicBool::new(false),
             feeds: RwLock::default(),
             is_offset_update_queued: AtomicBool::new(false),
             reads_first_offset: AtomicBool::new(false),

@@ -2,9 +2,11 @@
 //! role and stays in the ISR, and nothing is discarded: it may have the only intact copy of other records.
 //!
 //! If the other replicas have compacted the range differently, mixing their batches with this log's could bring deleted
-//! keys back. The whole log is then copied, but only after another replica has verified its own.
+//! keys back. The whole log is then copied, but only after another replica has verified its own, and after
+//! this one has stopped being electable.
 
 use std::collections::HashMap;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -13,12 +15,15 @@ use chronik_base::sync::Mutex;
 use chronik_base::{CallError, NodeId, Transport};
 use chronik_context::node_calls::READ_FOR_REPAIR;
 use chronik_log::{DamagedRange, LogError, PartitionKey, Patch};
+use chronik_meta::{Command, PartitionChange};
 use chronik_tasks::spawn_blocking;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::context::ReplicaContext;
+use crate::context::{ReplicaContext, state_of};
+use crate::elections::commit_elections;
 use crate::partition::state::Partition;
+use crate::subscriptions::Subscriptions;
 use crate::wire;
 
 /// The response to a request for no offsets, if the whole log is verified. Older versions respond with nothing.
@@ -27,6 +32,8 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// The backoff before retrying failed repairs is ten times the duration of the attempts, within these bounds.
 const RETRY_MIN: Duration = Duration::from_secs(2);
 const RETRY_MAX: Duration = Duration::from_secs(600);
+/// How often a replica tries to leave the ISR in one repair. The leader's own changes can make an attempt stale.
+const LEAVE_ATTEMPTS: usize = 3;
 
 /// The reason why a replica could not repair a range.
 enum RepairFailure {
@@ -40,14 +47,20 @@ enum RepairFailure {
 /// The partitions with corrupt ranges. One task repairs them, a range at a time.
 pub(crate) struct Repairs {
     context: Arc<ReplicaContext>,
+    subscriptions: Arc<Subscriptions>,
     /// Whether the last attempt left corruption, by partition.
     has_failed: Mutex<HashMap<PartitionKey, bool>>,
     wake: Arc<Notify>,
 }
 
 impl Repairs {
-    pub(crate) fn new(context: &Arc<ReplicaContext>) -> Arc<Self> {
-        Arc::new(Self { context: context.clone(), has_failed: Mutex::default(), wake: Arc::default() })
+    pub(crate) fn new(context: &Arc<ReplicaContext>, subscriptions: &Arc<Subscriptions>) -> Arc<Self> {
+        Arc::new(Self {
+            context: context.clone(),
+            subscriptions: subscriptions.clone(),
+            has_failed: Mutex::default(),
+            wake: Arc::default(),
+        })
     }
 
     /// Queues a partition in which the scrubber found corruption.
@@ -144,16 +157,51 @@ impl Repairs {
                 .peers
                 .call(from, READ_FOR_REPAIR, wire::encode_repair_read(key, 0..0), CALL_TIMEOUT)
                 .await;
-            // The replica may have stopped being electable while this node was down.
-            if confirmed.is_ok_and(|response| response == INTACT)
-                && self.context.metadata.is_up_to_date(|| self.context.node.now_ms()).await
-                && self.context.is_eligible(partition, from)
-            {
-                return partition.log.take_offline(
-                    "its corrupt records cannot be repaired in place, so the log is copied again",
-                );
+            if confirmed.is_ok_and(|response| response == INTACT) && self.give_up(partition, from).await {
+                return;
             }
         }
+    }
+
+    /// Takes the log offline, so that it is copied again, provided that `intact` is electable. Returns whether it did.
+    ///
+    /// That cannot be undone, so the replica first stops being electable. Otherwise a failure of the others could
+    /// leave the partition with only an offline log to elect.
+    async fn give_up(&self, partition: &Arc<Partition>, intact: NodeId) -> bool {
+        partition.is_leaving_isr.store(true, Ordering::Release);
+        self.subscriptions.stop_following(std::slice::from_ref(partition));
+        let has_left = self.leave_isr(partition.key(), intact).await;
+        if has_left {
+            partition
+                .log
+                .take_offline("its corrupt records cannot be repaired in place, so the log is copied again");
+        }
+        partition.is_leaving_isr.store(false, Ordering::Release);
+        has_left
+    }
+
+    /// Returns whether this replica stopped being electable while `intact` was electable. The change is committed even
+    /// if the replica is not in the ISR, because that voids a leader's pending change that adds it.
+    async fn leave_isr(&self, key: PartitionKey, intact: NodeId) -> bool {
+        let id = self.context.node.id;
+        for _ in 0..LEAVE_ATTEMPTS {
+            if !self.context.metadata.is_up_to_date(|| self.context.node.now_ms()).await {
+                return false;
+            }
+            let change = match state_of(&self.context.metadata.image(), key) {
+                Some(state) if state.is_electable(intact) && state.leader == id => {
+                    PartitionChange::hand_over(key.topic_id, key.partition, state, intact)
+                }
+                Some(state) if state.is_electable(intact) => {
+                    PartitionChange::end_eligibility(key.topic_id, key.partition, state, id)
+                }
+                _ => return false,
+            };
+            if commit_elections(&self.context, vec![Command::ChangePartition(change)]).await > 0 {
+                return true;
+            }
+        }
+        false
     }
 
     async fn repair_from(
