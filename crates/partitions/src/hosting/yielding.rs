@@ -11,11 +11,11 @@ use chronik_meta::{Image, ReplicaFault};
 use chronik_quorum::{is_cordoned, is_in_maintenance};
 
 use super::absent::AbsentReplicas;
+use super::repair::Repairs;
 use crate::context::ReplicaContext;
 use crate::delayed::wakers::Wakers;
 use crate::elections::{yield_leaderships, yield_partitions};
 use crate::partition::state::{Partition, partition_of};
-use crate::recovery::repair::Repairs;
 use crate::subscriptions::Subscriptions;
 
 /// How long the disk must be full before leadership is yielded.
