@@ -1,6 +1,7 @@
 //! The state that clients, faults and checks share.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use chronik_base::NodeId;
@@ -32,6 +33,8 @@ pub struct World {
     pub is_unfinalized: Cell<bool>,
     /// A node that may lack committed records without knowing it yet.
     pub restored: Cell<Option<NodeId>>,
+    /// The replicas that got a corrupt batch, which they may not have noticed yet.
+    pub corrupted: RefCell<BTreeSet<(PartitionId, NodeId)>>,
     /// Whether the times of recovery points may be out of order.
     pub has_clock_jumped: Cell<bool>,
     other_clusters: Cell<NodeId>,
@@ -97,6 +100,7 @@ impl World {
             is_idle: Cell::default(),
             is_unfinalized: plan.finalizes_manually().into(),
             restored: Cell::default(),
+            corrupted: RefCell::default(),
             has_clock_jumped: Cell::default(),
             other_clusters: Cell::default(),
             newest_image: RefCell::default(),

@@ -9,7 +9,7 @@ use chronik_log::{LogDir, PartitionKey};
 
 use super::replicas::is_trusted;
 use crate::host::executor::Process;
-use crate::host::trace::{OrFail, ensure, muted};
+use crate::host::trace::{OrFail, ensure, muted, note};
 use crate::host::{reach, system};
 use crate::machine::Machine;
 use crate::plan::Topic;
@@ -27,17 +27,21 @@ thread_local! {
 }
 
 fn ends_after_power_loss(machine: &Machine) -> LogEnds {
-    let mut ends = LogEnds::new();
+    let (mut ends, mut offline) = (LogEnds::new(), Vec::new());
     for volume in &machine.volumes {
         let mut recover = || {
             let logs = OfflineLogs::recover_on(Arc::new(volume.contents().flushed_copy()), &volume.root);
             let logs = logs.or_fail(format_args!("node {} would not recover from a power loss", machine.id));
             for log in logs.partitions().iter().filter_map(|key| logs.log(key).ok()) {
+                offline.extend(log.offline());
                 let end = if log.offline().is_some() { 0 } else { log.log_end_offset() };
                 ends.entry(log.key()).and_modify(|known| *known = end.max(*known)).or_insert(end);
             }
         };
         muted(|| RECOVERING.with(|process| process.enter(|| system::counting(false, &mut recover))));
+    }
+    for why in offline {
+        note(format_args!("a power loss would take a log of node {} offline: {why}", machine.id));
     }
     ends
 }
@@ -84,7 +88,9 @@ pub fn check_committed_records(world: &World, machine: &Machine) {
         let (key, committed) =
             (world.key_of(partition), world.history.borrow_mut().partition(partition).end());
         let end = ends.get(&key).copied().unwrap_or(0);
-        let is_usable = world.inspect_log(node, key, |log| log.offline().is_none()) == Some(true);
+        // Recovery takes a log offline if it reads a corrupt batch.
+        let is_usable = world.inspect_log(node, key, |log| log.offline().is_none()) == Some(true)
+            && !world.corrupted.borrow().contains(&(partition, node));
         ensure!(
             end >= committed || !is_usable || !world.state_of(partition).is_electable(node),
             "{partition}: a power loss would leave the electable node {node} with {end} of {committed} committed records"

@@ -128,6 +128,7 @@ pub async fn damage_replicas(world: &'static World) {
         let batches = Vec::from_iter(batches.filter(|batch| !damaged.contains(&batch.header().base_offset)));
         let Some(batch) = random(|random| random.choose(&batches)) else { continue };
         damaged.push(batch.header().base_offset);
+        world.corrupted.borrow_mut().insert((partition, node));
         disk.flip(path, batch.bytes().as_ptr().addr() - bytes.as_ptr().addr() + HEADER_SIZE, 0);
         note(format_args!("FAULT {partition} on node {node} is corrupt at {}", batch.header().base_offset));
     }
