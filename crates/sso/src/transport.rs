@@ -57,6 +57,8 @@ impl ProviderTransport {
         let tls = needs_tls.then(|| ClientTls { trust, ..ClientTls::default() }.load(now_ms)).transpose();
         let tls = tls.map_err(|error| format!("cannot load the provider's CAs ({ca_option}): {error}"))?;
         let builder = chronik_http_client::builder(tls.as_ref().map(|tls| &*tls.config));
+        // The provider may close an idle connection as a request arrives, and a code cannot be sent twice.
+        let builder = builder.map(|builder| builder.pool_max_idle_per_host(0));
         let client = builder.and_then(|builder| builder.timeout(REQUEST_TIMEOUT).build().map_err(root_cause));
         Ok(Self { client: client.map_err(|error| error.to_string())?, ca_option })
     }
@@ -96,7 +98,32 @@ impl AsyncHttpClient<'_> for ProviderTransport {
 
 #[cfg(test)]
 mod tests {
-    use super::secure_url;
+    use openidconnect::http::Request;
+    use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+    use tokio::net::TcpListener;
+
+    use super::{ProviderTransport, secure_url};
+
+    #[tokio::test]
+    async fn a_request_does_not_fail_because_the_provider_closes_an_idle_connection() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}/token", listener.local_addr().unwrap());
+        tokio::spawn(async move {
+            loop {
+                let mut lines = BufReader::new(listener.accept().await.unwrap().0).lines();
+                while lines.next_line().await.unwrap().is_some_and(|line| !line.is_empty()) {}
+                lines.get_mut().write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await.unwrap();
+                // The connection's idle time ends just as another request arrives.
+                let _ = lines.next_line().await;
+            }
+        });
+        let transport = ProviderTransport::new(&url, None, "", 0).unwrap();
+        for _ in 0..2 {
+            let request = Request::post(&url).body(Vec::new()).unwrap();
+            assert_eq!(transport.clone().send(request).await.unwrap().status(), 204);
+            tokio::task::yield_now().await;
+        }
+    }
 
     #[test]
     fn credentials_travel_only_encrypted_or_on_this_machine() {

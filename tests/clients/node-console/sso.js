@@ -139,7 +139,11 @@ async function logIn(page, name, flags, home) {
 const cookiesOf = async (page) => (await page.context().cookies()).map(({ name, value }) => `${name}=${value}`).join('; ')
 
 /** @param {Page} page */
-const signedInAs = (page) => page.locator('.user span').innerText()
+async function signedInAs(page) {
+  const name = page.locator('.user span')
+  await name.waitFor().catch(async () => assert.fail(`not signed in at ${page.url()}: ${await page.locator('body').innerText()}`))
+  return name.innerText()
+}
 
 test('single sign-on works on every node, and logout ends it everywhere', async (context) => {
   const { page, origin, identities } = await setUp(context)
