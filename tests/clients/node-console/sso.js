@@ -141,7 +141,7 @@ const cookiesOf = async (page) => (await page.context().cookies()).map(({ name, 
 /** @param {Page} page */
 async function signedInAs(page) {
   const name = page.locator('.user span')
-  await name.waitFor().catch(async () => assert.fail(`not signed in at ${page.url()}: ${await page.locator('body').innerText()}`))
+  await name.waitFor().catch(async () => assert.fail(`not authenticated at ${page.url()}: ${await page.locator('body').innerText()}`))
   return name.innerText()
 }
 
