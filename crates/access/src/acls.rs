@@ -3,8 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
+use chronik_base::OrderedMap;
+
 use crate::acl::{Acl, Permission};
-use crate::filter::AclFilter;
+use crate::filter::{AclFilter, PatternFilter};
 use crate::groups::Subject;
 use crate::operation::Operation;
 use crate::principal::Principal;
@@ -45,7 +47,7 @@ impl AccessDecision<'_> {
     }
 }
 
-/// ACLs indexed by resource pattern. Authorization does not allocate.
+/// ACLs indexed by resource pattern. Authorization does not allocate, and a change shares all else with earlier clones.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Acls {
     /// By resource type and [`Pattern::code`]. No inner map or set is empty.
@@ -54,19 +56,21 @@ pub struct Acls {
     /// How many deny something to a group.
     group_denials: usize,
     /// Those with an [`Acl::mistake`], so that the status need not scan all.
-    mistaken: BTreeSet<Acl>,
+    mistaken: OrderedMap<Acl, ()>,
 }
 
 /// ACLs of one resource type and pattern type, by the name in their pattern.
-type AclsByName = BTreeMap<String, ResourceAcls>;
+type AclsByName = OrderedMap<String, ResourceAcls>;
 
 impl Acls {
     /// Adds an ACL. Returns false if it already exists.
     pub fn insert(&mut self, acl: Acl) -> bool {
-        self.mistaken.extend(acl.mistake().map(|_| acl.clone()));
+        if acl.mistake().is_some() {
+            self.mistaken.insert(acl.clone(), ());
+        }
         let denies_group = acl.denies_group();
         let by_name = self.by_pattern.entry((acl.kind, acl.pattern.code())).or_default();
-        let is_new = by_name.entry(acl.pattern.name().to_owned()).or_default().insert(acl);
+        let is_new = by_name.update(acl.pattern.name().to_owned(), |of_resource| of_resource.insert(acl));
         self.count += usize::from(is_new);
         self.group_denials += usize::from(is_new && denies_group);
         is_new
@@ -78,7 +82,7 @@ impl Acls {
         let Some(by_name) = self.by_pattern.get_mut(&key) else { return false };
         let Some(of_resource) = by_name.get_mut(name) else { return false };
         let removed = of_resource.remove(acl);
-        self.mistaken.remove(acl);
+        self.mistaken.remove::<Acl>(acl);
         if of_resource.is_empty() {
             by_name.remove(name);
         }
@@ -111,8 +115,8 @@ impl Acls {
     }
 
     /// Returns the ACLs that cannot match what they seem to name.
-    pub fn mistaken(&self) -> &BTreeSet<Acl> {
-        &self.mistaken
+    pub fn mistaken(&self) -> impl ExactSizeIterator<Item = &Acl> {
+        self.mistaken.iter().map(|(acl, ())| acl)
     }
 
     /// Returns whether any ACL denies something to a group.
@@ -122,7 +126,20 @@ impl Acls {
 
     /// Returns the ACLs that match `filter`.
     pub fn find<'a>(&'a self, filter: &'a AclFilter) -> impl Iterator<Item = &'a Acl> {
-        self.iter().filter(|acl| filter.finds(acl))
+        self.candidates(filter).filter(|acl| filter.finds(acl))
+    }
+
+    /// Returns the ACLs that [`Acls::find`] compares with `filter`: for an exact name, only those of that name and of the
+    /// filter's principal.
+    pub fn candidates<'a>(&'a self, filter: &'a AclFilter) -> Box<dyn Iterator<Item = &'a Acl> + Send + 'a> {
+        let Some(name) = filter.name.as_deref().filter(|_| filter.pattern != PatternFilter::Match) else {
+            return Box::new(self.iter());
+        };
+        let named = self.by_pattern.values().filter_map(move |by_name| by_name.get(name));
+        match &filter.principal {
+            Some(principal) => Box::new(named.flat_map(|acls| acls.of(principal.kind(), principal.name()))),
+            None => Box::new(named.flat_map(ResourceAcls::iter)),
+        }
     }
 
     /// Authorizes a client for `operation` on the resource `name`. A deny takes precedence over any allow, whichever
@@ -174,7 +191,7 @@ impl Acls {
         let mut upper = Bound::Included(name);
         let next = move || {
             loop {
-                let (prefix, acls) = by_name?.range::<str, _>((Bound::Unbounded, upper)).next_back()?;
+                let (prefix, acls) = by_name?.last_within::<str>(upper)?;
                 if name.starts_with(prefix.as_str()) {
                     upper = Bound::Excluded(name.get(..prefix.len())?);
                     return Some(acls);
@@ -316,6 +333,10 @@ mod tests {
                     "{} {}", op, expected
                 );
             }
+            for (pattern, principal) in [(PatternFilter::Any, None), (PatternFilter::Literal, Some(subject.principal.clone()))] {
+                let filter = AclFilter { name: Some("a".to_owned()), pattern, principal, ..AclFilter::EVERYTHING };
+                prop_assert!(acls.find(&filter).eq(acls.iter().filter(|acl| filter.finds(acl))));
+            }
             for acl in &all {
                 acls.remove(acl);
             }
@@ -376,6 +397,25 @@ mod tests {
         let may_read =
             |topic| acls.decide(&rules, &subject, Operation::Read, ResourceKind::Topic, topic).is_allowed();
         assert_eq!(["own", "denied", "of-group"].map(may_read), [true, false, false]);
+    }
+
+    #[test]
+    fn a_change_copies_few_acls_however_they_are_spread() {
+        for (topics, users) in [(20_000, 1), (1, 20_000)] {
+            let numbered = |n: usize| Acl {
+                principal: Principal::user(format!("u{}", n % users)),
+                ..allow(Pattern::Literal(format!("t{}", n % topics)), Operation::Read, Permission::Allow)
+            };
+            let mut acls = Acls::default();
+            (0..20_000).for_each(|n| assert!(acls.insert(numbered(n))));
+            let snapshot = acls.clone();
+            assert!(acls.remove(&numbered(7)) && acls.insert(numbered(7)));
+            let copied = acls.iter().zip(snapshot.iter()).filter(|(new, old)| !std::ptr::eq(*new, *old));
+            assert!((1..=64).contains(&copied.count()), "{topics} topics");
+            let (name, principal) =
+                (Some(numbered(7).pattern.name().to_owned()), Some(numbered(7).principal));
+            assert_eq!(acls.candidates(&AclFilter { name, principal, ..AclFilter::EVERYTHING }).count(), 1);
+        }
     }
 
     /// A lookup that copied each prefix of this name would need 500 GB.

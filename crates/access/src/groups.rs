@@ -1,8 +1,10 @@
 //! Groups of users, which ACLs name as `Group:NAME`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
+
+use chronik_base::OrderedMap;
 
 use crate::principal::Principal;
 
@@ -88,17 +90,18 @@ impl FromIterator<String> for GroupNames {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UserGroups {
     /// No set is empty, in either map.
-    members: BTreeMap<String, BTreeSet<Principal>>,
-    by_member: BTreeMap<Principal, GroupNames>,
+    members: OrderedMap<String, Arc<BTreeSet<Principal>>>,
+    by_member: OrderedMap<Principal, GroupNames>,
     memberships: usize,
 }
 
 impl UserGroups {
     /// Adds a member. Returns false if it already is one.
     pub fn add(&mut self, group: &str, member: Principal) -> bool {
-        let is_new = self.members.entry(group.to_owned()).or_default().insert(member.clone());
+        let is_new =
+            self.members.update(group.to_owned(), |members| Arc::make_mut(members).insert(member.clone()));
         if is_new {
-            self.by_member.entry(member).or_default().insert(group);
+            self.by_member.update(member, |groups| groups.insert(group));
             self.memberships += 1;
         }
         is_new
@@ -110,7 +113,7 @@ impl UserGroups {
         else {
             return false;
         };
-        if !members.remove(member) {
+        if !Arc::make_mut(members).remove(member) {
             return false;
         }
         groups.remove(group);
@@ -126,12 +129,12 @@ impl UserGroups {
 
     /// Returns the members of a group.
     pub fn members(&self, group: &str) -> Option<&BTreeSet<Principal>> {
-        self.members.get(group)
+        self.members.get(group).map(|members| &**members)
     }
 
     /// Iterates over the groups and their members, ordered by name.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (&str, &BTreeSet<Principal>)> {
-        self.members.iter().map(|(group, members)| (group.as_str(), members))
+        self.members.iter().map(|(group, members)| (group.as_str(), &**members))
     }
 
     /// Returns the groups of a principal.

@@ -2,8 +2,8 @@
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;
-use std::collections::BTreeSet;
-use std::ops::Bound;
+
+use chronik_base::OrderedMap;
 
 use crate::acl::Acl;
 use crate::groups::Subject;
@@ -13,7 +13,7 @@ use crate::principal::{GROUP, USER};
 /// each principal would multiply their memory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ResourceAcls {
-    acls: BTreeSet<Acl>,
+    acls: OrderedMap<Acl, ()>,
     /// How many are for groups.
     of_groups: usize,
 }
@@ -21,19 +21,19 @@ pub(crate) struct ResourceAcls {
 impl ResourceAcls {
     pub(crate) fn insert(&mut self, acl: Acl) -> bool {
         let is_of_group = acl.principal.is_group();
-        let is_new = self.acls.insert(acl);
+        let is_new = self.acls.insert(acl, ()).is_none();
         self.of_groups += usize::from(is_new && is_of_group);
         is_new
     }
 
     pub(crate) fn remove(&mut self, acl: &Acl) -> bool {
-        let removed = self.acls.remove(acl);
+        let removed = self.acls.remove::<Acl>(acl).is_some();
         self.of_groups -= usize::from(removed && acl.principal.is_group());
         removed
     }
 
     pub(crate) fn contains(&self, acl: &Acl) -> bool {
-        self.acls.contains(acl)
+        self.acls.contains_key::<Acl>(acl)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -41,7 +41,7 @@ impl ResourceAcls {
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Acl> {
-        self.acls.iter()
+        self.acls.keys()
     }
 
     /// Returns the ACLs for the subject's principal, for its groups and for everyone, whatever their host. It scans the
@@ -58,14 +58,14 @@ impl ResourceAcls {
             .chain(self.of(USER, "*"))
     }
 
-    fn of<'a>(&'a self, kind: &str, name: &str) -> impl Iterator<Item = &'a Acl> {
+    /// Returns the ACLs of the principal with this type and name.
+    pub(crate) fn of<'a>(&'a self, kind: &str, name: &str) -> impl Iterator<Item = &'a Acl> {
         let is_own = move |acl: &&Acl| acl.principal.name() == name && acl.principal.kind() == kind;
         self.starting_at(kind, name).take_while(is_own)
     }
 
-    fn starting_at(&self, kind: &str, name: &str) -> std::collections::btree_set::Range<'_, Acl> {
-        let start: &dyn AclPosition = &(kind, name);
-        self.acls.range::<dyn AclPosition, _>((Bound::Included(start), Bound::Unbounded))
+    fn starting_at<'a>(&'a self, kind: &str, name: &str) -> impl Iterator<Item = &'a Acl> {
+        self.acls.iter_from::<dyn AclPosition>(&(kind, name)).map(|(acl, ())| acl)
     }
 }
 

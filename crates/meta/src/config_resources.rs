@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use chronik_base::OrderedMap;
+
 use crate::codec::{CodecError, MetaDecoder, MetaEncoder};
 use crate::configs::{ConfigChanges, Configs, change_configs, get_configs, put_configs};
-use crate::ordered::OrderedMap;
 
 /// A type of resource that has only a name and configs, with Kafka's codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

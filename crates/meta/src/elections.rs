@@ -10,12 +10,11 @@
 
 use std::sync::Arc;
 
-use chronik_base::NodeId;
+use chronik_base::{NodeId, OrderedMap};
 
 use crate::configs::{Configs, UNCLEAN};
 use crate::image::{Broker, ElectionCounts, Image, Topic, min_in_sync, setting};
 use crate::level::UNCLEAN_EPOCH_LEVEL;
-use crate::ordered::OrderedMap;
 use crate::partition::Partition;
 
 /// The inputs of the election rules for the partitions of one topic.

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use chronik_base::{NodeId, Timestamp, TopicId, Uuid};
+use chronik_base::{NodeId, OrderedMap, Timestamp, TopicId, Uuid};
 
 use crate::config_resources::ResourceConfigs;
 use crate::configs::{Configs, MIN_IN_SYNC};
@@ -13,7 +13,6 @@ use crate::delegation_token::DelegationToken;
 use crate::history::MetaOffset;
 use crate::level::{FeatureLevel, STATIC_MIN_IN_SYNC_LEVEL};
 use crate::links::LinkTables;
-use crate::ordered::OrderedMap;
 use crate::partition::Partition;
 use crate::partitions::Partitions;
 use crate::placement::PlacementCandidate;

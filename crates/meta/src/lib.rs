@@ -44,7 +44,6 @@ mod links_limits;
 mod links_topic;
 mod names;
 mod offline_replicas;
-mod ordered;
 mod partition;
 mod partitions;
 mod placement;
@@ -85,7 +84,6 @@ pub use links_topic::{
     LinkedTopic, MirrorEnd, MirrorOrigin, MirrorState, MirrorStop, MirrorStopCause, leader_epoch_above,
 };
 pub use names::topic_name_problem;
-pub use ordered::{Iter, OrderedMap};
 pub use partition::Partition;
 pub use partitions::Partitions;
 pub use placement::{PlacementCandidate, TooFewBrokers, place};

@@ -3,11 +3,10 @@
 use std::fmt;
 use std::sync::Arc;
 
-use chronik_base::{Timestamp, TopicId, Uuid};
+use chronik_base::{OrderedMap, Timestamp, TopicId, Uuid};
 
 use crate::configs::Configs;
 use crate::links_topic::LinkedTopic;
-use crate::ordered::OrderedMap;
 use crate::security::SecurityMetadata;
 
 /// A link to a source cluster.

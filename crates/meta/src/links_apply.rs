@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chronik_access::{Acl, Limit, QuotaEntity, QuotaKey};
-use chronik_base::{TopicId, Uuid};
+use chronik_base::{OrderedMap, TopicId, Uuid};
 
 use crate::command::Assignments;
 use crate::configs::ConfigChanges;
@@ -12,7 +12,6 @@ use crate::image::{Image, Topic};
 use crate::links::{Link, LinkSettings};
 use crate::links_command::{LinkCommand, MirrorTransition, NewLinkedPartition, NewLinkedTopic};
 use crate::links_topic::{EPOCH_STEP, LinkedTopic, MirrorOrigin, MirrorState, MirrorStop};
-use crate::ordered::OrderedMap;
 use crate::partition::Partition;
 use crate::partitions::Partitions;
 

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use chronik_base::OrderedMap;
+
 use crate::codec::{CodecError, MetaDecoder, MetaEncoder};
 use crate::configs::{get_configs, put_configs};
 use crate::links::{Link, LinkSettings, LinkTables, NamePatterns};
 use crate::links_topic::{LinkedTopic, MirrorEnd, MirrorOrigin, MirrorState, MirrorStop, MirrorStopCause};
-use crate::ordered::OrderedMap;
 use crate::security_codec::{get_security, put_security};
 
 pub(crate) fn put_link_tables(out: &mut MetaEncoder, tables: &LinkTables) {

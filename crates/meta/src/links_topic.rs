@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use chronik_base::{Timestamp, TopicId, Uuid};
+use chronik_base::{OrderedMap, Timestamp, TopicId, Uuid};
 
 use crate::configs::Configs;
-use crate::ordered::OrderedMap;
 
 /// The lead of a mirror's leader epoch over the source's, so that few elections there need a change here.
 pub(crate) const EPOCH_STEP: i32 = 10;

@@ -1,23 +1,22 @@
 //! ACLs, user groups, SCRAM credentials and quotas in the metadata.
 
-use std::collections::BTreeMap;
-
 use chronik_access::{
     Acl, Acls, Limit, Principal, QuotaEntity, QuotaKey, Quotas, ScramCredential, ScramMechanism, UserGroups,
 };
+use chronik_base::OrderedMap;
 
 /// Identifies a credential: user name and mechanism.
 pub type CredentialKey = (String, ScramMechanism);
 
-/// The replicated ACLs, user groups, credentials and quotas.
+/// The replicated ACLs, user groups, credentials and quotas. A change shares all else with earlier clones.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SecurityMetadata {
     pub(crate) acls: Acls,
     pub(crate) user_groups: UserGroups,
-    pub(crate) credentials: BTreeMap<CredentialKey, ScramCredential>,
+    pub(crate) credentials: OrderedMap<CredentialKey, ScramCredential>,
     /// The number of names in `credentials`.
     user_count: usize,
-    pub(crate) quotas: BTreeMap<QuotaEntity, Quotas>,
+    pub(crate) quotas: OrderedMap<QuotaEntity, Quotas>,
 }
 
 impl SecurityMetadata {
@@ -50,7 +49,7 @@ impl SecurityMetadata {
     }
 
     /// Every entity with quotas.
-    pub fn quotas(&self) -> &BTreeMap<QuotaEntity, Quotas> {
+    pub fn quotas(&self) -> &OrderedMap<QuotaEntity, Quotas> {
         &self.quotas
     }
 
@@ -87,14 +86,16 @@ impl SecurityMetadata {
     }
 
     pub(crate) fn alter_quotas(&mut self, entity: &QuotaEntity, changes: &[(QuotaKey, Option<Limit>)]) {
-        let quotas = self.quotas.entry(entity.clone()).or_default();
-        for (key, limit) in changes {
-            match limit {
-                Some(limit) => quotas.insert(*key, *limit),
-                None => quotas.remove(key),
-            };
-        }
-        if quotas.is_empty() {
+        let is_empty = self.quotas.update(entity.clone(), |quotas| {
+            for (key, limit) in changes {
+                match limit {
+                    Some(limit) => quotas.insert(*key, *limit),
+                    None => quotas.remove(key),
+                };
+            }
+            quotas.is_empty()
+        });
+        if is_empty {
             self.quotas.remove(entity);
         }
     }

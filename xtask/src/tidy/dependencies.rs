@@ -5,7 +5,7 @@ use crate::crate_graph::{Metadata, Package};
 /// The workspace crates that each workspace crate may depend on.
 const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("chronik-base", &[]),
-    ("chronik-access", &[]),
+    ("chronik-access", &["chronik-base"]),
     ("chronik-platform", &[]),
     ("chronik-auth", &["chronik-access", "chronik-base", "chronik-platform"]),
     ("chronik-tasks", &["chronik-base"]),

@@ -5,10 +5,10 @@
 //! - A request whose filters would take too many comparisons, or match the same ACLs too often, gets `INVALID_REQUEST`
 //!   and deletes nothing.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::sync::Arc;
 
-use chronik_access::{Acl, AclFilter, Operation, PatternFilter};
+use chronik_access::{Acl, AclFilter, Acls, Operation};
 use chronik_base::ErrorCode;
 use chronik_context::refusal::RequestError;
 use chronik_meta::Command;
@@ -91,7 +91,7 @@ pub(crate) fn handle(
         // A matching ACL may have just been created through another node.
         administration.catch_up().await;
         let image = administration.image();
-        let found = match find_all(image.security().acls().iter().collect(), &request.filters) {
+        let found = match find_all(image.security().acls(), &request.filters) {
             Ok(found) => found,
             Err(refusal) => return build_response(vec![Err(refusal); request.filters.len()]),
         };
@@ -108,31 +108,19 @@ pub(crate) fn handle(
 
 /// Returns the ACLs of `all` that each filter matches, or the error that rejects the whole request.
 fn find_all(
-    all: Vec<&Acl>,
+    all: &Acls,
     filters: &[DeleteAclsFilter],
 ) -> Result<Vec<Result<Vec<Acl>, RequestError>>, RequestError> {
-    let mut by_name: HashMap<&str, Vec<&Acl>> = HashMap::new();
-    all.iter().for_each(|acl| by_name.entry(acl.pattern.name()).or_default().push(acl));
-    let candidates = |filter: &AclFilter| match &filter.name {
-        Some(name) if filter.pattern != PatternFilter::Match => {
-            by_name.get(&**name).map_or(&[][..], Vec::as_slice)
-        }
-        _ => &all[..],
-    };
     let filters: Vec<_> = filters.iter().map(read).collect();
-    let comparisons: usize = filters.iter().flatten().flatten().map(|filter| candidates(filter).len()).sum();
-    if comparisons > COMPARISONS_MAX {
+    let comparisons = filters.iter().flatten().flatten().flat_map(|filter| all.candidates(filter));
+    if comparisons.take(COMPARISONS_MAX + 1).count() > COMPARISONS_MAX {
         let message =
             format!("The filters require over {COMPARISONS_MAX} comparisons with ACLs: send fewer filters.");
         return Err(RequestError::new(ErrorCode::InvalidRequest, message));
     }
     let (mut found, mut matched, mut repeated_bytes) = (Vec::new(), HashSet::new(), 0);
     for filter in filters {
-        let acls = filter
-            .iter()
-            .flatten()
-            .flat_map(|filter| candidates(filter).iter().copied().filter(move |acl| filter.finds(acl)));
-        let acls: Vec<&Acl> = acls.collect();
+        let acls: Vec<&Acl> = filter.iter().flatten().flat_map(|filter| all.find(filter)).collect();
         for acl in acls.iter().filter(|acl| !matched.insert(std::ptr::from_ref::<Acl>(acl))) {
             let principal = acl.principal.kind().len() + acl.principal.name().len();
             repeated_bytes += size_of::<Acl>() + acl.pattern.name().len() + principal + acl.host.len();
@@ -142,7 +130,8 @@ fn find_all(
                 "The filters match over 4 MiB of ACLs more than once: send filters that overlap less.";
             return Err(RequestError::new(ErrorCode::InvalidRequest, message));
         }
-        found.push(filter.map(|_| acls.into_iter().cloned().collect()));
+        let acls: Vec<Acl> = acls.into_iter().cloned().collect();
+        found.push(filter.map(|_| acls));
     }
     Ok(found)
 }

@@ -170,8 +170,9 @@ impl StatusReporter {
     }
 
     fn security_problems(&self, image: &Image) -> Vec<Problem> {
-        let mistaken = image.security().acls().mistaken();
-        let notice = mistaken.first().and_then(|acl| Some(mistaken_acls(mistaken.len(), &acl.mistake()?)));
+        let mut mistaken = image.security().acls().mistaken();
+        let count = mistaken.len();
+        let notice = mistaken.next().and_then(|acl| Some(mistaken_acls(count, &acl.mistake()?)));
         let serving = image
             .brokers()
             .filter(|one| !one.fenced && one.id != self.node.id)

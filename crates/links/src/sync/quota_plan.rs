@@ -24,9 +24,9 @@ pub(super) fn plan_quotas(
     for entity in entities {
         let (mut changes, mut follows) = (Vec::new(), false);
         for &key in QuotaKey::ALL {
-            let limit = |all: &BTreeMap<QuotaEntity, Quotas>| all.get(entity)?.get(&key).copied();
-            let (new, synced, local) =
-                (limit(&source), limit(link.synced.quotas()), limit(image.security().quotas()));
+            let [new, synced, local] =
+                [source.get(entity), link.synced.quotas().get(entity), image.security().quotas().get(entity)]
+                    .map(|quotas| quotas?.get(&key).copied());
             let cause = match new {
                 Some(limit) if !is_valid(entity, key, limit) => "it is not valid here",
                 Some(_) if local != synced && local != new => "it was set or removed here",

@@ -5,9 +5,10 @@
 //! until it recovers. Over any period, all requests but the last use at most the quota plus one window's worth.
 
 use std::cell::Cell;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 
 use chronik_access::{QuotaEntity, QuotaKey, Quotas};
+use chronik_base::OrderedMap;
 
 use super::limits::{QuotaClient, QuotaOwner, QuotaTable};
 
@@ -63,8 +64,8 @@ impl Limiter {
     }
 
     /// Replaces the quotas. Earlier usage still counts. Returns whether there are any.
-    pub(super) fn set(&mut self, quotas: &BTreeMap<QuotaEntity, Quotas>) -> bool {
-        self.limits = QuotaTable::new(quotas);
+    pub(super) fn set(&mut self, quotas: &OrderedMap<QuotaEntity, Quotas>) -> bool {
+        self.limits.set(quotas);
         if self.limits.is_empty() {
             self.allowances = HashMap::new();
         }
@@ -160,9 +161,11 @@ mod tests {
     const ALICE: QuotaClient<'_> = QuotaClient { user: "alice", client_id: "app" };
     const BOB: QuotaClient<'_> = QuotaClient { user: "bob", client_id: "app" };
 
-    fn of_alice(rate: f64) -> BTreeMap<QuotaEntity, Quotas> {
+    fn of_alice(rate: f64) -> OrderedMap<QuotaEntity, Quotas> {
         let entity = QuotaEntity::from([(EntityKind::User, Some("alice".to_owned()))]);
-        [(entity, Quotas::from([(KEY, rate.into()), (QuotaKey::ControllerMutationRate, rate.into())]))].into()
+        [(entity, Quotas::from([(KEY, rate.into()), (QuotaKey::ControllerMutationRate, rate.into())]))]
+            .into_iter()
+            .collect()
     }
 
     fn limiter(rate: f64, window_s: f64) -> Limiter {
@@ -183,7 +186,7 @@ mod tests {
         assert_eq!(limiter.charge(1_500, KEY, ALICE, 100.0), 1_000);
         assert!(limiter.set(&of_alice(200.0)));
         assert_eq!(limiter.charge(1_500, KEY, ALICE, 0.0), 500, "a quota that is changed holds at once");
-        assert!(!limiter.set(&BTreeMap::new()));
+        assert!(!limiter.set(&OrderedMap::new()));
         assert_eq!(limiter.charge(1_500, KEY, ALICE, 1e18), 0);
     }
 
@@ -201,7 +204,7 @@ mod tests {
     fn full_allowances_are_evicted() {
         let mut limiter = limiter(100.0, 10.0);
         let entity = QuotaEntity::from([(EntityKind::ClientId, None)]);
-        limiter.set(&[(entity, Quotas::from([(KEY, 10.0.into())]))].into());
+        limiter.set(&[(entity, Quotas::from([(KEY, 10.0.into())]))].into_iter().collect());
         for number in 0..10 * KEPT as u64 {
             let client_id = format!("client-{number}");
             limiter.charge(number * 100, KEY, QuotaClient { user: "alice", client_id: &client_id }, 10.0);

@@ -2,10 +2,11 @@
 //! then client id. At each step, an exact name precedes the default.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::net::IpAddr;
 
 use chronik_access::{EntityKind, QuotaEntity, QuotaKey, Quotas};
+use chronik_base::OrderedMap;
 
 /// The identity that quotas are resolved for. An empty client id counts as none. For connection quotas, the user is an
 /// IP address.
@@ -43,40 +44,59 @@ impl QuotaOwner<'_> {
 
 /// The quotas in the metadata, indexed for lookup by client. Each is positive and finite.
 #[derive(Debug, Default)]
-pub(super) struct QuotaTable(HashMap<(QuotaKey, EntityPart<'static>, EntityPart<'static>), f64>);
+pub(super) struct QuotaTable {
+    quotas: OrderedMap<QuotaEntity, Quotas>,
+    limits: HashMap<(QuotaKey, EntityPart<'static>, EntityPart<'static>), SpelledLimits>,
+}
+
+/// The limits for the same clients, ordered by how their entities spell the address, if any. The last one applies.
+type SpelledLimits = Vec<(Option<String>, f64)>;
 
 impl QuotaTable {
-    pub(super) fn new(quotas: &BTreeMap<QuotaEntity, Quotas>) -> Self {
-        let mut limits = HashMap::new();
-        for (entity, quotas) in quotas {
-            let part = |kind| match entity.get(&kind) {
-                None => EntityPart::Any,
-                Some(None) => EntityPart::Default,
-                Some(Some(name)) => EntityPart::Named(Cow::Owned(name.clone())),
-            };
-            let user = match part(EntityKind::Ip) {
-                EntityPart::Any => part(EntityKind::User),
-                EntityPart::Named(address) => EntityPart::Named(Cow::Owned(canonical(&address))),
-                EntityPart::Default => EntityPart::Default,
-            };
-            for (key, limit) in quotas {
-                let limit = f64::from(*limit);
-                if limit.is_finite() && limit > 0.0 {
-                    limits.insert((*key, user.clone(), part(EntityKind::ClientId)), limit);
-                }
+    /// Replaces the quotas. Only the entities that differ cost time.
+    pub(super) fn set(&mut self, quotas: &OrderedMap<QuotaEntity, Quotas>) {
+        let before = std::mem::replace(&mut self.quotas, quotas.clone());
+        before.difference(quotas, Quotas::eq, |entity, _, new| self.set_entity(entity, new));
+    }
+
+    fn set_entity(&mut self, entity: &QuotaEntity, quotas: Option<&Quotas>) {
+        let part = |kind| match entity.get(&kind) {
+            None => EntityPart::Any,
+            Some(None) => EntityPart::Default,
+            Some(Some(name)) => EntityPart::Named(Cow::Owned(name.clone())),
+        };
+        let user = match part(EntityKind::Ip) {
+            EntityPart::Any => part(EntityKind::User),
+            EntityPart::Named(address) => EntityPart::Named(Cow::Owned(canonical(&address))),
+            EntityPart::Default => EntityPart::Default,
+        };
+        let spelling = entity.get(&EntityKind::Ip).cloned().flatten();
+        for quota in QuotaKey::ALL {
+            let key = (*quota, user.clone(), part(EntityKind::ClientId));
+            let mut spelled = self.limits.remove(&key).unwrap_or_default();
+            spelled.retain(|(other, _)| *other != spelling);
+            let limit = quotas.and_then(|quotas| quotas.get(quota)).map(|limit| f64::from(*limit));
+            if let Some(limit) = limit.filter(|limit| limit.is_finite() && *limit > 0.0) {
+                spelled.reserve_exact(1);
+                spelled.insert(
+                    spelled.partition_point(|(other, _)| *other < spelling),
+                    (spelling.clone(), limit),
+                );
+            }
+            if !spelled.is_empty() {
+                self.limits.insert(key, spelled);
             }
         }
-        Self(limits)
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.limits.is_empty()
     }
 
     /// Returns a client's limit and the owner of its allowance, or `None` if it has no quota.
     pub(super) fn find<'a>(&self, key: QuotaKey, client: QuotaClient<'a>) -> Option<(f64, QuotaOwner<'a>)> {
         // Shorten the keys' lifetime, to allow lookups with borrowed names.
-        let limits: &HashMap<(QuotaKey, EntityPart<'a>, EntityPart<'a>), f64> = &self.0;
+        let limits: &HashMap<(QuotaKey, EntityPart<'a>, EntityPart<'a>), SpelledLimits> = &self.limits;
         let user = || EntityPart::Named(Cow::Borrowed(client.user));
         let client_id = || EntityPart::Named(Cow::Borrowed(client.client_id));
         let by_both = [
@@ -98,7 +118,7 @@ impl QuotaTable {
                     user: (by_user != EntityPart::Any).then_some(Cow::Borrowed(client.user)),
                     client_id: (by_id != EntityPart::Any).then_some(Cow::Borrowed(client.client_id)),
                 };
-                limits.get(&(key, by_user, by_id)).map(|limit| (*limit, owner))
+                limits.get(&(key, by_user, by_id))?.last().map(|(_, limit)| (*limit, owner))
             })
     }
 }
@@ -135,7 +155,9 @@ mod tests {
     fn limits(of: &[(&str, &str)]) -> QuotaTable {
         let place = |names| ORDER.iter().position(|one| one == names).unwrap() as f64 + 1.0;
         let quotas = of.iter().map(|names| (entity(*names), Quotas::from([(KEY, place(names).into())])));
-        QuotaTable::new(&quotas.collect())
+        let mut table = QuotaTable::default();
+        table.set(&quotas.collect());
+        table
     }
 
     #[test]
@@ -162,10 +184,19 @@ mod tests {
 
     #[test]
     fn addresses_are_found_in_any_form() {
-        let key = QuotaKey::ConnectionCreationRate;
-        let entity = QuotaEntity::from([(EntityKind::Ip, Some("::ffff:10.0.0.7".to_owned()))]);
-        let limits = QuotaTable::new(&[(entity, Quotas::from([(key, 5.0.into())]))].into());
-        assert!(limits.find(key, QuotaClient { user: "10.0.0.7", client_id: "" }).is_some());
+        let (key, mut limits) = (QuotaKey::ConnectionCreationRate, QuotaTable::default());
+        let quota = |address: &str, rate: f64| {
+            (
+                QuotaEntity::from([(EntityKind::Ip, Some(address.to_owned()))]),
+                Quotas::from([(key, rate.into())]),
+            )
+        };
+        let (mapped, plain) = (quota("::ffff:10.0.0.7", 5.0), quota("10.0.0.7", 9.0));
+        for (quotas, expected) in [(vec![&mapped], 5.0), (vec![&mapped, &plain], 5.0), (vec![&plain], 9.0)] {
+            limits.set(&quotas.into_iter().cloned().collect());
+            let found = limits.find(key, QuotaClient { user: "10.0.0.7", client_id: "" });
+            assert_eq!(found.map(|(limit, _)| limit), Some(expected));
+        }
         assert!(limits.find(key, QuotaClient { user: "10.0.0.8", client_id: "" }).is_none());
     }
 }

@@ -68,7 +68,7 @@ impl QuotaManager {
     /// Applies the quotas in the metadata.
     pub fn follow(&self, before: &Image, after: &Image) {
         let (before, after) = (before.security(), after.security());
-        if !Arc::ptr_eq(before, after) && before.quotas() != after.quotas() {
+        if !Arc::ptr_eq(before, after) {
             let are_any = self.limiter.lock().set(after.quotas());
             self.are_any.store(are_any, Ordering::Relaxed);
         }

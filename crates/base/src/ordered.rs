@@ -21,9 +21,10 @@
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;
+use std::ops::Bound;
 use std::sync::Arc;
 
-use chronik_base::Capacity;
+use crate::Capacity;
 
 /// The maximum number of entries in a node.
 const FULL: Capacity = Capacity::new(64, 4);
@@ -81,6 +82,41 @@ impl<K: Ord + Clone, V: Clone> OrderedMap<K, V> {
         }
     }
 
+    /// Returns the value at `key` for a change. Copies the path to it, if a snapshot shares that.
+    pub fn get_mut<Q>(&mut self, key: &Q) -> Option<&mut V>
+    where
+        K: Borrow<Q>,
+        Q: Ord + ?Sized,
+    {
+        let mut node = Arc::make_mut(&mut self.root);
+        loop {
+            match node {
+                TreeNode::Leaf(entries) => {
+                    let at = entries.binary_search_by(|(own, _)| own.borrow().cmp(key)).ok()?;
+                    return entries.get_mut(at).map(|(_, value)| value);
+                }
+                TreeNode::Inner(children) => {
+                    let at = child_of(children, key);
+                    node = Arc::make_mut(&mut children.get_mut(at)?.1);
+                }
+            }
+        }
+    }
+
+    /// Changes the value at `key`, which starts as the default if there is none.
+    pub fn update<R>(&mut self, key: K, change: impl FnOnce(&mut V) -> R) -> R
+    where
+        V: Default,
+    {
+        if let Some(value) = self.get_mut(&key) {
+            return change(value);
+        }
+        let mut value = V::default();
+        let result = change(&mut value);
+        self.insert(key, value);
+        result
+    }
+
     /// True if there is an entry at `key`.
     pub fn contains_key<Q>(&self, key: &Q) -> bool
     where
@@ -125,37 +161,43 @@ impl<K: Ord + Clone, V: Clone> OrderedMap<K, V> {
     }
 
     /// Every entry, in the order of the keys.
-    pub fn iter(&self) -> Iter<'_, K, V> {
-        let mut iter = Iter { stack: Vec::new(), leaf: [].iter() };
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = (&K, &V)> + Clone {
+        let mut iter = Iter { stack: Vec::new(), leaf: [].iter(), remaining: self.len };
         iter.descend_first(&self.root);
         iter
     }
 
-    /// Iterates from the first key that is not less than `from`.
-    pub fn iter_from<Q>(&self, from: &Q) -> Iter<'_, K, V>
+    /// Every key, in order.
+    pub fn keys(&self) -> impl Iterator<Item = &K> {
+        self.iter().map(|(key, _)| key)
+    }
+
+    /// Every value, in the order of the keys.
+    pub fn values(&self) -> impl Iterator<Item = &V> {
+        self.iter().map(|(_, value)| value)
+    }
+
+    /// Iterates from the first key that is not less than `from`. Does not allocate.
+    pub fn iter_from<Q>(&self, from: &Q) -> EntriesFrom<'_, K, V>
     where
         K: Borrow<Q>,
         Q: Ord + ?Sized,
     {
-        let mut iter = Iter { stack: Vec::new(), leaf: [].iter() };
-        let mut node = &*self.root;
-        loop {
-            match node {
-                TreeNode::Leaf(entries) => {
-                    let at = entries.partition_point(|(key, _)| key.borrow() < from);
-                    iter.leaf = entries.get(at..).unwrap_or(&[]).iter();
-                    return iter;
-                }
-                TreeNode::Inner(children) => {
-                    let at = child_of(children, from);
-                    iter.stack.push(children.get(at + 1..).unwrap_or(&[]).iter());
-                    match children.get(at) {
-                        Some((_, child)) => node = child,
-                        None => return iter,
-                    }
-                }
-            }
-        }
+        EntriesFrom { root: &self.root, leaf: leaf_after(&self.root, &|key: &K| key.borrow() < from) }
+    }
+
+    /// Returns the last entry whose key is within `upper`.
+    pub fn last_within<Q>(&self, upper: Bound<&Q>) -> Option<(&K, &V)>
+    where
+        K: Borrow<Q>,
+        Q: Ord + ?Sized,
+    {
+        let is_within = |key: &K| match upper {
+            Bound::Included(upper) => key.borrow() <= upper,
+            Bound::Excluded(upper) => key.borrow() < upper,
+            Bound::Unbounded => true,
+        };
+        last_of(&self.root, &is_within).map(|(key, value)| (key, value))
     }
 
     /// Calls `each` in key order for every key at which this map and `other` differ, with both values. `same` compares
@@ -287,6 +329,31 @@ where
     children.partition_point(|(first, _)| first.borrow() <= key).saturating_sub(1)
 }
 
+/// Skips the low keys, and returns the rest of the first leaf that has others.
+fn leaf_after<'a, K, V>(node: &'a TreeNode<K, V>, is_low: &impl Fn(&K) -> bool) -> &'a [(K, V)] {
+    match node {
+        TreeNode::Leaf(entries) => {
+            entries.get(entries.partition_point(|(key, _)| is_low(key))..).unwrap_or(&[])
+        }
+        TreeNode::Inner(children) => {
+            let at = children.partition_point(|(first, _)| is_low(first)).saturating_sub(1);
+            let mut leaves = children.iter().skip(at).map(|(_, child)| leaf_after(child, is_low));
+            leaves.find(|leaf| !leaf.is_empty()).unwrap_or(&[])
+        }
+    }
+}
+
+/// Returns the last entry with a low key. After a removal, a child may have none although its lower bound is low.
+fn last_of<'a, K, V>(node: &'a TreeNode<K, V>, is_low: &impl Fn(&K) -> bool) -> Option<&'a (K, V)> {
+    match node {
+        TreeNode::Leaf(entries) => entries.get(..entries.partition_point(|(key, _)| is_low(key)))?.last(),
+        TreeNode::Inner(children) => {
+            let low = children.get(..children.partition_point(|(first, _)| is_low(first)))?;
+            low.iter().rev().find_map(|(_, child)| last_of(child, is_low))
+        }
+    }
+}
+
 fn first_key<K: Clone, V>(node: &TreeNode<K, V>) -> Option<K> {
     match node {
         TreeNode::Leaf(entries) => entries.first().map(|(key, _)| key.clone()),
@@ -365,13 +432,31 @@ where
     }
 }
 
+/// The entries from some key on. It finds each leaf from the root, and so needs no stack.
+#[derive(Debug)]
+pub struct EntriesFrom<'a, K, V> {
+    root: &'a TreeNode<K, V>,
+    leaf: &'a [(K, V)],
+}
+
+impl<'a, K: Ord, V> Iterator for EntriesFrom<'a, K, V> {
+    type Item = (&'a K, &'a V);
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let ((key, value), rest) = self.leaf.split_first()?;
+        self.leaf = if rest.is_empty() { leaf_after(self.root, &|other: &K| other <= key) } else { rest };
+        Some((key, value))
+    }
+}
+
 type Children<'a, K, V> = std::slice::Iter<'a, (K, Arc<TreeNode<K, V>>)>;
 
 /// Entries in the order of their keys.
 #[derive(Clone, Debug)]
-pub struct Iter<'a, K, V> {
+struct Iter<'a, K, V> {
     stack: Vec<Children<'a, K, V>>,
     leaf: std::slice::Iter<'a, (K, V)>,
+    remaining: usize,
 }
 
 impl<'a, K, V> Iter<'a, K, V> {
@@ -402,6 +487,7 @@ impl<'a, K, V> Iterator for Iter<'a, K, V> {
     fn next(&mut self) -> Option<Self::Item> {
         loop {
             if let Some((key, value)) = self.leaf.next() {
+                self.remaining -= 1;
                 return Some((key, value));
             }
             match self.stack.last_mut()?.next() {
@@ -412,7 +498,13 @@ impl<'a, K, V> Iterator for Iter<'a, K, V> {
             }
         }
     }
+
+    fn size_hint(&self) -> (usize, Option<usize>) {
+        (self.remaining, Some(self.remaining))
+    }
 }
+
+impl<K, V> ExactSizeIterator for Iter<'_, K, V> {}
 
 impl<K: PartialEq, V: PartialEq> PartialEq for OrderedMap<K, V>
 where
@@ -421,6 +513,16 @@ where
 {
     fn eq(&self, other: &Self) -> bool {
         self.len == other.len && (Arc::ptr_eq(&self.root, &other.root) || self.iter().eq(other.iter()))
+    }
+}
+
+impl<K: Ord + Clone, V: Clone + Eq> Eq for OrderedMap<K, V> {}
+
+impl<K: Ord + Clone, V: Clone> FromIterator<(K, V)> for OrderedMap<K, V> {
+    fn from_iter<T: IntoIterator<Item = (K, V)>>(entries: T) -> Self {
+        let mut map = Self::new();
+        entries.into_iter().for_each(|(key, value)| drop(map.insert(key, value)));
+        map
     }
 }
 
@@ -434,11 +536,14 @@ mod tests {
     proptest! {
         #[test]
         fn does_what_a_btreemap_does(steps in prop::collection::vec((0u16..600, any::<bool>()), 0..3000), from in 0u16..600) {
-            let mut map = OrderedMap::new();
-            let mut model = BTreeMap::new();
+            let mut map: OrderedMap<u16, usize> = OrderedMap::new();
+            let mut model: BTreeMap<u16, usize> = BTreeMap::new();
             let mut snapshots = Vec::new();
             for (i, (key, put)) in steps.into_iter().enumerate() {
-                if put {
+                if put && i % 3 == 0 {
+                    map.update(key, |value| *value += i);
+                    *model.entry(key).or_default() += i;
+                } else if put {
                     prop_assert_eq!(map.insert(key, i), model.insert(key, i));
                 } else {
                     prop_assert_eq!(map.remove(&key), model.remove(&key));
@@ -453,6 +558,9 @@ mod tests {
                 prop_assert!(map.iter().eq(model.iter()));
                 prop_assert!(map.iter_from(&from).eq(model.range(from..)));
                 prop_assert_eq!(map.get(&from), model.get(&from));
+                for upper in [Bound::Included(&from), Bound::Excluded(&from), Bound::Unbounded] {
+                    prop_assert_eq!(map.last_within(upper), model.range::<u16, _>((Bound::Unbounded, upper)).next_back());
+                }
             }
             for pair in [(0, snapshots.len() - 1), (snapshots.len() - 1, 0), (0, snapshots.len() / 2)] {
                 let (a, b) = (&snapshots[pair.0], &snapshots[pair.1]);
