@@ -178,7 +178,7 @@ fn human_number(unit: Unit, text: &str) -> Option<i64> {
     }
     if number.ends_with(|c: char| c.is_ascii_digit()) {
         // Do not negate the positive value: `i64::MIN` has none.
-        return text.replace('_', "").parse().ok();
+        return text.replace('_', "").parse().ok().or_else(|| with_exponent(number)?.checked_mul(sign));
     }
     let count = match unit {
         Unit::Bytes => units::bytes(number)?,
@@ -189,6 +189,20 @@ fn human_number(unit: Unit, text: &str) -> Option<i64> {
         }
     };
     i64::try_from(count).ok()?.checked_mul(sign)
+}
+
+/// Parses an integer such as `6.048e+08`, as Helm prints large numbers, without rounding it.
+fn with_exponent(text: &str) -> Option<i64> {
+    // Kafka's value for "no limit", after a pass through a float.
+    if text.eq_ignore_ascii_case("9.223372036854776e+18") {
+        return Some(i64::MAX);
+    }
+    let (mantissa, exponent) = text.split_once(['e', 'E'])?;
+    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+    let fraction = fraction.trim_end_matches('0');
+    let digits: u64 = format!("{whole}{fraction}").parse().ok().filter(|_| !whole.is_empty())?;
+    let zeros = exponent.parse::<u32>().ok()?.checked_sub(u32::try_from(fraction.len()).ok()?)?;
+    i64::try_from(digits.checked_mul(10u64.checked_pow(zeros)?)?).ok()
 }
 
 /// Returns Kafka's error message, plus the accepted forms for human input.
@@ -502,6 +516,14 @@ mod tests {
         ] {
             assert_eq!(size(text), Ok(Value::Int(bytes)), "{text}");
         }
+        for (text, expected) in [
+            ("6.048e+08", 604_800_000),
+            ("1E3", 1_000),
+            ("9.007199254740993e+15", 9_007_199_254_740_993),
+            ("9.223372036854776e+18", i64::MAX),
+        ] {
+            assert_eq!(human_number(Unit::Bytes, text), Some(expected), "{text}");
+        }
         for bad in [
             "0.0001kB",
             "1.5",
@@ -511,7 +533,10 @@ mod tests {
             "1,5GB",
             "9999999999999 TiB",
             "5s",
-            "1e3",
+            "1.5e0",
+            "1e-3",
+            "1e19",
+            "e3",
             "-",
             "--1kB",
         ] {
