@@ -1,4 +1,5 @@
-//! JSON over HTTP, which a node serves on the same port as the Kafka protocol. Each request uses its own connection.
+//! JSON over HTTP, which a node serves on the same port as the Kafka protocol. Each request uses its own connection,
+//! unless it continues a SCRAM session.
 //!
 //! A SCRAM login authenticates with SCRAM (RFC 7804) and never sends its password. Only a PLAIN login uses Basic.
 //! A GSSAPI login sends a Kerberos ticket with each request (`Negotiate`, RFC 4559).
@@ -14,7 +15,7 @@ use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use chronik_auth::{KerberosLogin, Mechanism, Secret};
 use chronik_http_client::{read_body, root_cause};
-use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, WWW_AUTHENTICATE};
+use reqwest::header::{AUTHORIZATION, CONNECTION, CONTENT_TYPE, HeaderMap, WWW_AUTHENTICATE};
 use reqwest::{Method, StatusCode, Url};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -22,6 +23,7 @@ use serde_json::Value;
 use tokio::time::{sleep, timeout};
 use tower::util::MapFutureLayer;
 
+use crate::http_session::{IdleSession, ScramSession};
 use crate::{Login, ScramParameters, Security};
 
 /// The route of the first SCRAM message. It requires authentication and changes nothing, so the actual request and
@@ -271,6 +273,9 @@ async fn send(
     path: &str,
     body: Bytes,
 ) -> Result<HttpResponse, HttpError> {
+    if let Some(result) = send_in_session(security, address, &method, path, &body).await {
+        return result;
+    }
     let sender = Sender::new(security, address).map_err(|source| unreachable(address, source))?;
     if let Some(tokens) = security.tokens() {
         let failed = |reason| HttpError::Authentication { address: address.to_owned(), reason };
@@ -294,8 +299,34 @@ async fn send(
             let pair = BASE64_STANDARD.encode(format!("{}:{}", login.user, login.password.expose()));
             sender.send(method, path, Some(format!("Basic {pair}")), body).await
         }
-        Some(login) => sender.send_with_scram(login, method, path, body).await,
+        Some(login) => sender.send_with_scram(login, security.http_session(), method, path, body).await,
     }
+}
+
+/// Returns `None` if there is no session, or if it has ended and the request can be repeated safely.
+async fn send_in_session(
+    security: &Security,
+    address: &str,
+    method: &Method,
+    path: &str,
+    body: &Bytes,
+) -> Option<Result<HttpResponse, HttpError>> {
+    let idle = security.http_session()?;
+    let ScramSession { client, authorization } = idle.take()?;
+    let sender = Sender { client, scheme: scheme(security), address };
+    match sender.send(method.clone(), path, Some(authorization.clone()), body.clone()).await {
+        Ok(response) if response.status == StatusCode::UNAUTHORIZED => None,
+        Ok(response) => {
+            sender.keep(idle, authorization, &response);
+            Some(Ok(response))
+        }
+        Err(error) if *method == Method::GET || matches!(error, HttpError::Unreachable { .. }) => None,
+        Err(error) => Some(Err(error)),
+    }
+}
+
+fn scheme(security: &Security) -> &'static str {
+    if security.tls().is_some() { "https" } else { "http" }
 }
 
 fn unreachable(address: &str, source: io::Error) -> HttpError {
@@ -358,8 +389,14 @@ impl<'a> Sender<'a> {
             connect_once(has_connected.swap(true, Ordering::Relaxed), connect)
         });
         let builder = chronik_http_client::builder(security.tls())?.connector_layer(once);
-        let scheme = if security.tls().is_some() { "https" } else { "http" };
-        Ok(Self { client: builder.build().map_err(root_cause)?, scheme, address })
+        Ok(Self { client: builder.build().map_err(root_cause)?, scheme: scheme(security), address })
+    }
+
+    /// Keeps the connection for the next request, unless the server closes it.
+    fn keep(&self, idle: &IdleSession, authorization: String, response: &HttpResponse) {
+        if response.headers.get(CONNECTION).is_none_or(|value| value != "close") {
+            idle.put(ScramSession { client: self.client.clone(), authorization });
+        }
     }
 
     /// Returns `None` unless the address is HOST:PORT. An IPv6 address may lack its brackets.
@@ -404,6 +441,7 @@ impl<'a> Sender<'a> {
     async fn send_with_scram(
         &self,
         login: &Login,
+        idle: Option<&IdleSession>,
         method: Method,
         path: &str,
         body: Bytes,
@@ -428,17 +466,25 @@ impl<'a> Sender<'a> {
             return Err(failed(&why_no_challenge(&response)));
         };
         let proof = client.step(&challenge.data).map_err(invalid)?.unwrap_or_default();
-        let response = self.send(method, path, header(challenge.sid, proof), body).await?;
+        let suffix = idle.map(|_| format!(", {}=new", ScramParameters::SESSION)).unwrap_or_default();
+        let response =
+            self.send(method, path, header(challenge.sid, proof).map(|text| text + &suffix), body).await?;
         if response.status == StatusCode::UNAUTHORIZED {
             let json: Option<Value> = serde_json::from_slice(&response.body).ok();
             return Err(failed(&message(json.as_ref(), &response.body)));
         }
-        if response.status.is_success() {
-            let info = response.headers.get("authentication-info").and_then(|info| info.to_str().ok());
-            let info = info.and_then(ScramParameters::parse);
-            let info =
-                info.ok_or_else(|| failed("the response has no server signature (Authentication-Info)"))?;
-            client.step(&info.data).map_err(invalid)?;
+        let info = response.headers.get("authentication-info").and_then(|info| info.to_str().ok());
+        match info.and_then(ScramParameters::parse) {
+            Some(signature) => drop(client.step(&signature.data).map_err(invalid)?),
+            None if response.status.is_success() => {
+                return Err(failed("the response has no server signature (Authentication-Info)"));
+            }
+            None => return Ok(response),
+        }
+        if let Some((idle, id)) =
+            idle.zip(info.and_then(|info| ScramParameters::value(info, ScramParameters::SESSION)))
+        {
+            self.keep(idle, format!("{} {}={id}", login.mechanism, ScramParameters::SESSION), &response);
         }
         Ok(response)
     }

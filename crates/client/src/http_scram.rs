@@ -16,18 +16,25 @@ pub struct ScramParameters {
 }
 
 impl ScramParameters {
+    /// The parameter with which a client requests a session in its final message. The node grants one by naming it in
+    /// `Authentication-Info`. It then authenticates further requests on that connection, in place of `data`.
+    pub const SESSION: &str = "session";
+
     /// Parses `sid=ID, data=BASE64`. Values may be quoted, and other parameters such as `realm` are skipped.
     /// Returns `None` if `data` is missing or is not Base64.
     pub fn parse(text: &str) -> Option<Self> {
-        let value = |wanted: &str| {
-            let mut pairs = text.split(',').filter_map(|pair| pair.split_once('='));
-            let (_, value) = pairs.find(|(name, _)| name.trim().eq_ignore_ascii_case(wanted))?;
-            Some(value.trim().trim_matches('"'))
-        };
+        let value = |wanted| Self::value(text, wanted);
         Some(Self {
             sid: value("sid").map(str::to_owned),
             data: BASE64_STANDARD.decode(value("data")?).ok()?,
         })
+    }
+
+    /// Returns the value of one parameter in a header.
+    pub fn value<'a>(text: &'a str, wanted: &str) -> Option<&'a str> {
+        let mut pairs = text.split(',').filter_map(|pair| pair.split_once('='));
+        let (_, value) = pairs.find(|(name, _)| name.trim().eq_ignore_ascii_case(wanted))?;
+        Some(value.trim().trim_matches('"'))
     }
 }
 

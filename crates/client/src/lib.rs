@@ -17,6 +17,7 @@ mod flags;
 mod groups;
 mod http;
 mod http_scram;
+mod http_session;
 mod inline_properties;
 mod json_record;
 mod kerberos;

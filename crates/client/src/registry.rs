@@ -105,7 +105,8 @@ impl SchemaRegistry {
     /// Creates a client for the built-in registry of the nodes at `servers` (`HOST:PORT`). `limit` is the timeout per
     /// node.
     pub fn of_cluster(servers: Vec<String>, security: &Security, limit: Duration) -> Self {
-        let server = |address| RegistryServer { address, base: String::new(), security: security.clone() };
+        let server =
+            |address| RegistryServer { address, base: String::new(), security: security.with_http_session() };
         Self { endpoints: servers.into_iter().map(server).collect(), limit, within: None }
     }
 
@@ -127,7 +128,7 @@ impl SchemaRegistry {
     ) -> Result<Self, chronik_auth::TlsError> {
         let tls = settings.tls.clone().unwrap_or_default();
         let server = |url: &HttpUrl| {
-            let security = Security::new(url.is_tls.then_some(&tls), login.cloned())?;
+            let security = Security::new(url.is_tls.then_some(&tls), login.cloned())?.with_http_session();
             let base = url.path.trim_end_matches('/').to_owned();
             Ok(RegistryServer { address: url.address.clone(), base, security })
         };

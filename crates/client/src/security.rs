@@ -14,6 +14,7 @@ use tokio_rustls::rustls::client::Resumption;
 use tokio_rustls::rustls::pki_types::ServerName;
 
 use crate::KerberosTickets;
+use crate::http_session::IdleSession;
 use crate::oauth::{OauthSettings, TokenOrigin, TokenProvider, TokenSource};
 
 /// A bidirectional byte stream, with or without TLS.
@@ -83,6 +84,7 @@ pub struct Security {
     tls: Option<Arc<ClientConfig>>,
     login: Option<Arc<Login>>,
     tokens: Option<Arc<TokenProvider>>,
+    http_session: Option<Arc<IdleSession>>,
 }
 
 /// The TLS and SASL settings, before their files are read.
@@ -115,7 +117,21 @@ impl Security {
         let tls = tls.map(|tls| tls.load(now_ms)).transpose()?;
         let oauth = login.as_ref().and_then(|login| login.oauth.clone());
         let tokens = oauth.map(|oauth| TokenProvider::new(oauth, now_ms).map(Arc::new)).transpose()?;
-        Ok(Self { tls: tls.map(|loaded| loaded.config), login: login.map(Arc::new), tokens })
+        Ok(Self {
+            tls: tls.map(|loaded| loaded.config),
+            login: login.map(Arc::new),
+            tokens,
+            http_session: None,
+        })
+    }
+
+    /// Returns a copy whose HTTP requests share a SCRAM login. They must all go to one server.
+    pub(crate) fn with_http_session(&self) -> Self {
+        Self { http_session: Some(Arc::default()), ..self.clone() }
+    }
+
+    pub(crate) fn http_session(&self) -> Option<&IdleSession> {
+        self.http_session.as_deref()
     }
 
     /// Returns the provider of tokens, if the mechanism is OAUTHBEARER.

@@ -3,6 +3,7 @@
 
 mod credential;
 mod scram;
+mod scram_sessions;
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -17,7 +18,6 @@ use chronik_broker::{
     AdmittedClient, Broker, ClientListener, HttpChange, HttpCredentials, HttpRejection, HttpRequester,
     OnBehalf,
 };
-use chronik_client::ScramParameters;
 use chronik_console::LOGIN_PATH;
 use chronik_http::axum::http::{HeaderValue, StatusCode};
 use chronik_http::{
@@ -28,7 +28,8 @@ use chronik_http::{
 use crate::sessions::{HttpSessions, SessionUser, SessionWatch};
 use crate::sso::ConsoleSso;
 use credential::{Authenticated, VerifiedCredential};
-pub(crate) use scram::PendingExchanges;
+pub(crate) use scram::ScramExchanges;
+use scram::ScramRequest;
 
 /// Delegates authentication and authorization to the broker.
 pub(crate) struct HttpGuard {
@@ -43,7 +44,7 @@ pub(crate) struct HttpGuard {
     /// Authenticated browser sessions.
     pub(crate) sessions: Arc<HttpSessions>,
     /// Clients that are in the middle of authenticating with SCRAM, over all listeners.
-    pub(crate) scram: Arc<PendingExchanges>,
+    pub(crate) scram: Arc<ScramExchanges>,
     pub(crate) sso: Option<Arc<ConsoleSso>>,
     pub(crate) response_memory: Arc<ResponseMemory>,
 }
@@ -104,9 +105,9 @@ impl Guard for HttpGuard {
             });
             let (mut proof, mut authenticated) = (None, None);
             if let Some(header) = authorization.filter(|_| !is_open) {
-                if let Some((mechanism, parameters)) = scram_message(&header) {
+                if let Some((mechanism, request)) = scram_message(&header) {
                     enabled.check(mechanism)?;
-                    let step = scram.step(&broker, listener.as_deref(), peer, mechanism, parameters);
+                    let step = scram.authenticate(&broker, listener.as_deref(), peer, mechanism, request);
                     authenticated = Some(step.await?);
                 } else if let Some(token) = negotiate_token(&header) {
                     enabled.check(Mechanism::Gssapi)?;
@@ -415,12 +416,12 @@ fn unknown(reason: &str) -> ApiError {
 }
 
 /// The SCRAM message in an `Authorization` header (RFC 7804).
-fn scram_message(header: &HeaderValue) -> Option<(Mechanism, ScramParameters)> {
+fn scram_message(header: &HeaderValue) -> Option<(Mechanism, ScramRequest)> {
     let (scheme, parameters) = header.to_str().ok()?.split_once(' ')?;
     let mechanism = Mechanism::ALL.into_iter().find(|mechanism| {
         matches!(mechanism, Mechanism::Scram(_)) && scheme.eq_ignore_ascii_case(mechanism.name())
     })?;
-    Some((mechanism, ScramParameters::parse(parameters)?))
+    Some((mechanism, ScramRequest::parse(parameters)?))
 }
 
 /// The Kerberos token in an `Authorization` header (RFC 4559).

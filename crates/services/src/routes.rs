@@ -12,7 +12,7 @@ use chronik_http::{Hosts, HttpOptions, NodeStatus, Origins, Router, Writes};
 use chronik_schema_registry::Registry;
 use chronik_search::Search;
 
-use crate::http_guard::{HttpGuard, PendingExchanges};
+use crate::http_guard::{HttpGuard, ScramExchanges};
 use crate::listener_security::is_open;
 use crate::sessions::HttpSessions;
 use crate::sso::ConsoleSso;
@@ -24,7 +24,7 @@ pub(crate) struct HttpServices {
     pub(crate) registry: Arc<Registry>,
     pub(crate) history: Arc<MetricsHistory>,
     pub(crate) sessions: Arc<HttpSessions>,
-    pub(crate) scram: Arc<PendingExchanges>,
+    pub(crate) scram: Arc<ScramExchanges>,
     pub(crate) sso: Option<Arc<ConsoleSso>>,
     pub(crate) response_memory: Arc<chronik_http::ResponseMemory>,
 }

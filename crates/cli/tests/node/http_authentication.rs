@@ -116,6 +116,26 @@ fn no_command_sends_the_password_of_a_scram_user() {
 }
 
 #[test]
+fn a_series_of_registry_requests_logs_in_once() {
+    let (node, folder) = start(ANY_PORT);
+    let (proxy, sent) = recording_proxy(&node);
+    let entries = (0..50).map(|number| format!("- {{subject: s{number}, schema: '\"int\"'}}\n"));
+    let file = write(folder.path(), "schemas.yaml", &format!("schemas:\n{}", String::from_iter(entries)));
+    let login = admin(&folder, "SCRAM-SHA-256");
+    let applied = run(&["apply", &file, "-b", &proxy, "--command-config", &login]);
+    assert!(applied.status.success(), "{applied:?}");
+    let sent = String::from_utf8_lossy(&sent.lock().unwrap()).into_owned();
+    // A pause of a second ends the session, and a busy machine has a few.
+    let (logins, requests) = (sent.matches("session=new").count(), sent.matches(" HTTP/1.1").count());
+    assert!((1..=20).contains(&logins) && requests >= 200, "{logins} logins for {requests} requests");
+
+    // A recorded session is of no use on another connection.
+    let session =
+        sent.lines().rfind(|line| line.starts_with("authorization: SCRAM-SHA-256 session=")).unwrap();
+    assert_eq!(node.send("GET", "/subjects", &format!("{session}\r\n"), "").status, 401);
+}
+
+#[test]
 fn a_flag_overrides_the_user_of_the_variable_and_a_wrong_password_is_named() {
     let (node, folder) = start(ANY_PORT);
     let file = admin(&folder, "SCRAM-SHA-256");

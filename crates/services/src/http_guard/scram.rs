@@ -1,5 +1,6 @@
 //! SCRAM over HTTP (RFC 7804). The first request gets a challenge with status 401. The second request, on the same
-//! connection, carries the client's proof and is served. Each exchange authenticates one request.
+//! connection, carries the client's proof and is served. An exchange authenticates one request, unless
+//! the client requests a session.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -13,6 +14,7 @@ use chronik_http::ApiError;
 use chronik_http::axum::http::StatusCode;
 
 use super::credential::{Authenticated, VerifiedCredential};
+use super::scram_sessions::{ScramLogin, ScramSessions};
 
 /// The maximum number of exchanges that await their second request. A new one evicts the oldest.
 const PENDING_MAX: usize = 2_048;
@@ -23,10 +25,32 @@ const MESSAGE_BYTES_MAX: usize = 1_024;
 /// How long a challenge is valid.
 const CHALLENGE_LIFETIME: Duration = Duration::from_secs(30);
 
-/// The exchanges that wait for their second request, oldest first. Each connection has at most one, so one
-/// connection can't evict those of others.
+/// The exchanges that are under way, and the sessions that completed ones have left.
 #[derive(Default)]
-pub(crate) struct PendingExchanges(Mutex<VecDeque<PendingExchange>>);
+pub(crate) struct ScramExchanges {
+    /// Those that wait for their second request, oldest first. Each connection has at most one, so one connection can't
+    /// evict those of others.
+    pending: Mutex<VecDeque<PendingExchange>>,
+    sessions: ScramSessions,
+}
+
+/// The `Authorization` of a request, after the mechanism's name.
+pub(super) enum ScramRequest {
+    /// A message of an exchange.
+    Message { parameters: ScramParameters, wants_session: bool },
+    /// The id of a session.
+    Session(String),
+}
+
+impl ScramRequest {
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        let session = ScramParameters::value(text, ScramParameters::SESSION);
+        match ScramParameters::parse(text) {
+            Some(parameters) => Some(Self::Message { parameters, wants_session: session.is_some() }),
+            None => session.map(|id| Self::Session(id.to_owned())),
+        }
+    }
+}
 
 struct PendingExchange {
     connection: SocketAddr,
@@ -37,9 +61,9 @@ struct PendingExchange {
     credential: VerifiedCredential,
 }
 
-impl PendingExchanges {
+impl ScramExchanges {
     fn insert(&self, new: PendingExchange) {
-        let mut pending = self.0.lock();
+        let mut pending = self.pending.lock();
         pending.retain(|other| other.connection != new.connection);
         if pending.len() >= PENDING_MAX {
             pending.pop_front();
@@ -49,15 +73,51 @@ impl PendingExchanges {
 
     /// Removes the connection's exchange, so that a proof can't be replayed.
     fn take(&self, connection: SocketAddr, sid: &str, now: Instant) -> Option<PendingExchange> {
-        let mut pending = self.0.lock();
+        let mut pending = self.pending.lock();
         let at = pending.iter().rposition(|one| one.connection == connection)?;
         pending
             .remove(at)
             .filter(|one| one.sid == sid && now.duration_since(one.started) < CHALLENGE_LIFETIME)
     }
 
-    /// Handles one message of a client. The error is the challenge, or why authentication failed.
-    pub(super) async fn step(
+    /// Authenticates a request. The error is the challenge, or why authentication failed.
+    pub(super) async fn authenticate(
+        &self,
+        broker: &Broker,
+        listener: Option<&ClientListener>,
+        connection: SocketAddr,
+        mechanism: Mechanism,
+        request: ScramRequest,
+    ) -> Result<Authenticated, ApiError> {
+        match request {
+            ScramRequest::Message { parameters, wants_session } => {
+                let mut done = self.step(broker, listener, connection, mechanism, parameters).await?;
+                if wants_session && let VerifiedCredential::Password(user, passwords) = &done.credential {
+                    let (principal, user, passwords) =
+                        (done.principal.clone(), user.clone(), passwords.clone());
+                    let login = ScramLogin { connection, mechanism, principal, user, passwords };
+                    let id = self.sessions.begin(login, Instant::now());
+                    done.info = format!("{}, {}={id}", done.info, ScramParameters::SESSION);
+                }
+                Ok(done)
+            }
+            ScramRequest::Session(id) => {
+                let is_current = |login: &ScramLogin| {
+                    login.mechanism == mechanism
+                        && broker.passwords_of(listener, &login.user) == login.passwords
+                };
+                let login = self.sessions.find(connection, &id, Instant::now()).filter(is_current);
+                let ScramLogin { principal, user, passwords, .. } = login.ok_or_else(|| {
+                    failed("the SCRAM session is unknown or has expired").hint("start a new exchange")
+                })?;
+                let credential = VerifiedCredential::Password(user, passwords);
+                Ok(Authenticated { principal, credential, info: String::new() })
+            }
+        }
+    }
+
+    /// Handles one message of an exchange.
+    async fn step(
         &self,
         broker: &Broker,
         listener: Option<&ClientListener>,
@@ -130,7 +190,7 @@ mod tests {
         SocketAddr::from(([10, 0, 0, 1], u16::try_from(port).unwrap()))
     }
 
-    fn start(exchanges: &PendingExchanges, port: usize, started: Instant) {
+    fn start(exchanges: &ScramExchanges, port: usize, started: Instant) {
         let server = SaslServer::new(Mechanism::Scram(ScramMechanism::Sha256));
         let (connection, sid) = (connection(port), "id".to_owned());
         exchanges.insert(PendingExchange {
@@ -144,7 +204,7 @@ mod tests {
 
     #[test]
     fn a_challenge_is_valid_once_on_its_connection_until_it_expires() {
-        let (exchanges, now) = (PendingExchanges::default(), Instant::now());
+        let (exchanges, now) = (ScramExchanges::default(), Instant::now());
         start(&exchanges, 1, now);
         assert!(exchanges.take(connection(2), "id", now).is_none());
         assert!(exchanges.take(connection(1), "id", now).is_some());
@@ -157,11 +217,11 @@ mod tests {
 
     #[test]
     fn pending_exchanges_are_bounded_and_one_connection_evicts_no_other() {
-        let (exchanges, now) = (PendingExchanges::default(), Instant::now());
+        let (exchanges, now) = (ScramExchanges::default(), Instant::now());
         start(&exchanges, 1, now);
         (0..2 * PENDING_MAX).for_each(|_| start(&exchanges, 2, now));
         assert!(exchanges.take(connection(1), "id", now).is_some());
         (0..PENDING_MAX + 10).for_each(|port| start(&exchanges, port, now));
-        assert_eq!(exchanges.0.lock().len(), PENDING_MAX);
+        assert_eq!(exchanges.pending.lock().len(), PENDING_MAX);
     }
 }
