@@ -19,7 +19,7 @@ mod tests;
 
 pub use change::{ChangeSummary, ResourceChange, ValueEdit, printable};
 pub use cluster::{ChangeOutcome, ReadResourcesError, TargetCluster, ValidationOutcome};
-pub use file::{ExportedFile, InvalidSpec, export};
+pub use file::{ExportedFile, InvalidSpec, SpecFiles, export};
 pub use plan::{ApplyOptions, ApplyPlan, Operator, PlannedChange, plan};
 pub use resources::ClusterResources;
 pub use spec::{ClusterSpec, SchemaSpec, SpecSection, TopicSpec};

@@ -36,6 +36,26 @@ pub struct ClusterSpec {
     pub warnings: Vec<String>,
 }
 
+impl ClusterSpec {
+    /// Lowers the replication factors to `max`, and the minimum ISR sizes that would then reject all writes.
+    pub fn limit_replication_factor(&mut self, max: i16) {
+        let limit = |configs: &mut ConfigValues| {
+            for name in ["default.replication.factor", "min.insync.replicas"] {
+                let is_above =
+                    |value: &&mut String| value.parse::<i64>().is_ok_and(|count| count > max.into());
+                if let Some(value) = configs.get_mut(name).filter(is_above) {
+                    *value = max.to_string();
+                }
+            }
+        };
+        self.configs.iter_mut().for_each(limit);
+        for topic in self.topics.iter_mut().flat_map(BTreeMap::values_mut) {
+            topic.replication_factor = topic.replication_factor.map(|factor| factor.min(max));
+            limit(&mut topic.configs);
+        }
+    }
+}
+
 /// A declared topic. An omitted number is the broker's default for a new topic, and is not compared afterwards.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TopicSpec {

@@ -8,8 +8,8 @@ use std::process::ExitCode;
 use anyhow::anyhow;
 use chronik_access::Principal;
 use chronik_apply::{
-    ApplyOptions, ApplyPlan, ClusterResources, ClusterSpec, Operator, ReadResourcesError, SpecSection,
-    TargetCluster, printable,
+    ApplyOptions, ApplyPlan, ClusterResources, ClusterSpec, Operator, ReadResourcesError, SpecFiles,
+    SpecSection, TargetCluster, printable,
 };
 use chronik_base::ErrorCode;
 use chronik_client::{Client, HttpError, HttpUrl, SecuritySettings};
@@ -30,6 +30,7 @@ A file (docs/guides/topics-as-code.md has all keys):
 
 Examples:
   chronik apply cluster.yaml
+  chronik apply base/ staging.yaml
   chronik apply cluster.yaml --prune configs,acls,quotas
   chronik apply cluster.yaml --prune topics --allow-data-loss";
 
@@ -84,8 +85,12 @@ pub struct ExportArgs {
 
 #[derive(Args)]
 struct ComparisonArgs {
-    /// The YAML or JSON file, or - for standard input
-    file: PathBuf,
+    /// YAML or JSON files, directories of them, or - for standard input. Later ones override earlier ones
+    #[arg(required = true, value_name = "FILE")]
+    files: Vec<PathBuf>,
+    /// Lower each replication factor and min.insync.replicas to this number, for a smaller cluster
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
+    max_replication_factor: Option<i16>,
     /// Include deleting what the file does not declare: topics, configs, acls, user_groups, quotas, schemas
     #[arg(long, value_name = "KIND[,...]", value_delimiter = ',', value_parser = section)]
     prune: Vec<SpecSection>,
@@ -209,13 +214,25 @@ impl ExportArgs {
 }
 
 impl ComparisonArgs {
+    fn spec(&self) -> anyhow::Result<ClusterSpec> {
+        let mut files = SpecFiles::default();
+        for path in &self.files {
+            if path == Path::new("-") {
+                files.add(std::io::stdin(), "stdin", Path::new(""))?;
+            } else {
+                files.add_path(path)?;
+            }
+        }
+        let mut spec = ClusterSpec::of_files(&files)?;
+        if let Some(factor) = self.max_replication_factor {
+            spec.limit_replication_factor(factor);
+        }
+        Ok(spec)
+    }
+
     /// Reads the file and the cluster, and returns the validated plan.
     async fn plan(&self) -> anyhow::Result<(TargetCluster, ApplyPlan)> {
-        let spec = if self.file == Path::new("-") {
-            ClusterSpec::read(std::io::stdin(), "stdin", Path::new(""))?
-        } else {
-            ClusterSpec::load(&self.file)?
-        };
+        let spec = self.spec()?;
         spec.warnings.iter().for_each(|warning| output::warning(warning));
         let cluster = self.target.with_registry(self.target.cluster.connect_to_change().await?)?;
         let resources = cluster.read(&spec, &self.prune).await.map_err(read_error)?;

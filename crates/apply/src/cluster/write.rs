@@ -231,6 +231,11 @@ impl TargetCluster {
         let results = self.client.create_topics(&topics, validate_only).await?;
         let outcome = |topic: &NewTopic| match results.iter().find(|(name, _)| *name == topic.name) {
             Some((_, Ok(()))) => ChangeOutcome::Applied,
+            Some((_, Err(error))) if error.code() == Some(ErrorCode::InvalidReplicationFactor) => {
+                ChangeOutcome::Failed(format!(
+                    "{error} (`chronik apply --max-replication-factor N` lowers it)"
+                ))
+            }
             Some((_, Err(error))) => ChangeOutcome::of_broker(error),
             None => ChangeOutcome::Unknown(format!("the response does not mention topic {}", topic.name)),
         };

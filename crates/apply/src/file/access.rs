@@ -25,7 +25,7 @@ pub(super) fn acls(
     for entry in entries {
         for acl in checker.check(entry, |checker, _| expand(checker, entry)).into_iter().flatten() {
             if let Some(mistake) = acl.mistake().filter(|_| !entry.value.literal) {
-                mistakes.insert(acl.clone(), format!("line {}: {mistake}", entry.defined.line()));
+                mistakes.insert(acl.clone(), format!("{}: {mistake}", checker.place(entry)));
             }
             acls.insert(acl);
         }

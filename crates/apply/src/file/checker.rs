@@ -1,6 +1,7 @@
-//! Collects the problems of a file with their lines, and enforces its size limits.
+//! Collects the problems of the files with their lines, and enforces their size limits.
 
 use std::io::{self, Read};
+use std::path::{Path, PathBuf};
 
 use serde_saphyr::Spanned;
 
@@ -15,16 +16,32 @@ const STRING_BYTES_MAX: usize = i16::MAX as usize;
 /// Checking stops after this many problems.
 const PROBLEMS_MAX: usize = 50;
 
+#[derive(Default)]
 pub(super) struct SpecChecker<'a> {
-    name: &'a str,
-    problems: Vec<(u64, String)>,
+    /// The name and the directory of the current file.
+    file: Option<(&'a str, &'a Path)>,
+    problems: Vec<(&'a str, u64, String)>,
     warnings: Vec<String>,
     expanded_bytes: usize,
 }
 
 impl<'a> SpecChecker<'a> {
-    pub(super) fn new(name: &'a str) -> Self {
-        Self { name, problems: Vec::new(), warnings: Vec::new(), expanded_bytes: 0 }
+    pub(super) fn begin_file(&mut self, name: &'a str, directory: &'a Path) {
+        self.file = Some((name, directory));
+    }
+
+    fn name(&self) -> &'a str {
+        self.file.map_or("", |(name, _)| name)
+    }
+
+    /// Resolves a path that the current file names.
+    pub(super) fn path(&self, relative: &str) -> PathBuf {
+        self.file.map_or(Path::new(""), |(_, directory)| directory).join(relative)
+    }
+
+    /// Returns the file and the line of an entry.
+    pub(super) fn place<T>(&self, entry: &Spanned<T>) -> String {
+        format!("{}:{}", self.name(), entry.defined.line())
     }
 
     /// Converts an entry, or records its problem.
@@ -36,13 +53,14 @@ impl<'a> SpecChecker<'a> {
         if self.has_stopped() {
             return None;
         }
+        let name = self.name();
         convert(self, &entry.value)
-            .map_err(|problem| self.problems.push((entry.defined.line(), problem)))
+            .map_err(|problem| self.problems.push((name, entry.defined.line(), problem)))
             .ok()
     }
 
     pub(super) fn warn<T>(&mut self, entry: &Spanned<T>, warning: &str) {
-        self.warnings.push(printable(&format!("{}:{}: {warning}", self.name, entry.defined.line())));
+        self.warnings.push(printable(&format!("{}: {warning}", self.place(entry))));
     }
 
     /// Counts memory that the size of the file does not bound.
@@ -66,14 +84,11 @@ impl<'a> SpecChecker<'a> {
         if self.problems.is_empty() {
             return Ok(self.warnings);
         }
-        let rest =
-            self.has_stopped().then(|| format!("{}: the remaining entries were not checked", self.name));
+        let rest = self.has_stopped().then(|| "the remaining entries were not checked".to_owned());
         self.problems.sort();
         self.problems.dedup();
-        let lines = self
-            .problems
-            .iter()
-            .map(|(line, problem)| printable(&format!("{}:{line}: {problem}", self.name)));
+        let lines =
+            self.problems.iter().map(|(name, line, problem)| printable(&format!("{name}:{line}: {problem}")));
         Err(lines.chain(rest).collect::<Vec<_>>().join("\n"))
     }
 }

@@ -5,97 +5,121 @@ mod checker;
 mod document;
 mod export;
 mod schemas;
+mod sources;
 mod topics;
 
-use std::fs::File;
+use std::collections::BTreeMap;
 use std::io::Read;
 use std::path::Path;
 
-use self::checker::{SpecChecker, read_text};
+use self::checker::SpecChecker;
 use self::document::SpecDocument;
 pub use self::export::{ExportedFile, export};
-use crate::change::printable;
+pub use self::sources::{InvalidSpec, SpecFiles};
 use crate::configs::ConfigLevel;
 use crate::spec::ClusterSpec;
 
-/// Remedies for common mistakes, by a part of the parser's message.
-const REMEDIES: [(&str, &str); 6] = [
-    ("expected sequence", "write a list: `[a, b]`, or lines that start with `- `"),
-    ("expected mapping", "write keys with values, as in `name: orders`"),
-    ("expected string", "write one value, in quotes if it has brackets or commas: \"compact,delete\""),
-    ("null is not allowed", "give the key a value, or remove it"),
-    ("scanning an anchor or alias", "put a value that starts with * or & in quotes"),
-    ("invalid i", "write a plain integer, such as 3"),
-];
-
-/// Why a file is invalid: one problem per line, as `FILE:LINE: problem`.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct InvalidSpec(String);
-
 impl ClusterSpec {
-    /// Reads and validates a file, and the schema files that it names.
+    /// Reads and validates a file or a directory, and the files that they name.
     ///
     /// # Errors
-    /// The file is unreadable or invalid.
+    /// A file is unreadable or invalid.
     pub fn load(path: &Path) -> Result<Self, InvalidSpec> {
-        let name = path.display().to_string();
-        let file = File::open(path).map_err(|error| InvalidSpec(format!("cannot read {name}: {error}")))?;
-        Self::read(file, &name, path.parent().unwrap_or(Path::new("")))
+        let mut files = SpecFiles::default();
+        files.add_path(path)?;
+        Self::of_files(&files)
     }
 
-    /// Like [`ClusterSpec::load`], for any input. Errors call it `name`, and schema files are relative to `directory`.
+    /// Like [`ClusterSpec::load`], for any input. Errors call it `name`, and its paths are relative to `directory`.
     ///
     /// # Errors
     /// The input is unreadable or invalid.
     pub fn read(input: impl Read, name: &str, directory: &Path) -> Result<Self, InvalidSpec> {
-        let text = read_text(input).map_err(|error| InvalidSpec(format!("cannot read {name}: {error}")))?;
-        let document = parse(&text, name)?.ok_or_else(|| {
-            InvalidSpec(format!("{name} is empty: check what produced it, or write {{}} to declare nothing"))
-        })?;
-        let mut checker = SpecChecker::new(name);
-        let cluster = document.cluster.unwrap_or_default();
-        let mut acl_mistakes = Default::default();
-        let mut spec = Self {
-            configs: cluster
-                .configs
-                .map(|entries| topics::configs(&mut checker, ConfigLevel::Cluster, &entries)),
-            topics: document.topics.map(|entries| topics::topics(&mut checker, &entries)),
-            acls: document.acls.map(|entries| access::acls(&mut checker, &entries, &mut acl_mistakes)),
-            acl_mistakes,
-            user_groups: document.user_groups.map(|entries| access::user_groups(&mut checker, &entries)),
-            quotas: document.quotas.map(|entries| access::quotas(&mut checker, &entries)),
-            compatibility: schemas::compatibility(
-                &mut checker,
-                cluster.schema_compatibility.as_ref(),
-                document.schemas.as_deref().unwrap_or_default(),
-            ),
-            schemas: document.schemas.map(|entries| schemas::schemas(&mut checker, &entries, directory)),
-            warnings: Vec::new(),
-        };
-        spec.warnings = checker.finish().map_err(InvalidSpec)?;
-        if spec == Self::default() {
-            spec.warnings.push(format!("{name} declares nothing"));
+        let mut files = SpecFiles::default();
+        files.add(input, name, directory)?;
+        Self::of_files(&files)
+    }
+
+    /// Validates the documents of the files, and merges each into the earlier ones.
+    ///
+    /// # Errors
+    /// A file is invalid.
+    pub fn of_files(SpecFiles { files, .. }: &SpecFiles) -> Result<Self, InvalidSpec> {
+        let (mut spec, mut checker) = (Self::default(), SpecChecker::default());
+        let documents = files.iter().flat_map(|file| &file.documents);
+        let mut pending = schemas::entry_counts(documents.flat_map(|one| one.schemas.iter().flatten()));
+        let mut topic_names = BTreeMap::new();
+        for file in files {
+            checker.begin_file(&file.name, &file.directory);
+            for document in &file.documents {
+                spec.merge_topics(&mut checker, document, &mut topic_names);
+                spec.merge_access(&mut checker, document);
+                spec.merge_schemas(&mut checker, document, &mut pending);
+            }
         }
+        let warnings = checker.finish().map_err(InvalidSpec)?;
+        let is_empty = spec == Self::default();
+        spec.warnings = warnings;
+        spec.warnings
+            .extend(files.iter().filter(|_| is_empty).map(|file| format!("{} declares nothing", file.name)));
         Ok(spec)
+    }
+
+    fn merge_topics(
+        &mut self,
+        checker: &mut SpecChecker<'_>,
+        document: &SpecDocument,
+        names: &mut topics::TopicNames,
+    ) {
+        if let Some(entries) = document.cluster.as_ref().and_then(|cluster| cluster.configs.as_ref()) {
+            self.configs.get_or_insert_default().extend(topics::configs(
+                checker,
+                ConfigLevel::Cluster,
+                entries,
+            ));
+        }
+        if let Some(entries) = &document.topics {
+            let merged = self.topics.get_or_insert_default();
+            for (name, later) in topics::topics(checker, entries, names) {
+                let topic = merged.entry(name).or_default();
+                topic.partitions = later.partitions.or(topic.partitions);
+                topic.replication_factor = later.replication_factor.or(topic.replication_factor);
+                topic.configs.extend(later.configs);
+            }
+        }
+    }
+
+    fn merge_access(&mut self, checker: &mut SpecChecker<'_>, document: &SpecDocument) {
+        if let Some(entries) = &document.acls {
+            self.acls.get_or_insert_default().extend(access::acls(checker, entries, &mut self.acl_mistakes));
+        }
+        if let Some(entries) = &document.user_groups {
+            merge(self.user_groups.get_or_insert_default(), access::user_groups(checker, entries));
+        }
+        if let Some(entries) = &document.quotas {
+            merge(self.quotas.get_or_insert_default(), access::quotas(checker, entries));
+        }
+    }
+
+    fn merge_schemas(
+        &mut self,
+        checker: &mut SpecChecker<'_>,
+        document: &SpecDocument,
+        pending: &mut schemas::EntryCounts,
+    ) {
+        let of_registry = document.cluster.as_ref().and_then(|cluster| cluster.schema_compatibility.as_ref());
+        let entries = document.schemas.as_deref();
+        self.compatibility.extend(schemas::compatibility(checker, of_registry, entries.unwrap_or_default()));
+        if let Some(entries) = entries {
+            self.schemas.get_or_insert_default().extend(schemas::schemas(checker, entries, pending));
+        }
     }
 }
 
-fn parse(text: &str, name: &str) -> Result<Option<SpecDocument>, InvalidSpec> {
-    // The default budget bounds depth, nodes and text, also after aliases are expanded.
-    let options = serde_saphyr::options! {
-        // Many topics may share one anchor.
-        budget: serde_saphyr::budget! { enforce_alias_anchor_ratio: false },
-        coerce_quoted_scalars: true,
-        reject_unsupported_tags: true,
-        with_snippet: false,
-    };
-    let document: Result<Option<SpecDocument>, _> = serde_saphyr::from_str_with_options(text, options);
-    document.map_err(|error| {
-        let line = error.location().map(|location| format!(":{}", location.line())).unwrap_or_default();
-        let problem = error.render_with_formatter(&serde_saphyr::UserMessageFormatter);
-        let remedy = REMEDIES.iter().find(|(part, _)| problem.contains(part));
-        let remedy = remedy.map(|(_, remedy)| format!("; {remedy}")).unwrap_or_default();
-        InvalidSpec(printable(&format!("{name}{line}: {problem}{remedy}")))
-    })
+/// Adds the values of each later entry to the earlier entry with its key.
+fn merge<K: Ord, V: Default + IntoIterator + Extend<<V as IntoIterator>::Item>>(
+    earlier: &mut BTreeMap<K, V>,
+    later: BTreeMap<K, V>,
+) {
+    later.into_iter().for_each(|(key, values)| earlier.entry(key).or_default().extend(values));
 }

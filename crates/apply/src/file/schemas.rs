@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::path::Path;
 
 use chronik_client::{SchemaDefinition, SchemaReference};
 use chronik_schemas::{ParsedSchema, SchemaType};
@@ -41,15 +40,22 @@ pub(super) fn compatibility(
     levels
 }
 
+/// The number of entries of each subject that are still to come.
+pub(super) type EntryCounts = BTreeMap<String, usize>;
+
+pub(super) fn entry_counts<'a>(entries: impl Iterator<Item = &'a Spanned<DeclaredSchema>>) -> EntryCounts {
+    let mut counts = EntryCounts::new();
+    entries.for_each(|entry| *counts.entry(subject(&entry.value)).or_default() += 1);
+    counts
+}
+
 pub(super) fn schemas(
     checker: &mut SpecChecker<'_>,
     entries: &[Spanned<DeclaredSchema>],
-    directory: &Path,
+    pending: &mut EntryCounts,
 ) -> Vec<SchemaSpec> {
-    let last_entry: BTreeMap<String, usize> =
-        entries.iter().enumerate().map(|(index, entry)| (subject(&entry.value), index)).collect();
     let mut schemas = Vec::new();
-    for (index, entry) in entries.iter().enumerate() {
+    for entry in entries {
         schemas.extend(checker.check(entry, |checker, schema| {
             let subject = subject(schema);
             check_length(&subject)?;
@@ -58,18 +64,18 @@ pub(super) fn schemas(
             }
             // Otherwise the reference would resolve differently in a second run.
             for reference in schema.references.iter().filter(|reference| reference.version.is_none()) {
-                if last_entry.get(&qualified(&subject, &reference.subject)).is_some_and(|last| *last >= index)
-                {
+                if pending.get(&qualified(&subject, &reference.subject)).is_some_and(|count| *count > 0) {
                     return Err(format!(
                         "declare {} before {subject}, which references it",
                         reference.subject
                     ));
                 }
             }
-            let definition = definition(checker, schema, directory)
-                .map_err(|problem| format!("schema {subject}: {problem}"))?;
+            let definition =
+                definition(checker, schema).map_err(|problem| format!("schema {subject}: {problem}"))?;
             Ok(SchemaSpec { subject, definition })
         }));
+        pending.entry(subject(&entry.value)).and_modify(|count| *count -= 1);
     }
     schemas
 }
@@ -78,15 +84,11 @@ fn subject(entry: &DeclaredSchema) -> String {
     qualified("", &entry.subject)
 }
 
-fn definition(
-    checker: &mut SpecChecker<'_>,
-    entry: &DeclaredSchema,
-    directory: &Path,
-) -> Result<SchemaDefinition, String> {
+fn definition(checker: &mut SpecChecker<'_>, entry: &DeclaredSchema) -> Result<SchemaDefinition, String> {
     let text = match (&entry.schema, &entry.file) {
         (Some(text), None) => text.clone(),
         (None, Some(file)) => {
-            let path = directory.join(file);
+            let path = checker.path(file);
             File::open(&path)
                 .and_then(read_text)
                 .map_err(|error| format!("cannot read {}: {error}", path.display()))?

@@ -10,11 +10,15 @@ use super::document::{ConfigEntries, DeclaredTopic};
 use crate::configs::{ConfigLevel, ConfigValues};
 use crate::spec::{TopicSpec, is_system_topic};
 
+/// The name and the place of the topics so far, by the form in which two names collide.
+pub(super) type TopicNames = BTreeMap<String, (String, String)>;
+
 pub(super) fn topics(
     checker: &mut SpecChecker<'_>,
     entries: &[Spanned<DeclaredTopic>],
+    names: &mut TopicNames,
 ) -> BTreeMap<String, TopicSpec> {
-    let (mut topics, mut seen) = (BTreeMap::new(), BTreeMap::new());
+    let (mut topics, mut lines) = (BTreeMap::new(), BTreeMap::new());
     for entry in entries {
         topics.extend(checker.check(entry, |checker, topic| {
             let spec = TopicSpec {
@@ -26,14 +30,15 @@ pub(super) fn topics(
             if is_system_topic(&name) {
                 return Err(format!("the cluster manages the topic {name} itself: remove the entry"));
             }
-            match seen.insert(name.replace('.', "_"), (name.clone(), entry.defined.line())) {
-                Some((first, line)) if first == name => {
-                    Err(format!("topic {name} is already declared in line {line}"))
+            if let Some(line) = lines.insert(name.clone(), entry.defined.line()) {
+                return Err(format!("topic {name} is already declared in line {line}"));
+            }
+            match names.entry(name.replace('.', "_")).or_insert_with(|| (name.clone(), checker.place(entry)))
+            {
+                (first, place) if *first != name => {
+                    Err(format!("topic {name} collides with {first} at {place}: rename one"))
                 }
-                Some((first, line)) => {
-                    Err(format!("topic {name} collides with {first} in line {line}: rename one"))
-                }
-                None => Ok((name, spec)),
+                _ => Ok((name, spec)),
             }
         }));
     }

@@ -38,7 +38,65 @@ fn errors_have_their_line() {
         let error = read(&text).unwrap_err().to_string();
         assert!(error.starts_with(&format!("f:{line}: ")) && error.contains(expected), "{text}\n{error}");
     }
-    assert!(read("topics: []\n---\nacls: []").is_err());
+}
+
+#[test]
+fn a_later_document_overrides_values_and_adds_entries() {
+    let layers = r#"
+---
+# An empty template.
+---
+cluster: {configs: {num.partitions: 3, log.retention.ms: 1d}, schema_compatibility: full}
+topics: [{name: a, partitions: 6, replication_factor: 3, configs: {retention.ms: 30d, segment.ms: 1h}}]
+acls: [{principal: 'User:a', allow: [read], topics: [a]}]
+user_groups: [{name: ops, members: [al]}]
+quotas: [{user: a, limits: {producer_byte_rate: 1, consumer_byte_rate: 2}}]
+schemas: [{subject: s, schema: '"int"', compatibility: full}]
+---
+cluster: {configs: {num.partitions: 1}}
+topics: [{name: a, partitions: 1, configs: {retention.ms: 1d}}, {name: b}]
+acls: [{principal: 'User:a', allow: [write], topics: [a]}]
+user_groups: [{name: ops, members: [bo]}]
+quotas: [{user: a, limits: {producer_byte_rate: 9}}]
+schemas: [{subject: s, schema: '"long"', compatibility: none}]
+"#;
+    let merged = r#"
+cluster: {configs: {num.partitions: 1, log.retention.ms: 1d}, schema_compatibility: full}
+topics: [{name: a, partitions: 1, replication_factor: 3, configs: {retention.ms: 1d, segment.ms: 1h}}, {name: b}]
+acls: [{principal: 'User:a', allow: [read, write], topics: [a]}]
+user_groups: [{name: ops, members: [al, bo]}]
+quotas: [{user: a, limits: {producer_byte_rate: 9, consumer_byte_rate: 2}}]
+schemas: [{subject: s, schema: '"int"'}, {subject: s, schema: '"long"', compatibility: none}]
+"#;
+    assert_eq!(read(layers).unwrap(), read(merged).unwrap());
+}
+
+#[test]
+fn documents_are_checked_against_each_other() {
+    let referrer = r#"schemas: [{subject: a, schema: '"Id"', references: [{name: Id, subject: b}]}]"#;
+    for (first, second, expected) in [
+        ("topics: [{name: a.b}]", "topics: [{name: a_b}]", "f:3: topic a_b collides with a.b at f:1"),
+        (referrer, r#"schemas: [{subject: b, schema: '"int"'}]"#, "f:1: declare b before a"),
+    ] {
+        let error = read(format!("{first}\n---\n{second}")).unwrap_err().to_string();
+        assert!(error.starts_with(expected), "{error}");
+    }
+}
+
+#[test]
+fn a_limit_on_the_replication_factor_raises_nothing() {
+    let file = |factor: i16, isr: i16| {
+        read(format!(
+            "cluster: {{configs: {{default.replication.factor: {factor}, min.insync.replicas: {isr}}}}}\n\
+             topics: [{{name: a, replication_factor: {factor}, configs: {{min.insync.replicas: {isr}}}}}, {{name: b}}]"
+        ))
+        .unwrap()
+    };
+    for (max, factor, isr) in [(1, 1, 1), (2, 2, 2), (5, 3, 2)] {
+        let mut spec = file(3, 2);
+        spec.limit_replication_factor(max);
+        assert_eq!(spec, file(factor, isr));
+    }
 }
 
 #[test]

@@ -75,6 +75,34 @@ fn an_export_has_no_diff_and_rebuilds_the_cluster() {
 }
 
 #[test]
+fn environments_share_a_directory_of_base_files() {
+    let (directory, node) = (TempDir::new().unwrap(), Node::start(&["--ephemeral"]));
+    std::fs::create_dir_all(directory.path().join("base/schemas")).unwrap();
+    let base = directory.path().join("base").display().to_string();
+    assert_contains(&exits(1, &node.admin(&["apply", &base])), &["has no .yaml"]);
+    for (name, text) in [
+        (
+            "base/1.yaml",
+            "topics: [{name: a, partitions: 9, replication_factor: 3, configs: {min.insync.replicas: 2}}]",
+        ),
+        ("base/2.yml", "{topics: [{name: a, partitions: 6}], schemas: [{subject: s, file: schemas/s.json}]}"),
+        ("base/schemas/s.json", "\"int\""),
+        ("base/.1.yaml", "not a file of ours"),
+        ("base/README.md", "nor this"),
+    ] {
+        write(&directory, name, text);
+    }
+    let staging =
+        write(&directory, "staging.yaml", "topics: [{name: a, configs: {retention.ms: 6.048e+08}}]");
+    assert_contains(&exits(1, &node.admin(&["apply", &base, &staging])), &["--max-replication-factor"]);
+    let applied = exits(0, &node.admin(&["apply", &base, &staging, "--max-replication-factor=1"]));
+    assert_contains(
+        &applied,
+        &["partitions: 6", "min.insync.replicas: 1", "retention.ms: 7 days", "create schema s"],
+    );
+}
+
+#[test]
 fn one_problem_prevents_all_changes() {
     let node = Node::start(&["--ephemeral", "--log-retention-hours=1"]);
     exits(
