@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use serde::de::{Error, Unexpected};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_saphyr::{LitStr, Spanned};
 
@@ -11,26 +12,26 @@ pub(super) type ConfigEntries = BTreeMap<String, Spanned<String>>;
 #[derive(Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct SpecDocument {
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub(super) cluster: Option<DeclaredCluster>,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub(super) topics: Option<Vec<Spanned<DeclaredTopic>>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub(super) acls: Option<Vec<Spanned<DeclaredAcls>>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub(super) user_groups: Option<Vec<Spanned<DeclaredUserGroup>>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub(super) quotas: Option<Vec<Spanned<DeclaredQuotas>>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub(super) schemas: Option<Vec<Spanned<DeclaredSchema>>>,
 }
 
 #[derive(Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct DeclaredCluster {
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub(super) configs: Option<ConfigEntries>,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub(super) schema_compatibility: Option<Spanned<String>>,
 }
 
@@ -38,9 +39,11 @@ pub(super) struct DeclaredCluster {
 #[serde(deny_unknown_fields)]
 pub(super) struct DeclaredTopic {
     pub(super) name: String,
+    #[serde(default, deserialize_with = "not_null")]
     pub(super) partitions: Option<Spanned<i32>>,
+    #[serde(default, deserialize_with = "not_null")]
     pub(super) replication_factor: Option<Spanned<i16>>,
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) configs: ConfigEntries,
 }
 
@@ -50,27 +53,27 @@ pub(super) struct DeclaredAcls {
     pub(super) principal: String,
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub(super) host: Option<String>,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Vec::is_empty")]
     pub(super) allow: Vec<String>,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Vec::is_empty")]
     pub(super) deny: Vec<String>,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Vec::is_empty")]
     pub(super) topics: Vec<String>,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Vec::is_empty")]
     pub(super) groups: Vec<String>,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Vec::is_empty")]
     pub(super) transactional_ids: Vec<String>,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Vec::is_empty")]
     pub(super) delegation_tokens: Vec<String>,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Vec::is_empty")]
     pub(super) users: Vec<String>,
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "std::ops::Not::not")]
     pub(super) cluster: bool,
     /// Everything is meant as written, even if it seems mistaken. A trailing `*` is part of a name.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "std::ops::Not::not")]
     pub(super) literal: bool,
     /// With `literal`, the names are prefixes.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "std::ops::Not::not")]
     pub(super) prefixed: bool,
 }
 
@@ -78,6 +81,7 @@ pub(super) struct DeclaredAcls {
 #[serde(deny_unknown_fields)]
 pub(super) struct DeclaredUserGroup {
     pub(super) name: String,
+    #[serde(deserialize_with = "not_null")]
     pub(super) members: Vec<String>,
 }
 
@@ -90,6 +94,7 @@ pub(super) struct DeclaredQuotas {
     pub(super) client_id: Option<String>,
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub(super) ip: Option<String>,
+    #[serde(deserialize_with = "not_null")]
     pub(super) limits: ConfigEntries,
 }
 
@@ -97,15 +102,15 @@ pub(super) struct DeclaredQuotas {
 #[serde(deny_unknown_fields)]
 pub(super) struct DeclaredSchema {
     pub(super) subject: String,
-    #[serde(rename = "type")]
+    #[serde(rename = "type", default, deserialize_with = "not_null")]
     pub(super) kind: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub(super) compatibility: Option<Spanned<String>>,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Vec::is_empty")]
     pub(super) references: Vec<DeclaredReference>,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub(super) file: Option<String>,
-    #[serde(serialize_with = "as_block")]
+    #[serde(default, deserialize_with = "not_null", serialize_with = "as_block")]
     pub(super) schema: Option<String>,
 }
 
@@ -114,6 +119,7 @@ pub(super) struct DeclaredSchema {
 pub(super) struct DeclaredReference {
     pub(super) name: String,
     pub(super) subject: String,
+    #[serde(default, deserialize_with = "not_null")]
     pub(super) version: Option<i32>,
 }
 
@@ -127,7 +133,8 @@ fn as_block<S: Serializer>(text: &Option<String>, serializer: S) -> Result<S::Ok
     }
 }
 
-/// Rejects a key without a value, as a template leaves it: omitting the key would widen the entry.
-fn not_null<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
-    String::deserialize(deserializer).map(Some)
+/// Rejects a key without a value, as a template leaves it. The default could widen an entry, or prune what it names.
+fn not_null<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<T, D::Error> {
+    Option::deserialize(deserializer)?
+        .ok_or_else(|| D::Error::invalid_type(Unexpected::Other("null"), &"a value"))
 }

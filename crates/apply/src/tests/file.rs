@@ -41,6 +41,31 @@ fn errors_have_their_line() {
 }
 
 #[test]
+fn a_key_without_a_value_is_never_a_default() {
+    let entries = [
+        ("", "cluster topics acls user_groups quotas schemas"),
+        ("cluster:\n  ", "configs schema_compatibility"),
+        ("topics:\n- name: a\n  ", "partitions replication_factor configs"),
+        (
+            "acls:\n- principal: User:a\n  ",
+            "host allow deny topics groups transactional_ids users cluster literal",
+        ),
+        ("user_groups:\n- name: a\n  ", "members"),
+        ("quotas:\n- ip: 10.0.0.1\n  ", "user client_id limits"),
+        ("schemas:\n- subject: s\n  ", "type compatibility references file schema"),
+        ("schemas:\n- subject: s\n  references:\n  - name: n\n    ", "subject version"),
+    ];
+    for (entry, keys) in entries {
+        let place = format!("f:{}: ", entry.matches('\n').count() + 1);
+        for text in keys.split(' ').flat_map(|key| ["", " ~"].map(|value| format!("{entry}{key}:{value}\n")))
+        {
+            let error = read(&text).unwrap_err().to_string();
+            assert!(error.starts_with(&place) && error.contains("give the key a value"), "{text}{error}");
+        }
+    }
+}
+
+#[test]
 fn a_later_document_overrides_values_and_adds_entries() {
     let layers = r#"
 ---
