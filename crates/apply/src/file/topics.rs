@@ -62,7 +62,20 @@ pub(super) fn configs(
     entries: &ConfigEntries,
 ) -> ConfigValues {
     let mut configs = ConfigValues::new();
+    let prefix = if level == ConfigLevel::Cluster { "log." } else { "" };
+    let mut difference = None;
     for (name, entry) in entries {
+        match name.strip_prefix(prefix) {
+            Some("message.format.version" | "message.downconversion.enable") => {
+                checker.warn(entry, &format!("ignored {name}, which Kafka 4 removed as well"));
+                continue;
+            }
+            Some("message.timestamp.difference.max.ms") => {
+                difference = Some((name, entry));
+                continue;
+            }
+            _ => {}
+        }
         configs.extend(checker.check(entry, |checker, text| {
             check_length(name).and(check_length(text))?;
             let typed = typed_value(name, text).map_err(|error| error.to_string())?;
@@ -71,6 +84,18 @@ pub(super) fn configs(
             }
             Ok((name.clone(), level.canonical(name, &typed.value)?))
         }));
+    }
+    if let Some((old, entry)) = difference {
+        // KIP-937 split it in two. As in Kafka 3, it applies to each direction that has no limit of its own.
+        let names = ["before", "after"].map(|side| format!("{prefix}message.timestamp.{side}.max.ms"));
+        checker.warn(entry, &format!("{old} is read as {}, which replace it", names.join(" and ")));
+        for name in names {
+            if configs.get(&name).is_none_or(|value| *value == i64::MAX.to_string()) {
+                configs.extend(
+                    checker.check(entry, |_, text| Ok((name.clone(), level.canonical(&name, text)?))),
+                );
+            }
+        }
     }
     configs
 }

@@ -138,6 +138,28 @@ fn files_are_read_as_people_save_them() {
 }
 
 #[test]
+fn the_configs_that_kafka_3_describes_are_accepted() {
+    // The output of `kafka-configs.sh --describe --all` for a topic, with two timestamp limits set.
+    let described = "cleanup.policy=delete compression.type=producer delete.retention.ms=86400000 \
+        file.delete.delay.ms=60000 flush.messages=9223372036854775807 flush.ms=9223372036854775807 \
+        follower.replication.throttled.replicas= index.interval.bytes=4096 leader.replication.throttled.replicas= \
+        local.retention.bytes=-2 local.retention.ms=-2 max.compaction.lag.ms=9223372036854775807 \
+        max.message.bytes=1048588 message.downconversion.enable=true message.format.version=3.0-IV1 \
+        message.timestamp.after.max.ms=5000 message.timestamp.before.max.ms=9223372036854775807 \
+        message.timestamp.difference.max.ms=60000 message.timestamp.type=CreateTime min.cleanable.dirty.ratio=0.5 \
+        min.compaction.lag.ms=0 min.insync.replicas=1 preallocate=false remote.storage.enable=false \
+        retention.bytes=-1 retention.ms=604800000 segment.bytes=1073741824 segment.index.bytes=10485760 \
+        segment.jitter.ms=0 segment.ms=604800000 unclean.leader.election.enable=false";
+    let pairs = described.split(' ').map(|pair| format!("{}'", pair.replace('=', ": '")));
+    let spec =
+        read(format!("topics: [{{name: a, configs: {{{}}}}}]", Vec::from_iter(pairs).join(", "))).unwrap();
+    let configs = &spec.topics.unwrap()["a"].configs;
+    let limits =
+        ["before", "after"].map(|side| configs[&format!("message.timestamp.{side}.max.ms")].as_str());
+    assert_eq!((limits, configs.len(), spec.warnings.len()), (["60000", "5000"], 28, 3));
+}
+
+#[test]
 fn many_topics_can_share_an_anchor() {
     let others: String = (0..300).map(|n| format!("- {{<<: *first, name: t{n}}}\n")).collect();
     let topics =
