@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use chronik_access::{Acl, Limit, Pattern, Permission, Principal, QuotaEntity, QuotaKey};
-use chronik_client::SchemaDefinition;
+use chronik_client::{SchemaDefinition, SchemaImport};
 use chronik_config::readable_value;
 use serde::Serialize;
 
@@ -36,7 +36,7 @@ pub enum ResourceChange {
     /// Removes this compatibility level from a subject, which then inherits one.
     UnsetCompatibility(String, String),
     /// Registers a schema under a subject, where it will get this version.
-    RegisterSchema(String, i32, SchemaDefinition),
+    RegisterSchema(String, i32, SchemaDefinition, SchemaImport),
     /// Soft-deletes a subject.
     DeleteSubject(String),
 }
@@ -104,8 +104,14 @@ impl ResourceChange {
             Self::UnsetCompatibility(subject, old) => {
                 ("update", "schema", subject.clone(), vec![edit("compatibility", Some(old), None)])
             }
-            Self::RegisterSchema(subject, version, _) => {
-                ("create", "schema", subject.clone(), vec![edit("version", None, Some(version))])
+            Self::RegisterSchema(subject, version, _, import) => {
+                let values = [edit("version", None, Some(*version)), edit("id", None, import.id)];
+                (
+                    "create",
+                    "schema",
+                    subject.clone(),
+                    values.into_iter().filter(|one| one.new.is_some()).collect(),
+                )
             }
             Self::DeleteSubject(subject) => ("delete", "schema", subject.clone(), Vec::new()),
         };

@@ -24,7 +24,13 @@ pub struct ClusterResources {
     pub(crate) subjects: BTreeMap<String, ExistingSubject>,
     /// The compatibility levels that are set for subjects, and (`None`) for the registry.
     pub(crate) compatibility: BTreeMap<Option<String>, String>,
+    /// A subject and its schema for each declared id that is in use, by context and id.
+    pub(crate) schema_ids: SchemaIds,
+    /// Whether the registry may be another product, which cannot skip the compatibility check of one version.
+    pub(crate) is_registry_external: bool,
 }
+
+pub(crate) type SchemaIds = BTreeMap<(String, i32), (String, SchemaDefinition)>;
 
 /// The configs of one broker, other than the cluster-wide ones.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -49,6 +55,8 @@ pub(crate) struct ExistingTopic {
 pub(crate) struct ExistingSubject {
     /// The versions that are not deleted.
     pub(crate) versions: BTreeMap<i32, SchemaDefinition>,
+    /// Their ids, by version.
+    pub(crate) ids: BTreeMap<i32, i32>,
     /// The highest version, including soft-deleted ones.
     pub(crate) last_version: i32,
     /// The level that applies to a subject in a named context.
@@ -63,8 +71,8 @@ impl ClusterResources {
         self.brokers.iter().filter_map(move |broker| broker.fixed.get(name).map(String::as_str))
     }
 
-    /// Returns all schemas, each after the earlier versions of its subject and the schemas that it references.
-    pub(crate) fn schemas_in_order(&self) -> Vec<(&str, &SchemaDefinition)> {
+    /// Returns all subjects and versions, each after the earlier versions of its subject and the schemas that it references.
+    pub(crate) fn schemas_in_order(&self) -> Vec<(&str, i32, &SchemaDefinition)> {
         let latest = self.subjects.iter().filter_map(|(name, subject)| {
             subject.versions.keys().next_back().map(|version| (name.as_str(), *version))
         });
@@ -78,7 +86,7 @@ impl ClusterResources {
             });
             previous.map(|(version, _)| (name, *version)).into_iter().chain(references).collect()
         });
-        ordered.into_iter().filter_map(|key| Some((key.0, definition(key)?))).collect()
+        ordered.into_iter().filter_map(|key| Some((key.0, key.1, definition(key)?))).collect()
     }
 }
 

@@ -72,6 +72,8 @@ pub struct TopicSpec {
 pub struct SchemaSpec {
     /// The subject.
     pub subject: String,
+    /// The id that the schema must have, because records name it.
+    pub id: Option<i32>,
     /// The schema.
     pub definition: SchemaDefinition,
 }
@@ -122,6 +124,11 @@ impl SpecSection {
 /// Returns whether the cluster itself creates and configures a topic.
 pub(crate) fn is_system_topic(name: &str) -> bool {
     ["__consumer_offsets", "__transaction_state", "__share_group_state", "_schemas"].contains(&name)
+}
+
+/// Returns the context of a subject, within which ids are unique. It is empty for the default context.
+pub(crate) fn context_of(subject: &str) -> &str {
+    subject.strip_prefix(":.").and_then(|rest| rest.split_once(':')).map_or("", |(context, _)| context)
 }
 
 /// Returns the full name of a subject that `referrer` references: without a context, it is in the referrer's.

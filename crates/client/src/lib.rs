@@ -83,7 +83,7 @@ pub use read::{
 pub use redrive::{DEAD_LETTER_TOPIC, DeadLetter, LetterRange, RedriveStep};
 pub use registry::{
     CompatibilityVerdict, InProcessRoutes, ReferredSchema, RegisteredSchema, RegistrySetting,
-    SchemaDefinition, SchemaReference, SchemaRegistry, SubjectSchema,
+    SchemaDefinition, SchemaImport, SchemaReference, SchemaRegistry, SubjectSchema,
 };
 pub use reqwest::Method as HttpMethod;
 pub use security::{Login, Security, SecuritySettings};

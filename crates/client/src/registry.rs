@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 pub use self::settings::RegistrySetting;
-pub use self::subjects::{CompatibilityVerdict, SchemaDefinition, SubjectSchema};
+pub use self::subjects::{CompatibilityVerdict, SchemaDefinition, SchemaImport, SubjectSchema};
 pub use self::within::InProcessRoutes;
 use crate::http::exchange;
 use crate::{HttpError, HttpUrl, Login, Security, SecuritySettings};
@@ -68,6 +68,7 @@ pub struct SchemaRegistry {
     limit: Duration,
     /// The in-process transport, for a client inside a node.
     within: Option<Arc<dyn InProcessRoutes>>,
+    is_external: bool,
 }
 
 /// One of the registry's servers.
@@ -107,12 +108,12 @@ impl SchemaRegistry {
     pub fn of_cluster(servers: Vec<String>, security: &Security, limit: Duration) -> Self {
         let server =
             |address| RegistryServer { address, base: String::new(), security: security.with_http_session() };
-        Self { endpoints: servers.into_iter().map(server).collect(), limit, within: None }
+        Self { endpoints: servers.into_iter().map(server).collect(), limit, within: None, is_external: false }
     }
 
     /// Creates an in-process client that acts as the principal of `api`.
     pub fn within(api: Arc<dyn InProcessRoutes>) -> Self {
-        Self { endpoints: Vec::new(), limit: Duration::ZERO, within: Some(api) }
+        Self { endpoints: Vec::new(), limit: Duration::ZERO, within: Some(api), is_external: false }
     }
 
     /// Creates a client for an external registry. `https` uses the TLS configuration of `settings`, and `login`
@@ -132,7 +133,17 @@ impl SchemaRegistry {
             let base = url.path.trim_end_matches('/').to_owned();
             Ok(RegistryServer { address: url.address.clone(), base, security })
         };
-        Ok(Self { endpoints: urls.iter().map(server).collect::<Result<_, _>>()?, limit, within: None })
+        Ok(Self {
+            endpoints: urls.iter().map(server).collect::<Result<_, _>>()?,
+            limit,
+            within: None,
+            is_external: true,
+        })
+    }
+
+    /// Returns whether the registry was given by its URLs, and so may not be Chronik's.
+    pub fn is_external(&self) -> bool {
+        self.is_external
     }
 
     /// Fetches a schema by id, preferring its registration under `subject`. Returns `None` if it does not exist.

@@ -133,7 +133,7 @@ impl Node {
         let decided = match request {
             Request::Register { subject, schema } => {
                 let request = SchemaRequest { schema: Some(text(schema)), ..SchemaRequest::default() };
-                let decision = register(state, parser, &name(subject), &request, false, false);
+                let decision = register(state, parser, &name(subject), &request, Default::default());
                 decision.map(|RegistryDecision { response, records }| {
                     (Outcome::Registered(response.id, response.version), records)
                 })

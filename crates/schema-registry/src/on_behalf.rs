@@ -163,7 +163,7 @@ fn registration(
         let name = aliased(state, subject.clone());
         rights.check_schema(Right::Write, &name, &request.references)?;
         let RegistryDecision { response, records } =
-            decide::register(state, parser, &name, &request, false, false)?;
+            decide::register(state, parser, &name, &request, decide::RegisterOptions::default())?;
         let schema = parser.parse(state, &name, &response.schema, ParseStrictness::Stored)?;
         let found = SubjectSchema { version: response.version, id: response.id, schema, subject: name };
         Ok(RegistryDecision { response: (found, !records.is_empty()), records })

@@ -91,6 +91,9 @@ struct ComparisonArgs {
     /// Lower each replication factor and min.insync.replicas to this number, for a smaller cluster
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     max_replication_factor: Option<i16>,
+    /// Let the registry assign schema ids. Records that are copied byte for byte are then read with other schemas
+    #[arg(long)]
+    ignore_schema_ids: bool,
     /// Include deleting what the file does not declare: topics, configs, acls, user_groups, quotas, schemas
     #[arg(long, value_name = "KIND[,...]", value_delimiter = ',', value_parser = section)]
     prune: Vec<SpecSection>,
@@ -226,6 +229,9 @@ impl ComparisonArgs {
         let mut spec = ClusterSpec::of_files(&files)?;
         if let Some(factor) = self.max_replication_factor {
             spec.limit_replication_factor(factor);
+        }
+        if self.ignore_schema_ids {
+            spec.schemas.iter_mut().flatten().for_each(|schema| schema.id = None);
         }
         Ok(spec)
     }

@@ -17,7 +17,7 @@ use super::TargetCluster;
 use crate::configs::ConfigValues;
 use crate::plan::decides_administration;
 use crate::resources::{BrokerLayers, ClusterResources, ExistingSubject, ExistingTopic};
-use crate::spec::{ClusterSpec, GroupMembers, SchemaSpec, SpecSection, is_system_topic};
+use crate::spec::{ClusterSpec, GroupMembers, SchemaSpec, SpecSection, context_of, is_system_topic};
 
 /// The config resource types.
 const TOPIC: i8 = 2;
@@ -100,6 +100,8 @@ impl TargetCluster {
         }
         if !subjects.is_empty() || !spec.compatibility.is_empty() {
             self.read_subjects(subjects, &mut resources).await?;
+            self.read_schema_ids(spec, &mut resources).await?;
+            resources.is_registry_external = self.registry.is_external();
         }
         Ok(resources)
     }
@@ -123,7 +125,7 @@ impl TargetCluster {
             SpecSection::UserGroups => resources.user_groups = self.user_groups().await?,
             SpecSection::Quotas => resources.quotas = self.client.quotas().await?.into_iter().collect(),
             SpecSection::Schemas => {
-                self.read_subjects(self.registry.subjects(false).await?, resources).await?
+                self.read_subjects(self.registry.subjects(true).await?, resources).await?
             }
         }
         Ok(())
@@ -249,6 +251,27 @@ impl TargetCluster {
         Ok(())
     }
 
+    /// Reads who has each declared id, unless that is its own subject.
+    async fn read_schema_ids(
+        &self,
+        spec: &ClusterSpec,
+        resources: &mut ClusterResources,
+    ) -> Result<(), HttpError> {
+        let known = resources
+            .subjects
+            .iter()
+            .flat_map(|(name, subject)| subject.ids.values().map(move |id| (name, *id)));
+        let known: BTreeSet<(&String, i32)> = known.collect();
+        for SchemaSpec { subject, id, .. } in spec.schemas.iter().flatten() {
+            let Some(id) = id.filter(|id| !known.contains(&(subject, *id))) else { continue };
+            if let Some(found) = self.registry.version_with_id(id, subject).await? {
+                let key = (context_of(&found.subject).to_owned(), id);
+                resources.schema_ids.insert(key, (found.subject, found.definition));
+            }
+        }
+        Ok(())
+    }
+
     async fn subject(&self, name: &str) -> Result<ExistingSubject, HttpError> {
         let mode = self.registry.setting(RegistrySetting::Mode, Some(name), true).await?;
         let mut subject = ExistingSubject {
@@ -262,7 +285,10 @@ impl TargetCluster {
         for version in self.registry.versions(name, true).await? {
             subject.last_version = subject.last_version.max(version);
             let found = self.registry.version(name, Some(version), false).await?;
-            subject.versions.extend(found.map(|found| (version, found.definition)));
+            if let Some(found) = found {
+                subject.ids.insert(version, found.id);
+                subject.versions.insert(version, found.definition);
+            }
         }
         Ok(subject)
     }

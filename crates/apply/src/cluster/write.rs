@@ -16,7 +16,7 @@ use serde::Serialize;
 
 use super::TargetCluster;
 use crate::change::{ResourceChange, ValueEdit};
-use crate::plan::{ApplyPlan, PlannedChange};
+use crate::plan::{ApplyPlan, PlannedChange, WITHOUT_IDS};
 
 /// The maximum number of new topics or of ACLs in one request.
 const BATCH_MAX: usize = 50;
@@ -119,7 +119,7 @@ impl TargetCluster {
         outcomes
     }
 
-    /// A plan changes a subject's level twice only to register its history unchecked. If the first change may have been
+    /// A plan changes a subject's level twice only to register its history unchecked, in an external registry. If the first change may have been
     /// made, this makes the second.
     async fn restore_compatibility(&self, changes: &[PlannedChange], outcomes: &mut [ChangeOutcome]) {
         use ResourceChange::{SetCompatibility, UnsetCompatibility};
@@ -202,8 +202,16 @@ impl TargetCluster {
             Change::UnsetCompatibility(subject, _) => {
                 return Ok(vec![self.unset_compatibility(subject).await]);
             }
-            Change::RegisterSchema(subject, _, schema) => {
-                return Ok(vec![ChangeOutcome::of_http(self.registry.add_version(subject, schema).await)]);
+            Change::RegisterSchema(subject, _, schema, import) => {
+                let outcome = match ChangeOutcome::of_http(
+                    self.registry.import_version(subject, schema, *import).await,
+                ) {
+                    ChangeOutcome::Failed(error) if import.id.is_some() => {
+                        ChangeOutcome::Failed(format!("{error}; if the id is the cause, {WITHOUT_IDS}"))
+                    }
+                    outcome => outcome,
+                };
+                return Ok(vec![outcome]);
             }
             Change::DeleteSubject(subject) => {
                 return Ok(vec![ChangeOutcome::of_http(self.registry.delete(subject, None, false).await)]);

@@ -102,6 +102,8 @@ pub(super) struct DeclaredQuotas {
 #[serde(deny_unknown_fields)]
 pub(super) struct DeclaredSchema {
     pub(super) subject: String,
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub(super) id: Option<i32>,
     #[serde(rename = "type", default, deserialize_with = "not_null")]
     pub(super) kind: Option<String>,
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]

@@ -173,14 +173,15 @@ fn quotas(resources: &ClusterResources, warnings: &mut Vec<String>) -> Vec<Spann
 
 fn schemas(resources: &ClusterResources, warnings: &mut Vec<String>) -> Vec<Spanned<DeclaredSchema>> {
     for (name, subject) in &resources.subjects {
-        if subject.versions.keys().zip(1..).any(|(version, position)| *version != position) {
+        if subject.versions.len() < usize::try_from(subject.last_version).unwrap_or(0) {
             warnings.push(format!(
-                "subject {name} has deleted versions: another cluster numbers the rest differently, so check references to it"
+                "omitted the deleted versions of subject {name}: another cluster cannot read records that use them, and \
+                 numbers the later versions differently, so check references to those"
             ));
         }
     }
     let mut levels = resources.compatibility.clone();
-    let entries = resources.schemas_in_order().into_iter().map(|(subject, schema)| {
+    let entries = resources.schemas_in_order().into_iter().map(|(subject, version, schema)| {
         let references = schema.references.iter().map(|one| DeclaredReference {
             name: one.name.clone(),
             subject: one.subject.clone(),
@@ -188,6 +189,7 @@ fn schemas(resources: &ClusterResources, warnings: &mut Vec<String>) -> Vec<Span
         });
         DeclaredSchema {
             subject: subject.to_owned(),
+            id: resources.subjects.get(subject).and_then(|one| one.ids.get(&version)).copied(),
             kind: Some(schema.kind.clone()),
             compatibility: levels.remove(&Some(subject.to_owned())).map(unplaced),
             references: references.collect(),

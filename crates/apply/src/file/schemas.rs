@@ -71,9 +71,12 @@ pub(super) fn schemas(
                     ));
                 }
             }
+            if let Some(id @ ..0) = schema.id {
+                return Err(format!("schema {subject} has the id {id}: use a positive one, or omit it"));
+            }
             let definition =
                 definition(checker, schema).map_err(|problem| format!("schema {subject}: {problem}"))?;
-            Ok(SchemaSpec { subject, definition })
+            Ok(SchemaSpec { subject, id: schema.id, definition })
         }));
         pending.entry(subject(&entry.value)).and_modify(|count| *count -= 1);
     }

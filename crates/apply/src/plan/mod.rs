@@ -12,6 +12,7 @@ pub use self::lockout::Operator;
 pub(crate) use self::lockout::decides_administration;
 use self::planner::ApplyPlanner;
 pub use self::planner::{ApplyOptions, ApplyPlan, PlannedChange};
+pub(crate) use self::schemas::WITHOUT_IDS;
 use crate::resources::ClusterResources;
 use crate::spec::{ClusterSpec, SpecSection};
 

@@ -2,18 +2,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_client::SchemaDefinition;
+use chronik_client::{SchemaDefinition, SchemaImport};
 use chronik_schemas::{ParsedSchema, ReferencedSchema, SchemaType};
 
 use super::planner::ApplyPlanner;
 use crate::change::ResourceChange;
-use crate::resources::{ExistingSubject, dependencies_first};
-use crate::spec::{SchemaSpec, SpecSection, qualified};
+use crate::resources::{ExistingSubject, SchemaIds, dependencies_first};
+use crate::spec::{SchemaSpec, SpecSection, context_of, qualified};
 
 /// The maximum number of schemas that one schema references, directly or not.
 const REFERENCES_MAX: usize = 1_000;
 /// The level that allows any version.
 const UNCHECKED: &str = "NONE";
+/// The remedy for a declared id that the registry cannot give.
+pub(crate) const WITHOUT_IDS: &str = "remove `id` or pass --ignore-schema-ids, but then copy no records byte for byte: they \
+    would be read with other schemas";
 
 /// The subjects after the registrations so far.
 struct SimulatedRegistry {
@@ -24,6 +27,10 @@ struct SimulatedRegistry {
     levels: BTreeMap<Option<String>, String>,
     /// The subjects with an entry that a conflict kept from being registered.
     skipped: BTreeSet<String>,
+    /// The users of ids.
+    ids: SchemaIds,
+    /// The subjects and ids of the entries so far.
+    declared_ids: BTreeSet<(String, i32)>,
 }
 
 /// An existing subject gets its level first, and its new versions are checked. A new subject gets its history first,
@@ -35,13 +42,20 @@ pub(super) fn register(planner: &mut ApplyPlanner<'_>) {
         declared: BTreeMap::new(),
         levels: resources.compatibility.clone(),
         skipped: BTreeSet::new(),
+        ids: resources.schema_ids.clone(),
+        declared_ids: BTreeSet::new(),
     };
+    for (name, subject) in &resources.subjects {
+        for (id, schema) in subject.ids.values().zip(subject.versions.values()) {
+            registry.ids.insert((context_of(name).to_owned(), *id), (name.clone(), schema.clone()));
+        }
+    }
     for (subject, level) in &spec.compatibility {
         if subject.as_ref().is_none_or(|subject| !is_new(planner, subject)) {
             set_level(planner, &mut registry, subject.clone(), level);
         }
     }
-    let entries = spec.schemas.iter().flatten().enumerate();
+    let entries = with_ids_first(spec.schemas.as_deref().unwrap_or_default()).into_iter().enumerate();
     let last_entry: BTreeMap<_, _> =
         entries.clone().map(|(index, schema)| (&schema.subject, index)).collect();
     for (index, schema) in entries {
@@ -52,10 +66,42 @@ pub(super) fn register(planner: &mut ApplyPlanner<'_>) {
             set_final_level(planner, &mut registry, &schema.subject);
         }
     }
-    last_entry.keys().for_each(|subject| warn_if_unchecked(planner, subject));
+    for subject in last_entry.keys() {
+        warn_if_unchecked(planner, subject);
+        warn_if_not_latest(planner, &registry, subject);
+    }
 }
 
-/// A killed run can leave this level behind. It is not removed, because it may as well have been set on purpose.
+/// The registry could assign an entry without an id one that a later entry declares. So those go last, with all that
+/// depends on them.
+fn with_ids_first(schemas: &[SchemaSpec]) -> Vec<&SchemaSpec> {
+    let (mut first, mut last, mut deferred) = (Vec::new(), Vec::new(), BTreeSet::new());
+    for schema in schemas {
+        if schema.id.is_none() || schema.subjects().iter().any(|subject| deferred.contains(subject)) {
+            deferred.insert(schema.subject.clone());
+            last.push(schema);
+        } else {
+            first.push(schema);
+        }
+    }
+    first.extend(last);
+    first
+}
+
+/// Reverting a file does not revert the registry: serializers that use the latest version keep the newer one.
+fn warn_if_not_latest(planner: &mut ApplyPlanner<'_>, registry: &SimulatedRegistry, subject: &str) {
+    let latest = registry.versions(subject).next().map(|(version, _)| version);
+    if let Some((declared, latest)) = registry.declared.get(subject).zip(latest)
+        && declared < latest
+    {
+        planner.plan.warnings.push(format!(
+            "the last entry of subject {subject} is its version {declared}, and version {latest} stays the latest: to \
+             revert, run `chronik schema delete {subject} --version N` for each later version"
+        ));
+    }
+}
+
+/// A killed run against an external registry, or of an earlier version, can leave this level behind. It is not removed, because it may as well have been set on purpose.
 fn warn_if_unchecked(planner: &mut ApplyPlanner<'_>, subject: &str) {
     let key = Some(subject.to_owned());
     let is_unchecked = planner.resources.compatibility.get(&key).is_some_and(|level| level == UNCHECKED);
@@ -106,10 +152,20 @@ fn register_one(
         return Ok(());
     }
     let definition = registry.with_versions(schema);
-    if let Some(version) = registry.find(subject, &definition)? {
+    let found = registry.find(subject, &definition, schema.id)?;
+    if let Some(problem) = schema.id.and_then(|id| registry.id_conflict(subject, &definition, id, found)) {
+        planner.conflict(format!("schema {subject}: {problem}; {WITHOUT_IDS}"));
+        registry.skipped.insert(subject.clone());
+        return Ok(());
+    }
+    registry.declared_ids.extend(schema.id.map(|id| (subject.clone(), id)));
+    if let Some(version) =
+        found.filter(|version| schema.id.is_none_or(|id| registry.id(subject, *version) == Some(id)))
+    {
         registry.declared.insert(subject.clone(), version);
         return Ok(());
     }
+    let mut import = SchemaImport { id: schema.id, is_unchecked: false };
     let references = registry.references(subject, &definition)?;
     let parsed =
         ParsedSchema::parse(kind(&definition)?, &definition.text, &references).map_err(|error| error.0)?;
@@ -123,14 +179,22 @@ fn register_one(
             registry.skipped.insert(subject.clone());
             return Ok(());
         }
-        set_level(planner, registry, Some(subject.clone()), UNCHECKED);
+        if planner.resources.is_registry_external {
+            set_level(planner, registry, Some(subject.clone()), UNCHECKED);
+        } else {
+            import.is_unchecked = true;
+        }
     }
     if check_mode(planner, subject) {
         let stored = registry.subjects.entry(subject.clone()).or_default();
         stored.last_version = stored.last_version.saturating_add(1);
         stored.versions.insert(stored.last_version, definition.clone());
+        if let Some(id) = schema.id {
+            stored.ids.insert(stored.last_version, id);
+            registry.ids.insert((context_of(subject).to_owned(), id), (subject.clone(), definition.clone()));
+        }
         registry.declared.insert(subject.clone(), stored.last_version);
-        planner.add(ResourceChange::RegisterSchema(subject.clone(), stored.last_version, definition));
+        planner.add(ResourceChange::RegisterSchema(subject.clone(), stored.last_version, definition, import));
     } else {
         registry.skipped.insert(subject.clone());
     }
@@ -226,27 +290,68 @@ impl SimulatedRegistry {
             .map_err(|error| error.0)
     }
 
-    /// Returns the version that has this schema, however it is formatted.
-    fn find(&self, subject: &str, schema: &SchemaDefinition) -> Result<Option<i32>, String> {
-        if let Some((version, _)) = self.versions(subject).find(|(_, stored)| *stored == schema) {
+    fn id(&self, subject: &str, version: i32) -> Option<i32> {
+        self.subjects.get(subject)?.ids.get(&version).copied()
+    }
+
+    /// Returns why a schema cannot have an id. `found` is the version of `subject` that has the schema.
+    fn id_conflict(
+        &self,
+        subject: &str,
+        schema: &SchemaDefinition,
+        id: i32,
+        found: Option<i32>,
+    ) -> Option<String> {
+        if let Some(version) = found {
+            match self.id(subject, version) {
+                Some(own) if own == id => return None,
+                // Versions that differ only in their metadata or rules have the same text.
+                Some(own) if self.declared_ids.contains(&(subject.to_owned(), own)) => {}
+                Some(own) => return Some(format!("it has the id {own} in this registry, not {id}")),
+                None => return Some(format!("an earlier entry declares it without the id {id}")),
+            }
+        }
+        let (owner, stored) = self.ids.get(&(context_of(subject).to_owned(), id))?;
+        let is_same = stored == schema
+            || self.parse(subject, schema).is_ok_and(|parsed| self.is_same(subject, schema, &parsed, stored));
+        (!is_same).then(|| format!("the id {id} belongs to another schema, of subject {owner}"))
+    }
+
+    /// Returns the version that has this schema, however it is formatted. One with the id is preferred.
+    fn find(&self, subject: &str, schema: &SchemaDefinition, id: Option<i32>) -> Result<Option<i32>, String> {
+        let preferred = |(version, _): &(&i32, &SchemaDefinition)| {
+            (id.is_some() && self.id(subject, **version) == id, **version)
+        };
+        let equal = self.versions(subject).filter(|(_, stored)| *stored == schema).max_by_key(preferred);
+        if let Some((version, _)) = equal {
             return Ok(Some(*version));
         }
         let parsed = self.parse(subject, schema)?;
-        let (normalized, references) = (parsed.normalized(), BTreeSet::from_iter(targets(subject, schema)));
-        let found =
-            self.versions(subject).filter(|(_, stored)| stored.kind == schema.kind).find(|(_, stored)| {
-                let stored_parsed = || self.parse(subject, stored);
-                if BTreeSet::from_iter(targets(subject, stored)) == references {
-                    stored.text == normalized
-                        || stored_parsed().is_ok_and(|stored| stored.canonical() == parsed.canonical())
-                } else {
-                    // As in the registry, a schema may have its references inlined.
-                    references.is_empty()
-                        && stored_parsed()
-                            .is_ok_and(|stored| stored.formatted("resolved") == parsed.canonical())
-                }
-            });
+        let mut same =
+            self.versions(subject).filter(|(_, stored)| self.is_same(subject, schema, &parsed, stored));
+        let found = if id.is_some() { same.max_by_key(preferred) } else { same.next() };
         Ok(found.map(|(version, _)| *version))
+    }
+
+    fn is_same(
+        &self,
+        subject: &str,
+        schema: &SchemaDefinition,
+        parsed: &ParsedSchema,
+        stored: &SchemaDefinition,
+    ) -> bool {
+        let references = |schema| BTreeSet::from_iter(targets(subject, schema));
+        let stored_parsed = || self.parse(subject, stored);
+        if stored.kind != schema.kind {
+            false
+        } else if references(stored) == references(schema) {
+            stored.text == parsed.normalized()
+                || stored_parsed().is_ok_and(|stored| stored.canonical() == parsed.canonical())
+        } else {
+            // As in the registry, a schema may have its references inlined.
+            schema.references.is_empty()
+                && stored_parsed().is_ok_and(|stored| stored.formatted("resolved") == parsed.canonical())
+        }
     }
 
     fn check_compatibility(&self, subject: &str, new: &ParsedSchema, level: &str) -> Result<(), String> {

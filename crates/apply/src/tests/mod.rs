@@ -99,14 +99,25 @@ fn execute(cluster: &mut ClusterResources, change: ResourceChange) {
             drop(cluster.compatibility.insert(subject, level))
         }
         ResourceChange::UnsetCompatibility(subject, _) => drop(cluster.compatibility.remove(&Some(subject))),
-        ResourceChange::RegisterSchema(subject, version, schema) => {
+        ResourceChange::RegisterSchema(subject, version, schema, import) => {
+            let ids = cluster.subjects.values().flat_map(|subject| subject.ids.values());
+            let id = import.id.unwrap_or(ids.max().map_or(1, |highest| highest + 1));
+            for subject in cluster.subjects.values() {
+                let mut versions = subject.ids.values().zip(subject.versions.values());
+                assert!(
+                    versions.all(|(other, stored)| *other != id || *stored == schema),
+                    "id {id} is taken"
+                );
+            }
             let subject = cluster.subjects.entry(subject).or_default();
             subject.last_version += 1;
             assert_eq!(version, subject.last_version);
+            subject.ids.insert(version, id);
             subject.versions.insert(version, schema);
         }
         ResourceChange::DeleteSubject(name) => {
-            cluster.subjects.get_mut(&name).unwrap().versions.clear();
+            let subject = cluster.subjects.get_mut(&name).unwrap();
+            (subject.versions, subject.ids) = Default::default();
             assert!(
                 cluster
                     .subjects

@@ -311,6 +311,34 @@ fn a_new_subject_gets_its_history_before_its_compatibility() {
 }
 
 #[test]
+fn copied_records_keep_their_meaning() {
+    let [node, copy, other] = [(); 3].map(|()| Node::start(&["--ephemeral"]));
+    let entry = |subject: &str, [first, second]: [&str; 2]| {
+        let fields =
+            format!(r#"[{{"name": "{first}", "type": "long"}}, {{"name": "{second}", "type": "long"}}]"#);
+        format!(
+            r#"schemas: [{{subject: {subject}, schema: '{{"type": "record", "name": "R", "fields": {fields}}}'}}]"#
+        )
+    };
+    let (orders, accounts) =
+        (entry("orders-value", ["order_id", "cents"]), entry("accounts-value", ["account_id", "balance"]));
+    for (node, text) in [(&node, &orders), (&node, &accounts), (&other, &accounts)] {
+        exits(0, &node.admin_with_input(&["apply", "-"], text));
+    }
+    let exported = stdout(&node.admin(&["export"]));
+    exits(0, &copy.admin_with_input(&["apply", "-"], &exported));
+    assert_contains(&copy.http("GET", "/schemas/ids/1"), &["order_id"]);
+    assert_contains(&copy.http("GET", "/schemas/ids/2"), &["account_id"]);
+
+    let conflicts = exits(1, &other.admin_with_input(&["apply", "-"], &exported));
+    assert_contains(
+        &conflicts,
+        &["has the id 1 in this registry, not 2", "the id 1 belongs to another", "nothing was changed"],
+    );
+    exits(0, &other.admin_with_input(&["apply", "-", "--ignore-schema-ids"], &exported));
+}
+
+#[test]
 fn a_denied_export_names_the_permission_and_fails_a_pipeline() {
     let directory = TempDir::new().unwrap();
     let text = "{topics: [{name: a}], acls: [{principal: 'User:*', allow: [read], topics: [a]}]}";
@@ -328,7 +356,7 @@ fn a_denied_export_names_the_permission_and_fails_a_pipeline() {
 }
 
 #[test]
-fn a_failure_within_a_history_restores_the_compatibility() {
+fn a_failure_within_a_history_restores_the_compatibility_of_an_external_registry() {
     // This version fills the registry, which then rejects the next.
     let large = format!(r#"{{"type": "fixed", "size": 1, "name": "{}"}}"#, "n".repeat(10_000));
     for (level, expected) in [("", "BACKWARD (inherited)"), ("compatibility: full", "FULL")] {
@@ -336,7 +364,8 @@ fn a_failure_within_a_history_restores_the_compatibility() {
         let history =
             format!("{{subject: s, schema: '{large}'}}, {{subject: s, schema: '\"int\"', {level}}}");
         let text = format!("schemas: [{history}]\ntopics: [{{name: t}}]");
-        let report = exits(1, &node.admin_with_input(&["apply", "-"], &text));
+        let registry = format!("--schema-registry=http://{}", node.bootstrap);
+        let report = exits(1, &node.admin_with_input(&["apply", "-", &registry], &text));
         assert_contains(&stdout(&node.admin(&["schema", "compatibility", "s"])), &[expected]);
         assert_contains(&report, &["applied 3 of 5", "failed   create schema", "pending  create topic t"]);
     }

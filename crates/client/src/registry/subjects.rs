@@ -34,6 +34,15 @@ pub struct SubjectSchema {
     pub definition: SchemaDefinition,
 }
 
+/// What a registration keeps from another registry. Both parts need Alter on the subject's topic.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SchemaImport {
+    /// The id that the schema must get. Only Chronik's registry accepts one outside of IMPORT mode.
+    pub id: Option<i32>,
+    /// Whether to skip the compatibility check.
+    pub is_unchecked: bool,
+}
+
 /// The result of a compatibility check.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub struct CompatibilityVerdict {
@@ -119,9 +128,50 @@ impl SchemaRegistry {
     /// # Errors
     /// Fails if the request fails or is rejected.
     pub async fn add_version(&self, subject: &str, schema: &SchemaDefinition) -> Result<i32, HttpError> {
-        let path = format!("/subjects/{}/versions", encoded(subject));
-        let GivenId { id } = self.send_request(&path, Some(&self.body_of(schema).await?)).await?;
+        self.import_version(subject, schema, SchemaImport::default()).await
+    }
+
+    /// Like [`SchemaRegistry::add_version`], for a schema from another registry.
+    ///
+    /// # Errors
+    /// Fails if the request fails or is rejected, as when another schema has the id.
+    pub async fn import_version(
+        &self,
+        subject: &str,
+        schema: &SchemaDefinition,
+        import: SchemaImport,
+    ) -> Result<i32, HttpError> {
+        let flags = [("force=true", import.is_unchecked), ("keepId=true", import.id.is_some())];
+        let query =
+            Vec::from_iter(flags.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag)).join("&");
+        let path = format!(
+            "/subjects/{}/versions{}{query}",
+            encoded(subject),
+            if query.is_empty() { "" } else { "?" }
+        );
+        let mut body = self.body_of(schema).await?;
+        if let Some((body, id)) = body.as_object_mut().zip(import.id) {
+            body.insert("id".to_owned(), id.into());
+        }
+        let GivenId { id } = self.send_request(&path, Some(&body)).await?;
         Ok(id)
+    }
+
+    /// Returns a version, possibly soft-deleted, that has an id. It is in the context of `subject` if that has the id.
+    ///
+    /// # Errors
+    /// Fails if the request fails.
+    pub async fn version_with_id(&self, id: i32, subject: &str) -> Result<Option<SubjectSchema>, HttpError> {
+        #[derive(Deserialize)]
+        struct IdUse {
+            subject: String,
+            version: i32,
+        }
+        let path = format!("/schemas/ids/{id}/versions?subject={}&deleted=true&limit=1", encoded(subject));
+        match known(self.send_request::<Vec<IdUse>>(&path, None).await)?.unwrap_or_default().first() {
+            Some(found) => self.version(&found.subject, Some(found.version), true).await,
+            None => Ok(None),
+        }
     }
 
     /// Checks a schema against one version or, by default, as a registration would. Changes nothing.

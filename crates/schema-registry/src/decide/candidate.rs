@@ -28,7 +28,7 @@ pub(crate) struct SchemaRequest {
     #[serde(default, deserialize_with = "or_default")]
     #[schemars(with = "Option<i32>")]
     pub(crate) version: i32,
-    /// The schema id, in IMPORT mode.
+    /// The schema id, in IMPORT mode or with `keepId`.
     #[serde(default)]
     pub(crate) id: Option<i32>,
     /// `AVRO` (the default), `JSON` or `PROTOBUF`.

@@ -17,7 +17,7 @@ pub(crate) use candidate::{SchemaRequest, lookup};
 pub(crate) use compatibility::check;
 pub(crate) use copy::{check_unlinked, copy_configs, copy_versions, plan_copy, reserve_ids};
 pub(crate) use delete::{delete_context, delete_subject, delete_version};
-pub(crate) use register::{RegisteredVersion, register};
+pub(crate) use register::{RegisterOptions, RegisteredVersion, register};
 pub(crate) use settings::{delete_config, delete_mode, set_config, set_mode};
 
 /// The outcome of a request.

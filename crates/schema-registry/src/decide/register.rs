@@ -24,14 +24,23 @@ impl RegisteredVersion {
     }
 }
 
-/// Registers a schema under a subject, unless it is already registered. `force` skips the compatibility check.
+/// The query parameters of a registration.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct RegisterOptions {
+    pub(crate) normalize: bool,
+    /// Skips the compatibility check.
+    pub(crate) force: bool,
+    /// Accepts the request's id outside of IMPORT mode.
+    pub(crate) keep_id: bool,
+}
+
+/// Registers a schema under a subject, unless it is already registered.
 pub(crate) fn register(
     state: &RegistryState,
     parser: &CachingParser,
     subject: &str,
     request: &SchemaRequest,
-    normalize: bool,
-    force: bool,
+    RegisterOptions { normalize, force, keep_id }: RegisterOptions,
 ) -> Result<RegistryDecision<RegisteredVersion>, RegistryError> {
     if !is_valid(subject, false) {
         return Err(RegistryError::subject(subject));
@@ -65,7 +74,7 @@ pub(crate) fn register(
             return Ok(RegistryDecision::known(RegisteredVersion::of(version)));
         }
     }
-    check_mode(state, subject, requested)?;
+    check_mode(state, subject, requested, keep_id)?;
 
     let versions = state.versions(subject);
     let next = versions.last().map_or(1, |last| last.version.saturating_add(1));
@@ -111,14 +120,19 @@ pub(crate) fn register(
     Ok(RegistryDecision { response: registered, records })
 }
 
-/// Rejects requests that the mode does not allow. An id is required when importing, and forbidden otherwise.
-fn check_mode(state: &RegistryState, subject: &str, requested: Option<i32>) -> Result<(), RegistryError> {
+/// Rejects requests that the mode does not allow. An id is required when importing, and otherwise needs `keep_id`.
+fn check_mode(
+    state: &RegistryState,
+    subject: &str,
+    requested: Option<i32>,
+    keep_id: bool,
+) -> Result<(), RegistryError> {
     let mode = state.mode_in_scope(subject);
     if mode.is_readonly() {
         return Err(read_only(subject));
     }
     match (requested, mode.imports()) {
-        (Some(_), false) => Err(RegistryError::not_permitted(format!(
+        (Some(_), false) if !keep_id => Err(RegistryError::not_permitted(format!(
             "subject '{subject}' is not in IMPORT mode, which is required to register a schema with an id"
         ))),
         (None, true) => Err(RegistryError::not_permitted(format!(

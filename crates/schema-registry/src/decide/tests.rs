@@ -28,7 +28,7 @@ impl Registry {
     /// Returns the id and the version.
     fn register(&mut self, subject: &str, request: Json) -> Result<(i32, i32), u32> {
         let request: SchemaRequest = serde_json::from_value(request).unwrap();
-        let decided = register(&self.state, &self.parser, subject, &request, false, false);
+        let decided = register(&self.state, &self.parser, subject, &request, RegisterOptions::default());
         self.done(decided).map(|registered| (registered.id, registered.version))
     }
 

@@ -10,7 +10,7 @@ use chronik_records::RecordPart;
 
 use super::*;
 use crate::catalog::{Decoded, SchemaScope};
-use crate::decide::{SchemaRequest, delete_subject, register};
+use crate::decide::{RegisterOptions, SchemaRequest, delete_subject, register};
 use crate::state::DeletedFilter;
 
 #[derive(Default)]
@@ -107,8 +107,13 @@ async fn add(registry: &Registry, subject: &str, size: usize) -> LookupResult<i3
     let request = SchemaRequest { schema: Some(text), ..SchemaRequest::default() };
     let subject = subject.to_owned();
     let done = registry.write(move |state, parser| {
-        let RegistryDecision { response, records } =
-            register(state, parser, &subject, &request, false, true)?;
+        let RegistryDecision { response, records } = register(
+            state,
+            parser,
+            &subject,
+            &request,
+            RegisterOptions { force: true, ..Default::default() },
+        )?;
         Ok(RegistryDecision { response: response.id, records })
     });
     done.await

@@ -41,6 +41,8 @@ pub(super) struct SubjectQuery {
     #[serde(deserialize_with = "flag")]
     pub(super) force: bool,
     #[serde(deserialize_with = "flag")]
+    pub(super) keep_id: bool,
+    #[serde(deserialize_with = "flag")]
     pub(super) verbose: bool,
     pub(super) format: String,
     pub(super) reference_format: String,

@@ -15,7 +15,7 @@ use super::request::RegistryRequest;
 use super::response::SchemaResponse;
 use super::schemas::{formatted, shown};
 use crate::authorization::SubjectAuthorizer;
-use crate::decide::{self, RegistryDecision, SchemaRequest};
+use crate::decide::{self, RegisterOptions, RegistryDecision, SchemaRequest};
 use crate::error::RegistryError;
 use crate::parser::CachingParser;
 use crate::registry::Registry;
@@ -50,6 +50,7 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
                 with_schema(of_subject(Operation::post(ALL, "versions_register", "Registers a schema")))
                     .query::<String>("format", FORMAT)
                     .query::<bool>("force", "Skip the compatibility check; requires Alter on the topic")
+                    .query::<bool>("keepId", "Use the body's `id` without IMPORT mode; requires Alter on the topic")
                     .writes_data()
                     .refuses(409, "The schema is incompatible with earlier versions (40901)"),
                 "The id and version of the new or existing schema",
@@ -118,12 +119,13 @@ async fn register(
     let done = registry.write(move |state, parser| {
         let name = aliased(state, name.clone());
         rights.check_schema(Right::Write, &name, &request.references)?;
-        if options.force {
-            // Skipping the compatibility check requires the same permission as disabling it.
+        let SubjectQuery { normalize, force, keep_id, .. } = options;
+        if force || keep_id {
+            // These require the same permission as disabling the check, and as IMPORT mode.
             rights.check(Right::Alter, &name)?;
         }
         let RegistryDecision { response, records } =
-            decide::register(state, parser, &name, &request, options.normalize, options.force)?;
+            decide::register(state, parser, &name, &request, RegisterOptions { normalize, force, keep_id })?;
         let is_new = !records.is_empty();
         let mut shown = SchemaResponse::of_registered(&response);
         shown.schema = formatted(state, parser, &name, &response.schema, &options.format)?;
