@@ -19,6 +19,8 @@ pub enum ResourceChange {
     AddPartitions(String, i32, i32),
     /// Changes the configs of a topic, or (`None`) of the cluster.
     AlterConfigs(Option<String>, Vec<ValueEdit>),
+    /// Changes the configs of a group.
+    AlterGroup(String, Vec<ValueEdit>),
     /// Deletes a topic.
     DeleteTopic(String),
     /// Creates an ACL.
@@ -57,7 +59,7 @@ pub struct ValueEdit<K = String, V = String> {
 pub struct ChangeSummary {
     /// `create`, `update` or `delete`.
     pub action: &'static str,
-    /// `topic`, `cluster`, `acl`, `user_group`, `quota` or `schema`.
+    /// `topic`, `cluster`, `group`, `acl`, `user_group`, `quota` or `schema`.
     pub kind: &'static str,
     /// The resource; empty for the cluster.
     pub name: String,
@@ -75,6 +77,7 @@ impl ResourceChange {
             }
             Self::AlterConfigs(Some(name), edits) => ("update", "topic", name.clone(), edits.clone()),
             Self::AlterConfigs(None, edits) => ("update", "cluster", String::new(), edits.clone()),
+            Self::AlterGroup(name, edits) => ("update", "group", name.clone(), edits.clone()),
             Self::DeleteTopic(name) => ("delete", "topic", name.clone(), Vec::new()),
             Self::CreateAcl(acl) => ("create", "acl", acl_text(acl), Vec::new()),
             Self::DeleteAcl(acl) => ("delete", "acl", acl_text(acl), Vec::new()),

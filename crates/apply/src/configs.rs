@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use chronik_config::{UpdateMode, nearest, normalized, setting, settings, topic_setting, topic_settings};
+use chronik_config::{
+    UpdateMode, group_setting, group_settings, nearest, normalized, setting, settings, topic_setting,
+    topic_settings,
+};
 
 /// Config values by name.
 pub(crate) type ConfigValues = BTreeMap<String, String>;
@@ -12,6 +15,7 @@ pub(crate) type ConfigValues = BTreeMap<String, String>;
 pub(crate) enum ConfigLevel {
     Topic,
     Cluster,
+    Group,
 }
 
 impl ConfigLevel {
@@ -26,6 +30,9 @@ impl ConfigLevel {
                 return Err(format!(
                     "{name} cannot be changed at runtime: set it in each node's configuration"
                 ));
+            }
+            (Self::Group, ..) => {
+                group_setting(name).map(|known| (known.kind, known.unit)).ok_or_else(|| self.unknown(name))?
             }
             _ => return Err(self.unknown(name)),
         };
@@ -44,6 +51,7 @@ impl ConfigLevel {
                 let counterpart = topic_setting(name).and_then(|known| Some(known.defaults.first()?.name));
                 ("cluster", counterpart.or_else(|| nearest(name, settings().iter().map(|one| one.name))))
             }
+            Self::Group => ("group", nearest(name, group_settings().iter().map(|one| one.name))),
         };
         match near {
             Some(near) => format!("unknown {level} config {name}: did you mean {near}?"),

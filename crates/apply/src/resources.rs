@@ -16,6 +16,8 @@ pub struct ClusterResources {
     /// Empty if the principal may not describe the cluster's configs.
     pub(crate) brokers: Vec<BrokerLayers>,
     pub(crate) topics: BTreeMap<String, ExistingTopic>,
+    /// The overrides of the groups that have any.
+    pub(crate) groups: BTreeMap<String, ConfigValues>,
     /// `None` if the cluster has no authorizer.
     pub(crate) acls: Option<BTreeSet<Acl>>,
     /// `None` if they were not read, or if the cluster is not one that has them.
@@ -28,6 +30,8 @@ pub struct ClusterResources {
     pub(crate) schema_ids: SchemaIds,
     /// Whether the registry may be another product, which cannot skip the compatibility check of one version.
     pub(crate) is_registry_external: bool,
+    /// What an export could not read.
+    pub(crate) omissions: Vec<String>,
 }
 
 pub(crate) type SchemaIds = BTreeMap<(String, i32), (String, SchemaDefinition)>;

@@ -20,6 +20,8 @@ pub struct ClusterSpec {
     pub configs: Option<ConfigValues>,
     /// The topics by name.
     pub topics: Option<BTreeMap<String, TopicSpec>>,
+    /// The configs of consumer, share and Streams groups, by group id.
+    pub groups: Option<BTreeMap<String, ConfigValues>>,
     /// The ACLs.
     pub acls: Option<BTreeSet<Acl>>,
     /// Why some of them cannot match what they seem to name. These are rejected unless they exist.
@@ -93,6 +95,8 @@ pub enum SpecSection {
     Topics,
     /// Cluster-wide configs and, for pruning, the overrides of declared topics.
     Configs,
+    /// The configs of groups.
+    Groups,
     /// ACLs.
     Acls,
     /// Local user groups and their members.
@@ -105,14 +109,22 @@ pub enum SpecSection {
 
 impl SpecSection {
     /// All sections.
-    pub const ALL: [Self; 6] =
-        [Self::Topics, Self::Configs, Self::Acls, Self::UserGroups, Self::Quotas, Self::Schemas];
+    pub const ALL: [Self; 7] = [
+        Self::Topics,
+        Self::Configs,
+        Self::Groups,
+        Self::Acls,
+        Self::UserGroups,
+        Self::Quotas,
+        Self::Schemas,
+    ];
 
     /// Returns the name in files and flags.
     pub fn name(self) -> &'static str {
         match self {
             Self::Topics => "topics",
             Self::Configs => "configs",
+            Self::Groups => "groups",
             Self::Acls => "acls",
             Self::UserGroups => "user_groups",
             Self::Quotas => "quotas",

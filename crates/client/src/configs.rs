@@ -8,6 +8,7 @@ use chronik_protocol::messages::describe_configs::{
 use chronik_protocol::messages::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
+use chronik_protocol::messages::list_config_resources::ListConfigResourcesRequest;
 
 use crate::{Client, ClientError, To};
 
@@ -134,6 +135,25 @@ impl Client {
             (config.name.to_string(), config.value.as_deref().unwrap_or_default().to_owned())
         };
         Ok(set.map(pair).collect())
+    }
+
+    /// Lists the groups that have configs. Returns `None` if the broker cannot list them (KIP-1142).
+    ///
+    /// # Errors
+    /// Fails if the request fails or is denied.
+    pub async fn configured_groups(&self) -> Result<Option<Vec<String>>, ClientError> {
+        let mut lists_groups = false;
+        let request = |version| {
+            lists_groups = version >= 1;
+            ListConfigResourcesRequest { resource_types: vec![GROUP] }
+        };
+        let response = match self.send_up_to(To::Any, i16::MAX, request).await {
+            Err(ClientError::Unsupported { .. }) => return Ok(None),
+            response => response?,
+        };
+        ClientError::check(response.error_code, None, || "cannot list the group configs".to_owned())?;
+        let names = response.config_resources.iter().map(|resource| resource.resource_name.to_string());
+        Ok(lists_groups.then(|| names.collect()))
     }
 
     /// Sets some configs and resets others to their defaults, or only validates the change.

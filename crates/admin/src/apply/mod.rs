@@ -76,7 +76,7 @@ pub struct DiffArgs {
 #[derive(Args)]
 #[command(after_help = EXPORT_HELP)]
 pub struct ExportArgs {
-    /// Export only these: topics, configs (of the cluster), acls, user_groups, quotas, schemas
+    /// Export only these: topics, configs (of the cluster), groups (their configs), acls, user_groups, quotas, schemas
     #[arg(long, value_name = "KIND[,...]", value_delimiter = ',', value_parser = section)]
     only: Vec<SpecSection>,
     #[command(flatten)]
@@ -94,7 +94,7 @@ struct ComparisonArgs {
     /// Let the registry assign schema ids. Records that are copied byte for byte are then read with other schemas
     #[arg(long)]
     ignore_schema_ids: bool,
-    /// Include deleting what the file does not declare: topics, configs, acls, user_groups, quotas, schemas
+    /// Include deleting what the file does not declare: topics, configs, groups, acls, user_groups, quotas, schemas
     #[arg(long, value_name = "KIND[,...]", value_delimiter = ',', value_parser = section)]
     prune: Vec<SpecSection>,
     #[command(flatten)]

@@ -22,7 +22,8 @@ use crate::spec::{ClusterSpec, GroupMembers, SchemaSpec, SpecSection, context_of
 /// The config resource types.
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
-const TOPICS_PER_REQUEST: usize = 200;
+const GROUP: i8 = 32;
+const RESOURCES_PER_REQUEST: usize = 200;
 
 /// Why the resources could not be read.
 #[derive(Debug, thiserror::Error)]
@@ -78,6 +79,14 @@ impl TargetCluster {
             spec.configs.is_some() || spec.topics.as_ref().is_some_and(|topics| topics.contains_key(name))
         };
         self.read_topic_configs(&is_concerned, &mut resources).await?;
+        let mut groups: BTreeSet<String> =
+            spec.groups.iter().flatten().map(|(name, _)| name.clone()).collect();
+        if prune.contains(&SpecSection::Groups) {
+            groups.extend(self.client.configured_groups().await?.into_iter().flatten());
+        }
+        if let Some(denial) = self.read_groups(&Vec::from_iter(groups), &mut resources).await?.pop() {
+            return Err(denial.into());
+        }
         // The lockout check needs both the ACLs and the members of their groups.
         if spec.acls.is_some() || spec.user_groups.is_some() {
             resources.acls = self.acls().await?;
@@ -121,6 +130,17 @@ impl TargetCluster {
                 self.read_topic_configs(&|name| !is_system_topic(name), resources).await?;
             }
             SpecSection::Configs => resources.configs = self.cluster_configs().await?,
+            SpecSection::Groups => match self.client.configured_groups().await? {
+                Some(groups) => {
+                    let denials = self.read_groups(&groups, resources).await?;
+                    resources
+                        .omissions
+                        .extend(denials.iter().map(|denial| format!("omitted configs: {denial}")));
+                }
+                None => resources
+                    .omissions
+                    .push("omitted the group configs, if any: the brokers cannot list them".to_owned()),
+            },
             SpecSection::Acls => resources.acls = self.acls().await?,
             SpecSection::UserGroups => resources.user_groups = self.user_groups().await?,
             SpecSection::Quotas => resources.quotas = self.client.quotas().await?.into_iter().collect(),
@@ -160,7 +180,7 @@ impl TargetCluster {
             .filter(|name| is_wanted(name))
             .map(|name| resource(TOPIC, name))
             .collect();
-        for chunk in wanted.chunks(TOPICS_PER_REQUEST) {
+        for chunk in wanted.chunks(RESOURCES_PER_REQUEST) {
             let request = DescribeConfigsRequest { resources: chunk.to_vec(), ..Default::default() };
             for result in self.client.send(To::Any, &request).await?.results {
                 let name = &*result.resource_name;
@@ -175,6 +195,32 @@ impl TargetCluster {
             }
         }
         Ok(())
+    }
+
+    /// Reads the overrides of groups, and returns the error of each one that the principal may not describe.
+    async fn read_groups(
+        &self,
+        names: &[String],
+        resources: &mut ClusterResources,
+    ) -> Result<Vec<ClientError>, ClientError> {
+        let mut denials = Vec::new();
+        for chunk in names.chunks(RESOURCES_PER_REQUEST) {
+            let wanted = chunk.iter().map(|name| resource(GROUP, name)).collect();
+            let request = DescribeConfigsRequest { resources: wanted, ..Default::default() };
+            for result in self.client.send(To::Any, &request).await?.results {
+                let name = &*result.resource_name;
+                let what = || format!("DescribeConfigs on group {name}");
+                match ClientError::check(result.error_code, result.error_message.as_deref(), what) {
+                    Err(error) if error.code() == Some(ErrorCode::GroupAuthorizationFailed) => {
+                        denials.push(error)
+                    }
+                    checked => checked?,
+                }
+                let configs = values(&result.configs, |config| ConfigOwner::Group(name).overrides(config));
+                resources.groups.extend((!configs.is_empty()).then(|| (name.to_owned(), configs)));
+            }
+        }
+        Ok(denials)
     }
 
     async fn cluster_configs(&self) -> Result<ConfigValues, ClientError> {

@@ -156,7 +156,11 @@ impl TargetCluster {
             Change::CreateTopic(..) => return self.create_topics(batch, validate_only).await,
             Change::AddPartitions(name, _, count) => self.add_partitions(name, *count, validate_only).await?,
             Change::AlterConfigs(topic, edits) => {
-                self.alter_configs(topic.as_deref(), edits, validate_only).await?
+                let owner = topic.as_deref().map_or(ConfigOwner::AllBrokers, ConfigOwner::Topic);
+                self.alter_configs(owner, edits, validate_only).await?
+            }
+            Change::AlterGroup(name, edits) => {
+                self.alter_configs(ConfigOwner::Group(name), edits, validate_only).await?
             }
             Change::AlterQuotas(entity, edits) => {
                 let limits: Vec<_> = edits.iter().map(|edit| (edit.name, edit.new.map(f64::from))).collect();
@@ -264,7 +268,7 @@ impl TargetCluster {
 
     async fn alter_configs(
         &self,
-        topic: Option<&str>,
+        owner: ConfigOwner<'_>,
         edits: &[ValueEdit],
         validate_only: bool,
     ) -> Result<(), ClientError> {
@@ -272,7 +276,6 @@ impl TargetCluster {
             edits.iter().filter_map(|edit| Some((edit.name.clone(), edit.new.clone()?))).collect();
         let unset: Vec<_> =
             edits.iter().filter(|edit| edit.new.is_none()).map(|edit| edit.name.clone()).collect();
-        let owner = topic.map_or(ConfigOwner::AllBrokers, ConfigOwner::Topic);
         self.client.alter_configs(owner, &set, &unset, validate_only).await
     }
 

@@ -17,6 +17,8 @@ pub(super) struct SpecDocument {
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub(super) topics: Option<Vec<Spanned<DeclaredTopic>>>,
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub(super) groups: Option<Vec<Spanned<DeclaredGroup>>>,
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub(super) acls: Option<Vec<Spanned<DeclaredAcls>>>,
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub(super) user_groups: Option<Vec<Spanned<DeclaredUserGroup>>>,
@@ -44,6 +46,14 @@ pub(super) struct DeclaredTopic {
     #[serde(default, deserialize_with = "not_null")]
     pub(super) replication_factor: Option<Spanned<i16>>,
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) configs: ConfigEntries,
+}
+
+#[derive(Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct DeclaredGroup {
+    pub(super) name: String,
+    #[serde(deserialize_with = "not_null")]
     pub(super) configs: ConfigEntries,
 }
 

@@ -9,8 +9,8 @@ use serde_saphyr::{Location, SerializeError, Spanned};
 
 use super::access::applies;
 use super::document::{
-    ConfigEntries, DeclaredAcls, DeclaredCluster, DeclaredQuotas, DeclaredReference, DeclaredSchema,
-    DeclaredTopic, DeclaredUserGroup, SpecDocument,
+    ConfigEntries, DeclaredAcls, DeclaredCluster, DeclaredGroup, DeclaredQuotas, DeclaredReference,
+    DeclaredSchema, DeclaredTopic, DeclaredUserGroup, SpecDocument,
 };
 use crate::change::{acl_text, entity_text};
 use crate::configs::{ConfigLevel, ConfigValues, is_temporary};
@@ -43,7 +43,7 @@ impl ExportedFile {
 /// Returns the file that declares these sections of `resources`.
 pub fn export(resources: &ClusterResources, sections: &[SpecSection]) -> ExportedFile {
     let has = |section| sections.contains(&section);
-    let mut warnings = Vec::new();
+    let mut warnings = resources.omissions.clone();
     let level = resources.compatibility.get(&None).filter(|level| *level != "BACKWARD");
     let cluster = DeclaredCluster {
         configs: has(SpecSection::Configs)
@@ -53,6 +53,7 @@ pub fn export(resources: &ClusterResources, sections: &[SpecSection]) -> Exporte
     let document = SpecDocument {
         cluster: (cluster.configs.is_some() || level.is_some()).then_some(cluster),
         topics: has(SpecSection::Topics).then(|| topics(resources, &mut warnings)),
+        groups: has(SpecSection::Groups).then(|| groups(resources, &mut warnings)),
         acls: resources.acls.as_ref().filter(|_| has(SpecSection::Acls)).map(|all| acls(all, &mut warnings)),
         user_groups: resources.user_groups.as_ref().filter(|_| has(SpecSection::UserGroups)).map(user_groups),
         quotas: has(SpecSection::Quotas).then(|| quotas(resources, &mut warnings)),
@@ -90,6 +91,14 @@ fn topics(resources: &ClusterResources, warnings: &mut Vec<String>) -> Vec<Spann
         partitions: Some(unplaced(topic.partitions)),
         replication_factor: Some(unplaced(topic.replication_factor)),
         configs: configs(ConfigLevel::Topic, &format!("topic {name}"), &topic.configs, warnings),
+    });
+    entries.map(unplaced).collect()
+}
+
+fn groups(resources: &ClusterResources, warnings: &mut Vec<String>) -> Vec<Spanned<DeclaredGroup>> {
+    let entries = resources.groups.iter().map(|(name, values)| DeclaredGroup {
+        name: name.clone(),
+        configs: configs(ConfigLevel::Group, &format!("group {name}"), values, warnings),
     });
     entries.map(unplaced).collect()
 }

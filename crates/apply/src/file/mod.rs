@@ -78,6 +78,9 @@ impl ClusterSpec {
                 entries,
             ));
         }
+        if let Some(entries) = &document.groups {
+            merge(self.groups.get_or_insert_default(), topics::groups(checker, entries));
+        }
         if let Some(entries) = &document.topics {
             let merged = self.topics.get_or_insert_default();
             for (name, later) in topics::topics(checker, entries, names) {

@@ -1,4 +1,4 @@
-//! Validates the topics and configs of a file.
+//! Validates the topics, groups and configs of a file.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use chronik_config::typed_value;
 use serde_saphyr::Spanned;
 
 use super::checker::{SpecChecker, check_length};
-use super::document::{ConfigEntries, DeclaredTopic};
+use super::document::{ConfigEntries, DeclaredGroup, DeclaredTopic};
 use crate::configs::{ConfigLevel, ConfigValues};
 use crate::spec::{TopicSpec, is_system_topic};
 
@@ -43,6 +43,27 @@ pub(super) fn topics(
         }));
     }
     topics
+}
+
+pub(super) fn groups(
+    checker: &mut SpecChecker<'_>,
+    entries: &[Spanned<DeclaredGroup>],
+) -> BTreeMap<String, ConfigValues> {
+    let (mut groups, mut lines) = (BTreeMap::new(), BTreeMap::new());
+    for entry in entries {
+        groups.extend(checker.check(entry, |checker, group| {
+            let (name, configs) = (&group.name, configs(checker, ConfigLevel::Group, &group.configs));
+            check_length(name)?;
+            if name.is_empty() {
+                return Err("the group has no name: write its group id".to_owned());
+            }
+            match lines.insert(name.clone(), entry.defined.line()) {
+                Some(line) => Err(format!("group {name} is already declared in line {line}")),
+                None => Ok((name.clone(), configs)),
+            }
+        }));
+    }
+    groups
 }
 
 fn count<T: Copy + Into<i32>>(

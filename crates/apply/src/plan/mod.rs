@@ -18,12 +18,14 @@ use crate::spec::{ClusterSpec, SpecSection};
 
 /// Returns the changes that give a cluster with `resources` what `spec` declares.
 ///
-/// Schemas come first, because their permissions cannot be validated. Topics are deleted only once the others exist.
+/// Schemas come first, because their permissions cannot be validated. Groups precede new topics, so that no record is
+/// delivered under the defaults. Topics are deleted only once the others exist.
 /// Quotas, ACLs and user groups come last, because they may restrict the operator.
 pub fn plan(spec: &ClusterSpec, resources: &ClusterResources, options: &ApplyOptions) -> ApplyPlan {
     let mut planner = ApplyPlanner { spec, resources, options, plan: ApplyPlan::default() };
     for (section, is_declared) in [
         (SpecSection::Topics, spec.topics.is_some()),
+        (SpecSection::Groups, spec.groups.is_some()),
         (SpecSection::Acls, spec.acls.is_some()),
         (SpecSection::UserGroups, spec.user_groups.is_some()),
         (SpecSection::Quotas, spec.quotas.is_some()),
@@ -39,6 +41,7 @@ pub fn plan(spec: &ClusterSpec, resources: &ClusterResources, options: &ApplyOpt
     }
     schemas::register(&mut planner);
     let defaults = topics::alter_configs(&mut planner);
+    topics::alter_groups(&mut planner);
     topics::create_and_grow(&mut planner);
     defaults::validate_with(&mut planner, &defaults);
     defaults::warn_if_overridden(&mut planner, &defaults);

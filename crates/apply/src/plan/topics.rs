@@ -1,6 +1,6 @@
-//! Plans topics and configs.
+//! Plans topics, and the configs of topics, groups and the cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::data_loss::TopicDefaults;
 use super::planner::{ApplyPlanner, edits};
@@ -58,8 +58,9 @@ fn config_edits(
     // A file cannot declare another broker's configs, so it does not prune them either.
     let known =
         current.iter().filter_map(|(name, value)| Some((name.clone(), level.canonical(name, value).ok()?)));
+    let section = if level == ConfigLevel::Group { SpecSection::Groups } else { SpecSection::Configs };
     edits(&known.collect(), declared, |name| {
-        !is_temporary(name) && planner.prune_or_keep(SpecSection::Configs, format!("{name} of {owner}"))
+        !is_temporary(name) && planner.prune_or_keep(section, format!("{name} of {owner}"))
     })
 }
 
@@ -75,6 +76,18 @@ fn alter_topic(
     let loss = defaults.loss_by_overrides(topic, &configs);
     if planner.add_with_loss(ResourceChange::AlterConfigs(Some(name.to_owned()), edits), loss) {
         topic.configs = configs;
+    }
+}
+
+pub(super) fn alter_groups(planner: &mut ApplyPlanner<'_>) {
+    let (Some(declared), current) = (&planner.spec.groups, &planner.resources.groups) else { return };
+    let none = ConfigValues::new();
+    for name in declared.keys().chain(current.keys()).collect::<BTreeSet<_>>() {
+        let [old, new] = [current, declared].map(|groups| groups.get(name).unwrap_or(&none));
+        let edits = config_edits(planner, ConfigLevel::Group, name, old, new);
+        if !edits.is_empty() {
+            planner.add(ResourceChange::AlterGroup(name.clone(), edits));
+        }
     }
 }
 

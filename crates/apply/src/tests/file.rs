@@ -30,6 +30,11 @@ fn errors_have_their_line() {
         (acl(""), 2, "no operation"),
         (acl("  allow: [reed]"), 2, "unknown operation"),
         (acl("  allow: [all]\n  host: ~"), 5, "null"),
+        (
+            "groups:\n- name: a\n  configs: {share.delay.heder: a}".to_owned(),
+            3,
+            "did you mean share.delay.header",
+        ),
         ("quotas:\n- limits: {}".to_owned(), 2, "needs either"),
         ("quotas:\n- user: a\n  limits: {producer_byte_rate: 0.5}".to_owned(), 3, "10MiB"),
         ("schemas:\n- {subject: s, schema: '{'}".to_owned(), 2, "invalid for `type: AVRO`"),
@@ -43,13 +48,14 @@ fn errors_have_their_line() {
 #[test]
 fn a_key_without_a_value_is_never_a_default() {
     let entries = [
-        ("", "cluster topics acls user_groups quotas schemas"),
+        ("", "cluster topics groups acls user_groups quotas schemas"),
         ("cluster:\n  ", "configs schema_compatibility"),
         ("topics:\n- name: a\n  ", "partitions replication_factor configs"),
         (
             "acls:\n- principal: User:a\n  ",
             "host allow deny topics groups transactional_ids users cluster literal",
         ),
+        ("groups:\n- name: a\n  ", "configs"),
         ("user_groups:\n- name: a\n  ", "members"),
         ("quotas:\n- ip: 10.0.0.1\n  ", "user client_id limits"),
         ("schemas:\n- subject: s\n  ", "id type compatibility references file schema"),

@@ -79,6 +79,10 @@ fn execute(cluster: &mut ClusterResources, change: ResourceChange) {
             let topic = cluster.topics.get_mut(&name).unwrap();
             topic.configs = edited(&topic.configs, &edits);
         }
+        ResourceChange::AlterGroup(name, edits) => {
+            let configs = edited(&cluster.groups.remove(&name).unwrap_or_default(), &edits);
+            cluster.groups.extend((!configs.is_empty()).then_some((name, configs)));
+        }
         ResourceChange::DeleteTopic(name) => assert!(cluster.topics.remove(&name).is_some()),
         ResourceChange::CreateAcl(acl) => assert!(cluster.acls.as_mut().unwrap().insert(acl)),
         ResourceChange::DeleteAcl(acl) => assert!(cluster.acls.as_mut().unwrap().remove(&acl)),

@@ -83,8 +83,14 @@ fn file(random: &mut Random, partitions: u64) -> String {
     let groups = some(random, &["null", "a: #b", "/订单"]).into_iter();
     let groups: Value =
         groups.map(|name| json!({"name": name, "members": some(random, &["a", "~", "User:a: b"])})).collect();
+    let queues = some(random, &["jobs", "~", "a: #b"]).into_iter().map(|name| {
+        let configs =
+            [("share.delay.header", random.pick(&["due", "null"])), ("share.retry.backoff.ms", "5s")];
+        json!({"name": name, "configs": Value::from_iter(some(random, &configs))})
+    });
+    let queues: Value = queues.collect();
     let cluster = json!({"configs": configs(random, "log."), "schema_compatibility": "NONE"});
-    json!({"cluster": cluster, "topics": topics, "acls": acls, "user_groups": groups, "quotas": quotas, "schemas": schemas(random)})
+    json!({"cluster": cluster, "topics": topics, "groups": queues, "acls": acls, "user_groups": groups, "quotas": quotas, "schemas": schemas(random)})
         .to_string()
 }
 

@@ -17,6 +17,8 @@ topics:
     partitions: 3
     configs: {retention.ms: 30d, min.cleanable.dirty.ratio: 0.10, cleanup.policy: "delete, compact"}
   - name: events
+groups:
+  - {name: workers, configs: {share.delay.header: due, share.retry.backoff.ms: 5s}}
 acls:
   - {principal: "User:app", allow: [read, write], topics: [orders*], groups: [app]}
 quotas:
@@ -28,7 +30,7 @@ schemas:
   - {subject: ":.team:events-value", type: json, schema: '{ "type": "object" }'}
 "#;
 const WITH_ACLS: [&str; 2] = ["--authorizer-class-name=acl", "--super-users=User:ANONYMOUS"];
-const PRUNE_ALL: &str = "--prune=topics,configs,acls,quotas,schemas";
+const PRUNE_ALL: &str = "--prune=topics,configs,groups,acls,quotas,schemas";
 const APPLIED: &str = "applied the declared resources";
 
 /// Checks the exit code, and returns all output.
@@ -55,22 +57,23 @@ fn an_export_has_no_diff_and_rebuilds_the_cluster() {
     let [node, copy] = [(); 2].map(|()| Node::start(&["--ephemeral", WITH_ACLS[0], WITH_ACLS[1]]));
     let diff = exits(1, &node.admin_with_input(&["diff", "-"], EVERYTHING));
     assert_contains(&diff, &["create topic orders\n    partitions: 3\n", "retention.ms: 30 days"]);
-    assert_contains(&exits(0, &node.admin_with_input(&["apply", "-"], EVERYTHING)), &["applied 13 changes"]);
+    assert_contains(&exits(0, &node.admin_with_input(&["apply", "-"], EVERYTHING)), &["applied 14 changes"]);
     let exported = stdout(&node.admin(&["export"]));
+    assert_contains(&exported, &["share.delay.header: due"]);
     for text in [EVERYTHING, &exported, &stdout(&node.admin(&["export", "--json"]))] {
         exits(0, &node.admin_with_input(&["diff", "-", PRUNE_ALL], text));
     }
     exits(0, &copy.admin_with_input(&["apply", "-"], &exported));
     assert_eq!(stdout(&copy.admin(&["export"])), exported);
 
-    let empty = "{cluster: {configs: {}}, topics: [], acls: [], quotas: [], schemas: []}";
+    let empty = "{cluster: {configs: {}}, topics: [], groups: [], acls: [], quotas: [], schemas: []}";
     exits(0, &node.admin_with_input(&["apply", "-"], empty));
     exits(1, &node.admin_with_input(&["apply", "-", PRUNE_ALL], empty));
     assert_eq!(stdout(&node.admin(&["export"])), exported);
     exits(0, &node.admin_with_input(&["apply", "-", PRUNE_ALL, "--allow-data-loss"], empty));
     assert_contains(
         &stdout(&node.admin(&["export"])),
-        &["configs: {}", "topics: []", "acls: []", "quotas: []", "schemas: []"],
+        &["configs: {}", "topics: []", "\ngroups: []", "acls: []", "quotas: []", "schemas: []"],
     );
 }
 
@@ -181,8 +184,8 @@ fn a_secured_node_applies_its_file_before_it_is_ready_and_never_destructively() 
         (node, log.split_once("serving Kafka and HTTP").unwrap().0.to_owned())
     };
     let (node, log) = start();
-    assert_contains(&log, &[APPLIED, "changes=13"]);
-    assert_eq!(log.matches("Node:apply.file").count(), 13, "{log}");
+    assert_contains(&log, &[APPLIED, "changes=14"]);
+    assert_eq!(log.matches("Node:apply.file").count(), 14, "{log}");
     drop(node);
 
     write(
