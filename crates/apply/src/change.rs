@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use chronik_access::{Acl, Limit, Pattern, Permission, Principal, QuotaEntity, QuotaKey};
-use chronik_client::{SchemaDefinition, SchemaImport};
+use chronik_access::{Acl, Limit, Pattern, Permission, Principal, QuotaEntity, QuotaKey, ScramMechanism};
+use chronik_client::{SchemaDefinition, SchemaImport, Secret};
 use chronik_config::readable_value;
 use serde::Serialize;
 
 use crate::spec::{DEFAULT_ENTITY, TopicSpec};
 
-/// One change, which the cluster makes completely or not at all.
+/// One change, which the cluster makes completely or not at all. A user's takes a request for each mechanism.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ResourceChange {
     /// Creates the named topic.
@@ -23,6 +23,12 @@ pub enum ResourceChange {
     AlterGroup(String, Vec<ValueEdit>),
     /// Deletes a topic.
     DeleteTopic(String),
+    /// Creates a user with this password.
+    CreateUser(String, Secret),
+    /// Changes a user's password.
+    SetPassword(String, Secret),
+    /// Deletes a user, who has credentials for these mechanisms.
+    DeleteUser(String, Vec<ScramMechanism>),
     /// Creates an ACL.
     CreateAcl(Acl),
     /// Deletes an ACL.
@@ -59,7 +65,7 @@ pub struct ValueEdit<K = String, V = String> {
 pub struct ChangeSummary {
     /// `create`, `update` or `delete`.
     pub action: &'static str,
-    /// `topic`, `cluster`, `group`, `acl`, `user_group`, `quota` or `schema`.
+    /// `topic`, `cluster`, `group`, `user`, `acl`, `user_group`, `quota` or `schema`.
     pub kind: &'static str,
     /// The resource; empty for the cluster.
     pub name: String,
@@ -79,6 +85,11 @@ impl ResourceChange {
             Self::AlterConfigs(None, edits) => ("update", "cluster", String::new(), edits.clone()),
             Self::AlterGroup(name, edits) => ("update", "group", name.clone(), edits.clone()),
             Self::DeleteTopic(name) => ("delete", "topic", name.clone(), Vec::new()),
+            Self::CreateUser(name, _) => ("create", "user", name.clone(), Vec::new()),
+            Self::SetPassword(name, _) => {
+                ("update", "user", name.clone(), vec![edit("password", None, Some("(changed)"))])
+            }
+            Self::DeleteUser(name, _) => ("delete", "user", name.clone(), Vec::new()),
             Self::CreateAcl(acl) => ("create", "acl", acl_text(acl), Vec::new()),
             Self::DeleteAcl(acl) => ("delete", "acl", acl_text(acl), Vec::new()),
             Self::AddMembers(group, users) => {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_access::{Acl, QuotaEntity, Quotas};
+use chronik_access::{Acl, QuotaEntity, Quotas, ScramMechanism};
 use chronik_client::SchemaDefinition;
 
 use crate::configs::ConfigValues;
@@ -18,6 +18,9 @@ pub struct ClusterResources {
     pub(crate) topics: BTreeMap<String, ExistingTopic>,
     /// The overrides of the groups that have any.
     pub(crate) groups: BTreeMap<String, ConfigValues>,
+    pub(crate) users: BTreeMap<String, ExistingUser>,
+    /// Why the declared passwords could not be compared.
+    pub(crate) password_check_error: Option<String>,
     /// `None` if the cluster has no authorizer.
     pub(crate) acls: Option<BTreeSet<Acl>>,
     /// `None` if they were not read, or if the cluster is not one that has them.
@@ -53,6 +56,13 @@ pub(crate) struct ExistingTopic {
     pub(crate) configs: ConfigValues,
     /// The values of the other configs. Only read if the brokers' configs cannot be.
     pub(crate) inherited: ConfigValues,
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct ExistingUser {
+    pub(crate) mechanisms: Vec<ScramMechanism>,
+    /// Whether the user is known to lack the declared password, for some mechanism.
+    pub(crate) has_other_password: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]

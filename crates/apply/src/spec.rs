@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_access::{Acl, Principal, QuotaEntity, Quotas};
-use chronik_client::SchemaDefinition;
+use chronik_client::{SchemaDefinition, Secret};
 
 use crate::configs::ConfigValues;
 
@@ -22,6 +22,8 @@ pub struct ClusterSpec {
     pub topics: Option<BTreeMap<String, TopicSpec>>,
     /// The configs of consumer, share and Streams groups, by group id.
     pub groups: Option<BTreeMap<String, ConfigValues>>,
+    /// The passwords of SCRAM users.
+    pub users: Option<BTreeMap<String, Secret>>,
     /// The ACLs.
     pub acls: Option<BTreeSet<Acl>>,
     /// Why some of them cannot match what they seem to name. These are rejected unless they exist.
@@ -97,6 +99,8 @@ pub enum SpecSection {
     Configs,
     /// The configs of groups.
     Groups,
+    /// SCRAM users.
+    Users,
     /// ACLs.
     Acls,
     /// Local user groups and their members.
@@ -109,10 +113,11 @@ pub enum SpecSection {
 
 impl SpecSection {
     /// All sections.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Topics,
         Self::Configs,
         Self::Groups,
+        Self::Users,
         Self::Acls,
         Self::UserGroups,
         Self::Quotas,
@@ -125,6 +130,7 @@ impl SpecSection {
             Self::Topics => "topics",
             Self::Configs => "configs",
             Self::Groups => "groups",
+            Self::Users => "users",
             Self::Acls => "acls",
             Self::UserGroups => "user_groups",
             Self::Quotas => "quotas",

@@ -94,7 +94,7 @@ pub use kerberos::{
 };
 pub use password::{
     DEFAULT_ITERATIONS, MAX_ITERATIONS, MIN_ITERATIONS, PasswordProblem, SaltedPassword, credential_of,
-    credential_of_salted, is_password_of, salted_password,
+    credential_of_salted, is_password_of, is_stored_key_of, salted_password,
 };
 pub use random::{random_id, random_salt};
 pub use sasl::{

@@ -98,7 +98,12 @@ pub fn is_password_of(password: &str, credential: &ScramCredential, mechanism: S
     let Some(rounds) = NonZeroU32::new(credential.iterations) else { return false };
     let salted = scram_hashes::salted_password(mechanism, password, &credential.salt, rounds);
     let client_key = scram_hashes::client_key(mechanism, &salted);
-    scram_hashes::hash(mechanism, client_key.as_ref()).ct_eq(&credential.stored_key).into()
+    is_stored_key_of(&scram_hashes::hash(mechanism, client_key.as_ref()), credential)
+}
+
+/// Compares a stored key with a credential's, in constant time.
+pub fn is_stored_key_of(stored_key: &[u8], credential: &ScramCredential) -> bool {
+    stored_key.ct_eq(&credential.stored_key).into()
 }
 
 fn checked(iterations: u32, salt: &[u8]) -> Result<NonZeroU32, PasswordProblem> {

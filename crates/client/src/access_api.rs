@@ -1,12 +1,17 @@
-//! Local user groups and explanations of ACLs. Kafka's protocol has neither, so these requests use HTTP.
+//! Local user groups, checks of passwords, and explanations of ACLs. Kafka's protocol has none of them, so these requests use HTTP.
 
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
+use chronik_access::ScramMechanism;
+use chronik_auth::{Secret, credential_of};
 use chronik_status::{
-    AclExplainRequest, AclExplanation, UserGroup, UserGroupChanges, UserGroupList, UserGroupOutcome,
+    AclExplainRequest, AclExplanation, CredentialCandidate, CredentialCheck, CredentialCheckRequest,
+    CredentialCheckResponse, UserGroup, UserGroupChanges, UserGroupList, UserGroupOutcome,
 };
 use reqwest::Method;
 use serde::de::DeserializeOwned;
@@ -84,6 +89,47 @@ impl AccessApi {
     /// The request fails or is rejected.
     pub async fn explain(&self, request: &AclExplainRequest) -> Result<AclExplanation, HttpError> {
         self.send(Method::POST, "/v1/acls/explain", Some(json!(request))).await
+    }
+
+    /// Returns whether each of at most 500 users has this password, for both SCRAM mechanisms. The passwords are not
+    /// sent. Hashing each takes milliseconds.
+    ///
+    /// # Errors
+    /// The request fails or is denied.
+    pub async fn check_passwords(&self, users: &[(&String, &Secret)]) -> Result<Vec<bool>, HttpError> {
+        let pairs =
+            users.iter().flat_map(|(user, password)| ScramMechanism::ALL.map(|one| (*user, *password, one)));
+        let pairs = Vec::from_iter(pairs);
+        let candidates = pairs.iter().map(|(user, _, mechanism)| CredentialCandidate {
+            user: (*user).clone(),
+            mechanism: mechanism.to_string(),
+            stored_key: None,
+        });
+        let mut request = CredentialCheckRequest { credentials: candidates.collect() };
+        let salts = self.check_credentials(&request).await?;
+        for ((candidate, (_, password, mechanism)), stored) in
+            request.credentials.iter_mut().zip(pairs).zip(salts)
+        {
+            candidate.stored_key = stored.and_then(|stored| {
+                let salt = BASE64_STANDARD.decode(stored.salt).ok()?;
+                let credential =
+                    credential_of(password.expose(), mechanism, stored.iterations, &salt).ok()?;
+                Some(BASE64_STANDARD.encode(credential.stored_key))
+            });
+            tokio::task::yield_now().await;
+        }
+        let results = self.check_credentials(&request).await?;
+        let matches = |result: &Option<CredentialCheck>| result.as_ref().is_some_and(|one| one.matches);
+        Ok(results.chunks(ScramMechanism::ALL.len()).map(|of_user| of_user.iter().all(matches)).collect())
+    }
+
+    async fn check_credentials(
+        &self,
+        request: &CredentialCheckRequest,
+    ) -> Result<Vec<Option<CredentialCheck>>, HttpError> {
+        let response: CredentialCheckResponse =
+            self.send(Method::POST, "/v1/users/check", Some(json!(request))).await?;
+        Ok(response.results)
     }
 
     /// Returns this client's principal, as the cluster sees it.

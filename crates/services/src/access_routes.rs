@@ -1,4 +1,4 @@
-//! The HTTP routes of local user groups, and of explaining an authorization.
+//! The HTTP routes of local user groups, of checking passwords, and of explaining an authorization.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -14,11 +14,12 @@ use chronik_http::axum::extract::State;
 use chronik_http::axum::http::{Method, StatusCode};
 use chronik_http::{ApiError, AuditDetail, HttpPeer, Json, Operation, Path, Query, Requester, Routes};
 use chronik_status::{
-    AclExplainRequest, AclExplanation, DecidingRule, UserGroup, UserGroupChanges, UserGroupList,
-    UserGroupOutcome,
+    AclExplainRequest, AclExplanation, CredentialCheckRequest, CredentialCheckResponse, DecidingRule,
+    UserGroup, UserGroupChanges, UserGroupList, UserGroupOutcome,
 };
 use serde::Deserialize;
 
+use crate::credential_check;
 use crate::link_routes::{Audited, NoQuery};
 
 const GROUP_PATH: &str = "/v1/user-groups/{group}";
@@ -71,6 +72,18 @@ pub(crate) fn routes(broker: &Arc<Broker>) -> Routes {
                 .responds::<AclExplanation>("The decision and its reason")
                 .for_authenticated(),
             explain_route,
+        )
+        .add(
+            Operation::post(
+                credential_check::PATH,
+                "check_credentials",
+                "Compares SCRAM credentials with the stored ones",
+            )
+            .body::<CredentialCheckRequest>("The credentials; this requires Alter on the cluster")
+            .responds::<CredentialCheckResponse>("The salts, and which credentials match")
+            .body_limit(BODY_BYTES_MAX)
+            .for_authenticated(),
+            credential_check::check,
         )
         .with_state(broker.clone())
 }

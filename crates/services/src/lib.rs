@@ -7,6 +7,7 @@
 mod access_routes;
 mod apply;
 mod console;
+mod credential_check;
 mod http_guard;
 mod lifecycle;
 mod link_routes;

@@ -1,4 +1,4 @@
-//! Local user groups, and explanations of authorization decisions.
+//! Local user groups, checks of passwords, and explanations of authorization decisions.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -43,6 +43,46 @@ pub struct UserGroupOutcome {
     pub added: Vec<String>,
     /// The users that are no longer members.
     pub removed: Vec<String>,
+}
+
+/// SCRAM credentials to compare with the stored ones.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct CredentialCheckRequest {
+    /// At most 1,000 credentials, and only one per user and mechanism.
+    pub credentials: Vec<CredentialCandidate>,
+}
+
+/// A credential to compare.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct CredentialCandidate {
+    /// The user's name.
+    pub user: String,
+    /// `SCRAM-SHA-256` or `SCRAM-SHA-512`.
+    pub mechanism: String,
+    /// The StoredKey of RFC 5802, in Base64. Omit it to get the salt that it is derived with.
+    pub stored_key: Option<String>,
+}
+
+/// How credentials compare with the stored ones.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct CredentialCheckResponse {
+    /// A result for each credential, in the order of the request; null if none is stored.
+    pub results: Vec<Option<CredentialCheck>>,
+}
+
+/// The public part of a stored credential, and whether a candidate equals it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct CredentialCheck {
+    /// The salt, in Base64.
+    pub salt: String,
+    /// The iteration count.
+    pub iterations: u32,
+    /// Whether the request has the stored key.
+    pub matches: bool,
 }
 
 /// An operation whose authorization is to be explained.

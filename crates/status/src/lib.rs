@@ -30,8 +30,9 @@ mod topic;
 mod upgrade;
 
 pub use access::{
-    AclExplainRequest, AclExplanation, DecidingRule, ExplainedAcl, UserGroup, UserGroupChanges,
-    UserGroupList, UserGroupOutcome,
+    AclExplainRequest, AclExplanation, CredentialCandidate, CredentialCheck, CredentialCheckRequest,
+    CredentialCheckResponse, DecidingRule, ExplainedAcl, UserGroup, UserGroupChanges, UserGroupList,
+    UserGroupOutcome,
 };
 pub use balance::{BalanceKind, BalanceMove, BalanceNode, BalanceReport};
 pub use cluster::{

@@ -59,7 +59,7 @@ pub struct ApplyArgs {
     /// Allow changes that can lose records, such as shortening retention or deleting a topic
     #[arg(long)]
     allow_data_loss: bool,
-    /// Allow changes of ACLs and user groups that can take away your permission to change ACLs
+    /// Allow changes of ACLs, user groups and users that can take away your permission to change ACLs
     #[arg(long)]
     allow_lockout: bool,
 }
@@ -94,7 +94,7 @@ struct ComparisonArgs {
     /// Let the registry assign schema ids. Records that are copied byte for byte are then read with other schemas
     #[arg(long)]
     ignore_schema_ids: bool,
-    /// Include deleting what the file does not declare: topics, configs, groups, acls, user_groups, quotas, schemas
+    /// Include deleting what the file does not declare: topics, configs, groups, users, acls, user_groups, quotas, schemas
     #[arg(long, value_name = "KIND[,...]", value_delimiter = ',', value_parser = section)]
     prune: Vec<SpecSection>,
     #[command(flatten)]
@@ -126,7 +126,8 @@ pub fn apply(args: &ApplyArgs) -> ExitCode {
         }
         if !args.allow_lockout && plan.lockout.is_some() {
             plan.problems.push(
-                "the ACLs or user groups can lock you out: correct them, or pass --allow-lockout".to_owned(),
+                "the ACLs, user groups or users can lock you out: correct them, or pass --allow-lockout"
+                    .to_owned(),
             );
         }
         let is_json = args.comparison.target.cluster.json;
@@ -275,7 +276,7 @@ fn read_error(error: ReadResourcesError) -> anyhow::Error {
             anyhow!("{error}; grant DescribeConfigs on the topic")
         }
         ReadResourcesError::Broker(error) => error.into(),
-        ReadResourcesError::UserGroups(error) => error.into(),
+        ReadResourcesError::Access(error) => error.into(),
         ReadResourcesError::Registry(error) => schema::registry_error(error),
     }
 }

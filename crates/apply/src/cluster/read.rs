@@ -1,6 +1,6 @@
 //! Reads a cluster's resources. Only what a file concerns is read, so a file needs no other permissions.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_access::Acl;
 use chronik_base::{ErrorCode, NodeId};
@@ -9,14 +9,14 @@ use chronik_client::protocol::messages::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult,
 };
 use chronik_client::{
-    AclBinding, AclBindingFilter, ClientError, ConfigOwner, HttpError, RegistrySetting, To,
+    AclBinding, AclBindingFilter, ClientError, ConfigOwner, HttpError, RegistrySetting, Secret, To,
 };
 use chronik_config::ConfigSource;
 
 use super::TargetCluster;
 use crate::configs::ConfigValues;
 use crate::plan::decides_administration;
-use crate::resources::{BrokerLayers, ClusterResources, ExistingSubject, ExistingTopic};
+use crate::resources::{BrokerLayers, ClusterResources, ExistingSubject, ExistingTopic, ExistingUser};
 use crate::spec::{ClusterSpec, GroupMembers, SchemaSpec, SpecSection, context_of, is_system_topic};
 
 /// The config resource types.
@@ -34,9 +34,9 @@ pub enum ReadResourcesError {
     /// A request to the schema registry failed.
     #[error(transparent)]
     Registry(#[from] HttpError),
-    /// The request for the user groups failed.
+    /// The request for the user groups, or the check of passwords, failed.
     #[error(transparent)]
-    UserGroups(HttpError),
+    Access(HttpError),
 }
 
 impl ReadResourcesError {
@@ -44,7 +44,7 @@ impl ReadResourcesError {
     pub fn is_unavailable(&self) -> bool {
         match self {
             Self::Broker(error) => error.code().is_none() || error.is_unavailable(),
-            Self::Registry(error) | Self::UserGroups(error) => matches!(
+            Self::Registry(error) | Self::Access(error) => matches!(
                 error,
                 HttpError::Unreachable { .. }
                     | HttpError::TimedOut { .. }
@@ -99,6 +99,9 @@ impl TargetCluster {
         if spec.user_groups.is_some() || has_admin_group {
             resources.user_groups = self.user_groups().await?;
         }
+        if let Some(declared) = &spec.users {
+            self.read_users(declared, &mut resources).await?;
+        }
         if spec.quotas.is_some() {
             resources.quotas = self.client.quotas().await?.into_iter().collect();
         }
@@ -141,6 +144,8 @@ impl TargetCluster {
                     .omissions
                     .push("omitted the group configs, if any: the brokers cannot list them".to_owned()),
             },
+            // Passwords cannot be read.
+            SpecSection::Users => {}
             SpecSection::Acls => resources.acls = self.acls().await?,
             SpecSection::UserGroups => resources.user_groups = self.user_groups().await?,
             SpecSection::Quotas => resources.quotas = self.client.quotas().await?.into_iter().collect(),
@@ -264,11 +269,43 @@ impl TargetCluster {
         }
     }
 
+    async fn read_users(
+        &self,
+        declared: &BTreeMap<String, Secret>,
+        resources: &mut ClusterResources,
+    ) -> Result<(), ReadResourcesError> {
+        for (name, mechanisms) in self.client.users().await? {
+            let user =
+                ExistingUser { mechanisms: mechanisms.into_keys().collect(), has_other_password: false };
+            resources.users.insert(name, user);
+        }
+        let existing =
+            Vec::from_iter(declared.iter().filter(|(name, _)| resources.users.contains_key(*name)));
+        for chunk in existing.chunks(RESOURCES_PER_REQUEST) {
+            let matches = match self.access.check_passwords(chunk).await {
+                // Apache Kafka and earlier versions cannot compare them, and a reviewer may not.
+                Err(
+                    error @ (HttpError::NotHttp { .. }
+                    | HttpError::NotFound { .. }
+                    | HttpError::Refused { status: 403, .. }),
+                ) => {
+                    resources.password_check_error = Some(error.to_string());
+                    return Ok(());
+                }
+                matches => matches.map_err(ReadResourcesError::Access)?,
+            };
+            for ((name, _), is_same) in chunk.iter().zip(matches) {
+                resources.users.entry((*name).clone()).and_modify(|user| user.has_other_password = !is_same);
+            }
+        }
+        Ok(())
+    }
+
     async fn user_groups(&self) -> Result<Option<GroupMembers>, ReadResourcesError> {
         let groups = match self.access.user_groups(None).await {
             // Apache Kafka and earlier versions have none.
             Err(HttpError::NotHttp { .. } | HttpError::NotFound { .. }) => return Ok(None),
-            groups => groups.map_err(ReadResourcesError::UserGroups)?,
+            groups => groups.map_err(ReadResourcesError::Access)?,
         };
         let groups = groups.into_iter().map(|group| {
             (group.name, group.members.iter().filter_map(|member| member.parse().ok()).collect())

@@ -175,8 +175,15 @@ impl TargetCluster {
                     .try_for_each(|(_, result)| result)?;
             }
             Change::CreateAcl(_) | Change::DeleteAcl(_) if validate_only => {
-                self.check_may_alter_acls().await?
+                self.check_may_alter("the cluster's ACLs").await?
             }
+            Change::CreateUser(..) | Change::SetPassword(..) | Change::DeleteUser(..) if validate_only => {
+                self.check_may_alter("the cluster's users").await?
+            }
+            Change::CreateUser(name, password) | Change::SetPassword(name, password) => {
+                self.client.set_password(name, password).await?
+            }
+            Change::DeleteUser(name, mechanisms) => self.client.delete_user(name, mechanisms.clone()).await?,
             Change::CreateAcl(_) => return self.alter_acls(batch, true).await,
             Change::DeleteAcl(_) => return self.alter_acls(batch, false).await,
             Change::AddMembers(group, users) | Change::RemoveMembers(group, users) => {
@@ -317,16 +324,11 @@ impl TargetCluster {
         )
     }
 
-    async fn check_may_alter_acls(&self) -> Result<(), ClientError> {
+    async fn check_may_alter(&self, what: &str) -> Result<(), ClientError> {
         let request =
             DescribeClusterRequest { include_cluster_authorized_operations: true, ..Default::default() };
         let authorized = self.client.send(To::Any, &request).await?.cluster_authorized_operations;
-        check_authorized(
-            authorized,
-            Operation::Alter,
-            ErrorCode::ClusterAuthorizationFailed,
-            "the cluster's ACLs",
-        )
+        check_authorized(authorized, Operation::Alter, ErrorCode::ClusterAuthorizationFailed, what)
     }
 }
 

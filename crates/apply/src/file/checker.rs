@@ -9,7 +9,7 @@ use crate::change::printable;
 
 /// The maximum size of a file.
 const FILE_BYTES_MAX: usize = 16 << 20;
-/// The maximum size of the ACLs and schema files that a file expands to.
+/// The maximum size of the ACLs, passwords and schema files that a file expands to.
 const EXPANDED_BYTES_MAX: usize = 64 << 20;
 /// The maximum length of a string in Kafka's protocol.
 const STRING_BYTES_MAX: usize = i16::MAX as usize;
@@ -68,7 +68,7 @@ impl<'a> SpecChecker<'a> {
         self.expanded_bytes += bytes;
         if self.expanded_bytes > EXPANDED_BYTES_MAX {
             return Err(format!(
-                "the ACLs and schemas exceed {} MiB: split the file",
+                "the ACLs, passwords and schemas exceed {} MiB: split the file",
                 EXPANDED_BYTES_MAX >> 20
             ));
         }

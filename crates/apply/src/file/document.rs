@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use serde::de::{Error, Unexpected};
+use serde::de::{Error, IgnoredAny, Unexpected};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_saphyr::{LitStr, Spanned};
 
@@ -18,6 +18,8 @@ pub(super) struct SpecDocument {
     pub(super) topics: Option<Vec<Spanned<DeclaredTopic>>>,
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub(super) groups: Option<Vec<Spanned<DeclaredGroup>>>,
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub(super) users: Option<Vec<Spanned<DeclaredUser>>>,
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub(super) acls: Option<Vec<Spanned<DeclaredAcls>>>,
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
@@ -55,6 +57,19 @@ pub(super) struct DeclaredGroup {
     pub(super) name: String,
     #[serde(deserialize_with = "not_null")]
     pub(super) configs: ConfigEntries,
+}
+
+#[derive(Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct DeclaredUser {
+    pub(super) name: String,
+    #[serde(default, deserialize_with = "not_null")]
+    pub(super) password_file: Option<String>,
+    #[serde(default, deserialize_with = "not_null")]
+    pub(super) password_env: Option<String>,
+    /// Only read to be rejected with the remedy.
+    #[serde(default, deserialize_with = "not_null", skip_serializing)]
+    pub(super) password: Option<IgnoredAny>,
 }
 
 #[derive(Default, Deserialize, Serialize)]

@@ -54,6 +54,7 @@ pub fn export(resources: &ClusterResources, sections: &[SpecSection]) -> Exporte
         cluster: (cluster.configs.is_some() || level.is_some()).then_some(cluster),
         topics: has(SpecSection::Topics).then(|| topics(resources, &mut warnings)),
         groups: has(SpecSection::Groups).then(|| groups(resources, &mut warnings)),
+        users: None,
         acls: resources.acls.as_ref().filter(|_| has(SpecSection::Acls)).map(|all| acls(all, &mut warnings)),
         user_groups: resources.user_groups.as_ref().filter(|_| has(SpecSection::UserGroups)).map(user_groups),
         quotas: has(SpecSection::Quotas).then(|| quotas(resources, &mut warnings)),

@@ -7,6 +7,7 @@ mod export;
 mod schemas;
 mod sources;
 mod topics;
+mod users;
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -47,13 +48,17 @@ impl ClusterSpec {
     pub fn of_files(SpecFiles { files, .. }: &SpecFiles) -> Result<Self, InvalidSpec> {
         let (mut spec, mut checker) = (Self::default(), SpecChecker::default());
         let documents = files.iter().flat_map(|file| &file.documents);
-        let mut pending = schemas::entry_counts(documents.flat_map(|one| one.schemas.iter().flatten()));
+        let mut pending =
+            schemas::entry_counts(documents.clone().flat_map(|one| one.schemas.iter().flatten()));
+        let user_entries = documents.flat_map(|one| one.users.iter().flatten());
+        let passwords: users::PasswordSources<'_> =
+            user_entries.map(|entry| (entry.value.name.as_str(), entry)).collect();
         let mut topic_names = BTreeMap::new();
         for file in files {
             checker.begin_file(&file.name, &file.directory);
             for document in &file.documents {
                 spec.merge_topics(&mut checker, document, &mut topic_names);
-                spec.merge_access(&mut checker, document);
+                spec.merge_access(&mut checker, document, &passwords);
                 spec.merge_schemas(&mut checker, document, &mut pending);
             }
         }
@@ -92,7 +97,15 @@ impl ClusterSpec {
         }
     }
 
-    fn merge_access(&mut self, checker: &mut SpecChecker<'_>, document: &SpecDocument) {
+    fn merge_access(
+        &mut self,
+        checker: &mut SpecChecker<'_>,
+        document: &SpecDocument,
+        passwords: &users::PasswordSources<'_>,
+    ) {
+        if let Some(entries) = &document.users {
+            self.users.get_or_insert_default().extend(users::users(checker, entries, passwords));
+        }
         if let Some(entries) = &document.acls {
             self.acls.get_or_insert_default().extend(access::acls(checker, entries, &mut self.acl_mistakes));
         }

@@ -77,6 +77,11 @@ impl Operator {
     }
 }
 
+/// Returns whether some broker applies no ACLs to a principal.
+pub(super) fn is_super_user(resources: &ClusterResources, principal: &Principal) -> bool {
+    resources.brokers.iter().any(|broker| unrestricted(broker).contains(principal))
+}
+
 /// Returns the principals to which a broker applies no ACLs.
 fn unrestricted(broker: &BrokerLayers) -> Vec<Principal> {
     let value = |name: &str| broker.fixed.get(name).map_or("", String::as_str);

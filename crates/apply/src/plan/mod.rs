@@ -7,6 +7,7 @@ mod lockout;
 mod planner;
 mod schemas;
 mod topics;
+mod users;
 
 pub use self::lockout::Operator;
 pub(crate) use self::lockout::decides_administration;
@@ -20,12 +21,13 @@ use crate::spec::{ClusterSpec, SpecSection};
 ///
 /// Schemas come first, because their permissions cannot be validated. Groups precede new topics, so that no record is
 /// delivered under the defaults. Topics are deleted only once the others exist.
-/// Quotas, ACLs and user groups come last, because they may restrict the operator.
+/// Quotas, ACLs, user groups and users come last, because they may restrict the operator.
 pub fn plan(spec: &ClusterSpec, resources: &ClusterResources, options: &ApplyOptions) -> ApplyPlan {
     let mut planner = ApplyPlanner { spec, resources, options, plan: ApplyPlan::default() };
     for (section, is_declared) in [
         (SpecSection::Topics, spec.topics.is_some()),
         (SpecSection::Groups, spec.groups.is_some()),
+        (SpecSection::Users, spec.users.is_some()),
         (SpecSection::Acls, spec.acls.is_some()),
         (SpecSection::UserGroups, spec.user_groups.is_some()),
         (SpecSection::Quotas, spec.quotas.is_some()),
@@ -49,5 +51,6 @@ pub fn plan(spec: &ClusterSpec, resources: &ClusterResources, options: &ApplyOpt
     topics::prune(&mut planner, &defaults);
     access::quotas(&mut planner);
     access::acls_and_groups(&mut planner);
+    users::users(&mut planner);
     planner.plan
 }

@@ -21,7 +21,7 @@ pub struct ApplyOptions {
 pub struct ApplyPlan {
     /// The changes, in the order in which they are safe.
     pub changes: Vec<PlannedChange>,
-    /// How the ACL changes can lock the operator out.
+    /// How the changes can lock the operator out.
     pub lockout: Option<String>,
     /// Why the file cannot be applied.
     pub problems: Vec<String>,

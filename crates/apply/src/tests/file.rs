@@ -48,7 +48,7 @@ fn errors_have_their_line() {
 #[test]
 fn a_key_without_a_value_is_never_a_default() {
     let entries = [
-        ("", "cluster topics groups acls user_groups quotas schemas"),
+        ("", "cluster topics groups users acls user_groups quotas schemas"),
         ("cluster:\n  ", "configs schema_compatibility"),
         ("topics:\n- name: a\n  ", "partitions replication_factor configs"),
         (
@@ -56,6 +56,7 @@ fn a_key_without_a_value_is_never_a_default() {
             "host allow deny topics groups transactional_ids users cluster literal",
         ),
         ("groups:\n- name: a\n  ", "configs"),
+        ("users:\n- name: a\n  ", "password_file password_env"),
         ("user_groups:\n- name: a\n  ", "members"),
         ("quotas:\n- ip: 10.0.0.1\n  ", "user client_id limits"),
         ("schemas:\n- subject: s\n  ", "id type compatibility references file schema"),
@@ -163,6 +164,22 @@ fn the_configs_that_kafka_3_describes_are_accepted() {
     let limits =
         ["before", "after"].map(|side| configs[&format!("message.timestamp.{side}.max.ms")].as_str());
     assert_eq!((limits, configs.len(), spec.warnings.len()), (["60000", "5000"], 28, 3));
+}
+
+#[test]
+fn a_password_is_neither_accepted_in_the_file_nor_repeated() {
+    for (entry, expected) in [
+        ("password: s3cret", "use `password_file` or `password_env`"),
+        ("password_env: s3cret", "unset or empty"),
+        ("password_env: 's3cret=\\0'", "unset or empty"),
+        ("password_env: PATH, password_file: a", "give either"),
+    ] {
+        let error = read(format!("users: [{{name: al, {entry}}}]")).unwrap_err().to_string();
+        assert!(error.contains(expected) && !error.contains("s3cret"), "{error}");
+    }
+    let overridden =
+        "users: [{name: al, password_file: missing}]\n---\nusers: [{name: al, password_env: PATH}]";
+    assert_eq!(read(overridden).unwrap().users.unwrap()["al"].expose(), std::env::var("PATH").unwrap());
 }
 
 #[test]

@@ -1,5 +1,5 @@
 use super::{cluster, plan, plan_as, user, values};
-use crate::SpecSection::{Acls, Configs, Topics, UserGroups};
+use crate::SpecSection::{Acls, Configs, Topics, UserGroups, Users};
 use crate::{ApplyPlan, Operator};
 
 fn file((defaults, overrides): (&str, &str)) -> String {
@@ -178,4 +178,19 @@ user_groups: [{name: a, members: [al]}, {name: z, members: [al]}]";
     assert_eq!(names(plan(&cluster("{}"), text, &[])), order);
     order.reverse();
     assert_eq!(names(plan(&cluster(text), "{acls: [], user_groups: []}", &[Acls, UserGroups])), order);
+}
+
+#[test]
+fn deleting_an_administrator_is_a_lockout_and_the_own_user_goes_last() {
+    let users = |names: &[&str]| {
+        let entries = names.iter().map(|name| format!("{{name: {name}, password_env: PATH}}"));
+        format!("users: [{}]", Vec::from_iter(entries).join(","))
+    };
+    let resources = cluster(&users(&["al", "bo", "root"]));
+    let prune = |kept: &[&str]| plan_as(user("al"), &resources, &users(kept), &[Users]);
+    assert_eq!(
+        [&["al", "root"], &["bo", "root"], &["al", "bo"]].map(|kept| prune(kept).lockout.is_some()),
+        [false, true, true]
+    );
+    assert_eq!(prune(&[]).changes.last().unwrap().change.summary().name, "al");
 }

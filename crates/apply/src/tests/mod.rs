@@ -84,6 +84,10 @@ fn execute(cluster: &mut ClusterResources, change: ResourceChange) {
             cluster.groups.extend((!configs.is_empty()).then_some((name, configs)));
         }
         ResourceChange::DeleteTopic(name) => assert!(cluster.topics.remove(&name).is_some()),
+        ResourceChange::CreateUser(name, _) | ResourceChange::SetPassword(name, _) => {
+            cluster.users.insert(name, Default::default());
+        }
+        ResourceChange::DeleteUser(name, _) => assert!(cluster.users.remove(&name).is_some()),
         ResourceChange::CreateAcl(acl) => assert!(cluster.acls.as_mut().unwrap().insert(acl)),
         ResourceChange::DeleteAcl(acl) => assert!(cluster.acls.as_mut().unwrap().remove(&acl)),
         ResourceChange::AddMembers(group, users) => {

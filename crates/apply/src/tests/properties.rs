@@ -7,6 +7,10 @@ use super::{cluster, execute, plan, plan_as, user};
 use crate::{ApplyPlan, ClusterResources, Operator, SpecSection, export};
 
 const SEEDS: u64 = 60;
+const EXPORTED: [SpecSection; 7] = {
+    use SpecSection::*;
+    [Topics, Configs, Groups, Acls, UserGroups, Quotas, Schemas]
+};
 /// Names that mean something in YAML or in an ACL.
 const NAMES: [&str; 16] = [
     "a",
@@ -98,13 +102,9 @@ fn file(random: &mut Random, partitions: u64) -> String {
 fn an_export_has_no_diff_and_rebuilds_the_cluster() {
     for seed in 0..SEEDS {
         let resources = cluster(&file(&mut Random::new(seed), 1));
-        let exported = export(&resources, &SpecSection::ALL);
+        let exported = export(&resources, &EXPORTED);
         for text in [exported.to_yaml().unwrap(), serde_json::to_string_pretty(&exported).unwrap()] {
-            assert_eq!(
-                plan(&resources, &text, &SpecSection::ALL),
-                ApplyPlan::default(),
-                "seed {seed}\n{text}"
-            );
+            assert_eq!(plan(&resources, &text, &EXPORTED), ApplyPlan::default(), "seed {seed}\n{text}");
             assert_eq!(cluster(&text), resources, "seed {seed}\n{text}");
         }
     }
@@ -115,7 +115,7 @@ fn apply_is_idempotent_also_after_an_interruption() {
     for seed in 0..SEEDS {
         let random = &mut Random::new(seed);
         let (mut resources, text, prune) =
-            (cluster(&file(random, 1)), file(random, 2), some(random, &SpecSection::ALL));
+            (cluster(&file(random, 1)), file(random, 2), some(random, &EXPORTED));
         for done in [random.index(10), usize::MAX] {
             let changes = plan(&resources, &text, &prune).changes;
             changes.into_iter().take(done).for_each(|planned| execute(&mut resources, planned.change));
@@ -147,11 +147,8 @@ fn a_step_is_marked_if_and_only_if_it_loses_records() {
         let random = &mut Random::new(seed);
         let (mut resources, text) = (cluster(&file(random, 1)), file(random, 2));
         let is_node = random.one_in(2);
-        let (operator, prune) = if is_node {
-            (Operator::Node, Vec::new())
-        } else {
-            (user("root"), some(random, &SpecSection::ALL))
-        };
+        let (operator, prune) =
+            if is_node { (Operator::Node, Vec::new()) } else { (user("root"), some(random, &EXPORTED)) };
         for planned in plan_as(operator, &resources, &text, &prune).changes {
             let (before, summary) = (resources.clone(), planned.change.summary());
             execute(&mut resources, planned.change);

@@ -201,6 +201,47 @@ fn a_secured_node_applies_its_file_before_it_is_ready_and_never_destructively() 
 }
 
 #[test]
+fn a_changed_password_is_detected_and_never_shown() {
+    let directory = TempDir::new().unwrap();
+    let [admin, first, own] =
+        [("admin.pw", "admin-s3cret"), ("first.pw", "one-s3cret"), ("al.pw", "one-s3cret\n")]
+            .map(|(name, text)| write(&directory, name, text));
+    let acls = "acls: [{principal: 'User:al', allow: [describe], cluster: true}]";
+    let file =
+        write(&directory, "users.yaml", &format!("users: [{{name: al, password_file: al.pw}}]\n{acls}"));
+    let node = Node::start(&[
+        "--ephemeral",
+        "--security=required",
+        "--admin-password-file",
+        &admin,
+        "--apply-file",
+        &file,
+    ]);
+    let run_as = |user: &str, password: &str, code, words: &[&str]| {
+        let text =
+            exits(code, &node.admin(&[words, &["--user", user, "--user-password-file", password]].concat()));
+        assert!(!text.contains("s3cret"), "{text}");
+        text
+    };
+    assert!(!run_as("admin", &admin, 0, &["diff", &file]).contains("warning"));
+    write(&directory, "al.pw", "two-s3cret");
+    assert_contains(
+        &run_as("al", &first, 0, &["diff", &file]),
+        &["were not compared", "requires Alter on the cluster"],
+    );
+    assert_contains(&run_as("admin", &admin, 1, &["diff", &file, "--json"]), &["(changed)"]);
+    assert_contains(&run_as("admin", &admin, 0, &["apply", &file]), &["update user al"]);
+    run_as("al", &first, 1, &["user", "list"]);
+    run_as("al", &own, 0, &["user", "list"]);
+
+    let none = write(&directory, "none.yaml", "users: []");
+    assert_contains(&run_as("admin", &admin, 0, &["apply", &none]), &["--prune users: al"]);
+    assert_contains(&run_as("admin", &admin, 0, &["apply", &none, "--prune=users"]), &["delete user al"]);
+    let log = node.log_lines().join("\n");
+    assert!(log.contains("password of user al") && !log.contains("s3cret"), "{log}");
+}
+
+#[test]
 fn a_node_does_not_start_with_a_file_that_it_cannot_apply() {
     let directory = TempDir::new().unwrap();
     let start = |text: &str| {
