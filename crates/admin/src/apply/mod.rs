@@ -1,6 +1,7 @@
 //! `chronik apply`, `diff` and `export`: topics, configs, ACLs, quotas and schemas as a file.
 
 mod report;
+mod runs;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -15,6 +16,7 @@ use chronik_base::ErrorCode;
 use chronik_client::{Client, HttpError, HttpUrl, SecuritySettings};
 use clap::Args;
 
+use self::runs::ApplyRun;
 use crate::connect::{self, ConnectArgs};
 use crate::user_group::access_api;
 use crate::{output, schema};
@@ -119,7 +121,7 @@ fn section(text: &str) -> Result<SpecSection, String> {
 /// Runs `chronik apply`.
 pub fn apply(args: &ApplyArgs) -> ExitCode {
     connect::run(async {
-        let (cluster, mut plan) = args.comparison.plan().await?;
+        let (run, mut plan) = args.comparison.plan().await?;
         if !args.allow_data_loss && plan.changes.iter().any(|change| !change.data_loss.is_empty()) {
             plan.problems
                 .push("the marked changes can lose records: pass --allow-data-loss to make them".to_owned());
@@ -134,8 +136,7 @@ pub fn apply(args: &ApplyArgs) -> ExitCode {
         if !is_json {
             report::print_plan(&plan);
         }
-        let outcomes =
-            if plan.problems.is_empty() { cluster.execute(&plan.changes).await } else { Vec::new() };
+        let outcomes = if plan.problems.is_empty() { run.execute(&plan.changes).await } else { Vec::new() };
         if is_json {
             report::print_json(&plan, &outcomes);
         } else {
@@ -238,17 +239,15 @@ impl ComparisonArgs {
     }
 
     /// Reads the file and the cluster, and returns the validated plan.
-    async fn plan(&self) -> anyhow::Result<(TargetCluster, ApplyPlan)> {
+    async fn plan(&self) -> anyhow::Result<(ApplyRun, ApplyPlan)> {
         let spec = self.spec()?;
         spec.warnings.iter().for_each(|warning| output::warning(warning));
         let cluster = self.target.with_registry(self.target.cluster.connect_to_change().await?)?;
-        let resources = cluster.read(&spec, &self.prune).await.map_err(read_error)?;
         let operator = operator(&self.target.cluster.settings()?.security);
-        let mut plan =
-            chronik_apply::plan(&spec, &resources, &ApplyOptions { prune: self.prune.clone(), operator });
+        let run = ApplyRun { cluster, spec, options: ApplyOptions { prune: self.prune.clone(), operator } };
+        let plan = run.validated_plan().await.map_err(read_error)?;
         plan.warnings.iter().for_each(|warning| output::warning(warning));
-        cluster.validate(&mut plan).await;
-        Ok((cluster, plan))
+        Ok((run, plan))
     }
 }
 

@@ -189,6 +189,11 @@ impl TargetCluster {
             let request = DescribeConfigsRequest { resources: chunk.to_vec(), ..Default::default() };
             for result in self.client.send(To::Any, &request).await?.results {
                 let name = &*result.resource_name;
+                if result.error_code == ErrorCode::UnknownTopicOrPartition.code() {
+                    // It has just been deleted.
+                    resources.topics.remove(name);
+                    continue;
+                }
                 let what = || format!("DescribeConfigs on topic {name}");
                 ClientError::check(result.error_code, result.error_message.as_deref(), what)?;
                 let Some(topic) = resources.topics.get_mut(name) else { continue };

@@ -137,6 +137,27 @@ fn one_problem_prevents_all_changes() {
 }
 
 #[test]
+fn identical_runs_at_once_all_succeed() {
+    let node = Node::start(&["--ephemeral"]);
+    let file = |partitions: u8, names: std::ops::Range<u8>| {
+        let topics =
+            String::from_iter(names.clone().map(|n| format!("{{name: t{n}, partitions: {partitions}}},")));
+        let schemas = String::from_iter(names.map(|n| format!("{{subject: s{n}, schema: '\"int\"'}},")));
+        format!("{{topics: [{topics}], schemas: [{schemas}]}}")
+    };
+    for text in [file(1, 0..12), file(2, 6..18)] {
+        let apply =
+            || node.admin_with_input(&["apply", "-", "--prune=topics,schemas", "--allow-data-loss"], &text);
+        std::thread::scope(|scope| {
+            for run in [(); 3].map(|()| scope.spawn(apply)) {
+                exits(0, &run.join().unwrap());
+            }
+        });
+        exits(0, &node.admin_with_input(&["diff", "-", "--prune=topics,schemas"], &text));
+    }
+}
+
+#[test]
 fn a_lockout_needs_its_flag() {
     let node = Node::start(&["--ephemeral", WITH_ACLS[0], "--allow-everyone-if-no-acl-found"]);
     let acls = "acls: [{principal: 'User:*', allow: [describe], cluster: true}]";
