@@ -16,6 +16,7 @@ mod access;
 mod balance;
 mod cluster;
 mod find;
+mod inventory;
 mod lag;
 mod links;
 mod problem;
@@ -39,6 +40,7 @@ pub use cluster::{
     BrokerStatus, ClusterStatus, MetadataRole, MetadataStatus, Mode, ObserverStatus, PARTITIONS_MAX,
     PartitionStatus, PeerState, PeerStatus, Totals, VoterStatus,
 };
+pub use inventory::StateKind;
 pub use lag::{FollowerLag, FollowerTotal, LagReport, PARTITIONS_DEFAULT, PartitionLag};
 pub use links::{
     ActiveSourceGroup, CUTOVER_TIMEOUT_DEFAULT_MS, CUTOVER_TIMEOUT_MAX_MS, CutoverAbort, CutoverPartition,

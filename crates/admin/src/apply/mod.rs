@@ -1,5 +1,6 @@
 //! `chronik apply`, `diff` and `export`: topics, configs, ACLs, quotas and schemas as a file.
 
+mod left_behind;
 mod report;
 mod runs;
 
@@ -14,6 +15,7 @@ use chronik_apply::{
 };
 use chronik_base::ErrorCode;
 use chronik_client::{Client, HttpError, HttpUrl, SecuritySettings};
+use chronik_status::StateKind;
 use clap::Args;
 
 use self::runs::ApplyRun;
@@ -184,6 +186,7 @@ pub fn export(args: &ExportArgs) -> ExitCode {
         }
         let file = chronik_apply::export(&resources, &sections);
         file.warnings.iter().for_each(|warning| output::warning(&printable(warning)));
+        left_behind::warn(args.kinds(), &cluster.client, &args.target.cluster).await;
         let text = if args.target.cluster.json {
             serde_json::to_string_pretty(&file)? + "\n"
         } else {
@@ -199,12 +202,24 @@ pub fn export(args: &ExportArgs) -> ExitCode {
 }
 
 impl ExportArgs {
+    /// Returns the kinds of state that the user may expect in the file.
+    fn kinds(&self) -> &'static [StateKind] {
+        if self.only.is_empty() {
+            &StateKind::ALL
+        } else if self.only.contains(&SpecSection::Users) {
+            &[StateKind::Users]
+        } else {
+            &[]
+        }
+    }
+
     /// Returns the sections to export: by default, all that the cluster has. Apache Kafka has no schema registry.
     async fn sections(&self, cluster: &TargetCluster) -> anyhow::Result<Vec<SpecSection>> {
         if !self.only.is_empty() {
             return Ok(self.only.clone());
         }
         let mut sections = SpecSection::ALL.to_vec();
+        sections.retain(|section| *section != SpecSection::Users);
         if schema::registry_urls(&self.target.cluster, &self.target.schema_registry)?.is_empty()
             && let Err(HttpError::NotHttp { .. } | HttpError::NotFound { .. }) =
                 cluster.registry.subjects(false).await

@@ -1,6 +1,6 @@
 //! `chronik link`: mirrors the topics of another cluster, and cuts over.
 
-mod api;
+pub(crate) mod api;
 mod cutover;
 mod manage;
 mod render;

@@ -78,6 +78,32 @@ fn an_export_has_no_diff_and_rebuilds_the_cluster() {
 }
 
 #[test]
+fn an_export_names_what_stays_behind() {
+    let node = Node::start(&["--ephemeral"]);
+    assert_eq!(stderr(&node.admin(&["export"])), "");
+    exits(
+        0,
+        &node.admin_with_input(
+            &["apply", "-"],
+            "{topics: [{name: t}], users: [{name: al, password_env: PATH}]}",
+        ),
+    );
+    for (group, share) in [("billing", false), ("workers", true)] {
+        let body = format!(r#"{{"topic": "t", "to": "earliest", "execute": true, "share": {share}}}"#);
+        let reset = node.send(
+            "POST",
+            &format!("/v1/groups/{group}/offsets"),
+            "Content-Type: application/json\r\n",
+            &body,
+        );
+        assert_eq!(reset.status, 200, "{}", reset.body);
+    }
+    let expected = ["committed offsets (billing)", "queue state (workers)", "users (al)"];
+    assert_contains(&stderr(&node.admin(&["export"])), &expected);
+    assert_eq!(stderr(&node.admin(&["export", "--only=topics"])), "");
+}
+
+#[test]
 fn environments_share_a_directory_of_base_files() {
     let (directory, node) = (TempDir::new().unwrap(), Node::start(&["--ephemeral"]));
     std::fs::create_dir_all(directory.path().join("base/schemas")).unwrap();
