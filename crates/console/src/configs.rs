@@ -1,4 +1,4 @@
-//! What topic configs and node settings share: the form that changes one, its confirmation, and the stated result.
+//! What topic configs, group configs and node settings share: the form that changes one, its confirmation, and the stated result.
 
 use chronik_client::protocol::messages::describe_configs::DescribeConfigsResourceResult as Config;
 use chronik_http::axum::response::Response;
@@ -39,13 +39,21 @@ pub(crate) fn edit_button(config: &Config) -> Markup {
     html! { button.link type="button" hidden data-edit=(config.name) { "Edit" span.unseen { " " (config.name) } } }
 }
 
-/// Renders the form that changes one of `configs`, each of which is a `noun`. `command` is the CLI's, without `--set`.
-pub(crate) fn change_form(noun: &str, action: &str, command: &str, configs: &[Config]) -> Markup {
+/// Renders the form that changes one of `configs`, each of which is a `noun`. `command` is the CLI's, without `--set`. It
+/// can name the `hidden` fields, which are then quoted for a shell.
+pub(crate) fn change_form(
+    noun: &str,
+    action: &str,
+    command: &str,
+    hidden: &[(&str, &str)],
+    configs: &[Config],
+) -> Markup {
     html! {
         details #change-config {
             summary { "Change a " (noun.to_lowercase()) }
             form.fields method="post" action=(action) data-command={ (command) " --set {name}={value}" } {
                 input type="hidden" name="preview" value="1";
+                @for (name, value) in hidden { input type="hidden" name=(name) value=(value); }
                 label { (noun) " " select name="name" {
                     @for config in configs.iter().filter(|config| is_editable(config)) {
                         option data-value=(editable(config)) data-about=[config.documentation.as_deref().map(|text| text.trim().replace('`', ""))] { (config.name) }

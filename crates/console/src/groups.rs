@@ -1,5 +1,6 @@
 //! Lists of consumer groups with their lag: all groups, those of a topic, and those that are furthest behind.
 
+mod configs;
 mod group;
 mod paths;
 mod queue;
@@ -29,6 +30,12 @@ pub(crate) fn add(routes: Routes<SharedConsole>) -> Routes<SharedConsole> {
     routes
         .add(page(PATH, "console_groups").for_authenticated(), list)
         .add(page("/console/groups/{group}", "console_group").for_authenticated(), group::show)
+        .add(page("/console/group-configs", "console_open_group_configs").for_authenticated(), configs::open)
+        .add(
+            page("/console/groups/{group}/configs", "console_group_configs").for_authenticated(),
+            configs::show,
+        )
+        .add(page_form("/console/groups/{group}/configs", "console_alter_group"), configs::alter)
         .add(page_form("/console/groups/{group}/offsets", "console_reset_group"), reset::reset)
         .add(
             page("/console/groups/{group}/dead-letters", "console_dead_letters").for_authenticated(),
@@ -70,6 +77,7 @@ async fn list(
     let window = ListWindow { from: filter.from };
     let body = html! {
         h1 { "Consumer groups" }
+        @if requester.may_write { (configs::open_form()) }
         form.bar method="get" data-find="groups" {
             label { "Filter " input type="search" name="find" value=(filter.find) placeholder="group id or topic"; }
             (sort.field())

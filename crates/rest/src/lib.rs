@@ -5,6 +5,7 @@
 
 mod client;
 mod fetched;
+mod group_configs;
 mod groups;
 mod idempotency;
 mod lenient;
@@ -46,7 +47,7 @@ pub fn routes(
     let queues = Routes::new("queues", "Share groups as work queues");
     vec![
         records::add(topics::add(topics)).with_state(shared.clone()),
-        groups::add(groups).with_state(shared.clone()),
+        group_configs::add(groups::add(groups)).with_state(shared.clone()),
         redrive::add(queues::add(queues)).with_state(shared),
         v2::routes(registry.clone()),
         v3::routes(registry),

@@ -16,6 +16,7 @@ use chronik_status::{count, duration, names};
 use maud::{Markup, html};
 use serde::Deserialize;
 
+use super::configs::configs_path;
 use super::paths::{PATH, path_of};
 use super::{queue, reset};
 use crate::charts::{ChartUnit, chart};
@@ -81,7 +82,10 @@ pub(super) async fn show(
                 tbody { @for (name, value) in &configs { tr { th scope="row" { (name) } td { (wrapping(value)) } } } }
             } }
         }
-        p.actions { a href={ "/console/audit?type=Group&resource=" (in_path(&id)) } { "Changes to this group" } }
+        p.actions {
+            @if has_configs { a href=(configs_path(&id)) { "All configs" } }
+            a href={ "/console/audit?type=Group&resource=" (in_path(&id)) } { "Changes to this group" }
+        }
         @if let Some(reset) = reset { (reset) }
         @if may_with_group(&requester, Right::Delete, &id) && group.members.is_empty() { (delete_form(&id, group.r#type)) }
     };

@@ -127,7 +127,7 @@ pub(super) async fn show_cluster(
 pub(super) fn render(requester: &Requester, scope: SettingsScope, mut settings: Vec<Config>) -> Markup {
     let (may_alter, (_, action)) = (may_with_cluster(requester, Right::AlterConfigs), scope.paths());
     settings.sort_by(|one, other| str::cmp(&one.name, &other.name));
-    let form = may_alter.then(|| change_form("Setting", &action, &scope.command(), &settings));
+    let form = may_alter.then(|| change_form("Setting", &action, &scope.command(), &[], &settings));
     settings.sort_by_key(|one| one.config_source);
     html! {
         @if let Some(form) = form { (form) }

@@ -50,7 +50,7 @@ impl TopicConfigs {
                 (table_of(topic, &others, may_alter))
             }
             @if may_alter {
-                (change_form("Config", &format!("/console/topics/{topic}/settings"), &format!("chronik topic alter {topic}"), &self.0))
+                (change_form("Config", &format!("/console/topics/{topic}/settings"), &format!("chronik topic alter {topic}"), &[], &self.0))
             }
         }
     }

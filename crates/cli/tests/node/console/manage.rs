@@ -180,6 +180,27 @@ fn configs_accept_units_and_losing_records_needs_confirmation() {
 }
 
 #[test]
+fn a_group_is_configured_in_the_console_and_over_http_before_it_exists() {
+    let node = Node::start(&["--ephemeral"]);
+    let (page, route) = ("/console/groups/a%2F%3Cb%3E/configs", "/v1/groups/a%2F%3Cb%3E/configs");
+    assert_eq!(get(&node, "/console/group-configs?group=a%2F%3Cb%3E").header("location"), page);
+    assert_eq!(post(&node, page, "", "preview=1&name=share.retry.backoff.ms&value=5s").status, 303);
+    let patch = |settings: Value| {
+        let body = json!({ "settings": settings }).to_string();
+        node.send("PATCH", route, "Content-Type: application/json\r\n", &body).status
+    };
+    assert_eq!(patch(json!({"share.delay.header": "due"})), 200);
+    assert_eq!(patch(json!({"share.delay.header": null, "share.delivery.count.limit": "x"})), 400);
+    let settings = || node.send("GET", route, "", "").json()["settings"].clone();
+    assert_eq!(settings(), json!({"share.delay.header": "due", "share.retry.backoff.ms": "5000"}));
+    let shown = get(&node, page).body;
+    assert!(shown.contains("Configs of a/&lt;b&gt;") && shown.contains("5 seconds</span>"), "{shown}");
+    assert_eq!(post(&node, page, "", "name=share.delay.header").status, 303);
+    assert_eq!(patch(json!({"share.retry.backoff.ms": null})), 200);
+    assert_eq!(settings(), json!({}));
+}
+
+#[test]
 fn topics_are_sorted_across_pages() {
     let node = Node::start(&["--ephemeral"]);
     let names: Vec<String> = (0..201).map(|at| format!("topic-{at:03}")).collect();
