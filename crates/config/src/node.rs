@@ -48,8 +48,8 @@ node_settings! {
     ephemeral: bool = "ephemeral", ValueType::Bool, None, Some("false"), AtStart, Node;
     /// Shut down when standard input closes, so that the node exits with its parent process.
     until_stdin_closes: bool = "until.stdin.closes", ValueType::Bool, None, Some("false"), AtStart, Node;
-    /// A file of topics, configs, ACLs, quotas and schemas to apply at startup, as `chronik apply` does. It never
-    /// deletes anything or shortens retention. See `docs/guides/topics-as-code.md`.
+    /// A file of topics, configs, users, ACLs, quotas and schemas, or a directory of such files, to apply at startup, as
+    /// `chronik apply` does. It never deletes anything or shortens retention. See `docs/guides/topics-as-code.md`.
     apply_file: Option<String> = "apply.file", ValueType::Text, None, None, AtStart, Node;
     /// The node runs in a container; the image sets this. `listen` then defaults to `0.0.0.0:9092`, and `data.dir` to
     /// `/var/lib/chronik` or to a volume that is mounted where Kafka's images keep data. The `KAFKA_*` variables of
