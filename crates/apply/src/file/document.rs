@@ -9,24 +9,25 @@ use serde_saphyr::{LitStr, Spanned};
 /// Values are read as text, so that YAML's types never round or reinterpret them.
 pub(super) type ConfigEntries = BTreeMap<String, Spanned<String>>;
 
+/// A section without a value is absent: it declares nothing, and cannot be pruned.
 #[derive(Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct SpecDocument {
-    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) cluster: Option<DeclaredCluster>,
-    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) topics: Option<Vec<Spanned<DeclaredTopic>>>,
-    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) groups: Option<Vec<Spanned<DeclaredGroup>>>,
-    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) users: Option<Vec<Spanned<DeclaredUser>>>,
-    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) acls: Option<Vec<Spanned<DeclaredAcls>>>,
-    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) user_groups: Option<Vec<Spanned<DeclaredUserGroup>>>,
-    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) quotas: Option<Vec<Spanned<DeclaredQuotas>>>,
-    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) schemas: Option<Vec<Spanned<DeclaredSchema>>>,
 }
 

@@ -48,7 +48,6 @@ fn errors_have_their_line() {
 #[test]
 fn a_key_without_a_value_is_never_a_default() {
     let entries = [
-        ("", "cluster topics groups users acls user_groups quotas schemas"),
         ("cluster:\n  ", "configs schema_compatibility"),
         ("topics:\n- name: a\n  ", "partitions replication_factor configs"),
         (
