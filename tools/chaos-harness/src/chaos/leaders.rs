@@ -44,8 +44,7 @@ pub fn coordinate(cluster: &Cluster, only: Option<usize>) -> Result<()> {
             let first = |partition| only.unwrap_or(partition % nodes + 1);
             let targets = (0..partitions).map(|partition| (partition, replicas(nodes, first(partition))));
             // If a node is down, its partitions stay elsewhere. The other topic is still processed.
-            let moved = reassign(cluster, name, targets)
-                .and_then(|()| cluster.command(&["topic", "elect", name]).map(drop));
+            let moved = reassign(cluster, name, targets).and_then(|()| elect(cluster, &[name]));
             outcome = outcome.and(moved);
         }
     }
