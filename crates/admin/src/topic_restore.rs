@@ -6,6 +6,7 @@ use anyhow::Context;
 use chronik_status::{TopicRestoreRequest, TopicRestoreResponse, bytes};
 use clap::Args;
 
+use crate::config_changes::{self, ConfigAssignment};
 use crate::connect::ConnectArgs;
 use crate::{output, restore_report, storage};
 
@@ -22,6 +23,9 @@ pub struct TopicRestoreArgs {
     /// The name of the restored topic, which must not exist [default: the same]
     #[arg(long = "as", value_name = "NEW", value_parser = storage::topic_name)]
     new_name: Option<String>,
+    /// A topic config in place of the restored one; sizes and durations may have a unit (retention.ms=30d)
+    #[arg(long, short, value_name = "NAME=VALUE", value_parser = config_changes::assignment)]
+    config: Vec<ConfigAssignment>,
     /// Only show what would be restored
     #[arg(long)]
     dry_run: bool,
@@ -39,6 +43,7 @@ pub async fn run(connect: &ConnectArgs, args: &TopicRestoreArgs) -> anyhow::Resu
         at_ms: args.at,
         dry_run: args.dry_run,
         skip_damaged: args.skip_damaged,
+        configs: config_changes::review(&args.config, &[]).into_iter().collect(),
     };
     let response = loop {
         let response =
@@ -69,6 +74,10 @@ pub async fn run(connect: &ConnectArgs, args: &TopicRestoreArgs) -> anyhow::Resu
         }
         output::line("committed offsets are not restored, and ACLs apply by the topic's new name");
     }
+    response
+        .warnings
+        .iter()
+        .for_each(|notice| output::warning(&format!("{}: {}", notice.what, notice.action)));
     restore_report::warn(&response.partitions);
     Ok(ExitCode::SUCCESS)
 }

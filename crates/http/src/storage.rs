@@ -247,8 +247,9 @@ async fn restore_topic(
     State(backend): Backend,
     Json(request): Json<TopicRestoreRequest>,
 ) -> Result<(Extension<AuditDetail>, Json<TopicRestoreResponse>), ApiError> {
+    let configs = String::from_iter(request.configs.iter().map(|(name, value)| format!(" {name}={value}")));
     let names = format!(
-        "topic {:.300} as {:.300}",
+        "topic {:.300} as {:.300}{configs:.1000}",
         request.topic,
         request.new_name.as_ref().unwrap_or(&request.topic)
     );

@@ -90,6 +90,9 @@ pub struct TopicRestoreRequest {
     /// Omit the records of missing or corrupt objects, instead of failing.
     #[serde(default)]
     pub skip_damaged: bool,
+    /// Topic configs that replace the restored ones.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub configs: BTreeMap<String, String>,
 }
 
 /// The progress or the result of a [`TopicRestoreRequest`].
@@ -108,6 +111,8 @@ pub struct TopicRestoreResponse {
     pub copied_bytes: u64,
     /// The partitions of the new topic.
     pub partitions: Vec<RestoredPartition>,
+    /// The retention limits that were raised, or that delete restored records.
+    pub warnings: Vec<RemoteNotice>,
 }
 
 /// A recovery point.

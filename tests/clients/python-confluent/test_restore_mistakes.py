@@ -68,6 +68,26 @@ def test_a_deleted_topic_and_an_earlier_state_come_back_until_a_purge(start, buc
     assert "no topic before" in cluster.fails("topic", "restore", "before")
 
 
+def test_a_restore_keeps_expired_records_and_takes_configs(start):
+    cluster = start("cluster", ONLY_ON_SYNC, "--log-retention-check-interval-ms=100")
+    cluster.create("events", **{**TIERED, "retention_ms": 24 * HOUR_MS})
+    # The records expire in two minutes, which is as good as at once.
+    cluster.produce("events", [b"old"], timestamp=now_ms() - 24 * HOUR_MS + 120_000)
+    cluster.run("topic", "delete", "events")
+    for config, error in [("remote.storage.enable=false", "object store"), ("retention.sm=1", "retention.ms")]:
+        assert error in cluster.fails("topic", "restore", "events", "--config", config)
+
+    def retention(topic):
+        exported = cluster.run("export", "--only=topics")["topics"]
+        return next(one["configs"]["retention.ms"] for one in exported if one["name"] == topic)
+
+    assert cluster.run("topic", "restore", "events", "--as=kept", "--config=retention.ms=1y")["warnings"] == []
+    [warning] = cluster.run("topic", "restore", "events")["warnings"]
+    assert "raised from 1 day to 2 days" in warning["what"]
+    assert [retention("kept"), retention("events")] == ["365 days", "2 days"]
+    assert cluster.values("events") == [b"old"]
+
+
 def test_a_running_producer_writes_to_restored_topics_without_loss_or_delay(start):
     cluster = start("cluster", ONLY_ON_SYNC)
     cluster.create("table", cleanup_policy="compact", **TIERED)

@@ -10,4 +10,5 @@ pub(crate) mod publish;
 pub(crate) mod read_replica;
 pub(crate) mod report;
 pub(crate) mod restore;
+mod restored_configs;
 pub(crate) mod topic_restore;

@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use super::collector::Collector;
 use super::import::{effective_configs, point_at};
 use super::inherit::Inheritance;
+use super::restored_configs::{keep_records, with_overrides};
 use crate::context::TieringContext;
 use crate::error::TieringError;
 use crate::store::TieredStore;
@@ -116,6 +117,10 @@ impl TopicRestorer {
             source.partitions.len(),
             context.settings.now().config.max_partitions_per_node,
         )?;
+        let settings = &context.settings.now().settings.clone();
+        let mut restored = effective_configs(&point, &source, settings);
+        restored.insert("remote.storage.enable".to_owned(), "true".to_owned());
+        let mut configs = with_overrides(&restored, &request.configs, settings)?;
         let id: TopicId = random::uuid();
         let inheritance = Inheritance {
             store: store.objects(),
@@ -145,10 +150,13 @@ impl TopicRestorer {
                     Some("the upload of the last records before the deletion was not confirmed".to_owned());
             }
         }
+        let logs =
+            Vec::from_iter(topics.iter().flat_map(|topic| &topic.partitions).filter_map(|one| one.log));
+        let warnings =
+            keep_records(name, &mut configs, &request.configs, &logs, settings, context.node.wall_ms());
         if let Some(mut topic) = topics.pop().filter(|_| !request.dry_run) {
             (topic.name, topic.id, topic.created) = (name.clone(), id, context.node.wall_ms());
-            topic.configs = effective_configs(&point, &source, &context.settings.now().settings);
-            topic.configs.insert("remote.storage.enable".to_owned(), "true".to_owned());
+            topic.configs = configs;
             // Another leader may have purged the copies.
             if !context.is_leader() {
                 return Err(TieringError::Unavailable("the metadata leader has changed; retry".to_owned()));
@@ -166,6 +174,7 @@ impl TopicRestorer {
             recovery_point: Some(context.describe(&point, point.time_ms)),
             copied_bytes: copied.load(Ordering::Relaxed),
             partitions,
+            warnings,
         })
     }
 
