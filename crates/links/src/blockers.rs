@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_meta::{Image, Link, MirrorStop, MirrorStopCause, glob_matches};
+use chronik_meta::{Image, Link, MirrorStop, MirrorStopCause, Topic, glob_matches};
 use chronik_status::{ActiveSourceGroup, LinkNotice, count, duration, names};
 
 use crate::context::MirrorTopic;
@@ -117,6 +117,23 @@ pub(crate) fn paused_notice(link: &Link) -> Option<LinkNotice> {
     let name = &link.name;
     link.settings.paused.then(|| {
         LinkNotice::new(format!("link {name} is paused"), format!("run `chronik link resume {name}`"))
+    })
+}
+
+/// After its promotion, a topic that validates schemas would reject every record whose schema stayed at the source.
+pub(crate) fn schemas_notice(link: &Link, topic: &Topic) -> Option<LinkNotice> {
+    let is_on =
+        |name: &&str| topic.configs.get(*name).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
+    let config = ["schema.validation.value", "schema.validation.key"].into_iter().find(is_on)?;
+    (!link.settings.syncs_schemas).then(|| {
+        LinkNotice::new(
+            format!("topic {} has {config}=true, but the link does not sync schemas", topic.name),
+            format!(
+                "run `chronik link alter {} --sync-schemas`, with schema.registry.url in --source-config, or turn the \
+                 validation off at the source until the promotion",
+                link.name
+            ),
+        )
     })
 }
 

@@ -38,7 +38,7 @@ use std::sync::Arc;
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::{BoxFuture, ErrorCode};
 use chronik_links::Links;
-use chronik_partitions::{Acks, ProduceWait, Replicas, Topic};
+use chronik_partitions::{Acks, ProduceWait, Replicas, Topic, WriteSource};
 use chronik_protocol::messages::produce::{
     ProduceRequest, ProduceResponse, TopicProduceData, TopicProduceResponse,
 };
@@ -74,7 +74,7 @@ pub(crate) fn handle(call: &Call<'_>, request: ProduceRequest, connection: &Arc<
         false => None,
     };
     let validation = match produce.topics.iter().flatten().any(|topic| topic.wants_schemas()) {
-        true => parts.schemas.check(produce.schema_references()),
+        true => parts.schemas.check(produce.schema_references(&parts.links)),
         false => SchemaValidation::Now(SchemaRejections::new()),
     };
     match (validation, promotion) {
@@ -147,7 +147,7 @@ impl AuthorizedProduce {
     }
 
     /// Returns the schemas referenced by each batch, by batch index, for topics with schema validation.
-    fn schema_references(&self) -> Vec<(usize, SchemaReferences)> {
+    fn schema_references(&self, links: &Links) -> Vec<(usize, SchemaReferences)> {
         let mut references = Vec::new();
         let batches = self.request.topic_data.iter().zip(&self.topics).flat_map(|(of_topic, topic)| {
             of_topic.partition_data.iter().map(move |data| (topic.as_ref().ok(), data))
@@ -161,7 +161,11 @@ impl AuthorizedProduce {
             {
                 let read =
                     SchemaReferences::read(rule, &topic.name, records, settings.max_decompressed_bytes());
-                references.extend(read.map(|read| (slot, read)));
+                references.extend(read.map(|mut read| {
+                    read.awaits_link = partition.write_source() == WriteSource::Link
+                        && links.forwarder().awaits_schemas(topic.id);
+                    (slot, read)
+                }));
             }
         }
         references

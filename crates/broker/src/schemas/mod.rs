@@ -22,6 +22,8 @@ pub(crate) struct SchemaReferences {
     by_schema: BTreeMap<(RecordPart, SchemaName), Vec<i32>>,
     /// Records without a schema reference, or with one beyond the limit.
     without: Vec<RecordIssue>,
+    /// Whether a cluster link may still copy a schema that is unknown, so that the producer should retry.
+    pub(crate) awaits_link: bool,
 }
 
 /// The broker's interface to the schema registry.
@@ -52,6 +54,7 @@ impl SchemaReferences {
             subjects: [subjects(rule, topic, RecordPart::Key), subjects(rule, topic, RecordPart::Value)],
             by_schema: BTreeMap::new(),
             without: Vec::new(),
+            awaits_link: false,
         };
         for (index, record) in (0..).zip(batch.records(decompressed_max).ok()?.as_sent()) {
             let record = record.ok()?;
@@ -127,6 +130,11 @@ impl SchemaReferences {
         issues.truncate(RECORD_ISSUES_MAX);
         let Some(first) = issues.first() else { return Ok(()) };
         let message = format!("record {}: {}", first.batch_index, first.message);
+        if self.awaits_link && self.without.is_empty() {
+            let message =
+                format!("{message}; the cluster link copies a schema of the source with its next sync");
+            return Err(RecordError { code: ErrorCode::NotEnoughReplicas, message, records: Vec::new() });
+        }
         Err(RecordError { code: ErrorCode::InvalidRecord, message, records: issues })
     }
 }

@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout};
 
 use super::lookup::{commit_current, find_link, find_topics, latest_image};
 use crate::blockers::{
-    consumers_notice, paused_notice, stop_notice, unknown_groups_notice, unmirrored_notice,
+    consumers_notice, paused_notice, schemas_notice, stop_notice, unknown_groups_notice, unmirrored_notice,
 };
 use crate::calls::ControllerCall;
 use crate::context::{LinkContext, MirrorTopic};
@@ -201,7 +201,7 @@ async fn check_findings(
     reject(known_blocker(controller, name, request).await?.map(|(_, blocker)| blocker))
 }
 
-/// Returns the link's id, with a requested topic that has no mirror, lacks a group's offset, or still gets commits.
+/// Returns the link's id, with a requested topic that has no mirror, lacks a group's offset or its schemas, or still gets commits.
 async fn known_blocker(
     controller: &LinkController,
     name: &str,
@@ -218,6 +218,7 @@ async fn known_blocker(
     topics.retain(|(_, linked)| linked.state == MirrorState::Mirroring);
     let blocker = unmirrored_notice(&image, link, patterns, &report.topic_errors)
         .or_else(|| topics.iter().find_map(|(topic, _)| report.offsets_blocker(link, &topic.name)))
+        .or_else(|| topics.iter().find_map(|(topic, _)| schemas_notice(link, topic)))
         .or_else(|| consumers_notice(&report.committing, &topics).filter(|_| !request.allow_active_groups));
     Ok(blocker.map(|blocker| (link.id, blocker)))
 }

@@ -96,6 +96,14 @@ impl Forwarder {
         }))
     }
 
+    /// Returns whether a topic is a mirror whose link copies schemas, so that one that is unknown here may still arrive.
+    pub fn awaits_schemas(&self, topic: TopicId) -> bool {
+        let image = self.context.metadata.image();
+        let linked = image.linked_topic(&topic).filter(|linked| linked.state.follows_source());
+        let link = linked.and_then(|linked| image.link_by_id(&linked.link));
+        link.is_some_and(|link| link.settings.syncs_schemas && !link.stays_promoted)
+    }
+
     /// Queues a validated batch, as the producer sent it, for the source. The order of the calls is the order there.
     /// `timeout_ms` is the request's. Must be called within a tokio runtime.
     ///

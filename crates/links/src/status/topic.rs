@@ -9,7 +9,9 @@ use chronik_status::{
 };
 
 use super::lag::{partition_lag, total_lag};
-use crate::blockers::{PartitionBlocker, check_mirroring, check_quiet, check_transactions, stop_name};
+use crate::blockers::{
+    PartitionBlocker, check_mirroring, check_quiet, check_transactions, schemas_notice, stop_name,
+};
 use crate::context::MirrorTopic;
 use crate::report::{ControllerReport, MirrorReports};
 
@@ -53,6 +55,7 @@ impl LinkView<'_> {
                 .push(LinkNotice::new(format!("topic {} cannot follow the source: {error}", topic.name), ""));
         }
         blockers.extend(self.controller.offsets_blocker(self.link, &topic.name).filter(|_| is_mirror));
+        blockers.extend(schemas_notice(self.link, topic).filter(|_| is_mirror));
         let write_age_ms = |status: &MirrorPartitionStatus| {
             self.reports.get(topic.id, status.partition)?.direct_write_age_ms
         };

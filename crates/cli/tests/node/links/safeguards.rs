@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 
 use chronik_node_launcher::Signal;
 use chronik_status::{CutoverResponse, LinkStatus, MirrorTopicState};
-use rdkafka::producer::Producer;
+use rdkafka::ClientConfig;
+use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 
 use super::security::{admin, create_alice, source_config};
 use super::{Clusters, TIMEOUT, assert_contains, commit, committed, json, open_transaction, standalone};
@@ -344,4 +345,39 @@ fn a_repeated_cutover_reports_late_writes() {
         assert_eq!((end.end_offset, end.source_end_offset, end.missing_records), (3, Some(5), Some(2)));
         assert_contains(&response.notices[0].what, "2 offsets are only at the source");
     }
+}
+
+#[test]
+fn a_topic_that_validates_schemas_needs_them_and_waits_for_a_new_one() {
+    let clusters = Clusters::new();
+    clusters.source.ok("topic alter orders --set schema.validation.value=true");
+    let clusters = clusters.linked();
+    let (source, target) = (&clusters.source, &clusters.target);
+    let lacks_schemas =
+        || clusters.orders().blockers.iter().any(|one| one.what.contains("does not sync schemas"));
+    assert!(lacks_schemas() && !clusters.orders().safe_to_promote);
+    assert_contains(&stderr(&target.attempt("link promote old --topics orders")), "--sync-schemas");
+
+    let folder = tempfile::tempdir().unwrap();
+    let [config, schema] = ["source.properties", "n.avsc"].map(|name| folder.path().join(name));
+    std::fs::write(&config, format!("schema.registry.url=http://{}", source.address(1))).unwrap();
+    std::fs::write(&schema, "\"int\"").unwrap();
+    let flags = "--sync-schemas --forward-writes --sync-interval 10min";
+    target.ok(&format!("link alter old {flags} --source-config {}", config.display()));
+    target.ok("link sync old");
+    assert!(!lacks_schemas());
+
+    source.ok(&format!("schema register orders-value {}", schema.display()));
+    let producer: BaseProducer =
+        ClientConfig::new().set("bootstrap.servers", target.servers()).create().unwrap();
+    producer.send(BaseRecord::<str, [u8]>::to("orders").payload(&[0, 0, 0, 0, 1, 2])).unwrap();
+    wait_until("the record is rejected", || {
+        let metrics = target.nodes.values().next().unwrap().http("GET", "/metrics");
+        metrics
+            .lines()
+            .any(|line| line.starts_with("chronik_rejected_batches_total") && !line.ends_with(" 0"))
+    });
+    target.ok("link sync old");
+    producer.flush(TIMEOUT).unwrap();
+    assert_eq!(source.ok("consume orders --format %o,"), "0,1,2,3,");
 }
