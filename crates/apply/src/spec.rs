@@ -78,6 +78,8 @@ pub struct SchemaSpec {
     pub subject: String,
     /// The id that the schema must have, because records name it.
     pub id: Option<i32>,
+    /// The version by which later entries reference it. The registry may give it another.
+    pub version: Option<i32>,
     /// The schema.
     pub definition: SchemaDefinition,
 }

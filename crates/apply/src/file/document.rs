@@ -130,6 +130,8 @@ pub(super) struct DeclaredSchema {
     pub(super) subject: String,
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub(super) id: Option<i32>,
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    pub(super) version: Option<i32>,
     #[serde(rename = "type", default, deserialize_with = "not_null")]
     pub(super) kind: Option<String>,
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]

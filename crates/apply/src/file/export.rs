@@ -185,8 +185,8 @@ fn schemas(resources: &ClusterResources, warnings: &mut Vec<String>) -> Vec<Span
     for (name, subject) in &resources.subjects {
         if subject.versions.len() < usize::try_from(subject.last_version).unwrap_or(0) {
             warnings.push(format!(
-                "omitted the deleted versions of subject {name}: another cluster cannot read records that use them, and \
-                 numbers the later versions differently, so check references to those"
+                "omitted the deleted versions of subject {name}: do not copy records that use them byte for byte, because \
+                 another cluster can give their ids to other schemas"
             ));
         }
     }
@@ -200,6 +200,7 @@ fn schemas(resources: &ClusterResources, warnings: &mut Vec<String>) -> Vec<Span
         DeclaredSchema {
             subject: subject.to_owned(),
             id: resources.subjects.get(subject).and_then(|one| one.ids.get(&version)).copied(),
+            version: Some(version),
             kind: Some(schema.kind.clone()),
             compatibility: levels.remove(&Some(subject.to_owned())).map(unplaced),
             references: references.collect(),

@@ -72,11 +72,11 @@ pub(super) fn schemas(
                 }
             }
             if let Some(id @ ..0) = schema.id {
-                return Err(format!("schema {subject} has the id {id}: use a positive one, or omit it"));
+                return Err(format!("schema {subject} has the id {id}: use 0 or more, or omit it"));
             }
             let definition =
                 definition(checker, schema).map_err(|problem| format!("schema {subject}: {problem}"))?;
-            Ok(SchemaSpec { subject, id: schema.id, definition })
+            Ok(SchemaSpec { subject, id: schema.id, version: schema.version, definition })
         }));
         pending.entry(subject(&entry.value)).and_modify(|count| *count -= 1);
     }

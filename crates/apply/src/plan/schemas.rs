@@ -31,6 +31,8 @@ struct SimulatedRegistry {
     ids: SchemaIds,
     /// The subjects and ids of the entries so far.
     declared_ids: BTreeSet<(String, i32)>,
+    /// What the entries with a `version` are in this registry, by subject and that version. `None` if one was skipped.
+    renumbered: BTreeMap<(String, i32), Option<i32>>,
 }
 
 /// An existing subject gets its level first, and its new versions are checked. A new subject gets its history first,
@@ -44,6 +46,7 @@ pub(super) fn register(planner: &mut ApplyPlanner<'_>) {
         skipped: BTreeSet::new(),
         ids: resources.schema_ids.clone(),
         declared_ids: BTreeSet::new(),
+        renumbered: BTreeMap::new(),
     };
     for (name, subject) in &resources.subjects {
         for (id, schema) in subject.ids.values().zip(subject.versions.values()) {
@@ -59,9 +62,15 @@ pub(super) fn register(planner: &mut ApplyPlanner<'_>) {
     let last_entry: BTreeMap<_, _> =
         entries.clone().map(|(index, schema)| (&schema.subject, index)).collect();
     for (index, schema) in entries {
-        if let Err(problem) = register_one(planner, &mut registry, schema) {
+        let version = register_one(planner, &mut registry, schema).unwrap_or_else(|problem| {
             planner.plan.problems.push(format!("schema {}: {problem}", schema.subject));
+            None
+        });
+        match version {
+            Some(version) => drop(registry.declared.insert(schema.subject.clone(), version)),
+            None => drop(registry.skipped.insert(schema.subject.clone())),
         }
+        registry.renumbered.extend(schema.version.map(|own| ((schema.subject.clone(), own), version)));
         if is_new(planner, &schema.subject) && last_entry.get(&schema.subject) == Some(&index) {
             set_final_level(planner, &mut registry, &schema.subject);
         }
@@ -140,30 +149,28 @@ fn set_final_level(planner: &mut ApplyPlanner<'_>, registry: &mut SimulatedRegis
     }
 }
 
+/// Returns the entry's version in the registry, or `None` after a conflict.
 fn register_one(
     planner: &mut ApplyPlanner<'_>,
     registry: &mut SimulatedRegistry,
     schema: &SchemaSpec,
-) -> Result<(), String> {
+) -> Result<Option<i32>, String> {
     let subject = &schema.subject;
     if let Some(target) = registry.skipped_reference(schema) {
         planner.conflict(format!("schema {subject} references {target}, which cannot be registered"));
-        registry.skipped.insert(subject.clone());
-        return Ok(());
+        return Ok(None);
     }
     let definition = registry.with_versions(schema);
     let found = registry.find(subject, &definition, schema.id)?;
     if let Some(problem) = schema.id.and_then(|id| registry.id_conflict(subject, &definition, id, found)) {
         planner.conflict(format!("schema {subject}: {problem}; {WITHOUT_IDS}"));
-        registry.skipped.insert(subject.clone());
-        return Ok(());
+        return Ok(None);
     }
     registry.declared_ids.extend(schema.id.map(|id| (subject.clone(), id)));
     if let Some(version) =
         found.filter(|version| schema.id.is_none_or(|id| registry.id(subject, *version) == Some(id)))
     {
-        registry.declared.insert(subject.clone(), version);
-        return Ok(());
+        return Ok(Some(version));
     }
     let mut import = SchemaImport { id: schema.id, is_unchecked: false };
     let references = registry.references(subject, &definition)?;
@@ -176,8 +183,7 @@ fn register_one(
             planner.conflict(format!(
                 "schema {subject}: {problem}; change the schema, or its `compatibility` ({level})"
             ));
-            registry.skipped.insert(subject.clone());
-            return Ok(());
+            return Ok(None);
         }
         if planner.resources.is_registry_external {
             set_level(planner, registry, Some(subject.clone()), UNCHECKED);
@@ -193,12 +199,10 @@ fn register_one(
             stored.ids.insert(stored.last_version, id);
             registry.ids.insert((context_of(subject).to_owned(), id), (subject.clone(), definition.clone()));
         }
-        registry.declared.insert(subject.clone(), stored.last_version);
         planner.add(ResourceChange::RegisterSchema(subject.clone(), stored.last_version, definition, import));
-    } else {
-        registry.skipped.insert(subject.clone());
+        return Ok(Some(stored.last_version));
     }
-    Ok(())
+    Ok(None)
 }
 
 /// Returns the level that applies to a subject after the changes so far.
@@ -246,18 +250,31 @@ impl SimulatedRegistry {
     /// Returns a skipped subject that a schema references, other than by an existing version.
     fn skipped_reference(&self, schema: &SchemaSpec) -> Option<String> {
         targets(&schema.subject, &schema.definition).into_iter().find_map(|(_, target, version)| {
-            let stored = version.and_then(|version| self.subjects.get(&target)?.versions.get(&version));
-            (stored.is_none() && self.skipped.contains(&target)).then_some(target)
+            let is_skipped = match version.and_then(|version| self.renumbered.get(&(target.clone(), version)))
+            {
+                Some(renumbered) => renumbered.is_none(),
+                None => {
+                    let stored =
+                        version.and_then(|version| self.subjects.get(&target)?.versions.get(&version));
+                    stored.is_none() && self.skipped.contains(&target)
+                }
+            };
+            is_skipped.then_some(target)
         })
     }
 
-    /// Gives each reference without a version the one that the file declares, or else the latest.
+    /// Gives each reference its version in this registry. One without a version is to the subject's last entry, or else to
+    /// its latest version.
     fn with_versions(&self, schema: &SchemaSpec) -> SchemaDefinition {
         let mut definition = schema.definition.clone();
-        for reference in definition.references.iter_mut().filter(|reference| reference.version.is_none()) {
+        for reference in &mut definition.references {
             let target = qualified(&schema.subject, &reference.subject);
-            reference.version =
-                self.declared.get(&target).or(self.versions(&target).next().map(|one| one.0)).copied();
+            reference.version = match reference.version {
+                Some(version) => self.renumbered.get(&(target, version)).copied().unwrap_or(Some(version)),
+                None => {
+                    self.declared.get(&target).or(self.versions(&target).next().map(|one| one.0)).copied()
+                }
+            };
         }
         definition
     }

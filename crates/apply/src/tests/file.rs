@@ -58,7 +58,7 @@ fn a_key_without_a_value_is_never_a_default() {
         ("users:\n- name: a\n  ", "password_file password_env"),
         ("user_groups:\n- name: a\n  ", "members"),
         ("quotas:\n- ip: 10.0.0.1\n  ", "user client_id limits"),
-        ("schemas:\n- subject: s\n  ", "id type compatibility references file schema"),
+        ("schemas:\n- subject: s\n  ", "id version type compatibility references file schema"),
         ("schemas:\n- subject: s\n  references:\n  - name: n\n    ", "subject version"),
     ];
     for (entry, keys) in entries {

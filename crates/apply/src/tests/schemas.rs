@@ -1,5 +1,5 @@
 use super::{cluster, plan};
-use crate::{ResourceChange, SpecSection};
+use crate::{ApplyPlan, ResourceChange, SpecSection, export};
 
 #[test]
 fn new_versions_of_a_subject_are_checked_at_the_declared_level() {
@@ -90,4 +90,21 @@ fn a_reverted_file_says_which_version_stays_the_latest() {
     let warnings = |kind| plan(&resources, &file(&[("s", kind, "")]), &[]).warnings.concat();
     assert!(warnings("int").contains("is its version 1, and version 2 stays the latest"));
     assert_eq!(warnings("long"), "");
+}
+
+#[test]
+fn a_reference_keeps_its_target_when_deleted_versions_are_omitted() {
+    let ids =
+        String::from_iter((1..=3).map(|size| {
+            format!(r#"{{subject: id, schema: '{{"type":"fixed","name":"Id","size":{size}}}'}},"#)
+        }));
+    let referrer = r#"{subject: a, schema: '{"type":"array","items":"Id"}', references: [{name: Id, subject: id, version: 2}]}"#;
+    let mut source = cluster(&format!("schemas: [{ids}{referrer}]"));
+    let subject = source.subjects.get_mut("id").unwrap();
+    assert!(subject.versions.remove(&1).is_some() && subject.ids.remove(&1).is_some());
+    let text = export(&source, &[SpecSection::Schemas]).to_yaml().unwrap();
+    let copy = cluster(&text);
+    let version = copy.subjects["a"].versions[&1].references[0].version.unwrap();
+    assert_eq!(copy.subjects["id"].versions[&version], source.subjects["id"].versions[&2]);
+    assert_eq!([&source, &copy].map(|resources| plan(resources, &text, &[])), <[ApplyPlan; 2]>::default());
 }
