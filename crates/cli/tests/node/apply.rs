@@ -427,6 +427,8 @@ fn copied_records_keep_their_meaning() {
         &["has the id 1 in this registry, not 2", "the id 1 belongs to another", "nothing was changed"],
     );
     exits(0, &other.admin_with_input(&["apply", "-", "--ignore-schema-ids"], &exported));
+    let last_id = r#"schemas: [{subject: s, id: 2147483647, schema: '"int"'}]"#;
+    assert_contains(&exits(1, &other.admin_with_input(&["apply", "-"], last_id)), &["too few ids"]);
 }
 
 #[test]

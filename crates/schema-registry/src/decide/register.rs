@@ -10,6 +10,9 @@ use crate::record::{ContextValue, RegistryKey, RegistryValue, SchemaValue};
 use crate::schema::Schema;
 use crate::state::{DeletedFilter, RegistryState, SchemaVersion};
 
+/// The highest id that `keepId` accepts. Later schemas get higher ones, which must not run out.
+const KEPT_ID_MAX: i32 = 2_000_000_000;
+
 /// A registered schema.
 #[derive(Clone, Debug)]
 pub(crate) struct RegisteredVersion {
@@ -134,6 +137,9 @@ fn check_mode(
     match (requested, mode.imports()) {
         (Some(_), false) if !keep_id => Err(RegistryError::not_permitted(format!(
             "subject '{subject}' is not in IMPORT mode, which is required to register a schema with an id"
+        ))),
+        (Some(id), false) if id > KEPT_ID_MAX => Err(RegistryError::not_permitted(format!(
+            "id {id} exceeds {KEPT_ID_MAX}, and would leave too few ids for new schemas: use a lower one, or IMPORT mode"
         ))),
         (None, true) => Err(RegistryError::not_permitted(format!(
             "subject '{subject}' is in IMPORT mode, which requires a schema id; use READWRITE mode to \
