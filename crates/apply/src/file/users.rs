@@ -61,8 +61,9 @@ fn password(checker: &mut SpecChecker<'_>, user: &DeclaredUser) -> Result<Secret
 
 /// The name is not quoted, because a shell may have replaced `$NAME` with the password.
 fn from_variable(name: &str) -> Result<Secret, String> {
-    match env::var(name) {
-        Ok(text) if !text.is_empty() => Ok(text.into()),
+    // A variable that is filled from a file, as from a Kubernetes Secret, often ends with a line break.
+    match env::var(name).map(|text| Secret::from(text.trim_end_matches(['\r', '\n']))) {
+        Ok(password) if !password.expose().is_empty() => Ok(password),
         Ok(_) | Err(VarError::NotPresent) => {
             Err("the variable in `password_env` is unset or empty: export it, and write its name without $"
                 .to_owned())

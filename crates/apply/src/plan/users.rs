@@ -15,8 +15,14 @@ pub(super) fn users(planner: &mut ApplyPlanner<'_>) {
         ));
     }
     let mut changes = Vec::new();
+    let has_admin_file = resources.broker_values("admin.password.file").any(|path| !path.is_empty());
     for (name, password) in declared {
         match resources.users.get(name) {
+            _ if name == "admin" && has_admin_file => {
+                planner.conflict(
+                    "the password of user admin comes from admin.password.file: remove the entry".to_owned(),
+                );
+            }
             None => changes.push((name, ResourceChange::CreateUser(name.clone(), password.clone()))),
             Some(user) if user.has_other_password => {
                 changes.push((name, ResourceChange::SetPassword(name.clone(), password.clone())));

@@ -6,7 +6,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::cluster::three_nodes_with;
-use crate::common::{Node, data_dir, run, stderr, stdout};
+use crate::common::{Node, chronik, data_dir, run, stderr, stdout};
 
 const EVERYTHING: &str = r#"
 cluster:
@@ -280,6 +280,12 @@ fn a_changed_password_is_detected_and_never_shown() {
     assert_contains(&run_as("admin", &admin, 0, &["apply", &file]), &["update user al"]);
     run_as("al", &first, 1, &["user", "list"]);
     run_as("al", &own, 0, &["user", "list"]);
+
+    let by_variable = write(&directory, "env.yaml", "users: [{name: al, password_env: AL_PASSWORD}]");
+    let diff = ["diff", &by_variable, "-b", &node.bootstrap, "--user=admin", "--user-password-file", &admin];
+    exits(0, &chronik().args(diff).env("AL_PASSWORD", "two-s3cret\n").output().unwrap());
+    let of_admin = write(&directory, "admin.yaml", "users: [{name: admin, password_file: al.pw}]");
+    assert_contains(&run_as("admin", &admin, 2, &["diff", &of_admin]), &["comes from admin.password.file"]);
 
     let none = write(&directory, "none.yaml", "users: []");
     assert_contains(&run_as("admin", &admin, 0, &["apply", &none]), &["--prune users: al"]);
