@@ -3,13 +3,16 @@
 use std::time::Duration;
 
 use chronik_apply::{
-    ApplyOptions, ApplyPlan, ChangeOutcome, ClusterSpec, PlannedChange, ReadResourcesError, TargetCluster,
-    ValidationOutcome,
+    ApplyOptions, ApplyPlan, ChangeOutcome, ClusterSpec, PlannedChange, ReadResourcesError, ResourceChange,
+    TargetCluster, ValidationOutcome,
 };
 use tokio::time::sleep;
 
 /// How long another run's change may take to reach the node that this run reads from.
 const PROPAGATION_DELAY: Duration = Duration::from_millis(300);
+
+/// How often a failed change is looked for again before it counts as failed. The other run may be in the middle of it.
+const RECHECKS_MAX: u32 = 3;
 
 /// A file and its cluster.
 pub(super) struct ApplyRun {
@@ -44,23 +47,19 @@ impl ApplyRun {
     /// Makes the changes. One that fails because another run has made it counts as applied.
     pub(super) async fn execute(&self, changes: &[PlannedChange]) -> Vec<ChangeOutcome> {
         let mut outcomes = self.cluster.execute(changes).await;
-        let mut attempted = changes.len();
+        let (mut attempted, mut rechecks) = (changes.len(), 0);
         let has_failed = |outcome: &ChangeOutcome| matches!(outcome, ChangeOutcome::Failed(_));
-        while outcomes.iter().any(has_failed) {
+        while outcomes.iter().any(has_failed) && rechecks < RECHECKS_MAX {
             sleep(PROPAGATION_DELAY).await;
-            let fresh = self
-                .plan()
-                .await
-                .ok()
-                .filter(|plan| plan.problems.is_empty() && plan.changes.len() < attempted);
-            let Some((fresh, needed)) =
-                fresh.and_then(|plan| still_needed(changes, &plan.changes).map(|needed| (plan, needed)))
-            else {
-                break;
-            };
-            if !outcomes.iter().zip(&needed).any(|(outcome, is_needed)| has_failed(outcome) && !is_needed) {
-                break;
+            rechecks += 1;
+            let Ok(fresh) = self.plan().await else { continue };
+            let Some(needed) = still_needed(changes, &fresh.changes) else { continue };
+            let was_made =
+                outcomes.iter().zip(&needed).any(|(outcome, is_needed)| has_failed(outcome) && !is_needed);
+            if !was_made || !fresh.problems.is_empty() || fresh.changes.len() >= attempted {
+                continue;
             }
+            rechecks = 0;
             attempted = fresh.changes.len();
             let mut rest = self.cluster.execute(&fresh.changes).await.into_iter();
             let outcome =
@@ -75,8 +74,19 @@ impl ApplyRun {
 fn still_needed(approved: &[PlannedChange], fresh: &[PlannedChange]) -> Option<Vec<bool>> {
     let mut fresh = fresh.iter().peekable();
     let is_next = |one: &PlannedChange| {
-        fresh.next_if(|next| next.change == one.change && next.data_loss == one.data_loss).is_some()
+        fresh.next_if(|next| is_same(&next.change, &one.change) && next.data_loss == one.data_loss).is_some()
     };
     let needed = approved.iter().map(is_next).collect();
     fresh.peek().is_none().then_some(needed)
+}
+
+/// A user changes in one step per mechanism, so another run may have made a part of the change.
+fn is_same(fresh: &ResourceChange, approved: &ResourceChange) -> bool {
+    use ResourceChange::{CreateUser, DeleteUser, SetPassword};
+    match (fresh, approved) {
+        (SetPassword(one, _), CreateUser(other, _)) | (DeleteUser(one, _), DeleteUser(other, _)) => {
+            one == other
+        }
+        _ => fresh == approved,
+    }
 }

@@ -168,18 +168,20 @@ fn identical_runs_at_once_all_succeed() {
     let file = |partitions: u8, names: std::ops::Range<u8>| {
         let topics =
             String::from_iter(names.clone().map(|n| format!("{{name: t{n}, partitions: {partitions}}},")));
+        let users = String::from_iter(names.clone().map(|n| format!("{{name: u{n}, password_env: PATH}},")));
         let schemas = String::from_iter(names.map(|n| format!("{{subject: s{n}, schema: '\"int\"'}},")));
-        format!("{{topics: [{topics}], schemas: [{schemas}]}}")
+        format!("{{topics: [{topics}], schemas: [{schemas}], users: [{users}]}}")
     };
     for text in [file(1, 0..12), file(2, 6..18)] {
-        let apply =
-            || node.admin_with_input(&["apply", "-", "--prune=topics,schemas", "--allow-data-loss"], &text);
+        let apply = || {
+            node.admin_with_input(&["apply", "-", "--prune=topics,schemas,users", "--allow-data-loss"], &text)
+        };
         std::thread::scope(|scope| {
             for run in [(); 3].map(|()| scope.spawn(apply)) {
                 exits(0, &run.join().unwrap());
             }
         });
-        exits(0, &node.admin_with_input(&["diff", "-", "--prune=topics,schemas"], &text));
+        exits(0, &node.admin_with_input(&["diff", "-", "--prune=topics,schemas,users"], &text));
     }
 }
 
