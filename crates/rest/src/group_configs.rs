@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use chronik_client::ConfigOwner;
 use chronik_http::axum::http::{Method, StatusCode};
 use chronik_http::schemars::JsonSchema;
-use chronik_http::{ApiError, Json, Operation, Path, Requester, Routes};
+use chronik_http::{ApiError, Json, Operation, Path, Query, Requester, Routes};
 use serde::{Deserialize, Serialize};
 
 use crate::client::{client_of, refusal};
@@ -24,9 +24,16 @@ struct GroupConfigChanges {
     settings: BTreeMap<String, Option<String>>,
 }
 
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct GroupConfigQuery {
+    #[serde(default)]
+    validate_only: bool,
+}
+
 #[derive(Serialize, JsonSchema)]
 struct AlteredGroupConfigs {
-    /// The group whose configs were changed.
+    /// The group whose configs were changed, or would be.
     altered: String,
     /// Why the dead-letter topic that was set cannot be written.
     warning: Option<String>,
@@ -46,6 +53,7 @@ pub(crate) fn add(routes: Routes<SharedRestState>) -> Routes<SharedRestState> {
         .add(
             of_group(Method::PATCH, "alter_group_configs", "Sets and resets configs of a group")
                 .writes_on_behalf()
+                .query::<bool>("validate_only", "Only validate the changes")
                 .body::<GroupConfigChanges>("The changes, which are made together or not at all")
                 .responds::<AlteredGroupConfigs>("The configs were changed"),
             alter,
@@ -64,6 +72,7 @@ async fn describe(requester: Requester, Path(group): Path<String>) -> Result<Jso
 async fn alter(
     requester: Requester,
     Path(group): Path<String>,
+    Query(GroupConfigQuery { validate_only }): Query<GroupConfigQuery>,
     Json(GroupConfigChanges { settings }): Json<GroupConfigChanges>,
 ) -> Result<Json<AlteredGroupConfigs>, ApiError> {
     if settings.is_empty() {
@@ -78,6 +87,6 @@ async fn alter(
         }
     }
     let client = client_of(&requester);
-    client.alter_configs(ConfigOwner::Group(&group), &set, &unset, false).await.map_err(refusal)?;
+    client.alter_configs(ConfigOwner::Group(&group), &set, &unset, validate_only).await.map_err(refusal)?;
     Ok(Json(AlteredGroupConfigs { altered: group, warning: client.dead_letter_warning(&set).await }))
 }

@@ -191,6 +191,14 @@ fn a_group_is_configured_in_the_console_and_over_http_before_it_exists() {
     };
     assert_eq!(patch(json!({"share.delay.header": "due"})), 200);
     assert_eq!(patch(json!({"share.delay.header": null, "share.delivery.count.limit": "x"})), 400);
+    let reset = r#"{"settings": {"share.delay.header": null}}"#;
+    let dry_run = node.send(
+        "PATCH",
+        &format!("{route}?validate_only=true"),
+        "Content-Type: application/json\r\n",
+        reset,
+    );
+    assert_eq!(dry_run.status, 200);
     let settings = || node.send("GET", route, "", "").json()["settings"].clone();
     assert_eq!(settings(), json!({"share.delay.header": "due", "share.retry.backoff.ms": "5000"}));
     let shown = get(&node, page).body;
