@@ -68,7 +68,9 @@ pub(super) fn keep_records(
         notices.push(if overrides.contains_key(name) {
             RemoteNotice {
                 what: format!("{name} = {old_text} deletes restored records within minutes"),
-                action: format!("to keep them, restore with --config {name}={new}"),
+                action: format!(
+                    "to keep them, restore with --config {name}={new}, and --as if the name is taken"
+                ),
             }
         } else {
             configs.insert(name.to_owned(), new.to_string());
