@@ -24,6 +24,16 @@ pub fn entries(machine: &Machine, reason: QuarantineReason) -> Vec<(SimulatedDis
 pub fn discard_strays(world: &World, machine: &Machine) {
     let truncated = entries(machine, QuarantineReason::Committed).pop().map(|(_, entry)| entry);
     ensure!(truncated.is_none(), "node {} has truncated committed records: {truncated:?}", machine.id);
+    // A corrupt batch in a log whose checkpoint is lost too. Other replicas have its records.
+    for (disk, entry) in entries(machine, QuarantineReason::Corrupt) {
+        ensure!(
+            world.plan.victim == Some(machine.id),
+            "node {} has quarantined an intact log: {entry:?}",
+            machine.id
+        );
+        note(format_args!("discarding {entry:?} on node {}", machine.id));
+        let _ = entry.discard(&disk);
+    }
     for (disk, entry) in entries(machine, QuarantineReason::Stray) {
         let (topic, index) = (entry.key.topic_id.to_string(), entry.key.partition.to_string());
         let is_recorded =
