@@ -583,3 +583,21 @@ fn a_leader_recovers_if_a_full_disk_rejects_records_from_before_its_election() {
     assert_eq!(partition.epoch_start(), 1);
     drop(held);
 }
+
+#[test]
+fn a_leader_keeps_what_it_has_committed_even_if_retention_hides_the_divergence() {
+    use chronik_replica::{CommitEvidence, TruncationRequest, TruncationVerdict};
+    for (end_at_start, expected) in [(0, TruncationVerdict::Unconfirmed), (1, TruncationVerdict::HandOver)] {
+        let mut world = World::leading();
+        world.happen(&Event::Flushed);
+        let partition = &world.partition;
+        partition.role.lock().unconfirmed_end = Some(end_at_start);
+        partition.log.delete_records(1).unwrap();
+        let request = TruncationRequest {
+            leader_epoch: partition.leader_epoch(),
+            offset: 1,
+            evidence: CommitEvidence::None,
+        };
+        assert_eq!(partition.check_truncation(&world.state, 2, request, true, world.now_ms), expected);
+    }
+}

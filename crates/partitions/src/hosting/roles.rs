@@ -188,7 +188,11 @@ impl Roles {
                 if end > 0 {
                     tracing::warn!(topic = %partition.topic, partition = partition.index, from = end, to = uploaded, "restarting the local log at the end of the remote log");
                 }
-                partition.log.reset_to(uploaded)
+                partition.log.reset_to(uploaded).map(|()| {
+                    // The records in between are not this node's own.
+                    let mut state = partition.role.lock();
+                    state.unconfirmed_end = state.unconfirmed_end.map(|_| uploaded);
+                })
             }
             None => partition.log.truncate_to(partition.log.log_end_offset()),
         });

@@ -201,7 +201,7 @@ impl Partition {
         &self,
         metadata: &chronik_meta::Partition,
         follower: NodeId,
-        request: TruncationRequest,
+        mut request: TruncationRequest,
         may_lead: bool,
         now_ms: u64,
     ) -> TruncationVerdict {
@@ -215,6 +215,11 @@ impl Partition {
             && request.evidence == CommitEvidence::None
             && !metadata.is_electable(follower);
         let unconfirmed_end = unconfirmed_end.filter(|_| !is_abandoned);
+        // Retention deletes the epochs that show an earlier divergence. Whatever this node has appended since it started is
+        // then unknown to the follower, which must not replace it.
+        if request.evidence == CommitEvidence::None && request.offset <= self.log.log_start_offset() {
+            request.offset = unconfirmed_end.map_or(request.offset, |end| end.min(request.offset));
+        }
         let may_lead = may_lead && leader.partition_epoch() == metadata.partition_epoch;
         match leader.on_truncation_request(follower, request, unconfirmed_end, may_lead, now_ms) {
             // Both logs are copies of the source's.
