@@ -421,7 +421,7 @@ impl PartitionLog {
     /// # Errors
     /// The batches are corrupt too or do not match the range, the range is gone, or the write failed. The patch cannot
     /// be used afterwards.
-    pub fn apply_patch(&self, patch: &mut Patch, bytes: &[u8]) -> Result<(), LogError> {
+    pub fn apply_patch(self: &Arc<Self>, patch: &mut Patch, bytes: &[u8]) -> Result<(), LogError> {
         integrity::apply_patch(self, patch, bytes)
     }
 

@@ -234,6 +234,25 @@ fn replicas_repair_each_other_in_place() {
     }
 }
 
+/// Each replica's cleaner chooses its own delete horizon, so the headers of a batch can differ.
+#[test]
+fn recovery_accepts_a_repaired_batch_that_the_journal_knew_with_another_header() {
+    let (damaged, other) = (stored(5_000), stored(5_000));
+    for (stored, tag) in [(&damaged, 30), (&other, 31)] {
+        stored.log.append_leader(batch(2, 5_000, tag), 0, 0).unwrap();
+        stored.manager.request_flush();
+        stored.manager.kick();
+        until("the fsync", || stored.log.flushed_offset() == 62);
+    }
+    damaged.flip(30, 100, 0);
+    until("found", || !damaged.log.confirm_intact() && damaged.log.is_damaged());
+    assert_eq!(damaged.damage(), [(60, 62)]);
+    damaged.repair_from(&other).unwrap();
+    let repaired = damaged.restart(Crash::PowerLoss);
+    assert_eq!((repaired.log.offline(), repaired.log.log_end_offset()), (None, 62));
+    assert!(repaired.bytes(30) == other.bytes(30));
+}
+
 #[test]
 fn a_scan_between_the_pieces_of_a_repair_does_not_abort_it() {
     let (damaged, intact) = (stored(250_000), stored(250_000));

@@ -143,7 +143,7 @@ fn read_bytes(log: &PartitionLog, segment: i64, range: Range<u64>, to: &mut Vec<
 }
 
 /// See [`PartitionLog::apply_patch`].
-pub(crate) fn apply_patch(log: &PartitionLog, patch: &mut Patch, bytes: &[u8]) -> Result<(), LogError> {
+pub(crate) fn apply_patch(log: &Arc<PartitionLog>, patch: &mut Patch, bytes: &[u8]) -> Result<(), LogError> {
     let (range, piece) = (&patch.range, (bytes.len(), crc32c::crc32c(bytes)));
     let offset = check_piece(log, bytes, patch.offset..range.next_offset)?;
     let end = patch.position + bytes.len() as u64;
@@ -182,6 +182,10 @@ pub(crate) fn apply_patch(log: &PartitionLog, patch: &mut Patch, bytes: &[u8]) -
         }
         patch.pieces.extend((!bytes.is_empty()).then_some(piece));
         if is_last {
+            // Recovery compares batches with their journal entries, but the replica's may have other delete horizons.
+            if range.segment >= log.lock().segments.settled_base() {
+                log.checkpoint()?;
+            }
             patch.pieces.reverse();
             (patch.offset, patch.position, patch.is_writing) = (range.first_offset, range.bytes.start, true);
             return Ok(());
