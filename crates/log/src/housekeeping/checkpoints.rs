@@ -158,7 +158,10 @@ impl Housekeeping {
         let bytes = file.write(&*self.shared.disk, block, all).map_err(LogError::io("write", path))?;
         count(&self.shared.counters.checkpoint_bytes, bytes);
         for partition in partitions {
-            partition.lock().segments.complete_checkpoint();
+            let mut state = partition.lock();
+            state.segments.complete_checkpoint();
+            state.compaction.complete_checkpoint();
+            drop(state);
             segments::update_manifest(partition);
         }
         Ok(())

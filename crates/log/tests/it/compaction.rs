@@ -345,6 +345,40 @@ fn a_value_goes_with_its_tombstone_though_the_segment_keeps_its_length() {
     assert_eq!(records(&log), []);
 }
 
+/// After a crash, only the cleaner's progress shows that a replica which ends before the tombstone lacks committed records.
+#[test]
+fn a_replicated_log_checkpoints_its_progress_before_it_removes_a_tombstone() {
+    let start = |disk: &SimulatedDisk| {
+        let options = LogOptions { is_replicated: true, ..small_options() };
+        let manager = open_on(Arc::new(disk.clone()), Path::new("/data"), options).0;
+        manager.set_cleaner(cleaner_with_key_map(100));
+        let log = one(&manager, 0, &lagging());
+        log.set_high_watermark(3);
+        (manager, log)
+    };
+    // A crash between the passes keeps the tombstone's delete horizon, but not the progress.
+    for crashes_between_passes in [false, true] {
+        let mut disk = SimulatedDisk::new(1);
+        let (mut manager, mut log) = start(&disk);
+        for record in [("k", Some("v")), ("k", None), ("other", Some("v"))] {
+            put(&log, NOW, &[record]);
+        }
+        flush(&manager, &log);
+        while records(&log).len() == 3 {
+            manager.checkpoint().unwrap();
+            manager.clean(NOW + 2_000);
+        }
+        if crashes_between_passes {
+            disk = disk.crash(Crash::PowerLoss);
+            (manager, log) = start(&disk);
+            assert_eq!((records(&log).len(), log.cleaned().0), (2, 0));
+        }
+        while manager.clean(NOW + 20_000) {}
+        let (_manager, log) = start(&disk.crash(Crash::PowerLoss));
+        assert_eq!((records(&log).len(), log.cleaned().0), (1, 3), "{crashes_between_passes}");
+    }
+}
+
 /// A batch that had a tombstone among values keeps its horizon, which must not trigger cleaning again.
 #[test]
 fn a_batch_whose_tombstones_are_gone_is_left_alone() {

@@ -45,7 +45,9 @@ impl Partition {
         let ReplicaRole::Leader(leader) = &self.role.lock().role else { return false };
         let (epoch, high_watermark) = (leader.epoch(), leader.high_watermark());
         let (first_offset, log) = (self.log.log_start_offset(), &LogEpochView(&self.log));
-        let is_behind = (first_offset + 1..high_watermark).contains(&subscription.log_end);
+        // The high watermark may be outdated after a restart, but only committed records are compacted.
+        let committed = high_watermark.max(self.log.cleaned().0);
+        let is_behind = (first_offset + 1..committed).contains(&subscription.log_end);
         let log = LeaderLog { epoch, high_watermark, reset_below: i64::MIN, first_offset, log };
         // A log that diverges may have committed records that this leader lacks.
         is_behind

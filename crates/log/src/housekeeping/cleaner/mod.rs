@@ -200,11 +200,15 @@ impl Cleaner {
         let options = partition.options();
         let mut cleaned = CleanerProgress { to: keys.end, horizon_ms: i64::MAX };
         let cleanable: Vec<StoredSegment> = segments.iter().filter(|s| s.base < keys.end).copied().collect();
+        // After a crash, the high watermark may be outdated. The cleaner's progress then shows which replicas may have
+        // missed a tombstone, so it must cover the tombstone durably before that is removed.
+        let is_replicated = self.shared.options.is_replicated;
         let round = Round {
             keys,
             now_ms,
             horizon_ms: now_ms.saturating_add(options.delete_retention_ms),
             copied_from: self.listener.copied_from(partition),
+            removable_to: if is_replicated { cleaned_to } else { i64::MAX },
             log_start: partition.log_start_offset(),
             end,
             producers,
@@ -273,7 +277,9 @@ impl Cleaner {
             // Do this first, and durably: given an aborted transaction whose marker is gone, a reader would skip the
             // producer's later records.
             segments::forget_aborted(partition, &lone_markers)?;
-            if lacks_markers {
+            let is_unrecorded =
+                is_replicated && last_deletion >= partition.lock().compaction.checkpointed_to();
+            if lacks_markers || is_unrecorded {
                 partition.checkpoint()?;
             }
             if !output.swap_in(partition, old)? {
