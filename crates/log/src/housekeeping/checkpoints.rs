@@ -158,10 +158,7 @@ impl Housekeeping {
         let bytes = file.write(&*self.shared.disk, block, all).map_err(LogError::io("write", path))?;
         count(&self.shared.counters.checkpoint_bytes, bytes);
         for partition in partitions {
-            let mut state = partition.lock();
-            state.segments.complete_checkpoint();
-            state.compaction.complete_checkpoint();
-            drop(state);
+            partition.lock().segments.complete_checkpoint();
             segments::update_manifest(partition);
         }
         Ok(())

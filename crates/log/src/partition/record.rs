@@ -100,7 +100,6 @@ pub(crate) fn store_for_checkpoint(log: &PartitionLog) -> Result<Option<Partitio
             transactions,
             offline: state.integrity.offline().map(str::to_owned),
         };
-        state.compaction.begin_checkpoint();
         (record, state.segments.begin_checkpoint())
     };
     flush_segments(log, &segments)?;

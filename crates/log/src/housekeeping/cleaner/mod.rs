@@ -217,6 +217,7 @@ impl Cleaner {
         };
         let before: u64 = segments.iter().map(|s| s.size).sum();
         let (mut after, mut met) = (0, OngoingTransactions::default());
+        let mut owes_checkpoint = is_replicated;
         for old in group_segments(&cleanable, options.segment_bytes) {
             let mut output = CleanedSegment::new(&self.shared, partition, old, options.index_interval_bytes)?;
             let (mut last_deletion, mut lone_markers, mut lacks_markers) = (-1, Vec::new(), false);
@@ -277,10 +278,9 @@ impl Cleaner {
             // Do this first, and durably: given an aborted transaction whose marker is gone, a reader would skip the
             // producer's later records.
             segments::forget_aborted(partition, &lone_markers)?;
-            let is_unrecorded =
-                is_replicated && last_deletion >= partition.lock().compaction.checkpointed_to();
-            if lacks_markers || is_unrecorded {
+            if lacks_markers || (last_deletion >= 0 && owes_checkpoint) {
                 partition.checkpoint()?;
+                owes_checkpoint = false;
             }
             if !output.swap_in(partition, old)? {
                 return Ok(false);

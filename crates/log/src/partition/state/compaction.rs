@@ -18,9 +18,6 @@ impl Default for CleanerProgress {
 /// The cleaner's progress in one log, and what it may have removed.
 pub(crate) struct CompactionState {
     cleaned: CleanerProgress,
-    /// [`CleanerProgress::to`] in the checkpoint that is being written, and in the last complete one.
-    storing_to: i64,
-    checkpointed_to: i64,
     /// After a failure, the cleaner skips the log until this wall clock time, in milliseconds.
     set_aside_until_ms: i64,
     deletions_forgotten_to: i64,
@@ -33,8 +30,6 @@ impl CompactionState {
     pub(crate) fn new(start: i64) -> Self {
         Self {
             cleaned: CleanerProgress::default(),
-            storing_to: 0,
-            checkpointed_to: 0,
             set_aside_until_ms: i64::MIN,
             deletions_forgotten_to: i64::MIN,
             whole_to: start,
@@ -47,19 +42,6 @@ impl CompactionState {
 
     pub(crate) fn set_cleaned(&mut self, cleaned: CleanerProgress) {
         self.cleaned = cleaned;
-    }
-
-    /// Returns the offset up to which the log is known to be compacted even after a crash.
-    pub(crate) fn checkpointed_to(&self) -> i64 {
-        self.checkpointed_to
-    }
-
-    pub(crate) fn begin_checkpoint(&mut self) {
-        self.storing_to = self.cleaned.to;
-    }
-
-    pub(crate) fn complete_checkpoint(&mut self) {
-        self.checkpointed_to = self.storing_to;
     }
 
     pub(crate) fn is_set_aside(&self, now_ms: i64) -> bool {
@@ -92,14 +74,11 @@ impl CompactionState {
     /// Handles the recovery of a log that ends at `end`. What earlier runs have removed from it is unknown.
     pub(crate) fn on_recovery(&mut self, end: i64) {
         self.forget_deletions(end);
-        self.checkpointed_to = self.cleaned.to;
         self.whole_to = -1;
     }
 
     pub(crate) fn on_truncation(&mut self, end: i64) {
-        for offset in [&mut self.cleaned.to, &mut self.storing_to, &mut self.checkpointed_to] {
-            *offset = end.min(*offset);
-        }
+        self.cleaned.to = self.cleaned.to.min(end);
         self.whole_to = -1;
     }
 
