@@ -269,6 +269,11 @@ impl BatchHeader {
         self.base_offset.wrapping_add(i64::from(self.last_offset_delta))
     }
 
+    /// Whether compaction has removed some or all of the batch's records.
+    pub fn lacks_records(&self) -> bool {
+        self.record_count <= self.last_offset_delta
+    }
+
     /// The first offset after the batch.
     pub fn next_offset(&self) -> i64 {
         self.last_offset().wrapping_add(1)

@@ -452,3 +452,37 @@ fn the_minimum_in_every_node_file_keeps_a_replica_eligible() {
     fleet.start_with(3, &flags);
     wait_for_leader(&fleet, Some(3));
 }
+
+/// The leader has copied the compacted log, and knows no high watermark. Only the gaps show what was committed.
+#[test]
+fn a_restored_replica_keeps_no_deleted_key_although_the_leader_has_forgotten_the_commits() {
+    let mut fleet = Fleet::new(1);
+    (1..=3).for_each(|id| fleet.start_with(id, &["--log-cleaner-backoff-ms=50"]));
+    let no_cleaner = ["--log-cleaner-enable=false"];
+    fleet.start_with(4, &no_cleaner);
+    wait_for_nodes(&fleet, 1);
+    fleet.topic_on("orders", "2,3");
+    fleet.ok("topic alter orders --set cleanup.policy=compact --set min.insync.replicas=3");
+    fleet.produce("orders -K :", "deleted:old\n");
+    snapshot(&fleet, 2);
+    wait_for_nodes(&fleet, 1);
+    fleet.produce("orders -K : -Z", "deleted:\nkept:new\n");
+    fleet.ok("topic alter orders --set delete.retention.ms=1 --set max.compaction.lag.ms=1");
+    wait_until("the tombstone is removed", || records(&fleet, "orders").len() == 1);
+    let compacted = records(&fleet, "orders");
+    fleet.ok("topic reassign orders --replicas 0=2,3,4 --watch");
+    [4, 3, 2].into_iter().for_each(|id| fleet.crash(id));
+    restore(&fleet, 2);
+    forget_commits(&fleet, &[4]);
+    fleet.start_with(4, &no_cleaner);
+    wait_for_leader(&fleet, Some(4));
+    start(&mut fleet, &[2]);
+    wait_until("node 2 is in sync", || fleet.status()["partitions"][0]["isr"][1].is_number());
+    start(&mut fleet, &[3]);
+    wait_until("node 2 leads", || {
+        fleet.attempt("topic elect orders");
+        partition(&fleet.servers(), "orders")["leader"] == 2
+    });
+    wait_for_nodes(&fleet, 1);
+    assert_eq!(records(&fleet, "orders"), compacted);
+}

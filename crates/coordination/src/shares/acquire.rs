@@ -97,7 +97,7 @@ pub(super) fn acquire(
                 continue;
             }
             machine.skip(acquisition, header.base_offset - 1);
-            let has_gaps = header.record_count <= header.last_offset_delta;
+            let has_gaps = header.lacks_records();
             let is_unread = machine.end_offset() <= header.last_offset() && machine.reads_new();
             if (has_gaps || !due_header.is_empty()) && is_unread && acquisition.wanted() > 0 {
                 if decoded >= READ_BYTES.get() {

@@ -12,9 +12,7 @@ use super::assignment::MirrorAssignment;
 use super::lane::{FetchCircumstances, FetchLaneId};
 use super::progress::SharedProgress;
 use super::response::{MirrorFetch, MirrorTarget};
-use super::validation::{
-    BatchComparison, MirrorSetback, MirrorValidation, StopEvidence, ValidationFindings, lacks_records,
-};
+use super::validation::{BatchComparison, MirrorSetback, MirrorValidation, StopEvidence, ValidationFindings};
 use crate::source::{SourceMetadata, SourcePartition};
 
 const BACKOFF: Backoff = Backoff::from_millis(25, 1_600);
@@ -467,7 +465,7 @@ impl PartitionMirror {
         }
         let mut next = position.log_end;
         for header in batches.headers() {
-            if header.base_offset > next || lacks_records(header) {
+            if header.base_offset > next || header.lacks_records() {
                 return Err(MirrorSetback::Stop((MirrorStopCause::MissedTombstones, Some(next))));
             }
             next = header.next_offset();

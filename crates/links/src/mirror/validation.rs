@@ -170,15 +170,10 @@ fn is_same_batch(local: &BatchHeader, source: &BatchHeader) -> bool {
     let identity = |one: &BatchHeader| {
         (one.base_offset, one.last_offset_delta, one.producer_id, one.producer_epoch, one.base_sequence)
     };
-    let is_rewritten = |one: &BatchHeader| lacks_records(one) || one.attributes.has_delete_horizon();
+    let is_rewritten = |one: &BatchHeader| one.lacks_records() || one.attributes.has_delete_horizon();
     identity(local) == identity(source)
         && source.partition_leader_epoch <= local.partition_leader_epoch
         && (local.crc == source.crc || is_rewritten(local) || is_rewritten(source))
-}
-
-/// Returns whether compaction has removed any of a batch's records.
-pub(super) fn lacks_records(header: &BatchHeader) -> bool {
-    header.record_count <= header.last_offset_delta
 }
 
 fn is_placeholder(header: &BatchHeader) -> bool {

@@ -9,13 +9,11 @@
 //! Startup deletes future and stale copies, so a crash before step 4 restarts the move, and one after it completes it.
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use chronik_base::Uuid;
 use chronik_base::sync::{Mutex, MutexGuard};
-use chronik_base::{Chunk, Uuid};
 
 use super::table::DirTable;
 use super::{LogDirs, Placement};
@@ -255,7 +253,7 @@ impl LogMove {
                 Err(ReadError::OutOfRange(_)) => return Err(MoveError::Outdated),
                 Err(error) => return Err(failed(error)),
             };
-            let batches = join(&plan.chunks).map_err(failed)?;
+            let batches = plan.to_vec().map_err(failed)?;
             // The tail goes through the journal, so that consumers still read it from memory.
             future.append(batches.into(), BatchOrigin::copy(!source.in_memory(from))).map_err(failed)?;
             copied += plan.bytes;
@@ -329,20 +327,4 @@ impl LogMove {
         future.mark_dirty(&mut new);
         new.head.producers.take_pending(&mut old.head.producers);
     }
-}
-
-fn join(chunks: &[Chunk]) -> std::io::Result<Vec<u8>> {
-    let mut bytes = Vec::with_capacity(chunks.iter().map(Chunk::len).sum());
-    for chunk in chunks {
-        match chunk {
-            Chunk::Bytes(more) => bytes.extend_from_slice(more),
-            Chunk::File(range) => {
-                let file = File::from(range.file.as_fd().try_clone_to_owned()?);
-                let start = bytes.len();
-                bytes.resize(start + chunk.len(), 0);
-                file.read_exact_at(bytes.get_mut(start..).unwrap_or_default(), range.position)?;
-            }
-        }
-    }
-    Ok(bytes)
 }

@@ -180,6 +180,15 @@ impl PartitionLog {
         reads::known_first_offset(self)
     }
 
+    /// Returns where compaction has first removed records with these offsets, which must be written. Within a batch, the
+    /// result is the batch's first offset in the range. Reads all batches up to there, and blocks on disk I/O.
+    ///
+    /// # Errors
+    /// The first offset is out of range, or the disk cannot be read.
+    pub fn first_gap(&self, offsets: Range<i64>) -> Result<Option<i64>, ReadError> {
+        reads::first_gap(self, offsets)
+    }
+
     /// Reads without waiting for the disk. Returns `None` if the read needs [`PartitionLog::load`], because a file must
     /// be listed, opened or repaired, or because the batches, their index or the aborted transactions are not cached.
     #[inline]

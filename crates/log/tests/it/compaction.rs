@@ -330,6 +330,24 @@ fn put(log: &Arc<PartitionLog>, time_ms: i64, records: &[(&str, Option<&str>)]) 
 
 const NOW: i64 = 1_700_000_000_000;
 
+#[test]
+fn the_first_gap_is_found_from_any_offset() {
+    let manager = open(&SimulatedDisk::new(1));
+    let log = manager.create_partition(key(0), options()).unwrap();
+    fill(&log, 60, 100, 3);
+    flush(&manager, &log);
+    assert_eq!(log.first_gap(0..180).unwrap(), None);
+    clean_all(&manager, NOW);
+    let kept = Vec::from_iter(records(&log).into_iter().map(|record| record.0));
+    assert!(kept.len() < 170, "{kept:?}");
+    // Each batch had three records.
+    let is_whole = |batch: i64| (3 * batch..3 * batch + 3).all(|offset| kept.contains(&offset));
+    for from in 0..180 {
+        let expected = (from / 3..60).find(|batch| !is_whole(*batch)).map(|batch| from.max(3 * batch));
+        assert_eq!(log.first_gap(from..180).unwrap(), expected, "{from}");
+    }
+}
+
 /// The horizon grows the tombstones by exactly the size of the old value's batch.
 #[test]
 fn a_value_goes_with_its_tombstone_though_the_segment_keeps_its_length() {
@@ -343,40 +361,6 @@ fn a_value_goes_with_its_tombstone_though_the_segment_keeps_its_length() {
     assert!(records(&log).iter().all(|(_, _, value)| value.is_none()), "{:?}", records(&log));
     clean_all(&manager, NOW + 20_000);
     assert_eq!(records(&log), []);
-}
-
-/// After a crash, only the cleaner's progress shows that a replica which ends before the tombstone lacks committed records.
-#[test]
-fn a_replicated_log_checkpoints_its_progress_before_it_removes_a_tombstone() {
-    let start = |disk: &SimulatedDisk| {
-        let options = LogOptions { is_replicated: true, ..small_options() };
-        let manager = open_on(Arc::new(disk.clone()), Path::new("/data"), options).0;
-        manager.set_cleaner(cleaner_with_key_map(100));
-        let log = one(&manager, 0, &lagging());
-        log.set_high_watermark(3);
-        (manager, log)
-    };
-    // A crash between the passes keeps the tombstone's delete horizon, but not the progress.
-    for crashes_between_passes in [false, true] {
-        let mut disk = SimulatedDisk::new(1);
-        let (mut manager, mut log) = start(&disk);
-        for record in [("k", Some("v")), ("k", None), ("other", Some("v"))] {
-            put(&log, NOW, &[record]);
-        }
-        flush(&manager, &log);
-        while records(&log).len() == 3 {
-            manager.checkpoint().unwrap();
-            manager.clean(NOW + 2_000);
-        }
-        if crashes_between_passes {
-            disk = disk.crash(Crash::PowerLoss);
-            (manager, log) = start(&disk);
-            assert_eq!((records(&log).len(), log.cleaned().0), (2, 0));
-        }
-        while manager.clean(NOW + 20_000) {}
-        let (_manager, log) = start(&disk.crash(Crash::PowerLoss));
-        assert_eq!((records(&log).len(), log.cleaned().0), (1, 3), "{crashes_between_passes}");
-    }
 }
 
 /// A batch that had a tombstone among values keeps its horizon, which must not trigger cleaning again.

@@ -247,7 +247,13 @@ fn recovery_accepts_a_repaired_batch_that_the_journal_knew_with_another_header()
     damaged.flip(30, 100, 0);
     until("found", || !damaged.log.confirm_intact() && damaged.log.is_damaged());
     assert_eq!(damaged.damage(), [(60, 62)]);
-    damaged.repair_from(&other).unwrap();
+    // Without the checkpoint nothing is written, and a later attempt succeeds.
+    let corrupt = damaged.bytes(30);
+    damaged.disk.set_capacity(Some(0));
+    assert!(damaged.repair_from(&other).is_err());
+    assert!(damaged.bytes(30) == corrupt && damaged.damage() == [(60, 62)]);
+    damaged.disk.set_capacity(None);
+    until("the repair", || damaged.repair_from(&other).is_ok());
     let repaired = damaged.restart(Crash::PowerLoss);
     assert_eq!((repaired.log.offline(), repaired.log.log_end_offset()), (None, 62));
     assert!(repaired.bytes(30) == other.bytes(30));

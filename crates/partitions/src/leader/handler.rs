@@ -26,6 +26,7 @@ use crate::delayed::produce::ProduceWaiter;
 use crate::delayed::wakers::Wakers;
 use crate::elections::commit_elections;
 use crate::partition::leader::Subscriber;
+use crate::partition::restored::MissedTombstones;
 use crate::partition::role::ReplicaRole;
 use crate::partition::state::Partition;
 use crate::recovery::lost::LostRecords;
@@ -134,11 +135,15 @@ impl LeaderHandler {
                         ));
                         continue;
                     }
-                    let response = if partition.must_end_eligibility(follower, &subscription) {
-                        outdated.push((key, subscription.epoch));
-                        None
-                    } else {
-                        respond(partition, follower, &subscription, now_ms, &mut wakers)
+                    let response = match partition.missed_tombstones(follower, &subscription) {
+                        MissedTombstones::No => {
+                            respond(partition, follower, &subscription, now_ms, &mut wakers)
+                        }
+                        MissedTombstones::Yes => {
+                            outdated.push((key, subscription.epoch));
+                            None
+                        }
+                        MissedTombstones::Unknown => None,
                     };
                     response.unwrap_or(SubscriptionResponse::Refused(SubscriptionRefusal::NotLeader))
                 }

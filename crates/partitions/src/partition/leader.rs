@@ -35,27 +35,6 @@ impl Partition {
         }
     }
 
-    /// Returns whether an electable follower has lost committed records, of which compaction may have removed tombstones.
-    /// It must copy the log again, but may not discard its own while it is electable.
-    pub(crate) fn must_end_eligibility(
-        &self,
-        follower: Subscriber,
-        subscription: &SubscriptionRequest,
-    ) -> bool {
-        let ReplicaRole::Leader(leader) = &self.role.lock().role else { return false };
-        let (epoch, high_watermark) = (leader.epoch(), leader.high_watermark());
-        let (first_offset, log) = (self.log.log_start_offset(), &LogEpochView(&self.log));
-        // The high watermark may be outdated after a restart, but only committed records are compacted.
-        let committed = high_watermark.max(self.log.cleaned().0);
-        let is_behind = (first_offset + 1..committed).contains(&subscription.log_end);
-        let log = LeaderLog { epoch, high_watermark, reset_below: i64::MIN, first_offset, log };
-        // A log that diverges may have committed records that this leader lacks.
-        is_behind
-            && (follower.is_eligible || leader.waits_for(follower.node))
-            && subscription.log_end < self.log.deletions_forgotten_to()
-            && matches!(respond_to_subscription(subscription, log), SubscriptionResponse::Stream { .. })
-    }
-
     /// Responds to a subscription. `first_offset` is where a copy of the log must start.
     pub(crate) fn handle_subscription(
         &self,

@@ -8,6 +8,7 @@ pub(crate) mod leader;
 pub(crate) mod link;
 pub(crate) mod local_log;
 pub(crate) mod mirror;
+pub(crate) mod restored;
 pub(crate) mod role;
 pub(crate) mod state;
 pub(crate) mod tiers;

@@ -182,6 +182,13 @@ pub async fn restore_disk(world: &'static World) {
         state.contents = backup;
         state.created_ns = if is_file_copy { now_us().into() } else { state.created_ns };
     }
+    // A power loss may take this file, which is never fsynced.
+    for other in others.iter().filter(|_| chance(50)) {
+        for (disk, path, _) in files(other, "/", "/high-watermarks.txt") {
+            note(format_args!("FAULT node {} has lost its high watermarks", other.id));
+            disk.remove(&path).ok().or_fail("the file is listed");
+        }
+    }
     world.restored.set(Some(machine.id));
     machine.start().await;
     for (at, other) in others.iter().enumerate() {

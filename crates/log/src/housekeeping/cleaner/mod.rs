@@ -200,15 +200,11 @@ impl Cleaner {
         let options = partition.options();
         let mut cleaned = CleanerProgress { to: keys.end, horizon_ms: i64::MAX };
         let cleanable: Vec<StoredSegment> = segments.iter().filter(|s| s.base < keys.end).copied().collect();
-        // After a crash, the high watermark may be outdated. The cleaner's progress then shows which replicas may have
-        // missed a tombstone, so it must cover the tombstone durably before that is removed.
-        let is_replicated = self.shared.options.is_replicated;
         let round = Round {
             keys,
             now_ms,
             horizon_ms: now_ms.saturating_add(options.delete_retention_ms),
             copied_from: self.listener.copied_from(partition),
-            removable_to: if is_replicated { cleaned_to } else { i64::MAX },
             log_start: partition.log_start_offset(),
             end,
             producers,
@@ -217,7 +213,6 @@ impl Cleaner {
         };
         let before: u64 = segments.iter().map(|s| s.size).sum();
         let (mut after, mut met) = (0, OngoingTransactions::default());
-        let mut owes_checkpoint = is_replicated;
         for old in group_segments(&cleanable, options.segment_bytes) {
             let mut output = CleanedSegment::new(&self.shared, partition, old, options.index_interval_bytes)?;
             let (mut last_deletion, mut lone_markers, mut lacks_markers) = (-1, Vec::new(), false);
@@ -278,9 +273,8 @@ impl Cleaner {
             // Do this first, and durably: given an aborted transaction whose marker is gone, a reader would skip the
             // producer's later records.
             segments::forget_aborted(partition, &lone_markers)?;
-            if lacks_markers || (last_deletion >= 0 && owes_checkpoint) {
+            if lacks_markers {
                 partition.checkpoint()?;
-                owes_checkpoint = false;
             }
             if !output.swap_in(partition, old)? {
                 return Ok(false);

@@ -27,8 +27,6 @@ pub(super) struct Round {
     pub(super) horizon_ms: i64,
     /// Expired tombstones from this offset on are retained, because a replica has yet to copy them.
     pub(super) copied_from: i64,
-    /// Expired tombstones from this offset on are left to the next pass, because no earlier one has covered them.
-    pub(super) removable_to: i64,
     /// The log start offset. Records below it are deleted.
     pub(super) log_start: i64,
     /// Offset after the last one that may be cleaned.
@@ -108,12 +106,11 @@ impl Round {
             if record.value.is_some() || !is_covered {
                 return true;
             }
-            if is_over && record.offset < self.copied_from.min(self.removable_to) {
+            if is_over && record.offset < self.copied_from {
                 last_deletion = Some(record.offset);
                 return false;
             }
-            let is_held = is_over && record.offset >= self.copied_from;
-            horizon_ms = Some(if is_held { self.recheck_ms() } else { horizon.unwrap_or(self.horizon_ms) });
+            horizon_ms = Some(if is_over { self.recheck_ms() } else { horizon.unwrap_or(self.horizon_ms) });
             true
         })?;
         Ok(CleanedBatch { filtered, horizon_ms, last_deletion, lone_marker: None })
@@ -183,7 +180,6 @@ impl Round {
             }
             Some(horizon) if horizon > self.now_ms => as_it_is(Some(horizon)),
             Some(_) if offset >= self.copied_from => as_it_is(Some(self.recheck_ms())),
-            Some(horizon) if offset >= self.removable_to => as_it_is(Some(horizon)),
             Some(_) => {
                 let filtered = if self.is_needed_empty(header) {
                     let emptied = empty_batch(header);

@@ -206,8 +206,7 @@ fn append_replicated(
         if header.base_offset < state.head.end() {
             return Err(AppendError::NotContiguous { expected: state.head.end(), found: header.base_offset });
         }
-        let lacks_records = header.base_offset > state.head.end()
-            || i64::from(header.record_count) <= i64::from(header.last_offset_delta);
+        let lacks_records = header.base_offset > state.head.end() || header.lacks_records();
         push(log, &mut state, &header, &bytes, now_ms, is_history)?;
         if lacks_records {
             state.compaction.forget_deletions(header.next_offset());

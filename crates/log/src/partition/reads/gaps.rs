@@ -1,0 +1,32 @@
+//! Finds the offsets whose records compaction has removed.
+
+use std::ops::Range;
+
+use chronik_base::Capacity;
+use chronik_records::Batches;
+
+use crate::error::{LogError, ReadError};
+use crate::partition::log::PartitionLog;
+
+/// The most bytes that one read returns, unless a batch is larger.
+const READ_BYTES: Capacity = Capacity::new(1 << 20, 200);
+
+/// See [`PartitionLog::first_gap`].
+pub(crate) fn first_gap(log: &PartitionLog, offsets: Range<i64>) -> Result<Option<i64>, ReadError> {
+    let mut next = offsets.start;
+    while next < offsets.end {
+        let plan = log.read(next, READ_BYTES.get(), offsets.end, true)?;
+        let bytes = plan.to_vec().map_err(LogError::io("read", log.dir()))?;
+        if bytes.is_empty() {
+            return Ok(Some(next));
+        }
+        for batch in Batches::new(&bytes) {
+            let header = *batch.map_err(|error| log.undecodable(&error))?.header();
+            if header.base_offset > next || header.lacks_records() {
+                return Ok(Some(next));
+            }
+            next = header.next_offset().max(next + 1);
+        }
+    }
+    Ok(None)
+}
