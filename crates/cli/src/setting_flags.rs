@@ -40,6 +40,7 @@ fn flag(setting: &'static Setting) -> Arg {
     let arg = if setting.name == "broker.rack" { arg.visible_alias("rack") } else { arg };
     let arg = match setting.chapter {
         Chapter::Node => arg,
+        Chapter::Durability if setting.name == "journal.dir" => arg,
         // The settings that form a cluster are shown in the short help.
         Chapter::Cluster if setting.kind == ValueType::List(&[]) => arg,
         chapter => arg.help_heading(chapter.title()).hide_short_help(true),

@@ -87,10 +87,34 @@ pub struct HangingTransaction {
 pub struct PausingDisk {
     /// The absolute path of its log directory.
     pub path: String,
+    /// The absolute path of `journal.dir`, if it has the directory's journal. The pauses may be that volume's.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub journal_dir: Option<String>,
     /// The number of pauses within the last minute.
     pub pauses: u64,
     /// The duration of the longest, in milliseconds.
     pub longest_ms: u64,
+}
+
+impl PausingDisk {
+    fn problem(&self, node: NodeId) -> Problem {
+        let Self { path, journal_dir, pauses, longest_ms } = self;
+        let journal = journal_dir.as_ref().map(|dir| format!(" (or the volume of journal.dir, {dir})"));
+        Problem {
+            severity: Severity::AtRisk,
+            kind: ProblemKind::NotReady,
+            what: format!(
+                "the disk of {path}{} on node {node} has paused {pauses} times in the last minute, for up to {longest_ms} ms; \
+                 acks=all writes to its replicas wait for it",
+                journal.unwrap_or_default()
+            ),
+            action: format!(
+                "check the kernel log, and the volume's load and limits. Until it is repaired, stop node {node} or move its \
+                 replicas (docs/guides/disks.md#stalled-disk). This clears a minute after the pauses"
+            ),
+            advice: Advice::RepairDisk,
+        }
+    }
 }
 
 /// One of several log directories.
@@ -165,19 +189,7 @@ impl StorageStatus {
                 advice: Advice::RepairDisk,
             }));
         }
-        problems.extend(self.pausing.iter().map(|PausingDisk { path, pauses, longest_ms }| Problem {
-            severity: Severity::AtRisk,
-            kind: ProblemKind::NotReady,
-            what: format!(
-                "the disk of {path} on node {node} has paused {pauses} times in the last minute, for up to {longest_ms} ms; \
-                 acks=all writes to its replicas wait for it"
-            ),
-            action: format!(
-                "check the kernel log, and the volume's load and limits. Until it is repaired, stop node {node} or move its \
-                 replicas (docs/guides/disks.md#stalled-disk). This clears a minute after the pauses"
-            ),
-            advice: Advice::RepairDisk,
-        }));
+        problems.extend(self.pausing.iter().map(|disk| disk.problem(node)));
         problems.extend(self.lost_uploads.as_ref().map(|records| Problem {
             severity: Severity::Failing,
             kind: ProblemKind::NotReady,
@@ -324,5 +336,19 @@ impl DamagedLog {
             None => Advice::RestoreOrDelete,
         };
         Problem { severity, kind: ProblemKind::NotReady, what, action, advice }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pauses_name_both_volumes_of_a_log_directory() {
+        let mut disk =
+            PausingDisk { path: "/data".to_owned(), journal_dir: None, pauses: 3, longest_ms: 900 };
+        assert!(disk.problem(1).what.starts_with("the disk of /data on node 1 has paused 3 times"));
+        disk.journal_dir = Some("/journal".to_owned());
+        assert!(disk.problem(1).what.contains("/data (or the volume of journal.dir, /journal) on node 1"));
     }
 }

@@ -189,7 +189,8 @@ fn or_journal(dir: &LogDir) -> String {
 
 fn pausing_disk(dir: &LogDir) -> Option<chronik_status::PausingDisk> {
     let chronik_log::DiskPauses { count, longest_ms } = dir.manager()?.pauses()?;
-    Some(chronik_status::PausingDisk { path: absolute(dir.path()), pauses: count, longest_ms })
+    let journal_dir = dir.journal_dir().map(absolute);
+    Some(chronik_status::PausingDisk { path: absolute(dir.path()), journal_dir, pauses: count, longest_ms })
 }
 
 fn absolute(path: &std::path::Path) -> String {

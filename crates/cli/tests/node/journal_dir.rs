@@ -183,6 +183,7 @@ fn a_directory_that_has_another_use_is_rejected() {
         (format!("{}/lock", volumes.data), "choose another with --journal-dir"),
         (format!("{}/lock/below", volumes.data), "choose another with --journal-dir"),
         (volumes.dir.path().join("x".repeat(300)).display().to_string(), "choose another with --journal-dir"),
+        (format!("{second}-a,{second}-b"), "is a list"),
         (format!("{second}/journal"), "overlaps log directory"),
         (volumes.dir.path().display().to_string(), "overlaps log directory"),
     ] {

@@ -131,6 +131,10 @@ impl FoundDirs {
         if path.to_string_lossy().contains(['\n', '\r']) {
             return invalid("contains a line break".to_owned());
         }
+        // Otherwise a list, as in `log.dirs`, would become one new path on whichever volume has its parent.
+        if path.to_string_lossy().contains(",/") && !path.is_dir() {
+            return invalid("is a list, but one directory serves all log directories".to_owned());
+        }
         let own = resolve(path, LINKS_MAX);
         for (log_dir, other) in log_dirs.iter().map(|dir| (dir.display(), resolve(dir, LINKS_MAX))) {
             if own.starts_with(&other)
