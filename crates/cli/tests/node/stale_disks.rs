@@ -486,3 +486,19 @@ fn a_restored_replica_keeps_no_deleted_key_although_the_leader_has_forgotten_the
     wait_for_nodes(&fleet, 1);
     assert_eq!(records(&fleet, "orders"), compacted);
 }
+
+/// Otherwise the leader would have the only copy until the followers had copied the log again.
+#[test]
+fn a_follower_that_has_missed_no_tombstone_keeps_its_compacted_log_after_a_crash_of_the_leader() {
+    let mut fleet = cluster(1, 4, 1, &[]);
+    fleet.ok("topic alter orders --set cleanup.policy=compact");
+    [4, 3].into_iter().for_each(|id| fleet.crash(id));
+    fleet.produce("orders -K :", "key:new\n");
+    fleet.crash(2);
+    start(&mut fleet, &[2, 3, 4]);
+    wait_for_nodes(&fleet, 1);
+    for id in [3, 4] {
+        let log = fleet.nodes[&id].log_lines().join("\n");
+        assert!(!log.contains("truncating log fully"), "{log}");
+    }
+}

@@ -215,10 +215,22 @@ impl PartitionLog {
     ///
     /// A replica whose log ends lower, and that [`LogListener::copied_from`](crate::LogListener::copied_from) has not
     /// tracked continuously, may hold values that those tombstones deleted. It must reset its log, or the keys would
-    /// reappear. The value is conservative: after a restart it is the log end offset.
+    /// reappear. What earlier runs removed counts only once it [was searched for](Self::must_search_deletions).
     pub fn deletions_forgotten_to(&self) -> i64 {
         let state = self.lock();
-        if state.options.cleanup.compact { state.compaction.deletions_forgotten_to() } else { i64::MIN }
+        if self.is_compacted(&state) { state.compaction.deletions_forgotten_to() } else { i64::MIN }
+    }
+
+    /// Returns whether [`Self::deletions_forgotten_to`] needs [`Self::search_deletions`] before it can judge a replica
+    /// that ends at `offset`.
+    pub fn must_search_deletions(&self, offset: i64) -> bool {
+        let state = self.lock();
+        self.is_compacted(&state) && state.compaction.unsearched_from(offset).is_some()
+    }
+
+    /// Returns whether the topic is compacted, or was while some of its records were.
+    fn is_compacted(&self, state: &LogState) -> bool {
+        state.options.cleanup.compact || state.compaction.cleaned().to > self.log_start_offset()
     }
 
     /// Returns the current options.

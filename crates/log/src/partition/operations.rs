@@ -180,13 +180,13 @@ impl PartitionLog {
         reads::known_first_offset(self)
     }
 
-    /// Returns where compaction has first removed records with these offsets, which must be written. Within a batch, the
-    /// result is the batch's first offset in the range. Reads all batches up to there, and blocks on disk I/O.
+    /// Finds out whether earlier runs have removed records from `offset` on, for [`PartitionLog::deletions_forgotten_to`].
+    /// Reads their batches up to the first missing record, and blocks on disk I/O.
     ///
     /// # Errors
-    /// The first offset is out of range, or the disk cannot be read.
-    pub fn first_gap(&self, offsets: Range<i64>) -> Result<Option<i64>, ReadError> {
-        reads::first_gap(self, offsets)
+    /// `offset` is out of range, or the disk cannot be read.
+    pub fn search_deletions(&self, offset: i64) -> Result<(), ReadError> {
+        reads::search_deletions(self, offset)
     }
 
     /// Reads without waiting for the disk. Returns `None` if the read needs [`PartitionLog::load`], because a file must

@@ -86,7 +86,7 @@ pub(crate) fn replay_batch(
         log.publish_unstable(&mut state);
     }
     state.journal.set_applied(applied);
-    state.compaction.forget_deletions(header.next_offset());
+    state.compaction.on_replay(header.next_offset());
     log.offsets.on_append(state.head.end(), size);
     log.offsets.set_durable_end(state.head.end());
     drop(state);

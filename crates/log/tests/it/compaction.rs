@@ -330,21 +330,38 @@ fn put(log: &Arc<PartitionLog>, time_ms: i64, records: &[(&str, Option<&str>)]) 
 
 const NOW: i64 = 1_700_000_000_000;
 
+/// A replica that ends after the last missing record has missed nothing, and must keep its log.
 #[test]
-fn the_first_gap_is_found_from_any_offset() {
-    let manager = open(&SimulatedDisk::new(1));
-    let log = manager.create_partition(key(0), options()).unwrap();
+fn after_a_restart_only_missing_records_count_as_forgotten_deletions() {
+    let disk = SimulatedDisk::new(1);
+    let start = |disk: SimulatedDisk, options| {
+        let log_options =
+            LogOptions { is_replicated: true, journal_segment_bytes: 256 << 10, ..LogOptions::default() };
+        let manager = open_on(Arc::new(disk), Path::new("/data"), log_options).0;
+        manager.set_cleaner(cleaner_with_key_map(1_000));
+        let log = manager.create_partition(key(0), options).unwrap();
+        (manager, log)
+    };
+    let (manager, log) = start(disk.clone(), options());
     fill(&log, 60, 100, 3);
     flush(&manager, &log);
-    assert_eq!(log.first_gap(0..180).unwrap(), None);
-    clean_all(&manager, NOW);
+    log.set_high_watermark(180);
+    manager.checkpoint().unwrap();
+    assert!(manager.clean(NOW));
+    fill(&log, 5, 100, 4);
+    flush(&manager, &log);
     let kept = Vec::from_iter(records(&log).into_iter().map(|record| record.0));
-    assert!(kept.len() < 170, "{kept:?}");
     // Each batch had three records.
-    let is_whole = |batch: i64| (3 * batch..3 * batch + 3).all(|offset| kept.contains(&offset));
-    for from in 0..180 {
-        let expected = (from / 3..60).find(|batch| !is_whole(*batch)).map(|batch| from.max(3 * batch));
-        assert_eq!(log.first_gap(from..180).unwrap(), expected, "{from}");
+    let last_missing = (0..195).rfind(|offset| !kept.contains(offset)).unwrap();
+    let whole_from = last_missing / 3 * 3 + 3;
+    let no_longer_compacted = topic(PartitionOptions { retention_ms: -1, ..PartitionOptions::default() });
+    for (options, is_descending) in [(options(), false), (options(), true), (no_longer_compacted, true)] {
+        let (_manager, log) = start(disk.copy(Crash::Kill), options);
+        for end in (0..=195).map(|end| if is_descending { 195 - end } else { end }) {
+            log.search_deletions(end).unwrap();
+            assert!(!log.must_search_deletions(end));
+            assert_eq!(end < log.deletions_forgotten_to(), end < whole_from, "{end}, {whole_from}");
+        }
     }
 }
 

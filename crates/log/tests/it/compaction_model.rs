@@ -351,6 +351,9 @@ impl History {
     fn subscribe(&mut self, n: usize) {
         let leader = &self.replicas[self.leader].log;
         let (start, end) = (leader.first_offset().unwrap(), self.replicas[n].log.log_end_offset());
+        if end > start && leader.must_search_deletions(end) {
+            leader.search_deletions(end).unwrap();
+        }
         let is_stale = end > start && end < leader.deletions_forgotten_to();
         if end < start || is_stale && self.mutant != Some(Mutant::KeepStaleCopy) {
             self.replicas[n].log.reset_to(start).unwrap();

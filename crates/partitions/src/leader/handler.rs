@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use chronik_base::NodeId;
 use chronik_base::sync::RwLock;
-use chronik_log::PartitionKey;
+use chronik_log::{PartitionKey, PartitionLog};
 use chronik_meta::{Command, Image, PartitionChange, RemoteLogKind};
 use chronik_peer::InboundLink;
 use chronik_replica::{
@@ -26,9 +26,9 @@ use crate::delayed::produce::ProduceWaiter;
 use crate::delayed::wakers::Wakers;
 use crate::elections::commit_elections;
 use crate::partition::leader::Subscriber;
-use crate::partition::restored::MissedTombstones;
 use crate::partition::role::ReplicaRole;
 use crate::partition::state::Partition;
+use crate::partition::tombstones::TombstoneCheck;
 use crate::recovery::lost::LostRecords;
 use crate::wire::{self, BadFrame, LeaderOffsets};
 
@@ -135,15 +135,18 @@ impl LeaderHandler {
                         ));
                         continue;
                     }
-                    let response = match partition.missed_tombstones(follower, &subscription) {
-                        MissedTombstones::No => {
+                    let response = match partition.check_tombstones(follower, &subscription) {
+                        TombstoneCheck::Done => {
                             respond(partition, follower, &subscription, now_ms, &mut wakers)
                         }
-                        MissedTombstones::Yes => {
+                        TombstoneCheck::EndEligibility => {
                             outdated.push((key, subscription.epoch));
                             None
                         }
-                        MissedTombstones::Unknown => None,
+                        TombstoneCheck::SearchFrom(offset) => {
+                            read_in_background(partition, move |log| log.search_deletions(offset));
+                            None
+                        }
                     };
                     response.unwrap_or(SubscriptionResponse::Refused(SubscriptionRefusal::NotLeader))
                 }
@@ -379,18 +382,23 @@ fn respond(
 /// Returns the offset at which a copy of the log must start, or begins to read it from disk.
 fn first_offset(partition: &Arc<Partition>) -> Option<i64> {
     let first = partition.log.known_first_offset();
-    if first.is_none()
-        && partition.log.check_responsive().is_ok()
-        && !partition.reads_first_offset.swap(true, Ordering::AcqRel)
+    if first.is_none() {
+        read_in_background(partition, PartitionLog::first_offset);
+    }
+    first.or_else(|| partition.log.is_damaged().then(|| partition.log.log_start_offset()))
+}
+
+/// Begins a read whose result the log remembers for the follower's next subscription. The log reports an error itself.
+fn read_in_background<T>(partition: &Arc<Partition>, read: impl FnOnce(&PartitionLog) -> T + Send + 'static) {
+    if partition.log.check_responsive().is_ok()
+        && !partition.reads_for_subscription.swap(true, Ordering::AcqRel)
     {
         let partition = partition.clone();
         chronik_tasks::spawn_blocking(move || {
-            // The log reports an error itself.
-            let _ = partition.log.first_offset();
-            partition.reads_first_offset.store(false, Ordering::Release);
+            read(&partition.log);
+            partition.reads_for_subscription.store(false, Ordering::Release);
         });
     }
-    first.or_else(|| partition.log.is_damaged().then(|| partition.log.log_start_offset()))
 }
 
 #[cfg(test)]

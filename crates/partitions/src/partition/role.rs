@@ -4,7 +4,6 @@ use chronik_log::PartitionLog;
 use chronik_replica::{EpochLog, Follower, Leader};
 
 use super::link::{LinkStage, LinkedReplica};
-use super::restored::GapSearch;
 use crate::delayed::produce::ProduceWaiter;
 use crate::delayed::timed::TimedRequests;
 
@@ -42,8 +41,6 @@ pub(crate) struct RoleState {
     pub(crate) conflict: Option<i64>,
     /// The leader epoch in which this node may lead without [comparing](crate::Partition::doubtful_uploads) its log.
     pub(crate) compared_epoch: Option<i32>,
-    /// See [`crate::Partition::missed_tombstones`].
-    pub(crate) gap_search: Option<Box<GapSearch>>,
     /// Produce requests whose stages are timed.
     pub(crate) timed: TimedRequests,
     /// `None` unless a cluster link has created the topic.

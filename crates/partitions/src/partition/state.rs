@@ -58,8 +58,8 @@ pub struct Partition {
     pub(crate) feeds: RwLock<Arc<[AttachedFeed]>>,
     /// Whether the partition is queued for an offset update to its followers.
     pub(crate) is_offset_update_queued: AtomicBool,
-    /// Whether the log's first offset is being read for a follower.
-    pub(crate) reads_first_offset: AtomicBool,
+    /// Whether the log is being read in order to respond to a subscription.
+    pub(crate) reads_for_subscription: AtomicBool,
     /// Whether the partition is queued for the timeout sweep.
     on_timeout_list: AtomicBool,
 }
@@ -108,7 +108,7 @@ impl Partition {
             is_leaving_isr: AtomicBool::new(false),
             feeds: RwLock::default(),
             is_offset_update_queued: AtomicBool::new(false),
-            reads_first_offset: AtomicBool::new(false),
+            reads_for_subscription: AtomicBool::new(false),
             on_timeout_list: AtomicBool::new(false),
         });
         let weak: Weak<Self> = Arc::downgrade(&partition);

@@ -7,6 +7,7 @@ mod keys;
 mod output;
 mod round;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -17,6 +18,7 @@ use chronik_records::FilteredBatch;
 use super::{Housekeeping, PartitionLogs};
 use crate::disk::OpenMode;
 use crate::error::LogError;
+use crate::ids::PartitionKey;
 use crate::listener::LogListener;
 use crate::partition::faults::on_read_error_since;
 use crate::partition::{CleanableRange, CleanerProgress, LogShared, PartitionLog, StoredSegment, segments};
@@ -68,8 +70,9 @@ pub(crate) struct Cleaner {
     listener: Arc<dyn LogListener>,
     signals: Mutex<CleanerSignals>,
     wake: Condvar,
-    /// Held while a log is cleaned, because concurrent passes would write the same file.
-    cleaning: Mutex<()>,
+    /// The logs that are skipped after a failure, and until which wall clock time, in milliseconds. Locked while a log is
+    /// cleaned, because concurrent passes would write the same file.
+    set_aside: Mutex<BTreeMap<PartitionKey, i64>>,
 }
 
 /// Keeps the cleaner's I/O below its limit.
@@ -108,7 +111,7 @@ impl Cleaner {
             listener,
             signals: Mutex::default(),
             wake: Condvar::default(),
-            cleaning: Mutex::default(),
+            set_aside: Mutex::default(),
         }
     }
 
@@ -150,11 +153,15 @@ impl Cleaner {
         if self.storage.is_poisoned() || self.storage.is_full() {
             return false;
         }
-        let _one_at_a_time = self.cleaning.lock();
+        let mut skipped = self.set_aside.lock();
+        skipped.retain(|_, until_ms| now_ms < *until_ms);
         let mut best: Option<(Arc<PartitionLog>, CleanableRange)> = None;
         let mut uncleanable = 0;
         for partition in self.partitions.all() {
-            uncleanable += u64::from(partition.lock().compaction.is_set_aside(now_ms));
+            if skipped.contains_key(&partition.key()) {
+                uncleanable += 1;
+                continue;
+            }
             match segments::cleanable_range(&partition, now_ms) {
                 Ok(Some(cleanable_range)) => {
                     let rank = |d: &CleanableRange| (d.due, d.ratio);
@@ -163,7 +170,7 @@ impl Cleaner {
                     }
                 }
                 Ok(None) => {}
-                Err(error) => set_aside(&partition, now_ms, &error),
+                Err(error) => set_aside(&mut skipped, &partition, now_ms, &error),
             }
         }
         self.shared.counters.uncleanable.store(uncleanable, Ordering::Relaxed);
@@ -171,7 +178,7 @@ impl Cleaner {
         let cleaned = self.clean(&partition, &cleanable_range, now_ms);
         segments::update_manifest(&partition);
         cleaned.unwrap_or_else(|error| {
-            set_aside(&partition, now_ms, &error);
+            set_aside(&mut skipped, &partition, now_ms, &error);
             // The next log may succeed.
             true
         })
@@ -288,13 +295,22 @@ impl Cleaner {
             state.compaction.set_cleaned(cleaned);
             partition.mark_dirty(&mut state);
         }
+        // After a crash and a change of `cleanup.policy`, only the progress shows that the log was compacted.
+        if self.shared.options.is_replicated && cleaned_to <= round.log_start {
+            partition.checkpoint()?;
+        }
         tracing::info!(partition = %partition.key(), bytes_before = before, bytes_after = after, offset = cleaned.to, "log cleaner compacted partition");
         Ok(true)
     }
 }
 
 /// Skips an uncleanable log for a while.
-fn set_aside(partition: &PartitionLog, now_ms: i64, error: &LogError) {
-    partition.lock().compaction.set_aside(now_ms.saturating_add(SET_ASIDE_MS));
+fn set_aside(
+    skipped: &mut BTreeMap<PartitionKey, i64>,
+    partition: &PartitionLog,
+    now_ms: i64,
+    error: &LogError,
+) {
+    skipped.insert(partition.key(), now_ms.saturating_add(SET_ASIDE_MS));
     tracing::warn!(partition = %partition.key(), %error, retry_minutes = SET_ASIDE_MS / 60_000, "log cleaner failed to compact partition; the log grows until a retry succeeds");
 }

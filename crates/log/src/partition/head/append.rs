@@ -206,10 +206,12 @@ fn append_replicated(
         if header.base_offset < state.head.end() {
             return Err(AppendError::NotContiguous { expected: state.head.end(), found: header.base_offset });
         }
-        let lacks_records = header.base_offset > state.head.end() || header.lacks_records();
+        let follows_gap = header.base_offset > state.head.end();
         push(log, &mut state, &header, &bytes, now_ms, is_history)?;
-        if lacks_records {
+        if header.lacks_records() {
             state.compaction.forget_deletions(header.next_offset());
+        } else if follows_gap {
+            state.compaction.forget_deletions(header.base_offset);
         }
         let base_offset = appended.map_or(header.base_offset, |first| first.base_offset);
         appended = Some(LogAppendInfo { base_offset, ..LogAppendInfo::new(&header, log.log_start_offset()) });

@@ -11,8 +11,23 @@ use crate::partition::log::PartitionLog;
 /// The most bytes that one read returns, unless a batch is larger.
 const READ_BYTES: Capacity = Capacity::new(1 << 20, 200);
 
-/// See [`PartitionLog::first_gap`].
-pub(crate) fn first_gap(log: &PartitionLog, offsets: Range<i64>) -> Result<Option<i64>, ReadError> {
+/// See [`PartitionLog::search_deletions`].
+pub(crate) fn search_deletions(log: &PartitionLog, offset: i64) -> Result<(), ReadError> {
+    let (unsearched, truncations) = {
+        let state = log.lock();
+        (state.compaction.unsearched_from(offset), state.head.truncations())
+    };
+    let Some(unsearched) = unsearched else { return Ok(()) };
+    let gap = first_gap(log, unsearched)?;
+    let mut state = log.lock();
+    if state.head.truncations() == truncations {
+        state.compaction.on_search(offset, gap);
+    }
+    Ok(())
+}
+
+/// Returns the first of `offsets` that has no batch, or whose batch lacks records.
+fn first_gap(log: &PartitionLog, offsets: Range<i64>) -> Result<Option<i64>, ReadError> {
     let mut next = offsets.start;
     while next < offsets.end {
         let plan = log.read(next, READ_BYTES.get(), offsets.end, true)?;

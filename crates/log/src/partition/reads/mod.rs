@@ -7,7 +7,7 @@ mod times;
 
 pub use cached::{LoadedRead, ReadRequest};
 pub(crate) use cached::{load, read_ahead, try_read};
-pub(crate) use gaps::first_gap;
+pub(crate) use gaps::search_deletions;
 pub use plan::{ReadOutcome, ReadPlan};
 pub(crate) use plan::{first_offset, known_first_offset, read_committed_in, read_in};
 pub use times::TimestampAndOffset;

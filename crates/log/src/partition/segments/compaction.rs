@@ -42,8 +42,7 @@ pub(crate) fn cleanable_range(
 ) -> Result<Option<CleanableRange>, LogError> {
     let (options, cleaned, settled_segment, truncations, in_memory_since) = {
         let state = log.lock();
-        let is_left_alone =
-            state.deleted || state.integrity.offline().is_some() || state.compaction.is_set_aside(now_ms);
+        let is_left_alone = state.deleted || state.integrity.offline().is_some();
         if !state.options.cleanup.compact || is_left_alone {
             return Ok(None);
         }

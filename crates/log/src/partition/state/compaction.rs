@@ -1,5 +1,7 @@
 //! What is known about a log's compaction.
 
+use std::ops::Range;
+
 /// How far a log is compacted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CleanerProgress {
@@ -18,9 +20,9 @@ impl Default for CleanerProgress {
 /// The cleaner's progress in one log, and what it may have removed.
 pub(crate) struct CompactionState {
     cleaned: CleanerProgress,
-    /// After a failure, the cleaner skips the log until this wall clock time, in milliseconds.
-    set_aside_until_ms: i64,
     deletions_forgotten_to: i64,
+    /// Below this offset, earlier runs may have removed records that `deletions_forgotten_to` does not cover.
+    unsearched_to: i64,
     /// The log end offset, when a batch was last verified to reach it; -1 if none was.
     whole_to: i64,
 }
@@ -30,8 +32,8 @@ impl CompactionState {
     pub(crate) fn new(start: i64) -> Self {
         Self {
             cleaned: CleanerProgress::default(),
-            set_aside_until_ms: i64::MIN,
             deletions_forgotten_to: i64::MIN,
+            unsearched_to: i64::MIN,
             whole_to: start,
         }
     }
@@ -44,14 +46,6 @@ impl CompactionState {
         self.cleaned = cleaned;
     }
 
-    pub(crate) fn is_set_aside(&self, now_ms: i64) -> bool {
-        now_ms < self.set_aside_until_ms
-    }
-
-    pub(crate) fn set_aside(&mut self, until_ms: i64) {
-        self.set_aside_until_ms = until_ms;
-    }
-
     /// Returns the offset below which tombstones may have been removed without a trace.
     pub(crate) fn deletions_forgotten_to(&self) -> i64 {
         self.deletions_forgotten_to
@@ -60,6 +54,21 @@ impl CompactionState {
     /// Records that tombstones below `offset` may have been removed without a trace.
     pub(crate) fn forget_deletions(&mut self, offset: i64) {
         self.deletions_forgotten_to = self.deletions_forgotten_to.max(offset);
+    }
+
+    /// Returns the offsets whose batches must be read to know whether records from `offset` on were removed.
+    pub(crate) fn unsearched_from(&self, offset: i64) -> Option<Range<i64>> {
+        (self.deletions_forgotten_to..self.unsearched_to)
+            .contains(&offset)
+            .then_some(offset..self.unsearched_to)
+    }
+
+    /// Records the first gap in the unsearched offsets from `from` on, if they have one.
+    pub(crate) fn on_search(&mut self, from: i64, gap: Option<i64>) {
+        match gap {
+            Some(gap) => self.forget_deletions(gap + 1),
+            None => self.unsearched_to = self.unsearched_to.min(from),
+        }
     }
 
     /// Returns whether a batch is known to reach the log end offset `end`.
@@ -73,17 +82,23 @@ impl CompactionState {
 
     /// Handles the recovery of a log that ends at `end`. What earlier runs have removed from it is unknown.
     pub(crate) fn on_recovery(&mut self, end: i64) {
-        self.forget_deletions(end);
+        self.on_replay(end);
         self.whole_to = -1;
+    }
+
+    /// Handles a batch from the journal that ends at `end`.
+    pub(crate) fn on_replay(&mut self, end: i64) {
+        self.unsearched_to = self.unsearched_to.max(end);
     }
 
     pub(crate) fn on_truncation(&mut self, end: i64) {
         self.cleaned.to = self.cleaned.to.min(end);
+        self.unsearched_to = self.unsearched_to.min(end);
         self.whole_to = -1;
     }
 
     pub(crate) fn on_reset(&mut self, start: i64) {
-        *self = Self { set_aside_until_ms: self.set_aside_until_ms, ..Self::new(start) };
+        *self = Self::new(start);
     }
 }
 
@@ -94,7 +109,7 @@ mod tests {
     #[test]
     fn forgotten_deletions_outlast_a_truncation_but_not_a_reset() {
         let mut state = CompactionState::new(0);
-        state.on_recovery(50);
+        state.forget_deletions(50);
         state.forget_deletions(20);
         state.set_cleaned(CleanerProgress { to: 40, horizon_ms: 7 });
         state.note_whole_to(30);
@@ -104,5 +119,17 @@ mod tests {
         state.on_reset(60);
         assert_eq!(state.cleaned(), CleanerProgress::default());
         assert_eq!((state.deletions_forgotten_to(), state.is_whole_to(60)), (i64::MIN, true));
+    }
+
+    #[test]
+    fn searches_narrow_what_is_unknown_after_a_recovery() {
+        let mut state = CompactionState::new(0);
+        state.on_recovery(50);
+        state.on_truncation(45);
+        assert_eq!([40, 45].map(|offset| state.unsearched_from(offset)), [Some(40..45), None]);
+        state.on_search(40, None);
+        state.on_search(10, Some(20));
+        assert_eq!([20, 21, 40].map(|offset| state.unsearched_from(offset)), [None, Some(21..40), None]);
+        assert_eq!(state.deletions_forgotten_to(), 21);
     }
 }
