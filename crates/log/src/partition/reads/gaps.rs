@@ -30,7 +30,8 @@ pub(crate) fn search_deletions(log: &PartitionLog, offset: i64) -> Result<(), Re
 fn first_gap(log: &PartitionLog, offsets: Range<i64>) -> Result<Option<i64>, ReadError> {
     let mut next = offsets.start;
     while next < offsets.end {
-        let plan = log.read(next, READ_BYTES.get(), offsets.end, true)?;
+        // The last offset may be in the middle of a batch.
+        let plan = log.read(next, READ_BYTES.get(), i64::MAX, true)?;
         let bytes = plan.to_vec().map_err(LogError::io("read", log.dir()))?;
         if bytes.is_empty() {
             return Ok(Some(next));
@@ -41,6 +42,9 @@ fn first_gap(log: &PartitionLog, offsets: Range<i64>) -> Result<Option<i64>, Rea
                 return Ok(Some(next));
             }
             next = header.next_offset().max(next + 1);
+            if next >= offsets.end {
+                break;
+            }
         }
     }
     Ok(None)
