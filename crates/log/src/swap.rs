@@ -59,8 +59,8 @@ pub(crate) fn remove_indexes(
     old.try_for_each(|base| disk.remove(&dir.join(index_name(base))))
 }
 
-/// Replaces the segments `old` with `swap`, whose data and name are durable, giving it base offset `first`. Opens no
-/// file, so it works when file descriptors are exhausted.
+/// Replaces the segments `old` with `swap`, whose data and name are durable, giving it base offset `first`. It
+/// completes even if its fsync fails, as that does when file descriptors are exhausted.
 pub(crate) fn exchange(
     disk: &dyn Disk,
     swap: &Path,
@@ -70,11 +70,14 @@ pub(crate) fn exchange(
     for base in old {
         disk.remove(&swap.with_file_name(log_name(base)))?;
     }
+    // Only the swap file's name tells recovery to remove the old segments, so it must outlast them.
+    let synced = swap.parent().map_or(Ok(()), |dir| disk.sync_dir(dir));
     if disk.file_len(swap)? > 0 {
-        disk.rename(swap, &swap.with_file_name(log_name(first)))
+        disk.rename(swap, &swap.with_file_name(log_name(first)))?;
     } else {
-        disk.remove(swap)
+        disk.remove(swap)?;
     }
+    synced
 }
 
 #[cfg(test)]

@@ -110,6 +110,17 @@ fn surviving_names(contents: &mut Contents) -> BTreeMap<PathBuf, Entry> {
             };
         }
     }
+    // A rename is atomic: a file that had a durable name keeps that or its new one.
+    let files = |names: &BTreeMap<PathBuf, Entry>| -> BTreeSet<u64> {
+        names
+            .values()
+            .filter_map(|entry| if let Entry::File(id) = entry { Some(*id) } else { None })
+            .collect()
+    };
+    let nameless = &files(&contents.flushed_names) - &files(&names);
+    let renamed =
+        contents.names.iter().filter(|(_, entry)| matches!(entry, Entry::File(id) if nameless.contains(id)));
+    names.extend(renamed.map(|(path, entry)| (path.clone(), *entry)));
     let left = names.clone();
     names.retain(|path, _| {
         !path

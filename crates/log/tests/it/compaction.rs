@@ -227,6 +227,32 @@ fn a_crash_in_a_pass_leaves_a_whole_log() {
     }
 }
 
+/// Each change to a directory that is not fsynced may survive without the earlier ones.
+#[test]
+fn a_power_loss_at_every_step_of_merging_segments_leaves_a_whole_log() {
+    for operations in 1.. {
+        let disk = SimulatedDisk::new(operations);
+        let manager = open(&disk);
+        let log = manager.create_partition(key(0), options()).unwrap();
+        let last = fill(&log, 80, 60, 1);
+        flush(&manager, &log);
+        manager.checkpoint().unwrap();
+        // All sealed segments now fit into one.
+        log.set_options(Arc::new(PartitionOptions { segment_bytes: 1 << 20, ..(*options()).clone() }));
+        disk.stop_after(operations);
+        assert!(manager.clean(10_000) || disk.is_stopped());
+        for _ in 0..8 {
+            let manager = open(&disk.copy(Crash::PowerLoss));
+            let log = manager.create_partition(key(0), options()).unwrap();
+            check(&log, &last);
+            assert!(!log.is_damaged() && log.offline().is_none(), "{operations}");
+        }
+        if !disk.is_stopped() {
+            break;
+        }
+    }
+}
+
 /// The process hits its open file limit at every possible point of a pass.
 #[test]
 fn a_pass_that_can_open_no_more_files_leaves_a_whole_log() {
