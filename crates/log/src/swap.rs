@@ -70,7 +70,7 @@ pub(crate) fn exchange(
     for base in old {
         disk.remove(&swap.with_file_name(log_name(base)))?;
     }
-    // Only the swap file's name tells recovery to remove the old segments, so it must outlast them.
+    // Recovery removes the old segments only if it finds the swap file's name, so that must outlast them.
     let synced = swap.parent().map_or(Ok(()), |dir| disk.sync_dir(dir));
     if disk.file_len(swap)? > 0 {
         disk.rename(swap, &swap.with_file_name(log_name(first)))?;
