@@ -85,6 +85,9 @@ impl dyn DiskFile {
     }
 }
 
+/// Fsyncs the directory that [`Disk::open_dir`] has opened.
+pub type SyncDir<'a> = Box<dyn Fn() -> io::Result<()> + 'a>;
+
 /// A file system.
 pub trait Disk: Send + Sync + 'static {
     /// Opens a file.
@@ -114,6 +117,11 @@ pub trait Disk: Send + Sync + 'static {
     fn set_modified_ms(&self, path: &Path, ms: i64) -> io::Result<()>;
     /// Returns the free space that the file system reports, in bytes.
     fn free_bytes(&self, path: &Path) -> io::Result<u64>;
+
+    /// Opens a directory for later fsyncs, which then cannot fail for lack of file descriptors.
+    fn open_dir<'a>(&'a self, path: &'a Path) -> io::Result<SyncDir<'a>> {
+        Ok(Box::new(|| self.sync_dir(path)))
+    }
 
     /// Gives an fsynced file a second name, which must not exist. Without hard links, that is an fsynced copy.
     fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -195,6 +203,11 @@ impl Disk for OsDisk {
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
         chronik_platform::sync_all(&File::open(path)?)
+    }
+
+    fn open_dir<'a>(&'a self, path: &'a Path) -> io::Result<SyncDir<'a>> {
+        let dir = File::open(path)?;
+        Ok(Box::new(move || chronik_platform::sync_all(&dir)))
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<String>> {

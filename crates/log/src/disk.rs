@@ -5,7 +5,7 @@ use std::io::{self, IoSlice};
 use std::path::Path;
 use std::sync::Arc;
 
-pub use chronik_files::disk::{Disk, DiskFile, OpenMode, OsDisk};
+pub use chronik_files::disk::{Disk, DiskFile, OpenMode, OsDisk, SyncDir};
 
 /// An empty file, standing in for the index of a segment too short to have one.
 pub(crate) struct NoFile;

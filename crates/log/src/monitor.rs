@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use chronik_base::sync::Mutex;
 
-use crate::disk::{Disk, DiskFile, OpenMode};
+use crate::disk::{Disk, DiskFile, OpenMode, SyncDir};
 
 /// An operation whose duration depends on the size of a file may take this many times longer than the others.
 const BULK_FACTOR: u64 = 12;
@@ -189,6 +189,11 @@ impl Disk for MonitoredDisk {
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
         self.monitor.small.run(|| self.disk.sync_dir(path))
+    }
+
+    fn open_dir<'a>(&'a self, path: &'a Path) -> io::Result<SyncDir<'a>> {
+        let sync_dir = self.monitor.small.run(|| self.disk.open_dir(path))?;
+        Ok(Box::new(move || self.monitor.small.run(&sync_dir)))
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<String>> {

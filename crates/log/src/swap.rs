@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use crate::disk::Disk;
+use crate::disk::{Disk, SyncDir};
 use crate::segment::{index_name, log_name, parse_log_name};
 
 /// Suffix of a segment that compaction is writing.
@@ -41,10 +41,10 @@ pub(crate) fn finish_swaps(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
         let Some((first, last)) = parse_swap_name(name) else { continue };
         let old = names.iter().filter_map(|n| parse_log_name(n)).filter(|base| (first..=last).contains(base));
         remove_indexes(disk, dir, old.clone())?;
+        let sync_dir = disk.open_dir(dir)?;
         // The process may have crashed before the rename was fsynced.
-        disk.sync_dir(dir)?;
-        exchange(disk, &dir.join(name), first, old)?;
-        disk.sync_dir(dir)?;
+        sync_dir()?;
+        exchange(disk, &sync_dir, &dir.join(name), first, old)?;
     }
     Ok(())
 }
@@ -59,10 +59,11 @@ pub(crate) fn remove_indexes(
     old.try_for_each(|base| disk.remove(&dir.join(index_name(base))))
 }
 
-/// Replaces the segments `old` with `swap`, whose data and name are durable, giving it base offset `first`. It
-/// completes even if its fsync fails, as that does when file descriptors are exhausted.
+/// Replaces the segments `old` with `swap`, whose data and name are durable, giving it base offset `first`. It opens
+/// no file, and completes even if an fsync fails, because readers need the new segment once the old ones are gone.
 pub(crate) fn exchange(
     disk: &dyn Disk,
+    sync_dir: &SyncDir<'_>,
     swap: &Path,
     first: i64,
     old: impl Iterator<Item = i64>,
@@ -71,13 +72,13 @@ pub(crate) fn exchange(
         disk.remove(&swap.with_file_name(log_name(base)))?;
     }
     // Recovery removes the old segments only if it finds the swap file's name, so that must outlast them.
-    let synced = swap.parent().map_or(Ok(()), |dir| disk.sync_dir(dir));
+    let synced = sync_dir();
     if disk.file_len(swap)? > 0 {
         disk.rename(swap, &swap.with_file_name(log_name(first)))?;
     } else {
         disk.remove(swap)?;
     }
-    synced
+    synced.and_then(|()| sync_dir())
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_base::Random;
-use chronik_files::disk::{Disk, DiskFile, OpenMode};
+use chronik_files::disk::{Disk, DiskFile, OpenMode, SyncDir};
 use parking_lot::{Mutex, MutexGuard};
 
 pub use crash::Crash;
@@ -428,6 +428,30 @@ impl SimulatedDisk {
         });
         files.collect()
     }
+
+    fn flush_folder(&self, path: &Path) -> io::Result<()> {
+        let mut contents = self.contents.lock();
+        if contents.operation()? {
+            return Err(stopped());
+        }
+        if contents.fail_flushes {
+            return Err(io::Error::other("simulated failure of a flush"));
+        }
+        if !contents.names.contains_key(path) {
+            return Err(io::ErrorKind::NotFound.into());
+        }
+        for (gone, _) in Contents::children(&contents.flushed_names, path) {
+            let was_folder = contents.flushed_names.remove(&gone) == Some(Entry::Folder);
+            if was_folder && contents.is_journaled && !contents.names.contains_key(&gone) {
+                contents.flushed_names.retain(|path, _| !path.starts_with(&gone));
+            }
+        }
+        for (path, entry) in Contents::children(&contents.names, path) {
+            contents.flushed_names.insert(path, entry);
+        }
+        *contents.folder_flushes.entry(path.to_owned()).or_default() += 1;
+        Ok(())
+    }
 }
 
 impl Disk for SimulatedDisk {
@@ -533,28 +557,12 @@ impl Disk for SimulatedDisk {
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        let mut contents = self.contents.lock();
-        contents.count_open()?;
-        if contents.operation()? {
-            return Err(stopped());
-        }
-        if contents.fail_flushes {
-            return Err(io::Error::other("simulated failure of a flush"));
-        }
-        if !contents.names.contains_key(path) {
-            return Err(io::ErrorKind::NotFound.into());
-        }
-        for (gone, _) in Contents::children(&contents.flushed_names, path) {
-            let was_folder = contents.flushed_names.remove(&gone) == Some(Entry::Folder);
-            if was_folder && contents.is_journaled && !contents.names.contains_key(&gone) {
-                contents.flushed_names.retain(|path, _| !path.starts_with(&gone));
-            }
-        }
-        for (path, entry) in Contents::children(&contents.names, path) {
-            contents.flushed_names.insert(path, entry);
-        }
-        *contents.folder_flushes.entry(path.to_owned()).or_default() += 1;
-        Ok(())
+        self.open_dir(path)?()
+    }
+
+    fn open_dir<'a>(&'a self, path: &'a Path) -> io::Result<SyncDir<'a>> {
+        self.contents.lock().count_open()?;
+        Ok(Box::new(|| self.flush_folder(path)))
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<String>> {

@@ -283,6 +283,29 @@ fn a_pass_that_can_open_no_more_files_leaves_a_whole_log() {
     }
 }
 
+#[test]
+fn a_merge_that_can_open_no_more_files_survives_a_power_loss() {
+    let filled = SimulatedDisk::new(1);
+    let manager = open(&filled);
+    let log = manager.create_partition(key(0), options()).unwrap();
+    let last = fill(&log, 100, 30, 3);
+    flush(&manager, &log);
+    manager.close().unwrap();
+    let merging = topic(PartitionOptions { segment_bytes: 1 << 20, ..(*options()).clone() });
+    for more in 0..40 {
+        let disk = filled.copy(Crash::Kill);
+        let manager = open(&disk);
+        let _log = manager.create_partition(key(0), merging.clone()).unwrap();
+        manager.checkpoint().unwrap();
+        disk.limit_open_files(Some(more));
+        manager.clean(10_000);
+        for _ in 0..4 {
+            let manager = open(&disk.copy(Crash::PowerLoss));
+            check(&manager.partition(&key(0)).unwrap(), &last);
+        }
+    }
+}
+
 /// Recovery replays the journal's batches to their original positions, so nothing else may be there.
 #[test]
 fn segments_that_the_journal_still_holds_are_left_alone() {

@@ -194,11 +194,12 @@ pub(crate) fn replace_segments(
     }
     let dir = log.dir();
     let disk = &*log.shared.disk;
+    let sync_dir = disk.open_dir(&dir).map_err(LogError::io("open", &dir))?;
     unlist_segments(log, base..=old.last().map_or(base, |last| last.base))?;
     // This rename is the commit point of the swap.
     disk.rename(cleaned, swap).map_err(LogError::io("rename", cleaned))?;
     let unindexed = crate::swap::remove_indexes(disk, &dir, old.iter().map(|s| s.base));
-    if let Err(e) = unindexed.and_then(|()| disk.sync_dir(&dir)) {
+    if let Err(e) = unindexed.and_then(|()| sync_dir()) {
         // A leftover swap file would replace the log's segments at the next startup.
         let _ = disk.remove(swap);
         return Err(LogError::io("fsync", &dir)(e));
@@ -215,8 +216,8 @@ pub(crate) fn replace_segments(
         log.mark_dirty(&mut state);
         log.recount(&state);
     }
-    let exchanged = crate::swap::exchange(disk, swap, base, old.iter().map(|s| s.base))
-        .and_then(|()| disk.sync_dir(&dir));
+    let exchanged = crate::swap::exchange(disk, &sync_dir, swap, base, old.iter().map(|s| s.base));
+    drop(sync_dir);
     for segment in old {
         for kind in [FileKind::Log, FileKind::Index] {
             log.shared.files.forget(file_key(log, segment.base, kind));
