@@ -14,8 +14,8 @@ use chronik_base::{
     BigEndian, BoxFuture, ByteReader, CallError, Chunk, CodecError, KafkaApi, NodeId, Transport,
 };
 use chronik_context::node_calls::{FORWARD_REQUEST, FORWARD_WITH_GROUPS, FORWARD_WITH_NAME};
+use chronik_log::join_chunks;
 use chronik_meta::USER_GROUP_LEVEL;
-use chronik_partitions::join_chunks;
 use chronik_protocol::ApiKey;
 use chronik_security::access::{AdmittedClient, ConnectionContext};
 use chronik_security::audit::AuditOrigin;

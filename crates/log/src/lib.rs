@@ -69,7 +69,7 @@ pub use monitor::DiskPauses;
 pub use options::{CleanupPolicy, FlushHeuristic, FlushMode, LogOptions, PartitionOptions, TimestampType};
 pub use partition::{
     AbortedTransaction, BatchOrigin, DamagedRange, LoadedRead, LogAppendInfo, PartitionLog, Patch,
-    PrincipalLookup, ProducedBatch, ReadOutcome, ReadPlan, ReadRequest, TimestampAndOffset,
+    PrincipalLookup, ProducedBatch, ReadOutcome, ReadPlan, ReadRequest, TimestampAndOffset, join_chunks,
 };
 pub use producers::guards::VerificationGuard;
 

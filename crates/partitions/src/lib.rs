@@ -20,7 +20,6 @@
 //! | `follower` | appending the leader's records, and truncation |
 //! | `replicas` | assembles the components |
 
-mod chunks;
 mod context;
 mod counters;
 mod delayed;
@@ -46,7 +45,6 @@ mod topics;
 mod wire;
 
 pub use chronik_log::TransactionMarker;
-pub use chunks::join_chunks;
 pub use counters::{ReplicaCounters, Traffic};
 pub use delayed::fetch::{FetchWait, Watchers, WatermarkAdvanced};
 pub use delayed::produce::{ProduceCompletion, ProduceWait, ProduceWaiter};

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_base::{Capacity, Chunk, ErrorCode};
 use chronik_coordinator::share_partition::RecordAcquisition;
-use chronik_log::{ReadOutcome, ReadRequest};
-use chronik_partitions::{FetchWait, Partition, PartitionReader, join_chunks, without_aborted};
+use chronik_log::{ReadOutcome, ReadRequest, join_chunks};
+use chronik_partitions::{FetchWait, Partition, PartitionReader, without_aborted};
 use chronik_records::Batches;
 
 use super::due_time;

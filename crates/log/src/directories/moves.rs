@@ -20,7 +20,7 @@ use super::{LogDirs, Placement};
 use crate::error::ReadError;
 use crate::ids::PartitionKey;
 use crate::manager::LogManager;
-use crate::partition::{BatchOrigin, PartitionLog};
+use crate::partition::{BatchOrigin, PartitionLog, join_chunks};
 use crate::storage::StorageState;
 
 /// Why a move cannot continue.
@@ -253,9 +253,9 @@ impl LogMove {
                 Err(ReadError::OutOfRange(_)) => return Err(MoveError::Outdated),
                 Err(error) => return Err(failed(error)),
             };
-            let batches = plan.to_vec().map_err(failed)?;
+            let batches = join_chunks(&plan.chunks).map_err(failed)?;
             // The tail goes through the journal, so that consumers still read it from memory.
-            future.append(batches.into(), BatchOrigin::copy(!source.in_memory(from))).map_err(failed)?;
+            future.append(batches, BatchOrigin::copy(!source.in_memory(from))).map_err(failed)?;
             copied += plan.bytes;
         }
         future.delete_records(start.min(future.log_end_offset())).map_err(failed)?;

@@ -34,7 +34,7 @@ pub use integrity::Patch;
 pub use log::PartitionLog;
 pub(crate) use log::{LogShared, SHORT_SEGMENT};
 pub use producer_ids::PrincipalLookup;
-pub use reads::{LoadedRead, ReadOutcome, ReadPlan, ReadRequest, TimestampAndOffset};
+pub use reads::{LoadedRead, ReadOutcome, ReadPlan, ReadRequest, TimestampAndOffset, join_chunks};
 pub use segments::AbortedTransaction;
 pub(crate) use segments::{ACCEPT_LOSS, AbortedRanges, CleanableRange};
 pub(crate) use shared::Housekeeper;

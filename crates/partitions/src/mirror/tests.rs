@@ -14,7 +14,6 @@ use chronik_replica::{Append, FollowerAction, StreamId};
 
 use super::appends::MirrorWriteError;
 use super::batches::{SourceBatchFault, SourceBatches};
-use crate::chunks::join_chunks;
 use crate::delayed::produce::ProduceWait;
 use crate::delayed::wakers::Wakers;
 use crate::partition::appends::{Acks, AppendTime};
@@ -119,7 +118,7 @@ impl Replica {
             offset = plan.next_offset;
             chunks.extend(plan.chunks);
         }
-        join_chunks(&chunks).unwrap()
+        chronik_log::join_chunks(&chunks).unwrap()
     }
 
     /// Returns the base offset and the leader epoch of each batch.

@@ -2,10 +2,11 @@
 
 use bytes::Bytes;
 use chronik_base::Chunk;
-use chronik_log::{AbortedTransaction, AppendError, LogError, ReadError, ReadOutcome, ReadPlan, ReadRequest};
+use chronik_log::{
+    AbortedTransaction, AppendError, LogError, ReadError, ReadOutcome, ReadPlan, ReadRequest, join_chunks,
+};
 use chronik_records::{AbortedTransactions, BatchBuilder, BatchHeader, BatchOptions, Batches, empty_batch};
 
-use crate::chunks::join_chunks;
 use crate::partition::state::Partition;
 
 /// Removes the batches of aborted transactions. Markers are kept, as when nothing was aborted, because search tracks

@@ -3,10 +3,9 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use chronik_log::{PartitionLog, ReadError};
+use chronik_log::{PartitionLog, ReadError, join_chunks};
 use chronik_remote::{AbortedRange, LocalBatches};
 
-use crate::chunks::join_chunks;
 use crate::partition::state::Partition;
 use crate::partition::tiers::WriteSource;
 

@@ -1,11 +1,14 @@
 //! Finds the offsets whose records compaction has removed.
 
+use std::io;
 use std::ops::Range;
 
 use chronik_base::Capacity;
 use chronik_records::Batches;
 
+use super::join_chunks;
 use crate::error::{LogError, ReadError};
+use crate::partition::faults::on_read_error_since;
 use crate::partition::log::PartitionLog;
 
 /// The most bytes that one read returns, unless a batch is larger.
@@ -30,14 +33,16 @@ pub(crate) fn search_deletions(log: &PartitionLog, offset: i64) -> Result<(), Re
 fn first_gap(log: &PartitionLog, offsets: Range<i64>) -> Result<Option<i64>, ReadError> {
     let mut next = offsets.start;
     while next < offsets.end {
+        let version = log.lock().reads.version();
+        let failed = |error| on_read_error_since(log, version, LogError::io("read", log.dir())(error));
         // The last offset may be in the middle of a batch.
         let plan = log.read(next, READ_BYTES.get(), i64::MAX, true)?;
-        let bytes = plan.to_vec().map_err(LogError::io("read", log.dir()))?;
+        let bytes = join_chunks(&plan.chunks).map_err(failed)?;
         if bytes.is_empty() {
             return Ok(Some(next));
         }
         for batch in Batches::new(&bytes) {
-            let header = *batch.map_err(|error| log.undecodable(&error))?.header();
+            let header = *batch.map_err(|error| failed(io::Error::other(error)))?.header();
             if header.base_offset > next || header.lacks_records() {
                 return Ok(Some(next));
             }

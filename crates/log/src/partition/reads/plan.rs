@@ -1,8 +1,5 @@
 //! The read path: serves the tail from memory, and older data as file ranges.
 
-use std::fs::File;
-use std::os::unix::fs::FileExt;
-
 use bytes::BytesMut;
 use chronik_base::{Capacity, Chunk};
 use chronik_records::BatchHeader;
@@ -36,25 +33,6 @@ pub struct ReadPlan {
     pub bytes: usize,
     /// Offset after the last record, or the requested offset if there are no batches.
     pub next_offset: i64,
-}
-
-impl ReadPlan {
-    /// Returns a copy of the batches. Blocks on disk I/O.
-    pub(crate) fn to_vec(&self) -> std::io::Result<Vec<u8>> {
-        let mut bytes = Vec::with_capacity(self.bytes);
-        for chunk in &self.chunks {
-            match chunk {
-                Chunk::Bytes(more) => bytes.extend_from_slice(more),
-                Chunk::File(range) => {
-                    let file = File::from(range.file.as_fd().try_clone_to_owned()?);
-                    let start = bytes.len();
-                    bytes.resize(start + chunk.len(), 0);
-                    file.read_exact_at(bytes.get_mut(start..).unwrap_or_default(), range.position)?;
-                }
-            }
-        }
-        Ok(bytes)
-    }
 }
 
 /// Batches below this size are copied into one buffer, because separate chunks would cost more than the copy.
