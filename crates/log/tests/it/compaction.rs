@@ -396,7 +396,10 @@ fn after_a_restart_only_missing_records_count_as_forgotten_deletions() {
     flush(&manager, &log);
     log.set_high_watermark(180);
     manager.checkpoint().unwrap();
+    let checkpointed = manager.stats().checkpoint_bytes;
     assert!(manager.clean(NOW));
+    assert_eq!(manager.stats().checkpoint_bytes, checkpointed, "no tombstone is removed yet");
+    assert!(manager.clean(NOW + 10_000));
     fill(&log, 5, 100, 4);
     flush(&manager, &log);
     let kept = Vec::from_iter(records(&log).into_iter().map(|record| record.0));
@@ -412,6 +415,26 @@ fn after_a_restart_only_missing_records_count_as_forgotten_deletions() {
             assert_eq!(end < log.deletions_forgotten_to(), end < whole_from, "{end}, {whole_from}");
         }
     }
+}
+
+/// A checkpoint of one log would make a paced checkpoint of all logs start again.
+#[test]
+fn removing_tombstones_forces_no_checkpoint_if_an_earlier_one_shows_that_the_log_is_compacted() {
+    let options_of_node =
+        LogOptions { is_replicated: true, journal_segment_bytes: 256 << 10, ..LogOptions::default() };
+    let manager = open_on(Arc::new(SimulatedDisk::new(1)), Path::new("/data"), options_of_node).0;
+    manager.set_cleaner(cleaner_with_key_map(1_000));
+    let log = manager.create_partition(key(0), options()).unwrap();
+    fill(&log, 60, 100, 3);
+    flush(&manager, &log);
+    log.set_high_watermark(180);
+    manager.checkpoint().unwrap();
+    assert!(manager.clean(NOW));
+    (0..2).for_each(|_| manager.checkpoint().unwrap());
+    let forced = manager.stats().checkpoint_bytes;
+    assert!(manager.clean(NOW + 10_000));
+    assert!(log.deletions_forgotten_to() > 0);
+    assert_eq!(manager.stats().checkpoint_bytes, forced);
 }
 
 /// The horizon grows the tombstones by exactly the size of the old value's batch.

@@ -73,6 +73,8 @@ pub(crate) struct Cleaner {
     /// The logs that are skipped after a failure, and until which wall clock time, in milliseconds. Locked while a log is
     /// cleaned, because concurrent passes would write the same file.
     set_aside: Mutex<BTreeMap<PartitionKey, i64>>,
+    /// The logs whose first pass may not be in a checkpoint yet, and the count of checkpoints at which it is.
+    unsaved: Mutex<BTreeMap<PartitionKey, u64>>,
 }
 
 /// Keeps the cleaner's I/O below its limit.
@@ -112,6 +114,7 @@ impl Cleaner {
             signals: Mutex::default(),
             wake: Condvar::default(),
             set_aside: Mutex::default(),
+            unsaved: Mutex::default(),
         }
     }
 
@@ -220,6 +223,7 @@ impl Cleaner {
         };
         let before: u64 = segments.iter().map(|s| s.size).sum();
         let (mut after, mut met) = (0, OngoingTransactions::default());
+        let mut has_removed_deletions = false;
         for old in group_segments(&cleanable, options.segment_bytes) {
             let mut output = CleanedSegment::new(&self.shared, partition, old, options.index_interval_bytes)?;
             let (mut last_deletion, mut lone_markers, mut lacks_markers) = (-1, Vec::new(), false);
@@ -268,6 +272,7 @@ impl Cleaner {
                 }
             }
             if last_deletion >= 0 {
+                has_removed_deletions = true;
                 // A replica that starts copying from now on sees this offset. One that started during the round may
                 // miss tombstones that it needs.
                 partition.lock().compaction.forget_deletions(last_deletion + 1);
@@ -295,12 +300,33 @@ impl Cleaner {
             state.compaction.set_cleaned(cleaned);
             partition.mark_dirty(&mut state);
         }
-        // After a crash and a change of `cleanup.policy`, only the progress shows that the log was compacted.
-        if self.shared.options.is_replicated && cleaned_to <= round.log_start {
-            partition.checkpoint()?;
+        if self.shared.options.is_replicated {
+            self.save_progress(partition, cleaned_to <= round.log_start, has_removed_deletions)?;
         }
         tracing::info!(partition = %partition.key(), bytes_before = before, bytes_after = after, offset = cleaned.to, "log cleaner compacted partition");
         Ok(true)
+    }
+
+    /// After a crash and a change of `cleanup.policy`, only checkpointed progress shows that tombstones may be missing.
+    /// A scheduled checkpoint has normally saved it by the time they are, and a forced one would interrupt the pacing.
+    fn save_progress(
+        &self,
+        partition: &Arc<PartitionLog>,
+        is_first_pass: bool,
+        has_removed_deletions: bool,
+    ) -> Result<(), LogError> {
+        let checkpoints = self.shared.counters.checkpoints.load(Ordering::Relaxed);
+        let mut unsaved = self.unsaved.lock();
+        unsaved.retain(|_, saved_at| checkpoints < *saved_at);
+        if is_first_pass {
+            // The running checkpoint may be past this log.
+            unsaved.insert(partition.key(), checkpoints + 2);
+        }
+        if has_removed_deletions && unsaved.contains_key(&partition.key()) {
+            partition.checkpoint()?;
+            unsaved.remove(&partition.key());
+        }
+        Ok(())
     }
 }
 
