@@ -103,6 +103,8 @@ impl FileCache {
             return Ok(file);
         }
         let evicted = if cache.files.len() >= self.limit { cache.evict(self.limit) } else { Vec::new() };
+        // Files with the same time could not be ordered, and none of them would be evicted.
+        cache.clock += 1;
         let used = cache.clock;
         let cached =
             cache.files.entry(key).or_insert_with(|| Cached { file: file.clone(), used }).file.clone();
@@ -208,6 +210,26 @@ mod tests {
         };
         cache.get(&OsDisk, key(3), OpenMode::Create, path).unwrap();
         assert_eq!(cache.len(), 0);
+    }
+
+    #[test]
+    fn files_that_were_opened_at_the_same_time_do_not_stop_the_eviction() {
+        /// Opens `count` files from `first` on, each while the previous one is being opened.
+        fn open(cache: &FileCache, folder: &Path, first: i64, count: i64) {
+            let path = || {
+                if count > 1 {
+                    open(cache, folder, first + 1, count - 1);
+                }
+                Ok(folder.join(first.to_string()))
+            };
+            let key = FileKey { partition: 1, segment: first, kind: FileKind::Log };
+            cache.get(&OsDisk, key, OpenMode::Create, path).unwrap();
+        }
+        let (folder, cache) = (tempfile::tempdir().unwrap(), FileCache::new(16));
+        for first in (0..100).step_by(5) {
+            open(&cache, folder.path(), first, 5);
+            assert!(cache.len() <= 16);
+        }
     }
 
     #[test]
