@@ -27,6 +27,8 @@ const MS_PER_LOG: u64 = 30;
 /// own journal, which would otherwise take most of a cloud volume's operations.
 const STEPS: Capacity<u64> = Capacity::new(96, 3);
 const TOGETHER_MAX: u64 = 16;
+/// After this many abandoned checkpoints the next runs at full speed, or the journal would grow until one is overdue.
+const ABANDONED_MAX: u64 = 3;
 
 /// What a paced checkpoint calls in its pauses. `None` if the checkpoint runs at full speed.
 type Pacing<'a> = Option<&'a dyn Fn()>;
@@ -44,10 +46,15 @@ impl Housekeeping {
     /// Writes a checkpoint that is spread over the following appends, and calls `in_pause` meanwhile. Returns false if it
     /// was abandoned for more urgent work.
     pub(super) fn paced_checkpoint(&self, in_pause: &dyn Fn()) -> Result<bool, LogError> {
-        if self.has_urgent_work() {
-            return Ok(false);
+        if self.abandoned_checkpoints.load(Ordering::Relaxed) >= ABANDONED_MAX {
+            return self.checkpoint(false).map(|()| true);
         }
-        self.checkpoint_all(&mut self.checkpoint.lock(), false, Some(in_pause))
+        let is_complete = !self.has_urgent_work()
+            && self.checkpoint_all(&mut self.checkpoint.lock(), false, Some(in_pause))?;
+        if !is_complete {
+            count(&self.abandoned_checkpoints, 1);
+        }
+        Ok(is_complete)
     }
 
     fn lock_checkpoint(&self) -> MutexGuard<'_, CheckpointFile> {
@@ -119,6 +126,7 @@ impl Housekeeping {
             return written;
         }
         count(&self.shared.counters.checkpoints, 1);
+        self.abandoned_checkpoints.store(0, Ordering::Relaxed);
         self.journal.end_checkpoint(replay_from, clean);
         self.shared.counters.changed_logs.store(self.partitions.changed_count(), Ordering::Relaxed);
         for key in &silent {
@@ -311,6 +319,18 @@ mod tests {
             assert!(!house.paced_checkpoint(&|| cause(&house)).unwrap());
             assert_eq!((pending(), house.partitions.take_changed().len()), (before, logs.len()));
         }
+    }
+
+    #[test]
+    fn a_checkpoint_that_is_abandoned_repeatedly_runs_at_full_speed() {
+        let (_folder, house, logs) = without_threads(4);
+        let attempts = [(); 8].map(|()| {
+            logs.iter().for_each(|log| append(log, 100));
+            house.journal.write_queued();
+            house.checkpoint_waiters.store(0, Ordering::Relaxed);
+            house.paced_checkpoint(&|| count(&house.checkpoint_waiters, 1)).unwrap()
+        });
+        assert_eq!(attempts, [false, false, false, true, false, false, false, true]);
     }
 
     #[test]

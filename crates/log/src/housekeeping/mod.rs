@@ -59,6 +59,8 @@ pub(crate) struct Housekeeping {
     to_note: Mutex<Vec<Arc<PendingCheckpoint>>>,
     /// The threads that wait for that lock. A paced checkpoint yields to them.
     checkpoint_waiters: AtomicU64,
+    /// The paced checkpoints that have yielded since the last complete checkpoint.
+    abandoned_checkpoints: AtomicU64,
     /// Deleted logs that still have their memory and their directory name.
     deleting: Mutex<Vec<Arc<PartitionLog>>>,
     scrubber: Arc<scrubber::ScrubberMailbox>,
@@ -91,6 +93,7 @@ impl Housekeeping {
                 checkpoint: Mutex::new(checkpoint),
                 to_note: Mutex::default(),
                 checkpoint_waiters: AtomicU64::new(0),
+                abandoned_checkpoints: AtomicU64::new(0),
                 deleting: Mutex::default(),
                 scrubber: Arc::default(),
                 spillers: IoPool::new("log-spill-pool", SPILL_THREADS),
