@@ -7,9 +7,10 @@ use chronik_access::{Operation, ResourceKind};
 use chronik_base::BoxFuture;
 use chronik_context::assignment::{automatic_uncordoned, check_room};
 use chronik_links::{GroupSyncBatch, GroupSyncResults, LinkBroker};
-use chronik_meta::{Assignments, Image};
+use chronik_meta::{Assignments, Configs, Image};
 use chronik_security::audit::AuditEntry;
 
+use crate::administration::{ConfigTarget, NO_TIMEOUT, limit_new_resources};
 use crate::parts::Parts;
 
 /// The broker, as cluster links see it.
@@ -39,6 +40,20 @@ impl LinkBroker for LinkAdapter {
                 Some(groups) => groups.sync_offsets(batch).await,
                 None => GroupSyncResults::new(),
             }
+        })
+    }
+
+    fn set_group_configs(&self, group: String, configs: Configs) -> BoxFuture<Result<(), String>> {
+        let administration = self.0.upgrade().map(|parts| parts.administration.clone());
+        Box::pin(async move {
+            let administration = administration.ok_or("the node is shutting down")?;
+            let image = administration.image();
+            let changes = configs.into_iter().map(|(name, value)| (name, Some(value))).collect();
+            let mut plans = [ConfigTarget::Group(&group).command(&administration, &image, changes)];
+            limit_new_resources(&image, &mut plans);
+            let planned = plans.into_iter().filter_map(Result::transpose).collect();
+            let results = administration.commit_planned(planned, NO_TIMEOUT).await;
+            results.into_iter().try_for_each(|result| result.map_err(|error| error.message))
         })
     }
 

@@ -17,6 +17,7 @@ use chronik_protocol::messages::streams_group_topology_description_update::Strea
 use chronik_protocol::messages::{consumer_group_describe, share_group_describe, streams_group_describe};
 
 use crate::limits::LimitExceeded;
+use crate::response::OffsetSyncResponse;
 use crate::view::TopicView;
 
 /// A request for one consumer, share or Streams group.
@@ -76,6 +77,8 @@ pub enum ModernOperation {
     DescribeShareOffsets,
     /// Sets the start offsets of an empty share group, by topic and partition. Creates the group if necessary.
     AlterShareOffsets(Vec<(TopicId, i32, i64)>),
+    /// Sets the start offsets that a cluster link has read at its source, unless the group has had a member here.
+    SyncShareOffsets(Vec<(TopicId, i32, i64)>),
     /// Deletes the state of topics from an empty share group.
     DeleteShareOffsets(Vec<TopicId>),
 }
@@ -104,6 +107,8 @@ pub enum ModernResponse {
     ShareOffsets(Vec<ShareProgress>),
     /// For each topic, whether the share group had state to delete.
     ShareOffsetsDeleted(Vec<bool>),
+    /// What became of a link's start offsets.
+    ShareOffsetsSynced(OffsetSyncResponse),
     /// The operation has no result.
     Done,
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::BoxFuture;
-use chronik_meta::{Assignments, Image, Link};
+use chronik_meta::{Assignments, Configs, Image, Link};
 use chronik_status::LinkSyncStatus;
 
 use crate::offset_calls::{GroupSyncBatch, GroupSyncResults};
@@ -25,6 +25,9 @@ pub trait LinkBroker: Send + Sync {
 
     /// Passes the source's offsets to the groups' coordinators, which accept them only from the metadata leader.
     fn sync_offsets(&self, batch: GroupSyncBatch) -> BoxFuture<GroupSyncResults>;
+
+    /// Sets overrides of a group, with the checks of IncrementalAlterConfigs.
+    fn set_group_configs(&self, group: String, configs: Configs) -> BoxFuture<Result<(), String>>;
 
     /// Assigns `count` partitions from index `first`, with `replicas` replicas each.
     ///

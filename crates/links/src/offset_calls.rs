@@ -18,8 +18,11 @@ pub struct GroupSyncBatch {
 pub struct PlannedGroup {
     /// The offsets.
     pub commits: Vec<PlannedCommit>,
-    /// Whether the group has committed since the last sync.
+    /// Whether the offsets replace those that were deleted here, because they are newer.
     pub has_committed: bool,
+    /// Whether it is a share group, so that the offsets are start offsets.
+    #[serde(default)]
+    pub is_queue: bool,
 }
 
 /// One offset of a [`PlannedGroup`].

@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 
 use chronik_base::{TopicId, Uuid};
 use chronik_meta::{Image, Link, MirrorState};
-use chronik_status::{ActiveSourceGroup, LateWrites, LinkNotice, LinkSyncKind, LinkSyncStatus};
+use chronik_status::{ActiveSourceGroup, LateWrites, LinkNotice, LinkSyncKind, LinkSyncStatus, names};
 use serde::{Deserialize, Serialize};
+
+use crate::source::printable;
 
 /// The syncs that find the source's groups.
 pub(crate) const GROUP_SYNCS: [LinkSyncKind; 2] = [LinkSyncKind::Offsets, LinkSyncKind::Clients];
@@ -71,6 +73,8 @@ pub(crate) struct ControllerReport {
     pub(crate) hides_groups: bool,
     /// The groups that lack an offset that they have at the source, by topic name.
     pub(crate) missing_offsets: BTreeMap<String, LinkNotice>,
+    /// The groups that no longer follow the source although they have not moved, by id.
+    pub(crate) diverged_groups: BTreeMap<String, LinkNotice>,
     /// By topic name.
     pub(crate) late_writes: BTreeMap<String, LateWrites>,
     /// Why a mirror was not created, or its partitions or configs do not follow the source's, by topic name.
@@ -85,6 +89,17 @@ impl ControllerReport {
     /// Returns why a promotion of `topic` would lose a group's offsets.
     pub(crate) fn offsets_blocker(&self, link: &Link, topic: &str) -> Option<LinkNotice> {
         self.missing_offsets.get(topic).filter(|_| link.settings.syncs_offsets).cloned()
+    }
+
+    /// Describes the first of the diverged groups, and names the others.
+    pub(crate) fn diverged_notice(&self, link: &Link) -> Option<LinkNotice> {
+        let mut notice =
+            self.diverged_groups.values().next().filter(|_| link.settings.syncs_offsets)?.clone();
+        let others = Vec::from_iter(self.diverged_groups.keys().skip(1).map(|id| printable(id)));
+        if !others.is_empty() {
+            notice.what += &format!(" (also {})", names(&others, 0));
+        }
+        Some(notice)
     }
 
     pub(crate) fn sync(&self, kind: LinkSyncKind) -> Option<&LinkSyncStatus> {

@@ -3,6 +3,7 @@
 mod authentication;
 mod cutover;
 mod forwarding;
+mod groups;
 mod mirroring;
 mod monitoring;
 mod requests;

@@ -10,8 +10,8 @@ use chronik_base::{BoxFuture, NodeId, TopicPartition, Uuid};
 use chronik_context::node_calls::{JsonCall, SYNC_OFFSETS, json_payload, json_response};
 use chronik_context::topic_names::OFFSETS_TOPIC;
 use chronik_coordinator::{
-    Event, GroupCoordinator, GroupRequest, GroupResponse, MirroredLogEnd, OffsetSyncRequest,
-    OffsetSyncResponse, OffsetSyncScope, RequestSource, SyncedCommit,
+    Event, GroupCoordinator, GroupRequest, GroupResponse, GroupType, MirroredLogEnd, ModernOperation,
+    ModernResponse, OffsetSyncRequest, OffsetSyncResponse, OffsetSyncScope, RequestSource, SyncedCommit,
 };
 use chronik_links::{GroupSyncBatch, GroupSyncOutcome, GroupSyncResults, PlannedCommit, PlannedGroup};
 use chronik_meta::Image;
@@ -19,6 +19,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::Groups;
+use super::modern::modern_request;
 use crate::coordinators::CoordinatorResponses;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -31,6 +32,8 @@ enum OffsetSyncCall {
     ListLocal(BTreeSet<String>),
     /// The response is [`GroupSyncResults`].
     Apply(GroupSyncBatch),
+    /// The same for share groups. A node that does not know them must not store their offsets as a consumer group's.
+    ApplyQueues(GroupSyncBatch),
 }
 
 impl JsonCall for OffsetSyncCall {
@@ -71,16 +74,22 @@ impl Groups {
                 return results;
             }
             let image = self.metadata.image();
-            let mut by_node: BTreeMap<NodeId, BTreeMap<String, PlannedGroup>> = BTreeMap::new();
+            let mut by_node: BTreeMap<(NodeId, bool), BTreeMap<String, PlannedGroup>> = BTreeMap::new();
+            let has_queues = self.check_enabled(GroupType::Share).map_err(|error| error.code.code());
             for (id, group) in batch.groups {
+                if let (true, Err(code)) = (group.is_queue, has_queues) {
+                    results.insert(id, Err(code));
+                    continue;
+                }
                 let partition =
                     self.partition_of(&id).and_then(|index| image.partition(OFFSETS_TOPIC, index));
                 if let Some(partition) = partition.filter(|partition| partition.leader >= 0) {
-                    by_node.entry(partition.leader).or_default().insert(id, group);
+                    by_node.entry((partition.leader, group.is_queue)).or_default().insert(id, group);
                 }
             }
-            for (node, groups) in by_node {
-                let call = OffsetSyncCall::Apply(GroupSyncBatch { topics: batch.topics.clone(), groups });
+            for ((node, are_queues), groups) in by_node {
+                let call = if are_queues { OffsetSyncCall::ApplyQueues } else { OffsetSyncCall::Apply };
+                let call = call(GroupSyncBatch { topics: batch.topics.clone(), groups });
                 match self.call_for_link::<GroupSyncResults>(node, call).await {
                     Ok(found) => results.extend(found),
                     Err(error) => tracing::debug!(node, %error, "failed to send a link's offsets"),
@@ -124,11 +133,15 @@ impl Groups {
                 }
                 json_payload(&groups)
             }
-            Ok(OffsetSyncCall::Apply(batch)) if from == self.metadata.controller() => {
+            Ok(OffsetSyncCall::Apply(batch) | OffsetSyncCall::ApplyQueues(batch))
+                if from == self.metadata.controller() =>
+            {
                 return self.submit_batch(batch);
             }
             // A deposed leader's offsets may be older than its successor's.
-            Ok(OffsetSyncCall::Apply(_)) => Err(format!("node {from} is not the metadata leader")),
+            Ok(OffsetSyncCall::Apply(_) | OffsetSyncCall::ApplyQueues(_)) => {
+                Err(format!("node {from} is not the metadata leader"))
+            }
             Err(error) => Err(error),
         };
         Box::pin(ready(response))
@@ -149,6 +162,11 @@ impl Groups {
             };
             let results = ids.into_iter().zip(responses).filter_map(|(id, response)| match response {
                 GroupResponse::OffsetSync(result) => Some((id, result.map(outcome).map_err(i16::from))),
+                GroupResponse::Modern(Ok(response)) => match *response {
+                    ModernResponse::ShareOffsetsSynced(response) => Some((id, Ok(outcome(response)))),
+                    _ => None,
+                },
+                GroupResponse::Modern(Err(error)) => Some((id, Err(error.code.code()))),
                 _ => None,
             });
             json_payload(&results.collect::<GroupSyncResults>())
@@ -176,6 +194,13 @@ fn coordinating_nodes(image: &Image) -> BTreeSet<NodeId> {
 }
 
 fn request(id: Arc<str>, group: PlannedGroup, scope: &Arc<OffsetSyncScope>) -> (Arc<str>, GroupRequest) {
+    if group.is_queue {
+        let offsets = group
+            .commits
+            .iter()
+            .filter_map(|one| Some((scope.get(&*one.topic)?.0, one.partition, one.offset)));
+        return modern_request(id, ModernOperation::SyncShareOffsets(offsets.collect()));
+    }
     let commits = group.commits.into_iter().map(|commit| {
         let PlannedCommit { topic, partition, offset, source_offset, metadata } = commit;
         (

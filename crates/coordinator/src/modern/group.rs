@@ -164,6 +164,11 @@ impl ModernGroup {
         }
     }
 
+    /// Returns whether the group has or has had a member. The first one ends the epoch of the empty assignment.
+    pub(crate) fn has_had_members(&self) -> bool {
+        self.epoch > 1 || !self.members.is_empty()
+    }
+
     pub(crate) fn raise_epoch(&mut self) {
         self.epoch = self.epoch.saturating_add(1);
         self.changed.insert(RecordPart::Epoch);

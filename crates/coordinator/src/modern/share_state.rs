@@ -4,7 +4,7 @@
 //! writes of an earlier leader, and those from before an operator's reset, are rejected. Only leaders decode the pages.
 
 use bytes::Bytes;
-use chronik_base::{ErrorCode, TopicId};
+use chronik_base::{ErrorCode, TopicId, TopicPartition};
 use chronik_protocol::messages::share_group_records::{
     SharePage, ShareStateCall, ShareStateValue, ShareTotals,
 };
@@ -14,12 +14,19 @@ use super::record_part::RecordPart;
 use crate::context::GroupContext;
 use crate::limits::CoordinatorResource;
 use crate::modern_request::{GroupError, ModernResponse, ShareProgress};
+use crate::response::OffsetSyncResponse;
 use crate::view::{MetadataView, TopicView};
 
 /// The end offset of a partition that the group has not fetched yet. `share.auto.offset.reset` then applies.
 const UNINITIALIZED: i64 = -1;
 /// The memory of a page besides its ranges, and the largest size of its record besides the group id.
 const PAGE_OVERHEAD: usize = 96;
+
+/// Returns the first offset that is not complete.
+fn start_offset(state: &ShareStateValue) -> i64 {
+    let first_pending = state.pending.first().map_or(state.end_offset, |range| range.first_offset);
+    state.paged.as_ref().map_or(first_pending, |paged| paged.start_offset)
+}
 
 impl ModernGroup {
     /// Creates the missing states of a topic's partitions. Partitions that were added to a topic that the group already
@@ -178,6 +185,34 @@ impl ModernGroup {
         Ok(ModernResponse::Done)
     }
 
+    /// Follows the start offsets of a link's source. Complete records above them are delivered again.
+    pub(crate) fn sync_share_offsets(
+        &mut self,
+        ctx: &mut GroupContext,
+        offsets: &[(TopicId, i32, i64)],
+    ) -> Result<OffsetSyncResponse, GroupError> {
+        let (is_local, has_members) = (self.has_had_members(), !self.members.is_empty());
+        let mut response = OffsetSyncResponse { is_local, has_members, ..OffsetSyncResponse::default() };
+        let mut changed = Vec::new();
+        for &(id, partition, offset) in offsets {
+            // This node's metadata may lag.
+            let topic = ctx.metadata.topic_by_id(id).ok_or(ErrorCode::UnknownTopicId)?;
+            let start = self.share_states.get(&(id, partition)).map_or(UNINITIALIZED, start_offset);
+            if is_local {
+                response.skipped += usize::from(start < offset);
+                response
+                    .missing
+                    .extend((start == UNINITIALIZED).then(|| TopicPartition::new(topic.name, partition)));
+            } else if start != offset && ctx.follows_source(id) {
+                changed.push((id, partition, offset));
+            }
+        }
+        if !changed.is_empty() {
+            self.alter_share_offsets(ctx, &changed)?;
+        }
+        Ok(response)
+    }
+
     pub(crate) fn delete_share_offsets(&mut self, topics: &[TopicId]) -> Result<ModernResponse, GroupError> {
         self.check_empty()?;
         Ok(ModernResponse::ShareOffsetsDeleted(
@@ -228,13 +263,9 @@ impl ModernGroup {
             })
         });
         let stored = self.share_states.iter().filter_map(|((topic, partition), state)| {
-            let start_offset = state.pending.first().map_or(state.end_offset, |range| range.first_offset);
-            let incomplete: i64 =
-                state.pending.iter().map(|range| range.last_offset - range.first_offset + 1).sum();
-            let (start_offset, incomplete) = state
-                .paged
-                .as_ref()
-                .map_or((start_offset, incomplete), |paged| (paged.start_offset, paged.incomplete));
+            let start_offset = start_offset(state);
+            let pending = state.pending.iter().map(|range| range.last_offset - range.first_offset + 1);
+            let incomplete = state.paged.as_ref().map_or_else(|| pending.sum(), |paged| paged.incomplete);
             Some(ShareProgress {
                 totals: state.totals.clone(),
                 topic: metadata.topic_by_id(*topic)?,

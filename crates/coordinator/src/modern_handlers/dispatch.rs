@@ -69,6 +69,10 @@ impl GroupCoordinator {
                 let (group, ctx) = self.modern_group(id, GroupType::Share, true)?;
                 group.alter_share_offsets(ctx, offsets)
             }
+            ModernOperation::SyncShareOffsets(offsets) => {
+                let (group, ctx) = self.modern_group(id, GroupType::Share, true)?;
+                group.sync_share_offsets(ctx, offsets).map(ModernResponse::ShareOffsetsSynced)
+            }
             ModernOperation::DeleteShareOffsets(topics) => {
                 self.modern_group(id, GroupType::Share, false)?.0.delete_share_offsets(topics)
             }

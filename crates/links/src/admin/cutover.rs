@@ -7,7 +7,7 @@ use chronik_base::{Timestamp, TopicId, Uuid};
 use chronik_meta::{Image, Link, LinkCommand, MirrorState, MirrorTransition};
 use chronik_status::{
     CUTOVER_TIMEOUT_DEFAULT_MS, CUTOVER_TIMEOUT_MAX_MS, CutoverRequest, CutoverResponse, LinkNotice,
-    LinkSyncStatus, names,
+    LinkSyncStatus, count, names,
 };
 use tokio::time::{Instant, timeout};
 
@@ -22,6 +22,7 @@ use crate::controller::{
 };
 use crate::error::{LinkError, LinkErrorKind};
 use crate::report::ControllerReport;
+use crate::source::printable;
 use crate::status::{add_late_writes, cutover_response};
 use crate::sync::hidden_groups;
 
@@ -32,6 +33,7 @@ const COMPLETION_MS: u64 = 10_000;
 const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a repeated cutover waits for the source, which may be lost.
 const LATE_WRITES_TIMEOUT: Duration = Duration::from_secs(5);
+const CHECK_OFFSETS: &str = "before such a group starts, check its offsets with `chronik group describe`, and set them with `chronik group reset-offsets`";
 
 pub(crate) async fn promote(
     controller: &LinkController,
@@ -47,7 +49,9 @@ pub(crate) async fn promote(
     let mut topics = find_topics(&image, link, &request.topics)?;
     let ids: Vec<TopicId> = topics.iter().map(|(topic, _)| topic.id).collect();
     topics.retain(|(_, linked)| linked.state == MirrorState::Mirroring);
+    let mut diverged = None;
     if !topics.is_empty() {
+        diverged = latest_report(controller, link).await.diverged_notice(link);
         check_running(link, &topics)?;
         let (groups, mirrors) = tokio::join!(
             timeout(limit(), check_groups(context, link, &topics, allows_active_groups)),
@@ -85,6 +89,7 @@ pub(crate) async fn promote(
         .await?;
     }
     let mut response = wait(context, name, &ids, timeout_ms + COMPLETION_MS).await?;
+    response.notices.extend(diverged.map(|notice| LinkNotice::new(notice.what, CHECK_OFFSETS)));
     if topics.len() < ids.len() {
         report_late_writes(context, link, &ids, latest_report(controller, link).await, &mut response).await;
     }
@@ -102,7 +107,10 @@ pub(crate) async fn failover(
     let mut topics = find_topics(&image, link, &request.topics)?;
     let ids: Vec<TopicId> = topics.iter().map(|(topic, _)| topic.id).collect();
     topics.retain(|(_, linked)| linked.state.follows_source());
-    let reports = controller.reporter.collect(&image, &topics).await;
+    let (reports, unsynced) = tokio::join!(
+        controller.reporter.collect(&image, &topics),
+        unsynced_groups(controller, link, &topics)
+    );
     commit_current(context, |image| {
         let due = resolve(image, &ids)?.into_iter().filter(|(_, linked)| linked.state.follows_source());
         let due = due.map(|mirror| transition(mirror, provisional_ends(mirror, &reports)));
@@ -117,7 +125,38 @@ pub(crate) async fn failover(
     }
     let stops = topics.iter().filter_map(|mirror| first_stop(name, *mirror));
     response.notices.extend(stops.chain(unmirrored).map(|notice| LinkNotice::new(notice.what, "")));
+    response.notices.extend(unsynced);
     Ok(response)
+}
+
+/// Names the groups that continue from offsets of their own. It needs neither the source nor the controller.
+async fn unsynced_groups(
+    controller: &LinkController,
+    link: &Link,
+    topics: &[MirrorTopic<'_>],
+) -> Option<LinkNotice> {
+    if topics.is_empty() || !link.settings.syncs_offsets {
+        return None;
+    }
+    let topics = topics.iter().map(|(topic, _)| topic.name.to_string()).collect();
+    let (local, report) =
+        tokio::join!(controller.context.broker.local_groups(topics), latest_report(controller, link));
+    let mut groups = match local {
+        Ok(groups) => groups,
+        Err(error) => {
+            return Some(LinkNotice::new(
+                format!("groups that were used here are unknown: {error}"),
+                CHECK_OFFSETS,
+            ));
+        }
+    };
+    groups.retain(|id| link.settings.groups.matches(id));
+    groups.extend(report.diverged_groups.into_keys());
+    let groups = Vec::from_iter(groups.iter().map(|id| printable(id)));
+    let subject = count(groups.len() as u64, "group was", "groups were");
+    let what =
+        format!("{subject} used in this cluster, and did not follow the source ({})", names(&groups, 0));
+    (!groups.is_empty()).then(|| LinkNotice::new(what, CHECK_OFFSETS))
 }
 
 /// Returns what the controller has found; nothing if it is unreachable.

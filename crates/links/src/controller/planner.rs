@@ -241,6 +241,10 @@ mod tests {
             Box::pin(async { GroupSyncResults::new() })
         }
 
+        fn set_group_configs(&self, _: String, _: chronik_meta::Configs) -> BoxFuture<Result<(), String>> {
+            Box::pin(async { Ok(()) })
+        }
+
         fn assign(&self, _: &Image, _: usize, count: usize, _: usize) -> Result<Assignments, String> {
             Ok(vec![vec![1]; count])
         }

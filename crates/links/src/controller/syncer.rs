@@ -246,7 +246,10 @@ impl LinkSyncer {
             }
         };
         let (status, missing) = offsets.run(&self.context, link, source, &bounds, cause).await;
-        self.findings.lock().missing_offsets = missing;
+        {
+            let mut findings = self.findings.lock();
+            (findings.missing_offsets, findings.diverged_groups) = (missing, offsets.diverged.clone());
+        }
         *self.progress.lock() = offsets.progress.clone();
         LinkSyncStatus { error: status.error.or(failures.into_iter().next()), ..status }
     }

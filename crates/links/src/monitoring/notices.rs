@@ -17,6 +17,9 @@ pub(crate) fn link_notices(health: &LinkHealth<'_>, node: NodeId, now_ms: u64) -
         notices.extend(stopped(health));
         notices.extend(stuck_sealing(health, faults, now_ms));
         notices.extend(late_writes(&health.link.name, report));
+        if health.topics.iter().any(|(_, linked)| linked.state.follows_source()) {
+            notices.extend(report.diverged_notice(health.link));
+        }
         if !health.link.settings.paused {
             notices.extend(failing_syncs(&health.link.name, report, faults, now_ms));
         }

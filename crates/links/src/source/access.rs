@@ -86,7 +86,12 @@ fn all_users() -> DescribeUserScramCredentialsRequest {
 }
 
 /// Checks a listing that needs `operation` on the cluster. Kafka's message for a denial only dumps the request.
-fn check_listing(code: i16, message: Option<&str>, what: &str, operation: &str) -> SourceResult<()> {
+pub(super) fn check_listing(
+    code: i16,
+    message: Option<&str>,
+    what: &str,
+    operation: &str,
+) -> SourceResult<()> {
     if code != ErrorCode::ClusterAuthorizationFailed.code() {
         return SourceError::check(code, message, what);
     }

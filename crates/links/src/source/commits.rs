@@ -22,7 +22,7 @@ const PARTITIONS_MAX: usize = 200_000;
 /// An offset that a group has committed at the source.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SourceCommit {
-    /// The next offset to consume; never negative.
+    /// The next offset to consume. Only a share group's can be -1.
     pub offset: i64,
     /// The metadata of the commit.
     pub metadata: String,
@@ -82,11 +82,14 @@ impl BatchQuery for OffsetFetchQuery {
     }
 
     fn memory(commits: &Self::Value) -> usize {
-        let text = |commit: &SourceResult<SourceCommit>| {
-            commit.as_ref().map_or(ENTRY_BYTES, |one| one.metadata.len())
-        };
-        commits.iter().map(|(key, commit)| ENTRY_BYTES + key.topic.len() + text(commit)).sum()
+        memory_of(commits)
     }
+}
+
+pub(super) fn memory_of(commits: &ByPartition<SourceCommit>) -> usize {
+    let text =
+        |commit: &SourceResult<SourceCommit>| commit.as_ref().map_or(ENTRY_BYTES, |one| one.metadata.len());
+    commits.iter().map(|(key, commit)| ENTRY_BYTES + key.topic.len() + text(commit)).sum()
 }
 
 fn read_single(id: &str, response: &OffsetFetchResponse) -> SourceResult<ByPartition<SourceCommit>> {
@@ -96,7 +99,7 @@ fn read_single(id: &str, response: &OffsetFetchResponse) -> SourceResult<ByParti
         let rows = topic.partitions.iter();
         let rows = rows
             .map(|row| (row.partition_index, row.error_code, row.committed_offset, row.metadata.as_deref()));
-        add_topic(&mut commits, &topic.name, rows)?;
+        add_topic(&mut commits, &topic.name, rows.filter(is_commit))?;
     }
     Ok(commits)
 }
@@ -108,13 +111,18 @@ fn read_group(group: &OffsetFetchResponseGroup) -> SourceResult<ByPartition<Sour
         let rows = topic.partitions.iter();
         let rows = rows
             .map(|row| (row.partition_index, row.error_code, row.committed_offset, row.metadata.as_deref()));
-        add_topic(&mut commits, &topic.name, rows)?;
+        add_topic(&mut commits, &topic.name, rows.filter(is_commit))?;
     }
     Ok(commits)
 }
 
-/// Adds rows of a partition index, an error code, an offset and its metadata. A negative offset means no commit.
-fn add_topic<'a>(
+/// Returns whether a row has an offset or an error. A negative offset means no commit.
+fn is_commit(&(_, code, offset, _): &(i32, i16, i64, Option<&str>)) -> bool {
+    code != 0 || offset >= 0
+}
+
+/// Adds rows of a partition index, an error code, an offset and its metadata.
+pub(super) fn add_topic<'a>(
     commits: &mut ByPartition<SourceCommit>,
     topic: &str,
     rows: impl Iterator<Item = (i32, i16, i64, Option<&'a str>)>,
@@ -122,7 +130,7 @@ fn add_topic<'a>(
     check_topic_name(topic)?;
     let topic: Arc<str> = topic.into();
     for (index, code, offset, metadata) in rows {
-        if index < 0 || (code == 0 && offset < 0) {
+        if index < 0 {
             continue;
         }
         if commits.len() >= PARTITIONS_MAX {

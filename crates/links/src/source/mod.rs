@@ -19,6 +19,7 @@ mod groups;
 mod metadata;
 mod partitions;
 mod permissions;
+mod queues;
 #[cfg(test)]
 mod tests;
 

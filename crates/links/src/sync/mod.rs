@@ -1,8 +1,9 @@
-//! Makes committed offsets, ACLs and quotas follow the source's. Each sync compares the whole state, so any metadata
+//! Makes groups, ACLs and quotas follow the source's. Each sync compares the whole state, so any metadata
 //! leader can continue it. The `*_plan` modules decide, without I/O.
 
 mod access;
 mod acl_plan;
+mod group_configs;
 mod limits;
 mod offset_plan;
 mod offsets;

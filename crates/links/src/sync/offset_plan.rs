@@ -9,7 +9,9 @@ use chronik_meta::{Image, Link, MirrorState};
 use chronik_status::{LinkNotice, LinkSyncStatus};
 
 use crate::offset_calls::{GroupSyncBatch, GroupSyncOutcome, PlannedCommit, PlannedGroup};
-use crate::source::{ByPartition, SourceCommit, SourceGroupList, SourceMetadata, SourceResult, printable};
+use crate::source::{
+    ByName, ByPartition, Source, SourceCommit, SourceGroupList, SourceMetadata, SourceResult, printable,
+};
 
 /// The approximate size of the groups in one call to the coordinators.
 const BATCH_BYTES: usize = 1 << 20;
@@ -19,27 +21,44 @@ const ENTRY_BYTES: usize = 100;
 /// The local log start and high watermark of each partition.
 pub(crate) type OffsetBounds = BTreeMap<TopicPartition, RangeInclusive<i64>>;
 
-/// Returns the link's groups that can have offsets.
-pub(super) fn select_groups(
-    link: &Link,
-    list: SourceGroupList,
-    status: &mut LinkSyncStatus,
-) -> BTreeSet<String> {
-    if let Some(error) = list.failures.first() {
-        status.error = Some(format!("some of the source's groups could not be listed: {error}"));
-    }
-    let mut groups = BTreeSet::new();
-    for (id, listing) in list.groups.into_iter().filter(|(id, _)| link.settings.groups.matches(id)) {
-        if listing.protocol_type == "share" {
-            status.note(LinkNotice::new(
-                format!("share group {} does not follow the source", printable(&id)),
-                "drain it there, and set its start here with `chronik group reset-offsets --share`",
-            ));
-        } else {
-            groups.insert(id);
+/// The link's groups at the source.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct SelectedGroups {
+    /// Those that commit offsets.
+    pub(super) consumers: BTreeSet<String>,
+    /// The share groups.
+    pub(super) queues: BTreeSet<String>,
+}
+
+impl SelectedGroups {
+    pub(super) fn new(link: &Link, list: SourceGroupList, status: &mut LinkSyncStatus) -> Self {
+        if let Some(error) = list.failures.first() {
+            status.error = Some(format!("some of the source's groups could not be listed: {error}"));
         }
+        let mut groups = Self::default();
+        for (id, listing) in list.groups.into_iter().filter(|(id, _)| link.settings.groups.matches(id)) {
+            if listing.protocol_type == "share" { &mut groups.queues } else { &mut groups.consumers }
+                .insert(id);
+        }
+        groups
     }
-    groups
+
+    pub(super) fn contains(&self, id: &str) -> bool {
+        self.consumers.contains(id) || self.queues.contains(id)
+    }
+
+    /// Returns the committed offsets or start offsets of each group.
+    pub(super) async fn offsets(
+        &self,
+        source: &Source,
+        require_stable: bool,
+    ) -> ByName<ByPartition<SourceCommit>> {
+        let [consumers, queues] =
+            [&self.consumers, &self.queues].map(|ids| Vec::from_iter(ids.iter().map(String::as_str)));
+        let mut offsets = source.committed_offsets(&consumers, require_stable).await;
+        offsets.extend(source.start_offsets(&queues).await);
+        offsets
+    }
 }
 
 /// The partitions of one sync.
@@ -91,16 +110,24 @@ impl OffsetPlanner {
     }
 
     /// Returns a group's offsets in these partitions. One that failed fails the group, since omitting it deletes it.
+    ///
+    /// Where a share group has not fetched yet, it gets the lowest offset at which it can still start at the source.
     pub(super) fn commits(
         &self,
         group: &str,
         commits: ByPartition<SourceCommit>,
+        starts_at_end: bool,
         status: &mut LinkSyncStatus,
     ) -> SourceResult<Vec<PlannedCommit>> {
         let mut planned = Vec::new();
         for (key, commit) in commits {
             if let Some(range) = self.bounds.get(&key) {
                 let SourceCommit { offset: source_offset, metadata } = commit?;
+                let source_offset = match source_offset {
+                    ..0 if starts_at_end => *range.end(),
+                    ..0 => *range.start(),
+                    known => known,
+                };
                 let offset = source_offset.max(*range.start()).min(*range.end());
                 planned.push(PlannedCommit {
                     topic: key.topic.to_string(),
@@ -192,6 +219,26 @@ pub(super) fn local_notice(
     ))
 }
 
+/// Describes a stopped group that would not continue here where it is at the source, as after a test on a standby.
+pub(super) fn diverged_notice(
+    id: &str,
+    outcome: &GroupSyncOutcome,
+    is_active_at_source: bool,
+) -> Option<LinkNotice> {
+    let is_behind = outcome.skipped > 0;
+    (!outcome.has_members && (is_behind || is_active_at_source)).then(|| {
+        LinkNotice::new(
+            format!(
+                "group {} has been used in this cluster, so it does not follow the source, where it {}",
+                printable(id),
+                if is_behind { "got further" } else { "is active" }
+            ),
+            "to resume the sync, delete it here with `chronik group delete`; to keep its offsets, add it to the link's \
+             --exclude-groups",
+        )
+    })
+}
+
 /// Describes an offset that a group has only at the source. Here, it would start where `auto.offset.reset` says.
 pub(super) fn missing_notice(id: &str, commit: &PlannedCommit, is_local: bool) -> LinkNotice {
     let PlannedCommit { topic, partition, source_offset, .. } = commit;
@@ -217,6 +264,12 @@ pub(super) fn remedy(error: ErrorCode) -> Option<&'static str> {
         ErrorCode::OffsetMetadataTooLarge => Some("raise offset.metadata.max.bytes"),
         ErrorCode::PolicyViolation => Some("raise the limit that the coordinator's log names"),
         ErrorCode::InvalidGroupId | ErrorCode::InvalidCommitOffsetSize => Some("add it to --exclude-groups"),
+        ErrorCode::GroupIdNotFound => {
+            Some("a group of another type has its id: delete that, or add it to --exclude-groups")
+        }
+        ErrorCode::UnsupportedVersion => {
+            Some("raise the feature share.version, or add it to --exclude-groups")
+        }
         _ => None,
     }
 }
@@ -246,13 +299,23 @@ mod tests {
     #[test]
     fn offsets_are_clamped_and_reported_instead_of_postponed() {
         for (source, expected) in [(0, 10), (10, 10), (15, 15), (20, 20), (i64::MAX, 20)] {
-            let planned =
-                healthy(false).commits("g", commit(0, source), &mut LinkSyncStatus::default()).unwrap();
+            let planned = healthy(false)
+                .commits("g", commit(0, source), false, &mut LinkSyncStatus::default())
+                .unwrap();
             assert_eq!(
                 (planned[0].offset, planned[0].source_offset, &*planned[0].metadata),
                 (expected, source, "m")
             );
             assert_eq!(following_notice("g", &planned, 0).is_some(), source != expected);
+        }
+    }
+
+    #[test]
+    fn a_queue_that_has_not_fetched_skips_nothing_that_the_source_may_deliver() {
+        for (starts_at_end, expected) in [(true, 20), (false, 10)] {
+            let planned =
+                healthy(false).commits("g", commit(0, -1), starts_at_end, &mut LinkSyncStatus::default());
+            assert_eq!(planned.unwrap()[0].offset, expected);
         }
     }
 
@@ -272,24 +335,27 @@ mod tests {
     fn a_partial_sync_is_an_error() {
         let mut status = LinkSyncStatus::default();
         for is_final in [true, false] {
-            assert!(healthy(is_final).commits("g", commit(1, 5), &mut status).unwrap().is_empty());
+            assert!(healthy(is_final).commits("g", commit(1, 5), false, &mut status).unwrap().is_empty());
             assert_eq!(status.error.is_none(), is_final);
         }
         let error = SourceError::new(SourceErrorKind::Rejected(88), "unstable");
         let unstable = [(TopicPartition::new("orders", 0), Err(error.clone()))].into();
-        assert_eq!(healthy(true).commits("g", unstable, &mut status), Err(error));
+        assert_eq!(healthy(true).commits("g", unstable, false, &mut status), Err(error));
     }
 
     #[test]
-    fn share_groups_and_groups_on_both_sides_are_reported() {
+    fn share_groups_are_selected_and_groups_on_both_sides_are_reported() {
         let listing = |kind: &str| {
             (kind.to_owned(), SourceGroupListing { protocol_type: kind.to_owned(), state: None })
         };
         let list =
             SourceGroupList { groups: ["consumer", "share"].map(listing).into(), failures: Vec::new() };
         let mut status = LinkSyncStatus::default();
-        let selected = select_groups(linked_image().link("old").unwrap(), list, &mut status);
-        assert_eq!((selected, status.notices.len()), (BTreeSet::from(["consumer".to_owned()]), 1));
+        let selected = SelectedGroups::new(linked_image().link("old").unwrap(), list, &mut status);
+        assert_eq!(
+            [selected.consumers, selected.queues],
+            ["consumer", "share"].map(|id| [id.to_owned()].into())
+        );
         let moved = GroupSyncOutcome { is_local: true, has_members: true, ..Default::default() };
         assert_eq!(local_notice("g", &moved, false), None);
         assert!(local_notice("g", &moved, true).unwrap().what.contains("both clusters"));

@@ -1,16 +1,18 @@
-//! Reads the source's committed offsets, and passes them to this cluster's group coordinators.
+//! Reads the offsets and configs of the source's groups, and passes the offsets to this cluster's group coordinators.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::time::Duration;
 
 use chronik_base::{ErrorCode, TopicPartition};
-use chronik_meta::Link;
+use chronik_meta::{Configs, Link};
 use chronik_status::{LinkNotice, LinkSyncKind, LinkSyncStatus};
 use tokio::time::{Instant, sleep};
 
+use super::group_configs::{source_configs, sync_configs};
 use super::offset_plan::{
-    OffsetBounds, OffsetPlanner, following_notice, local_notice, missing_notice, remedy, select_groups,
+    OffsetBounds, OffsetPlanner, SelectedGroups, diverged_notice, following_notice, local_notice,
+    missing_notice, remedy,
 };
 use super::progress::GroupProgress;
 use super::retry::{LinkSyncCause, LinkSyncRetry, RETRY_PAUSE};
@@ -29,6 +31,8 @@ pub(crate) struct OffsetSync {
     last: BTreeMap<String, BTreeMap<TopicPartition, i64>>,
     /// The recent commits of the groups that have not been used in this cluster.
     pub(crate) progress: GroupProgress,
+    /// The groups that no longer follow the source although they have not moved, by id. They outlast its failure.
+    pub(crate) diverged: BTreeMap<String, LinkNotice>,
 }
 
 /// One run of an [`OffsetSync`].
@@ -38,8 +42,12 @@ struct OffsetRound<'a> {
     source: &'a Source,
     cause: LinkSyncCause,
     status: LinkSyncStatus,
-    /// The groups that clients of this cluster have used, each with whether it has just committed at the source.
-    local: BTreeMap<String, (GroupSyncOutcome, bool)>,
+    /// The groups that have just committed at the source.
+    committing: BTreeSet<String>,
+    /// The groups that clients of this cluster have used.
+    local: BTreeMap<String, GroupSyncOutcome>,
+    /// The others, once their offsets are synced.
+    following: BTreeSet<String>,
     /// The first group that lacks one of its offsets, by topic name.
     missing: BTreeMap<String, LinkNotice>,
 }
@@ -57,7 +65,9 @@ impl OffsetSync {
     ) -> (LinkSyncStatus, BTreeMap<String, LinkNotice>) {
         let status = LinkSyncStatus::new(LinkSyncKind::Offsets);
         let (local, missing) = (BTreeMap::new(), BTreeMap::new());
-        let mut round = OffsetRound { context, link, source, cause, status, local, missing };
+        let (committing, following) = (BTreeSet::new(), BTreeSet::new());
+        let mut round =
+            OffsetRound { context, link, source, cause, status, committing, local, following, missing };
         // A mirror that was created after the link's promotion still needs its offsets.
         let image = context.metadata.image();
         let is_promoted = image.is_link_promoted(link.id)
@@ -93,32 +103,62 @@ impl OffsetRound<'_> {
     async fn run(&mut self, sync: &mut OffsetSync, bounds: &OffsetBounds) -> SourceResult<()> {
         self.status.error = hidden_groups(self.link, self.source).await?.map(|notice| notice.to_string());
         let list = self.source.list_groups().await?;
-        let mut groups = select_groups(self.link, list, &mut self.status);
+        let mut groups = SelectedGroups::new(self.link, list, &mut self.status);
         let topics: BTreeSet<&str> = bounds.keys().map(|key| &*key.topic).collect();
         let topics = Vec::from_iter(topics);
         // Only its coordinator at the source knows whether an unlisted group is gone.
         let synced = self.synced_groups(&topics).await;
-        groups.extend(synced.iter().cloned());
+        let configs = source_configs(self.link, self.source, &groups.queues, &mut self.status).await;
+        let unlisted = synced.iter().chain(configs.keys()).filter(|id| !groups.queues.contains(*id));
+        groups.consumers.extend(unlisted.cloned());
         sync.last.retain(|id, _| groups.contains(id));
-        if groups.is_empty() {
+        if self.status.error.is_none() {
+            sync.diverged.retain(|id, _| groups.contains(id));
+        }
+        if groups == SelectedGroups::default() {
             return Ok(());
         }
-        let ids: Vec<&str> = groups.iter().map(String::as_str).collect();
         let is_final = self.cause == LinkSyncCause::Final;
-        let commits = self.source.committed_offsets(&ids, is_final).await;
+        let commits = groups.offsets(self.source, is_final).await;
         let metadata = self.source.metadata(Some(&topics)).await?;
         let planner =
             OffsetPlanner::new(&self.context.metadata.image(), self.link.id, bounds, &metadata, is_final);
-        let mut planned = self.plan(sync, &planner, commits);
-        planned.retain(|id, group| !group.commits.is_empty() || synced.contains(id));
+        let mut planned = self.plan(sync, &planner, commits, &groups.queues, &configs);
+        planned.retain(|id, group| {
+            !group.commits.is_empty()
+                || (!group.is_queue && (synced.contains(id) || configs.contains_key(id)))
+        });
         let mut retry = LinkSyncRetry::new(self.cause, RETRY_TIME);
         for batch in planner.batches(planned) {
             self.deliver(batch, &mut retry).await;
         }
+        self.follow_configs(configs, &groups.queues).await;
+        sync.diverged.retain(|id, _| !self.following.contains(id));
         if !is_final && !self.local.is_empty() {
-            self.report_local().await;
+            self.report_local(sync).await;
         }
         Ok(())
+    }
+
+    /// Only the configs of a share group decide which records it gets and when, so only their failure is an error.
+    async fn follow_configs(&mut self, mut configs: ByName<Configs>, queues: &BTreeSet<String>) {
+        configs.retain(|id, _| self.following.contains(id));
+        for (id, wanted) in configs {
+            let synced = match wanted {
+                Ok(wanted) => sync_configs(self.context, self.link, &id, wanted, &mut self.status).await,
+                Err(error) => Err(error.to_string()),
+            };
+            match synced {
+                Ok(()) => {}
+                Err(error) if queues.contains(&id) => {
+                    self.fail(&id, format!("its configs failed: {error}"), "or add it to --exclude-groups");
+                }
+                Err(error) => {
+                    let what = format!("the configs of group {} are not synced: {error}", printable(&id));
+                    self.status.note(LinkNotice::new(what, ""));
+                }
+            }
+        }
     }
 
     async fn synced_groups(&mut self, topics: &[&str]) -> BTreeSet<String> {
@@ -144,14 +184,22 @@ impl OffsetRound<'_> {
         sync: &mut OffsetSync,
         planner: &OffsetPlanner,
         groups: ByName<ByPartition<SourceCommit>>,
+        queues: &BTreeSet<String>,
+        configs: &ByName<Configs>,
     ) -> BTreeMap<String, PlannedGroup> {
         let (mut planned, now_ms) = (BTreeMap::new(), self.context.node.now_ms());
         for (id, commits) in groups {
-            let has_committed =
-                commits.as_ref().is_ok_and(|commits| sync.has_committed(&id, commits, now_ms));
-            match commits.and_then(|commits| planner.commits(&id, commits, &mut self.status)) {
+            let is_queue = queues.contains(&id);
+            // The workers of a share group are always members.
+            if !is_queue && commits.as_ref().is_ok_and(|commits| sync.has_committed(&id, commits, now_ms)) {
+                self.committing.insert(id.clone());
+            }
+            let has_committed = self.committing.contains(&id) || sync.diverged.contains_key(&id);
+            let starts_at_end = matches!(configs.get(&id), Some(Ok(configs))
+                if configs.get("share.auto.offset.reset").is_none_or(|reset| reset == "latest"));
+            match commits.and_then(|commits| planner.commits(&id, commits, starts_at_end, &mut self.status)) {
                 Ok(commits) => {
-                    planned.insert(id, PlannedGroup { commits, has_committed });
+                    planned.insert(id, PlannedGroup { commits, has_committed, is_queue });
                 }
                 Err(error) => self.fail(&id, error, ""),
             }
@@ -193,13 +241,14 @@ impl OffsetRound<'_> {
             }
         }
         if outcome.is_local {
-            self.local.insert(id, (outcome, group.has_committed));
+            self.local.insert(id, outcome);
             return;
         }
         self.status.count += u64::from(outcome.skipped < group.commits.len());
         if let Some(notice) = following_notice(&id, &group.commits, outcome.skipped) {
             self.status.note(notice);
         }
+        self.following.insert(id);
     }
 
     /// Makes the first failure the sync's error, and the others notices.
@@ -211,14 +260,19 @@ impl OffsetRound<'_> {
         }
     }
 
-    async fn report_local(&mut self) {
+    async fn report_local(&mut self, sync: &mut OffsetSync) {
         let ids: Vec<&str> = self.local.keys().map(String::as_str).collect();
         let described = self.source.describe_groups(&ids).await;
-        for (id, (outcome, has_committed)) in &self.local {
+        for (id, outcome) in &self.local {
             let has_members = matches!(described.get(id), Some(Ok(group)) if !group.members.is_empty());
-            if let Some(notice) = local_notice(id, outcome, has_members || *has_committed) {
+            let is_active = has_members || self.committing.contains(id);
+            if let Some(notice) = local_notice(id, outcome, is_active) {
                 self.status.note(notice);
             }
+            match diverged_notice(id, outcome, is_active) {
+                Some(notice) => sync.diverged.insert(id.clone(), notice),
+                None => sync.diverged.remove(id),
+            };
         }
     }
 }

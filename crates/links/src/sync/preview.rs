@@ -8,7 +8,7 @@ use chronik_status::{LinkNotice, LinkSyncKind, LinkSyncStatus};
 use tokio::time::timeout;
 
 use super::access::{compare_acls, compare_quotas};
-use super::offset_plan::select_groups;
+use super::offset_plan::SelectedGroups;
 use super::visibility::hidden_groups;
 use crate::context::LinkContext;
 use crate::source::{Source, printable};
@@ -76,11 +76,10 @@ async fn preview_offsets(link: &Link, source: &Source, topics: &BTreeSet<String>
         Err(error) => return LinkSyncStatus::failed(LinkSyncKind::Offsets, error),
     }
     let groups = match source.list_groups().await {
-        Ok(list) => select_groups(link, list, &mut status),
+        Ok(list) => SelectedGroups::new(link, list, &mut status),
         Err(error) => return LinkSyncStatus::failed(LinkSyncKind::Offsets, error),
     };
-    let ids: Vec<&str> = groups.iter().map(String::as_str).collect();
-    for (id, commits) in source.committed_offsets(&ids, false).await {
+    for (id, commits) in groups.offsets(source, false).await {
         match commits {
             Ok(commits) if commits.keys().any(|key| topics.contains(&*key.topic)) => {
                 status.count += 1;
