@@ -65,6 +65,7 @@ mod modern;
 mod modern_handlers;
 mod modern_request;
 mod now;
+mod offset_sync_response;
 mod offsets;
 mod open_transactions;
 mod partition_assignment;
@@ -90,6 +91,7 @@ pub use modern_request::{
     GroupError, HeartbeatSender, ModernOperation, ModernRequest, ModernResponse, ResolvedRegex, ShareProgress,
 };
 pub use now::Now;
+pub use offset_sync_response::OffsetSyncResponse;
 pub use partition_assignment::{AssignmentJob, ComputedAssignment};
 pub use records::{GroupMetadataRecord, GroupRecord, MemberRecord, OffsetCommitRecord};
 pub use request::{
@@ -102,6 +104,6 @@ pub use response::{
     DeleteGroupsResponse, DescribeGroupsResponse, GroupDescription, GroupListing, GroupResponse,
     HeartbeatResponse, JoinGroupMember, JoinGroupResponse, LeaveGroupMember, LeaveGroupResponse,
     ListGroupsResponse, MemberDescription, OffsetCommitResponse, OffsetDeleteResponse, OffsetFetchResponse,
-    OffsetFetchTopic, OffsetSyncResponse, SyncGroupResponse, TopicErrors,
+    OffsetFetchTopic, SyncGroupResponse, TopicErrors,
 };
 pub use view::{GroupSettings, MetadataView, MirrorView, TopicView};

@@ -14,10 +14,11 @@ use crate::correlation::RequestId;
 use crate::event::MirroredLogEnd;
 use crate::group::Group;
 use crate::group_offsets::OffsetKey;
+use crate::offset_sync_response::OffsetSyncResponse;
 use crate::offsets::{OffsetWrites, fits_log, metadata_fits};
 use crate::records::OffsetCommitRecord;
 use crate::request::OffsetSyncRequest;
-use crate::response::{GroupResponse, OffsetSyncResponse};
+use crate::response::GroupResponse;
 
 impl OffsetSyncRequest {
     /// Returns the topic's id if a partition is to be synced.

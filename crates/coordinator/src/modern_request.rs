@@ -17,7 +17,7 @@ use chronik_protocol::messages::streams_group_topology_description_update::Strea
 use chronik_protocol::messages::{consumer_group_describe, share_group_describe, streams_group_describe};
 
 use crate::limits::LimitExceeded;
-use crate::response::OffsetSyncResponse;
+use crate::offset_sync_response::OffsetSyncResponse;
 use crate::view::TopicView;
 
 /// A request for one consumer, share or Streams group.

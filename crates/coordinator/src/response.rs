@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_base::{ErrorCode, TopicPartition};
+use chronik_base::ErrorCode;
 
 use crate::group_type::{GroupState, GroupType};
 use crate::modern_request::{GroupError, ModernResponse};
+use crate::offset_sync_response::OffsetSyncResponse;
 use crate::records::OffsetCommitRecord;
 use crate::request::{GroupRequest, OffsetCommitRequest};
 
@@ -136,19 +137,6 @@ pub struct OffsetFetchTopic {
     /// The partitions whose offset an open transaction may still change, if the request required stable offsets
     /// (KIP-447).
     pub unstable: Vec<i32>,
-}
-
-/// The result of an [`OffsetSyncRequest`](crate::OffsetSyncRequest).
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct OffsetSyncResponse {
-    /// Whether clients of this cluster use or have used the group, so that nothing was written.
-    pub is_local: bool,
-    /// Whether the group has members.
-    pub has_members: bool,
-    /// The number of the source's offsets that stay absent or, in a local group, are ahead.
-    pub skipped: usize,
-    /// The partitions of those that stay absent.
-    pub missing: Vec<TopicPartition>,
 }
 
 /// The OffsetDelete response.

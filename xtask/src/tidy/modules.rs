@@ -236,7 +236,7 @@ const BROKER: DependencyTable = &[
     ("dead_letters", &["administration", "audit_topic"]),
     ("dispatch", &["api", "call", "connection", "outcome", "requests"]),
     ("fetches", &["cluster", "old_errors"]),
-    ("links", &["parts"]),
+    ("links", &["administration", "parts"]),
     ("old_errors", &[]),
     ("on_behalf", &["connection", "outcome", "parts"]),
     ("outcome", &[]),

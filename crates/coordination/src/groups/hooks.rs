@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use chronik_coordinator::{Action, Event};
 
-use super::{ConsumerGroups, Groups, link_offsets};
+use super::{ConsumerGroups, Groups, modern};
 use crate::coordinators::{CoordinatorHooks, Shard};
 
 impl CoordinatorHooks for ConsumerGroups {
@@ -35,7 +35,7 @@ impl CoordinatorHooks for ConsumerGroups {
     fn on_loaded(groups: &Arc<Groups>, shard: &Arc<Shard<Self>>) {
         let topics: Vec<Arc<str>> = shard.inspect(|coordinator| coordinator.topics().cloned().collect());
         for topic in topics {
-            if let Some(event) = link_offsets::promotion(&groups.view().image, &topic) {
+            if let Some(event) = modern::promotion(&groups.view().image, &topic) {
                 shard.handle_event(groups, event);
             }
             let event = match groups.replicas.topics().by_name(&topic) {

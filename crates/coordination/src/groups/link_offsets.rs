@@ -10,8 +10,8 @@ use chronik_base::{BoxFuture, NodeId, TopicPartition, Uuid};
 use chronik_context::node_calls::{JsonCall, SYNC_OFFSETS, json_payload, json_response};
 use chronik_context::topic_names::OFFSETS_TOPIC;
 use chronik_coordinator::{
-    Event, GroupCoordinator, GroupRequest, GroupResponse, GroupType, MirroredLogEnd, ModernOperation,
-    ModernResponse, OffsetSyncRequest, OffsetSyncResponse, OffsetSyncScope, RequestSource, SyncedCommit,
+    GroupCoordinator, GroupRequest, GroupResponse, GroupType, ModernOperation, ModernResponse,
+    OffsetSyncRequest, OffsetSyncResponse, OffsetSyncScope, RequestSource, SyncedCommit,
 };
 use chronik_links::{GroupSyncBatch, GroupSyncOutcome, GroupSyncResults, PlannedCommit, PlannedGroup};
 use chronik_meta::Image;
@@ -225,13 +225,4 @@ fn outcome(
         first_missing.entry(key.topic.to_string()).or_insert(key.partition);
     }
     GroupSyncOutcome { is_local, has_members, skipped, first_missing }
-}
-
-/// Returns the coordinators' event for a topic, if it is a promoted mirror.
-pub(super) fn promotion(image: &Image, topic: &Arc<str>) -> Option<Event> {
-    let linked = image.linked_topic(&image.topic(topic)?.id).filter(|linked| linked.state.is_promoted())?;
-    let ends = linked.ends.iter().map(|(index, end)| {
-        (*index, MirroredLogEnd { offset: end.local_end, has_stopped: linked.stopped.contains_key(index) })
-    });
-    Some(Event::MirrorPromoted { topic: topic.clone(), ends: Arc::new(ends.collect()) })
 }

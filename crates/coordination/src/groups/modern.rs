@@ -5,12 +5,11 @@ use std::sync::Arc;
 use chronik_base::ErrorCode;
 use chronik_context::BorrowingFuture;
 use chronik_coordinator::{
-    Event, GroupError, GroupRequest, GroupResponse, GroupType, ModernOperation, ModernRequest,
-    ModernResponse, RequestSource,
+    Event, GroupError, GroupRequest, GroupResponse, GroupType, MirroredLogEnd, ModernOperation,
+    ModernRequest, ModernResponse, RequestSource,
 };
 use chronik_meta::{Image, TopicChange};
 
-use super::link_offsets::promotion;
 use super::{Groups, GroupsView};
 
 /// The outcome of a [`ModernOperation`].
@@ -27,6 +26,15 @@ pub fn modern_result(response: Option<GroupResponse>) -> ModernResult {
         Some(GroupResponse::Modern(result)) => result.map(|response| *response),
         _ => Err(ErrorCode::NotCoordinator.into()),
     }
+}
+
+/// Returns the coordinators' event for a topic, if it is a promoted mirror.
+pub(super) fn promotion(image: &Image, topic: &Arc<str>) -> Option<Event> {
+    let linked = image.linked_topic(&image.topic(topic)?.id).filter(|linked| linked.state.is_promoted())?;
+    let ends = linked.ends.iter().map(|(index, end)| {
+        (*index, MirroredLogEnd { offset: end.local_end, has_stopped: linked.stopped.contains_key(index) })
+    });
+    Some(Event::MirrorPromoted { topic: topic.clone(), ends: Arc::new(ends.collect()) })
 }
 
 impl Groups {

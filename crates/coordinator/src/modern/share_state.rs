@@ -14,7 +14,7 @@ use super::record_part::RecordPart;
 use crate::context::GroupContext;
 use crate::limits::CoordinatorResource;
 use crate::modern_request::{GroupError, ModernResponse, ShareProgress};
-use crate::response::OffsetSyncResponse;
+use crate::offset_sync_response::OffsetSyncResponse;
 use crate::view::{MetadataView, TopicView};
 
 /// The end offset of a partition that the group has not fetched yet. `share.auto.offset.reset` then applies.

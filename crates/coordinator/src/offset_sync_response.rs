@@ -1,0 +1,16 @@
+//! What became of offsets that come from elsewhere, in a group of any type.
+
+use chronik_base::TopicPartition;
+
+/// The result of an [`OffsetSyncRequest`](crate::OffsetSyncRequest).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct OffsetSyncResponse {
+    /// Whether clients of this cluster use or have used the group, so that nothing was written.
+    pub is_local: bool,
+    /// Whether the group has members.
+    pub has_members: bool,
+    /// The number of the source's offsets that stay absent or, in a local group, are ahead.
+    pub skipped: usize,
+    /// The partitions of those that stay absent.
+    pub missing: Vec<TopicPartition>,
+}
