@@ -58,6 +58,8 @@ pub(crate) struct TieringState {
     uploader: Option<Arc<Uploader>>,
     /// Held while a recovery point is written or imported.
     pub(crate) latest: tokio::sync::Mutex<Option<RecoveryPoint>>,
+    /// Each deletion of topics holds a clone while it waits for a recovery point.
+    pub(crate) deletions: Arc<()>,
     pub(crate) progress: Mutex<RecoveryProgress>,
     pub(crate) history: Mutex<RestorableHistory>,
     pub(crate) scrubber: RemoteScrubber,
@@ -71,6 +73,7 @@ impl TieringState {
             context: context.clone(),
             uploader,
             latest: tokio::sync::Mutex::default(),
+            deletions: Arc::default(),
             progress: Mutex::default(),
             history: Mutex::default(),
             scrubber: RemoteScrubber::default(),
@@ -100,6 +103,14 @@ impl TieringState {
         history.held_until_ms = point.held_until_ms;
         drop(history);
         self.progress.lock().point.insert(self.context.describe(point, time_ms)).clone()
+    }
+
+    pub(crate) fn has_waiting_deletion(&self) -> bool {
+        Arc::strong_count(&self.deletions) > 1
+    }
+
+    pub(crate) fn is_latest_incomplete(&self) -> bool {
+        self.progress.lock().point.as_ref().is_some_and(|point| point.incomplete_partitions > 0)
     }
 
     pub(crate) fn latest_number(&self) -> Option<u64> {
@@ -176,7 +187,7 @@ impl TieringState {
             );
             add(
                 what,
-                "in the cluster that writes it, bring the offline partitions back or repair their uploads",
+                "in the cluster that writes it, bring the offline partitions back, repair their uploads, or let open transactions end",
             );
         }
         if let Some(why) = uploader.kept_log() {

@@ -23,6 +23,8 @@ const STALL_MS: u64 = 60_000;
 const TRANSACTION_STALL_MS: u64 = 20 * 60_000;
 /// How long it waits for transactions while a partition is offline, which may be what they wait for.
 const BLOCKED_MS: u64 = 2_000;
+/// How long it waits for transactions while a deletion waits for the point.
+const HURRIED_MS: u64 = 1_000;
 const UPLOAD_POLL: Duration = Duration::from_millis(50);
 const BUNDLE_TIMEOUT: Duration = Duration::from_secs(300);
 
@@ -156,7 +158,11 @@ impl PendingPoint<'_> {
                 return Err(TieringError::Unavailable(delay));
             }
             self.state.report_delay(delay, !report.cut.open.is_empty());
-            if mode.is_scheduled && stalled_ms > context.interval_ms().max(stall_ms) {
+            // The deleted topic's records would be lost, while those behind a transaction are in the next point.
+            let is_hurried = self.state.has_waiting_deletion()
+                && stalled_ms > HURRIED_MS
+                && behind.iter().all(|(_, report)| !report.cut.open.is_empty());
+            if is_hurried || (mode.is_scheduled && stalled_ms > context.interval_ms().max(stall_ms)) {
                 behind.into_iter().for_each(|(_, report)| report.cut.incomplete = true);
                 return Ok(logs);
             }

@@ -105,7 +105,7 @@ impl StoreMaintenance {
         tokio::time::timeout(PRESERVE_WAIT, uploader.store.writable())
             .await
             .map_err(|_| TieringError::Unavailable("the object store is not checked yet".to_owned()))??;
-        let nodes = self.context.upgraded_nodes()?;
+        let (nodes, _waiting) = (self.context.upgraded_nodes()?, self.state.deletions.clone());
         if self.mark_last_cuts(&nodes, topics, false).await? {
             return Ok(());
         }

@@ -55,8 +55,9 @@ impl Publisher {
         let mut seen = self.context.metadata.image();
         while self.context.is_leader() {
             let (image, now_ms) = (self.context.metadata.image(), self.context.node.now_ms());
-            if self.state.deletion_delay_ms() == Some(0) && has_deleted_logs(&seen, &image) {
-                // The latest point keeps their objects.
+            // The latest point keeps the objects of deleted topics, or has not waited for transactions because of them.
+            let is_outdated = self.state.deletion_delay_ms() == Some(0) || self.state.is_latest_incomplete();
+            if is_outdated && has_deleted_logs(&seen, &image) {
                 due_ms = due_ms.map(|_| now_ms);
             }
             if uploader.store.is_writable() && due_ms.is_none_or(|due_ms| due_ms <= now_ms) {
