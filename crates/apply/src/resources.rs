@@ -85,6 +85,11 @@ impl ClusterResources {
         self.brokers.iter().filter_map(move |broker| broker.fixed.get(name).map(String::as_str))
     }
 
+    /// Returns the number of versions that were registered, including soft-deleted ones.
+    pub fn schema_count(&self) -> usize {
+        self.subjects.values().map(|subject| usize::try_from(subject.last_version).unwrap_or(0)).sum()
+    }
+
     /// Returns all subjects and versions, each after the earlier versions of its subject and the schemas that it references.
     pub(crate) fn schemas_in_order(&self) -> Vec<(&str, i32, &SchemaDefinition)> {
         let latest = self.subjects.iter().filter_map(|(name, subject)| {

@@ -109,9 +109,10 @@ impl ConfiguredServices for ServiceSettings {
             sso: self.sso.clone().map(|sso| Arc::new(ConsoleSso::new(sso, broker.clone(), sessions.clone()))),
             sessions,
             scram: Arc::default(),
+            declared: self.declared.clone(),
             response_memory: chronik_http::ResponseMemory::new(config.http_response_memory_bytes),
         };
-        Ok(Arc::new(StartedServices { http, declared: self.declared.clone() }))
+        Ok(Arc::new(StartedServices { http }))
     }
 
     fn spawn_key_refresh(self: Box<Self>) -> Vec<JoinHandle<()>> {
@@ -121,7 +122,6 @@ impl ConfiguredServices for ServiceSettings {
 
 struct StartedServices {
     http: HttpServices,
-    declared: Option<Arc<StartupSpec>>,
 }
 
 impl RunningServices for StartedServices {
@@ -147,11 +147,9 @@ impl RunningServices for StartedServices {
     }
 
     fn pending_apply(&self, status: Arc<dyn NodeStatus>, is_single: bool) -> BoxFuture<Option<PendingApply>> {
-        let HttpServices { broker, registry, .. } = &self.http;
-        let apply = self
-            .declared
-            .clone()
-            .and_then(|spec| StartupApply::new(spec, broker.clone(), status, registry.clone()));
+        let HttpServices { broker, registry, declared, .. } = &self.http;
+        let pending = declared.clone().filter(|spec| !spec.is_applied());
+        let apply = pending.map(|spec| StartupApply::new(spec, broker.clone(), status, registry.clone()));
         Box::pin(async move { Some(apply?.schedule(is_single).await) })
     }
 

@@ -1,5 +1,6 @@
 //! Connects the routes of tiered storage to the broker.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use chronik_base::BoxFuture;
@@ -10,14 +11,34 @@ use chronik_status::{
     TopicRestoreRequest, TopicRestoreResponse, VerifyRequest, VerifyResponse,
 };
 
-struct BrokerStorage(Arc<RemoteStorage>);
+use crate::apply::StartupApply;
 
-pub(crate) fn routes(broker: &Broker) -> Routes {
-    chronik_http::storage_routes(Arc::new(BrokerStorage(broker.remote_storage().clone())))
+/// Tiered storage, and the node's declared resources, if any.
+struct BrokerStorage(Arc<RemoteStorage>, Option<Arc<StartupApply>>);
+
+pub(crate) fn routes(broker: &Broker, apply: Option<StartupApply>) -> Routes {
+    chronik_http::storage_routes(Arc::new(BrokerStorage(
+        broker.remote_storage().clone(),
+        apply.map(Arc::new),
+    )))
 }
 
 fn failure(error: TieringError) -> RemoteStorageFailure {
     RemoteStorageFailure { is_unavailable: error.is_unavailable(), message: error.into() }
+}
+
+async fn restore(
+    storage: &RemoteStorage,
+    apply: Option<&StartupApply>,
+    request: RestoreRequest,
+) -> Result<RestoreResponse, TieringError> {
+    let Some(apply) = apply.filter(|_| !request.dry_run) else {
+        return storage.restore(request, BTreeSet::new()).await;
+    };
+    let declared = apply.before_restore().await.map_err(TieringError::Unavailable)?;
+    let mut response = storage.restore(request, declared).await?;
+    response.warnings.extend(apply.after_restore().await);
+    Ok(response)
 }
 
 impl RemoteStorageBackend for BrokerStorage {
@@ -60,9 +81,10 @@ impl RemoteStorageBackend for BrokerStorage {
     }
 
     fn restore(&self, request: RestoreRequest) -> BoxFuture<Result<RestoreResponse, RemoteStorageFailure>> {
-        let storage = self.0.clone();
+        let (storage, apply) = (self.0.clone(), self.1.clone());
         // The restore is completed even if the connection breaks.
-        let work = tokio::spawn(async move { storage.restore(request).await.map_err(failure) });
+        let work =
+            tokio::spawn(async move { restore(&storage, apply.as_deref(), request).await.map_err(failure) });
         Box::pin(async move { work.await.unwrap_or_else(|error| Err(failure(error.into()))) })
     }
 }

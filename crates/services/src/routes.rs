@@ -12,6 +12,7 @@ use chronik_http::{Hosts, HttpOptions, NodeStatus, Origins, Router, Writes};
 use chronik_schema_registry::Registry;
 use chronik_search::Search;
 
+use crate::apply::{StartupApply, StartupSpec};
 use crate::http_guard::{HttpGuard, ScramExchanges};
 use crate::listener_security::is_open;
 use crate::sessions::HttpSessions;
@@ -27,6 +28,7 @@ pub(crate) struct HttpServices {
     pub(crate) scram: Arc<ScramExchanges>,
     pub(crate) sso: Option<Arc<ConsoleSso>>,
     pub(crate) response_memory: Arc<chronik_http::ResponseMemory>,
+    pub(crate) declared: Option<Arc<StartupSpec>>,
 }
 
 /// Builds the route options for the listener `own` of `settings`. `config` has that listener's overrides applied, and
@@ -82,9 +84,12 @@ pub(crate) fn options(
 
 /// Builds the routes of all services.
 pub(crate) fn router(services: &HttpServices, status: Arc<dyn NodeStatus>, options: HttpOptions) -> Router {
-    let HttpServices { broker, search, history, registry, sso, .. } = services;
+    let HttpServices { broker, search, history, registry, sso, declared, .. } = services;
+    let apply = declared
+        .clone()
+        .map(|spec| StartupApply::new(spec, broker.clone(), status.clone(), registry.clone()));
     let mut routes = vec![
-        crate::remote_storage::routes(broker),
+        crate::remote_storage::routes(broker, apply),
         crate::link_routes::routes(broker),
         crate::access_routes::routes(broker),
         crate::sso::routes(broker, sso.as_ref().map(|sso| &*sso.service)),

@@ -263,6 +263,9 @@ pub struct RestoreRequest {
     /// Omit the records of missing or corrupt objects, instead of failing.
     #[serde(default)]
     pub skip_damaged: bool,
+    /// Topic configs that replace the restored ones, in each tiered topic that is not internal.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub configs: BTreeMap<String, String>,
 }
 
 /// The result of a restore, or of its dry run.

@@ -1,5 +1,6 @@
 //! Assembles the components, and is their interface to the broker.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -52,7 +53,7 @@ impl RemoteStorage {
         let state = TieringState::new(&context, store.map(|store| Uploader::new(&context, store)));
         let participant = Participant::new(&context, &state);
         let reporter = Reporter::new(&context, &state, &participant);
-        let restorer = Restorer::new(&context, &state, &reporter);
+        let restorer = Restorer::new(&context, &state, &participant, &reporter);
         let read_replica = ReadReplica::new(&context, &state, &participant);
         let publisher = Publisher::new(&context, &state, &participant, &reporter, &read_replica);
         let collector = Collector::new(&context, &state);
@@ -161,15 +162,17 @@ impl RemoteStorage {
         })
     }
 
-    /// Restores this cluster, which must be empty, or reports what that would do.
+    /// Restores this cluster, or reports what that would do. It may have only `declared` topics, which the restored ones
+    /// replace. Of those, only the registry's may have records.
     ///
     /// # Errors
     /// The cause and the remedy.
     pub fn restore(
         &self,
         request: RestoreRequest,
+        declared: BTreeSet<String>,
     ) -> BorrowingFuture<'_, Result<RestoreResponse, TieringError>> {
-        Box::pin(self.restorer.restore(request))
+        Box::pin(async move { self.restorer.restore(request, &declared).await })
     }
 
     /// Starts restoring one of this cluster's topics as a new one, and returns the result or the progress. Repeating the

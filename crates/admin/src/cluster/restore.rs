@@ -6,6 +6,7 @@ use anyhow::Context;
 use chronik_status::{RestoreRequest, RestoreResponse, count};
 use clap::Args;
 
+use crate::config_changes::{self, ConfigAssignment};
 use crate::connect::ConnectArgs;
 use crate::{output, restore_report, storage};
 
@@ -22,6 +23,9 @@ pub struct RestoreArgs {
     /// epoch [default: the latest]
     #[arg(long, value_name = "TIME", value_parser = crate::arg_parsers::lenient_time)]
     at: Option<i64>,
+    /// A config for all tiered topics in place of the restored one; sizes and durations may have a unit (retention.ms=30d)
+    #[arg(long, short, value_name = "NAME=VALUE", value_parser = config_changes::assignment)]
+    config: Vec<ConfigAssignment>,
     /// Only show what would be restored
     #[arg(long)]
     dry_run: bool,
@@ -43,6 +47,7 @@ pub async fn run(connect: &ConnectArgs, args: &RestoreArgs) -> anyhow::Result<Ex
         at_ms: args.at,
         dry_run: args.dry_run,
         skip_damaged: args.skip_damaged,
+        configs: config_changes::review(&args.config, &[]).into_iter().collect(),
     };
     output::progress("reading the manifests");
     let response = storage::post::<RestoreResponse>(connect, &server, "/v1/cluster/restore", &request).await;

@@ -1,4 +1,5 @@
-//! Applies `apply.file` and `container.topics` once per process, without deleting anything or losing records.
+//! Applies `apply.file` and `container.topics` once per process and after a restore, without deleting anything or losing
+//! records.
 //!
 //! A node on its own does so before it serves. A node of a cluster has to serve its peers first, so it works in the
 //! background. Every attempt plans anew, so nodes that race each other find nothing left to do.
@@ -7,21 +8,23 @@ mod clients;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use chronik_apply::{
-    ApplyOptions, ApplyPlan, ChangeOutcome, ClusterSpec, Operator, ReadResourcesError, TargetCluster,
-    TopicSpec, ValidationOutcome, printable,
+    ApplyOptions, ApplyPlan, ChangeOutcome, ClusterResources, ClusterSpec, Operator, ReadResourcesError,
+    SpecSection, TargetCluster, TopicSpec, ValidationOutcome, printable,
 };
 use chronik_base::Backoff;
 use chronik_broker::Broker;
 use chronik_config::NodeConfig;
 use chronik_http::NodeStatus;
 use chronik_node::{PendingApply, StartError};
-use chronik_schema_registry::Registry;
+use chronik_schema_registry::{Registry, TOPIC as SCHEMAS_TOPIC};
+use chronik_status::RemoteNotice;
 use tokio::time::{sleep, timeout};
 
 /// The delays between attempts.
@@ -98,6 +101,11 @@ impl AttemptError {
 }
 
 impl StartupSpec {
+    /// Returns whether this process has applied it.
+    pub(crate) fn is_applied(&self) -> bool {
+        self.is_applied.load(Ordering::Relaxed)
+    }
+
     /// Reads and validates the file. Returns `None` if the settings declare nothing.
     pub(crate) fn load(config: &NodeConfig) -> Result<Option<Arc<Self>>, StartError> {
         let (mut file, mut sources) = (ClusterSpec::default(), Vec::new());
@@ -118,17 +126,51 @@ impl StartupSpec {
 }
 
 impl StartupApply {
-    /// Returns `None` if this process has already applied `spec`.
     pub(crate) fn new(
         spec: Arc<StartupSpec>,
         broker: Arc<Broker>,
         status: Arc<dyn NodeStatus>,
         registry: Arc<Registry>,
-    ) -> Option<Self> {
-        if spec.is_applied.load(Ordering::Relaxed) {
-            return None;
+    ) -> Self {
+        Self { spec, cluster: clients::own_cluster(&broker, status, registry), broker }
+    }
+
+    /// Returns the topics that a restore may replace: the declared ones, and the registry's if it has only declared
+    /// schemas.
+    pub(crate) async fn before_restore(&self) -> Result<BTreeSet<String>, String> {
+        if !self.spec.is_applied() {
+            // Otherwise it could create a topic during the restore. A failure is reported afterwards.
+            let _ = self.apply_with_retries().await;
         }
-        Some(Self { spec, cluster: clients::own_cluster(&broker, status, registry), broker })
+        let (file, config) = (&self.spec.file, self.broker.startup_config());
+        let mut topics = BTreeSet::from_iter(file.topics.iter().flatten().map(|(name, _)| name.clone()));
+        topics.extend(config.container_topics.iter().map(|topic| topic.name.clone()));
+        topics.remove(SCHEMAS_TOPIC);
+        if self.spec.is_applied() && self.broker.quorum().image().topic(SCHEMAS_TOPIC).is_some() {
+            let mut resources = ClusterResources::default();
+            let read = self.cluster.read_section(SpecSection::Schemas, &mut resources).await;
+            read.map_err(|error| format!("failed to read this cluster's schemas: {error}"))?;
+            if resources.schema_count() <= file.schemas.as_ref().map_or(0, Vec::len) {
+                topics.insert(SCHEMAS_TOPIC.to_owned());
+            }
+        }
+        Ok(topics)
+    }
+
+    /// Applies the declared resources to the restored ones. Returns what was not applied.
+    pub(crate) async fn after_restore(&self) -> Vec<RemoteNotice> {
+        let source = &self.spec.source;
+        let notice = |what, action: &str| RemoteNotice { what, action: action.to_owned() };
+        match self.apply_with_retries().await {
+            Ok(skipped) => {
+                let what = skipped.iter().map(|reason| format!("skipped a change of {source}: {reason}"));
+                what.map(|what| notice(what, "to make it, run `chronik apply`")).collect()
+            }
+            Err(error) => vec![notice(
+                format!("the restore is complete, but {source} was not applied to it: {}", error.summary()),
+                "compare them with `chronik diff`, and correct the file before a node restarts",
+            )],
+        }
     }
 
     /// Returns the work: to be done at once if the node is on its own, otherwise in the background.
@@ -150,14 +192,17 @@ impl StartupApply {
     }
 
     async fn before_serving(self) -> Result<(), StartError> {
+        self.apply_with_retries().await.map(drop).map_err(|error| error.into_start_error(&self.spec.source))
+    }
+
+    async fn apply_with_retries(&self) -> Result<Vec<String>, AttemptError> {
         let mut backoff = BACKOFF;
-        while let Err(error) = self.attempt().await {
-            if error.is_persistent(backoff.delay()) {
-                return Err(error.into_start_error(&self.spec.source));
+        loop {
+            match self.attempt().await {
+                Err(error) if !error.is_persistent(backoff.delay()) => sleep(backoff.on_failure()).await,
+                outcome => return outcome,
             }
-            sleep(backoff.on_failure()).await;
         }
-        Ok(())
     }
 
     /// Retries until it succeeds: even a rejection may only mean that more nodes have to join.
@@ -187,7 +232,8 @@ impl StartupApply {
         self.broker.set_apply_error(None);
     }
 
-    async fn attempt(&self) -> Result<(), AttemptError> {
+    /// Returns the reasons of the changes that it skipped.
+    async fn attempt(&self) -> Result<Vec<String>, AttemptError> {
         let plan = self.validated_plan().await?;
         let outcomes = self.cluster.execute(&plan.changes).await;
         let (source, changes) = (&self.spec.source, outcomes.len());
@@ -208,7 +254,7 @@ impl StartupApply {
         }
         tracing::info!(source, changes, skipped = plan.skipped.len(), "applied the declared resources");
         self.spec.is_applied.store(true, Ordering::Relaxed);
-        Ok(())
+        Ok(plan.skipped)
     }
 
     async fn validated_plan(&self) -> Result<ApplyPlan, AttemptError> {

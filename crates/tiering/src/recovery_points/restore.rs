@@ -1,23 +1,30 @@
 //! Turns an empty cluster into a successor of the one that wrote a recovery point.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chronik_base::{NodeId, Uuid};
-use chronik_context::topic_names::{OFFSETS_TOPIC, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC};
+use chronik_context::topic_names::{
+    OFFSETS_TOPIC, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC, is_internal, is_tiered,
+};
 use chronik_meta::{Command, Configs, Image, ImportedTopic, LinkCommand, Topic};
 use chronik_remote::RecoveryPoint;
 use chronik_status::{RemoteNotice, RestoreRequest, RestoreResponse};
 
 use super::import::{choose_cluster, effective_configs, point_at, replication_factor};
 use super::inherit::Inheritance;
+use super::participant::Participant;
 use super::report::Reporter;
-use crate::context::{COMMANDS_MAX, TieringContext};
+use super::restored_configs::{keep_records, with_overrides};
+use crate::calls::{LogEnds, RemoteStorageCall};
+use crate::context::{COMMANDS_MAX, TICK, TieringContext};
 use crate::error::TieringError;
 use crate::state::TieringState;
 
 /// The source may have used later producer ids after the recovery point.
 const PRODUCER_ID_MARGIN: i64 = 1 << 30;
+/// How long the partitions of declared topics may take to get a leader.
+const LEADERS_MS: u64 = 10_000;
 const START_OVER: &str =
     "stop the nodes, delete their data directories, and start them again while no client can connect";
 
@@ -25,6 +32,7 @@ const START_OVER: &str =
 pub(crate) struct Restorer {
     context: Arc<TieringContext>,
     state: Arc<TieringState>,
+    participant: Arc<Participant>,
     reporter: Arc<Reporter>,
 }
 
@@ -32,13 +40,23 @@ impl Restorer {
     pub(crate) fn new(
         context: &Arc<TieringContext>,
         state: &Arc<TieringState>,
+        participant: &Arc<Participant>,
         reporter: &Arc<Reporter>,
     ) -> Arc<Self> {
-        Arc::new(Self { context: context.clone(), state: state.clone(), reporter: reporter.clone() })
+        Arc::new(Self {
+            context: context.clone(),
+            state: state.clone(),
+            participant: participant.clone(),
+            reporter: reporter.clone(),
+        })
     }
 
     /// See [`crate::RemoteStorage::restore`].
-    pub(crate) async fn restore(&self, request: RestoreRequest) -> Result<RestoreResponse, TieringError> {
+    pub(crate) async fn restore(
+        &self,
+        request: RestoreRequest,
+        declared: &BTreeSet<String>,
+    ) -> Result<RestoreResponse, TieringError> {
         let uploader = self.state.uploader()?;
         let wanted = request
             .cluster_id
@@ -51,7 +69,7 @@ impl Restorer {
         self.check_nodes(&request.from).await?;
         if !request.dry_run {
             uploader.store.writable().await?;
-            self.check_unused()?;
+            self.check_unused(declared).await?;
         }
         let store = uploader.store.objects();
         let source = choose_cluster(&self.context, &*store, wanted, "--cluster-id").await?;
@@ -64,9 +82,11 @@ impl Restorer {
                     || image.topic(&topic.name).is_none())
         };
         let topics: Vec<_> = point.image.topics().filter(is_restored).cloned().collect();
-        let count = topics.iter().map(|topic| topic.partitions.len()).sum();
+        let count: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
         let limit = self.context.settings.now().config.max_partitions_per_node;
-        self.context.broker.check_room(&image, 0, count, limit)?;
+        let replaced = topics.iter().filter_map(|topic| image.topic(&topic.name));
+        let freed: usize = replaced.map(|topic| topic.partitions.len()).sum();
+        self.context.broker.check_room(&image, 0, count.saturating_sub(freed), limit)?;
         let RestoreRequest { dry_run, skip_damaged, at_ms, .. } = request;
         let inheritance = Inheritance {
             store,
@@ -80,13 +100,24 @@ impl Restorer {
         let mut cluster_configs = Configs::clone(image.default_broker_configs());
         cluster_configs.extend(Configs::clone(point.image.default_broker_configs()));
         let settings = self.context.settings.now().settings.with_dynamic(&cluster_configs, &Configs::new());
+        let (no_overrides, mut retention) = (Configs::new(), Vec::new());
         for (import, topic) in imports.iter_mut().zip(&topics) {
-            import.configs = effective_configs(&point, topic, &settings);
+            let restored = effective_configs(&point, topic, &settings);
+            let name = &*import.name;
+            let is_overridden = is_tiered(name, &restored) && !is_internal(name) && name != SCHEMAS_TOPIC;
+            let overrides = if is_overridden { &request.configs } else { &no_overrides };
+            let mut configs = with_overrides(&restored, overrides, &settings).map_err(|error| {
+                error.reworded(|error| format!("nothing was restored: topic {name}: {error}"))
+            })?;
+            let logs = Vec::from_iter(import.partitions.iter().filter_map(|partition| partition.log));
+            let wall_ms = self.context.node.wall_ms();
+            retention.extend(keep_records(name, &mut configs, overrides, &logs, &settings, wall_ms));
+            import.configs = configs;
         }
         let unknown_defaults = point.topic_defaults.is_empty().then(|| RemoteNotice {
-what: "version 0.2.0 wrote this recovery point, without its nodes' topic defaults, so this cluster's retention applies".to_owned(),
-action: "restore into nodes with the source's log.retention settings".to_owned(),
-});
+            what: "version 0.2.0 wrote this recovery point, without its nodes' topic defaults, so this cluster's retention applies".to_owned(),
+            action: "restore into nodes with the source's log.retention settings".to_owned(),
+        });
 
         let security = point.image.security();
         let response = RestoreResponse {
@@ -101,11 +132,17 @@ action: "restore into nodes with the source's log.retention settings".to_owned()
                 .iter()
                 .filter(|topic| replication_factor(topic) > image.data_node_count())
                 .count() as u64,
-            warnings: self.context.acl_notice(&point.image).into_iter().chain(unknown_defaults).collect(),
+            warnings: self
+                .context
+                .acl_notice(&point.image)
+                .into_iter()
+                .chain(unknown_defaults)
+                .chain(retention)
+                .collect(),
             partitions,
         };
         if response.done {
-            self.commit_restore(&point, imports).await?;
+            self.commit_restore(&point, imports, declared).await?;
             tracing::info!(%source, recovery_point = point.number, partitions = count, "restored the cluster from the object store");
         }
         Ok(response)
@@ -143,7 +180,7 @@ action: "restore into nodes with the source's log.retention settings".to_owned()
         Ok(())
     }
 
-    fn check_unused(&self) -> Result<(), TieringError> {
+    async fn check_unused(&self, declared: &BTreeSet<String>) -> Result<(), TieringError> {
         let image = self.context.metadata.image();
         let audit = self.context.settings.fixed.audit_topic.as_deref();
         if image.remote_logs().any(|(_, log)| log.inherited_end > 0) {
@@ -153,12 +190,16 @@ action: "restore into nodes with the source's log.retention settings".to_owned()
                 image.cluster_id()
             )));
         }
-        let used = match image.topics().find(|topic| Some(&*topic.name) != audit) {
+        let is_expected = |name: &str| Some(name) == audit || declared.contains(name);
+        let used = match image.topics().find(|topic| !is_expected(&topic.name)) {
             Some(topic) => format!("has the topic {}", topic.name),
             None if image.has_moved_producer_ids() => "has been linked to another cluster".to_owned(),
             // Its ids would collide with those in the restored records.
             None if image.next_producer_id() > 0 => "has been used by a producer".to_owned(),
-            None => return Ok(()),
+            None => match self.topic_with_records(&image, declared).await? {
+                Some(name) => format!("has records in the topic {name}"),
+                None => return Ok(()),
+            },
         };
         Err(TieringError::Conflict(format!(
             "a restore needs a new, empty cluster, but cluster {} {used}. If it is the new one and holds nothing of \
@@ -167,18 +208,63 @@ action: "restore into nodes with the source's log.retention settings".to_owned()
         )))
     }
 
+    /// Returns a declared topic, other than the registry's, that has ever had a record.
+    async fn topic_with_records(
+        &self,
+        image: &Image,
+        declared: &BTreeSet<String>,
+    ) -> Result<Option<Arc<str>>, TieringError> {
+        let names = declared.iter().filter(|name| *name != SCHEMAS_TOPIC);
+        let topics = Vec::from_iter(names.filter_map(|name| image.topic(name)));
+        if topics.is_empty() {
+            return Ok(None);
+        }
+        let call = RemoteStorageCall::LogEnds { topics: topics.iter().map(|topic| topic.id.0).collect() };
+        let partitions = Vec::from_iter(
+            topics.iter().flat_map(|topic| topic.partitions.iter().map(move |(index, _)| (topic, index))),
+        );
+        let until_ms = self.context.node.now_ms() + LEADERS_MS;
+        loop {
+            let mut ends = BTreeMap::new();
+            for (_, led) in self.participant.call_all::<LogEnds>(&self.context.running_nodes(), &call).await {
+                ends.extend(led?.into_iter().map(|(topic, index, end)| ((Uuid(topic), index), end)));
+            }
+            match partitions.iter().find(|(topic, index)| ends.get(&(topic.id, *index)) != Some(&0)).copied()
+            {
+                None => return Ok(None),
+                Some((topic, index)) if ends.contains_key(&(topic.id, index)) => {
+                    return Ok(Some(topic.name.clone()));
+                }
+                Some((topic, index)) if self.context.node.now_ms() >= until_ms => {
+                    return Err(TieringError::Unavailable(format!(
+                        "{}-{index} has no leader: wait with `chronik cluster status --wait`",
+                        topic.name
+                    )));
+                }
+                Some(_) => tokio::time::sleep(TICK).await,
+            }
+        }
+    }
+
     async fn commit_restore(
         &self,
         point: &RecoveryPoint,
         mut imports: Vec<ImportedTopic>,
+        declared: &BTreeSet<String>,
     ) -> Result<(), TieringError> {
         let _one_at_a_time = self.state.latest.lock().await;
-        self.check_unused()?;
+        self.check_unused(declared).await?;
         // No topic may be imported if either fails: without its members, a group's denial has no effect.
         self.commit_all(&point.image.user_groups_as_commands()).await?;
         self.commit_all(&skip_producer_ids(&point.image)).await?;
         // ACLs precede the topics that they protect, and a client could create the internal topics.
         let mut commands = point.image.settings_as_commands();
+        // A later deletion would remove the restored offsets of its topic.
+        let image = self.context.metadata.image();
+        let replaced = imports.iter().filter(|topic| declared.contains(&topic.name));
+        commands.extend(
+            replaced.filter_map(|topic| Some(Command::DeleteTopic { id: image.topic(&topic.name)?.id })),
+        );
         imports.sort_by_key(|topic| topic.name != OFFSETS_TOPIC && topic.name != SCHEMAS_TOPIC);
         commands.extend(imports.into_iter().map(Command::ImportTopic));
         self.commit_all(&commands).await

@@ -67,16 +67,16 @@ pub(super) fn keep_records(
             [old, new].map(|value| readable_value(name, &value.to_string()).unwrap_or(value.to_string()));
         notices.push(if overrides.contains_key(name) {
             RemoteNotice {
-                what: format!("{name} = {old_text} deletes restored records within minutes"),
+                what: format!("{name} = {old_text} deletes restored records of {topic} within minutes"),
                 action: format!(
-                    "to keep them, restore with --config {name}={new}, and --as if the name is taken"
+                    "to keep them, restore again with --config {name}={new}"
                 ),
             }
         } else {
             configs.insert(name.to_owned(), new.to_string());
             RemoteNotice {
                 what: format!(
-                    "{name} is raised from {old_text} to {new_text}, because it would delete restored records"
+                    "{name} of {topic} is raised from {old_text} to {new_text}, because it would delete restored records"
                 ),
                 action: format!("once they are read, run `chronik topic alter {topic} --set {name}={old}`"),
             }

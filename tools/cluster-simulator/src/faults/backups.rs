@@ -128,7 +128,7 @@ pub async fn restore(world: &'static World) {
     let response = drill
         .with_storage(|storage| {
             let request = request();
-            async move { storage.restore(request).await }
+            async move { storage.restore(request, Default::default()).await }
         })
         .await;
     let report = |one: PartitionId| {
